@@ -116,11 +116,14 @@ pub struct DhtWritten {
     pub holders: u64,
     /// The number of owners that the record has while every member is online.
     pub owners: u64,
-    /// Whether `wait` was met. If not, too few members are online, and the write still stands.
+    /// Whether `wait` was met. If not, too few members have confirmed the write, which still stands.
     pub met: bool,
     /// The names of the offline members, if the record has fewer owners because of them.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub offline: Vec<String>,
+    /// The names of the members that did not answer, and were not waited for because they are not alive.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub silent: Vec<String>,
     /// The duration of the request.
     pub took_ms: f64,
     /// The expiry time; absent if it never expires.
@@ -165,6 +168,9 @@ pub struct DhtCell {
     pub content: Content,
     /// The expiry time; null if it never expires.
     pub expires_unix_ms: Option<u64>,
+    /// The names of the members that did not answer, and were not waited for because they are not alive.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub silent: Vec<String>,
     /// The duration of the request.
     pub took_ms: f64,
     /// The members that were contacted, if the request set `trace`.
@@ -301,6 +307,9 @@ pub struct DhtBlob {
     pub holders: u64,
     /// The number of owners that the blob has while every member is online.
     pub owners: u64,
+    /// The names of the members that did not answer, and were not waited for because they are not alive.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub silent: Vec<String>,
     /// The duration of the request.
     pub took_ms: f64,
     /// The expiry time; absent if it never expires.

@@ -58,6 +58,9 @@ pub struct FileStored {
     pub full: Vec<String>,
     /// Whether the name referred to other content before, which now counts as removed.
     pub replaced: bool,
+    /// The names of the members that did not answer, and were not waited for because they are not alive.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub silent: Vec<String>,
     /// The duration of the request.
     pub took_ms: f64,
     /// The expiry time; absent if the file is kept until it is removed.

@@ -1,6 +1,7 @@
 //! The members, as one daemon sees them.
 
 use crate::status::{Problem, generation};
+pub use chinwag_base::MemberState;
 use chinwag_base::{Address, Digest, Generation, NodeId, Tags};
 use serde::{Deserialize, Serialize};
 use std::fmt;
@@ -61,27 +62,6 @@ impl fmt::Display for RemovalReason {
     }
 }
 
-/// A member's state.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-#[serde(rename_all = "snake_case")]
-pub enum MemberState {
-    /// The member answers pings.
-    Alive,
-    /// The member doesn't answer, and can still refute the suspicion.
-    Suspect,
-    /// The member answers neither direct nor indirect probes.
-    Down,
-    /// The member's daemon was shut down. The node is still a member.
-    Stopped,
-}
-
-/// Writes the variant's name as it appears in JSON.
-impl fmt::Display for MemberState {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.serialize(f)
-    }
-}
-
 /// The route of the connection to a member.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
@@ -104,7 +84,7 @@ pub struct Member {
     pub is_self: bool,
     /// The member's state.
     pub state: MemberState,
-    /// Whether the member was declared down only because it was silent, since no other member could probe it.
+    /// Whether the member is suspect or down by this daemon's own evidence alone, which no other member has confirmed.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub unverified: bool,
     /// The time that the member has been down or stopped while this daemon ran, summed over restarts; absent if it is

@@ -164,6 +164,9 @@ pub struct Problem {
 /// Number of members in each state.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct Counts {
+    /// Number of members whose first dial, after this daemon's start or wake-up, hasn't ended.
+    #[serde(default)]
+    pub connecting: u64,
     /// Number of alive members, including this daemon.
     pub alive: u64,
     /// Number of suspected members.
@@ -175,9 +178,9 @@ pub struct Counts {
 }
 
 impl Counts {
-    /// The members that are alive or suspected.
+    /// The members that are connecting, alive or suspected.
     pub const fn online(&self) -> u64 {
-        self.alive + self.suspect
+        self.connecting + self.alive + self.suspect
     }
 }
 

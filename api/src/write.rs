@@ -450,7 +450,8 @@ pub struct WriteReply {
     pub of: u64,
     /// Whether as many members confirmed the write as `wait` required; true if the request had no `wait`.
     pub met: bool,
-    /// If too few members confirmed the write, the members that have not.
+    /// If too few members confirmed the write, the members that have not. Otherwise those that `online` has stopped
+    /// waiting for.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub lacking: Vec<crate::ReachMember>,
     /// The duration of the request, including the wait.

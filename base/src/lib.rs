@@ -15,6 +15,7 @@ pub mod identity;
 pub mod key;
 pub mod limits;
 pub mod member_health;
+pub mod member_state;
 pub mod name;
 pub mod pattern;
 pub mod reserved;
@@ -36,6 +37,7 @@ pub use host::{HostAddress, HostName};
 pub use identity::{Generation, Incarnation, Keypair, NodeId, OverlayId, ReplicaId, Signature};
 pub use key::{Key, Value};
 pub use member_health::{HealthKind, MemberHealth};
+pub use member_state::MemberState;
 pub use name::{Name, OverlayName};
 pub use pattern::{Pattern, PatternError};
 pub use reserved::ReservedPrefix;
@@ -98,6 +100,6 @@ pub trait Core {
 pub struct RequestId(pub u64);
 
 /// The wire protocol version of this build.
-pub const PROTOCOL_VERSION: u16 = 5;
+pub const PROTOCOL_VERSION: u16 = 6;
 /// The oldest wire protocol version that this build supports.
-pub const PROTOCOL_VERSION_MIN: u16 = 5;
+pub const PROTOCOL_VERSION_MIN: u16 = 6;

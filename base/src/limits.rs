@@ -118,6 +118,9 @@ pub const AWAITED_DOTS_MAX: usize = 2 * BATCH_OPS_MAX;
 pub const TRACED_WRITES_MAX: usize = 4_096;
 /// Concurrent traces; each waits up to two seconds for the members' answers.
 pub const TRACES_OPEN_MAX: usize = 16;
+/// Longest wait of a request for a member that is connecting or suspect, if other members can answer. It covers a dial across the
+/// internet and a change of the Wi-Fi access point.
+pub const MEMBER_WAIT_MS: u64 = 3_000;
 /// Default timeout of a `--wait`. Longer than the detection of a silent member on a local network.
 pub const WAIT_DEFAULT_MS: u64 = 10_000;
 /// How long a `--wait` still collects confirmations when too few members are online to satisfy it. Covers a round trip and an

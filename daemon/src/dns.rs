@@ -129,7 +129,7 @@ async fn exchange(stream: &mut (impl AsyncRead + AsyncWrite + Unpin), state: Opt
 
 async fn reply_from_state(bytes: &[u8], transport: Transport, state: Option<&State>) -> Option<Vec<u8>> {
     let catalog = match state {
-        Some(state) => ops::catalog::current(state).await.ok(),
+        Some(state) => ops::catalog::settled(state).await.ok(),
         None => None,
     };
     reply(bytes, transport, catalog.as_deref())

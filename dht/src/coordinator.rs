@@ -26,7 +26,7 @@ use crate::message::{GetResult, Message, PutResult, Refusal, RpcId, Text};
 use crate::owner::{PutSource, Store};
 use crate::record::Record;
 use chinwag_base::limits::{DHT_OPERATION_BYTES_MAX, DHT_OPERATIONS_MAX};
-use chinwag_base::{Moment, NodeId};
+use chinwag_base::{MemberState, Moment, NodeId};
 use latency::Latencies;
 use operation::{NextAction, Operation, Origin};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -251,15 +251,9 @@ impl Coordinator {
         }
     }
 
-    /// Lowers the default quorums of open operations to a majority of the owners that are still online. These
-    /// operations would otherwise time out, although the same request would succeed now.
-    pub(crate) fn lower_quorums(&mut self, members: &Members) {
-        for (number, operation) in &mut self.open {
-            let owners = members.online_owner_count(operation.round_kind().key().kind());
-            if operation.lower_quorum(owners / 2 + 1) {
-                self.steps.push(Step::Advance(*number));
-            }
-        }
+    /// Counts the quorums again, because they may have waited for a member that is now offline or silent.
+    pub(crate) fn on_members_changed(&mut self) {
+        self.open.keys().for_each(|number| self.steps.push(Step::Advance(*number)));
     }
 
     /// Uses a round-trip time measured elsewhere until the peer has answered a request.
@@ -322,7 +316,7 @@ impl Coordinator {
         } else {
             members.request_connection(cx, node);
         }
-        if !is_find && (!is_reachable || members.get(&node).is_some_and(|member| member.suspect)) {
+        if !is_find && (!is_reachable || members.has_state(&node, MemberState::Suspect)) {
             self.steps.push(Step::AskNext(number));
         }
     }
@@ -397,7 +391,7 @@ impl Coordinator {
             return;
         }
         if operation.deadline() <= cx.now() {
-            let result = operation.timeout_result();
+            let result = operation.timeout_result(members);
             return self.finish(cx, members, number, result);
         }
         let unreachable: Vec<usize> =
@@ -409,7 +403,7 @@ impl Coordinator {
 
     fn advance(&mut self, cx: &mut Context, members: &Members, number: u64) {
         let Some(operation) = self.open.get_mut(&number) else { return };
-        match operation.advance(cx, &mut self.writer) {
+        match operation.advance(cx, members, &mut self.writer) {
             NextAction::Wait => {}
             NextAction::AskAnother => self.steps.push(Step::AskNext(number)),
             NextAction::NewRound => self.start_round(cx, number),

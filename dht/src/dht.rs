@@ -334,9 +334,9 @@ impl Dht {
         }
         let have_absences_changed =
             members.update_absences(&changed, removed, cx.now() + cx.config().absence_grace);
+        coordinator.on_members_changed();
         if members.update(changed, removed) {
             handoff.on_placement_changed(cx, members);
-            coordinator.lower_quorums(members);
         } else if have_absences_changed {
             self.on_blob_owners_changed();
         }

@@ -111,5 +111,7 @@ pub(crate) fn view_digest(members: &Members) -> Digest {
 
 /// Includes readers, which may still hold records from an earlier role.
 fn online(members: &Members) -> impl Iterator<Item = NodeId> + '_ {
-    members.ids().filter(|id| *id == members.me() || members.get(id).is_some_and(|member| member.alive))
+    members
+        .ids()
+        .filter(|id| *id == members.me() || members.get(id).is_some_and(|member| member.state.is_online()))
 }

@@ -7,7 +7,7 @@ use crate::message::{Message, Refusal};
 use crate::owner::{Change, StoreLimits};
 use crate::pins::PinStates;
 use crate::record::{Record, RecordError, RecordKey};
-use chinwag_base::{Blob, Key, Moment, NodeId, Role, WallTime};
+use chinwag_base::{Blob, Key, MemberState, Moment, NodeId, Role, WallTime};
 use chinwag_crdt::Dot;
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -52,10 +52,10 @@ impl Default for Config {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Member {
     pub node: NodeId,
-    /// Whether the member is online, which includes suspects. Only online members are owners and count in quorums.
-    pub alive: bool,
-    /// Whether the member is suspected. If so, the next-nearest member is asked at the same time.
-    pub suspect: bool,
+    /// Only online members are owners. Beside a suspect, the next-nearest member is asked at the same time.
+    pub state: MemberState,
+    /// Whether the member is suspect, and has been silent for so long that a request no longer waits for it.
+    pub is_silent: bool,
     /// The member's role. A reader's records are refused, whichever peer sends them.
     pub role: Role,
     /// The member's round-trip time as measured by the failure detector.
@@ -158,6 +158,8 @@ pub enum Input {
 }
 
 /// A client's operation on one record.
+///
+/// A put doesn't wait for members that go offline or fall silent, so it may be stored on fewer than its quorum.
 #[derive(Debug, Clone, PartialEq)]
 pub enum RecordOp {
     Put {

@@ -38,6 +38,8 @@
 //!   only if the sums differ do they list their records (`handoff.rs`).
 //! - **Offline members** stay members, but own nothing and count in no quorum, so one of two laptops can work alone. They may
 //!   hold any record, so a "not found" names them ([`Reply::unasked`]).
+//! - **Suspects** still own their records, and are asked. Once one has been silent for three seconds, no quorum waits for it,
+//!   except a read that would otherwise find nothing.
 //! - **Full members** keep their blobs, and the next members store new ones in their place (`space.rs`). The blobs of an offline
 //!   member are copied only after a day (`members/owners.rs`).
 //! - **Leaving**. A node hands off all its records before it leaves permanently (`handoff.rs`).

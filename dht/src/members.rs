@@ -10,7 +10,7 @@ use crate::placement::Placement;
 use crate::record::{Content, Record};
 use crate::space::Space;
 use absences::Absences;
-use chinwag_base::{Moment, NodeId, Role};
+use chinwag_base::{MemberState, Moment, NodeId, Role};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
@@ -42,7 +42,8 @@ pub(crate) struct Members {
 impl Members {
     /// Creates the member list with this node as the only member.
     pub(crate) fn new(me: NodeId, owners_per_record: usize) -> Self {
-        let alone = Member { node: me, alive: true, suspect: false, role: Role::Member, rtt: None };
+        let alone =
+            Member { node: me, state: MemberState::Alive, is_silent: false, role: Role::Member, rtt: None };
         Members {
             me,
             is_leaving: false,
@@ -82,12 +83,14 @@ impl Members {
         grace_ends: Moment,
     ) -> bool {
         let mut has_changed = false;
-        for member in members {
-            has_changed |= if member.alive || member.role == Role::Reader || member.node == self.me {
-                self.absences.remove(&member.node)
-            } else {
-                self.absences.insert(member.node, grace_ends)
-            };
+        // This node's own sleep doesn't restart a grace period.
+        for member in members.iter().filter(|member| member.state != MemberState::Connecting) {
+            has_changed |=
+                if member.state.is_online() || member.role == Role::Reader || member.node == self.me {
+                    self.absences.remove(&member.node)
+                } else {
+                    self.absences.insert(member.node, grace_ends)
+                };
         }
         for node in removed {
             has_changed |= self.absences.remove(node);
@@ -190,10 +193,19 @@ impl Members {
         let is_available = if *node == self.me {
             !self.is_leaving
         } else {
-            self.members.get(node).is_some_and(|member| member.alive)
+            self.members.get(node).is_some_and(|member| member.state.is_online())
                 && !self.peers.get(node).is_some_and(|peer| peer.is_leaving)
         };
         is_available && !self.is_reader(node)
+    }
+
+    /// Whether a quorum waits for this member.
+    pub(crate) fn is_awaited(&self, node: &NodeId) -> bool {
+        self.can_own(node) && !self.get(node).is_some_and(|member| member.is_silent)
+    }
+
+    pub(crate) fn has_state(&self, node: &NodeId, state: MemberState) -> bool {
+        self.get(node).is_some_and(|member| member.state == state)
     }
 
     /// See [`Dht::unavailable_members`](crate::Dht::unavailable_members).

@@ -12,7 +12,7 @@
 use crate::context::Context;
 use crate::state::State;
 use crate::{Event, Path};
-use chinwag_base::{Moment, NodeId};
+use chinwag_base::{MemberState, Moment, NodeId};
 use chinwag_crdt::{Clock, Dot};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -167,7 +167,7 @@ impl ActiveCatchUp {
             self.mark_caught_up(id, &returning, cx.now());
         }
         if self.waiting.is_empty() {
-            let mut expected = state.members().others().filter(|member| !member.stopped);
+            let mut expected = state.members().others().filter(|member| member.state != MemberState::Stopped);
             return self.open_until <= cx.now() || expected.all(|member| self.has_synced(state, member.node));
         }
         if !self.is_stuck(cx, state) {

@@ -183,6 +183,10 @@ impl Commits {
         self.waits.count_confirmations(cx, state.members(), peer, holder.known_clock());
     }
 
+    pub(crate) fn awaited_members(&self) -> std::collections::BTreeSet<NodeId> {
+        self.waits.awaited_members()
+    }
+
     /// Answers the clients whose wait is satisfied, or has become impossible, after a membership change.
     pub(crate) fn members_changed(&mut self, cx: &mut Context, state: &State) {
         self.waits.members_changed(cx, state.members());

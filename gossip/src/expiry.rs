@@ -12,7 +12,7 @@
 use crate::context::Context;
 use crate::state::State;
 use chinwag_base::limits::COMMIT_ENTRIES_MAX;
-use chinwag_base::{Key, Moment, NodeId, ReplicaId, WallTime};
+use chinwag_base::{Key, MemberState, Moment, NodeId, ReplicaId, WallTime};
 use chinwag_crdt::Dot;
 use std::time::Duration;
 
@@ -34,8 +34,9 @@ pub(crate) fn next_deadline(cx: &Context, state: &State) -> Option<Moment> {
 pub(crate) fn values_to_delete(cx: &Context, state: &State, began: Moment) -> Vec<(Key, Dot)> {
     let (me, members) = (cx.me(), state.members());
     // A writer that is down, or may no longer write, can't delete its own values.
-    let can_delete =
-        |writer| members.get(writer).is_some_and(|member| member.alive && member.role.may_write());
+    let can_delete = |writer| {
+        members.get(writer).is_some_and(|member| member.state.is_online() && member.role.may_write())
+    };
     let is_ours = |writer: NodeId| {
         members.get(me.node).is_none_or(|member| member.role.may_write())
             && (writer == me.node || !can_delete(writer) && members.is_lowest_writer())
@@ -67,7 +68,8 @@ fn has_ended(cx: &Context, state: &State, writer: ReplicaId, began: Moment) -> b
     }
     match state.members().get(writer.node) {
         Some(member) => {
-            member.generation > writer.generation || member.stopped && member.generation == writer.generation
+            member.generation > writer.generation
+                || member.state == MemberState::Stopped && member.generation == writer.generation
         }
         None => state.members().are_known() && cx.now().since(began) >= MEMBER_LIST_TIMEOUT,
     }

@@ -341,6 +341,11 @@ impl Gossip {
         diff::diff(&self.state, peer)
     }
 
+    /// The members that keep a write with [`Wait::Online`](crate::Wait::Online) waiting.
+    pub fn awaited_members(&self) -> impl Iterator<Item = NodeId> + use<> {
+        self.commits.awaited_members().into_iter()
+    }
+
     /// Entries waiting for the disk, including the batch being written.
     pub fn queued_entries(&self) -> usize {
         self.commits.queue().entries() + self.replica().staged().len()
@@ -450,7 +455,7 @@ impl Gossip {
     }
 
     fn on_members(&mut self, members: Vec<Member>, gone: Vec<NodeId>) {
-        for member in members.iter().filter(|member| member.alive) {
+        for member in members.iter().filter(|member| member.state.is_online()) {
             self.catch_up.expect_return(&mut self.cx, &self.state, member.node);
         }
         members.into_iter().for_each(|member| self.state.set_member(member));

@@ -147,7 +147,7 @@ impl IndirectAgreement {
     fn merge_into(&self, state: &mut State, me: NodeId) -> AgreementBitmap {
         let mut subject = state.summary().both().to_bytes().to_vec();
         let mut online = Vec::new();
-        for member in state.members().iter().filter(|member| member.alive) {
+        for member in state.members().iter().filter(|member| member.state.is_online()) {
             subject.extend_from_slice(member.node.as_bytes());
             subject.extend_from_slice(&member.generation.get().to_le_bytes());
             online.push(member.node);

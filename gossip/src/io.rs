@@ -2,7 +2,7 @@
 
 use crate::{Event, Message, Trace, TraceError};
 use chinwag_base::limits::UNTHROTTLED_GENERATIONS_MAX;
-use chinwag_base::{Generation, Key, Lane, Moment, NodeId, Role, WallTime};
+use chinwag_base::{Generation, Key, Lane, MemberState, Moment, NodeId, Role, WallTime};
 use chinwag_crdt::{Checkpoint, Dot, Op, OpError, Outcome, Replaced, Row};
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -121,10 +121,9 @@ pub enum Input {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Member {
     pub node: NodeId,
-    /// Whether the member is considered alive, which includes suspects.
-    pub alive: bool,
-    /// Whether the member's process has announced its shutdown. `alive` is false then.
-    pub stopped: bool,
+    pub state: MemberState,
+    /// Whether the member is suspect, and has been silent for so long that a request no longer waits for it.
+    pub is_silent: bool,
     /// The member's newest known generation.
     pub generation: Generation,
     /// The member's role. A reader's entries are refused, whichever peer sends them.
@@ -143,7 +142,7 @@ pub enum Wait {
     Majority,
     /// All members, online or not.
     All,
-    /// Every member that was online when the write became durable here.
+    /// Every member that was online when the write became durable here, unless it goes offline or falls silent.
     Online,
 }
 
@@ -208,7 +207,8 @@ pub struct Written {
     pub of: usize,
     /// Whether enough members confirmed the write. If not, the write is still applied and keeps replicating.
     pub met: bool,
-    /// If too few members confirmed the write, the members that haven't, in id order.
+    /// If too few members confirmed the write, the members that haven't, in id order. Otherwise those for which
+    /// [`Wait::Online`] has stopped waiting.
     pub lacking: Vec<NodeId>,
     /// Time since the request.
     pub after: Duration,

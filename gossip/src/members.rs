@@ -52,7 +52,7 @@ impl Members {
     }
 
     fn count_if_alive_other(&self, member: &Member) -> usize {
-        usize::from(member.alive && member.node != self.me)
+        usize::from(member.state.is_online() && member.node != self.me)
     }
 
     pub(crate) fn get(&self, node: NodeId) -> Option<&Member> {
@@ -79,12 +79,12 @@ impl Members {
 
     /// The other members that are online, in id order.
     pub(crate) fn online(&self) -> impl Iterator<Item = NodeId> {
-        self.others().filter(|member| member.alive).map(|member| member.node)
+        self.others().filter(|member| member.state.is_online()).map(|member| member.node)
     }
 
     /// The members that are down or stopped, in id order.
     pub(crate) fn offline(&self) -> impl Iterator<Item = NodeId> {
-        self.others().filter(|member| !member.alive).map(|member| member.node)
+        self.others().filter(|member| !member.state.is_online()).map(|member| member.node)
     }
 
     pub(crate) fn are_known(&self) -> bool {
@@ -109,7 +109,12 @@ impl Members {
     }
 
     pub(crate) fn is_alive(&self, node: NodeId) -> bool {
-        self.get(node).is_some_and(|member| member.alive)
+        self.get(node).is_some_and(|member| member.state.is_online())
+    }
+
+    /// Whether [`Wait::Online`](crate::Wait::Online) waits for this member.
+    pub(crate) fn is_awaited(&self, node: NodeId) -> bool {
+        self.get(node).is_some_and(|member| member.state.is_online() && !member.is_silent)
     }
 
     pub(crate) fn alive_others(&self) -> usize {
@@ -127,7 +132,7 @@ impl Members {
 
     /// Whether this node has the lowest id of the live members that may write.
     pub(crate) fn is_lowest_writer(&self) -> bool {
-        let mut writers = self.iter().filter(|member| member.alive && member.role.may_write());
+        let mut writers = self.iter().filter(|member| member.state.is_online() && member.role.may_write());
         writers.next().is_none_or(|lowest| lowest.node >= self.me)
     }
 

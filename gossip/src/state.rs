@@ -8,7 +8,7 @@ use crate::peer::{Comparison, Peer};
 use crate::versions::{Version, Versions};
 use crate::{Member, Refusal, Report, Summary};
 use chinwag_base::limits::COUNTER_AHEAD_MAX;
-use chinwag_base::{Digest, Moment, NodeId, ReplicaId, Role};
+use chinwag_base::{Digest, MemberState, Moment, NodeId, ReplicaId, Role};
 use chinwag_crdt::{Bundle, Change, Clock, Dot, Entry, Replica};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -177,12 +177,15 @@ impl State {
 
     pub(crate) fn set_member(&mut self, member: Member) {
         self.updated.insert(member.node);
-        if !member.alive
+        if !member.state.is_online()
             || self.members.get(member.node).is_none_or(|old| old.generation != member.generation)
         {
             self.indirectly_agreeing.remove(&member.node);
         }
-        self.replica.set_present(member.node, member.alive.then_some(member.generation));
+        // A sleep of this node neither shows nor hides a member's ephemeral values.
+        if member.state != MemberState::Connecting || self.members.get(member.node).is_none() {
+            self.replica.set_present(member.node, member.state.is_online().then_some(member.generation));
+        }
         self.members.insert(member);
     }
 

@@ -169,7 +169,7 @@ impl Traces {
             state.members().offline().map(|id| (id, TraceStatus::Offline { holds: state.holds(id, dot) }));
         let mut members: BTreeMap<NodeId, TraceStatus> = unconnected.chain(offline).collect();
         self.number = self.number.wrapping_add(1);
-        let is_offline = |id: NodeId| state.members().get(id).is_some_and(|member| !member.alive);
+        let is_offline = |id: NodeId| state.members().get(id).is_some_and(|member| !member.state.is_online());
         for peer in state.peers().keys().filter(|id| !is_offline(**id)) {
             members.insert(*peer, TraceStatus::Silent);
             cx.send(*peer, Message::Trace { number: self.number, dot });

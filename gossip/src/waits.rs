@@ -2,7 +2,8 @@
 //!
 //! A wait counts all current members, online or not, and ends when enough have confirmed the write or at the client's
 //! timeout. Without a timeout, a wait that the online members can't satisfy ends once they have all confirmed, so that the
-//! answer names exactly the offline members.
+//! answer names exactly the offline members. [`Wait::Online`] is met without a member that goes offline or falls silent, and
+//! names it.
 //!
 //! A write that changed nothing, such as a repeated delete, has no dots. It waits for all writes that this node has, because one
 //! of them made it unnecessary.
@@ -39,9 +40,11 @@ struct OpenWait {
     confirmed: BTreeSet<NodeId>,
     /// The online members that haven't confirmed the write yet.
     expected: BTreeSet<NodeId>,
-    /// For [`Wait::Online`]: the members that were online at the start and haven't confirmed. `None` before the member
-    /// list is known.
+    /// For [`Wait::Online`]: the members that were online at the start, are still awaited, and haven't confirmed. `None` before
+    /// the member list is known.
     required: Option<BTreeSet<NodeId>>,
+    /// The members that [`Wait::Online`] has stopped waiting for.
+    skipped: BTreeSet<NodeId>,
     /// Whether the client gave no timeout and too few members are online to satisfy the wait.
     ends_early: bool,
     has_timeout: bool,
@@ -87,6 +90,7 @@ impl Waits {
             confirmed: BTreeSet::new(),
             expected: BTreeSet::new(),
             required: None,
+            skipped: BTreeSet::new(),
             ends_early: false,
             has_timeout: write.until.is_some(),
             asked: write.asked,
@@ -144,6 +148,11 @@ impl Waits {
             .for_each(|peer| cx.output(Output::Connect { peer }));
     }
 
+    /// The members that keep a [`Wait::Online`] open.
+    pub(crate) fn awaited_members(&self) -> BTreeSet<NodeId> {
+        self.open.values().flat_map(|wait| wait.required.iter().flatten()).copied().collect()
+    }
+
     /// Removes the wait of a disconnected client.
     pub(crate) fn cancel(&mut self, request: RequestId) -> bool {
         self.take(request).is_some()
@@ -192,13 +201,14 @@ impl OpenWait {
             return;
         }
         self.expected = members.online().filter(|id| !self.confirmed.contains(id)).collect();
-        let is_reachable = if self.wait == Wait::Online {
-            let required = self.required.get_or_insert_with(|| self.expected.clone());
-            required.retain(|id| members.get(*id).is_some());
-            required.is_subset(&self.expected)
-        } else {
-            self.holder_count() + self.expected.len() >= self.needed_holder_count(members)
-        };
+        if self.wait == Wait::Online {
+            let mut members_at_start = self.required.take().unwrap_or_else(|| self.expected.clone());
+            members_at_start.append(&mut self.skipped);
+            members_at_start.retain(|id| members.get(*id).is_some() && !self.confirmed.contains(id));
+            let (required, skipped) = members_at_start.into_iter().partition(|id| members.is_awaited(*id));
+            (self.required, self.skipped) = (Some(required), skipped);
+        }
+        let is_reachable = self.holder_count() + self.expected.len() >= self.needed_holder_count(members);
         self.ends_early = !is_reachable && !self.has_timeout;
         if self.ends_early {
             self.until = self.until.min(now + Duration::from_millis(WAIT_UNREACHABLE_MS));
@@ -262,13 +272,18 @@ impl OpenWait {
 
     fn close(self, members: &Members, now: Moment) -> Written {
         let met = self.is_met(members);
-        let lacking = members.others().map(|member| member.node).filter(|id| !self.confirmed.contains(id));
+        let lacking = match met {
+            true => Vec::from_iter(self.skipped.difference(&self.confirmed).copied()),
+            false => {
+                members.others().map(|member| member.node).filter(|id| !self.confirmed.contains(id)).collect()
+            }
+        };
         Written {
             holders: self.holder_count(),
             needed: self.needed_holder_count(members),
             of: members.count(),
             met,
-            lacking: if met { Vec::new() } else { lacking.collect() },
+            lacking,
             after: now.since(self.asked),
             token: self.token,
             outcomes: self.outcomes,

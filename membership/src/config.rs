@@ -72,9 +72,6 @@ pub struct Config {
     pub phi_down: f64,
     /// Offline time after which a member is dialled rarely.
     pub long_absence: Duration,
-    /// Minimum silence after which a member counts as down without NACKs (failed indirect probes), when too few indirect
-    /// probers exist.
-    pub silence_min: Duration,
     /// Largest overlay with a full mesh; above it each member has about 2K + 8 connections, for K = 8 observer rings.
     pub mesh_max: usize,
     /// K, the number of observer rings in use, from 1 to 8. Tests lower it, so that a few dozen members form a sparse mesh.
@@ -97,7 +94,6 @@ impl Config {
             phi_suspect: 1.0,
             phi_down: 8.0,
             long_absence: Duration::from_secs(72 * 3_600),
-            silence_min: Duration::from_secs(30),
             mesh_max: 64,
             rings: RINGS,
             ignores_unknown_members: false,

@@ -7,11 +7,13 @@
 use crate::config::Config;
 use crate::connect::connections::Connections;
 use crate::detector::PendingClaim;
+use crate::detector::stall::Stall;
 use crate::event::Event;
 use crate::evidence::{Evidence, EvidenceLog};
 use crate::io::Output;
 use crate::message::{Message, Purpose};
 use crate::timers::{Timer, Timers};
+use crate::view::entry::Unverified;
 use crate::view::version::State;
 use chinwag_base::{Lane, Moment, NodeId};
 use rand::{RngExt, SeedableRng};
@@ -44,10 +46,14 @@ pub(crate) enum Effect {
     Confirmed(NodeId),
     /// The detector declares a member suspect or down, by its own evidence or by a claim that it has confirmed.
     Verdict { id: NodeId, state: State, by: NodeId, phi: f64 },
-    /// A member has been silent for so long that it counts as down, although too few indirect probers exist.
-    SilenceTimeout { id: NodeId, silent: Duration, phi: f64 },
-    /// This process didn't run, or received no frame, for this long.
-    Stalled(Duration),
+    /// The detector declares a member suspect or down by its own phi, without the NACKs to gossip that.
+    UnverifiedVerdict { id: NodeId, state: Unverified, silent: Duration, phi: f64 },
+    /// A member that is no subject may have failed.
+    Investigate(NodeId),
+    /// Members may be able to confirm the unverified verdicts now.
+    ProbersAvailable,
+    /// This process didn't run.
+    Stalled(Stall),
     /// A relay is connected again. Until now, the members behind the relay had no way to answer.
     RelayRestored,
 

@@ -19,7 +19,7 @@ mod investigation;
 pub(crate) mod isolation;
 pub(crate) mod links;
 mod schedule;
-mod stall;
+pub(crate) mod stall;
 mod status;
 
 pub(crate) use claims::{PendingClaim, can_check_claim};
@@ -30,9 +30,10 @@ use crate::io::{DialFailure, DisconnectCause, Output};
 use crate::message::{Claim, PingReq, PingReqReply, ProbeResult, Purpose, Verdict};
 use crate::timers::Timer;
 use crate::view::View;
+use crate::view::entry::Entry;
 use crate::view::version::State;
-use chinwag_base::{Moment, NodeId};
-use indirect_probe::IndirectProbes;
+use chinwag_base::{MemberState, Moment, NodeId};
+use indirect_probe::{DIAL_TIMEOUT_RTOS, IndirectProbes};
 use investigation::{Investigation, Investigations};
 use isolation::{Isolation, IsolationMonitor};
 use links::Links;
@@ -44,6 +45,11 @@ use std::time::Duration;
 
 /// Maximum number of periods by which a subject can postpone an observer's next ping.
 const PING_DELAY_PERIODS_MAX: u32 = 32;
+/// Periods without any answer to our pings after which our own network may have failed.
+const OUTAGE_PERIODS: u32 = 3;
+/// Periods without a ping of any observer after which this node pings its subjects out of turn. One missing observer leaves a gap
+/// of two.
+const UNOBSERVED_PERIODS: f64 = 2.5;
 
 #[derive(Debug)]
 pub(crate) struct Detector {
@@ -54,6 +60,8 @@ pub(crate) struct Detector {
     investigations: Investigations,
     indirect_probes: IndirectProbes,
     isolation: IsolationMonitor,
+    /// The end of the last stall.
+    last_stall: Option<Moment>,
 }
 
 /// Pings and acks.
@@ -66,6 +74,7 @@ impl Detector {
             investigations: Investigations::default(),
             indirect_probes: IndirectProbes::default(),
             isolation: IsolationMonitor::new(now),
+            last_stall: None,
         }
     }
 
@@ -74,7 +83,9 @@ impl Detector {
         let subjects = view.rings().subjects(cx.config().rings);
         for former in self.subjects.difference(&subjects) {
             cx.cancel_timer(Timer::Ping(*former));
-            self.investigations.close_if_without_evidence(cx, former);
+            if view.get(former).is_none_or(|entry| entry.last_state() == MemberState::Alive) {
+                self.investigations.close_if_without_evidence(cx, former);
+            }
         }
         for new in subjects.difference(&self.subjects) {
             // Ring neighbours change in both directions, so our observers have changed too.
@@ -99,8 +110,36 @@ impl Detector {
         let observers = view.online_count().saturating_sub(1).min(cx.config().rings).max(1) as u32;
         cx.set_timer(Timer::Ping(subject), cx.now() + cx.period() * observers);
         if !self.investigations.contains(&subject) {
-            cx.effect(Effect::Probe(subject, Purpose::Observe));
+            match cx.is_connected(&subject) {
+                true => cx.effect(Effect::Probe(subject, Purpose::Observe)),
+                false => self.dial_with_timeout(cx, subject),
+            }
         }
+    }
+
+    /// Dials a member, and notices if that takes longer than it would if the member were alive.
+    pub(crate) fn dial_with_timeout(&self, cx: &mut Context, id: NodeId) {
+        cx.effect(Effect::Dial(id));
+        cx.set_timer_earlier(Timer::SlowDial(id), cx.now() + self.links.rto(cx, &id) * DIAL_TIMEOUT_RTOS);
+    }
+
+    /// Investigates a subject or a connecting member that is still unconnected. The dial of a host that has vanished would take ten seconds to fail.
+    pub(crate) fn on_slow_dial(&mut self, cx: &mut Context, view: &View, id: NodeId) {
+        if self.subjects.contains(&id) || view.get(&id).is_some_and(Entry::is_connecting) {
+            self.investigate(cx, view, id);
+        }
+    }
+
+    /// Pings the subjects that have been silent since our observers stopped pinging. If many members have vanished, the turn of
+    /// the few remaining observers may be eight periods away.
+    pub(crate) fn on_unobserved(&self, cx: &mut Context, view: &View) {
+        let gap = cx.period().mul_f64(UNOBSERVED_PERIODS);
+        for subject in self.subjects.iter().filter(|id| !self.is_investigating(id) && !view.has_stopped()) {
+            if self.links.last_heard(subject).is_some_and(|heard| cx.now().since(heard) >= gap) {
+                cx.effect(Effect::Ping(*subject));
+            }
+        }
+        cx.update_timer(Timer::Unobserved, (!self.subjects.is_empty()).then(|| cx.now() + gap));
     }
 
     /// Moves a subject's regular ping to the period after `until`.
@@ -121,7 +160,8 @@ impl Detector {
     }
 
     /// Schedules the next ping of an observer that pings now. Returns the milliseconds until that ping.
-    pub(crate) fn next_ping_ms(&mut self, cx: &Context, observer: NodeId) -> u32 {
+    pub(crate) fn next_ping_ms(&mut self, cx: &mut Context, observer: NodeId) -> u32 {
+        cx.set_timer(Timer::Unobserved, cx.now() + cx.period().mul_f64(UNOBSERVED_PERIODS));
         let next = self.schedule.next(cx.now(), observer, cx.period());
         u32::try_from(next.as_millis()).unwrap_or(u32::MAX)
     }
@@ -156,8 +196,12 @@ impl Detector {
     }
 
     /// Records a frame from `peer` as evidence that the peer and our own network work.
-    pub(crate) fn on_frame(&mut self, cx: &mut Context, view: &View, peer: NodeId) {
-        self.end_stall(cx, view, Stall::from_total_silence(cx, view, &self.links));
+    pub(crate) fn on_frame(&mut self, cx: &mut Context, peer: NodeId) {
+        if self.links.total_silence(cx.now()) >= cx.period() * OUTAGE_PERIODS {
+            self.indirect_probes.clear(cx);
+            self.investigations.on_outage(cx);
+            self.links.reset_pings(cx);
+        }
         if self.investigations.contains(&peer) {
             cx.log_evidence(peer, Evidence::FrameReceived);
         }
@@ -167,7 +211,8 @@ impl Detector {
 
 /// Connections.
 impl Detector {
-    pub(crate) fn on_connected(&mut self, peer: NodeId) {
+    pub(crate) fn on_connected(&mut self, cx: &mut Context, peer: NodeId) {
+        cx.cancel_timer(Timer::SlowDial(peer));
         self.links.on_connected(peer);
     }
 
@@ -197,7 +242,7 @@ impl Detector {
             // A new dial can show whether the host refuses connections, which is stronger evidence.
             cx.effect(Effect::Dial(peer));
         } else if self.subjects.contains(&peer) {
-            self.investigations.open(cx, view, &self.links, peer, Investigation::new(cx.now(), 0));
+            self.investigate(cx, view, peer);
         }
         false
     }
@@ -224,6 +269,17 @@ impl Detector {
 impl Detector {
     pub(crate) fn start_round(&mut self, cx: &mut Context, view: &View, subject: NodeId) {
         self.investigations.start_round(cx, view, &self.links, subject);
+    }
+
+    /// Investigates an online member, whether or not it is a subject.
+    pub(crate) fn investigate(&mut self, cx: &mut Context, view: &View, id: NodeId) {
+        if view.is_online(&id) {
+            self.investigations.open(cx, view, &self.links, id, Investigation::new(cx.now(), 0));
+        }
+    }
+
+    pub(crate) fn on_probers_available(&mut self, cx: &mut Context, view: &View) {
+        self.investigations.open_for_unverified(cx, view, &self.links);
     }
 
     /// Declares `subject` suspect or down if its investigation has enough evidence.
@@ -264,16 +320,16 @@ impl Detector {
     /// Handles a peer's suspicion: a subject is investigated now, any other member is checked later.
     pub(crate) fn on_suspected(&mut self, cx: &mut Context, view: &View, id: NodeId) {
         if self.subjects.contains(&id) {
-            self.investigations.open(cx, view, &self.links, id, Investigation::new(cx.now(), 0));
-        } else if !self.investigations.contains(&id) {
-            claims::schedule_check(cx, view, id);
+            self.investigate(cx, view, id);
         }
+        claims::schedule_check(cx, view, id);
     }
 
-    /// Starts the scheduled investigation of a member that peers suspect, if the member is still suspect.
+    /// Investigates a member that peers suspect, for as long as it stays suspect.
     pub(crate) fn check_suspect(&mut self, cx: &mut Context, view: &View, id: NodeId) {
-        if view.state(&id) == Some(State::Suspect) && can_check_claim(cx, view, &id) {
+        if view.state(&id) == Some(State::Suspect) && view.is_online(&id) {
             self.investigations.open(cx, view, &self.links, id, Investigation::of_claim(cx.now()));
+            cx.set_timer(Timer::CheckSuspect(id), cx.now() + cx.period() * claims::LATE_VERDICT_PERIODS);
         }
     }
 
@@ -349,19 +405,23 @@ impl Detector {
     }
 
     /// Handles a stall that the driver has measured.
-    pub(crate) fn on_stalled(&mut self, cx: &mut Context, view: &View, lasted: Duration) {
-        self.end_stall(cx, view, Stall::from_measurement(cx, &self.links, lasted));
+    pub(crate) fn on_stalled(&mut self, cx: &mut Context, view: &View, lasted: Duration, is_suspend: bool) {
+        self.end_stall(cx, view, Stall::from_measurement(cx, self.last_stall, lasted, is_suspend));
     }
 
     fn end_stall(&mut self, cx: &mut Context, view: &View, stall: Option<Stall>) {
-        let Some(Stall { reason, suspended, advertised }) = stall else { return };
-        if let Some(lasted) = suspended {
-            self.isolation.on_stalled(cx, view, &self.links, lasted);
+        let Some(stall) = stall else { return };
+        self.last_stall = Some(cx.now());
+        self.isolation.on_stalled(cx, view, &self.links, stall.unreported());
+        if stall.lasted() < cx.period() {
+            // A busy machine stalls again and again, and would never reach a verdict if it began anew each time.
+            self.indirect_probes.clear(cx);
+            self.investigations.postpone_all(cx, stall.unreported());
+            self.links.reset_pings(cx);
+        } else {
+            self.discard_evidence(cx, &Evidence::LocalStall);
         }
-        self.discard_evidence(cx, &reason);
-        if let Some(lasted) = advertised {
-            cx.effect(Effect::Stalled(lasted));
-        }
+        cx.effect(Effect::Stalled(stall));
     }
 
     /// Discards all evidence and restarts the investigations, because the silence was this node's fault.

@@ -10,7 +10,7 @@ pub enum Event {
     Alive { id: NodeId, name: Name, generation: Generation, incarnation: Incarnation },
     /// The tags of an online member changed.
     Tagged { id: NodeId, name: Name, tags: Tags },
-    /// A member doesn't answer us, and at least one indirect prober couldn't reach it either.
+    /// A member doesn't answer.
     Suspect {
         id: NodeId,
         name: Name,
@@ -20,6 +20,8 @@ pub enum Event {
         by: NodeId,
         /// Phi of the suspicion.
         phi: f64,
+        /// No indirect prober has confirmed the suspicion, so it is not gossiped.
+        unverified: bool,
     },
     Down {
         id: NodeId,
@@ -30,7 +32,7 @@ pub enum Event {
         by: NodeId,
         /// Phi of the verdict.
         phi: f64,
-        /// Decided by silence alone, because too few indirect probers exist. Such a down state is not gossiped.
+        /// Too few indirect probers have confirmed the verdict, so it is not gossiped.
         unverified: bool,
     },
     /// A member has announced its shutdown. It stays a member.
@@ -56,8 +58,12 @@ pub enum Event {
         /// Our new incarnation.
         incarnation: Incarnation,
     },
-    /// This process didn't run, or received no frame, for a while. Evidence against other members is discarded.
-    SelfStalled { ms: u64 },
+    /// This process didn't run for a while. Evidence against other members is discarded.
+    SelfStalled {
+        ms: u64,
+        /// Whether the machine was suspended, or the pause was too long for a stall.
+        is_sleep: bool,
+    },
     /// Two live members have the same name. Names are for display; ids stay unique.
     NameConflict {
         name: Name,

@@ -4,7 +4,7 @@ use crate::connect::connections::Route;
 use crate::event::Event;
 use crate::message::{Message, ReachReport};
 use crate::view::snapshots::StoredMembers;
-use chinwag_base::{AccessChange, Address, Lane, NodeId, RequestId, Tags};
+use chinwag_base::{AccessChange, Address, Lane, Moment, NodeId, RequestId, Tags};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
@@ -49,11 +49,15 @@ pub enum Input {
     Seed { peer: NodeId, addresses: Vec<Address> },
     /// A member is dialling this node now, from addresses that its record lacks: dial it at once.
     Rendezvous { peer: NodeId, addresses: Vec<Address> },
+    /// A client has waited for this member since that time. If no frame has arrived meanwhile, it is probed out of turn.
+    Awaited { peer: NodeId, since: Moment },
     /// The driver measured that this process didn't run.
     Stalled {
         /// Duration of the stall.
         lasted: Duration,
     },
+    /// The driver measured that this machine was suspended.
+    Suspended { lasted: Duration },
     /// A client asks which members answer, and which can't reach each other. Answered by [`Reply::Reach`].
     Reach {
         /// Request id, repeated in the answer.

@@ -9,18 +9,20 @@
 //! - Each member observes its successors on eight hash rings (`view/rings`), so pairs are few and long-lived.
 //! - The *subject* schedules its observers (`schedule`), so it is pinged about once a period, evenly.
 //! - A timeout opens an *investigation*. Each round sends one probe of our own and asks three new members for an indirect
-//!   probe. A sign of life ends it; a suspicion or verdict needs NACKs from distinct members. So a node that is itself
-//!   cut off declares no member down.
+//!   probe. A sign of life ends it. Phi decides suspicion and verdict; they are gossiped only with NACKs from distinct
+//!   members. So two members detect as fast as ten, and a node that was itself cut off accuses no member.
 //! - Phi is `-log10(p^n + S(t))`, from the measured loss and the stalls that the subject advertises (`estimate`).
 //! - A refused connection is evidence of a dead process: the host answers that nothing listens, which it doesn't do for
 //!   a suspended one. A killed process is down within a second; a suspended one gets the full time.
 //! - A claim that a connected member is down is checked before it is accepted (`claims`).
-//! - A process that didn't run discards the evidence it was collecting (`stall`). If no member on another machine
+//! - A process that didn't run discards the evidence it was collecting, and advertises repeated short stalls (`stall`). If no member on another machine
 //!   answers, this machine is probably offline (`isolation`).
 //!
 //! **The view** (`view/`)
 //! - Only a member's own signature can announce, change or retire it, or refute an accusation (`record`, `local`).
 //! - [`rumour`] decides which records and claims are accepted, as pure functions; `merge` applies them.
+//! - Other protocols and clients see one [`MemberState`](chinwag_base::MemberState), and wait three seconds for a member that is
+//!   connecting or suspect (`deadlines`).
 //! - A node is a member until an admin signs its eviction or it signs its leave (`access`). No timer removes a member.
 //!   All members store these access changes, and the records (`snapshots`).
 //!

@@ -9,6 +9,7 @@ use crate::connect::reach::ReachQueries;
 use crate::context::{Context, Effect};
 use crate::detector::Detector;
 use crate::detector::isolation::Isolation;
+use crate::detector::stall::Stall;
 use crate::dissemination::access_sync::AccessSync;
 use crate::dissemination::broadcast::BroadcastQueue;
 use crate::dissemination::leave::PendingLeaves;
@@ -18,14 +19,15 @@ use crate::io::{DialFailure, DisconnectCause, Input, Output};
 use crate::message::{Ack, Hello, Message, PIGGYBACK_BYTES_MAX, Ping, Purpose, Update};
 use crate::timers::Timer;
 use crate::view::access::Access;
+use crate::view::entry::Entry;
 use crate::view::local::LocalMember;
 use crate::view::member::{Liveness, Member};
 use crate::view::record::Record;
 use crate::view::snapshots::{Snapshots, StoredMembers};
 use crate::view::version::{State, Version};
-use crate::view::{View, merge};
+use crate::view::{View, deadlines, merge};
 use chinwag_base::{
-    AccessChange, AccessList, Core, Digest, Grant, Lane, Moment, NodeId, Removal, Role, WallTime,
+    AccessChange, AccessList, Core, Digest, Grant, Lane, MemberState, Moment, NodeId, Removal, Role, WallTime,
 };
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -56,8 +58,8 @@ pub struct Membership {
 }
 
 impl Membership {
-    /// Creates the state machine with this node and the `stored` members, which are dialled and, unless stopped, count as down
-    /// until they answer. `seed` seeds the random choices.
+    /// Creates the state machine with this node and the `stored` members, which are dialled. One that doesn't answer
+    /// is down, unless it had stopped. `seed` seeds the random choices.
     pub fn new(config: Config, mut me: Identity, stored: StoredMembers, seed: u64, now: Moment) -> Self {
         let id = me.keypair.id();
         // A node without stored members has a partial view, unless it is the overlay's founder.
@@ -84,6 +86,7 @@ impl Membership {
         for member in stored.members {
             merge::restore(&mut this.cx, &mut this.view, member);
         }
+        deadlines::begin_connecting(&mut this.cx, &mut this.view);
         this.cx.set_timer(Timer::Housekeeping, now + HOUSEKEEPING_INTERVAL);
         this.run_after_input();
         this
@@ -97,7 +100,10 @@ impl Core for Membership {
 
     fn handle(&mut self, now: Moment, input: Input) {
         self.cx.set_now(now);
-        self.detector.check_timer_lag(&mut self.cx, &self.view);
+        // The driver's measurement is better than what late timers show.
+        if !matches!(input, Input::Stalled { .. } | Input::Suspended { .. }) {
+            self.detector.check_timer_lag(&mut self.cx, &self.view);
+        }
         self.apply_effects();
         let Membership { cx, view, .. } = self;
         match input {
@@ -135,7 +141,13 @@ impl Core for Membership {
                 }
             }
             Input::Tags(tags) => self.local.set_tags(cx, view, tags),
-            Input::Stalled { lasted } => self.detector.on_stalled(cx, view, lasted),
+            Input::Awaited { peer, since } => {
+                if cx.is_connected(&peer) && self.detector.links().last_heard(&peer) < Some(since) {
+                    self.detector.investigate(cx, view, peer);
+                }
+            }
+            Input::Stalled { lasted } => self.detector.on_stalled(cx, view, lasted, false),
+            Input::Suspended { lasted } => self.detector.on_stalled(cx, view, lasted, true),
             Input::Reach { request } => self.reach.start(cx, view, request),
             Input::AccessChanges(changes) => self.access_sync.merge(cx, view, cx.me(), changes),
             Input::Stored { serial } => {
@@ -173,11 +185,15 @@ impl Membership {
                 Some(until) => detector.postpone_ping(cx, subject, until),
                 None => detector.on_ping_due(cx, view, subject),
             },
+            Timer::Unobserved => detector.on_unobserved(cx, view),
+            Timer::SlowDial(subject) => detector.on_slow_dial(cx, view, subject),
             Timer::PingTimeout(peer) => detector.on_ping_timeout(cx, view, peer),
             Timer::InvestigationRound(subject) => detector.start_round(cx, view, subject),
             Timer::PhiThreshold(subject) => detector.evaluate(cx, view, subject),
             Timer::DialProbers(subject) => detector.dial_probers(cx, subject),
             Timer::CheckSuspect(subject) => detector.check_suspect(cx, view, subject),
+            Timer::Silent(id) => deadlines::check_silence(cx, view, detector.links(), id),
+            Timer::Connecting => deadlines::end_all_connecting(view),
             Timer::IndirectProbeTimeout(subject) => detector.on_indirect_probe_timeout(cx, subject),
             Timer::Dial => {
                 for peer in self.dialer.timed_out_peers(cx) {
@@ -238,11 +254,12 @@ impl Membership {
 
             Effect::Confirmed(id) => self.on_alive(id),
             Effect::Verdict { id, state, by, phi } => merge::accusation(cx, view, id, state, by, phi),
-            Effect::SilenceTimeout { id, silent, phi } => merge::silence_timeout(cx, view, id, silent, phi),
-            Effect::Stalled(lasted) => {
-                self.local.on_stalled(cx, view, lasted);
-                dialer.reset_backoffs(cx);
+            Effect::UnverifiedVerdict { id, state, silent, phi } => {
+                merge::unverified_verdict(cx, view, id, state, silent, phi);
             }
+            Effect::Investigate(id) => detector.investigate(cx, view, id),
+            Effect::ProbersAvailable => detector.on_probers_available(cx, view),
+            Effect::Stalled(stall) => self.on_stalled(stall),
             Effect::RelayRestored => detector.discard_evidence(cx, &Evidence::LocalOutage),
 
             Effect::BeliefChanged(id) => self.broadcasts.enqueue(id),
@@ -284,6 +301,22 @@ impl Membership {
         }
     }
 
+    fn on_stalled(&mut self, stall: Stall) {
+        let Membership { cx, view, .. } = self;
+        self.local.on_stalled(cx, view, stall);
+        if stall.unreported() < cx.config().profile.stall_floor() {
+            return;
+        }
+        if stall.is_sleep() {
+            // Peers and routers have dropped our connections meanwhile, and may not say so.
+            deadlines::begin_connecting(cx, view);
+            cx.peers().into_iter().for_each(|peer| cx.output(Output::Close { peer }));
+            self.dialer.on_network_changed(cx, view, self.detector.links());
+        } else {
+            self.dialer.reset_backoffs(cx);
+        }
+    }
+
     /// Runs after each input: updates the subjects (the members that this node pings) and the topology to match the view, and
     /// schedules pushes and dials.
     fn run_after_input(&mut self) {
@@ -308,7 +341,7 @@ impl Membership {
         let Membership { cx, view, .. } = self;
         self.snapshots.schedule_offline_time(cx, view);
         self.view_sync.mark_complete_if_digests_match(cx, view, self.local.grant());
-        self.local.decay_stall_mean(cx, view);
+        self.local.advertise_stall_mean(cx, view);
         nat::connect_assigned_relays(cx, view, cx.me());
         self.apply_effects();
         let Membership { cx, view, .. } = self;
@@ -327,7 +360,7 @@ impl Membership {
         let is_outbound = self.dialer.on_connected(&peer);
         let (now, was_down) = (cx.now(), view.is_down(&peer));
         cx.connections_mut().insert(peer, now, is_outbound);
-        self.detector.on_connected(peer);
+        self.detector.on_connected(cx, peer);
         self.view_sync.send_hello(cx, view, peer);
         self.leaves.announce(cx, peer);
         self.on_frame(peer);
@@ -335,6 +368,11 @@ impl Membership {
         self.ping(peer, Purpose::Check, None);
         let Membership { cx, view, .. } = self;
         self.detector.send_deferred_requests(cx, peer);
+        self.detector.on_probers_available(cx, view);
+        // A member that we hold for down or stopped stays connecting until its newer record arrives.
+        if view.is_online(&peer) {
+            deadlines::end_connecting(view, &peer);
+        }
         self.broadcasts.on_connected();
         if was_down {
             self.dialer.reset_backoffs(cx);
@@ -354,11 +392,15 @@ impl Membership {
         if !confirms_claim {
             self.dialer.on_disconnected(&mut self.cx, &self.view, peer);
         }
+        if self.view.get(&peer).is_some_and(Entry::is_connecting) && self.view.should_dial(&peer) {
+            self.detector.dial_with_timeout(&mut self.cx, peer);
+        }
     }
 
     fn on_dial_failed(&mut self, peer: NodeId, why: DialFailure) {
         self.dialer.on_failed(&mut self.cx, &self.view, peer, &why);
         if !self.cx.is_connected(&peer) {
+            deadlines::end_connecting(&mut self.view, &peer);
             self.detector.on_dial_failed(&mut self.cx, &self.view, peer, &why);
             self.apply_effects();
         }
@@ -366,7 +408,7 @@ impl Membership {
 
     /// Handles any frame from a peer as a sign of life.
     fn on_frame(&mut self, peer: NodeId) {
-        self.detector.on_frame(&mut self.cx, &self.view, peer);
+        self.detector.on_frame(&mut self.cx, peer);
         self.apply_effects();
         self.on_alive(peer);
         self.reach.on_frame(&mut self.cx, &self.view, peer);
@@ -440,7 +482,8 @@ impl Membership {
     fn on_ping(&mut self, from: NodeId, ping: Ping) {
         let is_outdated = self.on_belief(from, ping.belief);
         self.merge_updates(from, ping.updates);
-        let next_ms = (ping.purpose == Purpose::Observe).then(|| self.detector.next_ping_ms(&self.cx, from));
+        let next_ms =
+            (ping.purpose == Purpose::Observe).then(|| self.detector.next_ping_ms(&mut self.cx, from));
         let mut updates = Vec::new();
         if is_outdated {
             updates.extend(self.local.piggyback_record(&mut self.cx, &self.view, from, PIGGYBACK_BYTES_MAX));
@@ -585,7 +628,16 @@ impl Membership {
 
     /// Whether a member is alive, and not suspected.
     pub fn is_alive(&self, id: &NodeId) -> bool {
-        self.view.is_online(id) && self.view.state(id) == Some(State::Alive)
+        self.view.get(id).is_some_and(|entry| entry.last_state() == MemberState::Alive)
+    }
+
+    pub fn state(&self, id: &NodeId) -> Option<MemberState> {
+        self.view.get(id).map(Entry::member_state)
+    }
+
+    /// Whether any member is [connecting](MemberState::Connecting).
+    pub fn is_connecting(&self) -> bool {
+        self.cx.is_timer_set(Timer::Connecting) && self.view.iter().any(|(_, entry)| entry.is_connecting())
     }
 
     /// Whether the view has all members, except for those that have joined since the last contact. False for a newcomer

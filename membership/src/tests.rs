@@ -13,3 +13,4 @@ mod nat;
 pub(crate) mod network;
 mod reach;
 mod scale;
+mod sleep;

@@ -8,6 +8,10 @@ use chinwag_base::{Moment, NodeId};
 pub(crate) enum Timer {
     /// Send the regular ping to this subject.
     Ping(NodeId),
+    /// No observer has pinged this node for a while.
+    Unobserved,
+    /// The dial of this subject or connecting member has had the time that a live member needs.
+    SlowDial(NodeId),
     /// The oldest unanswered ping to this peer times out.
     PingTimeout(NodeId),
     /// Start the next round of the investigation of this subject.
@@ -16,8 +20,12 @@ pub(crate) enum Timer {
     PhiThreshold(NodeId),
     /// Dial the indirect probers for this subject that aren't connected.
     DialProbers(NodeId),
-    /// Probe a member that others suspect, shortly before their verdict is due.
+    /// Probe a member that others suspect, around the time when their verdict is due.
     CheckSuspect(NodeId),
+    /// This suspect may have been silent for so long that requests stop waiting for it.
+    Silent(NodeId),
+    /// The first dials after a start or a sleep have had their time.
+    Connecting,
     /// An indirect probe of this subject, on behalf of a peer, times out.
     IndirectProbeTimeout(NodeId),
     /// A planned dial is due, or a running one times out.

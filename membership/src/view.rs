@@ -4,6 +4,7 @@
 //! through `merge` (other members), `local` (this node) and `access` (roles and removals), and `snapshots` stores it.
 
 pub(crate) mod access;
+pub(crate) mod deadlines;
 pub(crate) mod entry;
 pub(crate) mod local;
 pub(crate) mod member;
@@ -100,15 +101,31 @@ impl View {
         self.change_entry(id, |entries| entries.get_mut(id).map(|entry| entry.accuse(state, by, phi, now)));
     }
 
-    /// Sets or clears the ungossiped mark that this node counts a member as down without a verdict. Returns whether it changed.
-    fn set_unverified(&mut self, id: &NodeId, unverified: Option<Unverified>, now: Moment) -> bool {
-        let differs = self.entries.get(id).is_some_and(|entry| entry.unverified() != unverified);
+    /// Sets or clears the state that isn't gossiped. Returns whether it changed.
+    fn set_unverified(
+        &mut self,
+        id: &NodeId,
+        state: Option<Unverified>,
+        silent: Duration,
+        now: Moment,
+    ) -> bool {
+        let differs = self.entries.get(id).is_some_and(|entry| entry.unverified() != state);
         if differs {
             self.change_entry(id, |entries| {
-                entries.get_mut(id).map(|entry| entry.set_unverified(unverified, now))
+                entries.get_mut(id).map(|entry| entry.set_unverified(state, silent, now))
             });
         }
         differs
+    }
+
+    /// Changes a flag of an entry on which neither the digest nor the rings depend.
+    fn set_flag(&mut self, id: &NodeId, set: impl FnOnce(&mut Entry)) {
+        let Some(entry) = self.entries.get_mut(id) else { return };
+        let before = (entry.member_state(), entry.is_silent());
+        set(entry);
+        if before != (entry.member_state(), entry.is_silent()) {
+            self.changed.insert(*id);
+        }
     }
 
     /// Marks the view as having all members. Returns whether the view was partial before.

@@ -164,7 +164,7 @@ impl Leave {
         let error = if is_done {
             None
         } else if membership.eviction().is_some()
-            || !membership.alive_peers().any(|peer| can_take_over(&peer))
+            || !membership.is_connecting() && !membership.alive_peers().any(|peer| can_take_over(&peer))
         {
             Some(LeaveError::NoSuccessor(lost))
         } else if self.deadline().is_some_and(|deadline| deadline <= now) {

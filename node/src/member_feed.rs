@@ -3,21 +3,11 @@
 use chinwag_base::{Core, Moment, NodeId};
 use chinwag_dht::Dht;
 use chinwag_gossip::Gossip;
-use chinwag_membership::{Member, Membership, State};
+use chinwag_membership::{Member, Membership};
 use std::collections::BTreeSet;
-use std::time::Duration;
-
-/// Time after a start for which the DHT waits for stored members. It is long enough to connect to online members, and
-/// shorter than a client's timeout, so that a laptop that starts alone serves its records.
-const DHT_GRACE: Duration = Duration::from_secs(3);
 
 #[derive(Debug)]
 pub(crate) struct MemberFeed {
-    /// Until this time, stored members that haven't been heard from count as alive for gossip, so that `--wait all` right
-    /// after a start doesn't mean this node alone.
-    gossip_grace: Option<Moment>,
-    /// Until this time, stored members that haven't been heard from count as owners in the DHT.
-    dht_grace: Option<Moment>,
     /// Whether the member list was complete when it was last passed on.
     knows_all_members: bool,
     /// Whether the mesh was partial when that was last passed on.
@@ -25,24 +15,8 @@ pub(crate) struct MemberFeed {
 }
 
 impl MemberFeed {
-    /// `silence_timeout` is the time after which the membership declares a silent member down without NACKs.
-    pub(crate) fn new(has_stored_members: bool, silence_timeout: Duration, now: Moment) -> Self {
-        MemberFeed {
-            gossip_grace: has_stored_members.then(|| now + silence_timeout),
-            dht_grace: has_stored_members.then(|| now + silence_timeout.min(DHT_GRACE)),
-            knows_all_members: true,
-            has_partial_mesh: false,
-        }
-    }
-
-    /// Ends the expired grace periods. Returns whether any period ended, in which case the caller must pass on all members again.
-    pub(crate) fn end_expired_grace(&mut self, now: Moment) -> bool {
-        let graces = [&mut self.gossip_grace, &mut self.dht_grace];
-        graces.into_iter().filter_map(|until| until.take_if(|until| *until <= now)).count() > 0
-    }
-
-    pub(crate) fn next_deadline(&self) -> Option<Moment> {
-        self.gossip_grace.into_iter().chain(self.dht_grace).min()
+    pub(crate) fn new() -> Self {
+        MemberFeed { knows_all_members: true, has_partial_mesh: false }
     }
 
     /// Passes the whole membership to gossip and DHT.
@@ -54,7 +28,7 @@ impl MemberFeed {
         dht: &mut Dht,
     ) {
         membership.take_changed();
-        let converted = membership.members(now).map(|member| self.convert(member));
+        let converted = membership.members(now).map(convert);
         let (members, owners): (Vec<_>, Vec<_>) = converted.unzip();
         self.knows_all_members = membership.knows_all_members();
         // Clear `MembersKnown` before passing the list and set it afterwards, so that no core treats a partial list as complete.
@@ -102,7 +76,7 @@ impl MemberFeed {
         }
         let (mut members, mut owners, mut gone) = (Vec::new(), Vec::new(), Vec::new());
         for id in changed {
-            match membership.member(now, &id).map(|member| self.convert(member)) {
+            match membership.member(now, &id).map(convert) {
                 Some((member, owner)) => {
                     members.push(member);
                     owners.push(owner);
@@ -118,17 +92,15 @@ impl MemberFeed {
             dht.handle(now, chinwag_dht::Input::RoundTrips(round_trips));
         }
     }
+}
 
-    /// Converts a membership record into the member types of gossip and of the DHT.
-    fn convert(&self, member: Member) -> (chinwag_gossip::Member, chinwag_dht::Member) {
-        let is_unheard = member.unverified && member.heard.is_none();
-        let [alive, is_owner] = [self.gossip_grace, self.dht_grace]
-            .map(|grace| member.state.is_online() || grace.is_some() && is_unheard);
-        let (suspect, stopped) = (member.state == State::Suspect, member.state == State::Stopped);
-        let Member { id: node, rtt, generation, role, .. } = member;
-        let owner = chinwag_dht::Member { node, alive: is_owner, suspect, role, rtt };
-        (chinwag_gossip::Member { node, alive, stopped, generation, role }, owner)
-    }
+/// Converts a member into the member types of gossip and of the DHT.
+fn convert(member: Member) -> (chinwag_gossip::Member, chinwag_dht::Member) {
+    let Member { id: node, state, is_silent, rtt, generation, role, .. } = member;
+    (
+        chinwag_gossip::Member { node, state, is_silent, generation, role },
+        chinwag_dht::Member { node, state, is_silent, role, rtt },
+    )
 }
 
 /// Passes on the nodes to which the access list gives, or gave, write access.

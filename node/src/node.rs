@@ -12,9 +12,10 @@ use chinwag_base::limits::BAD_FRAMES_MAX;
 use chinwag_base::{Core, Lane, Moment, NodeId, OverlayId, ReplicaId, Role, WallTime};
 use chinwag_crdt::{Signer, Verifier};
 use chinwag_dht::Dht;
-use chinwag_gossip::{Gossip, Message};
+use chinwag_gossip::{Gossip, Message, Wait};
 use chinwag_membership::Membership;
 use std::collections::{BTreeMap, VecDeque};
+use std::time::Duration;
 
 pub struct Node {
     membership: Membership,
@@ -24,6 +25,8 @@ pub struct Node {
     admitted: AdmittedPeers,
     pending_reads: PendingReads,
     feed: MemberFeed,
+    /// Since when a write may have waited for the online members.
+    awaited_since: Option<Moment>,
     pins: PinReview,
     /// Number of undecodable or forged frames from each peer since the peer connected.
     bad_frames: BTreeMap<NodeId, u32>,
@@ -44,6 +47,8 @@ struct WaitingPeer {
     compare: Option<Message>,
 }
 
+/// Time after which a member that keeps a write waiting is probed. The turn of its next observer may be seconds away.
+const AWAITED_PROBE_DELAY: Duration = Duration::from_millis(500);
 /// Mixed into gossip's random seed, so that gossip and membership don't draw the same jitter.
 const GOSSIP_SEED_MASK: u64 = 0x9e37_79b9_7f4a_7c15;
 
@@ -53,7 +58,6 @@ impl Node {
         let replica = ReplicaId { node: me.keypair.id(), generation: me.generation };
         let overlay = me.grant.overlay();
         let signer = Signer::new(me.keypair.clone(), overlay);
-        let feed = MemberFeed::new(!recovered.members.members.is_empty(), config.membership.silence_min, now);
         let mut node = Node {
             membership: Membership::new(config.membership, me, recovered.members, seed, now),
             gossip: Gossip::new(
@@ -70,7 +74,8 @@ impl Node {
             outputs: VecDeque::new(),
             admitted: AdmittedPeers::default(),
             pending_reads: PendingReads::default(),
-            feed,
+            feed: MemberFeed::new(),
+            awaited_since: None,
             pins: PinReview::default(),
             bad_frames: BTreeMap::new(),
             leave: None,
@@ -130,9 +135,7 @@ impl Core for Node {
                 self.gossip.handle(now, chinwag_gossip::Input::Tick);
                 self.dht.handle(now, chinwag_dht::Input::Tick);
                 self.outputs.extend(self.pending_reads.expire(now));
-                if self.feed.end_expired_grace(now) {
-                    self.pass_members(now);
-                }
+                self.probe_awaited_members(now);
             }
             Input::Frame { from, lane, bytes } => {
                 self.on_frame(now, from, lane, wire::decode(lane, &bytes).map_err(FrameError::from))
@@ -196,7 +199,12 @@ impl Core for Node {
                 self.dht.handle(now, chinwag_dht::Input::Cancel { request });
             }
             Input::Membership(input) => self.membership.handle(now, input),
-            Input::Gossip(input) => self.gossip.handle(now, input),
+            Input::Gossip(input) => {
+                if matches!(input, chinwag_gossip::Input::Write { wait: Wait::Online, .. }) {
+                    self.awaited_since.get_or_insert(now);
+                }
+                self.gossip.handle(now, input);
+            }
             Input::Dht(input) => self.dht.handle(now, input),
         }
         self.drain(now);
@@ -214,7 +222,7 @@ impl Core for Node {
             .chain([
                 self.leave.as_ref().and_then(Leave::deadline),
                 self.pending_reads.next_deadline(),
-                self.feed.next_deadline(),
+                self.awaited_since.map(|since| since + AWAITED_PROBE_DELAY),
             ])
             .flatten()
             .min()
@@ -237,6 +245,16 @@ impl Node {
     /// Counts the data that no other member is known to have. All local DHT records count until a leave has started.
     pub fn sole_copies(&self) -> SoleCopies {
         SoleCopies::of(&self.gossip, &self.dht)
+    }
+
+    fn probe_awaited_members(&mut self, now: Moment) {
+        let Some(since) = self.awaited_since.take_if(|since| *since + AWAITED_PROBE_DELAY <= now) else {
+            return;
+        };
+        for peer in self.gossip.awaited_members() {
+            self.membership.handle(now, chinwag_membership::Input::Awaited { peer, since });
+            self.awaited_since = Some(now);
+        }
     }
 
     fn set_leave(&mut self, now: Moment, leave: Option<Leave>) {

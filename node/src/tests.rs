@@ -6,16 +6,16 @@ use chinwag_base::codec::DecodeError;
 use chinwag_base::limits::BAD_FRAMES_MAX;
 use chinwag_base::limits::WAITS_MAX;
 use chinwag_base::{
-    Core, Generation, Grant, Keypair, Lane, Moment, NodeId, OverlayId, PROTOCOL_VERSION, RequestId, Role,
-    WallTime,
+    Core, Generation, Grant, Keypair, Lane, MemberState, Moment, NodeId, OverlayId, PROTOCOL_VERSION,
+    RequestId, Role, WallTime,
 };
 use chinwag_crdt::{Bundle, Dot, Entry, KeyContent, Op, Row, Signer, Verifier};
 use chinwag_dht::Input as Dht;
 use chinwag_gossip::Input as Gossip;
 use chinwag_gossip::Reply::Written;
 use chinwag_gossip::Wait;
+use chinwag_membership::DisconnectCause;
 use chinwag_membership::Input as Membership;
-use chinwag_membership::{DisconnectCause, State};
 use chinwag_world::{Due, Hosts, World as _};
 use proptest::prelude::*;
 use std::collections::{BTreeMap, BTreeSet};
@@ -286,7 +286,7 @@ fn a_write_reaches_both_of_two_connected_nodes() {
     for id in [a, b] {
         let members: Vec<_> = world.node(id).membership().members(world.now()).collect();
         assert_eq!(members.len(), 2);
-        assert!(members.iter().all(|m| m.state == State::Alive));
+        assert!(members.iter().all(|m| m.state == MemberState::Alive));
     }
     world.write(a, 1, set("k", "v"), Wait::All);
     assert!(world.replies.is_empty(), "all is more than one");
@@ -409,7 +409,7 @@ fn the_longest_probe_frames_fit_their_lane() {
     let version = Version {
         generation: Generation::new(u64::MAX),
         incarnation: chinwag_base::Incarnation::new(u64::MAX),
-        state: State::Down,
+        state: chinwag_membership::State::Down,
     };
     let digest = chinwag_base::Digest::of("test", b"");
     let id = Keypair::from_secret([1; 32]).id();
@@ -516,9 +516,12 @@ fn after_a_start_stored_members_count_as_online_until_they_could_have_answered()
     world.links.clear();
     world.join_as(2, Role::Member, Recovered { members, ..Recovered::default() });
     world.write(b, 1, set("k", "v"), Wait::Online);
-    world.run(Duration::from_secs(5));
+    world.run(Duration::from_millis(2_900));
     assert!(world.replies.is_empty(), "the other one may be on its way");
-    world.run(Duration::from_secs(30));
+    world.run(Duration::from_millis(200));
+    assert!(
+        matches!(&world.replies[&(b, RequestId(1))], Reply::Gossip(Written(Ok(w))) if w.met && w.lacking == [a])
+    );
     world.write(b, 2, set("k", "w"), Wait::Online);
     world.run(Duration::from_secs(1));
     assert!(
@@ -608,7 +611,7 @@ fn a_peer_sees_a_node_that_shuts_down_as_stopped() {
     let (mut world, a, b) = pair();
     world.input(a, Membership::Stop);
     world.run(Duration::from_millis(500));
-    assert_eq!(world.node(b).membership().member(world.now(), &a).unwrap().state, State::Stopped);
+    assert_eq!(world.node(b).membership().member(world.now(), &a).unwrap().state, MemberState::Stopped);
 }
 
 proptest! {

@@ -66,7 +66,7 @@ async fn killed_member_is_declared_down_and_restarts_with_acknowledged_writes() 
         })
         .await;
         assert!(output.out.starts_with("gamma is down, heard "), "{output:?}");
-        let doctor = env.run(&format!("-n {name} doctor")).await.exits(1);
+        let doctor = env.run(&format!("-n {name} doctor")).await.exits(0);
         assert!(
             doctor.out.contains("gamma is down\n")
                 && doctor.out.contains(&format!("try: chinwag -n {name} explain gamma")),

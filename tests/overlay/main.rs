@@ -56,6 +56,7 @@ mod service;
 mod service_clients;
 mod settings;
 mod shutdown;
+mod sleep;
 mod standalone;
 mod state;
 mod store;

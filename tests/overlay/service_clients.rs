@@ -190,17 +190,17 @@ async fn wait_for_listing(env: &TestEnv, text: &str) {
 
 #[tokio::test]
 #[ignore = "slow"]
-async fn of_two_members_a_failed_one_is_critical_before_it_is_declared_down() {
+async fn of_two_members_a_failed_one_is_critical() {
     let env = TestEnv::new();
     let [_ada, mut bob] = env.overlay(["ada", "bob"]).await;
     env.run("-n bob services add web --port 80").await.exits(0);
     wait_for_listing(&env, "passing").await;
     bob.pause();
-    wait_for_listing(&env, "bob is unreachable").await;
+    wait_for_listing(&env, "bob is down").await;
     bob.resume();
     wait_for_listing(&env, "passing").await;
     bob.kill_9();
-    wait_for_listing(&env, "bob refuses connections").await;
+    wait_for_listing(&env, "bob is down").await;
 }
 
 #[tokio::test]

@@ -21,7 +21,7 @@ impl Client {
     /// Writes a DHT cell.
     ///
     /// # Errors
-    /// `timeout` if too few owners stored the write in time (some may have); an error reply; or a transport error.
+    /// `timeout` if no owner confirmed the write in time (some may have it); an error reply; or a transport error.
     pub async fn dht_write(&self, request: &DhtWrite) -> Result<DhtWritten, Failure> {
         self.post(paths::DHT_WRITE, request, self.timeout_for(request.timeout_ms)).await
     }

@@ -40,7 +40,7 @@ pub(crate) struct MembersArgs {
     /// Exit with 0 if this member's name sorts first among the live members, else with 1
     ///
     /// This lets a cron job that is installed on every machine run on only one. It is not a lock: during a partition each side has
-    /// a first member, and a machine that is offline is its own first member and prints a warning.
+    /// a first member, and a machine that is offline is its own first member after half a minute, and prints a warning.
     #[arg(long, conflicts_with_all = ["state", "long"])]
     first: bool,
 }
@@ -48,11 +48,13 @@ pub(crate) struct MembersArgs {
 /// A member's state, as a value of `--state`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
 enum StateName {
+    /// This daemon has just started or woken up, and is dialling the member.
+    Connecting,
     /// The member answers pings.
     Alive,
     /// The member doesn't answer, and can still refute the suspicion.
     Suspect,
-    /// The member answers neither direct nor indirect probes.
+    /// The member has not answered for so long that it is probably gone.
     Down,
     /// The member's daemon was shut down. It is still a member.
     Stopped,
@@ -61,6 +63,7 @@ enum StateName {
 impl From<MemberState> for StateName {
     fn from(state: MemberState) -> Self {
         match state {
+            MemberState::Connecting => StateName::Connecting,
             MemberState::Alive => StateName::Alive,
             MemberState::Suspect => StateName::Suspect,
             MemberState::Down => StateName::Down,
@@ -93,6 +96,11 @@ impl MembersArgs {
             }
             members => members?,
         };
+        // A job that starts with a wake-up must not yield to a member that has been gone for long.
+        while self.first && members.members.iter().any(|member| member.state == MemberState::Connecting) {
+            tokio::time::sleep(std::time::Duration::from_millis(100)).await;
+            members = client.members().await?;
+        }
         members.members.retain(|member| self.is_selected(member));
         if self.first {
             return print_first_live_member(context, members);
@@ -122,8 +130,7 @@ impl MembersArgs {
         if members.members.is_empty() {
             return context.out.note("no member matches");
         }
-        let is_offline = members.problems.iter().any(|problem| problem.kind == "offline");
-        table::print_members(&mut context.out, &members.members, grants, self.long, is_offline)?;
+        table::print_members(&mut context.out, &members.members, grants, self.long)?;
         if !members.former.is_empty() {
             context.out.line("")?;
             table::print_former_members(&mut context.out, &members.former, grants)?;
@@ -185,9 +192,12 @@ fn warn_if_list_is_unreliable(context: &mut Context, members: &Members) -> std::
 }
 
 /// Implements `--first`: prints the live member whose name sorts first, and exits 0 if that is this daemon. A suspect counts as
-/// live, because it may still be running the job that `--first` guards.
+/// live, because it may still be running the job that `--first` guards, and so does a member for a while after a verdict that no
+/// other member has confirmed.
 fn print_first_live_member(context: &mut Context, mut members: Members) -> Result<Exit, Abort> {
-    members.members.retain(|member| matches!(member.state, MemberState::Alive | MemberState::Suspect));
+    const UNVERIFIED_MS_MIN: u64 = 30_000;
+    let may_run = |member: &Member| member.unverified && member.offline_ms < Some(UNVERIFIED_MS_MIN);
+    members.members.retain(|member| member.state.is_online() || may_run(member));
     members.members.sort_by(|a, b| (&a.name, a.id).cmp(&(&b.name, b.id)));
     members.members.truncate(1);
     let first = members.members.first();

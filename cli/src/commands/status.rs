@@ -65,8 +65,10 @@ fn lines(status: &Status, health: &str) -> Vec<String> {
     let counts = &status.members;
     let mut members =
         format!("members  {} alive · {} suspect · {} down", counts.alive, counts.suspect, counts.down);
-    if counts.stopped > 0 {
-        members += &format!(" · {} stopped", counts.stopped);
+    for (count, state) in [(counts.stopped, "stopped"), (counts.connecting, "connecting")] {
+        if count > 0 {
+            members += &format!(" · {count} {state}");
+        }
     }
     if let Some(phi) = &status.phi_highest {
         members +=

@@ -4,6 +4,7 @@ use crate::complete;
 use crate::context::Context;
 use crate::duration::{timeout, to_ms, ttl};
 use crate::exit::Abort;
+use crate::render::output::{Output, Tone};
 use crate::render::text;
 use crate::render::time::now_unix_ms;
 use crate::render::value::{key_path, quoted_value};
@@ -23,7 +24,8 @@ const LOOKUP_TIMEOUT: Duration = Duration::from_secs(3);
 pub(crate) struct WaitArgs {
     /// Wait until this many members have stored the write
     ///
-    /// `all` and `majority` count offline members too; `online` does not. If the wait is not met, the write still stands
+    /// `all` and `majority` count offline members too; `online` does not, and waits three seconds at most for a member that has
+    /// fallen silent. If the wait is not met, the write still stands
     /// and the exit code is 1.
     #[arg(long, value_name = "N|all|majority|online")]
     pub(crate) wait: Option<Wait>,
@@ -123,16 +125,19 @@ impl WaitArgs {
     pub(crate) async fn format_holders(&self, client: &Client, reply: &WriteReply) -> String {
         let took = human::duration_ms(reply.after_ms);
         if self.wait.is_some() || reply.holders > 1 || reply.of <= 1 {
-            return format!("on {} of {} after {took}", reply.holders, text::count(reply.of, "member"));
+            let holders = format!("on {} of {} after {took}", reply.holders, text::count(reply.of, "member"));
+            return match reply.met && !reply.lacking.is_empty() {
+                true => format!("{holders} ({})", format_members_by_state(&reply.lacking)),
+                false => holders,
+            };
         }
         // The reply came before any member could confirm, so its count would look like a fault.
-        let Ok(Members { members, problems, .. }) = client.members().await else {
+        let Ok(Members { members, .. }) = client.members().await else {
             return format!("saved here in {took}");
         };
-        let is_cut_off = !problems.is_empty();
         let others = members.into_iter().filter(|member| !member.is_self);
         let (online, offline): (Vec<_>, Vec<_>) =
-            others.partition(|member| is_answering(member) && !is_cut_off);
+            others.partition(|member| matches!(member.state, MemberState::Connecting | MemberState::Alive));
         let names = |members: Vec<Member>| members.into_iter().map(|member| member.name).collect::<Vec<_>>();
         format!("saved here in {took}{}", format_recipients(&names(online), &names(offline)))
     }
@@ -219,6 +224,15 @@ pub(crate) async fn run_one(
     Ok(Exit::Yes)
 }
 
+/// Warns that an answer was given without these members.
+pub(crate) fn warn_of_silent_members(out: &mut Output, silent: &[String]) -> std::io::Result<()> {
+    if silent.is_empty() {
+        return Ok(());
+    }
+    let sign = out.paint_message(Tone::Warning, "!");
+    out.note(&format!("{sign} {} did not answer", text::names(silent)))
+}
+
 /// Adds `hint` to a `no_such_key` error, unless the daemon has already suggested a similar key.
 pub(crate) fn with_key_hint(failure: Failure, hint: &str) -> Failure {
     match failure.kind {
@@ -260,14 +274,6 @@ fn format_members_by_state(lacking: &[ReachMember]) -> String {
         format!("{}{more} {state}", named.join(", "))
     };
     groups.into_iter().rev().map(group).collect::<Vec<_>>().join("; ")
-}
-
-/// Whether a member is alive and has not fallen silent. A machine that is cut off suspects no member for several seconds.
-fn is_answering(member: &Member) -> bool {
-    const SILENCE_MS_MIN: u64 = 2_500;
-    const PHI_MIN: f64 = 2.0;
-    let is_silent = member.heard_ms >= Some(SILENCE_MS_MIN) && member.phi >= Some(PHI_MIN);
-    member.state == MemberState::Alive && !is_silent
 }
 
 /// Formats which members get a write now, and which later: `, sending to cleo; bob is offline and will get it later`.

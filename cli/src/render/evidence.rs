@@ -22,15 +22,8 @@ pub(crate) fn conclusion(explained: &Explanation) -> String {
             let last = last.unwrap_or_default();
             format!("This machine seems to be offline, so it is not known whether {name} runs{last}.")
         }
-        MemberState::Alive
-            if !has_recovered(evidence) && cause(latest_incident(evidence)) == SilenceCause::NoDaemon =>
-        {
-            format!(
-                "{name} does not answer{heard}: its machine answers, but no daemon runs there (stopped or crashed). It is not declared down yet."
-            )
-        }
-        MemberState::Alive if member.phi.is_some_and(|phi| phi >= *phi_down) => {
-            format!("{name} does not answer{heard}; it is not declared down yet.")
+        MemberState::Connecting => {
+            format!("This daemon has just started or woken up, and is dialling {name}.")
         }
         MemberState::Alive => format!("{name} is alive{heard}.{phi}"),
         MemberState::Suspect => suspicion(member).unwrap_or_default() + &phi,
@@ -67,11 +60,6 @@ pub(crate) fn latest_incident(evidence: &[EvidenceEntry]) -> &[EvidenceEntry] {
 
 fn is_recovery(entry: &EvidenceEntry) -> bool {
     matches!(entry.what, EvidenceKind::Answered | EvidenceKind::Alive { .. } | EvidenceKind::ReportedAlive)
-}
-
-/// Whether the member has answered since its last outage.
-fn has_recovered(evidence: &[EvidenceEntry]) -> bool {
-    evidence.last().is_none_or(is_recovery)
 }
 
 /// The likely cause of a member's silence.
@@ -146,11 +134,11 @@ pub(crate) fn describe_evidence(what: &EvidenceKind) -> String {
         EvidenceKind::Accused { by, phi, .. } => format!("declared down by {} (φ {phi:.1})", printable(by)),
         EvidenceKind::SilenceTimeout { silent_ms } => {
             let silent = human::duration_ms(*silent_ms as f64);
-            format!("declared down after {silent} of silence, because too few other members can check")
+            format!("declared down after {silent} of silence, which too few other members could check")
         }
         EvidenceKind::LocalStall => "this daemon did not run for a while, so earlier evidence does not count".into(),
         EvidenceKind::Offline => {
-            "no member answered this daemon, as if this machine was offline, so earlier evidence does not count"
+            "no member answered this daemon, as if this machine was offline, so earlier evidence is not passed on"
                 .into()
         }
         EvidenceKind::Answered => "answered".into(),

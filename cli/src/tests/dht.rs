@@ -4,6 +4,7 @@ use super::*;
 
 fn dht_write_reply(key: &str) -> DhtWritten {
     DhtWritten {
+        silent: Vec::new(),
         key: key.into(),
         changed: true,
         holders: 2,

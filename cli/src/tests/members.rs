@@ -113,9 +113,9 @@ async fn members_show_the_connected_address_and_remote_problems() {
     };
     let env = daemon_with(members, Vec::new());
     let out = "\
-NAME    STATE    LAST SEEN  BEHIND  ADDRESS           φ  RTT  HEALTH
-beta *  alive            –       –  127.0.0.1:7171    –    –
-cy      unknown          –       –  192.168.1.5:7171  –    –  disk full
+NAME    STATE  LAST SEEN  BEHIND  ADDRESS           φ  RTT  HEALTH
+beta *  alive          –       –  127.0.0.1:7171    –    –
+cy      alive          –       –  192.168.1.5:7171  –    –  disk full
 ";
     assert_eq!(env.chinwag(&["members"]).await, output(0, out, &format!("! {offline}\n")));
 }
@@ -180,6 +180,22 @@ async fn members_with_the_first_flag_exits_with_0_only_on_the_live_member_whose_
     let warning = "! this machine seems to be offline\n";
     assert_eq!(env.chinwag(&["members", "--first"]).await, output(0, "beta\n", warning));
     assert_eq!(env.chinwag(&["members", "--first", "--tag", "role=db"]).await, output(1, "", warning));
+}
+
+#[tokio::test]
+async fn members_with_the_first_flag_trusts_an_unverified_verdict_only_after_half_a_minute() {
+    for (state, unverified, offline_ms, code) in [
+        (MemberState::Down, true, 29_000, 1),
+        (MemberState::Down, true, 30_000, 0),
+        (MemberState::Down, false, 1_000, 0),
+    ] {
+        let alpha = Member { unverified, offline_ms: Some(offline_ms), ..member("alpha", state) };
+        let members = vec![member("beta", MemberState::Alive), alpha];
+        let env =
+            daemon_with(Members { former: vec![], members, problems: vec![], probe_loss: None }, Vec::new());
+        let first = ["beta\n", "alpha\n"][code as usize];
+        assert_eq!(env.chinwag(&["members", "--first"]).await, output(code, first, ""));
+    }
 }
 
 #[tokio::test]
@@ -252,12 +268,11 @@ async fn an_explanation_begins_with_its_conclusion() {
             "cy is down, heard 2.1 s ago: nothing answers at its address (switched off, asleep, without network, or its daemon hangs).",
         ),
         (
-            silent.clone(),
+            silent,
             vec![offline],
             "timed_out",
             "This machine seems to be offline, so it is not known whether cy runs; it was last heard 15.1 s ago.",
         ),
-        (silent, vec![], "timed_out", "cy does not answer, heard 15.1 s ago; it is not declared down yet."),
         (
             member("cy", MemberState::Stopped),
             vec![],

@@ -227,6 +227,7 @@ impl Model {
         let phi = member.phi.unwrap_or_default();
         let recorded = row.map(|row| self.timeline.health(Some(row), self.end()));
         match member.state {
+            MemberState::Connecting => MemberHealth::BLANK,
             MemberState::Suspect => MemberHealth::suspect(phi),
             MemberState::Down => MemberHealth::DOWN,
             MemberState::Stopped => MemberHealth::STOPPED,

@@ -175,7 +175,7 @@ async fn read_code(stream: &mut (impl AsyncRead + Unpin)) -> RCODE {
 
 #[tokio::test]
 async fn a_connection_beyond_the_limit_waits_for_a_free_slot_while_udp_is_served() {
-    let server = DnsServer::bind("0".parse().unwrap()).await.unwrap();
+    let server = DnsServer::bind("127.0.0.1:0".parse().unwrap()).await.unwrap();
     let address = server.sockets.address;
     assert!(DnsServer::bind(address.to_string().parse().unwrap()).await.is_err());
     let started = tokio::time::Instant::now();

@@ -12,8 +12,7 @@ use crate::ops::members::{OFFLINE_PROBLEM, isolation_problem};
 use crate::ops::status::NodeStats;
 use chinwag_api::status::CONFLICTS_COUNTED_MAX;
 use chinwag_api::{Failure, Finding};
-use chinwag_base::{Address, NodeId, tag};
-use chinwag_membership as membership;
+use chinwag_base::{Address, MemberState, NodeId, tag};
 use chinwag_os::{clock, lock};
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -94,6 +93,7 @@ async fn examine_node(state: &State) -> Result<Vec<Finding>, Failure> {
             .push(Finding::unknown("listen", "it belongs to no overlay, so it does not listen for members"));
         return Ok(findings);
     }
+    crate::ops::members::wait_for_first_dials(&engine).await?;
     let external_addresses = engine.external_addresses();
     let query = engine.query(|node, reporter, now| {
         let me = node.membership().me();
@@ -101,8 +101,8 @@ async fn examine_node(state: &State) -> Result<Vec<Finding>, Failure> {
         let peers = peers.map(|mut m| Peer {
             id: m.id,
             name: reporter.name(&m.id),
-            is_down: m.state == membership::State::Down,
-            is_stopped: m.state == membership::State::Stopped,
+            is_down: m.state == MemberState::Down,
+            is_stopped: m.state == MemberState::Stopped,
             health: m.tags.remove(tag::HEALTH).filter(|_| m.state.is_online()),
             addresses: m.addresses,
         });

@@ -30,11 +30,13 @@ use chinwag_os::{Progress, lock};
 use disks::DiskEvent;
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 use tokio::sync::{mpsc, oneshot};
 
 /// The shortest pause that counts as a stall: well above a scheduler's delay, well below a probe's timeout.
 const STALL_MIN: Duration = Duration::from_millis(100);
+/// The shortest suspend that is recognised: well above the delay between the readings of two clocks.
+const SUSPEND_MIN: Duration = Duration::from_secs(1);
 /// The maximum number of frames, and of commands, that one turn of the driver's loop handles.
 const BATCH_MAX: usize = 256;
 /// The time slice in each loop iteration for gossip and bulk frames, so that a flood hardly delays clients and commits. Probes
@@ -91,6 +93,7 @@ pub(super) async fn run(parts: DriverResources) -> StopReason {
         clients,
         last_request,
         was_stalled,
+        clocks: (clock::now(), Instant::now()),
         frames_ended,
         exit,
     };
@@ -115,6 +118,8 @@ struct Driver {
     last_request: u64,
     /// Whether this process has stalled since the last batch of frames.
     was_stalled: bool,
+    /// Readings at the last stall of a clock that counts suspends, and of one that doesn't.
+    clocks: (Moment, Instant),
     /// The end of the last batch of frames.
     frames_ended: Moment,
     exit: PendingStopReasons,
@@ -191,7 +196,12 @@ impl Driver {
             self.handle_results_and_commands();
             let now = clock::now();
             if self.node.next_deadline().is_some_and(|deadline| deadline <= now) {
+                let was_connecting = self.node.membership().is_connecting();
                 self.handle(now, Input::Tick);
+                // No event reports that the first dials have had their time.
+                if was_connecting {
+                    self.services.invalidate_catalog();
+                }
             }
             self.connections.update_routing(self.node.membership());
             self.reporter.track_replication(clock::wall, self.node.gossip());
@@ -215,22 +225,12 @@ impl Driver {
         self.update_gauges(now);
         self.recorder.sample(now, clock::wall(), &self.node);
         self.reporter.check_records(now, clock::wall(), &self.node);
-        self.check_silence(now);
         self.cancel_abandoned_requests(now);
         self.advertise_addresses(now);
         // A member's addresses can change without an event.
         self.connections.mark_contacts_stale();
         self.connections.update_routing(self.node.membership());
         self.disks.store_if_due(now, &mut self.node).await;
-    }
-
-    fn check_silence(&mut self, now: Moment) {
-        self.reporter.check_silence(now, clock::wall(), &self.node);
-        let unreachable = self.reporter.unreachable();
-        let previous = std::mem::replace(&mut lock(&self.gauges).unreachable, unreachable.clone());
-        if previous != unreachable {
-            self.services.invalidate_catalog();
-        }
     }
 
     fn update_gauges(&mut self, now: Moment) {
@@ -269,7 +269,14 @@ impl Driver {
     fn report_stall(&mut self, lasted: Duration) {
         if lasted >= STALL_MIN {
             self.was_stalled = true;
-            self.handle(clock::now(), Membership::Stalled { lasted });
+            // `Instant` stops during a suspend on Linux and macOS. On Windows only the length of a pause shows a sleep.
+            let (now, awake) = (clock::now(), Instant::now());
+            let (then, awake_then) = std::mem::replace(&mut self.clocks, (now, awake));
+            let is_suspend = now.since(then).saturating_sub(awake - awake_then) >= SUSPEND_MIN;
+            self.handle(
+                now,
+                if is_suspend { Membership::Suspended { lasted } } else { Membership::Stalled { lasted } },
+            );
         }
     }
 

@@ -27,8 +27,6 @@ pub(crate) struct Gauges {
     pub(crate) rates: Option<[f64; 3]>,
     /// The route and address of each peer's connection.
     pub(crate) connections: BTreeMap<NodeId, Path>,
-    /// See [`Reporter::unreachable`](crate::events::Reporter::unreachable).
-    pub(crate) unreachable: BTreeSet<NodeId>,
     /// Anti-entropy exchanges that timed out since the last complete one, by peer. Bounded by the number of members.
     pub(crate) stuck_exchanges: BTreeMap<NodeId, u32>,
     /// The connected members with which sync makes no progress: each member's name, and the time since the last progress.

@@ -11,10 +11,10 @@ mod schedule;
 use crate::events::EventSink;
 use crate::events::LogEvent;
 use chinwag_api::event::Level;
-use chinwag_base::{MemberHealth, Moment, NodeId, WallTime};
+use chinwag_base::{MemberHealth, MemberState, Moment, NodeId, WallTime};
 use chinwag_crdt::{ChangeKind, Clock};
 use chinwag_gossip::Event as Gossip;
-use chinwag_membership::{Event as Membership, Liveness, State};
+use chinwag_membership::{Event as Membership, Liveness};
 use chinwag_node::{Event, Node};
 use chinwag_os::clock;
 use chinwag_os::lock;
@@ -164,9 +164,7 @@ impl Recorder {
         let samples = node.membership().liveness(now).map(|member| Sample {
             id: member.id,
             mark: match member.state {
-                State::Alive if member.id == me => own,
-                // This process has only just started, so a member loaded from disk has had no time to answer.
-                State::Down if member.remembered && is_new => MemberHealth::BLANK,
+                MemberState::Alive if member.id == me => own,
                 _ => health_mark(&member, missing.get(&member.id).copied().flatten(), is_new),
             },
             connected: member.connected,
@@ -183,11 +181,12 @@ fn health_mark(member: &Liveness, missing: Option<u64>, is_new: bool) -> MemberH
         !is_new && member.observed && (member.phi >= SILENT_PHI || is_long && member.phi >= UNUSUAL_PHI)
     };
     match member.state {
-        State::Stopped => MemberHealth::STOPPED,
-        State::Down => MemberHealth::DOWN,
-        State::Suspect => MemberHealth::suspect(member.phi),
-        State::Alive if is_silent() => MemberHealth::silent(member.phi),
-        State::Alive => missing.map_or(MemberHealth::INDIRECT, MemberHealth::behind),
+        MemberState::Connecting => MemberHealth::BLANK,
+        MemberState::Stopped => MemberHealth::STOPPED,
+        MemberState::Down => MemberHealth::DOWN,
+        MemberState::Suspect => MemberHealth::suspect(member.phi),
+        MemberState::Alive if is_silent() => MemberHealth::silent(member.phi),
+        MemberState::Alive => missing.map_or(MemberHealth::INDIRECT, MemberHealth::behind),
     }
 }
 
@@ -200,8 +199,7 @@ mod tests {
     fn a_member_is_marked_silent_only_if_its_phi_is_high() {
         let member = Liveness {
             id: NodeId::from_bytes([7; 32]),
-            state: State::Alive,
-            remembered: false,
+            state: MemberState::Alive,
             phi: 0.2,
             heard: Some(Duration::from_secs(6)),
             connected: true,
@@ -226,7 +224,7 @@ mod tests {
         assert_eq!(health_mark(&member, None, false), MemberHealth::INDIRECT);
         assert_eq!(health_mark(&member, Some(16), false), MemberHealth::behind(16));
         assert_eq!(
-            health_mark(&Liveness { state: State::Suspect, phi: 5.0, ..member }, Some(0), false),
+            health_mark(&Liveness { state: MemberState::Suspect, phi: 5.0, ..member }, Some(0), false),
             MemberHealth::suspect(5.0)
         );
     }

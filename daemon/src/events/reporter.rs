@@ -26,7 +26,6 @@ use chinwag_node::{Event, Node};
 use describe::{Describer, WRITE_APPLIED};
 use latest::LatestWrites;
 use records::RecordLog;
-use std::collections::BTreeSet;
 use writes::{WriteLog, author};
 
 /// Converts the node's events to log events and changes, and publishes them. Also stores the members' display names, and
@@ -118,9 +117,6 @@ impl Reporter {
                 self.events.emit_at(at, self.describe(event));
             }
             Event::Gossip(gossip) => {
-                if matches!(gossip, Gossip::CaughtUp { .. } | Gossip::Converged { .. }) {
-                    self.log_reachable_again(now, at, node);
-                }
                 let line = match gossip {
                     Gossip::Replaced { .. } => self.describe(event).with("file", file_name(at)),
                     Gossip::Converged { .. } => {
@@ -151,27 +147,10 @@ impl Reporter {
         }
     }
 
-    /// Logs members that have become unreachable but are not suspected yet, or are reachable again. Call this once a second.
-    pub(crate) fn check_silence(&mut self, now: Moment, at: WallTime, node: &Node) {
-        self.log_reachable_again(now, at, node);
-        let lines = self.absences.newly_unreachable(now, node.membership(), &self.names);
-        lines.into_iter().for_each(|line| self.events.emit_at(at, line));
-    }
-
     /// Logs the received files, and the conflicts of records and files. Call this once a second.
     pub(crate) fn check_records(&mut self, now: Moment, at: WallTime, node: &Node) {
         let lines = self.records.flush((now, at), node, &self.names);
         lines.into_iter().for_each(|line| self.writes.log((now, at), line));
-    }
-
-    /// The members that have been silent for long enough to be down, while no other member can confirm that.
-    pub(crate) fn unreachable(&self) -> BTreeSet<NodeId> {
-        self.absences.unreachable()
-    }
-
-    fn log_reachable_again(&mut self, now: Moment, at: WallTime, node: &Node) {
-        let lines = self.absences.reachable_again(now, node.membership(), &self.names);
-        lines.into_iter().for_each(|line| self.events.emit_at(at, line));
     }
 
     /// Logs the deferred lines that are due. Call it after the node's outputs, and at [`Reporter::next_deadline`].

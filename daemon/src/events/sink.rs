@@ -140,7 +140,7 @@ impl Inner {
             // Limited although it is no warning, because a peer decides how often it changes its tags.
             "member.tagged" => true,
             // Never limited: a partition affects many members at once, and `--on-member` must run for each.
-            "member.suspect" | "member.down" | "member.unreachable" => false,
+            "member.suspect" | "member.down" => false,
             _ => event.level() == Level::Warn,
         };
         if !is_limited {

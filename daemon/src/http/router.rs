@@ -192,7 +192,7 @@ async fn trace(daemon: Daemon, uri: Uri) -> ApiResult {
 }
 
 async fn list_services(daemon: Daemon) -> ApiResult {
-    let catalog = ops::catalog::current(&daemon).await?;
+    let catalog = ops::catalog::settled(&daemon).await?;
     Ok(offload(true, move || Json(Catalog::clone(&catalog)).into_response()).await?)
 }
 

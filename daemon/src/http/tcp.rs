@@ -82,7 +82,8 @@ async fn readiness(daemon: Daemon) -> Result<Response, ConsulError> {
 
 /// Lists the instances that have a port, in the format of Prometheus's `http_sd`. Critical ones stay, so that `up == 0` can fire.
 async fn prometheus_targets(daemon: Daemon) -> Result<Response, ConsulError> {
-    let catalog = consul::current_catalog(&daemon).await?;
+    consul::current_catalog(&daemon).await?;
+    let catalog = crate::ops::catalog::settled(&daemon).await?;
     let targets = catalog.instances.iter().filter(|instance| instance.service.port != 0).map(|instance| {
         json!({
             "targets": [SocketAddr::new(instance.address, instance.service.port)],

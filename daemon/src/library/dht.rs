@@ -40,7 +40,7 @@ impl<'a> Dht<'a> {
         self
     }
 
-    /// Waits this long for the owners of each record. The default is five seconds.
+    /// Waits this long for the owners of each record. The default is eight seconds.
     pub fn timeout(mut self, timeout: Duration) -> Self {
         self.options.timeout_ms = Some(to_ms(timeout));
         self
@@ -73,12 +73,13 @@ impl<'a> Dht<'a> {
         if reply.met {
             return Ok(reply.changed);
         }
-        Err(Error::new(
-            ErrorKind::WaitNotMet,
-            format!("saved, but on {} of {} owners", reply.holders, reply.owners),
-        )
-        .because(format!("offline: {}", reply.offline.join(", ")))
-        .because("the write is saved and keeps replicating, so don't repeat it"))
+        let message = format!("saved, but on {} of {} owners", reply.holders, reply.owners);
+        let members = [("offline", &reply.offline), ("silent", &reply.silent)];
+        let causes = members.iter().filter(|(_, names)| !names.is_empty());
+        let causes = causes.map(|(state, names)| format!("{state}: {}", names.join(", ")));
+        Err(causes
+            .fold(Error::new(ErrorKind::WaitNotMet, message), Error::because)
+            .because("the write is saved and keeps replicating, so don't repeat it"))
     }
 
     /// Reads a record; `None` if it doesn't exist.

@@ -5,7 +5,6 @@
 
 mod address;
 
-use super::members::member_state;
 use super::services::keys;
 use crate::engine::{Gauges, State};
 use crate::events::Reporter;
@@ -30,6 +29,26 @@ use tokio::sync::watch;
 pub(crate) async fn current(state: &State) -> Result<Arc<Catalog>, Failure> {
     state.overlay_engine().await?;
     state.services().catalog(derive(state)).await
+}
+
+/// Like [`current`], for an answer that lists instances.
+///
+/// # Errors
+/// Also `busy` while a member with services is connecting, and not known to have been online: its instances may work.
+pub(crate) async fn settled(state: &State) -> Result<Arc<Catalog>, Failure> {
+    let catalog = current(state).await?;
+    let is_unknown = |member: &&CatalogMember| {
+        member.state == MemberState::Connecting
+            && member.health.status == HealthStatus::Critical
+            && catalog.instances.iter().any(|instance| instance.member_id == member.id)
+    };
+    match catalog.members.iter().find(is_unknown) {
+        Some(member) => {
+            Err(Failure::new(Kind::Busy, format!("this daemon is still dialling {}", member.name))
+                .hint("try again in a moment"))
+        }
+        None => Ok(catalog),
+    }
 }
 
 /// Subscribes to possible changes of the catalog. Subscribe before calling [`current`], so that no change is missed.
@@ -108,7 +127,7 @@ fn publishers(node: &Node, reporter: &Reporter, now: Moment, gauges: &Gauges) ->
     let membership = node.membership();
     let own = &membership.record().statement().addresses;
     let publisher = |mut member: chinwag_membership::Member| {
-        let (id, name, state) = (member.id, reporter.name(&member.id), member_state(member.state));
+        let (id, name, state) = (member.id, reporter.name(&member.id), member.state);
         let is_self = id == membership.me();
         let address = if is_self {
             MemberAddress::of_self(own)
@@ -122,7 +141,7 @@ fn publishers(node: &Node, reporter: &Reporter, now: Moment, gauges: &Gauges) ->
         } else {
             keys::published_by(node.gossip().replica(), id)
         };
-        let health = member_check(&name, absence(state, member.refuses, gauges.unreachable.contains(&id)));
+        let health = member_check(&name, state, member.offline_for.is_none());
         let socket = address.socket();
         let member = CatalogMember {
             name,
@@ -166,25 +185,14 @@ impl Publisher {
     }
 }
 
-/// Why clients should avoid a member, if they should.
-///
-/// Without a third member to ask, the failure detector waits for half a minute, because its verdict has lasting effects. The catalog
-/// is only this daemon's view, and needn't wait: a client on this machine wouldn't reach the member either.
-fn absence(state: MemberState, refuses: bool, is_unreachable: bool) -> Option<&'static str> {
-    match state {
-        MemberState::Down => Some("is down"),
-        MemberState::Stopped => Some("is stopped"),
-        _ if refuses => Some("refuses connections"),
-        _ if is_unreachable => Some("is unreachable"),
-        MemberState::Alive | MemberState::Suspect => None,
-    }
-}
-
-/// The check `serfHealth`. Its id and name are Consul's, because clients look for them.
-fn member_check(name: &str, absence: Option<&str>) -> HealthCheck {
-    let status = if absence.is_some() { HealthStatus::Critical } else { HealthStatus::Passing };
-    // One output for alive and suspect, so that a refuted suspicion wakes no client.
-    let output = format!("{name} {}", absence.unwrap_or("is online"));
+/// The check `serfHealth`. Its id and name are Consul's, because clients look for them. A connecting member keeps its last
+/// known status.
+fn member_check(name: &str, state: MemberState, was_online: bool) -> HealthCheck {
+    // One output for all online states, so that a refuted suspicion wakes no client.
+    let (status, output) = match was_online {
+        true => (HealthStatus::Passing, format!("{name} is online")),
+        false => (HealthStatus::Critical, format!("{name} is {state}")),
+    };
     HealthCheck {
         id: "serfHealth".into(),
         name: "Serf Health Status".into(),

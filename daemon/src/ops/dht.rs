@@ -51,11 +51,10 @@ pub(crate) async fn write(state: &State, request: DhtWrite) -> Result<DhtWritten
     let owners = Owners::of(&engine, RecordKey::Cell(key.clone())).await?;
     let ask = RecordOp::Put { key, edit, expires, quorum: owners.quorum(request.wait)? };
     let replies = ask_routed(&engine, ask, routing).await?;
-    let (changed, holders) = match replies.outcome() {
-        Ok(Outcome::Stored { holders, .. }) => (true, holders),
-        Ok(_) => unreachable!("a put is stored"),
+    let (changed, holders, met) = match replies.stored() {
+        Ok((holders, has_quorum)) => (true, holders, has_quorum && owners.is_met(request.wait, holders)),
         // The key or element to remove is absent, and all members that may hold it were asked.
-        Err(failure) if failure.kind == Kind::NoSuchKey => (false, 0),
+        Err(failure) if failure.kind == Kind::NoSuchKey => (false, 0, true),
         Err(failure) => return Err(failure),
     };
     Ok(DhtWritten {
@@ -63,8 +62,9 @@ pub(crate) async fn write(state: &State, request: DhtWrite) -> Result<DhtWritten
         changed,
         holders: holders as u64,
         owners: owners.full_count(),
-        met: owners.can_meet(request.wait),
+        met,
         offline: owners.into_offline(),
+        silent: replies.silent,
         took_ms: replies.took_ms,
         expires_unix_ms: expires.map(WallTime::unix_ms),
         trace: if request.trace { replies.trace } else { Vec::new() },
@@ -99,6 +99,7 @@ pub(crate) async fn cell(state: &State, key: &str, query: DhtCellQuery) -> Resul
     Ok(DhtCell {
         key: key.to_string(),
         content,
+        silent: replies.silent,
         expires_unix_ms: expires.map(WallTime::unix_ms),
         took_ms: replies.took_ms,
         trace: if query.trace { replies.trace } else { Vec::new() },
@@ -177,11 +178,18 @@ pub(crate) async fn put_blob(state: &State, bytes: &[u8], query: DhtBlobQuery) -
     let owners = Owners::of(&engine, RecordKey::Blob(hash)).await?;
     let ask = RecordOp::PutBlob { bytes: blob, expires, quorum: owners.quorum_for_blob(query.wait)? };
     let replies = ask_routed(&engine, ask, routing).await?;
-    let Outcome::Stored { holders, .. } = replies.outcome()? else { unreachable!("a put is stored") };
+    let (holders, has_quorum) = replies.stored()?;
+    if !has_quorum || !owners.is_met(query.wait, holders) {
+        let message = format!("the blob {hash} is saved, but on {holders} of {} owners", owners.full_count());
+        return Err(
+            Failure::new(Kind::WaitNotMet, message).because("it keeps replicating, so don't repeat the put")
+        );
+    }
     Ok(DhtBlob {
         hash,
         holders: holders as u64,
         owners: owners.full_count(),
+        silent: replies.silent,
         took_ms: replies.took_ms,
         expires_unix_ms: expires.map(WallTime::unix_ms),
     })

@@ -1,11 +1,11 @@
 //! Explains a member's state with the failure detector's evidence.
 
 use super::member_name::resolve;
-use super::members::{describe, former_members, isolation_problem, member_state, peer_views};
+use super::members::{describe, former_members, isolation_problem, peer_views};
 use crate::engine::State;
 use crate::events::Reporter;
 use chinwag_api::{EvidenceEntry, EvidenceKind, Explanation, Failure, Kind, Member};
-use chinwag_base::{Moment, address};
+use chinwag_base::{MemberState, Moment, address};
 use chinwag_membership::{DialFailure, Evidence, LoggedEvidence, ProbeResult};
 use chinwag_node::Node;
 
@@ -70,7 +70,12 @@ fn describe_evidence(reporter: &Reporter, now: Moment, entry: &LoggedEvidence) -
         },
         Evidence::DownClaimed { by, phi } => EvidenceKind::ReportedDown { by: reporter.name(by), phi: *phi },
         Evidence::Accused { state: of, by, phi } => {
-            EvidenceKind::Accused { state: member_state(*of), by: reporter.name(by), phi: *phi }
+            let is_down = *of == chinwag_membership::State::Down;
+            EvidenceKind::Accused {
+                state: if is_down { MemberState::Down } else { MemberState::Suspect },
+                by: reporter.name(by),
+                phi: *phi,
+            }
         }
         Evidence::SilenceTimeout { silent } => {
             EvidenceKind::SilenceTimeout { silent_ms: silent.as_millis() as u64 }

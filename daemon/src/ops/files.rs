@@ -88,17 +88,22 @@ pub(crate) async fn remove(
     let engine = state.member_engine().await?;
     let name = parse_name(name)?;
     let plan = if query.purge { files::purge } else { files::remove };
-    let mut has_removed = false;
+    let (mut has_removed, mut lacking) = (false, Vec::new());
     loop {
         let wanted = name.clone();
         let planned = engine.query(move |node, reporter, _| {
             (plan(node.gossip().replica(), &wanted), offline_names(node, reporter))
         });
-        let (ops, offline) = planned.await?;
+        let (ops, mut offline) = planned.await?;
         if !ops.is_empty() {
-            commit(state, ops, Wait::Online, Some(NAME_TIMEOUT)).await?;
+            lacking = commit(state, ops, Wait::Online, Some(NAME_TIMEOUT)).await?.lacking;
             has_removed = true;
         } else if has_removed {
+            offline.extend(
+                super::write::summarize_members(state, lacking).await.into_iter().map(|member| member.name),
+            );
+            offline.sort();
+            offline.dedup();
             let until = (!query.purge).then(|| clock::wall().plus_ms(REMOVED_FILE_TTL_MS).unix_ms());
             return Ok(FileRemoved { name: name.into(), restorable_until_unix_ms: until, offline });
         } else {

@@ -1,12 +1,11 @@
 //! Lists the members and their states.
 
-use crate::engine::State;
+use crate::engine::{Engine, State};
 use crate::events::Reporter;
 use crate::net::transport::Path;
 use chinwag_api::human;
 use chinwag_api::{
-    Failure, FormerMember, Member, MemberState, Members, MembersQuery, Problem, ReachMember, RemovalReason,
-    Via,
+    Failure, FormerMember, Member, Members, MembersQuery, Problem, ReachMember, RemovalReason, Via,
 };
 use chinwag_base::{Address, Moment, NodeId, address, tag};
 use chinwag_gossip::PeerView;
@@ -34,6 +33,14 @@ pub(crate) async fn list(state: &State, query: MembersQuery) -> Result<Members, 
         Members { members, former, problems, probe_loss: Some(node.membership().loss()) }
     };
     Ok(engine.query(list).await?)
+}
+
+/// Waits until no member is connecting, which takes three seconds at most.
+pub(crate) async fn wait_for_first_dials(engine: &Engine) -> Result<(), Failure> {
+    while engine.query(|node, _, _| node.membership().is_connecting()).await? {
+        tokio::time::sleep(std::time::Duration::from_millis(20)).await;
+    }
+    Ok(())
 }
 
 /// Returns the replication state of each connected peer.
@@ -123,7 +130,7 @@ pub(super) fn describe(
         name: reporter.name(&m.id),
         id: m.id,
         is_self,
-        state: member_state(m.state),
+        state: m.state,
         unverified,
         offline_ms: m.offline_for.map(|time| time.as_millis() as u64),
         health,
@@ -163,16 +170,7 @@ fn display_address(announced: &[Address], connected: Option<Address>) -> Option<
 
 /// Returns a member's name, id and state.
 pub(super) fn summarize(reporter: &Reporter, member: &membership::Member) -> ReachMember {
-    ReachMember { name: reporter.name(&member.id), id: member.id, state: member_state(member.state) }
-}
-
-pub(super) const fn member_state(state: membership::State) -> MemberState {
-    match state {
-        membership::State::Alive => MemberState::Alive,
-        membership::State::Suspect => MemberState::Suspect,
-        membership::State::Down => MemberState::Down,
-        membership::State::Stopped => MemberState::Stopped,
-    }
+    ReachMember { name: reporter.name(&member.id), id: member.id, state: member.state }
 }
 
 #[cfg(test)]

@@ -4,7 +4,7 @@ use super::members::summarize;
 use crate::engine::{EngineError, State};
 use crate::events::Reporter;
 use chinwag_api::{Failure, Reach, ReachAnswer, ReachFailure, UnreachableMember};
-use chinwag_base::{Moment, NodeId};
+use chinwag_base::{MemberState, Moment, NodeId};
 use chinwag_membership::{self as membership, ReachReport};
 use chinwag_node::{Node, Reply};
 use std::collections::BTreeSet;
@@ -13,6 +13,7 @@ use std::time::Duration;
 /// Collects each member's report, and lists the members that sent none.
 pub(crate) async fn reach(state: &State) -> Result<Reach, Failure> {
     let engine = state.member_engine().await?;
+    super::members::wait_for_first_dials(&engine).await?;
     let input = |request| membership::Input::Reach { request };
     let Reply::Membership(membership::Reply::Reach(reached)) = engine.call(input).await? else {
         unreachable!("`Reach` is answered by `Reply::Reach`")
@@ -26,9 +27,10 @@ pub(crate) async fn reach(state: &State) -> Result<Reach, Failure> {
             let summary = summarize(reporter, &member);
             match member.state {
                 _ if reached.asked.contains(&member.id) => missing.push(summary),
-                membership::State::Down | membership::State::Stopped => down.push(summary),
+                MemberState::Connecting => missing.push(summary),
+                MemberState::Down | MemberState::Stopped => down.push(summary),
                 // The member came online after the request was sent.
-                membership::State::Alive | membership::State::Suspect => {}
+                MemberState::Alive | MemberState::Suspect => {}
             }
         }
         for members in [&mut missing, &mut down] {

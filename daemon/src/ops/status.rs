@@ -13,8 +13,7 @@ use chinwag_api::{
     Counts, DhtStatus, Failure, Gossip, Health, Phi, Problem, StateTransfer, Status, SyncCount, Version,
 };
 use chinwag_base::limits::STAGED_ENTRIES_MAX;
-use chinwag_base::{Digest, Moment, PROTOCOL_VERSION, PROTOCOL_VERSION_MIN};
-use chinwag_membership as membership;
+use chinwag_base::{Digest, MemberState, Moment, PROTOCOL_VERSION, PROTOCOL_VERSION_MIN};
 use chinwag_node::Node;
 
 /// Returns the versions of the program and of its wire protocol.
@@ -125,10 +124,11 @@ impl NodeStats {
         let mut phi_highest: Option<Phi> = None;
         for member in node.membership().members(now) {
             match member.state {
-                membership::State::Alive => members.alive += 1,
-                membership::State::Suspect => members.suspect += 1,
-                membership::State::Down => members.down += 1,
-                membership::State::Stopped => members.stopped += 1,
+                MemberState::Connecting => members.connecting += 1,
+                MemberState::Alive => members.alive += 1,
+                MemberState::Suspect => members.suspect += 1,
+                MemberState::Down => members.down += 1,
+                MemberState::Stopped => members.stopped += 1,
             }
             in_sync.of += 1;
             if member.id == me || !member.state.is_online() {

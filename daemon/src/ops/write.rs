@@ -125,7 +125,7 @@ async fn check_enough_members(engine: &Engine, wanted: usize) -> Result<(), Fail
 }
 
 /// Returns the members' names and states, sorted by name. The write is already durable, so an error yields an empty list.
-async fn summarize_members(state: &State, ids: Vec<NodeId>) -> Vec<ReachMember> {
+pub(super) async fn summarize_members(state: &State, ids: Vec<NodeId>) -> Vec<ReachMember> {
     if ids.is_empty() {
         return Vec::new();
     }

@@ -112,7 +112,7 @@ mod tests {
 
     #[test]
     fn the_status_line_shows_member_counts_or_problems() {
-        let counts = Counts { alive: 3, suspect: 1, down: 2, stopped: 9 };
+        let counts = Counts { connecting: 0, alive: 3, suspect: 1, down: 2, stopped: 9 };
         assert_eq!(
             status_line(Some("home"), &counts, &[]),
             "overlay home: 3 alive, 1 suspect, 2 down, 9 stopped"

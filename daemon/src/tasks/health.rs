@@ -20,7 +20,7 @@ pub(super) async fn check(state: Arc<State>) {
             check_files(&state, engine.credentials().is_some());
         }
         state.reported_problems().log_change(&state.problems().await, state.events());
-        clock::tick(CHECK_INTERVAL).await;
+        next_check().await;
     }
 }
 
@@ -28,10 +28,21 @@ pub(super) async fn check(state: Arc<State>) {
 pub(super) async fn update_tag(state: Arc<State>) {
     let mut current = None;
     loop {
-        clock::tick(CHECK_INTERVAL).await;
+        next_check().await;
         let tag = health_tag(&state.problems().await).or_else(|| is_clock_off(&state).then_some("clock_off"));
         if tag != current && state.set_health_tag(tag).await.is_ok() {
             current = tag;
+        }
+    }
+}
+
+/// Waits for the next check. One that comes late is skipped: after a pause of the process, every task seems stuck for a moment.
+async fn next_check() {
+    loop {
+        let due = clock::next_tick(clock::now(), CHECK_INTERVAL);
+        clock::Timer::new().until(due).await;
+        if clock::now().since(due) < CHECK_INTERVAL {
+            return;
         }
     }
 }

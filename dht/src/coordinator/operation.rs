@@ -12,7 +12,7 @@ use crate::message::Refusal;
 use crate::pins::Pins;
 use crate::record::{Content, Record, RecordKey, RecordKind};
 use chinwag_base::limits::{OWNERS_MAX, RECORD_OVERHEAD_BYTES};
-use chinwag_base::{Moment, NodeId, WallTime};
+use chinwag_base::{MemberState, Moment, NodeId, WallTime};
 use std::collections::BTreeSet;
 use std::time::Duration;
 
@@ -57,9 +57,8 @@ pub(super) struct Operation {
     /// The members of the ranking that have no room for blobs. The members after them may hold the blob in their place.
     full: BTreeSet<NodeId>,
     owners: usize,
-    quorum: usize,
-    /// Whether the quorum is the default, a majority of the owners that are online.
-    is_majority: bool,
+    /// The quorum that the client has chosen; `None` for a majority of the owners that are online.
+    chosen_quorum: Option<usize>,
     attempts: Attempts,
     /// When the operation is closed; set once its client was answered.
     close_at: Option<Moment>,
@@ -98,8 +97,7 @@ impl Operation {
             ranking,
             full,
             owners,
-            quorum: quorum.unwrap_or(owners / 2 + 1),
-            is_majority: quorum.is_none(),
+            chosen_quorum: quorum,
             attempts: Attempts::new(cx.now(), owners),
             close_at: None,
             bytes: RECORD_OVERHEAD_BYTES + work.bytes(0),
@@ -210,31 +208,43 @@ impl Operation {
 
 /// Quorums.
 impl Operation {
-    /// Lowers a default quorum to `majority`. Returns whether the quorum has changed.
-    pub(super) fn lower_quorum(&mut self, majority: usize) -> bool {
-        let is_higher = self.is_majority && !self.is_answered() && self.quorum > majority;
-        if is_higher {
-            self.quorum = majority;
+    /// The answers that are needed now: the chosen quorum or a majority, but none from a member that is offline or silent.
+    fn quorum(&self, members: &Members) -> usize {
+        let awaited = self.ranking.iter().filter(|node| members.is_awaited(node)).count().max(1);
+        match self.chosen_quorum {
+            Some(quorum) if matches!(self.work, RoundKind::Get { then: None, .. }) => quorum,
+            chosen => chosen.unwrap_or_else(|| self.majority(members)).min(awaited),
         }
-        is_higher
     }
 
-    /// Handles a member without room for the put: it doesn't count as a stand-in, nor towards a default quorum.
+    /// More than half of the owners that are online, and have room for a put.
+    fn majority(&self, members: &Members) -> usize {
+        let online = self.ranking.iter().filter(|node| members.can_own(node)).count();
+        let refusals = self.attempts.count(&AttemptStatus::Refused(Refusal::Full));
+        self.owners.min(online.saturating_sub(refusals)) / 2 + 1
+    }
+
+    /// Whether a member in this state has not received the request.
+    fn has_unreached(&self, members: &Members, state: MemberState) -> bool {
+        self.attempts.unreachable_members().any(|(_, node)| members.has_state(&node, state))
+    }
+
+    /// Handles a member without room for the put: it doesn't count as a stand-in.
     pub(super) fn skip_full_member(&mut self, index: usize) {
         self.full.insert(self.attempts.node(index));
-        let refusals = self.attempts.count(&AttemptStatus::Refused(Refusal::Full));
-        self.lower_quorum(self.ranking.len().saturating_sub(refusals) / 2 + 1);
     }
 
     /// Decides the next action from the answers so far.
-    pub(super) fn advance(&mut self, cx: &Context, writer: &mut CellWriter) -> NextAction {
+    pub(super) fn advance(&mut self, cx: &Context, members: &Members, writer: &mut CellWriter) -> NextAction {
         if self.is_answered() {
             return if self.attempts.expects_answers() { NextAction::Wait } else { NextAction::Close };
         }
         match &self.work {
-            RoundKind::Put { .. } => self.advance_put(cx, writer),
-            RoundKind::Get { key: RecordKey::Blob(_), found, .. } => self.advance_blob_get(found.clone()),
-            RoundKind::Get { .. } => self.advance_cell_get(cx, writer),
+            RoundKind::Put { .. } => self.advance_put(cx, members, writer),
+            RoundKind::Get { key: RecordKey::Blob(_), found, .. } => {
+                self.advance_blob_get(members, found.clone())
+            }
+            RoundKind::Get { .. } => self.advance_cell_get(cx, members, writer),
             // This node's own answer arrives before the other members are asked, so the find must keep waiting.
             RoundKind::Find { .. } if self.next_member().is_some() || self.attempts.expects_answers() => {
                 NextAction::Wait
@@ -243,9 +253,9 @@ impl Operation {
         }
     }
 
-    fn advance_put(&mut self, cx: &Context, writer: &mut CellWriter) -> NextAction {
+    fn advance_put(&mut self, cx: &Context, members: &Members, writer: &mut CellWriter) -> NextAction {
         let holders = self.attempts.count(&AttemptStatus::Stored);
-        if holders < self.quorum {
+        if holders < self.quorum(members) {
             return self.next_without_quorum();
         }
         let RoundKind::Put { record, retry, siblings } = &mut self.work else { return NextAction::Wait };
@@ -262,15 +272,18 @@ impl Operation {
         NextAction::Finish(Ok(Outcome::Stored { key, holders, owners: self.owners }))
     }
 
-    fn advance_cell_get(&mut self, cx: &Context, writer: &mut CellWriter) -> NextAction {
-        if self.attempts.votes() < self.quorum {
+    fn advance_cell_get(&mut self, cx: &Context, members: &Members, writer: &mut CellWriter) -> NextAction {
+        if self.attempts.votes() < self.quorum(members) {
             return self.next_without_quorum();
         }
+        // "Not found" is final only once all members that are on time or connecting have answered. A minority doesn't report it
+        // before the verdict about the others.
+        let is_minority = self.chosen_quorum.is_none() && self.attempts.votes() < self.majority(members);
+        let may_be_found = self.attempts.is_waiting() || self.has_unreached(members, MemberState::Connecting);
         let RoundKind::Get { key: RecordKey::Cell(key), then, found } = &mut self.work else {
             return NextAction::Wait;
         };
-        // "Not found" is final only once all members that are on time have answered.
-        if found.is_none() && self.attempts.is_waiting() {
+        if found.is_none() && (may_be_found || is_minority && then.is_none()) {
             return NextAction::Wait;
         }
         let cell = found.as_ref().and_then(|record| record.content.cell()).cloned().unwrap_or_default();
@@ -284,14 +297,17 @@ impl Operation {
         }
     }
 
-    fn advance_blob_get(&self, found: Option<Record>) -> NextAction {
+    fn advance_blob_get(&self, members: &Members, found: Option<Record>) -> NextAction {
         let answers = self.attempts.answers();
+        let has_unreached = |state| self.has_unreached(members, state);
         if found.is_some() {
             NextAction::Finish(Ok(Outcome::Found(found)))
         } else if self.attempts.is_waiting() {
             NextAction::Wait
         } else if self.next_member().is_some() {
             NextAction::AskAnother
+        } else if has_unreached(MemberState::Connecting) || has_unreached(MemberState::Suspect) {
+            NextAction::Wait
         } else if answers == self.attempts.asked_count() || answers > 0 && !self.attempts.expects_answers() {
             NextAction::Finish(Ok(Outcome::Found(None)))
         } else {
@@ -320,11 +336,11 @@ impl Operation {
     }
 
     /// The result at the deadline.
-    pub(super) fn timeout_result(&self) -> Result<Outcome, DhtError> {
+    pub(super) fn timeout_result(&self, members: &Members) -> Result<Outcome, DhtError> {
         let (answered, needed) = match &self.work {
             RoundKind::Find { .. } => return Ok(Outcome::Traced),
-            RoundKind::Put { .. } => (self.attempts.count(&AttemptStatus::Stored), self.quorum),
-            RoundKind::Get { key: RecordKey::Cell(_), .. } => (self.attempts.votes(), self.quorum),
+            RoundKind::Put { .. } => (self.attempts.count(&AttemptStatus::Stored), self.quorum(members)),
+            RoundKind::Get { key: RecordKey::Cell(_), .. } => (self.attempts.votes(), self.quorum(members)),
             RoundKind::Get { key: RecordKey::Blob(_), .. } => {
                 (self.attempts.answers(), self.attempts.asked_count())
             }

@@ -53,7 +53,6 @@ pub(super) struct Session {
     differing_blobs: BTreeSet<Id>,
     /// Whether the peer has refused a blob for lack of room.
     is_peer_full: bool,
-    began: Moment,
     has_refusals: bool,
     has_read_errors: bool,
 }
@@ -82,7 +81,6 @@ impl Session {
             last_progress: now,
             differing_blobs,
             is_peer_full: false,
-            began: now,
             has_refusals: false,
             has_read_errors: false,
         }

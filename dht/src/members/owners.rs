@@ -25,6 +25,7 @@ impl Members {
         }
         owners.extend(&online);
         owners.sort_by_cached_key(|node| id.distance(&Id::of_node(node)));
+        owners.dedup(); // A connecting member may be absent too.
         owners.truncate(k);
         for node in online.into_iter().take((k / 2).max(1)) {
             if !owners.contains(&node) {

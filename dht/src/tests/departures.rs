@@ -3,6 +3,7 @@
 use super::world::*;
 use crate::testing::node;
 use crate::{BlobHash, CellError, Config, DhtError, Edit, Outcome, RecordKey, RecordOp};
+use chinwag_base::MemberState;
 
 fn put_many(world: &mut World, n: u8, count: usize) -> Vec<String> {
     let keys: Vec<String> = (0..count).map(|n| format!("key/{n}")).collect();
@@ -25,6 +26,52 @@ fn one_of_two_members_reads_and_writes_while_the_other_is_stopped() {
     assert_eq!(world.get(1, "motto"), ["hello"]);
     let (reply, _) = world.put(1, "motto", "bye");
     assert!(matches!(reply.result, Ok(Outcome::Stored { holders: 1, owners: 1, .. })), "{reply:?}");
+}
+
+fn get_record(key: RecordKey) -> RecordOp {
+    RecordOp::Get { key, quorum: None }
+}
+
+#[test]
+fn a_silent_suspect_delays_only_the_reads_that_no_other_member_can_answer() {
+    let mut world = World::with_nodes(2);
+    world.put(1, "motto", "hello");
+    world.hang(2);
+    let cell = |key: &str| RecordKey::Cell(key.parse().unwrap());
+    let put = RecordOp::PutBlob { bytes: b"new"[..].into(), expires: None, quorum: None };
+    let [put, found] = [put, get_record(cell("motto"))].map(|op| world.submit(1, op));
+    let misses =
+        [cell("other"), RecordKey::Blob(BlobHash::of(b"other"))].map(|key| world.submit(1, get_record(key)));
+    world.set_state(1, 2, MemberState::Suspect, false);
+    world.run(ms(1_000));
+    assert_eq!(world.dht(1).open_requests(), 4);
+
+    world.set_state(1, 2, MemberState::Suspect, true);
+    assert!(matches!(world.take_reply(put).unwrap().result, Ok(Outcome::Stored { holders: 1, .. })));
+    assert!(matches!(world.take_reply(found).unwrap().result, Ok(Outcome::Found(Some(_)))));
+    world.run(ms(1_000));
+    assert_eq!(world.dht(1).open_requests(), 2);
+    assert_eq!(world.dht(1).owners_of(&cell("motto")).len(), 2, "no record moves");
+
+    world.stop(2);
+    for reply in misses.map(|request| world.take_reply(request).unwrap()) {
+        assert_eq!((reply.result, reply.unasked), (Ok(Outcome::Found(None)), vec![node(2)]));
+    }
+}
+
+#[test]
+fn a_read_that_finds_nothing_waits_for_a_connecting_member() {
+    for key in [RecordKey::Cell("other".parse().unwrap()), RecordKey::Blob(BlobHash::of(b"other"))] {
+        let mut world = World::with_nodes(3);
+        world.link(1, 3, false);
+        world.set_state(1, 3, MemberState::Connecting, false);
+        let request = world.submit(1, get_record(key));
+        world.run(ms(1_000));
+        assert!(world.take_reply(request).is_none());
+        world.link(1, 3, true);
+        world.run(ms(500));
+        assert_eq!(world.take_reply(request).unwrap().unasked, []);
+    }
 }
 
 #[test]

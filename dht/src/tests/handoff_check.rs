@@ -111,7 +111,8 @@ fn a_wait_lasts_until_the_holder_sees_the_returning_member() {
     let blob = put_blob(&mut world, 1, 0);
     world.restart(2);
     let show = |world: &mut World, alive| {
-        let member = Member { node: node(2), alive, suspect: false, role: Role::Member, rtt: None };
+        let state = if alive { chinwag_base::MemberState::Alive } else { chinwag_base::MemberState::Down };
+        let member = Member { node: node(2), state, is_silent: false, role: Role::Member, rtt: None };
         world.handle(0, Input::MembersChanged { members: vec![member], removed: Vec::new() });
     };
     show(&mut world, false);
@@ -184,7 +185,13 @@ fn a_wait_ends_despite_a_reader_a_leaving_member_and_a_member_without_storage() 
     world.measure_disk(5, ROOM);
     world.run(ms(2_000));
     let [cell, blob] = put_unnoticed(&mut world);
-    let reader = Member { node: node(4), alive: true, suspect: false, role: Role::Reader, rtt: None };
+    let reader = Member {
+        node: node(4),
+        state: chinwag_base::MemberState::Alive,
+        is_silent: false,
+        role: Role::Reader,
+        rtt: None,
+    };
     for host in 0..5 {
         world.handle(host, Input::MembersChanged { members: vec![reader.clone()], removed: Vec::new() });
     }

@@ -2,7 +2,7 @@
 
 use crate::testing::{NOW, change, node, put, replica, signer};
 use crate::*;
-use chinwag_base::{Core, Moment, Role, Value};
+use chinwag_base::{Core, MemberState, Moment, Role, Value};
 use chinwag_crdt::KeyContent;
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -17,7 +17,8 @@ fn role(node: u8) -> Role {
 /// Creates node 1's DHT, connected to member 2 and reader 3. Node 9 is unknown to it.
 fn owner() -> Dht {
     let mut dht = Dht::new(Config::default(), replica(1), signer(1).clone(), Vec::new(), 1, Moment::ZERO);
-    let member = |n| Member { node: node(n), alive: true, suspect: false, role: role(n), rtt: None };
+    let member =
+        |n| Member { node: node(n), state: MemberState::Alive, is_silent: false, role: role(n), rtt: None };
     for input in [
         Input::Wall(NOW),
         Input::Members { members: (1..=3).map(member).collect() },

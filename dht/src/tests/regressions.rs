@@ -4,7 +4,7 @@ use super::world::*;
 use crate::placement::Placement;
 use crate::testing::{self, NOW, node, replica, signer};
 use crate::*;
-use chinwag_base::{Core, Digest, Moment, NodeId, Role};
+use chinwag_base::{Core, Digest, MemberState, Moment, NodeId, Role};
 use std::collections::{BTreeMap, VecDeque};
 
 /// Builds a put of `text` that expires after `ttl_ms`.
@@ -276,7 +276,13 @@ fn a_non_owner_deletes_a_record_only_when_all_owners_have_its_latest_version() {
         delayed: Some(Vec::new()),
         has_dropped: false,
     };
-    let member = |n| Member { node: node(n), alive: true, suspect: false, role: Role::Member, rtt: None };
+    let member = |n| Member {
+        node: node(n),
+        state: MemberState::Alive,
+        is_silent: false,
+        role: Role::Member,
+        rtt: None,
+    };
     owners.feed(Moment::ZERO, Input::Members { members: (1..=9).map(member).collect() });
     (3..=9).for_each(|n| owners.feed(Moment::ZERO, Input::PeerUp { peer: node(n), role: Role::Member }));
     let mut at = Moment::ZERO + ms(1_000);

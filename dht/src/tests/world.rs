@@ -5,7 +5,7 @@ use crate::{Ages, IndexedContent, LoadId, Message, Record, RecordKey, Reply, Req
 use crate::{
     BatchId, Change, Config, Dht, Edit, Event, Id, IndexEntry, Input, Member, Outcome, Output, RecordOp,
 };
-use chinwag_base::{Blob, Generation, Key, Moment, NodeId, ReplicaId, Role, Value, WallTime};
+use chinwag_base::{Blob, Generation, Key, MemberState, Moment, NodeId, ReplicaId, Role, Value, WallTime};
 use chinwag_crdt::{KeyContent, Verifier};
 use chinwag_world::Hosts;
 pub(super) use chinwag_world::World as _;
@@ -163,12 +163,18 @@ impl World {
         }
     }
 
+    /// Changes the state in which node `n` sees node `of`.
+    pub(super) fn set_state(&mut self, n: u8, of: u8, state: MemberState, is_silent: bool) {
+        let members = vec![Member { node: node(of), state, is_silent, role: Role::Member, rtt: None }];
+        self.handle(host(n), Input::MembersChanged { members, removed: Vec::new() });
+    }
+
     fn broadcast_members(&mut self) {
         let rtt = Some(ONE_WAY_LATENCY * 2);
         let member = |n: &u8| Member {
             node: node(*n),
-            alive: !self.stopped.contains(n),
-            suspect: false,
+            state: if self.stopped.contains(n) { MemberState::Stopped } else { MemberState::Alive },
+            is_silent: false,
             role: Role::Member,
             rtt,
         };

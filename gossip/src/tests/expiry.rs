@@ -2,6 +2,7 @@
 
 use super::world::*;
 use chinwag_base::Generation;
+use chinwag_base::MemberState;
 use chinwag_crdt::{LeaseDuration, Op};
 use std::time::Duration;
 
@@ -137,7 +138,7 @@ fn an_ephemeral_value_is_hidden_while_its_writer_is_down() {
     assert!((0..3).all(|node| is_shown(&world, node)));
     let present = world.members();
     let mut down = present.clone();
-    down[2].alive = false;
+    down[2].state = MemberState::Down;
     for node in 0..2 {
         world.handle(node, crate::Input::Members { members: down.clone() });
     }
@@ -191,7 +192,7 @@ fn a_shutdown_ends_only_the_ephemeral_values_of_its_generation() {
     world.run(S);
     world.crash(2);
     let mut members = world.members();
-    members[2].stopped = true;
+    members[2].state = MemberState::Stopped;
     for (generation, left) in [(0, 2), (1, 0)] {
         members[2].generation = Generation::new(generation);
         for node in 0..2 {

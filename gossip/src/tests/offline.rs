@@ -2,6 +2,7 @@
 
 use super::world::*;
 use crate::{Convergence, Event, Input, Path, RequestId, TraceStatus, Wait};
+use chinwag_base::MemberState;
 use std::time::Duration;
 
 const MS: Duration = Duration::from_millis(1);
@@ -23,7 +24,11 @@ fn isolate(world: &mut World, isolated: usize) {
     for node in 0..world.nodes.len() {
         let mut members = world.members();
         for (other, member) in members.iter_mut().enumerate() {
-            member.alive = (other == isolated) == (node == isolated);
+            member.state = if (other == isolated) == (node == isolated) {
+                MemberState::Alive
+            } else {
+                MemberState::Down
+            };
         }
         world.handle(node, Input::Members { members });
     }
@@ -111,7 +116,27 @@ fn a_wait_without_a_timeout_ends_when_a_needed_member_goes_down_or_after_ten_sec
     world.run(S);
     assert_eq!(world.open_requests(), 2);
     world.crash(1);
-    assert!(requests.iter().all(|request| !world.written(*request).met));
+    let [all, online] = requests.map(|request| world.written(request));
+    assert_eq!((all.met, online.met, &online.lacking[..]), (false, true, &[id(1)][..]));
+}
+
+#[test]
+fn only_a_wait_for_the_online_members_ends_when_a_suspect_has_fallen_silent() {
+    let mut world = converged_world(2, 4);
+    world.cut(0, 1);
+    let requests = [Wait::Online, Wait::All].map(|wait| write(&mut world, wait, None));
+    let states =
+        [(MemberState::Connecting, false), (MemberState::Suspect, false), (MemberState::Suspect, true)];
+    for (state, is_silent) in states {
+        world.run(S);
+        assert_eq!(world.open_requests(), 2);
+        let mut members = world.members();
+        (members[1].state, members[1].is_silent) = (state, is_silent);
+        world.handle(0, Input::Members { members });
+    }
+    let online = world.written(requests[0]);
+    assert_eq!((online.met, online.holders, &online.lacking[..]), (true, 1, &[id(1)][..]));
+    assert_eq!(world.open_requests(), 1);
 }
 
 #[test]

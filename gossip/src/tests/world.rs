@@ -9,7 +9,9 @@ use crate::{
 };
 use chinwag_base::codec;
 use chinwag_base::limits::{BULK_FRAME_BYTES_MAX, ENTRY_BYTES_MAX, GOSSIP_QUEUE_FRAMES_MAX};
-use chinwag_base::{Digest, Generation, Keypair, Lane, Moment, NodeId, OverlayId, ReplicaId, Role, WallTime};
+use chinwag_base::{
+    Digest, Generation, Keypair, Lane, MemberState, Moment, NodeId, OverlayId, ReplicaId, Role, WallTime,
+};
 use chinwag_crdt::{Bundle, Checkpoint, Clock, Dot, Entry, KeyContent, Op, Replaced, Row, Signer};
 pub(super) use chinwag_world::World as _;
 use chinwag_world::{Due, Hosts};
@@ -294,7 +296,13 @@ impl World {
             let generation = Generation::new(self.nodes[n].generation);
             let role = if self.readers.contains(&n) { Role::Reader } else { Role::Member };
             let role = if self.admin == Some(n) { Role::Admin } else { role };
-            Member { node: id(n), alive: self.is_up(n), stopped: false, generation, role }
+            Member {
+                node: id(n),
+                state: if self.is_up(n) { MemberState::Alive } else { MemberState::Down },
+                is_silent: false,
+                generation,
+                role,
+            }
         };
         (0..self.nodes.len()).map(member).collect()
     }

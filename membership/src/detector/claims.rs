@@ -3,7 +3,8 @@
 //! A `Down` claim carries no proof. A node with a connection to the accused keeps the claim *pending* and investigates:
 //! it needs a failed probe of its own and as many NACKs as any verdict. Only the waiting time is skipped, because the
 //! claimant has already waited. To avoid a delay, a node connected to a suspect starts probing shortly before the
-//! verdict is due. One lying member can still:
+//! verdict is due. Any other node starts once the verdict is late: the suspect's observers may all be gone, or too few to
+//! confirm it. One lying member can still:
 //!
 //! - cause a suspicion that lasts until the refutation arrives, one or two round trips;
 //! - make unconnected nodes show a member as down, also until the refutation arrives;
@@ -20,6 +21,9 @@ use chinwag_base::NodeId;
 /// its reply.
 const CHECK_RTOS_BEFORE_VERDICT: u32 = 2;
 
+/// Periods after which a verdict is late, and between two checks of a member that stays suspect.
+pub(super) const LATE_VERDICT_PERIODS: u32 = 2;
+
 /// A claim that a member is down, kept until our own evidence confirms or contradicts the claim.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct PendingClaim {
@@ -32,17 +36,17 @@ pub(crate) fn can_check_claim(cx: &Context, view: &View, subject: &NodeId) -> bo
     cx.is_connected(subject) && view.is_online(subject) && !view.has_stopped()
 }
 
-/// Schedules the check of a connected suspect. The observers' verdict is due when the silence has grown from the
+/// Schedules the check of a suspect. The observers' verdict is due when the silence has grown from the
 /// suspicion threshold to the verdict threshold. Most stalls end earlier, so probing sooner would only add traffic from
 /// all peers at once.
 pub(super) fn schedule_check(cx: &mut Context, view: &View, subject: NodeId) {
-    if !can_check_claim(cx, view, &subject) {
-        return;
-    }
     let config = cx.config();
-    let mean = view.stall_mean(config, &subject);
-    let silence = |phi| estimate::time_to_phi(0.0, 1, phi, mean).unwrap_or(mean);
+    let silence = |phi| estimate::silence_at(phi, view.stall_mean(config, &subject));
     let verdict = silence(config.phi_down).saturating_sub(silence(config.phi_suspect));
-    let before = config.profile.rto_initial() * CHECK_RTOS_BEFORE_VERDICT;
-    cx.set_timer(Timer::CheckSuspect(subject), cx.now() + verdict.saturating_sub(before));
+    let delay = if can_check_claim(cx, view, &subject) {
+        verdict.saturating_sub(config.profile.rto_initial() * CHECK_RTOS_BEFORE_VERDICT)
+    } else {
+        verdict + cx.period() * LATE_VERDICT_PERIODS
+    };
+    cx.set_timer(Timer::CheckSuspect(subject), cx.now() + delay);
 }

@@ -5,7 +5,7 @@
 //!   probability that an arrival is later than now, given the arrival history.
 //! - Phi of an investigation, which decides: `max(0, -log10(p^n + S(t)))`. A live member may be silent because n probes
 //!   in a row failed, each with probability p, or because it stalls; S(t) is the probability of a stall longer than t.
-//!   Each prober measures p over its live peers; each member measures and advertises its own mean stall.
+//!   Each prober measures p over its live peers; each member advertises its own mean stall.
 
 use chinwag_base::{Moment, RttEstimator};
 use std::time::Duration;
@@ -18,11 +18,10 @@ pub(crate) const RTO_MAX: Duration = Duration::from_secs(2);
 /// detection.
 const LOSS_MIN: f64 = 0.01;
 const LOSS_MAX: f64 = 0.5;
-/// Upper bound for the advertised mean stall, so that a crash stays detectable.
-pub(crate) const STALL_MEAN_MAX: Duration = Duration::from_secs(2);
-const STALL_HALF_LIFE: Duration = Duration::from_secs(600);
-/// The advertised mean is the longest recorded stall divided by this ratio, so that such a stall alone reaches a phi of 3.5.
-const LONGEST_TO_MEAN_STALL_RATIO: u32 = 8;
+/// A member that stalls repeatedly advertises this multiple of the profile's mean stall, and no member gets more.
+pub(crate) const STALL_FACTOR_MAX: u32 = 3;
+/// Stalls are repeated if they end within this time of each other. The raised mean stall lasts as long after the last one.
+const STALL_MEMORY: Duration = Duration::from_secs(600);
 /// Upper bound for a displayed phi.
 const PHI_MAX: f64 = 99.9;
 
@@ -72,27 +71,29 @@ impl LossRate {
     }
 }
 
-/// The longest recent stall of this process. The recorded length decays over time.
+/// The recent stalls of this process. One stall says nothing about the next; a second shows a machine that swaps or is overloaded.
 #[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct Stalls {
-    longest: Duration,
-    at: Moment,
+    last: Option<Moment>,
+    repeated_until: Moment,
 }
 
 impl Stalls {
+    /// A stall that overlaps the last one is the same stall, measured again.
     pub(crate) fn record(&mut self, now: Moment, lasted: Duration) {
-        self.longest = self.longest(now).max(lasted);
-        self.at = now;
+        if self.last.replace(now).is_some_and(|last| (lasted..STALL_MEMORY).contains(&now.since(last))) {
+            self.repeated_until = now + STALL_MEMORY;
+        }
     }
 
-    fn longest(&self, now: Moment) -> Duration {
-        let half_lives = now.since(self.at).as_secs_f64() / STALL_HALF_LIFE.as_secs_f64();
-        self.longest.mul_f64(0.5f64.powf(half_lives))
+    /// Forgets a single stall, because a machine is often slow just before and after a sleep.
+    pub(crate) fn on_sleep(&mut self) {
+        self.last = None;
     }
 
     /// The mean stall to advertise.
     pub(crate) fn mean(&self, now: Moment, floor: Duration) -> Duration {
-        (self.longest(now) / LONGEST_TO_MEAN_STALL_RATIO).clamp(floor, STALL_MEAN_MAX)
+        if now < self.repeated_until { floor * STALL_FACTOR_MAX } else { floor }
     }
 }
 
@@ -146,6 +147,11 @@ pub(crate) fn time_to_phi(
 ) -> Option<Duration> {
     let remaining = 10f64.powf(-threshold) - loss.powi(i32::try_from(failures).unwrap_or(i32::MAX));
     (remaining > 0.0).then(|| stall_mean.mul_f64((-remaining.ln()).max(0.0)))
+}
+
+/// The silence at which [`phi`] reaches `threshold` on a network without loss.
+pub(crate) fn silence_at(threshold: f64, stall_mean: Duration) -> Duration {
+    stall_mean.mul_f64(threshold.max(0.0) * std::f64::consts::LN_10)
 }
 
 /// Whether `phi` reaches `threshold`, within rounding error.
@@ -208,14 +214,18 @@ mod tests {
     }
 
     #[test]
-    fn the_advertised_mean_stall_follows_the_longest_stall_and_decays() {
+    fn only_repeated_stalls_raise_the_advertised_mean_and_only_for_a_while() {
+        let at = |seconds: u64| Moment::from_millis(seconds * 1_000);
         let mut stalls = Stalls::default();
-        assert_eq!(stalls.mean(Moment::ZERO, ms(300)), ms(300));
-        stalls.record(Moment::ZERO, ms(8_000));
-        assert_eq!(stalls.mean(Moment::ZERO, ms(300)), ms(1_000));
-        assert_eq!(stalls.mean(Moment::from_millis(600_000), ms(300)), ms(500));
-        stalls.record(Moment::ZERO, ms(60_000));
-        assert_eq!(stalls.mean(Moment::ZERO, ms(300)), STALL_MEAN_MAX);
+        stalls.record(at(10), ms(2_000));
+        stalls.record(at(700), ms(2_000));
+        stalls.on_sleep();
+        stalls.record(at(800), ms(2_000));
+        stalls.record(at(800), ms(2_000));
+        assert_eq!(stalls.mean(at(800), ms(300)), ms(300));
+        stalls.record(at(900), ms(2_000));
+        stalls.on_sleep();
+        assert_eq!([1_499, 1_500].map(|now| stalls.mean(at(now), ms(300))), [ms(900), ms(300)]);
     }
 
     #[test]

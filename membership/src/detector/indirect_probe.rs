@@ -15,7 +15,7 @@ use chinwag_base::{Lane, Moment, NodeId};
 use std::collections::BTreeMap;
 
 /// Number of RTOs allowed for a dial, which takes several round trips (connection, encryption, admission).
-const DIAL_TIMEOUT_RTOS: u32 = 5;
+pub(super) const DIAL_TIMEOUT_RTOS: u32 = 5;
 
 /// A peer's ping-req that waits for the result of this node's probe.
 #[derive(Debug)]

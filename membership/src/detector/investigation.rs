@@ -1,8 +1,10 @@
 //! Investigations: the probing of one subject, from the first timeout to a sign of life or a verdict.
 //!
 //! SWIM asks k members once to ping a silent one, then suspects it. Here rounds repeat, each with one probe of our own
-//! and three *new* indirect probers, and the verdict depends on how many distinct probers failed to reach the subject.
-//! Our own failed probe causes no suspicion, so a node that is itself cut off declares no member down.
+//! and three *new* indirect probers. Phi decides when the subject is suspect and down. The probers' NACKs decide only whether
+//! that is gossiped; without them it stays *unverified*, so a node that is itself cut off accuses no member at its return.
+//!
+//! A prober that stays silent too is investigated in turn. So a node finds many failures at once, not only those of its subjects.
 //!
 //! A suspicion or verdict received from a peer starts an investigation too: see `claims`.
 
@@ -12,10 +14,11 @@ use crate::detector::{PendingClaim, estimate};
 use crate::evidence::Evidence;
 use crate::message::{Message, PingReq, PingReqReply, ProbeResult, Purpose};
 use crate::timers::Timer;
+use crate::view::entry::{Entry, Unverified};
 use crate::view::version::State;
 use crate::view::{View, rings};
 use chinwag_base::limits::INVESTIGATIONS_MAX;
-use chinwag_base::{Lane, Moment, NodeId};
+use chinwag_base::{Lane, MemberState, Moment, NodeId};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
@@ -27,8 +30,6 @@ const PROBERS_FOR_CLAIM: usize = 6;
 const OPEN_ROUNDS_MAX: usize = 8;
 /// Growth factor of the round interval, up to one period.
 const ROUND_GROWTH: f64 = 1.25;
-/// Without NACKs, a member counts as down only after this multiple of the time that phi needs to reach the verdict threshold.
-const SILENCE_FACTOR: u32 = 4;
 /// Delay added to the time at which a threshold is reached, so that rounding can't make the check too early.
 const ROUNDING_MARGIN: Duration = Duration::from_millis(1);
 
@@ -43,8 +44,10 @@ pub(super) struct Investigation {
     nacks: BTreeMap<NodeId, ProbeResult>,
     /// Nonces of the open rounds, each with the probers that haven't replied.
     rounds: Vec<(u64, BTreeSet<NodeId>)>,
-    /// Whether our own probe of this round was counted as failed.
-    own_counted: bool,
+    /// Whether our own probe of this round is still to be counted as failed.
+    is_own_probe_open: bool,
+    /// Whether this node's own network may have failed meanwhile. The result is then not gossiped.
+    spans_outage: bool,
     /// Whether any of our own probes failed.
     own_failed: bool,
     /// Whether the investigation checks a peer's claim, instead of following a timeout of our own.
@@ -81,7 +84,7 @@ pub(super) struct Investigations {
 
 /// Opening and closing investigations.
 impl Investigations {
-    /// Opens an investigation, unless one is open, the subject is offline, or too many are open.
+    /// Opens an investigation, unless one is open, too many are open, or no verdict about the subject is left to reach.
     pub(super) fn open(
         &mut self,
         cx: &mut Context,
@@ -91,7 +94,8 @@ impl Investigations {
         mut new: Investigation,
     ) {
         let has_capacity = self.open.len() < INVESTIGATIONS_MAX;
-        if has_capacity && !self.contains(&subject) && view.is_online(&subject) && !view.has_stopped() {
+        let lacks_verdict = view.get(&subject).is_some_and(Entry::is_gossiped_online);
+        if has_capacity && !self.contains(&subject) && lacks_verdict && !view.has_stopped() {
             if view.has_partial_mesh() {
                 new.observers = rings::predecessors(&subject, view.online_peers());
             }
@@ -108,6 +112,16 @@ impl Investigations {
             self.open(cx, view, links, subject, Investigation::of_claim(cx.now()));
             if !self.contains(&subject) {
                 self.claims.remove(&subject); // The member is offline.
+            }
+        }
+    }
+
+    /// Investigates the members again that are down by an unverified verdict, if there are probers now. Other members may have no
+    /// other observer to learn the verdict from.
+    pub(super) fn open_for_unverified(&mut self, cx: &mut Context, view: &View, links: &Links) {
+        for (id, _) in view.iter().filter(|(_, entry)| entry.unverified() == Some(Unverified::Down)) {
+            if self.nacks_needed(cx, view, id) > 0 {
+                self.open(cx, view, links, *id, Investigation::new(cx.now(), 0));
             }
         }
     }
@@ -148,6 +162,21 @@ impl Investigations {
         }
     }
 
+    /// Deducts a short local stall from the silence of all subjects.
+    pub(super) fn postpone_all(&mut self, cx: &Context, lasted: Duration) {
+        for investigation in self.open.values_mut() {
+            investigation.silent_since = (investigation.silent_since + lasted).min(cx.now());
+        }
+    }
+
+    /// Keeps the results of the open investigations from being gossiped, because this node's own network may have failed.
+    pub(super) fn on_outage(&mut self, cx: &mut Context) {
+        for (subject, investigation) in &mut self.open {
+            investigation.spans_outage = true;
+            cx.log_evidence(*subject, Evidence::LocalOutage);
+        }
+    }
+
     /// Adds a pending claim. Returns whether no claim about `subject` was pending before.
     pub(super) fn add_claim(&mut self, subject: NodeId, claim: PendingClaim) -> bool {
         self.claims.insert(subject, claim).is_none()
@@ -167,17 +196,35 @@ impl Investigations {
         let shortest = rto.mul_f64(2.2);
         let longest = cx.period().max(shortest);
         investigation.interval = investigation.interval.mul_f64(ROUND_GROWTH).clamp(shortest, longest);
-        investigation.own_counted = false;
+        // A dial that is still running has had a whole round.
+        if std::mem::replace(&mut investigation.is_own_probe_open, true) {
+            investigation.failures = investigation.failures.saturating_add(1);
+        }
         cx.set_timer(Timer::InvestigationRound(subject), cx.now() + investigation.interval);
         if cx.is_connected(&subject) {
             cx.set_timer(Timer::PingTimeout(subject), cx.now() + rto);
         }
         cx.effect(Effect::Probe(subject, Purpose::Check));
+        for prober in self.silent_probers(view, links, &subject) {
+            cx.effect(Effect::Investigate(prober));
+        }
         let probers = self.choose_probers(cx, view, &subject);
         // Wait half an RTO before dialling probers: an ack that is only late usually arrives by then, and makes the
         // dials unnecessary.
         self.ask_probers(cx, subject, probers, cx.now() + rto / 2);
         self.evaluate(cx, view, links, subject);
+    }
+
+    /// The probers that haven't replied, and have been silent for as long as the subject. None before the subject is suspect: on a
+    /// busy network, each late ack would otherwise start a cascade of investigations.
+    fn silent_probers(&self, view: &View, links: &Links, subject: &NodeId) -> BTreeSet<NodeId> {
+        let is_suspect = view.get(subject).is_some_and(|entry| entry.last_state() == MemberState::Suspect);
+        let Some(investigation) = self.open.get(subject).filter(|_| is_suspect) else {
+            return BTreeSet::new();
+        };
+        let pending = investigation.rounds.iter().flat_map(|(_, pending)| pending).copied();
+        let is_silent = |id: &NodeId| links.last_heard(id) < Some(investigation.silent_since);
+        pending.filter(|id| is_silent(id) && view.is_online(id)).collect()
     }
 
     /// Chooses the indirect probers of a round: the subject's observers first, then connected members that haven't been
@@ -272,7 +319,7 @@ impl Investigations {
         subject: NodeId,
     ) {
         let Some(investigation) = self.open.get_mut(&subject) else { return };
-        if !std::mem::replace(&mut investigation.own_counted, true) {
+        if std::mem::take(&mut investigation.is_own_probe_open) {
             investigation.own_failed = true;
             investigation.failures = investigation.failures.saturating_add(1);
             self.evaluate(cx, view, links, subject);
@@ -286,29 +333,36 @@ impl Investigations {
         let Some(investigation) = self.open.get(&subject) else { return };
         let phi = self.phi_of(cx, view, links, now, &subject, investigation);
         let (phi_suspect, phi_down) = (cx.config().phi_suspect, cx.config().phi_down);
-        let (needed, nacks) = (self.nacks_needed(cx, view, &subject), investigation.nacks.len());
-        let (since, limit) = (investigation.silent_since, silence_limit(cx, view, links, &subject));
+        let needed = self.nacks_needed(cx, view, &subject);
+        let nacks = if investigation.spans_outage { 0 } else { investigation.nacks.len() };
+        let since = investigation.silent_since;
         let verdict = |state, by, phi| Effect::Verdict { id: subject, state, by, phi };
-        if view.state(&subject) == Some(State::Alive)
-            && nacks > 0
-            && estimate::reaches_threshold(phi, phi_suspect)
-        {
-            cx.effect(verdict(State::Suspect, cx.me(), phi));
+        let unverified =
+            |state| Effect::UnverifiedVerdict { id: subject, state, silent: now.since(since), phi };
+        if view.state(&subject) == Some(State::Alive) && estimate::reaches_threshold(phi, phi_suspect) {
+            cx.effect(if nacks > 0 {
+                verdict(State::Suspect, cx.me(), phi)
+            } else {
+                unverified(Unverified::Suspect)
+            });
         }
+        let is_down = estimate::reaches_threshold(phi, phi_down);
         let confirmed = self.claim(&subject).filter(|_| investigation.own_failed && nacks >= needed);
-        if needed > 0 && nacks >= needed && estimate::reaches_threshold(phi, phi_down) {
+        if is_down && needed > 0 && nacks >= needed {
             cx.effect(verdict(State::Down, cx.me(), phi));
         } else if let Some(PendingClaim { by, phi }) = confirmed {
             cx.effect(verdict(State::Down, by, phi));
-        } else if now.since(since) >= limit {
-            cx.effect(Effect::SilenceTimeout { id: subject, silent: now.since(since), phi });
+        } else if is_down {
+            cx.effect(unverified(Unverified::Down));
+            if investigation.spans_outage {
+                cx.effect(Effect::ProbersAvailable);
+            }
         } else {
             let mean = view.stall_mean(cx.config(), &subject);
             let silence = |phi| estimate::time_to_phi(links.loss(), investigation.failures, phi, mean);
             let thresholds = [phi_suspect, phi_down].into_iter().filter_map(silence);
             let next = thresholds.map(|silent| since + silent + ROUNDING_MARGIN).filter(|at| *at > now).min();
-            let next = next.unwrap_or(since + limit).min(since + limit).max(now + ROUNDING_MARGIN);
-            cx.set_timer(Timer::PhiThreshold(subject), next);
+            cx.update_timer(Timer::PhiThreshold(subject), next);
         }
     }
 }
@@ -344,11 +398,14 @@ impl Investigations {
         subject: &NodeId,
         investigation: &Investigation,
     ) -> f64 {
-        // A stalled process doesn't refuse connections. So once all needed NACKs are refusals, phi ignores the
-        // possibility of a stall.
-        let needed = self.nacks_needed(cx, view, subject);
-        let refused = investigation.nacks.values().filter(|result| **result == ProbeResult::Refused).count();
-        let stall_mean = (needed == 0 || refused < needed).then(|| view.stall_mean(cx.config(), subject));
+        // A stalled process doesn't refuse connections. So once all needed NACKs are refusals, or our own dial is refused and no
+        // prober exists, phi ignores the possibility of a stall.
+        let refusals = investigation.nacks.values().filter(|result| **result == ProbeResult::Refused).count();
+        let has_ended = match self.nacks_needed(cx, view, subject) {
+            0 => links.is_refused(subject),
+            needed => refusals >= needed,
+        };
+        let stall_mean = (!has_ended).then(|| view.stall_mean(cx.config(), subject));
         estimate::phi(links.loss(), investigation.failures, now.since(investigation.silent_since), stall_mean)
     }
 
@@ -357,7 +414,6 @@ impl Investigations {
         &self,
         cx: &Context,
         view: &View,
-        links: &Links,
         now: Moment,
         id: &NodeId,
     ) -> Option<Duration> {
@@ -367,17 +423,8 @@ impl Investigations {
             None if entry.state() == State::Suspect => entry.since(),
             None => return None,
         };
-        let silent = if self.nacks_needed(cx, view, id) == 0 {
-            silence_limit(cx, view, links, id)
-        } else {
-            estimate::time_to_phi(0.0, 1, cx.config().phi_down, view.stall_mean(cx.config(), id))?
-        };
+        let silent = estimate::silence_at(cx.config().phi_down, view.stall_mean(cx.config(), id));
         Some((since + silent).since(now))
-    }
-
-    /// Whether `subject` is being investigated, and no other member can probe it.
-    pub(super) fn lacks_probers(&self, cx: &Context, view: &View, subject: &NodeId) -> bool {
-        self.contains(subject) && self.nacks_needed(cx, view, subject) == 0
     }
 
     fn can_probe(&self, cx: &Context, view: &View, id: &NodeId, subject: &NodeId) -> bool {
@@ -388,16 +435,4 @@ impl Investigations {
     fn nacks_needed(&self, cx: &Context, view: &View, subject: &NodeId) -> usize {
         view.iter().filter(|(id, _)| self.can_probe(cx, view, id, subject)).take(PROBERS).count()
     }
-}
-
-/// The silence after which a member counts as down without NACKs.
-fn silence_limit(cx: &Context, view: &View, links: &Links, subject: &NodeId) -> Duration {
-    // A stalled process doesn't refuse connections, so the stalls that it has advertised don't explain this silence.
-    let mean = if links.is_refused(subject) {
-        cx.config().profile.stall_floor()
-    } else {
-        view.stall_mean(cx.config(), subject)
-    };
-    let to_verdict = estimate::time_to_phi(0.0, 1, cx.config().phi_down, mean).unwrap_or(mean);
-    cx.config().silence_min.max(to_verdict * SILENCE_FACTOR)
 }

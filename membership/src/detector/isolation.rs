@@ -1,8 +1,8 @@
 //! Isolation: detects that this machine has lost its network, as opposed to all other members having failed.
 //!
-//! A node that is cut off declares no member down, because no indirect prober answers (see `investigation`). So its view
-//! shows all members as alive for half a minute or longer. But the silence of *every* member on another machine is
-//! evidence too. It ends with a frame from one of them, or with a refused connection, which proves that the network
+//! A node that is cut off sees all members go down, by verdicts that no indirect prober confirms (see `investigation`). The
+//! silence of *every* member on another machine is evidence about this node too.
+//! It ends with a frame from one of them, or with a refused connection, which proves that the network
 //! works. Members on the same machine don't count, since they are reachable without a network.
 
 use crate::context::Context;
@@ -59,8 +59,7 @@ impl IsolationMonitor {
     /// `Some` if all members on other machines have been silent for longer than it takes to detect that one is down.
     pub(super) fn check(&self, cx: &Context, view: &View, links: &Links, now: Moment) -> Option<Isolation> {
         let silent = now.since(self.last_contact(cx, view, links));
-        let stall = cx.config().profile.stall_floor();
-        let detection = estimate::time_to_phi(0.0, 1, cx.config().phi_down, stall).unwrap_or(stall);
+        let detection = estimate::silence_at(cx.config().phi_down, cx.config().profile.stall_floor());
         if silent <= detection + cx.period() * ISOLATION_MARGIN_PERIODS {
             return None;
         }

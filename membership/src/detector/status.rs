@@ -6,8 +6,7 @@ use crate::detector::links::Links;
 use crate::view::View;
 use crate::view::entry::Entry;
 use crate::view::member::{Liveness, Member};
-use crate::view::version::State;
-use chinwag_base::{Moment, NodeId};
+use chinwag_base::{MemberState, Moment, NodeId};
 use std::collections::BTreeSet;
 
 /// Read-only access to the view and the detector at one moment.
@@ -38,8 +37,7 @@ impl<'a> Status<'a> {
         let phi = self.investigations.phi(cx, view, self.links, now, &id);
         Liveness {
             id,
-            state: if entry.is_down() { State::Down } else { entry.state() },
-            remembered: entry.is_not_yet_heard(),
+            state: entry.member_state(),
             phi: phi.unwrap_or_else(|| self.phi_without_investigation(entry)),
             heard: self.links.last_heard(&id).map(|heard| now.since(heard)),
             connected: cx.is_connected(&id),
@@ -52,7 +50,7 @@ impl<'a> Status<'a> {
         let Status { cx, now, .. } = *self;
         let id = entry.record().id();
         let history = if self.subjects.contains(&id) { self.links.arrival_phi(cx, now, &id) } else { 0.0 };
-        if entry.is_online() && entry.state() == State::Alive {
+        if entry.last_state() == MemberState::Alive {
             return history.min(cx.config().phi_suspect); // The arrival history alone doesn't raise a suspicion.
         }
         entry.accuser().map_or(history, |(_, phi)| phi)
@@ -63,7 +61,7 @@ impl<'a> Status<'a> {
         let Status { cx, view, now, .. } = *self;
         let Liveness { id, state, phi, heard, connected, observed, .. } = self.liveness(entry);
         let mut suspected_by = Vec::from_iter(entry.accuser().map(|(by, _)| by));
-        if entry.state() != State::Alive
+        if entry.last_state() != MemberState::Alive
             && self.investigations.contains(&id)
             && !suspected_by.contains(&cx.me())
         {
@@ -74,15 +72,12 @@ impl<'a> Status<'a> {
             name: entry.name().clone(),
             name_conflict: entry.is_online() && view.name_conflict(&id).is_some(),
             state,
+            is_silent: entry.is_silent(),
             unverified: entry.unverified().is_some(),
             offline_for: entry.offline_for(now).filter(|_| id != cx.me()),
             generation: entry.version().generation,
             incarnation: entry.version().incarnation,
             phi,
-            overdue: entry.state() == State::Alive && !entry.is_down() && phi >= cx.config().phi_down,
-            refuses: !connected
-                && self.links.is_refused(&id)
-                && self.investigations.lacks_probers(cx, view, &id),
             rtt: self.links.round_trip(&id),
             heard,
             addresses: entry.addresses().to_vec(),
@@ -91,7 +86,7 @@ impl<'a> Status<'a> {
             tags: entry.record().statement().tags.clone(),
             role: entry.role(),
             suspected_by,
-            down_in: self.investigations.time_to_verdict(cx, view, self.links, now, &id),
+            down_in: self.investigations.time_to_verdict(cx, view, now, &id),
             stall_mean: view.stall_mean(cx.config(), &id),
             connected,
             observed,

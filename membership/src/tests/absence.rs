@@ -2,7 +2,7 @@
 
 use crate::tests::network::{Network, World, as_admin, identity, keypair, ms, overlay, record, s};
 use crate::*;
-use chinwag_base::{Core, Grant, Moment, NodeId, Role};
+use chinwag_base::{Core, Grant, MemberState, Moment, NodeId, Role};
 
 const HOUR: u64 = 3_600;
 
@@ -40,7 +40,7 @@ fn members_reconnect_after_a_long_partition() {
             network.partition(&left, &right);
             network.run(s(HOUR / 2));
             for (&l, &r) in left.iter().flat_map(|l| right.iter().map(move |r| (l, r))) {
-                assert_eq!([network.state(l, r), network.state(r, l)], [Some(State::Down); 2]);
+                assert_eq!([network.state(l, r), network.state(r, l)], [Some(MemberState::Down); 2]);
             }
             network.cut.clear();
             let back = network.wait_for(s(15 * 60), Network::is_complete);
@@ -115,7 +115,7 @@ fn a_newcomer_learns_of_offline_members_and_never_reports_them_as_alive() {
         network.seed(newcomer, 0);
         network.wait_for(s(1), |network| network.membership(newcomer).knows_all_members());
         let states = [1, 2].map(|n| network.state(newcomer, n));
-        assert_eq!(states, [Some(State::Stopped), Some(State::Down)]);
+        assert_eq!(states, [Some(MemberState::Stopped), Some(MemberState::Down)]);
         assert_eq!(network.membership(newcomer).records().count(), 5);
         network.run(s(60));
         let offline = [network.id(1), network.id(2)];
@@ -155,7 +155,7 @@ fn a_member_that_joined_and_went_offline_during_a_partition_is_known_afterwards(
         network.kill(4);
         network.run(s(5));
         network.cut.clear();
-        let expected = Some(if announces_shutdown { State::Stopped } else { State::Down });
+        let expected = Some(if announces_shutdown { MemberState::Stopped } else { MemberState::Down });
         network.wait_for(s(90), |network| (0..4).all(|n| network.state(n, 4) == expected));
     }
 }
@@ -182,7 +182,8 @@ fn a_member_that_is_down_until_it_is_heard_is_not_reported_as_suspect() {
     network.restart(0, 0);
     let suspicion = claim(&network, 2, Verdict::Suspect);
     network.inject(0, 1, suspicion);
-    assert_eq!(network.state(0, 2), Some(State::Down));
+    assert_eq!(network.state(0, 2), Some(MemberState::Connecting));
+    assert!(network.belief(0, 2).unwrap().offline_for.is_some());
     assert!(network.accusations(2).is_empty(), "{:?}", network.accusations(2));
     network.resume(2);
     network.wait_for(s(5), Network::is_complete);
@@ -228,15 +229,23 @@ fn the_stopped_state_of_peers_survives_a_restart() {
     network.kill(0);
     network.events.clear();
     network.restart(0, 0);
-    assert!([1, 2].iter().all(|&n| network.state(0, n) == Some(State::Stopped)), "{}", network.describe());
+    network.run(s(1));
+    assert!(
+        [1, 2].iter().all(|&n| network.state(0, n) == Some(MemberState::Stopped)),
+        "{}",
+        network.describe()
+    );
     let frames = network.frames;
     network.run(s(300));
     assert_eq!(network.frames, frames);
     assert_eq!((network.accusations(1).len(), network.accusations(2).len()), (0, 0));
     network.inject(0, 2, Update::Record(record(1, 1, 1)));
-    assert_eq!(network.state(0, 1), Some(State::Stopped), "an old record does not bring it back");
+    assert_eq!(network.state(0, 1), Some(MemberState::Stopped), "an old record does not bring it back");
     network.run(s(2 * HOUR));
-    assert!([1, 2].iter().all(|&n| network.state(0, n) == Some(State::Stopped)), "no timer removes a member");
+    assert!(
+        [1, 2].iter().all(|&n| network.state(0, n) == Some(MemberState::Stopped)),
+        "no timer removes a member"
+    );
 }
 
 #[test]
@@ -282,10 +291,10 @@ fn a_true_down_claim_speeds_up_the_receivers_failure_detection() {
         network.run(ms(300));
         let update = claim(&network, 2, Verdict::Down);
         network.inject(1, 0, update);
-        let believed = network.wait_for(s(5), |n| n.state(1, 2) == Some(State::Down));
+        let believed = network.wait_for(s(5), |n| n.state(1, 2) == Some(MemberState::Down));
         assert!((ms(20)..s(2)).contains(&believed), "{believed:?}");
         network.run(s(2));
-        assert!(network.running().iter().all(|&n| network.state(n, 2) == Some(State::Down)));
+        assert!(network.running().iter().all(|&n| network.state(n, 2) == Some(MemberState::Down)));
     }
 }
 

@@ -1,7 +1,8 @@
 //! Joins, crashes, stalls, shutdowns and restarts in an overlay of two to five members.
 
 use crate::tests::network::{Network, World, ms, s};
-use crate::{Event, Input, Profile, State};
+use crate::{Event, Input, Profile};
+use chinwag_base::MemberState;
 
 /// Runs `scenario` twenty times: ten with the latency of a network, ten with the latency of loopback.
 fn each_network(count: usize, scenario: impl Fn(u64, Network)) {
@@ -38,8 +39,8 @@ fn a_killed_member_is_declared_down_at_once_and_alive_after_its_restart() {
         each_network(count, |seed, mut network| {
             network.kill(1);
             let others = |n: &Network, state| n.running().iter().all(|&a| n.state(a, 1) >= Some(state));
-            let suspected = network.wait_for(s(3), |n| others(n, State::Suspect));
-            let down = suspected + network.wait_for(s(3), |n| others(n, State::Down));
+            let suspected = network.wait_for(s(3), |n| others(n, MemberState::Suspect));
+            let down = suspected + network.wait_for(s(3), |n| others(n, MemberState::Down));
             assert!(suspected <= ms(600), "{count} nodes, seed {seed}: suspected after {suspected:?}");
             assert!(down <= ms(1_500), "{count} nodes, seed {seed}: down after {down:?}");
             assert!(network.running().iter().all(|&a| !network.belief(a, 1).unwrap().unverified));
@@ -57,9 +58,9 @@ fn a_suspended_process_is_declared_down_and_refutes_on_resuming() {
         each_network(count, |seed, mut network| {
             network.pause(1);
             let others = |n: &Network, state| n.running().iter().all(|&a| n.state(a, 1) >= Some(state));
-            let suspected = network.wait_for(s(3), |n| others(n, State::Suspect));
+            let suspected = network.wait_for(s(3), |n| others(n, MemberState::Suspect));
             assert!(suspected <= ms(2_000), "{count} nodes, seed {seed}: suspected after {suspected:?}");
-            let down = suspected + network.wait_for(s(9), |n| others(n, State::Down));
+            let down = suspected + network.wait_for(s(9), |n| others(n, MemberState::Down));
             assert!(down <= s(8), "{count} nodes, seed {seed}: down after {down:?}");
             network.run(s(20) - down);
             network.resume(1);
@@ -70,7 +71,7 @@ fn a_suspended_process_is_declared_down_and_refutes_on_resuming() {
             assert!((0..count).filter(|n| *n != 1).all(|n| network.accusations(n).is_empty()));
             assert!(network.events.iter().any(|(_, n, e)| *n == 1 && matches!(e, Event::SelfStalled { .. })));
             assert!(network.belief(0, 1).unwrap().incarnation.get() > 1);
-            assert!(network.belief(0, 1).unwrap().stall_mean > s(1), "it is given more time from now on");
+            assert_eq!(network.belief(0, 1).unwrap().stall_mean, ms(300), "one pause changes nothing");
         });
     }
 }
@@ -109,27 +110,26 @@ fn a_member_known_only_from_disk_is_down_and_unverified() {
     network.restart(1, 1);
     network.run(s(20));
     let absent = network.belief(0, 2).unwrap();
-    assert!(absent.state == State::Down && absent.unverified, "{absent:?}");
+    assert!(absent.state == MemberState::Down && absent.unverified, "{absent:?}");
     network.restart(2, 2);
     let took = network.wait_for(s(2), Network::is_complete);
     assert!(took <= s(1), "it dials from its stored records: {took:?}");
 }
 
 #[test]
-fn with_two_members_a_20_second_stall_causes_no_accusation() {
-    each_network(2, |_, mut network| {
+fn two_members_detect_a_pause_as_fast_as_more() {
+    each_network(2, |seed, mut network| {
         network.pause(1);
-        network.run(s(20));
-        assert_eq!(
-            network.state(0, 1),
-            Some(State::Alive),
-            "without indirect probers it takes half a minute"
-        );
-        assert!(network.belief(0, 1).unwrap().phi > 8.0, "but phi shows it");
+        let suspected = network.wait_for(s(2), |n| n.state(0, 1) == Some(MemberState::Suspect));
+        let silent = suspected + network.wait_for(s(3), |n| n.belief(0, 1).unwrap().is_silent);
+        let heard = network.belief(0, 1).unwrap().heard.unwrap();
+        assert!(silent <= ms(3_100) && heard >= s(3), "seed {seed}: {silent:?}, {heard:?}");
+        network.wait_for(s(7) - silent, |n| n.state(0, 1) == Some(MemberState::Down));
+        let down = network.belief(0, 1).unwrap();
+        assert!(down.unverified && down.offline_for > Some(s(5)), "{down:?}");
         network.resume(1);
-        network.run(s(2));
-        assert!(network.is_complete());
-        assert!((0..2).all(|n| network.accusations(n).is_empty()));
+        network.wait_for(s(2), Network::is_complete);
+        assert!(network.accusations(0).is_empty());
     });
 }
 
@@ -138,44 +138,27 @@ fn a_shutdown_announcement_reaches_all_members() {
     for seed in 0..10 {
         let mut network = Network::converged(Profile::Lan, seed, 5, s(10));
         network.handle(2, Input::Stop);
-        let took =
-            network.wait_for(s(1), |n| n.running().iter().all(|&a| n.state(a, 2) == Some(State::Stopped)));
+        let took = network
+            .wait_for(s(1), |n| n.running().iter().all(|&a| n.state(a, 2) == Some(MemberState::Stopped)));
         assert!(took < ms(500), "{took:?}");
         network.wait_for(s(1), |n| n.nodes[2].shutdown_at.is_some());
         network.kill(2);
         network.run(s(30));
         assert!(network.accusations(2).is_empty(), "a shutdown is no failure");
-        assert!(network.running().iter().all(|&a| network.state(a, 2) == Some(State::Stopped)));
+        assert!(network.running().iter().all(|&a| network.state(a, 2) == Some(MemberState::Stopped)));
     }
 }
 
 #[test]
-fn with_two_members_a_crash_is_detected_by_the_silence_timeout() {
-    for seed in 0..5 {
-        let mut network = Network::converged(Profile::Lan, seed, 2, s(10));
-        network.kill(1);
-        let took = network.wait_for(s(40), |n| n.state(0, 1) == Some(State::Down));
-        assert!((s(29)..s(33)).contains(&took), "{took:?}");
-        assert!(network.belief(0, 1).unwrap().unverified);
-        network.restart(1, 1);
-        network.wait_for(s(3), Network::is_complete);
-    }
-}
-
-#[test]
-fn a_lone_survivor_knows_at_once_which_members_refuse_connections() {
+fn a_lone_survivor_sees_killed_members_down_at_once() {
     for count in [2, 3] {
-        let mut network = Network::converged(Profile::Lan, 0, count, s(10));
-        let refuses = |network: &Network, n: usize| network.belief(0, n).unwrap().refuses;
-        network.pause(1);
-        network.run(s(2));
-        assert!(!refuses(&network, 1), "a paused process is only silent");
-        network.resume(1);
-        network.run(s(5));
-        (1..count).for_each(|n| network.kill(n));
-        network.wait_for(s(1), |network| (1..count).all(|n| refuses(network, n)));
-        network.restart(1, 1);
-        network.wait_for(s(3), |network| !refuses(network, 1));
+        each_network(count, |_, mut network| {
+            (1..count).for_each(|n| network.kill(n));
+            network.wait_for(ms(1_500), |n| (1..count).all(|of| n.state(0, of) == Some(MemberState::Down)));
+            assert!(network.belief(0, 1).unwrap().unverified);
+            network.restart(1, 1);
+            network.wait_for(s(3), |n| n.state(0, 1) == Some(MemberState::Alive));
+        });
     }
 }
 
@@ -186,9 +169,9 @@ fn the_death_of_most_members_is_detected_by_the_rest() {
             let mut network = Network::converged(Profile::Lan, seed, count, s(10));
             dead.iter().for_each(|n| network.kill(*n));
             let took = network.wait_for(s(40), |n| {
-                n.running().iter().all(|&a| dead.iter().all(|&d| n.state(a, d) == Some(State::Down)))
+                n.running().iter().all(|&a| dead.iter().all(|&d| n.state(a, d) == Some(MemberState::Down)))
             });
-            assert!(took <= s(33), "{took:?}");
+            assert!(took <= s(2), "{took:?}");
             assert!(network.is_complete());
         }
     }

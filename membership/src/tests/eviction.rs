@@ -2,7 +2,7 @@
 
 use crate::tests::network::{Network, World, as_admin, identity, keypair, ms, root, s};
 use crate::*;
-use chinwag_base::{AccessChange, Grant, Removal, Role, WallTime};
+use chinwag_base::{AccessChange, Grant, MemberState, Removal, Role, WallTime};
 use std::sync::Arc;
 
 const NOW: WallTime = WallTime::from_unix_ms(1_800_000_000_000);
@@ -110,12 +110,12 @@ fn the_invitees_of_an_evicted_admin_stay_if_they_get_a_new_grant() {
     let kept = Arc::new(AccessChange::Grant(grant(&founder(), 3, Role::Member)));
     network.handle(0, Input::AccessChanges(vec![kept, eviction(&founder(), 1)]));
     network.run(s(5));
-    assert_eq!([1, 3, 4].map(|n| network.state(2, n)), [None, Some(State::Alive), None]);
+    assert_eq!([1, 3, 4].map(|n| network.state(2, n)), [None, Some(MemberState::Alive), None]);
     let id = network.id(0);
     assert_eq!(network.record(3).grant().signer(), id, "it shows the new grant");
     network.restart(3, 3);
     network.run(s(5));
-    assert_eq!(network.state(2, 3), Some(State::Alive), "also after a restart with the old one");
+    assert_eq!(network.state(2, 3), Some(MemberState::Alive), "also after a restart with the old one");
 }
 
 #[test]
@@ -145,7 +145,7 @@ fn a_forged_eviction_is_refused() {
     let message = Message::AccessChanges(vec![Arc::new(AccessChange::Removal(elsewhere))]);
     network.handle(0, Input::Message { from, message });
     assert!(matches!(network.events.last(), Some((_, 0, Event::FrameRefused { .. }))));
-    assert_eq!(network.state(0, 2), Some(State::Alive));
+    assert_eq!(network.state(0, 2), Some(MemberState::Alive));
     let by_root = Removal::by_root(&root(), network.id(2), identity(2, 1).name, NOW);
     network.handle(0, Input::AccessChanges(vec![Arc::new(AccessChange::Removal(by_root))]));
     network.run(ms(500));

@@ -50,7 +50,7 @@ fn the_evidence_log_lists_the_probes_behind_a_verdict() {
 fn the_evidence_log_distinguishes_an_outage_from_a_stall() {
     let mut cut = Network::converged(Profile::Lan, 1, 3, s(10));
     cut.partition(&[0], &[1, 2]);
-    cut.run(s(8));
+    cut.run(s(5));
     cut.cut.clear();
     cut.run(s(8));
     let mut paused = Network::converged(Profile::Lan, 1, 3, s(10));
@@ -75,7 +75,7 @@ fn the_evidence_log_lists_a_silence_timeout_and_the_members_return() {
     let mut network = Network::converged(Profile::Lan, 1, 2, s(10));
     network.pause(1);
     network.run(s(60));
-    let is_timeout = |e: &Evidence| matches!(e, Evidence::SilenceTimeout { silent } if *silent >= s(30));
+    let is_timeout = |e: &Evidence| matches!(e, Evidence::SilenceTimeout { silent } if *silent >= s(5));
     assert!(
         evidence_about(&network, 0, 1).into_iter().any(is_timeout),
         "{:?}",

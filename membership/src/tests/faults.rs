@@ -1,7 +1,12 @@
 //! Cut links, stalls, partitions, loss: no healthy member is declared down, and the overlay heals.
 
 use crate::tests::network::{Network, World, identity, ms, overlay, s};
-use crate::{Config, Event, Input, Membership, Profile, State, StoredMembers, Update};
+use crate::{Config, Event, Input, Membership, Profile, StoredMembers, Update};
+use chinwag_base::MemberState;
+
+fn is_unverified(event: &Event) -> bool {
+    matches!(event, Event::Suspect { unverified: true, .. } | Event::Down { unverified: true, .. })
+}
 
 #[test]
 fn a_link_cut_one_way_causes_no_accusation() {
@@ -41,7 +46,7 @@ fn a_member_refutes_a_suspicion_even_if_its_record_is_too_large_for_an_ack() {
     network.handle(1, Input::Tags(tags));
     network.run(s(2));
     network.pause(1);
-    network.wait_for(s(5), |n| n.state(0, 1) == Some(State::Suspect));
+    network.wait_for(s(5), |n| n.state(0, 1) == Some(MemberState::Suspect));
     network.resume(1);
     network.run(s(2));
     assert!(network.is_complete(), "{}", network.describe());
@@ -55,21 +60,24 @@ fn an_isolated_node_does_not_cause_healthy_members_to_be_declared_down() {
         let others = [0, 1, 3, 4, 5];
         network.partition(&[2], &others);
         network.run(s(25));
-        assert!(others.iter().all(|&n| network.state(n, 2) == Some(State::Down)), "{}", network.describe());
-        assert!(others.iter().all(|&n| network.accusations(n).is_empty()), "{}", network.describe());
-        // The isolated node finally marks the other members down by silence alone. That state is unverified and not gossiped.
-        network.run(s(20));
-        for n in others {
-            assert!(
-                network
-                    .accusations(n)
-                    .iter()
-                    .all(|(_, by, e)| *by == 2 && matches!(e, Event::Down { unverified: true, .. }))
-            );
-        }
+        assert!(
+            others.iter().all(|&n| network.state(n, 2) == Some(MemberState::Down)),
+            "{}",
+            network.describe()
+        );
+        assert!(
+            others.iter().all(|&n| network.state(2, n) == Some(MemberState::Down)),
+            "{}",
+            network.describe()
+        );
         network.cut.clear();
         let healed = network.wait_for(s(60), Network::is_complete);
         assert!(healed <= s(60), "{healed:?}");
+        network.run(s(10));
+        // The isolated node's verdicts were never gossiped.
+        assert!(
+            others.iter().flat_map(|n| network.accusations(*n)).all(|(_, by, e)| by == 2 && is_unverified(e))
+        );
     }
 }
 
@@ -82,7 +90,12 @@ fn a_node_that_receives_nothing_accuses_no_member() {
             network.cut.insert((n, 2));
         });
         network.run(s(25));
-        assert!((0..6).filter(|n| *n != 2).all(|n| network.accusations(n).is_empty()));
+        assert!(
+            (0..6)
+                .filter(|n| *n != 2)
+                .flat_map(|n| network.accusations(n))
+                .all(|(_, by, e)| by == 2 && is_unverified(e))
+        );
     }
 }
 
@@ -98,8 +111,11 @@ fn silence_of_all_members_counts_as_a_local_outage() {
         network.run(s(2));
         network.cut.clear();
         network.run(s(10));
-        let down: Vec<_> =
-            network.accusations(1).into_iter().filter(|(_, _, e)| matches!(e, Event::Down { .. })).collect();
+        let down: Vec<_> = network
+            .accusations(1)
+            .into_iter()
+            .filter(|(_, _, e)| matches!(e, Event::Down { unverified: false, .. }))
+            .collect();
         assert!(down.is_empty(), "seed {seed}: {down:?}");
         assert!(network.is_complete(), "{}", network.describe());
         // If nodes 1 and 2 are really gone and node 2 returns, the death of node 1 is still detected.
@@ -107,7 +123,7 @@ fn silence_of_all_members_counts_as_a_local_outage() {
         network.kill(2);
         network.run(s(4));
         network.restart(2, 2);
-        network.wait_for(s(15), |n| n.state(0, 1) == Some(State::Down));
+        network.wait_for(s(15), |n| n.state(0, 1) == Some(MemberState::Down));
         let stalls = network.events.iter().any(|(_, n, e)| *n == 0 && matches!(e, Event::SelfStalled { .. }));
         assert!(!stalls, "the silence was no local stall");
     }
@@ -120,24 +136,9 @@ fn a_local_stall_discards_collected_evidence() {
     network.wait_for(s(5), |n| n.belief(0, 1).unwrap().phi > 4.0);
     network.handle(0, Input::Stalled { lasted: s(2) });
     assert_eq!(network.belief(0, 1).unwrap().phi, 0.0);
-    assert_ne!(network.state(0, 1), Some(State::Down));
+    assert_ne!(network.state(0, 1), Some(MemberState::Down));
     network.run(s(10));
-    assert_eq!(network.state(0, 1), Some(State::Down), "collected anew");
-}
-
-/// With two members there is no indirect prober, so silence alone decides.
-#[test]
-fn advertised_stalls_extend_the_silence_limit_only_if_the_host_does_not_refuse() {
-    let time_until_down = |end: fn(&mut Network, usize)| {
-        let mut network = Network::converged(Profile::Lan, 1, 2, s(5));
-        network.handle(1, Input::Stalled { lasted: s(9) });
-        network.run(s(2));
-        end(&mut network, 1);
-        network.wait_for(s(100), |n| n.state(0, 1) == Some(State::Down))
-    };
-    let (killed, unplugged) = (time_until_down(Network::kill), time_until_down(Network::unplug));
-    assert!((s(30)..s(32)).contains(&killed), "{killed:?}");
-    assert!(unplugged > s(80), "{unplugged:?}");
+    assert_eq!(network.state(0, 1), Some(MemberState::Down), "collected anew");
 }
 
 /// The resumed node reads a queued claim that a member is down before it reads that member's queued refutation.
@@ -148,16 +149,16 @@ fn a_down_claim_queued_during_a_local_stall_is_ignored() {
     network.run(s(1));
     network.pause(2);
     network.run(s(9));
-    assert_eq!(network.state(0, 1), Some(State::Down), "it has advertised no stall");
+    assert_eq!(network.state(0, 1), Some(MemberState::Down), "it has advertised no stall");
     network.resume(1);
     network.run(s(2));
-    assert_eq!(network.state(0, 1), Some(State::Alive));
+    assert_eq!(network.state(0, 1), Some(MemberState::Alive));
     network.unplug(3);
     network.run(s(9));
     network.resume(2);
     let wrong = |(_, by, e): &(_, usize, &Event)| *by == 2 && matches!(e, Event::Down { .. });
     assert!(!network.accusations(1).iter().any(wrong));
-    let took = network.wait_for(s(5), |n| n.state(2, 3) == Some(State::Down));
+    let took = network.wait_for(s(5), |n| n.state(2, 3) == Some(MemberState::Down));
     assert!(took <= s(5), "a true claim arrives again: {took:?}");
 }
 
@@ -255,6 +256,6 @@ fn under_packet_loss_only_a_dead_member_is_declared_down() {
         let downs = network.events.iter().filter(|(_, _, e)| matches!(e, Event::Down { .. })).count();
         assert_eq!(downs, 0);
         network.unplug(5);
-        network.wait_for(s(15), |n| n.running().iter().all(|&a| n.state(a, 5) == Some(State::Down)));
+        network.wait_for(s(15), |n| n.running().iter().all(|&a| n.state(a, 5) == Some(MemberState::Down)));
     }
 }

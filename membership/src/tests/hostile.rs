@@ -3,7 +3,8 @@
 use crate::tests::network::{Network, World, identity, keypair, overlay, record, root, s};
 use crate::*;
 use chinwag_base::{
-    Core, Digest, Generation, Grant, GrantError, Incarnation, Keypair, Moment, NodeId, OverlayId, Role,
+    Core, Digest, Generation, Grant, GrantError, Incarnation, Keypair, MemberState, Moment, NodeId,
+    OverlayId, Role,
 };
 use proptest::prelude::*;
 use std::sync::Arc;
@@ -57,7 +58,7 @@ fn a_record_is_accepted_only_with_its_members_own_signature_and_grant() {
     let shutdown = Statement { state: AnnouncedState::Stopped, ..statement(2, 1, 9) };
     let retired = Record::sign_statement(&keypair(0), grant(2), shutdown);
     assert_eq!(refusal_of_record(&mut network, retired), Some(RecordError::Forged));
-    assert_eq!(network.state(1, 2), Some(State::Alive));
+    assert_eq!(network.state(1, 2), Some(MemberState::Alive));
     assert!(network.is_complete());
     assert_eq!(refusal_of_record(&mut network, record(9, 1, 1)), None, "a valid record is accepted");
 }
@@ -87,10 +88,10 @@ fn an_old_record_does_not_revive_a_member() {
     network.kill(3);
     network.run(s(5));
     network.inject(1, 0, Update::Record(old));
-    assert_eq!(network.state(1, 3), Some(State::Down));
+    assert_eq!(network.state(1, 3), Some(MemberState::Down));
     network.restart(3, 3);
     network.run(s(5));
-    assert_eq!(network.state(1, 3), Some(State::Alive), "a real return has a new generation");
+    assert_eq!(network.state(1, 3), Some(MemberState::Alive), "a real return has a new generation");
 }
 
 #[test]
@@ -98,7 +99,7 @@ fn an_offline_update_from_a_peer_does_not_mark_a_live_member_offline() {
     let mut network = Network::converged(Profile::Lan, 1, 3, s(5));
     network.inject(1, 0, Update::Offline(network.record(2)));
     network.inject(1, 0, Update::Offline(record(2, 1, 9)));
-    assert_eq!(network.state(1, 2), Some(State::Alive));
+    assert_eq!(network.state(1, 2), Some(MemberState::Alive));
     let forged = Record::sign_statement(&keypair(0), grant(9), statement(9, 1, 1));
     network.inject(1, 0, Update::Offline(Arc::new(forged)));
     assert_eq!(network.membership(1).records().count(), 3);
@@ -371,7 +372,7 @@ proptest! {
             }
         }
         let own = membership.member(now, &id).unwrap();
-        prop_assert_eq!(own.state, State::Alive);
+        prop_assert_eq!(own.state, MemberState::Alive);
         prop_assert!(own.incarnation.get() <= INCARNATION_MAX);
         prop_assert!(membership.members(now).all(|m| m.phi.is_finite()));
     }

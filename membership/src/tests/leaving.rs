@@ -2,7 +2,7 @@
 
 use crate::tests::network::{Network, World, as_admin, identity, keypair, ms, root, s};
 use crate::*;
-use chinwag_base::{AccessChange, Grant, Removal, Role, WallTime};
+use chinwag_base::{AccessChange, Grant, MemberState, Removal, Role, WallTime};
 use std::sync::Arc;
 
 const NOW: WallTime = WallTime::from_unix_ms(1_800_000_000_000);
@@ -69,7 +69,7 @@ fn the_invitees_of_an_admin_that_left_stay_until_its_key_is_evicted() {
     network.run(s(5));
     leave(&mut network, 0);
     network.run(s(5));
-    assert_eq!([0, 2].map(|n| network.state(1, n)), [None, Some(State::Alive)]);
+    assert_eq!([0, 2].map(|n| network.state(1, n)), [None, Some(MemberState::Alive)]);
 
     let eviction = Removal::by_root(&root(), network.id(0), admin.name, NOW);
     network.handle(1, Input::AccessChanges(vec![Arc::new(AccessChange::Removal(eviction))]));

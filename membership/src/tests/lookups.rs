@@ -3,7 +3,7 @@
 use crate::tests::network::{Network, World, identity, keypair, ms, root, s};
 use crate::*;
 use chinwag_base::limits::INVESTIGATIONS_MAX;
-use chinwag_base::{AccessChange, Core, Grant, Removal, Role, WallTime};
+use chinwag_base::{AccessChange, Core, Grant, MemberState, Removal, Role, WallTime};
 use std::sync::Arc;
 
 /// Asks node `n` to dial node `peer` for a lookup, and returns whether it dials.
@@ -41,7 +41,7 @@ fn a_lookup_dials_neither_an_offline_nor_an_evicted_member() {
     let mut network = network.grow(4, s(5));
     network.kill(3);
     network.wait_for(s(10), |network| {
-        network.state(0, 3) == Some(State::Down) && !network.membership(0).is_dialling(&network.id(3))
+        network.state(0, 3) == Some(MemberState::Down) && !network.membership(0).is_dialling(&network.id(3))
     });
     assert!(!dial_for_lookup(&mut network, 0, 3));
 

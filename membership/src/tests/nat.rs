@@ -1,8 +1,9 @@
 //! Members behind NATs: hole punching, relays, and failure detection through relays.
 
 use crate::tests::network::{Nat, Network, World, identity, ms, s};
-use crate::{DisconnectCause, Event, HolePunch, Input, Message, Output, Profile, Route, State};
+use crate::{DisconnectCause, Event, HolePunch, Input, Message, Output, Profile, Route};
 use chinwag_base::Core;
+use chinwag_base::MemberState;
 
 /// Creates a network for `open` members with public addresses and `hidden` members behind NATs, with a round trip of 60
 /// ms. No node is started yet.
@@ -63,7 +64,7 @@ fn a_relay_failure_causes_no_accusation_of_the_members_behind_it() {
         network.run(s(40));
         for n in network.running() {
             assert_eq!(network.accusations(n), [], "seed {seed}");
-            assert_eq!(network.state(n, failed), Some(State::Down));
+            assert_eq!(network.state(n, failed), Some(MemberState::Down));
         }
     }
 }
@@ -74,7 +75,8 @@ fn a_member_behind_a_relay_is_declared_down_also_if_the_relay_fails_with_it() {
         for (failed, within) in [(&[6][..], s(10)), (&[6, 0], s(20))] {
             let mut network = network_with_nats(seed, 2, 5, Nat::Hard).grow(7, s(20));
             failed.iter().for_each(|n| network.unplug(*n));
-            network.wait_for(within, |network| (1..6).all(|n| network.state(n, 6) == Some(State::Down)));
+            network
+                .wait_for(within, |network| (1..6).all(|n| network.state(n, 6) == Some(MemberState::Down)));
         }
     }
 }
@@ -125,7 +127,9 @@ fn members_behind_nats_keep_using_the_only_public_relay_while_it_stalls() {
             network.perform(n, Output::Close { peer: network.id(3) });
         }
         network.run(s(60));
-        let by_silence = |event: &Event| matches!(event, Event::Down { unverified: true, .. });
+        let by_silence = |event: &Event| {
+            matches!(event, Event::Suspect { unverified: true, .. } | Event::Down { unverified: true, .. })
+        };
         assert!(network.accusations(3).iter().all(|(.., event)| by_silence(event)), "seed {seed}");
     }
 }

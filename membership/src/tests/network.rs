@@ -5,10 +5,10 @@ use crate::view::access::Access;
 use crate::view::{View, merge};
 use crate::{
     AnnouncedState, Config, DialFailure, DisconnectCause, Event, Identity, Input, Membership, Message,
-    Output, Profile, ReachResult, Record, Route, State, StoredMembers, Update,
+    Output, Profile, ReachResult, Record, Route, StoredMembers, Update,
 };
 use chinwag_base::{
-    AccessChange, Generation, Grant, Incarnation, Keypair, Lane, Moment, NodeId, OverlayId, Role,
+    AccessChange, Generation, Grant, Incarnation, Keypair, Lane, MemberState, Moment, NodeId, OverlayId, Role,
 };
 pub(crate) use chinwag_world::World;
 use chinwag_world::{Due, Hosts};
@@ -249,7 +249,7 @@ impl Network {
         self.membership(n).member(self.now(), &self.id(of))
     }
 
-    pub(crate) fn state(&self, n: usize, of: usize) -> Option<State> {
+    pub(crate) fn state(&self, n: usize, of: usize) -> Option<MemberState> {
         self.belief(n, of).map(|member| member.state)
     }
 
@@ -257,8 +257,9 @@ impl Network {
     pub(crate) fn is_complete(&self) -> bool {
         let running = self.running();
         running.iter().all(|&n| {
-            let alive = self.membership(n).members(self.now()).filter(|m| m.state == State::Alive).count();
-            alive == running.len() && running.iter().all(|&of| self.state(n, of) == Some(State::Alive))
+            let alive =
+                self.membership(n).members(self.now()).filter(|m| m.state == MemberState::Alive).count();
+            alive == running.len() && running.iter().all(|&of| self.state(n, of) == Some(MemberState::Alive))
         })
     }
 
@@ -276,7 +277,8 @@ impl Network {
         let mut text = String::new();
         for n in self.running().into_iter().take(12) {
             text += &format!("\n{n}:");
-            for member in self.membership(n).members(self.now()).filter(|m| m.state != State::Alive).take(12)
+            for member in
+                self.membership(n).members(self.now()).filter(|m| m.state != MemberState::Alive).take(12)
             {
                 text += &format!(
                     " {} {}{} phi {:.1};",

@@ -1,7 +1,8 @@
 //! More members than observers: crashes are detected everywhere, joins complete, traffic stays small.
 
 use crate::tests::network::{Network, World, ms, s};
-use crate::{Event, Input, Profile, State};
+use crate::{Event, Input, Profile};
+use chinwag_base::MemberState;
 
 fn no_other_member_declared_down(network: &Network, dead: usize) -> bool {
     (0..network.nodes.len())
@@ -14,9 +15,9 @@ fn wait_for_suspicion_and_verdict(
     network: &mut Network,
     dead: usize,
 ) -> (std::time::Duration, std::time::Duration) {
-    let known = |n: &Network, a: usize| n.state(a, dead) == Some(State::Down);
-    let suspected =
-        network.wait_for(s(12), |n| n.running().iter().any(|&a| n.state(a, dead) != Some(State::Alive)));
+    let known = |n: &Network, a: usize| n.state(a, dead) == Some(MemberState::Down);
+    let suspected = network
+        .wait_for(s(12), |n| n.running().iter().any(|&a| n.state(a, dead) != Some(MemberState::Alive)));
     let down = network.wait_for(s(12), |n| n.running().iter().all(|&a| known(n, a)));
     (suspected, suspected + down)
 }
@@ -71,7 +72,7 @@ fn all_members_accept_a_true_down_claim_without_delay() {
         let mut delays = std::array::from_fn::<_, 21, _>(|seed| {
             let mut network = Network::converged(profile, seed as u64, 16, s(20));
             network.unplug(2);
-            let known = |n: &Network, a: usize| n.state(a, 2) == Some(State::Down);
+            let known = |n: &Network, a: usize| n.state(a, 2) == Some(MemberState::Down);
             network.wait_for(s(15), |n| n.running().iter().any(|&a| known(n, a)));
             network.wait_for(ms(300), |n| n.running().iter().all(|&a| known(n, a)))
         });

@@ -1,18 +1,20 @@
 //! One member's entry in the view.
 
-use crate::detector::estimate::STALL_MEAN_MAX;
+use crate::detector::estimate::STALL_FACTOR_MAX;
 use crate::message::{Claim, Update, Verdict};
 use crate::view::record::Record;
 use crate::view::version::{State, Version};
-use chinwag_base::{Address, Digest, Moment, Name, NodeId, Role};
+use chinwag_base::{Address, Digest, MemberState, Moment, Name, NodeId, Role};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// The reason why this node counts a member as down without a verdict. Such a down state is not gossiped.
+/// A state that only this node holds for a member, and doesn't gossip. Any sign of life ends it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Unverified {
-    /// The member is silent, and too few indirect probers exist.
-    Silent,
+    /// The member is suspect by our own phi, and no indirect prober has answered.
+    Suspect,
+    /// The member is down by our own phi, and too few indirect probers have answered.
+    Down,
     /// The member is known only from disk, or from a peer that doesn't know it to be alive.
     NotYetHeard,
 }
@@ -25,6 +27,10 @@ pub(crate) struct Entry {
     /// The member's generation, incarnation and state, as this node gossips them.
     version: Version,
     unverified: Option<Unverified>,
+    /// See [`MemberState::Connecting`]. It hides the other states, and changes nothing within this crate.
+    is_connecting: bool,
+    /// See [`Member::is_silent`](crate::Member::is_silent).
+    is_silent: bool,
     /// Time of the last change while the member was online, or else of the entry's creation.
     since: Moment,
     /// Time that the member had been offline when the entry was created.
@@ -50,6 +56,8 @@ impl Entry {
             role,
             version,
             unverified: is_unheard.then_some(Unverified::NotYetHeard),
+            is_connecting: false,
+            is_silent: false,
             since: now,
             offline_before: offline_for.unwrap_or_default(),
             accuser: None,
@@ -65,14 +73,25 @@ impl Entry {
         self.restart_offline_time(now);
         self.version.state = state;
         self.accuser = Some(Box::new((by, phi)));
-        if state == State::Down {
+        if state == State::Down || self.unverified == Some(Unverified::Suspect) {
             self.unverified = None;
         }
     }
 
-    pub(super) fn set_unverified(&mut self, unverified: Option<Unverified>, now: Moment) {
-        self.restart_offline_time(now);
+    /// `silent` is the time for which the member counts as offline already.
+    pub(super) fn set_unverified(&mut self, unverified: Option<Unverified>, silent: Duration, now: Moment) {
+        if self.is_online() {
+            (self.since, self.offline_before) = (now, silent);
+        }
         self.unverified = unverified;
+    }
+
+    pub(super) fn set_connecting(&mut self, is_connecting: bool) {
+        self.is_connecting = is_connecting;
+    }
+
+    pub(super) fn set_silent(&mut self, is_silent: bool) {
+        self.is_silent = is_silent;
     }
 
     fn restart_offline_time(&mut self, now: Moment) {
@@ -109,7 +128,29 @@ impl Entry {
         self.version.state
     }
 
-    /// Why this node counts the member as down without a verdict, if it does.
+    /// The state for clients and for the other protocols.
+    pub(crate) fn member_state(&self) -> MemberState {
+        if self.is_connecting { MemberState::Connecting } else { self.last_state() }
+    }
+
+    /// The state by the last evidence, even while the member is connecting.
+    pub(crate) fn last_state(&self) -> MemberState {
+        match (self.version.state, self.unverified) {
+            (State::Stopped, _) => MemberState::Stopped,
+            (State::Down, _) | (_, Some(Unverified::Down | Unverified::NotYetHeard)) => MemberState::Down,
+            (State::Suspect, _) | (_, Some(Unverified::Suspect)) => MemberState::Suspect,
+            (State::Alive, None) => MemberState::Alive,
+        }
+    }
+
+    pub(crate) fn is_connecting(&self) -> bool {
+        self.is_connecting
+    }
+
+    pub(crate) fn is_silent(&self) -> bool {
+        self.is_silent && self.member_state() == MemberState::Suspect
+    }
+
     pub(crate) fn unverified(&self) -> Option<Unverified> {
         self.unverified
     }
@@ -131,16 +172,16 @@ impl Entry {
 
     /// Whether the member takes part in the protocol: it is observed, and asked for indirect probes.
     pub(crate) fn is_online(&self) -> bool {
-        self.version.state.is_online() && self.unverified.is_none()
+        self.last_state().is_online()
     }
 
     /// Whether the member is offline without having announced a shutdown.
     pub(crate) fn is_down(&self) -> bool {
-        self.version.state == State::Down || self.version.state.is_online() && self.unverified.is_some()
+        self.last_state() == MemberState::Down
     }
 
     /// Whether this node gossips that the member is online.
-    fn is_gossiped_online(&self) -> bool {
+    pub(crate) fn is_gossiped_online(&self) -> bool {
         self.version.state.is_online() && !self.is_not_yet_heard()
     }
 
@@ -157,7 +198,8 @@ impl Entry {
 
     /// The mean stall that the member advertises, at least `floor`.
     pub(super) fn stall_mean(&self, floor: Duration) -> Duration {
-        Duration::from_millis(u64::from(self.record.statement().stall_mean_ms)).clamp(floor, STALL_MEAN_MAX)
+        Duration::from_millis(u64::from(self.record.statement().stall_mean_ms))
+            .clamp(floor, floor * STALL_FACTOR_MAX)
     }
 
     /// The accusation of this member, if any.

@@ -3,7 +3,8 @@
 use crate::config::Identity;
 use crate::connect::nat::has_new_public_address;
 use crate::context::{Context, Effect};
-use crate::detector::estimate::{STALL_MEAN_MAX, Stalls};
+use crate::detector::estimate::{self, Stalls};
+use crate::detector::stall::Stall;
 use crate::event::Event;
 use crate::message::{Message, Update};
 use crate::timers::Timer;
@@ -18,8 +19,6 @@ use chinwag_base::{
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Smallest relative change (one part in this many) of the advertised stall that is worth a new record.
-const STALL_CHANGE_MIN: u32 = 4;
 /// Up to this many connected peers, all receive the shutdown announcement. With more, only our observers and three
 /// random peers do.
 const SHUTDOWN_PEERS_MAX: usize = 16;
@@ -104,23 +103,28 @@ impl LocalMember {
         }
     }
 
-    /// Records a stall of this process, and advertises it so that observers allow more time.
-    pub(crate) fn on_stalled(&mut self, cx: &mut Context, view: &mut View, lasted: Duration) {
-        cx.event(Event::SelfStalled { ms: u64::try_from(lasted.as_millis()).unwrap_or(u64::MAX) });
-        self.stalls.record(cx.now(), lasted);
+    /// Reports a stall or a sleep of this process, and records a stall that is long enough to cause a suspicion.
+    pub(crate) fn on_stalled(&mut self, cx: &mut Context, view: &mut View, stall: Stall) {
+        let (lasted, is_sleep, floor) = (stall.lasted(), stall.is_sleep(), cx.config().profile.stall_floor());
+        if stall.unreported() >= floor {
+            cx.event(Event::SelfStalled {
+                ms: u64::try_from(lasted.as_millis()).unwrap_or(u64::MAX),
+                is_sleep,
+            });
+        }
+        if is_sleep {
+            self.stalls.on_sleep();
+        } else if lasted >= estimate::silence_at(cx.config().phi_suspect, floor) {
+            self.stalls.record(cx.now(), lasted);
+        }
         self.advertise_stall_mean(cx, view);
     }
 
-    /// Advertises a shorter mean stall as past stalls decay.
-    pub(crate) fn decay_stall_mean(&mut self, cx: &mut Context, view: &mut View) {
-        if self.stall_mean > cx.config().profile.stall_floor() {
-            self.advertise_stall_mean(cx, view);
-        }
-    }
-
-    fn advertise_stall_mean(&mut self, cx: &mut Context, view: &mut View) {
-        let mean = self.stalls.mean(cx.now(), cx.config().profile.stall_floor()).min(STALL_MEAN_MAX);
-        if mean.abs_diff(self.stall_mean) > self.stall_mean / STALL_CHANGE_MIN && !view.has_stopped() {
+    /// Publishes a new record if stalls have begun or ceased to repeat.
+    pub(crate) fn advertise_stall_mean(&mut self, cx: &mut Context, view: &mut View) {
+        if self.stalls.mean(cx.now(), cx.config().profile.stall_floor()) != self.stall_mean
+            && !view.has_stopped()
+        {
             self.publish_next(cx, view);
         }
     }

@@ -1,17 +1,13 @@
 //! Public description of a member.
 
-use crate::view::version::State;
-use chinwag_base::{Address, Generation, HostAddress, Incarnation, Name, NodeId, Role, Tags};
+use chinwag_base::{Address, Generation, HostAddress, Incarnation, MemberState, Name, NodeId, Role, Tags};
 use std::time::Duration;
 
 /// The liveness fields of a [`Member`]: whether the member is alive, and how sure this node is.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub struct Liveness {
     pub id: NodeId,
-    pub state: State,
-    /// Whether the member is known only from an earlier run of this node. Such a member counts as down until a sign of life
-    /// arrives.
-    pub remembered: bool,
+    pub state: MemberState,
     /// As [`Member::phi`].
     pub phi: f64,
     /// Time since the member's last frame arrived here.
@@ -28,22 +24,20 @@ pub struct Member {
     pub name: Name,
     /// Whether another live member has the same name.
     pub name_conflict: bool,
-    pub state: State,
-    /// Whether the member counts as down by silence alone, or wasn't heard since this node started. Such a down state is not
+    pub state: MemberState,
+    /// Whether the member is suspect and has been silent for [`MEMBER_WAIT_MS`](chinwag_base::limits::MEMBER_WAIT_MS). Requests
+    /// still ask it, but no longer wait for it.
+    pub is_silent: bool,
+    /// Whether the member is suspect or down by our own phi alone, or wasn't heard since this node started. Such a state is not
     /// gossiped.
     pub unverified: bool,
     /// Time for which the member has been stopped or down, by this node's monotonic clock and summed over this node's
-    /// restarts; `None` if the member is online.
+    /// restarts; `None` if the member is online, or was before it became connecting.
     pub offline_for: Option<Duration>,
     pub generation: Generation,
     pub incarnation: Incarnation,
     /// Phi, -log10 of the probability that a live member is silent for this long; 0 for members that this node doesn't observe.
     pub phi: f64,
-    /// Whether the member has been silent for long enough to be declared down, but too few indirect probers exist to
-    /// confirm that.
-    pub overdue: bool,
-    /// Whether the member's host refuses this node's connections, and no indirect prober exists to confirm the crash.
-    pub refuses: bool,
     /// Smoothed round-trip time.
     pub rtt: Option<Duration>,
     /// Time since the member's last frame arrived here.

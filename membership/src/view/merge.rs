@@ -16,8 +16,8 @@ use crate::view::record::{Record, RecordError};
 use crate::view::rumour::{self, ClaimDecision, RecordDecision};
 use crate::view::snapshots::StoredMember;
 use crate::view::version::{State, Version};
-use crate::view::{View, access};
-use chinwag_base::NodeId;
+use crate::view::{View, access, deadlines};
+use chinwag_base::{MemberState, NodeId};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -125,7 +125,7 @@ fn accept(cx: &mut Context, view: &mut View, from: NodeId, record: Arc<Record>) 
     let known = view.get(&id);
     let is_new = known.is_none();
     let was_alive = known.is_some_and(|entry| {
-        entry.is_online() && entry.state() == State::Alive && entry.version().generation == version.generation
+        entry.last_state() == MemberState::Alive && entry.version().generation == version.generation
     });
     let has_new_tags =
         known.map_or(!statement.tags.is_empty(), |entry| entry.record().statement().tags != statement.tags);
@@ -229,45 +229,79 @@ fn reject_accusation_if_heard(
 /// Applies an accusation: a verdict of our own, or an accepted claim.
 pub(crate) fn accusation(cx: &mut Context, view: &mut View, id: NodeId, state: State, by: NodeId, phi: f64) {
     let Some(entry) = view.get(&id) else { return };
-    let (name, was_down) = (entry.name().clone(), entry.is_down());
+    let (name, before, was_unverified) = (entry.name().clone(), entry.last_state(), entry.unverified());
     let Version { generation, incarnation, .. } = entry.version();
     view.accuse(&id, state, by, phi, cx.now());
     cx.log_evidence(id, Evidence::Accused { state, by, phi });
     cx.effect(Effect::BeliefChanged(id));
+    // The confirmation of an unverified state changes nothing for clients.
     if state == State::Suspect {
-        // A member that is down without a verdict stays down for clients, so the suspicion changes nothing for them.
-        if !was_down {
-            cx.event(Event::Suspect { id, name, generation, incarnation, by, phi });
+        if before == MemberState::Alive {
+            deadlines::restart_silence(cx, view, id);
+            cx.event(Event::Suspect { id, name, generation, incarnation, by, phi, unverified: false });
         }
         return;
     }
-    cx.event(Event::Down { id, name, generation, incarnation, by, phi, unverified: false });
-    cx.effect(Effect::Down { id, was_down });
+    if was_unverified != Some(Unverified::Down) {
+        cx.event(Event::Down { id, name, generation, incarnation, by, phi, unverified: false });
+    }
+    cx.effect(Effect::Down { id, was_down: before == MemberState::Down });
 }
 
-/// Marks a member as down by silence alone. Such a down state is not gossiped.
-pub(crate) fn silence_timeout(cx: &mut Context, view: &mut View, id: NodeId, silent: Duration, phi: f64) {
+/// Applies a suspicion or a verdict of our own that isn't gossiped.
+pub(crate) fn unverified_verdict(
+    cx: &mut Context,
+    view: &mut View,
+    id: NodeId,
+    state: Unverified,
+    silent: Duration,
+    phi: f64,
+) {
     let Some(entry) = view.get(&id) else { return };
-    let (name, Version { generation, incarnation, .. }) = (entry.name().clone(), entry.version());
-    view.set_unverified(&id, Some(Unverified::Silent), cx.now());
-    cx.log_evidence(id, Evidence::SilenceTimeout { silent });
-    cx.event(Event::Down { id, name, generation, incarnation, by: cx.me(), phi, unverified: true });
-    cx.effect(Effect::Down { id, was_down: false });
+    let (name, before, by) = (entry.name().clone(), entry.last_state(), cx.me());
+    let Version { generation, incarnation, .. } = entry.version();
+    if state == Unverified::Suspect {
+        if before == MemberState::Alive {
+            view.set_unverified(&id, Some(state), Duration::ZERO, cx.now());
+            deadlines::restart_silence(cx, view, id);
+            cx.log_evidence(id, Evidence::Accused { state: State::Suspect, by, phi });
+            cx.event(Event::Suspect { id, name, generation, incarnation, by, phi, unverified: true });
+        }
+        return;
+    }
+    if before.is_online() {
+        view.set_unverified(&id, Some(state), silent, cx.now());
+        cx.log_evidence(id, Evidence::SilenceTimeout { silent });
+        cx.event(Event::Down { id, name, generation, incarnation, by, phi, unverified: true });
+    }
+    cx.effect(Effect::Down { id, was_down: !before.is_online() });
 }
 
-/// Marks a member as online if it was down without a verdict. A member that was declared down must refute the verdict instead.
+/// Ends a member's unverified state. A member that was accused by a gossiped claim must refute it instead.
 pub(crate) fn sign_of_life(cx: &mut Context, view: &mut View, id: NodeId) {
-    if view.set_unverified(&id, None, cx.now()) {
+    let was_down = view.is_down(&id);
+    if view.set_unverified(&id, None, Duration::ZERO, cx.now()) {
         report_alive(cx, view, id, Evidence::FrameReceived);
-        cx.effect(Effect::BeliefChanged(id));
+        if was_down {
+            cx.effect(Effect::BeliefChanged(id));
+            cx.effect(Effect::ProbersAvailable);
+        }
+    }
+    if view.state(&id) == Some(State::Suspect) {
+        deadlines::restart_silence(cx, view, id);
     }
 }
 
 /// Marks a member that this node hasn't heard yet as online, because the member is online in a peer's view.
 fn confirm_by_peer(cx: &mut Context, view: &mut View, id: NodeId) {
-    if view.set_unverified(&id, None, cx.now()) {
+    if view.set_unverified(&id, None, Duration::ZERO, cx.now()) {
+        deadlines::end_connecting(view, &id);
         report_alive(cx, view, id, Evidence::ConfirmedByPeer);
         cx.effect(Effect::Online(id));
+        if view.state(&id) == Some(State::Suspect) {
+            deadlines::restart_silence(cx, view, id);
+            cx.effect(Effect::Suspected(id));
+        }
     }
 }
 

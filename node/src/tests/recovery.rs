@@ -18,7 +18,7 @@ fn a_node_joins_membership_at_once_and_replicates_once_its_state_is_loaded() {
         world.connect(a, b);
         world.connect(crashed, b);
         world.run(4 * LATENCY);
-        assert_eq!(world.node(a).membership().member(world.now(), &b).unwrap().state, State::Alive);
+        assert_eq!(world.node(a).membership().member(world.now(), &b).unwrap().state, MemberState::Alive);
 
         let (wall, mut state) = (world.node(a).gossip().wall(), chinwag_gossip::Recovered::default());
         if has_writes {

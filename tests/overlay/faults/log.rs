@@ -217,8 +217,13 @@ mod tests {
             facts.extend(reader.read(&serde_json::from_str(entry).unwrap()));
         }
         let second = Duration::from_secs(1);
-        let limits =
-            TimeLimits { crash_known: second, meshed: second, converged: second, grace_period: second };
+        let limits = TimeLimits {
+            crash_known: second,
+            meshed: second,
+            converged: second,
+            grace_period: second,
+            is_clean_lan: false,
+        };
         let mut checkers = checkers::all(limits);
         sort_by_time(facts).iter().for_each(|observation| checkers.observe(observation));
         checkers.violations().iter().map(|violation| violation.checker).collect()

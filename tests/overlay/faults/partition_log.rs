@@ -83,8 +83,8 @@ async fn every_members_default_log_shows_a_partition_and_its_repair() {
     let cut = Instant::now();
     ada.wait_for_line("WARN member.down name=cleo").await;
     bob.wait_for_line("WARN member.down name=cleo").await;
-    cleo.wait_for_line("WARN member.(unreachable|down) name=ada").await;
-    cleo.wait_for_line("WARN member.(unreachable|down) name=bob").await;
+    cleo.wait_for_line("WARN member.down name=ada").await;
+    cleo.wait_for_line("WARN member.down name=bob").await;
     for (tail, key) in [(ada, "wifi"), (bob, "note"), (cleo, "note"), (cleo, "todo"), (cleo, "trip")] {
         tail.daemon.write(vec![set(key, &format!("secret of {}", tail.daemon.name))]).await.unwrap();
         // Wait until this write has reached every member on its side of the partition, so that the next write causally

@@ -27,7 +27,13 @@ struct Recording {
 /// Returns generous time limits for the checkers, because a busy machine is slow. These tests check that events happen,
 /// not how fast.
 fn generous_time_limits(crash_known: Duration) -> TimeLimits {
-    TimeLimits { crash_known, meshed: TIMEOUT, converged: TIMEOUT, grace_period: Duration::from_secs(10) }
+    TimeLimits {
+        crash_known,
+        meshed: TIMEOUT,
+        converged: TIMEOUT,
+        grace_period: Duration::from_secs(10),
+        is_clean_lan: false,
+    }
 }
 
 fn now_unix_ms() -> u64 {
@@ -156,7 +162,7 @@ impl Recorder {
         self.record(Fact::Digests { host: at, state, clock: state });
         for (about, member) in daemons.iter().enumerate() {
             let state = daemon.member(&member.name).await.map(|member| match member.state {
-                MemberState::Alive => State::Alive,
+                MemberState::Connecting | MemberState::Alive => State::Alive,
                 MemberState::Suspect => State::Suspect,
                 MemberState::Down => State::Down,
                 MemberState::Stopped => State::Stopped,

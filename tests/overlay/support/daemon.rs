@@ -230,11 +230,13 @@ impl Daemon {
         .await;
     }
 
-    /// The names of all members that the daemon ever suspected or declared down.
+    /// The names of all members that the daemon ever declared down, or suspected with another member's confirmation. A busy
+    /// machine causes unverified suspicions.
     pub(crate) fn suspected(&self) -> Vec<String> {
         let mut accused: Vec<String> = ["member.suspect", "member.down"]
             .iter()
             .flat_map(|event| self.events(event))
+            .filter(|entry| entry.event == "member.down" || !entry.fields.contains_key("unverified"))
             .map(|entry| entry.field("name").to_owned())
             .collect();
         accused.sort();

@@ -27,6 +27,7 @@ pub mod reach;
 pub mod records;
 pub mod resurrection;
 pub mod set_full;
+pub mod sleep;
 pub mod tokens;
 pub mod ttl;
 
@@ -50,6 +51,7 @@ pub use reach::Reach;
 pub use records::Records;
 pub use resurrection::Resurrection;
 pub use set_full::SetFull;
+pub use sleep::Sleep;
 pub use tokens::Tokens;
 pub use ttl::Ttl;
 
@@ -91,6 +93,8 @@ pub struct TimeLimits {
     pub converged: Duration,
     /// How long after a cut or a pause that fault may still cause a member to be suspected or declared down.
     pub grace_period: Duration,
+    /// Whether the network is a LAN without loss, and the only faults are members that sleep or lose power.
+    pub is_clean_lan: bool,
 }
 
 /// Creates one checker of every kind.
@@ -107,6 +111,7 @@ pub fn all(time_limits: TimeLimits) -> Checkers {
         Box::new(Tokens::default()),
         Box::new(Incarnations::default()),
         Box::new(FalseDeath::new(time_limits.grace_period)),
+        Box::new(Sleep::new(&time_limits)),
         Box::new(CrashDetection::new(time_limits)),
         Box::new(Bounds::default()),
         Box::new(Records::default()),

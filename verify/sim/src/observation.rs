@@ -136,6 +136,11 @@ pub enum Fact {
         /// The operations. Register values and set elements are used once per run.
         ops: Arc<[Op]>,
     },
+    /// The write of this request waits for the online members.
+    OnlineWaitBegan {
+        request: Request,
+        host: Host,
+    },
     /// The client was answered. A request without an answer, because the process died, may or may not have taken
     /// effect.
     WriteAnswered {
@@ -297,7 +302,7 @@ pub enum Fact {
         generation: Option<Generation>,
         /// The member's incarnation, if the event names it.
         incarnation: Option<Incarnation>,
-        /// Whether the member is considered down by silence alone, without confirmation by other members. Such a state
+        /// Whether the member is considered suspect or down without confirmation by other members. Such a state
         /// isn't gossiped.
         unverified: bool,
     },

@@ -3,7 +3,7 @@
 use crate::checkers::{Checkers, TimeLimits, Violation};
 use crate::metrics::{Metrics, PropagationRecorder};
 use crate::observation::Observation;
-use crate::plan::{Action, Plan, StatePlan, Transport};
+use crate::plan::{Action, DiskPlan, LaptopPlan, Plan, StatePlan, Transport};
 use crate::world::{Tally, Tracer, Traffic, World};
 use chinwag_membership::Profile;
 use std::time::Duration;
@@ -134,11 +134,16 @@ pub fn time_limits(plan: &Plan) -> TimeLimits {
         _ => 2,
     };
     let retries = round_trip.max(Duration::from_millis(30)) * lossy;
-    // When members advertise stalls, declaring a member down by silence alone takes four times as long as reaching the
-    // phi threshold.
     let cuts = plan.has(|action| matches!(action, Action::Cut { .. } | Action::Partition { .. }));
-    let sleeps = plan.has(|action| matches!(action, Action::Skip { .. }));
-    let stalls = sleeps || plan.has(|action| matches!(action, Action::Pause { .. }));
+    let has_other_faults = plan.has(|action| {
+        let is_vanishing = matches!(action, Action::Pause { .. } | Action::PowerCut { .. });
+        let is_return = matches!(action, Action::Resume { .. } | Action::Start { damage: None, .. });
+        !(is_vanishing || is_return || matches!(action, Action::Write { .. } | Action::Put { .. }))
+    });
+    let is_lan =
+        plan.profile == Profile::Lan && network.loss == 0.0 && round_trip <= Duration::from_millis(10);
+    let is_plain =
+        plan.hostile.is_empty() && plan.laptops == LaptopPlan::default() && plan.disk == DiskPlan::default();
     let data = network.bytes_per_second.map_or(Duration::ZERO, |rate| {
         let bytes = 600 * plan.steps.len() as u64 * u64::from(plan.hosts);
         Duration::from_millis(bytes * 1_000 / rate)
@@ -164,16 +169,10 @@ pub fn time_limits(plan: &Plan) -> TimeLimits {
     };
     const ROUND: Duration = Duration::from_millis(1_200);
     TimeLimits {
-        crash_known: Duration::from_secs(if stalls { 160 } else { 45 * slow }),
+        crash_known: Duration::from_secs(45 * slow),
         // A stream stalled by a cut is retried up to a minute later.
-        // After a sleep, a host advertises the longest stall, so its crash may take as long as above to be detected.
-        meshed: Duration::from_secs(if sleeps {
-            170
-        } else if cuts {
-            140
-        } else {
-            75
-        }),
+        meshed: Duration::from_secs(if cuts { 140 } else { 75 }),
+        is_clean_lan: is_lan && is_plain && !has_other_faults && network.bytes_per_second.is_none(),
         converged: 3 * ROUND + 3 * retries + 8 * Duration::from_micros(plan.disk.fsync_us.1) + data + cells,
         grace_period: Duration::from_secs(45 * slow),
     }

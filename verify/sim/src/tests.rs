@@ -7,3 +7,4 @@ mod laptops;
 mod mutants;
 mod scale;
 mod seeds;
+mod sleep;

@@ -174,7 +174,7 @@ pub(crate) fn describe_event(world: &World, host: Host, event: &Event) -> Option
             M::Evicted { id, by, .. } => format!("{} is evicted by {}", name(world, id), name(world, by)),
             M::Granted { id, role, .. } => format!("{} is {role}", name(world, id)),
             M::SelfRefuted { incarnation } => format!("refutes, incarnation {incarnation}"),
-            M::SelfStalled { ms } => format!("detects its own stall of {ms} ms"),
+            M::SelfStalled { ms, .. } => format!("detects its own stall of {ms} ms"),
             M::Diverged { peer, .. } => format!("and {} reconcile their views", name(world, peer)),
             other => format!("{other:?}"),
         },

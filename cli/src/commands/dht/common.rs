@@ -1,7 +1,7 @@
 //! Flags and output that the DHT's commands share.
 
 use super::{lookup, trace};
-use crate::commands::write::with_key_hint;
+use crate::commands::write::{warn_of_silent_members, with_key_hint};
 use crate::context::Context;
 use crate::duration;
 use crate::exit::Abort;
@@ -18,7 +18,7 @@ pub(super) struct WaitArgs {
     /// `all` and `majority` count offline members too; `online` does not.
     #[arg(long, value_name = "N|all|majority|online")]
     wait: Option<Wait>,
-    /// Wait at most this long for the online owners, such as 30s or 5m [default: 5s]
+    /// Wait at most this long for the online owners, such as 30s or 5m [default: 8s]
     #[arg(long, value_name = "TIME", value_parser = duration::timeout)]
     timeout: Option<Duration>,
 }
@@ -44,10 +44,15 @@ pub(super) fn print_written(context: &mut Context, what: &str, reply: &DhtWritte
             context.out.note(&line)?;
         }
     }
+    warn_of_silent_members(&mut context.out, &reply.silent)?;
     if !reply.met {
-        let message = format!("saved, but {copies} ({} offline)", text::names(&reply.offline));
-        let failure = Failure::new(Kind::WaitNotMet, message)
-            .because("--wait is not met; the write is saved and keeps replicating, so don't repeat it");
+        let message = match &reply.offline[..] {
+            [] => format!("saved, but {copies}"),
+            offline => format!("saved, but {copies} ({} offline)", text::names(offline)),
+        };
+        let failure = Failure::new(Kind::WaitNotMet, message).because(
+            "too few owners confirmed it; the write is saved and keeps replicating, so don't repeat it",
+        );
         return Err(failure.hint("chinwag members").into());
     }
     warn_of_offline_owners(&mut context.out, &reply.offline)?;

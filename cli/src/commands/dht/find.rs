@@ -24,7 +24,7 @@ pub(super) struct FindArgs {
     /// Find the owners by a Kademlia lookup even if the member list is complete, and show its steps
     #[arg(long)]
     lookup: bool,
-    /// Wait at most this long, such as 30s or 5m [default: 5s]
+    /// Wait at most this long, such as 30s or 5m [default: 8s]
     #[arg(long, value_name = "TIME", value_parser = timeout)]
     timeout: Option<Duration>,
 }

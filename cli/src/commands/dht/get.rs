@@ -1,6 +1,7 @@
 use super::common::with_find_hint;
 use super::{lookup, trace};
 use crate::commands::get::print;
+use crate::commands::write::warn_of_silent_members;
 use crate::context::Context;
 use crate::duration::{timeout, to_ms};
 use crate::exit::Abort;
@@ -22,7 +23,7 @@ pub(super) struct GetArgs {
     /// Wait until this many owners have answered [default: a majority of those online]
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..))]
     quorum: Option<u32>,
-    /// Wait at most this long, such as 30s or 5m [default: 5s]
+    /// Wait at most this long, such as 30s or 5m [default: 8s]
     #[arg(long, value_name = "TIME", value_parser = timeout)]
     timeout: Option<Duration>,
     /// Print the exact bytes on a terminal too; fails for a set
@@ -51,6 +52,7 @@ impl GetArgs {
             for line in cell.lookup.iter().flat_map(lookup::lines).chain(trace::lines(&cell.trace)) {
                 context.out.note(&line)?;
             }
+            warn_of_silent_members(&mut context.out, &cell.silent)?;
             print(context, "dht get", &self.key, &[], &cell.content, self.siblings, self.raw)?;
         }
         Ok(if matches!(cell.content, Content::Conflict { .. }) { Exit::No } else { Exit::Yes })

@@ -1,5 +1,6 @@
 //! The flags and the output that `put` and `restore` share.
 
+use crate::commands::write::warn_of_silent_members;
 use crate::context::Context;
 use crate::duration;
 use crate::exit::Abort;
@@ -38,7 +39,8 @@ pub(super) fn print_stored(context: &mut Context, stored: &FileStored) -> Result
     }
     let until =
         stored.expires_unix_ms.map_or_else(String::new, |at| format!(" · until {}", time::timestamp(at)));
-    let is_spreading = stored.copies < stored.owners && stored.offline.is_empty() && stored.full.is_empty();
+    let is_spreading = stored.copies < stored.owners
+        && [&stored.offline, &stored.full, &stored.silent].iter().all(|names| names.is_empty());
     let spreading = if is_spreading { " · more copies follow" } else { "" };
     out.line(&format!(
         "{}  {} · on {} of {} after {}{spreading}{until}",
@@ -58,6 +60,7 @@ pub(super) fn print_stored(context: &mut Context, stored: &FileStored) -> Result
             ))?;
         }
     }
+    warn_of_silent_members(out, &stored.silent)?;
     if stored.replaced {
         let undo = out.localize_hint(&format!("chinwag file restore {}", text::argument(&stored.name)));
         out.note(&format!("It replaces an older file. To undo: {undo}"))?;

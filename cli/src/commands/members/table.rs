@@ -12,7 +12,9 @@ type Column = (&'static str, Align, fn(&Member, Option<&GrantRow>) -> Option<Str
 
 const COLUMNS: [Column; 11] = [
     ("NAME", Align::Left, |m, _| Some(format!("{}{}", m.name, if m.is_self { " *" } else { "" }))),
-    ("STATE", Align::Left, |m, _| Some(format!("{}{}", m.state, if m.unverified { " ?" } else { "" }))),
+    ("STATE", Align::Left, |m, _| {
+        Some(format!("{}{}", m.state, if m.unverified && m.state == MemberState::Down { " ?" } else { "" }))
+    }),
     ("LAST SEEN", Align::Right, |m, _| m.heard_ms.map(|ms| human::duration_ms(ms as f64))),
     ("BEHIND", Align::Right, |m, _| m.behind.map(text::thousands)),
     ("ADDRESS", Align::Left, |m, _| {
@@ -45,7 +47,6 @@ pub(super) fn print_members(
     members: &[Member],
     grants: &[GrantRow],
     long: bool,
-    is_offline: bool,
 ) -> io::Result<()> {
     let any = |is: fn(&Member) -> bool| members.iter().any(is);
     let mut shown = COLUMNS.to_vec();
@@ -63,23 +64,14 @@ pub(super) fn print_members(
     let columns: Vec<(&str, Align)> = shown.iter().map(|(name, side, _)| (*name, *side)).collect();
     let row = |member: &Member| {
         let grant = grants.iter().find(|grant| grant.id == member.id);
-        // An offline daemon withholds its verdicts. It still hears the members on its own machine.
-        let is_local = member.is_self || member.address.is_some_and(|at| at.is_loopback());
-        let is_unknown =
-            is_offline && !is_local && matches!(member.state, MemberState::Alive | MemberState::Suspect);
-        let value = |(name, _, format): &Column| match *name {
-            "STATE" if is_unknown => Some("unknown".to_owned()),
-            "φ" if is_unknown => None,
-            _ => format(member, grant),
-        };
-        shown.iter().map(value).map(cell).collect()
+        shown.iter().map(|(_, _, format)| cell(format(member, grant))).collect()
     };
     let rows: Vec<Vec<String>> = members.iter().map(row).collect();
     out.table(&columns, &rows, |row| match &members[row] {
         Member { state: MemberState::Alive, health: None, .. } => None,
         Member { state: MemberState::Alive | MemberState::Suspect, .. } => Some(Tone::Warning),
         Member { state: MemberState::Down, .. } => Some(Tone::Bad),
-        Member { state: MemberState::Stopped, .. } => Some(Tone::Faint),
+        Member { state: MemberState::Connecting | MemberState::Stopped, .. } => Some(Tone::Faint),
     })
 }
 

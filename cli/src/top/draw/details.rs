@@ -41,6 +41,7 @@ pub(super) fn evidence(canvas: &mut Canvas<'_>, model: &Model, first: usize, las
     let Explanation { member, evidence, .. } = &**explained;
     let name = short(&member.name);
     let heading = match member.state {
+        MemberState::Connecting => format!("This daemon is dialling {name}."),
         MemberState::Alive => format!("{name} is alive."),
         MemberState::Suspect => format!("{name} is suspected."),
         MemberState::Down => format!("{name} is down."),

@@ -5,7 +5,7 @@ use crate::events::LogEvent;
 use crate::events::names::Names;
 use chinwag_api::event::Level;
 use chinwag_base::{Moment, NodeId};
-use chinwag_membership::{Event, Membership, State};
+use chinwag_membership::{Event, Membership};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
@@ -23,8 +23,6 @@ pub(super) struct Absences {
     is_newcomer: bool,
     /// For each missing member: when its absence was noticed, and for how long it had been silent by then.
     since: BTreeMap<NodeId, (Moment, Duration)>,
-    /// The members that were logged as unreachable but are not yet suspected or declared down, with the time of that log line.
-    unreachable: BTreeMap<NodeId, Moment>,
     /// The members that were loaded from disk and have not been missing since, each with the time at which it was found.
     remembered: BTreeMap<NodeId, Option<Moment>>,
 }
@@ -38,7 +36,7 @@ impl Absences {
             membership.members(now).filter_map(|member| Some((member.id, (now, member.offline_for?))));
         let since = offline.filter(|(_, (_, offline))| *offline >= OFFLINE_AT_START_MIN).collect();
         let remembered = known.iter().map(|id| (*id, None)).collect();
-        Absences { known, is_newcomer, since, unreachable: BTreeMap::new(), remembered }
+        Absences { known, is_newcomer, since, remembered }
     }
 
     /// Marks all current members as known after a join. Call this when this node has converged, and so has the member list.
@@ -81,7 +79,6 @@ impl Absences {
             }
             Event::Left { id, .. } | Event::Evicted { id, .. } => {
                 self.since.remove(id);
-                self.unreachable.remove(id);
                 line
             }
             _ => line,
@@ -100,7 +97,6 @@ impl Absences {
     fn begin_absence(&mut self, now: Moment, id: &NodeId, membership: &Membership) -> Duration {
         self.known.insert(*id);
         self.remembered.remove(id);
-        self.unreachable.remove(id);
         // In a large overlay a live member that this node doesn't probe may be silent for long.
         let heard =
             membership.member(now, id).filter(|member| member.observed).and_then(|member| member.heard);
@@ -110,61 +106,7 @@ impl Absences {
 
     /// Marks a member as no longer missing, and adds the length of its absence to `line`.
     fn end_absence(&mut self, now: Moment, id: &NodeId, line: LogEvent) -> LogEvent {
-        self.unreachable.remove(id);
         line.with_some("away_ms", self.since.remove(id).map(|(at, silent)| millis(&(silent + now.since(at)))))
-    }
-
-    /// Returns a line for each member whose silence has become long enough to declare it down. An isolated node has no peers
-    /// for indirect probes and suspects no member, so without these lines its log would not show a partition of half a
-    /// minute.
-    pub(super) fn newly_unreachable(
-        &mut self,
-        now: Moment,
-        membership: &Membership,
-        names: &Names,
-    ) -> Vec<LogEvent> {
-        let mut lines = Vec::new();
-        // Phi rises slowly for a member that has stalled before. So once one member is unreachable, any probed member that
-        // is silent for as long counts as unreachable too: a partition probably hides both.
-        let silence_max =
-            self.unreachable.keys().filter_map(|id| self.since.get(id)).map(|(_, silent)| *silent).min();
-        for member in membership.liveness(now) {
-            if member.state == State::Alive
-                && !self.since.contains_key(&member.id)
-                && let Some(heard) = member.heard
-                && (member.phi >= membership.phi_down()
-                    || member.observed && silence_max.is_some_and(|long| heard >= long))
-            {
-                self.since.insert(member.id, (now, heard));
-                self.unreachable.insert(member.id, now);
-                let line = LogEvent::about(Level::Warn, "member.unreachable", &member.id, names);
-                lines.push(line.with("silent_ms", millis(&heard)));
-            }
-        }
-        lines
-    }
-
-    /// The members that were logged as unreachable, and have neither answered nor been accused since.
-    pub(super) fn unreachable(&self) -> BTreeSet<NodeId> {
-        self.unreachable.keys().copied().collect()
-    }
-
-    /// Returns a line for each unreachable member that has answered since. Its state hasn't changed, so the core has no
-    /// event.
-    pub(super) fn reachable_again(
-        &mut self,
-        now: Moment,
-        membership: &Membership,
-        names: &Names,
-    ) -> Vec<LogEvent> {
-        let has_answered = |(id, logged): &(&NodeId, &Moment)| {
-            let heard = membership.member(now, id).and_then(|member| member.heard);
-            heard.is_some_and(|heard| heard < now.since(**logged))
-        };
-        let ids: Vec<NodeId> = self.unreachable.iter().filter(has_answered).map(|(id, _)| *id).collect();
-        ids.iter()
-            .map(|id| self.end_absence(now, id, LogEvent::about(Level::Info, "member.alive", id, names)))
-            .collect()
     }
 }
 

@@ -110,10 +110,11 @@ impl<'a> Describer<'a> {
                     .with("name", self.name(id))
                     .with("tags", tags.join(" "))
             }
-            Membership::Suspect { id, generation, incarnation, by, phi, .. } => self
+            Membership::Suspect { id, generation, incarnation, by, phi, unverified, .. } => self
                 .member_event(Level::Warn, "member.suspect", id, generation, incarnation)
                 .with("phi", round_to_tenths(*phi))
-                .with("by", self.name(by)),
+                .with("by", self.name(by))
+                .with_some("unverified", unverified.then_some(true)),
             Membership::Down { id, generation, incarnation, by, phi, unverified, .. } => self
                 .member_event(Level::Warn, "member.down", id, generation, incarnation)
                 .with("phi", round_to_tenths(*phi))
@@ -132,8 +133,9 @@ impl<'a> Describer<'a> {
             Membership::SelfRefuted { incarnation } => {
                 LogEvent::new(Level::Info, "self.refuted").with("incarnation", incarnation.get())
             }
-            Membership::SelfStalled { ms } => {
-                LogEvent::new(Level::Info, "self.stalled").with("lasted_ms", *ms)
+            Membership::SelfStalled { ms, is_sleep } => {
+                LogEvent::new(Level::Info, if *is_sleep { "self.slept" } else { "self.stalled" })
+                    .with("lasted_ms", *ms)
             }
             Membership::NameConflict { name, first, second } => {
                 LogEvent::new(Level::Warn, "member.name_conflict")

@@ -206,7 +206,6 @@ impl chinwag_world::World for World {
             }
             ScheduledEvent::Second => {
                 self.handle(host, Input::Wall(wall));
-                self.reporters[host].check_silence(now, wall, self.hosts.core(host).unwrap());
                 self.hosts.put(now + SECOND, host, ScheduledEvent::Second);
             }
             ScheduledEvent::Flush => self.flush(host),
@@ -273,7 +272,6 @@ fn partition(lasts: Duration) -> (World, WallTime) {
 
 #[test]
 fn each_member_logs_a_partition_its_sync_and_its_conflict() {
-    // In the shorter partition cleo declares no member down, because it has no peers to confirm a suspicion.
     for lasts in [20 * SECOND, 60 * SECOND] {
         let (world, since) = partition(lasts);
         let conflict = "conflict key=note shown=cleo also=bob try=\"chinwag get note --siblings\"";
@@ -287,7 +285,7 @@ fn each_member_logs_a_partition_its_sync_and_its_conflict() {
             );
         }
         for name in ["ada", "bob"] {
-            let [missing, back] = ["unreachable", "alive"].map(|state| format!("member.{state} name={name}"));
+            let [missing, back] = ["down", "alive"].map(|state| format!("member.{state} name={name}"));
             world.assert_logs(CLEO, since, &[&missing, &back, converged]);
         }
         for key in ["a", "b", "c", "note"] {

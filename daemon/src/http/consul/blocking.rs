@@ -137,10 +137,12 @@ pub(super) async fn read(state: &State, read: &Read, block: Option<Block>) -> Re
 }
 
 async fn current_answer(state: &State, read: &Read) -> Result<Answer, ConsulError> {
-    let current = current_catalog(state).await?;
+    current_catalog(state).await?;
     match read {
         Read::Kv(read) => kv::read(state, read).await,
-        Read::Catalog(read, filter) => catalog::read(state, &current, read, filter).await,
+        Read::Catalog(read, filter) => {
+            catalog::read(state, &*ops::catalog::settled(state).await?, read, filter).await
+        }
     }
 }
 

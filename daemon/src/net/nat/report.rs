@@ -4,8 +4,8 @@ use super::external_addresses::{ExternalAddresses, Mapping};
 use crate::config::PORT;
 use crate::events::Reporter;
 use chinwag_api::{Finding, ReachKind, Reachability};
-use chinwag_base::{Address, Moment};
-use chinwag_membership::{Route, State};
+use chinwag_base::{Address, MemberState, Moment};
+use chinwag_membership::Route;
 use chinwag_node::Node;
 use std::collections::BTreeMap;
 
@@ -45,8 +45,8 @@ impl Report {
                     report.relayed.entry(reporter.name(&relay)).or_default().push(name)
                 }
                 None if report.external_addresses.is_remote(&member.addresses) => match member.state {
-                    State::Alive if membership.should_dial(&member.id) => report.unreachable.push(name),
-                    state => report.has_down_member |= state == State::Down,
+                    MemberState::Alive if membership.should_dial(&member.id) => report.unreachable.push(name),
+                    state => report.has_down_member |= state == MemberState::Down,
                 },
                 _ => {}
             }

@@ -16,14 +16,17 @@ use chinwag_api::event::Level;
 use chinwag_api::{
     DhtBucket, DhtBucketMember, DhtBuckets, DhtLookup, DhtLookupStep, Failure, Kind, LookupCause,
 };
+use chinwag_base::limits::MEMBER_WAIT_MS;
 use chinwag_base::{Moment, NodeId};
 use chinwag_dht::{OWNERS_DEFAULT, RecordKey};
 use chinwag_node::Node;
 use chinwag_os::clock;
 use std::time::Duration;
 
-/// Default time for a request, with its lookup. It is shorter than the CLI's timeout for the daemon.
-const DEFAULT_TIMEOUT: Duration = Duration::from_secs(5);
+/// Default time for a request, with its lookup: longer than a verdict takes, and shorter than the CLI's timeout for the daemon.
+const DEFAULT_TIMEOUT: Duration = Duration::from_secs(8);
+/// Time from the start of a request after which it no longer waits for a lookup that the client didn't ask for.
+const LOOKUP_TIMEOUT: Duration = Duration::from_millis(MEMBER_WAIT_MS - 500);
 /// Time for the members that a lookup has found to send their member records, which they do as soon as they connect.
 const HELLO_TIMEOUT: Duration = Duration::from_secs(1);
 const HELLO_POLL_INTERVAL: Duration = Duration::from_millis(2);
@@ -60,7 +63,7 @@ impl Routing {
                     .hint("a longer --timeout, of which a lookup may use half")
                     .hint("chinwag members"));
             }
-        } else if !engine.has_exchanged_views() {
+        } else if !engine.has_exchanged_views() && engine.query(|node, _, _| may_find_members(node)).await? {
             routing.look_up(engine, LookupCause::IncompleteList).await?;
         }
         Ok(routing)
@@ -68,7 +71,9 @@ impl Routing {
 
     /// Runs a lookup, unless one has run or all members are connected. Returns whether the request should be repeated.
     pub(super) async fn look_up_after_miss(&mut self, engine: &Engine) -> Result<bool, Failure> {
-        if self.has_looked_up || engine.query(|node, _, _| are_all_members_connected(node)).await? {
+        let is_useful =
+            |node: &Node, _: &Reporter, _| may_find_members(node) && !are_all_members_connected(node);
+        if self.has_looked_up || !engine.query(is_useful).await? {
             return Ok(false);
         }
         self.look_up(engine, LookupCause::Miss).await?;
@@ -96,10 +101,12 @@ impl Routing {
         self.has_looked_up = true;
         let key = self.key.clone();
         let list_owners = engine.query(move |node, _, _| node.dht().owners_of(&key)).await?;
+        let timeout = match cause {
+            LookupCause::Requested => self.time_for_lookup(),
+            _ => self.time_for_lookup().min(LOOKUP_TIMEOUT.saturating_sub(self.elapsed())),
+        };
         let lookup = match engine.network() {
-            Some(network) => {
-                network.lookup(self.key.to_bytes(), cause.to_string(), self.time_for_lookup()).await
-            }
+            Some(network) => network.lookup(self.key.to_bytes(), cause.to_string(), timeout).await,
             None => Some(Lookup { steps: Vec::new(), nearest: vec![engine.id()] }),
         };
         if let Some(lookup) = &lookup {
@@ -135,6 +142,12 @@ impl Routing {
             tokio::time::sleep(HELLO_POLL_INTERVAL).await;
         }
     }
+}
+
+/// Whether a lookup has any member to ask.
+fn may_find_members(node: &Node) -> bool {
+    let membership = node.membership();
+    membership.is_connecting() || !membership.knows_all_members() || membership.alive_peers().next().is_some()
 }
 
 fn are_all_members_connected(node: &Node) -> bool {

@@ -63,8 +63,13 @@ impl Owners {
     }
 
     /// Whether enough owners are online to meet `wait`.
-    pub(super) fn can_meet(&self, wait: Option<Wait>) -> bool {
+    fn can_meet(&self, wait: Option<Wait>) -> bool {
         wait.is_none_or(|wait| self.needed(wait) <= self.online)
+    }
+
+    /// Whether this many holders meet `wait`. The DHT itself decides which members `online` waits for.
+    pub(in crate::ops) fn is_met(&self, wait: Option<Wait>, holders: usize) -> bool {
+        wait.is_none_or(|wait| wait == Wait::Online || self.needed(wait) <= holders)
     }
 
     fn needed(&self, wait: Wait) -> usize {

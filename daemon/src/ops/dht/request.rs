@@ -4,12 +4,13 @@ use super::lookup::Routing;
 use crate::engine::Engine;
 use crate::events::Reporter;
 use chinwag_api::{DhtLookup, DhtResponse, DhtTraceEntry, Failure, Kind};
-use chinwag_base::{Moment, NodeId};
+use chinwag_base::{MemberState, Moment, NodeId};
 use chinwag_dht::{
     Attempt, AttemptStatus, CellError, DhtError, Outcome, RecordError, RecordKey, RecordOp, Refusal,
 };
 use chinwag_node::{Node, Reply};
 use chinwag_os::hints::quote;
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 /// The result of a request, with the reply of each member that was asked.
@@ -19,6 +20,8 @@ pub(in crate::ops) struct OwnerReplies {
     pub(in crate::ops) trace: Vec<DhtTraceEntry>,
     /// If the record was not found: the names of the members that may store it but could not be queried.
     pub(in crate::ops) unasked: Vec<String>,
+    /// The sorted names of the members that were asked, haven't answered, and are not alive.
+    pub(in crate::ops) silent: Vec<String>,
     pub(super) owners: usize,
     pub(super) took_ms: f64,
     /// The Kademlia lookup, if one ran and finished.
@@ -52,7 +55,10 @@ pub(super) async fn ask_routed(
         let owners = node.dht().owners_of(&key).len();
         let trace = reply.trace.iter().map(|asked| trace_entry(asked, owners, reporter)).collect();
         let unasked = unasked_names(node, reporter, reply.unasked.into_iter());
-        OwnerReplies { key, result: reply.result, trace, unasked, owners, took_ms, lookup }
+        let unanswered = reply.trace.iter().filter(|asked| asked.took.is_none()).map(|asked| asked.node);
+        let silent = unanswered.filter(|id| node.membership().state(id) != Some(MemberState::Alive));
+        let silent = Vec::from_iter(silent.map(|id| reporter.name(&id)).collect::<BTreeSet<_>>());
+        OwnerReplies { key, result: reply.result, trace, unasked, silent, owners, took_ms, lookup }
     });
     Ok(replies.await?)
 }
@@ -81,6 +87,17 @@ impl OwnerReplies {
             Ok(())
         } else {
             Err(Failure::inconclusive(&record_name(&self.key), &self.unasked))
+        }
+    }
+
+    /// The number of members that have stored a put, and whether they are the quorum. A put that any member has stored stands.
+    pub(super) fn stored(&self) -> Result<(usize, bool), Failure> {
+        let holders = self.trace.iter().filter(|asked| asked.response == DhtResponse::Stored);
+        match (self.outcome(), holders.map(|asked| asked.id).collect::<BTreeSet<_>>().len()) {
+            (Ok(Outcome::Stored { holders, .. }), _) => Ok((holders, true)),
+            (Ok(_), _) => unreachable!("a put is stored"),
+            (Err(failure), 0) => Err(failure),
+            (Err(_), holders) => Ok((holders, false)),
         }
     }
 

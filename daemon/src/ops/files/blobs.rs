@@ -18,8 +18,8 @@ const ATTEMPTS_MAX: u32 = 6;
 const FIRST_RETRY_DELAY: Duration = Duration::from_millis(100);
 
 pub(super) enum StoreResult {
-    /// The blob is durable on `copies` members. The members in `refusing` had no room.
-    Stored { copies: usize, refusing: Vec<String> },
+    /// The blob is durable on `copies` members. The members in `refusing` had no room, and those in `silent` weren't waited for.
+    Stored { copies: usize, refusing: Vec<String>, silent: Vec<String> },
     /// Too few members have room. These have none.
     Full(BTreeSet<String>),
 }
@@ -58,7 +58,7 @@ pub(super) async fn store(
         return Ok(StoreResult::Full(announced.await?.into_iter().chain(refusing).collect()));
     }
     let Outcome::Stored { holders, .. } = replies.outcome()? else { unreachable!("a put is stored") };
-    Ok(StoreResult::Stored { copies: holders, refusing })
+    Ok(StoreResult::Stored { copies: holders, refusing, silent: replies.silent })
 }
 
 /// Fetches a blob from any member that holds it.

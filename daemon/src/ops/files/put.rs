@@ -5,7 +5,7 @@ use super::pipeline::Pipeline;
 use super::{NAME_TIMEOUT, parse_name, room};
 use crate::engine::State;
 use crate::ops::dht::owners::Owners;
-use crate::ops::write::commit;
+use crate::ops::write::{commit, summarize_members};
 use chinwag_api::file::CHUNK_BYTES;
 use chinwag_api::file::manifest::{Child, ManifestError};
 use chinwag_api::file::tree::TreeBuilder;
@@ -38,6 +38,7 @@ pub(crate) struct Put {
     len: u64,
     fewest_copies: usize,
     full_members: BTreeSet<String>,
+    silent_members: BTreeSet<String>,
     started: Instant,
 }
 
@@ -69,6 +70,7 @@ impl Put {
             len: 0,
             fewest_copies: usize::MAX,
             full_members: BTreeSet::new(),
+            silent_members: BTreeSet::new(),
             started,
         })
     }
@@ -132,9 +134,10 @@ impl Put {
     async fn await_oldest(&mut self) -> Result<bool, Failure> {
         match self.stores.next().await? {
             None => Ok(false),
-            Some(StoreResult::Stored { copies, refusing }) => {
+            Some(StoreResult::Stored { copies, refusing, silent }) => {
                 self.fewest_copies = self.fewest_copies.min(copies);
                 self.full_members.extend(refusing);
+                self.silent_members.extend(silent);
                 Ok(true)
             }
             Some(StoreResult::Full(members)) => {
@@ -168,7 +171,6 @@ impl Put {
 
         let engine = self.state.member_engine().await?;
         let owners = Owners::of(&engine, RecordKey::Blob(hash)).await?;
-        let needed = owners.quorum(self.query.wait)?.unwrap_or(1);
         let (upload, name, ttl_ms) = (self.pin.upload.clone(), self.name.clone(), self.query.ttl_ms);
         let planned = engine.query(move |node, _, _| {
             let replica = node.gossip().replica();
@@ -181,24 +183,30 @@ impl Put {
         let written =
             commit(&self.state, ops, Wait::Online, Some(timeout)).await.map_err(explain_ended_upload)?;
         self.pin.is_named = true;
-        if written.holders < needed {
-            let message = format!(
-                "{} is saved, but only {} of {needed} members know its name",
-                self.name, written.holders
-            );
+        let copies = self.fewest_copies.min(written.holders);
+        if !owners.is_met(self.query.wait, copies)
+            || self.query.wait == Some(chinwag_api::Wait::Online) && !written.met
+        {
+            let message =
+                format!("{} is saved, but on {copies} of {} members", self.name, owners.full_count());
             return Err(Failure::new(Kind::WaitNotMet, message)
-                .because("the name keeps replicating, so don't repeat the put")
+                .because("--wait is not met; the file keeps replicating, so don't repeat the put")
                 .hint("chinwag members"));
         }
+        let (full_count, offline) = (owners.full_count(), owners.into_offline());
+        let lacking =
+            summarize_members(&self.state, written.lacking).await.into_iter().map(|member| member.name);
+        self.silent_members.extend(lacking);
         Ok(FileStored {
             name: self.name.to_string(),
             hash,
             bytes: len,
-            copies: self.fewest_copies.min(written.holders) as u64,
-            owners: owners.full_count(),
-            offline: owners.into_offline(),
+            copies: copies as u64,
+            owners: full_count,
             full: self.full_members.into_iter().collect(),
             replaced,
+            silent: self.silent_members.into_iter().filter(|name| !offline.contains(name)).collect(),
+            offline,
             took_ms: self.started.elapsed().as_secs_f64() * 1_000.0,
             expires_unix_ms: expires,
         })

@@ -252,7 +252,7 @@ impl chinwag_world::World for Chinwag {
 mod tests {
     use super::super::options::tests::setting;
     use super::*;
-    use chinwag_membership::State;
+    use chinwag_base::MemberState;
 
     fn converged_overlay(nodes: usize, seed: u64) -> Chinwag {
         let setting = setting(nodes);
@@ -272,9 +272,9 @@ mod tests {
                     membership.member(overlay.hosts.now(), &overlay.id(of)).map(|member| member.state);
                 let shown = match state {
                     None => Belief::Unknown,
-                    Some(State::Alive) => Belief::Alive,
-                    Some(State::Suspect) => Belief::Suspect,
-                    Some(State::Down | State::Stopped) => Belief::Down,
+                    Some(MemberState::Connecting | MemberState::Alive) => Belief::Alive,
+                    Some(MemberState::Suspect) => Belief::Suspect,
+                    Some(MemberState::Down | MemberState::Stopped) => Belief::Down,
                 };
                 assert_eq!(overlay.ledger.belief(by, of), shown, "{by} of {of}");
             }

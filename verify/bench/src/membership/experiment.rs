@@ -296,7 +296,7 @@ fn measure_stalls(
     let of_stalling: Vec<&FalseDeath> = deaths.iter().copied().filter(is_stalling).collect();
     let before = |death: &FalseDeath| stalls_before(&past_stalls[death.of - 1], death.at);
     let after_first = of_stalling.iter().filter(|death| before(death).len() > 1).count();
-    let after_as_long = of_stalling.iter().filter(|death| last_stall_has_precedent(before(death))).count();
+    let from_third = of_stalling.iter().filter(|death| before(death).len() > 2).count();
     let healthy = deaths.len() - of_stalling.len();
     let healthy_seconds = (overlay.now() - begun).as_secs_f64() * (nodes - stalling_count) as f64;
     Run {
@@ -304,7 +304,7 @@ fn measure_stalls(
             ("false_deaths_of_healthy", Some(healthy as f64)),
             ("deaths_of_stalling", Some(of_stalling.len() as f64)),
             ("deaths_of_stalling_after_first_stall", Some(after_first as f64)),
-            ("deaths_of_stalling_after_one_as_long", Some(after_as_long as f64)),
+            ("deaths_of_stalling_from_third_stall", Some(from_third as f64)),
         ],
         sums: vec![
             ("stalls", past_stalls.iter().map(Vec::len).sum::<usize>() as f64),
@@ -317,11 +317,6 @@ fn measure_stalls(
 /// A member's stalls before a given time.
 fn stalls_before(stalls: &Stalls, at: Duration) -> &[(Duration, Duration)] {
     &stalls[..stalls.iter().take_while(|(began, _)| *began <= at).count()]
-}
-
-/// Whether an earlier stall was at least as long as the last one.
-fn last_stall_has_precedent(stalls: &[(Duration, Duration)]) -> bool {
-    stalls.split_last().is_some_and(|((_, last), earlier)| earlier.iter().any(|(_, long)| long >= last))
 }
 
 fn measure_partition(boundary: usize, lasts: Duration, overlay: &mut dyn Overlay) -> Run {
@@ -358,11 +353,8 @@ mod tests {
     }
 
     #[test]
-    fn a_stall_has_a_precedent_only_if_an_earlier_stall_was_as_long() {
+    fn a_death_belongs_to_the_last_stall_that_began_before_it() {
         let stalls = vec![(secs(10), secs(3)), (secs(20), secs(4)), (secs(30), secs(2))];
-        assert_eq!(stalls_before(&stalls, secs(9)), []);
-        assert!(!last_stall_has_precedent(stalls_before(&stalls, secs(12))));
-        assert!(!last_stall_has_precedent(stalls_before(&stalls, secs(22))), "the first was shorter");
-        assert!(last_stall_has_precedent(stalls_before(&stalls, secs(31))));
+        assert_eq!([9, 12, 22, 31].map(|at| stalls_before(&stalls, secs(at)).len()), [0, 1, 2, 3]);
     }
 }

@@ -9,6 +9,7 @@ use std::time::Duration;
 
 /// Below this number of members a crash can't be confirmed quickly, and the target is only that it is detected.
 const CONFIRMING_NODES_MIN: usize = 6;
+const TOLERATED_STALL_MAX: Duration = Duration::from_secs(12);
 
 /// The targets of an experiment, with their results.
 pub fn targets(experiment: Experiment, setting: &Setting, figures: &Figures) -> Vec<Target> {
@@ -31,10 +32,13 @@ pub fn targets(experiment: Experiment, setting: &Setting, figures: &Figures) -> 
             }
             targets
         }
-        Experiment::Stalls { .. } => vec![
-            at_most("false_deaths", Statistic::Sum, 0.0),
-            at_most("deaths_of_stalling_after_one_as_long", Statistic::Max, 0.0),
-        ],
+        Experiment::Stalls { stall, .. } => {
+            let mut targets = vec![at_most("false_deaths", Statistic::Sum, 0.0)];
+            if stall.longest <= TOLERATED_STALL_MAX {
+                targets.push(at_most("deaths_of_stalling_from_third_stall", Statistic::Max, 0.0));
+            }
+            targets
+        }
         Experiment::Partition { lasts, .. } => {
             /// Longer stalls have no target.
             const TARGETED_STALL_MAX: Duration = Duration::from_secs(600);

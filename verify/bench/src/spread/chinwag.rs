@@ -11,7 +11,7 @@ use crate::figures::Figures;
 use crate::network::Network;
 use anyhow::Result;
 use chinwag_base::{
-    Generation, Key, Keypair, Lane, Moment, NodeId, OverlayId, ReplicaId, Role, Value, WallTime,
+    Generation, Key, Keypair, Lane, MemberState, Moment, NodeId, OverlayId, ReplicaId, Role, Value, WallTime,
 };
 use chinwag_crdt::{Dot, Op, Signer};
 use chinwag_gossip::{Config, Event, Gossip, Input, Member, Message, Output, Recovered, RequestId, Wait};
@@ -72,7 +72,7 @@ impl World {
         self.hosts.add(node);
         self.start(number, Gossip::new(Config::default(), me, signer, Recovered::default(), seed, now));
         self.handle(number, Input::Wall(WallTime::from_unix_ms(WALL_MS + now.as_millis())));
-        Member { node, alive: true, stopped: false, generation, role: Role::Member }
+        Member { node, state: MemberState::Alive, is_silent: false, generation, role: Role::Member }
     }
 
     fn send(&mut self, from: usize, to: usize, lane: Lane, message: Message) {

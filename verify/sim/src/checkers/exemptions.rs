@@ -3,22 +3,24 @@
 //! The failure detector guarantees more than "no false verdict (declaring a member down) without a fault":
 //!
 //! - *A cut to a single host causes no verdict.* A verdict needs the indirect probes of other members, so a host that is
-//!   cut off from one member, or from all, can't make others consider a reachable member down. After a long silence it
-//!   may consider the member down locally.
-//! - *An advertised stall is tolerated.* If a member was paused once, and all members know its advertised stall time,
-//!   another pause of that length causes no verdict.
+//!   cut off from one member, or from all, can't make others consider a reachable member down. It may
+//!   consider the member down locally.
+//! - *Repeated stalls are tolerated.* If a member has stalled twice, and all members know its advertised stall time, a
+//!   short pause causes no verdict.
 
 use super::faults::Faults;
 use crate::observation::{Fact, Host, Observation};
 use chinwag_base::Moment;
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
 use std::time::Duration;
 
-/// How long an advertised stall time (the pause that a member tells its peers to expect) still covers a pause of the
-/// original length. The advertised time decays with a half-life of ten minutes.
+/// How long a stall is certainly remembered.
 const STALL_MEMORY: Duration = Duration::from_secs(300);
-/// Longer stalls aren't fully tolerated: the advertised mean is bounded, so that crashes stay detectable.
-const TOLERATED_STALL_MAX: Duration = Duration::from_secs(30);
+/// Pauses that are stalls in every profile, however the node measures them.
+const STALLS: Range<Duration> = Duration::from_secs(3)..Duration::from_secs(30);
+/// A pause that repeated stalls excuse in every profile. With `Profile::Fast` it would otherwise cause a verdict.
+const TOLERATED_STALL_MAX: Duration = Duration::from_secs(4);
 /// A membership update is assumed to reach all members within the grace period divided by this number.
 const SPREADS_PER_GRACE_PERIOD: u32 = 4;
 
@@ -45,8 +47,10 @@ struct Stalls {
     /// When this process started, unless it is the host's first: a suspect or down update may refer to the host's
     /// previous process.
     began: Option<Moment>,
-    /// The longest pause before the latest one, and when it ended.
-    advertised: Option<(Duration, Moment)>,
+    /// The end of the last stall before the latest pause, unless a sleep has followed it.
+    previous: Option<Moment>,
+    /// The end of the last repeated stall before the latest pause.
+    advertised: Option<Moment>,
     /// The latest pause: its start, and its end if it is over.
     latest: Option<(Moment, Option<Moment>)>,
 }
@@ -132,17 +136,14 @@ impl Exemptions {
     /// Whether the advertised stall time covers the latest pause of a host.
     fn is_tolerated(&self, host: Host, now: Moment) -> bool {
         let Some(stalls) = self.stalls.get(&host) else { return false };
-        let (Some((longest, ended)), Some((begin, end))) = (stalls.advertised, stalls.latest) else {
+        let (Some(ended), Some((begin, end))) = (stalls.advertised, stalls.latest) else {
             return false;
         };
         let lasted = end.unwrap_or(now).since(begin);
         let is_known = begin.since(ended) >= self.grace_period / SPREADS_PER_GRACE_PERIOD
             && self.cut_until.is_none_or(|cut| cut < ended);
         let is_about_this_process = stalls.began.is_none_or(|began| now.since(began) > self.grace_period);
-        is_known
-            && is_about_this_process
-            && lasted <= longest.min(TOLERATED_STALL_MAX)
-            && now.since(ended) <= STALL_MEMORY
+        is_known && is_about_this_process && lasted <= TOLERATED_STALL_MAX && now.since(ended) <= STALL_MEMORY
     }
 }
 
@@ -150,8 +151,12 @@ impl Stalls {
     fn pause(&mut self, now: Moment) {
         if let Some((begin, Some(end))) = self.latest {
             let lasted = end.since(begin);
-            if self.advertised.is_none_or(|(longest, _)| longest <= lasted) {
-                self.advertised = Some((lasted, end));
+            if lasted >= STALLS.end {
+                self.previous = None;
+            } else if STALLS.contains(&lasted)
+                && self.previous.replace(end).is_some_and(|at| end.since(at) < STALL_MEMORY)
+            {
+                self.advertised = Some(end);
             }
         }
         self.latest = Some((now, None));
@@ -211,22 +216,18 @@ mod tests {
 
     #[test]
     fn a_pause_within_the_advertised_stall_time_does_not_excuse_a_false_death() {
-        let stalls = |second: u64| {
-            vec![
-                (1_000, host_paused(1)),
-                (4_000, host_resumed(1)),
-                (10_000, host_paused(1)),
-                (10_000 + second, host_resumed(1)),
-            ]
-        };
-        assert!(is_excused(&stalls(3_000)[..1], 3_000, false), "the first time");
-        assert!(!is_excused(&stalls(3_000)[..3], 12_900, false), "the second");
-        assert!(!is_excused(&stalls(3_000), 13_100, false), "and just after it");
-        assert!(is_excused(&stalls(3_001)[..3], 13_001, false), "it lasts longer");
-        let with = |ms, fact| [&stalls(3_000)[..2], &[(ms, fact)], &stalls(3_000)[2..]].concat();
-        assert!(is_excused(&with(5_000, host_killed(1)), 12_900, false), "another process");
-        assert!(is_excused(&with(5_000, cut(3, 4)), 12_900, false), "not all may know");
-        let too_soon = [(1_000, host_paused(1)), (4_000, host_resumed(1)), (4_100, host_paused(1))];
-        assert!(is_excused(&too_soon, 5_000, false), "not all may know yet");
+        let pause = |from: u64, ms: u64| [(from, host_paused(1)), (from + ms, host_resumed(1))];
+        let (first, second) = (pause(1_000, 3_000), pause(10_000, 3_000));
+        let third = |ms| [first.clone(), second.clone(), pause(20_000, ms)].concat();
+        assert!(is_excused(&third(4_000)[..1], 3_000, false), "the first time");
+        assert!(is_excused(&third(4_000)[..3], 12_900, false), "the second");
+        assert!(!is_excused(&third(4_000)[..5], 23_900, false), "the third");
+        assert!(!is_excused(&third(4_000), 24_100, false), "and just after it");
+        assert!(is_excused(&third(4_001)[..5], 24_001, false), "it lasts longer");
+        let with = |ms, fact| [&third(4_000)[..4], &[(ms, fact)], &third(4_000)[4..5]].concat();
+        assert!(is_excused(&with(15_000, host_started(1)), 22_900, false), "another process");
+        assert!(is_excused(&with(15_000, cut(3, 4)), 22_900, false), "not all may know");
+        let too_soon = [&third(0)[..4], &[(13_100, host_paused(1))]].concat();
+        assert!(is_excused(&too_soon, 14_000, false), "not all may know yet");
     }
 }

@@ -10,7 +10,13 @@ use std::time::Duration;
 /// Time limits for tests: one second for every limit, and half a second for the grace period.
 pub(crate) fn time_limits() -> TimeLimits {
     let second = Duration::from_secs(1);
-    TimeLimits { crash_known: second, meshed: second, converged: second, grace_period: second / 2 }
+    TimeLimits {
+        crash_known: second,
+        meshed: second,
+        converged: second,
+        grace_period: second / 2,
+        is_clean_lan: false,
+    }
 }
 
 pub(crate) fn observation_at(ms: u64, fact: Fact) -> Observation {

@@ -465,11 +465,9 @@ fn broken_link_plan(seed: u64) -> Plan {
 #[test]
 #[ignore = "slow"]
 fn a_node_that_declares_a_member_down_without_indirect_probes_is_detected() {
-    assert_mutant_detected(
-        "false-death",
-        &[broken_link_plan(1), broken_link_plan(2)],
-        SkipsIndirectProbes::default,
-    );
+    // In some runs, each suspicion is refuted before the verdict.
+    let plans: Vec<Plan> = (1..=6).map(broken_link_plan).collect();
+    assert_mutant_detected("false-death", &plans, SkipsIndirectProbes::default);
 }
 
 /// A mutant that always advertises the default stall time, however long it was paused.
@@ -509,13 +507,13 @@ impl Interceptor for HidesItsStalls {
     }
 }
 
-/// A plan in which one member is paused twice.
-fn two_pauses_plan(seed: u64) -> Plan {
+/// A plan in which one member is paused three times.
+fn three_pauses_plan(seed: u64) -> Plan {
     let mut plan = fault_free_plan(seed, 0.0);
     let host = Host(2);
-    for at_ms in [10_000, 45_000] {
+    for at_ms in [10_000, 20_000, 45_000] {
         plan.steps.push(Step { at_ms, action: Action::Pause { host } });
-        plan.steps.push(Step { at_ms: at_ms + 6_000, action: Action::Resume { host } });
+        plan.steps.push(Step { at_ms: at_ms + 3_900, action: Action::Resume { host } });
     }
     plan.heal_ms = 60_000;
     plan
@@ -524,7 +522,7 @@ fn two_pauses_plan(seed: u64) -> Plan {
 #[test]
 #[ignore = "slow"]
 fn a_node_that_does_not_advertise_its_stalls_is_detected() {
-    assert_mutant_detected("false-death", &[two_pauses_plan(1), two_pauses_plan(2)], || HidesItsStalls);
+    assert_mutant_detected("false-death", &[three_pauses_plan(1), three_pauses_plan(2)], || HidesItsStalls);
 }
 
 /// A mutant that never dials a member that it considers down.

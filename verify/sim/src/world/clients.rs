@@ -69,6 +69,9 @@ impl World {
         self.observe(Fact::WriteRequested { request, host, ops: Arc::from(ops.clone()) });
         self.machines[host.index()].open.insert(number, OpenRequest::Write(request, wait));
         self.count("writes");
+        if wait == WaitFor::Online {
+            self.observe(Fact::OnlineWaitBegan { request, host });
+        }
         let wait = match wait {
             WaitFor::Local => Wait::Local,
             WaitFor::Majority => Wait::Majority,

@@ -31,9 +31,16 @@ impl World {
                 self.on_member_changed(host, id, State::Alive, Some(generation), Some(incarnation), false);
             }
             E::Tagged { .. } => self.count("tags_changed"),
-            E::Suspect { id, generation, incarnation, .. } => {
+            E::Suspect { id, generation, incarnation, unverified, .. } => {
                 self.count("suspicions");
-                self.on_member_changed(host, id, State::Suspect, Some(generation), Some(incarnation), false);
+                self.on_member_changed(
+                    host,
+                    id,
+                    State::Suspect,
+                    Some(generation),
+                    Some(incarnation),
+                    unverified,
+                );
             }
             E::Down { id, generation, incarnation, unverified, .. } => {
                 self.count("verdicts");

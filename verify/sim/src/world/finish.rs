@@ -6,7 +6,7 @@ use super::sim_event::SimEvent;
 use crate::checkers::ttl;
 use crate::observation::{Fact, Host};
 use crate::plan::{Action, PlannedOp};
-use chinwag_base::{Digest, Key, Moment};
+use chinwag_base::{Digest, Key, MemberState, Moment};
 use chinwag_crdt::Part;
 use chinwag_membership::State;
 use rand::RngExt;
@@ -20,8 +20,7 @@ const CHECK_EVERY: Duration = Duration::from_millis(50);
 const MESH_TIMEOUT: Duration = Duration::from_secs(240);
 const CONVERGE_TIMEOUT: Duration = Duration::from_secs(60);
 const READ_TIMEOUT: Duration = Duration::from_secs(20);
-/// The time for which a restarted node counts remembered members among the owners of records, whether they run or not (30 s of
-/// its own clock).
+/// The time for which a restarted node counts connecting members among the owners of records, whether they run or not.
 const RETURN_GRACE_PERIOD: Duration = Duration::from_secs(31);
 /// The time skipped before the final reads are repeated: longer than every ttl and than a tombstone's usual retention.
 /// Together with the run's other skips, it stays below a tombstone's longest retention.
@@ -153,7 +152,7 @@ impl World {
                     let is_alive = node
                         .membership()
                         .member(local, &self.id_of(*other))
-                        .is_some_and(|m| m.state == State::Alive);
+                        .is_some_and(|m| m.state == MemberState::Alive);
                     let link = machine.links.get(other);
                     is_alive
                         && (other == host
@@ -245,7 +244,13 @@ impl World {
                     self.observe(Fact::Evicted { host: *host, about });
                 }
                 let id = self.id_of(about);
-                let state = self.node(*host).and_then(|n| n.membership().member(local, &id)).map(|m| m.state);
+                let state =
+                    self.node(*host).and_then(|n| n.membership().member(local, &id)).map(|m| match m.state {
+                        MemberState::Connecting | MemberState::Alive => State::Alive,
+                        MemberState::Suspect => State::Suspect,
+                        MemberState::Down => State::Down,
+                        MemberState::Stopped => State::Stopped,
+                    });
                 self.observe(Fact::MemberSnapshot { host: *host, about, state });
             }
         }

@@ -1,0 +1,136 @@
+//! Overlays whose members sleep and wake for hours, on a clean LAN.
+
+use super::mutants::{assert_mutant_detected, fault_free_plan};
+use crate::checkers::{Checker, Sleep};
+use crate::interceptor::Interceptor;
+use crate::observation::Host;
+use crate::plan::{Action, NetworkPlan, Plan, PlannedOp, Step, Transport, WaitFor};
+use crate::run::{run_observed, time_limits};
+use crate::world::World;
+use chinwag_gossip::Wait;
+use chinwag_membership::{Input as Membership, Profile};
+use chinwag_node::Input;
+use rand::seq::IndexedRandom;
+use rand::{RngExt, SeedableRng};
+use rand_chacha::ChaCha8Rng;
+use std::time::Duration;
+
+const MINUTE_MS: u64 = 60_000;
+const HOUR_MS: u64 = 60 * MINUTE_MS;
+
+fn lan_plan(seed: u64, hosts: u32, mut steps: Vec<Step>) -> Plan {
+    steps.sort_by_key(|step| step.at_ms);
+    let heal_ms = steps.last().map_or(0, |step| step.at_ms) + 5_000;
+    let transport = [Transport::Tcp, Transport::Quic][seed as usize % 2];
+    let network = NetworkPlan { transport, latency_us: (200, 5_000), ..NetworkPlan::default() };
+    Plan { hosts, profile: Profile::Lan, network, heal_ms, steps, ..fault_free_plan(seed, 0.0) }
+}
+
+/// The steps in which `host` sleeps, or is without power, while clients of `other` write.
+fn absence(host: Host, other: Host, (from, to): (u64, u64), is_off: bool) -> Vec<Step> {
+    let (leave, back) = match is_off {
+        true => (Action::PowerCut { host }, Action::Start { host, damage: None }),
+        false => (Action::Pause { host }, Action::Resume { host }),
+    };
+    let mut steps = vec![Step { at_ms: from, action: leave }, Step { at_ms: to, action: back }];
+    for (n, at_ms) in [from + 1, from + 2_000, from + 5_000].into_iter().enumerate() {
+        let write = Action::Write { host: other, ops: vec![PlannedOp::Set(0)], wait: WaitFor::Online };
+        let put = Action::Put { host: other, record: (from % 50) as u32 + n as u32 };
+        steps.extend([write, put].map(|action| Step { at_ms, action }));
+    }
+    steps
+}
+
+/// Each host is awake for up to `cycle_ms`, and then absent: for a single stall, a minute or longer.
+fn sleeping_overlay(seed: u64, hosts: u32, (begin_ms, end_ms): (u64, u64), cycle_ms: u64) -> Vec<Step> {
+    let mut rng = ChaCha8Rng::seed_from_u64(seed);
+    let mut steps = Vec::new();
+    for host in 0..hosts {
+        let (mut at, mut next_stall) = (begin_ms + rng.random_range(0..cycle_ms), 0);
+        while at < end_ms {
+            let mut lasts = *[4_000, 20_000, MINUTE_MS, rng.random_range(MINUTE_MS..cycle_ms / 2)]
+                .choose(&mut rng)
+                .unwrap();
+            if lasts < MINUTE_MS && std::mem::replace(&mut next_stall, at + 12 * MINUTE_MS) > at {
+                lasts = MINUTE_MS;
+            }
+            let other = Host((host + rng.random_range(1..hosts)) % hosts);
+            let back = (at + lasts).min(end_ms + MINUTE_MS);
+            steps.extend(absence(Host(host), other, (at, back), rng.random_bool(0.1)));
+            at = back + rng.random_range(10_000..cycle_ms);
+        }
+    }
+    steps
+}
+
+fn assert_passes(plan: Plan) {
+    let (hosts, mut checker) = (plan.hosts, Sleep::new(&time_limits(&plan)));
+    let outcome = run_observed(World::new(plan), &mut |_, seen| {
+        seen.iter().for_each(|seen| checker.observe(seen, &mut Vec::new()));
+    });
+    eprintln!("{hosts} members: {:?}, slowest {:?}", checker.coverage(), checker.slowest());
+    assert!(outcome.failed.is_empty(), "{hosts} members: {:#?}", outcome.failed);
+    assert!(checker.coverage().iter().all(|(_, count)| *count > 0));
+}
+
+#[test]
+fn two_members_sleep_and_wake_for_ten_minutes() {
+    assert_passes(lan_plan(1, 2, sleeping_overlay(1, 2, (10_000, 10 * MINUTE_MS), 3 * MINUTE_MS)));
+}
+
+#[test]
+#[ignore = "slow"]
+fn small_overlays_sleep_and_wake_for_a_day() {
+    for hosts in [2, 3, 10] {
+        let seed = u64::from(hosts);
+        assert_passes(lan_plan(
+            seed,
+            hosts,
+            sleeping_overlay(seed, hosts, (10_000, 24 * HOUR_MS), HOUR_MS / 2),
+        ));
+    }
+}
+
+#[test]
+#[ignore = "slow"]
+fn one_of_a_hundred_members_vanishes_and_later_ninety_at_once() {
+    let mut steps = absence(Host(7), Host(50), (MINUTE_MS, 2 * MINUTE_MS), false);
+    for host in (10..100).map(Host) {
+        steps.push(Step { at_ms: 3 * MINUTE_MS, action: Action::Pause { host } });
+        steps.push(Step { at_ms: 4 * MINUTE_MS, action: Action::Resume { host } });
+    }
+    assert_passes(lan_plan(1, 100, steps));
+}
+
+/// A mutant that advertises stalls that it never had.
+struct ImaginesStalls;
+
+impl Interceptor for ImaginesStalls {
+    fn input(&mut self, _: Host, input: Input) -> Option<Input> {
+        Some(match input {
+            Input::Wall(wall) if wall.unix_ms() / 1_000 % 20 == 0 => {
+                Membership::Stalled { lasted: Duration::from_secs(1) }.into()
+            }
+            input => input,
+        })
+    }
+}
+
+/// A mutant whose writes wait for a silent member until it is down.
+struct WaitsForTheVerdict;
+
+impl Interceptor for WaitsForTheVerdict {
+    fn input(&mut self, _: Host, mut input: Input) -> Option<Input> {
+        if let Input::Gossip(chinwag_gossip::Input::Write { wait, .. }) = &mut input {
+            *wait = Wait::All;
+        }
+        Some(input)
+    }
+}
+
+#[test]
+fn a_late_verdict_and_a_long_wait_are_detected() {
+    let plans = [lan_plan(1, 2, absence(Host(1), Host(0), (70_000, 100_000), false))];
+    assert_mutant_detected("sleep", &plans, || ImaginesStalls);
+    assert_mutant_detected("sleep", &plans, || WaitsForTheVerdict);
+}
