@@ -8,7 +8,7 @@
 //! return damaged ([`Step::Echo`]).
 
 use crate::samples::{self, ME, PEERS};
-use chinwag_base::{Core, Lane, Moment, NodeId, RequestId, WallTime};
+use chinwag_base::{Core, Lane, MemberState, Moment, NodeId, RequestId, WallTime};
 use chinwag_crdt::{Kind, LeaseDuration, Op, Verifier};
 use chinwag_dht::Input as Dht;
 use chinwag_dht::{Edit, RecordKey, RecordOp};
@@ -502,8 +502,7 @@ impl World {
         assert!(members.len() <= PEERS.len() + 2, "only members with a grant are members");
         assert!(members.iter().all(|member| member.phi.is_finite()));
         let me = members.iter().find(|member| member.id == samples::id(ME)).expect("a node knows itself");
-        let expected =
-            if self.left { chinwag_membership::State::Stopped } else { chinwag_membership::State::Alive };
+        let expected = if self.left { MemberState::Stopped } else { MemberState::Alive };
         assert_eq!(me.state, expected, "no peer changes a node's own state");
     }
 }
