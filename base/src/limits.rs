@@ -216,6 +216,8 @@ pub const ADMISSION_LINGER_MS: u64 = 1_000;
 pub const CONNECTIONS_MAX: usize = 512;
 /// Connections that clients' waits ask for at a time. A wait for more members takes several rounds.
 pub const CONNECTIONS_ON_DEMAND_MAX: usize = CONNECTIONS_MAX / 2;
+/// Members that a flooded query passes. A partial mesh of a thousand members is four hops wide.
+pub const FLOOD_HOPS_MAX: usize = 64;
 /// Established connections opened by peers. The rest is reserved for members that this node needs to dial.
 pub const CONNECTIONS_INBOUND_MAX: usize = CONNECTIONS_MAX - CONNECTIONS_MAX / 8;
 /// Established connections per peer: both ends dial at the same time, directly and through a relay, until one is chosen.

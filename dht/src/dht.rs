@@ -3,7 +3,7 @@
 use crate::context::{Context, LoadPurpose};
 use crate::coordinator::{Coordinator, LocalRequest};
 use crate::handoff::{Comparison, Handoff};
-use crate::handoff_check::{HandoffCheck, HandoffProgress, view_digest};
+use crate::handoff_check::{HandoffCheck, HandoffProgress};
 use crate::index_entry::IndexEntry;
 use crate::io::{Config, Input, LoadId, Member, Output};
 use crate::members::Members;
@@ -179,9 +179,7 @@ impl Core for Dht {
             }
             Input::CheckHandoffs { since } => {
                 let since = handoff.valid_since(since);
-                self.check.ask(cx, members, since);
-                let own = handoff.check(members, since);
-                self.check.on_report(members, cx.me(), since, view_digest(members), own);
+                self.check.ask(cx, members, since, handoff.check(members, since));
             }
             Input::RoundTrips(round_trips) => {
                 for (node, rtt) in round_trips {
@@ -307,14 +305,13 @@ impl Dht {
             Message::Missing { rpc, positions } => {
                 handoff.on_missing(cx, members, owner.store(), from, rpc, &positions);
             }
-            Message::HandoffQuery { since_ns, age_ns } => {
-                // The query's travel time makes this later than the wait's start, never earlier.
-                let progress = handoff.check(members, cx.now() - Duration::from_nanos(age_ns));
-                cx.send(from, Message::HandoffReport { since_ns, view: view_digest(members), progress });
+            Message::HandoffQuery(query) => {
+                if self.check.on_query(cx, members, &query) {
+                    let progress = handoff.check(members, query.since(cx.now()));
+                    cx.send(from, Message::HandoffReport(query.answer(members, progress)));
+                }
             }
-            Message::HandoffReport { since_ns, view, progress } => {
-                self.check.on_report(members, from, Moment::from_nanos(since_ns), view, progress);
-            }
+            Message::HandoffReport(report) => self.check.on_report(cx, members, from, report),
         }
     }
 

@@ -9,12 +9,12 @@
 //! - A change of the owners starts the check again. A report counts only if its sender sees the same members online.
 //! - An asked member keeps no state for a wait: the query says how long ago the wait began.
 //! - Nothing is sent unless a client waits.
+//! - In a partial mesh, the query is flooded over the existing connections, and each report returns along its query's path.
 
 use crate::context::Context;
-use crate::io::Output;
 use crate::members::Members;
 use crate::message::Message;
-use chinwag_base::limits::CONNECTIONS_ON_DEMAND_MAX;
+use chinwag_base::limits::FLOOD_HOPS_MAX;
 use chinwag_base::{Digest, Moment, NodeId, codec};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
@@ -22,6 +22,43 @@ use std::time::Duration;
 
 /// Time until an unanswered query is repeated. More queries would fill a bulk lane that is busy with chunks.
 const RETRY_DELAY: Duration = Duration::from_secs(1);
+
+/// Asks a member for its [`HandoffProgress`].
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct HandoffQuery {
+    /// The start of the wait, on the waiting node's monotonic clock. Repeated in the report.
+    pub since_ns: u64,
+    /// How long ago that was.
+    pub age_ns: u64,
+    /// The members that a flooded query has passed, from the waiting node to the sender. Empty if only the receiver is asked.
+    pub path: Vec<NodeId>,
+}
+
+impl HandoffQuery {
+    /// The start of the wait on this node's clock. The query's travel time makes it later than the true start, never earlier.
+    pub(crate) fn since(&self, now: Moment) -> Moment {
+        now - Duration::from_nanos(self.age_ns)
+    }
+
+    /// The report for the query's sender.
+    pub(crate) fn answer(mut self, members: &Members, progress: HandoffProgress) -> HandoffReport {
+        self.path.pop();
+        let (member, view) = (members.me(), view_digest(members));
+        HandoffReport { member, since_ns: self.since_ns, view, progress, path: self.path }
+    }
+}
+
+/// A member's answer to a [`HandoffQuery`].
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct HandoffReport {
+    pub member: NodeId,
+    pub since_ns: u64,
+    /// A digest of the members that `member` sees online.
+    pub view: Digest,
+    pub progress: HandoffProgress,
+    /// The members after the receiver that the report must pass, the next one last.
+    pub path: Vec<NodeId>,
+}
 
 /// The progress of handoffs since the start of a wait, of one member or of all.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -38,6 +75,8 @@ pub struct HandoffProgress {
 pub(crate) struct HandoffCheck {
     /// This node, and the members that it has asked.
     members: BTreeMap<NodeId, Answers>,
+    /// For each waiting node, the time until which its flooded queries are dropped as duplicates.
+    flooded: BTreeMap<NodeId, Moment>,
 }
 
 #[derive(Debug, Default)]
@@ -52,38 +91,85 @@ struct Answers {
     refusing: BTreeSet<NodeId>,
 }
 
+impl Answers {
+    /// Records the member's own progress for the wait that began at `since`.
+    fn record(&mut self, members: &Members, since: Moment, progress: HandoffProgress, has_same_view: bool) {
+        (self.ask_at, self.records) = (Moment::ZERO, progress.records);
+        if progress.unfinished.is_empty() && has_same_view {
+            self.finished = self.finished.max(Some(since));
+            self.refusing = progress.full.into_iter().filter(|id| members.can_own(id)).collect();
+        }
+    }
+}
+
 impl HandoffCheck {
-    /// Asks the other members that haven't finished. In a large overlay, it connects to a part of them at a time.
-    pub(crate) fn ask(&mut self, cx: &mut Context, members: &Members, since: Moment) {
+    /// Records this node's own progress, and asks the other members that haven't finished.
+    pub(crate) fn ask(&mut self, cx: &mut Context, members: &Members, since: Moment, own: HandoffProgress) {
+        let (me, now) = (members.me(), cx.now());
         self.members.retain(|member, _| members.get(member).is_some());
-        self.members.entry(members.me()).or_default();
-        let others = self.progress(members, since).unfinished.into_iter().filter(|id| *id != members.me());
-        for peer in others.take(CONNECTIONS_ON_DEMAND_MAX) {
-            let answers = self.members.entry(peer).or_default();
-            if !members.is_connected(&peer) {
-                cx.output(Output::Connect { peer });
-            } else if answers.ask_at <= cx.now() {
-                answers.ask_at = cx.now() + RETRY_DELAY;
-                let age_ns = cx.now().since(since).as_nanos() as u64;
-                cx.send(peer, Message::HandoffQuery { since_ns: since.as_nanos(), age_ns });
+        self.members.entry(me).or_default().record(members, since, own, true);
+        let query = HandoffQuery {
+            since_ns: since.as_nanos(),
+            age_ns: now.since(since).as_nanos() as u64,
+            path: Vec::new(),
+        };
+        for member in self.progress(members, since).unfinished.into_iter().filter(|id| *id != me) {
+            let answers = self.members.entry(member).or_default();
+            if !members.is_connected(&member) {
+                self.flood(cx, members, &query, RETRY_DELAY);
+            } else if answers.ask_at <= now {
+                answers.ask_at = now + RETRY_DELAY;
+                cx.send(member, Message::HandoffQuery(query.clone()));
             }
         }
     }
 
-    /// Records a member's own progress for the wait that began at `since`. `view` is its [`view_digest`].
+    /// Passes a query on to the peers, unless one of the same waiting node has passed within `spacing`. Returns whether it is new.
+    fn flood(
+        &mut self,
+        cx: &mut Context,
+        members: &Members,
+        query: &HandoffQuery,
+        spacing: Duration,
+    ) -> bool {
+        let (origin, now) = (query.path.first().copied().unwrap_or(members.me()), cx.now());
+        self.flooded.retain(|_, until| *until > now);
+        if self.flooded.contains_key(&origin) || members.get(&origin).is_none() {
+            return false;
+        }
+        self.flooded.insert(origin, now + spacing);
+        let query = HandoffQuery { path: [&query.path[..], &[members.me()]].concat(), ..*query };
+        for peer in members.peers().filter(|peer| !query.path.contains(peer)) {
+            cx.send(peer, Message::HandoffQuery(query.clone()));
+        }
+        true
+    }
+
+    /// Passes a flooded query on. Returns whether this node must answer the query.
+    pub(crate) fn on_query(&mut self, cx: &mut Context, members: &Members, query: &HandoffQuery) -> bool {
+        // Half the delay, because the next flood may travel faster than this one.
+        query.path.is_empty()
+            || query.path.len() <= FLOOD_HOPS_MAX && self.flood(cx, members, query, RETRY_DELAY / 2)
+    }
+
+    /// Records a report for a wait of this node, or passes it on towards the waiting node.
     pub(crate) fn on_report(
         &mut self,
+        cx: &mut Context,
         members: &Members,
         from: NodeId,
-        since: Moment,
-        view: Digest,
-        progress: HandoffProgress,
+        mut report: HandoffReport,
     ) {
-        let Some(answers) = self.members.get_mut(&from) else { return };
-        (answers.ask_at, answers.records) = (Moment::ZERO, progress.records);
-        if progress.unfinished.is_empty() && view == view_digest(members) {
-            answers.finished = answers.finished.max(Some(since));
-            answers.refusing = progress.full.into_iter().filter(|id| members.can_own(id)).collect();
+        if let Some(next) = report.path.pop() {
+            if members.is_connected(&next) && report.path.len() < FLOOD_HOPS_MAX {
+                cx.send(next, Message::HandoffReport(report));
+            }
+        } else if let Some(answers) = self.members.get_mut(&report.member)
+            // A peer's word counts only for members that this node can't ask itself.
+            && (report.member == from || report.member != members.me() && !members.is_connected(&report.member))
+        {
+            let has_same_view = report.view == view_digest(members);
+            answers.record(members, Moment::from_nanos(report.since_ns), report.progress, has_same_view);
         }
     }
 
@@ -104,7 +190,7 @@ impl HandoffCheck {
 }
 
 /// A digest of the online members that may write. It includes leaving members, because only their peers know that they leave.
-pub(crate) fn view_digest(members: &Members) -> Digest {
+fn view_digest(members: &Members) -> Digest {
     let writers: Vec<NodeId> = online(members).filter(|id| !members.is_reader(id)).collect();
     Digest::of("chinwag dht members", &codec::encode(&writers))
 }

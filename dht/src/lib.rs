@@ -102,7 +102,7 @@ pub use chinwag_base::{Blob, BlobHash};
 pub use dht::Dht;
 pub use distance::Id;
 pub use event::Event;
-pub use handoff_check::HandoffProgress;
+pub use handoff_check::{HandoffProgress, HandoffQuery, HandoffReport};
 pub use index_entry::{IndexEntry, IndexedContent, Retention};
 pub use io::{
     Attempt, AttemptStatus, BatchId, Config, DhtError, Input, LoadId, Member, Outcome, Output, RecordOp,

@@ -1,7 +1,7 @@
 //! Messages of the DHT, all on the bulk lane.
 
 use crate::distance::Id;
-use crate::handoff_check::HandoffProgress;
+use crate::handoff_check::{HandoffQuery, HandoffReport};
 use crate::record::{Record, RecordKey};
 use crate::space::Space;
 use chinwag_base::Digest;
@@ -73,20 +73,9 @@ pub enum Message {
     },
     /// The sender's room for blobs: after connecting, when it changes, and with each regular comparison.
     Space(Space),
-    /// A client of the sender waits until the receiver has handed off its records. Answered by [`Message::HandoffReport`].
-    HandoffQuery {
-        /// The start of the wait, on the sender's monotonic clock. Repeated in the reply.
-        since_ns: u64,
-        /// How long ago that was.
-        age_ns: u64,
-    },
-    HandoffReport {
-        since_ns: u64,
-        /// A digest of the members that the sender sees online.
-        view: Digest,
-        /// The sender's own progress.
-        progress: HandoffProgress,
-    },
+    /// A client waits until the receiver has handed off its records. Answered by [`Message::HandoffReport`].
+    HandoffQuery(HandoffQuery),
+    HandoffReport(HandoffReport),
 }
 
 impl Message {

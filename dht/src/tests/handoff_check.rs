@@ -140,6 +140,51 @@ fn a_wait_lasts_while_a_member_is_silent_or_two_owners_are_not_connected() {
 }
 
 #[test]
+fn a_wait_reaches_the_members_of_a_partial_mesh_through_their_peers() {
+    let mut world = new_world(5, 2);
+    world.loss = 1.0;
+    let put = |byte| RecordOp::PutBlob { bytes: [byte].into(), expires: None, quorum: Some(1) };
+    let is_of_1_and_2 = |world: &World, key| matches!(world.owners(&key)[..], [1, 2] | [2, 1]);
+    let key_of = |byte| RecordKey::Blob(Blob::from([byte]).hash());
+    let byte = (0..=255).find(|byte| is_of_1_and_2(&world, key_of(*byte))).unwrap();
+    assert!(world.execute_op(1, put(byte)).0.result.is_ok());
+    world.run(ms(20_000));
+    // A chain, in which the waiting node 5 is four hops away from the only holder.
+    (1..=5).for_each(|a| (a + 2..=5).for_each(|b| world.link(a, b, false)));
+    world.loss = 0.0;
+    assert_eq!(world.holders(&key_of(byte)), [1].into());
+    world.hang(1);
+    let since = world.now();
+    assert_eq!(poll(&mut world, 5, since, SOON).unfinished, [node(1)].into());
+    world.resume(1);
+    assert!(poll(&mut world, 5, since, ms(20_000)).unfinished.is_empty());
+    assert_eq!(world.holders(&key_of(byte)), [1, 2].into());
+}
+
+#[test]
+fn a_flooded_query_passes_each_connection_at_most_once_in_each_direction() {
+    let mut world = new_world(8, 3);
+    (3..=8).for_each(|other| world.link(1, other, false));
+    world.sent.clear();
+    world.handle(0, Input::CheckHandoffs { since: world.now() });
+    world.run(ms(60_000));
+    assert_eq!(world.sent["handoff query"], 2 + 6 + 6 * 5);
+    assert_eq!(world.sent["handoff report"], 2 + 6 * 2);
+}
+
+#[test]
+fn a_wait_lasts_while_the_only_copy_of_a_blob_is_unreadable() {
+    let mut world = new_world(2, 2);
+    let [_, blob] = put_unnoticed(&mut world);
+    world.disk(1).unreadable = true;
+    let since = world.now();
+    assert_eq!(poll(&mut world, 2, since, SOON).unfinished, [node(1)].into());
+    world.disk(1).unreadable = false;
+    wait(&mut world, 2, &[]);
+    assert_eq!(world.holders(&blob), [1, 2].into());
+}
+
+#[test]
 fn a_wait_names_a_full_member_and_waits_for_it_once_it_has_room() {
     for waiter in 1..=2 {
         let mut world = new_world(2, 2);

@@ -26,6 +26,7 @@ pub(super) struct Disk {
     pub(super) index: BTreeMap<Id, IndexEntry>,
     pub(super) blobs: BTreeMap<Id, Blob>,
     pub(super) full: bool,
+    pub(super) unreadable: bool,
     ages: Ages,
 }
 
@@ -321,7 +322,11 @@ impl chinwag_world::World for World {
                 self.handle(host, Input::Persisted { batch });
             }
             WorldEvent::Loaded(load, id) => {
-                let blob = Ok(disk.blobs.get(&id).cloned());
+                let blob = if disk.unreadable {
+                    Err("input/output error".into())
+                } else {
+                    Ok(disk.blobs.get(&id).cloned())
+                };
                 self.handle(host, Input::Loaded { load, blob });
             }
         }
@@ -375,7 +380,7 @@ fn kind(message: &Message) -> &'static str {
         Message::Offer { .. } => "offer",
         Message::Missing { .. } => "missing",
         Message::Space(_) => "space",
-        Message::HandoffQuery { .. } => "handoff query",
-        Message::HandoffReport { .. } => "handoff report",
+        Message::HandoffQuery(_) => "handoff query",
+        Message::HandoffReport(_) => "handoff report",
     }
 }

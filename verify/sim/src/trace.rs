@@ -133,8 +133,8 @@ fn describe_frame(world: &World, frame: &Frame) -> String {
             Dht::Offer { .. } => "records offer",
             Dht::Missing { .. } => "records missing",
             Dht::Space(_) => "space for blobs",
-            Dht::HandoffQuery { .. } => "handoff query",
-            Dht::HandoffReport { .. } => "handoff report",
+            Dht::HandoffQuery(_) => "handoff query",
+            Dht::HandoffReport(_) => "handoff report",
         }
         .to_owned(),
     }

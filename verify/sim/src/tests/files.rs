@@ -242,13 +242,10 @@ struct ReportsHandoffsEarly;
 impl Interceptor for ReportsHandoffsEarly {
     fn output(&mut self, _: Host, mut output: Output) -> Vec<Output> {
         if let Output::Send { lane, bytes, .. } = &mut output
-            && let Ok(Frame::Dht(Message::HandoffReport { since_ns, view, .. })) = wire::decode(*lane, bytes)
+            && let Ok(Frame::Dht(Message::HandoffReport(mut report))) = wire::decode(*lane, bytes)
         {
-            *bytes = wire::encode(&Frame::Dht(Message::HandoffReport {
-                since_ns,
-                view,
-                progress: Default::default(),
-            }));
+            report.progress = Default::default();
+            *bytes = wire::encode(&Frame::Dht(Message::HandoffReport(report)));
         }
         vec![output]
     }
