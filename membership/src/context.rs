@@ -158,13 +158,14 @@ impl Context {
 
 /// Timers.
 impl Context {
+    /// Sets a timer. A deadline in the past becomes the present, because a late timer is taken for a stall of this process.
     pub(crate) fn set_timer(&mut self, timer: Timer, at: Moment) {
-        self.timers.set(timer, at);
+        self.timers.set(timer, at.max(self.now));
     }
 
     /// Sets a timer, unless it is already set to an earlier time.
     pub(crate) fn set_timer_earlier(&mut self, timer: Timer, at: Moment) {
-        self.timers.set_earlier(timer, at);
+        self.timers.set_earlier(timer, at.max(self.now));
     }
 
     /// Sets a timer, or cancels it if `at` is `None`.

@@ -550,6 +550,7 @@ impl Membership {
         if hello.record.id() != from {
             return self.cx.refuse_frame(from, "a hello with another member's record");
         }
+        self.cx.connections_mut().set_generation(from, hello.record.version().generation);
         self.access_sync.on_digest(&mut self.cx, &self.view, from, hello.access_list);
         merge::record(&mut self.cx, &mut self.view, from, hello.record.clone());
         self.apply_effects();

@@ -1,6 +1,6 @@
 //! The table of open connections, and the route of each.
 
-use chinwag_base::{Moment, NodeId};
+use chinwag_base::{Generation, Moment, NodeId};
 use std::collections::BTreeMap;
 
 /// The path that the frames to a peer take.
@@ -19,6 +19,8 @@ pub(crate) struct Connection {
     pub(crate) opened: Moment,
     /// Whether this node opened the connection.
     pub(crate) is_outbound: bool,
+    /// The peer's process, once its hello has arrived.
+    generation: Option<Generation>,
 }
 
 #[derive(Debug, Default)]
@@ -31,7 +33,16 @@ pub(crate) struct Connections {
 
 impl Connections {
     pub(crate) fn insert(&mut self, peer: NodeId, opened: Moment, is_outbound: bool) {
-        self.open.insert(peer, Connection { opened, is_outbound });
+        self.open.insert(peer, Connection { opened, is_outbound, generation: None });
+    }
+
+    pub(crate) fn set_generation(&mut self, peer: NodeId, generation: Generation) {
+        self.open.entry(peer).and_modify(|connection| connection.generation = Some(generation));
+    }
+
+    /// Whether the open connection to `peer` leads to a process of this generation.
+    pub(crate) fn leads_to(&self, peer: &NodeId, generation: Generation) -> bool {
+        self.open.get(peer).is_some_and(|connection| connection.generation == Some(generation))
     }
 
     /// Removes the connection to `peer`. Returns whether a connection was open.

@@ -1,8 +1,10 @@
 //! Members that sleep, wake up and vanish, alone or nearly all at once.
 
-use crate::tests::network::{Network, World, ms, s};
+use crate::message::Update;
+use crate::tests::network::{Network, World, context_and_view, ms, record, s};
+use crate::timers::Timer;
 use crate::{Event, Input, Profile};
-use chinwag_base::MemberState;
+use chinwag_base::{MemberState, Moment};
 use std::time::Duration;
 
 fn pause_for(network: &mut Network, n: usize, time: Duration) {
@@ -132,4 +134,26 @@ fn a_member_that_vanished_during_our_sleep_is_down_soon_after_it() {
         network.run(s(10));
         assert_eq!(network.state(0, 1), Some(MemberState::Down), "{count} nodes");
     }
+}
+
+#[test]
+fn a_deadline_in_the_past_is_not_taken_for_a_stall() {
+    let (mut cx, _) = context_and_view(2);
+    cx.set_now(cx.now() + s(60));
+    cx.set_timer(Timer::Dial, Moment::ZERO);
+    cx.set_timer_earlier(Timer::Push, Moment::ZERO);
+    assert_eq!(cx.next_deadline(), Some(cx.now()));
+}
+
+#[test]
+fn the_connection_to_a_process_is_closed_when_a_peer_reports_its_successor() {
+    let mut network = Network::converged(Profile::Lan, 1, 3, s(10));
+    let version = network.record(1).version();
+    network.unplug(1);
+    network.inject(0, 2, Update::Record(record(1, version.generation.get(), version.incarnation.get() + 1)));
+    network.run(ms(10));
+    assert!(network.membership(0).is_connected(&network.id(1)));
+    network.inject(0, 2, Update::Record(record(1, version.generation.get() + 1, 0)));
+    network.run(ms(10));
+    assert!(!network.membership(0).is_connected(&network.id(1)));
 }

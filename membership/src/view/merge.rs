@@ -10,6 +10,7 @@ use crate::detector::links::Links;
 use crate::detector::{PendingClaim, can_check_claim};
 use crate::event::Event;
 use crate::evidence::Evidence;
+use crate::io::Output;
 use crate::message::{Claim, MemberVersion, Update};
 use crate::view::entry::{Entry, Unverified};
 use crate::view::record::{Record, RecordError};
@@ -131,6 +132,11 @@ fn accept(cx: &mut Context, view: &mut View, from: NodeId, record: Arc<Record>) 
         known.map_or(!statement.tags.is_empty(), |entry| entry.record().statement().tags != statement.tags);
     let has_moved =
         known.is_some_and(|entry| has_new_public_address(entry.addresses(), &statement.addresses));
+    // After a power cut the connection to the member's last process stays half-open, and requests would wait for its timeout.
+    let ended = known.map(|entry| entry.version().generation).filter(|last| *last != version.generation);
+    if ended.is_some_and(|ended| cx.connections().leads_to(&id, ended)) {
+        cx.output(Output::Close { peer: id });
+    }
     let had_name_conflict = view.name_conflict(&id).is_some();
     insert(cx, view, record.clone(), None);
     cx.effect(Effect::RecordAccepted { id, is_new });
