@@ -93,12 +93,13 @@ fn small_overlays_sleep_and_wake_for_a_day() {
 
 #[test]
 #[ignore = "slow"]
-fn one_of_a_hundred_members_vanishes_and_later_ninety_at_once() {
-    let mut steps = absence(Host(7), Host(50), (MINUTE_MS, 2 * MINUTE_MS), false);
+fn a_hundred_members_sleep_and_wake_for_an_hour() {
+    let mut steps = sleeping_overlay(1, 100, (5 * MINUTE_MS, HOUR_MS), 2 * HOUR_MS);
     for host in (10..100).map(Host) {
-        steps.push(Step { at_ms: 3 * MINUTE_MS, action: Action::Pause { host } });
-        steps.push(Step { at_ms: 4 * MINUTE_MS, action: Action::Resume { host } });
+        steps.push(Step { at_ms: MINUTE_MS, action: Action::Pause { host } });
+        steps.push(Step { at_ms: 3 * MINUTE_MS, action: Action::Resume { host } });
     }
+    steps.extend(absence(Host(7), Host(50), (4 * MINUTE_MS, 5 * MINUTE_MS - 1), false));
     assert_passes(lan_plan(1, 100, steps));
 }
 
