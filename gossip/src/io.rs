@@ -136,9 +136,9 @@ pub enum Wait {
     /// This node only.
     #[default]
     Local,
-    /// This number of members.
+    /// This number of the members that may write.
     Count(usize),
-    /// More than half of all members, online or not.
+    /// More than half of the members that may write, online or not.
     Majority,
     /// All members, online or not.
     All,
@@ -199,11 +199,11 @@ pub struct Written {
     pub token: Vec<Dot>,
     /// The outcome of each operation, as of the commit: concurrent increments get different sums.
     pub outcomes: Vec<Outcome>,
-    /// Number of members known to store the write durably, including this node.
+    /// Number of the counted members that are known to store the write durably, including this node.
     pub holders: usize,
     /// Number of members that the wait required.
     pub needed: usize,
-    /// Number of all members, online or not.
+    /// Number of the members that the [`Wait`] counts, online or not.
     pub of: usize,
     /// Whether enough members confirmed the write. If not, the write is still applied and keeps replicating.
     pub met: bool,

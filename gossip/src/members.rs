@@ -20,6 +20,8 @@ pub(crate) struct Members {
     has_partial_mesh: bool,
     /// Number of other live members.
     alive_others: usize,
+    /// Number of other members that may not write.
+    other_readers: usize,
     /// See [`Input::Writers`](crate::Input::Writers).
     writers: BTreeSet<NodeId>,
     /// When `ClockAhead` was last emitted for each writer.
@@ -34,6 +36,7 @@ impl Members {
             are_known: true,
             has_partial_mesh: false,
             alive_others: 0,
+            other_readers: 0,
             writers: BTreeSet::new(),
             clock_reported: BTreeMap::new(),
         }
@@ -42,13 +45,19 @@ impl Members {
     pub(crate) fn insert(&mut self, member: Member) {
         self.remove(member.node);
         self.alive_others += self.count_if_alive_other(&member);
+        self.other_readers += usize::from(self.is_other_reader(&member));
         self.all.insert(member.node, member);
     }
 
     pub(crate) fn remove(&mut self, node: NodeId) {
         if let Some(before) = self.all.remove(&node) {
             self.alive_others -= self.count_if_alive_other(&before);
+            self.other_readers -= usize::from(self.is_other_reader(&before));
         }
+    }
+
+    fn is_other_reader(&self, member: &Member) -> bool {
+        !member.role.may_write() && member.node != self.me
     }
 
     fn count_if_alive_other(&self, member: &Member) -> usize {
@@ -75,6 +84,15 @@ impl Members {
     /// Number of members, including this node.
     pub(crate) fn count(&self) -> usize {
         self.all.len() + usize::from(!self.all.contains_key(&self.me))
+    }
+
+    /// Number of members that may write, including this node.
+    pub(crate) fn writer_count(&self) -> usize {
+        self.count() - self.other_readers
+    }
+
+    pub(crate) fn may_write(&self, node: NodeId) -> bool {
+        self.get(node).is_some_and(|member| member.role.may_write())
     }
 
     /// The other members that are online, in id order.

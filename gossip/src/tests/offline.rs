@@ -372,3 +372,26 @@ fn time_while_suspended_does_not_count_towards_stuck_sync() {
     world.run(5 * S);
     assert_eq!(stuck_peers(&world, 0), []);
 }
+
+#[test]
+fn only_waits_for_all_and_for_the_online_members_count_readers() {
+    let mut world = World::new(4, 1);
+    [2, 3].into_iter().for_each(|reader| world.make_reader(reader, &[]));
+    let outcomes = |world: &mut World| {
+        let waits = [Wait::Count(2), Wait::Majority, Wait::All, Wait::Online];
+        let requests = waits.map(|wait| write(world, wait, None));
+        world.run(2 * S);
+        requests.map(|request| {
+            let written = world.written(request);
+            (written.met, written.holders, written.of, written.lacking.clone())
+        })
+    };
+    let (of_writers, of_all) = ((true, 2, 2, vec![]), (true, 4, 4, vec![]));
+    assert_eq!(outcomes(&mut world), [of_writers.clone(), of_writers, of_all.clone(), of_all]);
+    world.crash(1);
+    let unmet = (false, 1, 2, vec![id(1)]);
+    assert_eq!(
+        outcomes(&mut world),
+        [unmet.clone(), unmet, (false, 3, 4, vec![id(1)]), (true, 3, 4, vec![])]
+    );
+}
