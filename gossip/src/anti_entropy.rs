@@ -19,7 +19,7 @@ use crate::context::Context;
 use crate::exchange::Exchanges;
 use crate::peer::Comparison;
 use crate::pull::{ChunkOutcome, FetchedBundles, Pull, on_want};
-use crate::state::State;
+use crate::state::{Acceptance, State};
 use crate::summaries::Summaries;
 use crate::transfer::{CellServer, Transfer, TransferProgress, TransferRows};
 use crate::{AbandonReason, Event, Message, Output, Report, Spans, Summary};
@@ -36,6 +36,8 @@ pub(crate) struct AntiEntropy {
     server: CellServer,
     /// Number of requests for entries or cells received from peers so far.
     requests: u64,
+    /// The first entry that a connected reader had and this node lacked, in the last round.
+    lacked_of_reader: Option<Dot>,
 }
 
 /// Construction and timers.
@@ -43,7 +45,15 @@ impl AntiEntropy {
     pub(crate) fn new(cx: &mut Context, replica: &Replica) -> Self {
         let (exchanges, transfer) = (Exchanges::new(cx), Transfer::new(replica, cx.now()));
         let (summaries, server) = Default::default();
-        AntiEntropy { summaries, exchanges, pull: Pull::new(), transfer, server, requests: 0 }
+        AntiEntropy {
+            summaries,
+            exchanges,
+            pull: Pull::new(),
+            transfer,
+            server,
+            requests: 0,
+            lacked_of_reader: None,
+        }
     }
 
     pub(crate) fn next_deadline(&self, cx: &Context) -> Moment {
@@ -67,6 +77,7 @@ impl AntiEntropy {
         let is_round = self.exchanges.is_round_due(cx);
         if is_round {
             self.pull.reconsider_all_peers();
+            self.dial_writer_if_behind_reader(cx, state);
             let differing = state.peers().iter().filter(|(_, peer)| !state.is_in_sync(peer));
             self.summaries.send(cx, state, differing.map(|(id, _)| *id), true);
         }
@@ -74,6 +85,27 @@ impl AntiEntropy {
         picked.into_iter().for_each(|peer| self.begin_exchange(cx, state, peer));
         self.exchanges.next_planned(cx).into_iter().for_each(|peer| self.begin_exchange(cx, state, peer));
         is_round
+    }
+
+    /// Asks for a connection to a random writer if a reader's entry has been missing for a whole round. A reader can pass on
+    /// neither a state transfer nor the entries of former members, and in a partial mesh all peers may be readers.
+    fn dial_writer_if_behind_reader(&mut self, cx: &mut Context, state: &State) {
+        let readers = state.peers().iter().filter(|(id, _)| !state.may_send_cells(**id));
+        let lacked = readers.filter(|_| self.transfer.peer().is_none()).find_map(|(id, peer)| {
+            let mut missing = peer.known_clock().minus(state.replica().clock());
+            let first = missing.find(|(writer, _)| state.accepts(writer.node, *id) != Acceptance::ByReader);
+            first.map(|(writer, counters)| Dot::new(writer, *counters.start()))
+        });
+        if lacked.is_some() && lacked == self.lacked_of_reader {
+            let is_candidate =
+                |id: &NodeId| state.members().may_write(*id) && !state.peers().contains_key(id);
+            let writers: Vec<NodeId> = state.members().online().filter(is_candidate).collect();
+            if !writers.is_empty() {
+                let peer = writers[cx.random(writers.len())];
+                cx.output(Output::Connect { peer });
+            }
+        }
+        self.lacked_of_reader = lacked;
     }
 
     /// Requests missing entries, or a state transfer if no log has them, and completes exchanges. `pending` has the received

@@ -102,3 +102,28 @@ fn a_fresh_comparison_connects_to_all_members() {
     world.run(SECOND);
     assert_eq!(world.gossip(0).convergence_since(since), Convergence::All);
 }
+
+#[test]
+fn a_member_that_is_behind_and_has_only_readers_as_peers_dials_a_writer() {
+    let mut world = World::unconnected(3, 1);
+    world.make_reader(1, &[]);
+    world.write(0, vec![set("k", "v")]);
+    world.connect(0, 1);
+    world.run(3 * SECOND);
+    // Node 2 doesn't know the author, so it accepts the entry from no reader.
+    world.join();
+    world.connect(0, 3);
+    world.write(3, vec![set("other", "v")]);
+    world.run(3 * SECOND);
+    let members = world.members().into_iter().filter(|member| member.node != id(3)).collect();
+    world.handle(2, Input::Members { members });
+    world.requested_connections.clear();
+    world.connect(1, 2);
+    world.run(10 * SECOND);
+    assert!(world.read(2, "k").is_some() && world.read(2, "other").is_none());
+    assert_eq!(Vec::from_iter(std::mem::take(&mut world.requested_connections)).first(), Some(&(2, 0)));
+
+    world.connect(2, 0);
+    world.run(10 * SECOND);
+    assert!(world.read(2, "other").is_some() && world.requested_connections.is_empty());
+}
