@@ -3,7 +3,7 @@
 use crate::distance::Id;
 use crate::event::Event;
 use crate::io::{Config, LoadId, Output};
-use crate::message::{Message, RpcId};
+use crate::message::{Message, RpcId, Want};
 use chinwag_base::limits::BLOB_READS_MAX;
 use chinwag_base::{Moment, NodeId, ReplicaId, Uptime, UptimeClock, WallTime};
 use chinwag_crdt::Signer;
@@ -22,7 +22,7 @@ pub(crate) struct AttemptId {
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum LoadPurpose {
     /// To answer a peer's get.
-    PeerGet { from: NodeId, rpc: RpcId },
+    PeerGet { from: NodeId, rpc: RpcId, want: Want },
     /// To answer a get that this node coordinates.
     LocalGet(AttemptId),
     /// To hand the blob off to another owner.

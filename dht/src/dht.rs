@@ -7,7 +7,7 @@ use crate::handoff_check::{HandoffCheck, HandoffProgress};
 use crate::index_entry::IndexEntry;
 use crate::io::{Config, Input, LoadId, Member, Output};
 use crate::members::Members;
-use crate::message::{GetResult, Message, PutResult, RpcId};
+use crate::message::{GetResult, Message, PutResult, Refusal, RpcId, Want};
 use crate::owner::{Ages, Completion, Owner, Store};
 use crate::record::RecordKey;
 use crate::space::{Space, SpaceAnnouncer};
@@ -120,6 +120,12 @@ impl Dht {
         self.handoff.sole_copies(&self.members, self.owner.store())
     }
 
+    /// Why [`Dht::sole_copies`] has stopped falling, once every online owner has answered: a member, and the reason for which
+    /// it can't store a record. The member is this node if its own disk fails.
+    pub fn leave_refusal(&self) -> Option<(NodeId, Refusal)> {
+        self.handoff.leave_refusal(&self.members, self.owner.store())
+    }
+
     /// Members that may hold records and can't be asked as owners: the offline ones, and those that are leaving.
     ///
     /// Records are placed among the online members, so any member may have stored any record while the other members
@@ -174,6 +180,7 @@ impl Core for Dht {
             Input::MembersKnown(are_known) => owner.set_members_known(are_known),
             Input::Leaving(is_leaving) => {
                 if members.set_leaving(is_leaving) {
+                    owner.set_leaving(is_leaving);
                     handoff.on_leaving_changed(cx, members);
                 }
             }
@@ -196,8 +203,7 @@ impl Core for Dht {
             Input::Cancel { request } => coordinator.cancel(request),
             Input::Persisted { batch } => {
                 let (changes, completions) = owner.on_persisted(cx, batch);
-                let wall = cx.wall();
-                cx.outdate_loads(|id| owner.store().get(id, wall).is_none());
+                cx.outdate_loads(|id| owner.store().row(id).is_none());
                 changes.into_iter().for_each(|change| handoff.on_digest_changed(members, change));
                 handoff.on_persisted(cx, members, owner.store());
                 self.acknowledge(completions);
@@ -286,11 +292,15 @@ impl Dht {
                 owner.on_put(cx, members, from, rpc, record, forwarded)
             }
             Message::Get { rpc, key, want } => {
-                if let Some(result) = owner.get(cx, key.id(), want, LoadPurpose::PeerGet { from, rpc }) {
+                if let Some(result) = owner.get(cx, key.id(), want, LoadPurpose::PeerGet { from, rpc, want })
+                {
                     cx.send(from, Message::GetReply { rpc, result });
                 }
             }
             Message::PutReply { rpc, result } => self.on_put_reply(from, rpc, result),
+            Message::GetReply { rpc, result } if handoff.is_verifying(from, rpc) => {
+                handoff.on_verified(cx, members, owner.store(), from, rpc, result);
+            }
             Message::GetReply { rpc, result } => coordinator.on_get_reply(cx, members, from, rpc, result),
             Message::Compare { records, digest, urgent, answer, strays, .. } => {
                 let comparison = Comparison { sum: (records, digest), has_strays: strays, urgent, answer };
@@ -383,7 +393,15 @@ impl Dht {
         }
         let Dht { cx, members, coordinator, owner, handoff, .. } = self;
         match purpose {
-            LoadPurpose::PeerGet { from, rpc } => cx.send(from, Message::GetReply { rpc, result }),
+            LoadPurpose::PeerGet { from, rpc, want } => {
+                let result = match (want, &result) {
+                    (Want::Verified, GetResult::Record(_)) => {
+                        owner.store().held(&id).map_or(GetResult::Absent, |it| GetResult::Digest(it.digest()))
+                    }
+                    _ => result,
+                };
+                cx.send(from, Message::GetReply { rpc, result });
+            }
             LoadPurpose::LocalGet(attempt) => coordinator.on_local_get(cx, attempt, result),
             LoadPurpose::Handoff { to } => handoff.on_loaded(cx, members, owner.store(), to, id, result),
             LoadPurpose::Scrub => {}

@@ -10,11 +10,11 @@
 //! publisher is needed: one exchange per pair of owners synchronises all records between them.
 //!
 //! A record on a node that isn't one of its owners is a *stray*: its owners were late when it was put, or the set of members
-//! has changed. Strays are offered to every owner, and deleted once all owners have them.
-
+//! has changed. Strays are offered to every owner, and deleted once all owners have them. An owner has a blob only if it
+//! has just read it from disk and checked its hash ([`Want::Verified`](crate::Want::Verified)).
 //!
 //! # Leaving
-//! A leaving node removes itself from its placement, so all its records become strays and are offered to their next owners.
+//! A leaving node removes itself from its placement, so all its records, hidden ones too, become strays and are offered to their next owners.
 //! Its comparisons and offers announce the departure. Their receivers remove it from their placements too, and so keep the
 //! records as owners instead of handing them back.
 //!
@@ -30,9 +30,10 @@ use crate::handoff_check::HandoffProgress;
 use crate::members::Members;
 use crate::message::{GetResult, Message, PutResult, Refusal, RpcId};
 use crate::owner::{DigestChange, Store};
+use crate::record::RecordKind;
 use chinwag_base::limits::OFFER_RECORDS_MAX;
 use chinwag_base::{Digest, Moment, NodeId};
-use session::{FinishedSession, PutOutcome, Session};
+use session::{FinishedSession, PeerCopy, PutOutcome, Session};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 use strays::Strays;
@@ -110,6 +111,25 @@ impl Handoff {
         durable + store.staged_records()
     }
 
+    /// See [`Dht::leave_refusal`](crate::Dht::leave_refusal).
+    pub(crate) fn leave_refusal(&self, members: &Members, store: &Store) -> Option<(NodeId, Refusal)> {
+        let is_idle = self.sums.is_ready() && self.sessions.is_empty() && self.next_in_queue().is_none();
+        if !members.is_leaving() || !is_idle || self.strays.count_confirmed_by_no_owner() == 0 {
+            return None;
+        }
+        let mut refusal = None;
+        for owner in self.owners.iter().filter(|owner| members.can_own(owner)) {
+            let session = self.finished.get(owner).filter(|session| session.began >= self.changed_at)?;
+            let read_error = session.read_error.clone().map(|error| (members.me(), error));
+            refusal = refusal.or(read_error).or(session.refusal.clone().map(|refusal| (*owner, refusal)));
+        }
+        let lacks_storage = store.usage().blobs > 0 && members.online_owner_count(RecordKind::Blob) == 0;
+        refusal.or(members
+            .peers()
+            .find(|peer| lacks_storage && members.can_own(peer))
+            .map(|peer| (peer, Refusal::Full)))
+    }
+
     /// The start of a wait, or the last change of the owners if that is later.
     pub(crate) fn valid_since(&self, since: Moment) -> Moment {
         since.max(self.changed_at)
@@ -120,10 +140,10 @@ impl Handoff {
         let (me, since) = (members.me(), self.valid_since(since));
         let (mut progress, mut is_finished) = (HandoffProgress::default(), self.sums.is_ready());
         for owner in self.owners.iter().filter(|owner| **owner != me && members.can_own(owner)) {
-            let finished = self.finished.get(owner).filter(|session| session.began > since);
+            let finished = self.finished.get(owner).filter(|it| it.began > since && it.read_error.is_none());
             is_finished &= finished.is_some();
             match (finished, self.sessions.get(owner)) {
-                (Some(session), _) => progress.full.extend(session.has_refusals.then_some(owner)),
+                (Some(session), _) => progress.full.extend(session.refusal.as_ref().map(|_| owner)),
                 (None, Some(session)) => progress.records += session.stored() as u64,
                 (None, None) => {
                     self.backoff_until.remove(owner);
@@ -161,6 +181,7 @@ impl Handoff {
     pub(crate) fn on_leaving_changed(&mut self, cx: &mut Context, members: &Members) {
         // Also needed for a reader, whose placement doesn't change: confirmations from before the departure must not count.
         self.on_placement_changed(cx, members);
+        self.backoff_until.clear();
         for peer in members.peers() {
             self.send_sum(cx, members, peer, false, false);
         }
@@ -355,7 +376,7 @@ impl Handoff {
         }
         self.sessions.retain(|peer, session| {
             let is_running = session.advance(cx, members, store);
-            self.finished.extend(session.finish().filter(|_| !is_running).map(|session| (*peer, session)));
+            self.finished.extend((!is_running).then(|| (*peer, session.finish())));
             is_running
         });
     }
@@ -373,10 +394,9 @@ impl Handoff {
         if members.is_leaving() {
             return self.send_sum(cx, members, from, false, false);
         }
-        let wall = cx.wall();
-        // A record that is about to be deleted counts as missing.
+        // A record that is about to be deleted counts as missing. A leaving peer offers hidden records too.
         let is_missing = |(id, digest): &(Id, Digest)| {
-            store.newest(id, wall).is_none() || store.digest(id) != Some(*digest)
+            store.held(id).is_none_or(|entry| store.digest(id) != Some(*digest) && entry.digest() != *digest)
         };
         if members.is_full(&from) {
             let differs = |(id, digest): &&(Id, Digest)| store.digest(id).is_some_and(|ours| ours != *digest);
@@ -402,7 +422,43 @@ impl Handoff {
     ) {
         let Some(session) = self.sessions.get_mut(&from) else { return };
         let Some(present) = session.on_missing(cx.now(), rpc, positions) else { return };
-        for (id, digest) in present {
+        present.into_iter().for_each(|copy| self.count_copy(cx, members, store, from, copy));
+        self.run_sessions(cx, members, store);
+    }
+
+    /// Counts `peer` as a holder of a stray, or asks it to verify its copy first.
+    fn count_copy(
+        &mut self,
+        cx: &Context,
+        members: &Members,
+        store: &Store,
+        peer: NodeId,
+        (id, digest): PeerCopy,
+    ) {
+        if self.strays.needs_verification(members, &id, peer) {
+            self.sessions.entry(peer).and_modify(|session| session.verify((id, digest)));
+        } else {
+            self.strays.confirm(cx.now(), members, store, id, digest, peer);
+        }
+    }
+
+    /// Whether `rpc` is a request that `peer` verify a blob.
+    pub(crate) fn is_verifying(&self, peer: NodeId, rpc: RpcId) -> bool {
+        self.sessions.get(&peer).is_some_and(|session| session.is_verifying(rpc))
+    }
+
+    pub(crate) fn on_verified(
+        &mut self,
+        cx: &mut Context,
+        members: &Members,
+        store: &Store,
+        from: NodeId,
+        rpc: RpcId,
+        result: GetResult,
+    ) {
+        if let Some((id, digest)) =
+            self.sessions.get_mut(&from).and_then(|it| it.on_verified(cx.now(), rpc, result))
+        {
             self.strays.confirm(cx.now(), members, store, id, digest, from);
         }
         self.run_sessions(cx, members, store);
@@ -434,9 +490,10 @@ impl Handoff {
         result: &PutResult,
     ) -> bool {
         let Some(session) = self.sessions.get_mut(&from) else { return false };
-        match session.on_put_reply(cx.now(), rpc, result) {
+        match session.on_put_reply(cx, store, rpc, result) {
             None => return false,
-            Some(PutOutcome::Stored(id, digest)) => {
+            Some(PutOutcome::Stored(id, digest)) => self.count_copy(cx, members, store, from, (id, digest)),
+            Some(PutOutcome::Expired(id, digest)) => {
                 self.strays.confirm(cx.now(), members, store, id, digest, from)
             }
             Some(PutOutcome::RecordRefused) => {}
@@ -444,7 +501,7 @@ impl Handoff {
             Some(PutOutcome::OwnerUnavailable) => {
                 // The other refusals last, so a client doesn't wait for their end.
                 if !matches!(result, PutResult::Refused(Refusal::Busy | Refusal::Leaving)) {
-                    self.finished.extend(session.finish().map(|session| (from, session)));
+                    self.finished.insert(from, session.finish());
                 }
                 self.sessions.remove(&from);
                 self.queued.insert(from);

@@ -123,6 +123,8 @@ pub enum Refusal {
     /// The owner has no room for the blob. Also reported for an owner that wasn't asked, because it has announced that.
     #[error("its storage for files is full")]
     Full,
+    #[error("by its clock the record has expired")]
+    Expired,
 }
 
 /// A short text from a peer: at most [`Text::BYTES_MAX`] bytes are kept.
@@ -160,6 +162,8 @@ pub enum Want {
     Record,
     /// The record's digest, without a blob's bytes.
     Digest,
+    /// A blob's digest, once the owner has read its bytes from disk and checked their hash. Hidden blobs are checked too.
+    Verified,
 }
 
 /// An owner's answer to a read.

@@ -21,7 +21,7 @@ use crate::io::BatchId;
 use crate::members::Members;
 use crate::message::{GetResult, Message, PutResult, Refusal, RpcId, Text, Want};
 use crate::pins::PinStates;
-use crate::record::{Record, RecordKey, ValidRecord};
+use crate::record::{Record, RecordError, RecordKey, ValidRecord};
 use chinwag_base::limits::SCAN_RECORDS_MAX;
 use chinwag_base::{Blob, Moment, NodeId, Uptime};
 use commit::Commits;
@@ -62,6 +62,10 @@ impl Owner {
 
     pub(crate) fn set_uptime(&mut self, uptime: Uptime) {
         self.store.set_uptime(uptime);
+    }
+
+    pub(crate) fn set_leaving(&mut self, is_leaving: bool) {
+        self.store.set_leaving(is_leaving);
     }
 
     pub(crate) fn set_disk_space(&mut self, usable_bytes: i64) {
@@ -113,6 +117,7 @@ impl Owner {
                 self.put(cx, members, record, PutSource::Peer { from, rpc, forwarded });
                 return;
             }
+            Some(Err(RecordError::Expired { .. })) => Refusal::Expired,
             Some(Err(why)) => Refusal::Record(Text::new(why.to_string())),
         };
         cx.event(Event::Refused { from, key, why: refusal.to_string() });
@@ -232,7 +237,9 @@ impl Owner {
         want: Want,
         purpose: LoadPurpose,
     ) -> Option<GetResult> {
-        let Some(entry) = self.store.get(&id, cx.wall()) else { return Some(GetResult::Absent) };
+        let entry =
+            if want == Want::Verified { self.store.held(&id) } else { self.store.get(&id, cx.wall()) };
+        let Some(entry) = entry else { return Some(GetResult::Absent) };
         // A tombstone is sent whole: it is small, and a find must be able to report the record as deleted.
         if want == Want::Digest && !entry.is_tombstone() {
             return Some(GetResult::Digest(entry.digest()));
@@ -254,8 +261,8 @@ impl Owner {
         id: Id,
         blob: Result<Option<Blob>, String>,
     ) -> (GetResult, Option<DamagedBlob>) {
-        // The record may have expired meanwhile, or another read found it damaged.
-        let Some(entry) = self.store.get(&id, cx.wall()).cloned() else { return (GetResult::Absent, None) };
+        // The record may have been deleted meanwhile, or another read found it damaged.
+        let Some(entry) = self.store.row(&id).cloned() else { return (GetResult::Absent, None) };
         // The disk removes a blob's bytes before it reports the batch. A staged write with bytes may follow such a deletion.
         let is_being_replaced =
             matches!(self.store.staged(&id), Some(Change::Delete | Change::Write { blob: Some(_), .. }));

@@ -318,11 +318,12 @@ impl Gossip {
         self.state.writes_only_here()
     }
 
-    /// Whether `peer` has acknowledged all durable local writes on its current connection. False for an unconnected peer.
+    /// Whether `peer` has acknowledged all durable local writes on its current connection. False for an unconnected peer, and for
+    /// one with the same writes and another state, which may have damaged cells.
     pub fn has_acknowledged_all(&self, peer: NodeId) -> bool {
-        self.state.peers().get(&peer).is_some_and(|peer| {
-            self.state.is_in_sync(peer)
-                || peer.has_reported() && peer.known_clock().contains_all(self.replica().clock())
+        self.state.peers().get(&peer).is_some_and(|peer| match peer.summary() {
+            Some(theirs) if theirs.clock == self.replica().clock_digest() => self.state.is_in_sync(peer),
+            _ => peer.has_reported() && peer.known_clock().contains_all(self.replica().clock()),
         })
     }
 

@@ -1,11 +1,11 @@
 //! Leaving the overlay permanently, without losing data of which this node has the only copy.
 //!
 //! The node first hands over: a connected writer that isn't leaving must acknowledge all entries of the replica, and the next
-//! owners must confirm all DHT records. Only then does it send its signed leave (`chinwag_membership`, `dissemination/leave.rs`).
+//! owners must confirm all DHT records, and verify their copies of all chunks. Only then does it send its signed leave (`chinwag_membership`, `dissemination/leave.rs`).
 //! From that moment it sends no acknowledgement, so no peer counts on a copy that is about to be deleted.
 
 use chinwag_base::{Moment, NodeId, RequestId, Role};
-use chinwag_dht::Dht;
+use chinwag_dht::{Dht, Refusal};
 use chinwag_gossip::Gossip;
 use chinwag_membership::Membership;
 use std::time::Duration;
@@ -41,10 +41,12 @@ pub struct Left {
 }
 
 /// The reason why a node has not left.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq)]
 pub enum LeaveError {
     /// No online member can take over the data. A successor must be a writer that isn't leaving too.
     NoSuccessor(SoleCopies),
+    /// All online owners have answered, and none holds some of the records. See [`Dht::leave_refusal`].
+    Refused { lost: SoleCopies, by: NodeId, why: Refusal },
     /// The handoff made no progress, or ran out of time.
     Timeout(SoleCopies),
     /// The data is handed over and the leave is sent, but no peer has confirmed the leave. The leave may still take effect,
@@ -159,14 +161,16 @@ impl Leave {
                 && gossip.has_acknowledged_all(peer)
                 && can_take_over(&peer)
         };
-        let is_done =
-            lost.records == 0 && gossip.queued_entries() == 0 && membership.connected().any(has_all);
+        let are_keys_done = gossip.queued_entries() == 0 && membership.connected().any(has_all);
+        let is_done = are_keys_done && lost.records == 0;
         let error = if is_done {
             None
         } else if membership.eviction().is_some()
             || !membership.is_connecting() && !membership.alive_peers().any(|peer| can_take_over(&peer))
         {
             Some(LeaveError::NoSuccessor(lost))
+        } else if let Some((by, why)) = dht.leave_refusal().filter(|_| are_keys_done || !self.is_forced) {
+            Some(LeaveError::Refused { lost, by, why })
         } else if self.deadline().is_some_and(|deadline| deadline <= now) {
             Some(LeaveError::Timeout(lost))
         } else {

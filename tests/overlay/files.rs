@@ -419,3 +419,29 @@ async fn a_get_that_is_killed_on_either_side_leaves_the_target_alone_and_continu
     assert!(fs::read(&target).unwrap() == film);
     assert_eq!(files_in(&dir), [target]);
 }
+
+#[tokio::test]
+async fn a_leave_replaces_the_damaged_chunks_of_the_member_that_stays() {
+    let env = TestEnv::new();
+    let [ada, _bob] = env.overlay(["ada", "bob"]).await;
+    let bytes = local_file(&env, "photo", 3, 1);
+    env.run("-n bob file put photo --wait all").await.exits(0);
+    blobs(&ada).iter().for_each(|blob| fs::write(blob, "rot").unwrap());
+    env.run("-n bob leave").await.exits(0);
+    assert_gets(&env, "ada", "photo", &bytes).await;
+}
+
+#[tokio::test]
+async fn a_leave_names_the_member_that_has_no_room() {
+    for limit in ["0", "1KiB"] {
+        let env = TestEnv::new();
+        let bob = env.start_founder("bob").await;
+        let flags = ["--listen", "127.0.0.1:0", "--storage-max", limit];
+        let ada = env.start_with("ada", &flags, &["--join", &bob.invite().await]).await;
+        wait_converged(&[&ada, &bob]).await;
+        let bytes = local_file(&env, "photo", 2, 1);
+        env.run("-n bob file put photo").await.exits(0);
+        env.run("-n bob leave").await.exits(4).assert_stderr("failed at ada: its storage for files is full");
+        assert_gets(&env, "bob", "photo", &bytes).await;
+    }
+}

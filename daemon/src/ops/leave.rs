@@ -34,10 +34,11 @@ pub(crate) async fn leave(
     else {
         unreachable!("`Leave` is answered by `Left`")
     };
-    let Left { is_confirmed, lost } = result.map_err(|error| match (engine.check_member(), error) {
-        (Err(excluded), LeaveError::NoSuccessor(_)) => excluded.hint(FORCE_HINT),
-        (_, error) => leave_failure(error, &credentials.name),
-    })?;
+    let Left { is_confirmed, lost } = match (engine.check_member(), result) {
+        (_, Ok(left)) => left,
+        (Err(excluded), Err(LeaveError::NoSuccessor(_))) => return Err(excluded.hint(FORCE_HINT)),
+        (_, Err(error)) => return Err(leave_failure(state, error, &credentials.name).await),
+    };
     Ok(LeaveReply {
         name: state.name().to_string(),
         pid: std::process::id(),
@@ -61,7 +62,7 @@ pub(crate) async fn pending_handoff(state: &State) -> Result<PendingHandoff, Fai
     Ok(state.engine().await?.query(count).await?)
 }
 
-fn leave_failure(error: LeaveError, overlay: &OverlayName) -> Failure {
+async fn leave_failure(state: &State, error: LeaveError, overlay: &OverlayName) -> Failure {
     let refused = |kind, why: &str, SoleCopies { writes, records }| {
         let count = |n: u64, noun: &str| format!("{n} {noun}{}", if n == 1 { "" } else { "s" });
         let lost = match (writes, records) {
@@ -84,6 +85,11 @@ fn leave_failure(error: LeaveError, overlay: &OverlayName) -> Failure {
             "no other member is online that can take over: it must be a writer, and not leaving",
             sole_copies,
         ),
+        LeaveError::Refused { lost, by, why } => {
+            let member = super::write::summarize_members(state, vec![by]).await.pop();
+            let name = member.map_or(by.to_string(), |member| member.name);
+            refused(Kind::Refused, &format!("the handoff has failed at {name}: {why}"), lost)
+        }
         LeaveError::Timeout(sole_copies) => {
             refused(Kind::Timeout, "the handoff has not finished in time", sole_copies)
         }

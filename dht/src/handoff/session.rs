@@ -1,11 +1,12 @@
 //! The handoff to one owner: offers its records page by page, and sends the ones that it reports missing.
+//! The owner then verifies the blobs that this node is about to delete, and receives the damaged ones again.
 
 use crate::context::{Context, LoadPurpose};
 use crate::distance::Id;
 use crate::event::Event;
 use crate::index_entry::IndexEntry;
 use crate::members::Members;
-use crate::message::{GetResult, Message, OfferedRecords, PutResult, Refusal, RpcId};
+use crate::message::{GetResult, Message, OfferedRecords, PutResult, Refusal, RpcId, Text, Want};
 use crate::owner::Store;
 use crate::record::Record;
 use chinwag_base::limits::{HANDOFF_RECORDS_MAX, OFFER_RECORDS_MAX, SCAN_RECORDS_MAX};
@@ -23,11 +24,16 @@ const REFUSALS_MAX: usize = 16;
 pub(super) enum PutOutcome {
     /// The owner has durably stored this version of the record.
     Stored(Id, Digest),
+    /// The record has expired by the clocks of both members, and needs no copy.
+    Expired(Id, Digest),
     /// The owner refused this record, and may accept others.
     RecordRefused,
     /// The owner accepts no records for now.
     OwnerUnavailable,
 }
+
+/// The version of a record that the peer claims to hold.
+pub(super) type PeerCopy = (Id, Digest);
 
 #[derive(Debug)]
 pub(super) struct Session {
@@ -42,6 +48,11 @@ pub(super) struct Session {
     loading: BTreeSet<Id>,
     /// The unacknowledged records, each with its size.
     sent: BTreeMap<RpcId, (Id, Digest, usize)>,
+    /// Blobs that the peer is yet to be asked to verify.
+    unverified: VecDeque<PeerCopy>,
+    verifying: BTreeMap<RpcId, PeerCopy>,
+    /// Blobs that have failed a verification. Each is sent again once.
+    damaged: BTreeSet<Id>,
     /// Number of records that the peer has acknowledged.
     stored: usize,
     stored_bytes: usize,
@@ -53,15 +64,18 @@ pub(super) struct Session {
     differing_blobs: BTreeSet<Id>,
     /// Whether the peer has refused a blob for lack of room.
     is_peer_full: bool,
-    has_refusals: bool,
-    has_read_errors: bool,
+    refusal: Option<Refusal>,
+    read_error: Option<Refusal>,
 }
 
-/// The last session with a peer, if that peer has stored or refused all records that it lacked.
+/// The result of the last session with a peer.
 #[derive(Debug)]
 pub(super) struct FinishedSession {
     pub(super) began: Moment,
-    pub(super) has_refusals: bool,
+    /// The last reason for which the peer didn't store a record.
+    pub(super) refusal: Option<Refusal>,
+    /// The last failure of this node's disk to read a blob that the peer lacks.
+    pub(super) read_error: Option<Refusal>,
 }
 
 impl Session {
@@ -74,6 +88,9 @@ impl Session {
             missing: VecDeque::new(),
             loading: BTreeSet::new(),
             sent: BTreeMap::new(),
+            unverified: VecDeque::new(),
+            verifying: BTreeMap::new(),
+            damaged: BTreeSet::new(),
             stored: 0,
             stored_bytes: 0,
             began: now,
@@ -81,8 +98,8 @@ impl Session {
             last_progress: now,
             differing_blobs,
             is_peer_full: false,
-            has_refusals: false,
-            has_read_errors: false,
+            refusal: None,
+            read_error: None,
         }
     }
 
@@ -91,10 +108,12 @@ impl Session {
         self.stored
     }
 
-    /// The result of a session that has ended; `None` if the disk failed to read a blob that the peer lacks.
-    pub(super) fn finish(&self) -> Option<FinishedSession> {
-        (!self.has_read_errors)
-            .then_some(FinishedSession { began: self.began, has_refusals: self.has_refusals })
+    pub(super) fn finish(&self) -> FinishedSession {
+        FinishedSession {
+            began: self.began,
+            refusal: self.refusal.clone(),
+            read_error: self.read_error.clone(),
+        }
     }
 
     pub(super) fn times_out_at(&self) -> Moment {
@@ -103,20 +122,26 @@ impl Session {
 
     /// Whether the last offer is finished and the next one is due.
     pub(super) fn is_between_offers(&self) -> bool {
-        self.offer.is_none() && self.missing.is_empty() && self.in_flight() == 0
+        self.offer.is_none() && self.missing.is_empty() && self.unverified.is_empty() && self.in_flight() == 0
     }
 
     pub(super) fn last_rpc(&self) -> Option<RpcId> {
-        self.sent.keys().next_back().copied().max(self.offer.as_ref().map(|(rpc, _)| *rpc))
+        self.sent
+            .keys()
+            .chain(self.verifying.keys())
+            .chain(self.offer.as_ref().map(|(rpc, _)| rpc))
+            .max()
+            .copied()
     }
 
     fn in_flight(&self) -> usize {
-        self.loading.len() + self.sent.len()
+        self.loading.len() + self.sent.len() + self.verifying.len()
     }
 
     /// Sends the next offer or the next missing records. Returns false once the session is finished.
     pub(super) fn advance(&mut self, cx: &mut Context, members: &Members, store: &Store) -> bool {
         if !self.is_between_offers() {
+            self.send_verifications(cx, store);
             self.send_missing(cx, members, store);
         } else if !self.offered_all {
             self.send_offer(cx, members, store);
@@ -163,12 +188,7 @@ impl Session {
     }
 
     /// Handles the answer to an offer. Returns the offered records that the peer already holds; `None` for an unknown `rpc`.
-    pub(super) fn on_missing(
-        &mut self,
-        now: Moment,
-        rpc: RpcId,
-        positions: &[u16],
-    ) -> Option<Vec<(Id, Digest)>> {
+    pub(super) fn on_missing(&mut self, now: Moment, rpc: RpcId, positions: &[u16]) -> Option<Vec<PeerCopy>> {
         let (_, offered) = self.offer.take_if(|(offer, _)| *offer == rpc)?;
         self.last_progress = now;
         let positions: BTreeSet<u16> = positions.iter().copied().collect();
@@ -187,8 +207,9 @@ impl Session {
             && let Some(id) = self.missing.pop_front()
         {
             // The record may have expired since the offer.
-            let Some(entry) = store.get(&id, cx.wall()) else { continue };
+            let Some((entry, _)) = store.shown(&id) else { continue };
             if !self.fits(members, &id, entry) {
+                self.refusal = Some(Refusal::Full);
                 continue;
             }
             match entry.to_record(None) {
@@ -202,29 +223,41 @@ impl Session {
     }
 
     pub(super) fn on_loaded(&mut self, cx: &mut Context, store: &Store, id: Id, blob: GetResult) {
-        self.has_read_errors |= matches!(blob, GetResult::Refused(_));
-        if self.loading.remove(&id)
-            && let GetResult::Record(record) = blob
-        {
-            self.send_record(cx, store, id, record);
+        match blob {
+            _ if !self.loading.remove(&id) => {}
+            GetResult::Record(record) => self.send_record(cx, store, id, record),
+            GetResult::Refused(error) => self.read_error = Some(error),
+            GetResult::Digest(_) | GetResult::Absent => {}
         }
     }
 
     fn send_record(&mut self, cx: &mut Context, store: &Store, id: Id, mut record: Record) {
         let rpc = cx.next_rpc();
-        let Some((entry, digest)) = store.get(&id, cx.wall()).zip(store.digest(&id)) else { return };
+        let Some((entry, digest)) = store.shown(&id) else { return };
         record.ttl_ms = entry.retention.left_ms(cx.uptime());
         self.sent.insert(rpc, (id, digest, record.content.len()));
         cx.send(self.peer, Message::Put { rpc, record, forwarded: true });
     }
 
     /// Handles the peer's reply to a handed-off record. Returns `None` if this session didn't send `rpc`.
-    pub(super) fn on_put_reply(&mut self, now: Moment, rpc: RpcId, result: &PutResult) -> Option<PutOutcome> {
+    pub(super) fn on_put_reply(
+        &mut self,
+        cx: &Context,
+        store: &Store,
+        rpc: RpcId,
+        result: &PutResult,
+    ) -> Option<PutOutcome> {
         let (id, digest, bytes) = self.sent.remove(&rpc)?;
-        self.last_progress = now;
-        self.has_refusals |= matches!(result, PutResult::Refused(_));
+        self.last_progress = cx.now();
+        if let PutResult::Refused(refusal) = result {
+            if *refusal == Refusal::Expired && store.row(&id).is_none_or(|entry| entry.has_expired(cx.wall()))
+            {
+                return Some(PutOutcome::Expired(id, digest));
+            }
+            self.refusal = Some(refusal.clone());
+        }
         Some(match result {
-            PutResult::Refused(Refusal::Record(_)) if self.refusals + 1 < REFUSALS_MAX => {
+            PutResult::Refused(Refusal::Record(_) | Refusal::Expired) if self.refusals + 1 < REFUSALS_MAX => {
                 self.refusals += 1;
                 PutOutcome::RecordRefused
             }
@@ -240,5 +273,41 @@ impl Session {
                 PutOutcome::Stored(id, digest)
             }
         })
+    }
+
+    /// Queues a request that the peer read its copy of a blob back from disk.
+    pub(super) fn verify(&mut self, copy: PeerCopy) {
+        self.unverified.push_back(copy);
+    }
+
+    fn send_verifications(&mut self, cx: &mut Context, store: &Store) {
+        while self.in_flight() < HANDOFF_RECORDS_MAX
+            && let Some(copy @ (id, _)) = self.unverified.pop_front()
+        {
+            let Some(entry) = store.row(&id) else { continue };
+            let rpc = cx.next_rpc();
+            self.verifying.insert(rpc, copy);
+            cx.send(self.peer, Message::Get { rpc, key: entry.key.clone(), want: Want::Verified });
+        }
+    }
+
+    pub(super) fn is_verifying(&self, rpc: RpcId) -> bool {
+        self.verifying.contains_key(&rpc)
+    }
+
+    /// Handles the answer to a verification. Returns the peer's copy if it is intact.
+    pub(super) fn on_verified(&mut self, now: Moment, rpc: RpcId, result: GetResult) -> Option<PeerCopy> {
+        let copy @ (id, _) = self.verifying.remove(&rpc)?;
+        self.last_progress = now;
+        match result {
+            GetResult::Digest(_) | GetResult::Record(_) => return Some(copy),
+            GetResult::Absent if self.damaged.insert(id) => self.missing.push_back(id),
+            GetResult::Absent => {
+                self.refusal = Some(Refusal::Disk(Text::new("a chunk was lost after it was stored")))
+            }
+            GetResult::Refused(Refusal::Busy) => self.unverified.push_back(copy),
+            GetResult::Refused(refusal) => self.refusal = Some(refusal),
+        }
+        None
     }
 }

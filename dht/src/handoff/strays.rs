@@ -82,6 +82,17 @@ impl Strays {
         self.strays.clear();
     }
 
+    /// Whether `holder` must read a blob back before its copy counts: this node's copy may be the last good one, and is about to
+    /// be deleted. Blobs that wait for an offline owner aren't read, because each change of the members would repeat that.
+    pub(super) fn needs_verification(&self, members: &Members, id: &Id, holder: NodeId) -> bool {
+        self.strays.get(id).is_some_and(|stray| {
+            stray.kind == RecordKind::Blob
+                && !stray.confirmed_by.contains(&holder)
+                && (members.is_leaving()
+                    || members.owners(id, stray.kind).iter().all(|it| members.can_own(it)))
+        })
+    }
+
     /// Records that `holder` has the version of a record with this digest.
     pub(super) fn confirm(
         &mut self,

@@ -8,6 +8,7 @@
 //!
 //! An expired row is *hidden* until it is deleted (`owner/expiry.rs`). Readers and other owners then see only its tombstone, if it
 //! has replaced values, and otherwise nothing. A blob of removed files is hidden from other owners only: an undo reads it.
+//! A leaving node hides nothing from other owners, because its clock may be wrong.
 
 mod capacity;
 mod collect;
@@ -146,6 +147,15 @@ struct Row {
     shown: Option<(Arc<IndexEntry>, Digest)>,
 }
 
+impl Row {
+    fn shown(&self, is_leaving: bool) -> Option<(&Arc<IndexEntry>, Digest)> {
+        match is_leaving {
+            true => Some((&self.entry, self.entry.digest())),
+            false => self.shown.as_ref().map(|(entry, digest)| (entry, *digest)),
+        }
+    }
+}
+
 /// The records of an owner.
 #[derive(Debug, Clone, Default)]
 pub struct Store {
@@ -169,6 +179,7 @@ pub struct Store {
     all_staged: Usage,
     /// Size of the staged blobs whose bytes aren't on disk yet. A change of pins or expiry needs no more room.
     new_blob_bytes: usize,
+    is_leaving: bool,
 }
 
 impl Store {
@@ -185,7 +196,26 @@ impl Store {
 
     /// The digest of the durable row, as other owners see it.
     pub fn digest(&self, id: &Id) -> Option<Digest> {
-        self.rows.get(id)?.shown.as_ref().map(|(_, digest)| *digest)
+        self.shown(id).map(|(_, digest)| digest)
+    }
+
+    /// The durable row as other owners see it, and its digest.
+    pub(crate) fn shown(&self, id: &Id) -> Option<(&Arc<IndexEntry>, Digest)> {
+        self.rows.get(id)?.shown(self.is_leaving)
+    }
+
+    /// The durable row, hidden or not.
+    pub(crate) fn row(&self, id: &Id) -> Option<&Arc<IndexEntry>> {
+        self.rows.get(id).map(|row| &row.entry)
+    }
+
+    /// Like [`Store::row`], unless the row is being deleted.
+    pub(crate) fn held(&self, id: &Id) -> Option<&Arc<IndexEntry>> {
+        self.row(id).filter(|_| self.staged.get(id) != Some(&Change::Delete))
+    }
+
+    pub(super) fn set_leaving(&mut self, is_leaving: bool) {
+        self.is_leaving = is_leaving;
     }
 
     /// The latest row, staged or durable, expired or not.
@@ -193,7 +223,7 @@ impl Store {
         match self.staged.get(id) {
             Some(Change::Write { entry, .. }) => Some(entry),
             Some(Change::Delete) => None,
-            None => self.rows.get(id).map(|row| &row.entry),
+            None => self.row(id),
         }
     }
 
@@ -363,7 +393,7 @@ impl Store {
     pub fn after(&self, cursor: Option<Id>) -> impl Iterator<Item = (&Id, &Arc<IndexEntry>, Digest)> {
         let from = cursor.map_or(Bound::Unbounded, Bound::Excluded);
         let rows = self.rows.range((from, Bound::Unbounded));
-        rows.filter_map(|(id, row)| row.shown.as_ref().map(|(entry, digest)| (id, entry, *digest)))
+        rows.filter_map(|(id, row)| row.shown(self.is_leaving).map(|(entry, digest)| (id, entry, digest)))
     }
 
     /// Number and size of the durable records, including expired ones.

@@ -1,9 +1,9 @@
 //! Members that stop for a while, and members that leave permanently.
 
 use super::world::*;
-use crate::testing::node;
-use crate::{BlobHash, CellError, Config, DhtError, Edit, Outcome, RecordKey, RecordOp};
-use chinwag_base::MemberState;
+use crate::testing::{NOW, node};
+use crate::{BlobHash, CellError, Config, DhtError, Edit, Outcome, RecordKey, RecordOp, Refusal};
+use chinwag_base::{MemberState, WallTime};
 
 fn put_many(world: &mut World, n: u8, count: usize) -> Vec<String> {
     let keys: Vec<String> = (0..count).map(|n| format!("key/{n}")).collect();
@@ -170,6 +170,8 @@ fn a_leaving_member_keeps_the_only_copy_of_a_record_that_the_next_owner_refuses(
     world.disk(2).full = true;
     world.restart(2);
     world.set_leaving(1, true);
+    world.run(ms(2_000));
+    assert!(matches!(world.dht(1).leave_refusal(), Some((by, Refusal::Disk(_))) if by == node(2)));
     world.run(ms(120_000));
     assert_eq!(world.dht(1).sole_copies(), 3);
     assert_eq!(world.execute_op(2, get("key/0")).0.unasked, [node(1)]);
@@ -196,4 +198,112 @@ fn a_blob_get_without_any_owner_returns_not_found() {
     let (reply, _) =
         world.execute_op(1, RecordOp::Get { key: RecordKey::Blob(BlobHash::of(b"photo")), quorum: None });
     assert_eq!(reply.result, Ok(Outcome::Found(None)));
+}
+
+const HOUR_MS: u64 = 3_600_000;
+
+/// Members that never check their blobs by themselves.
+fn world_without_scrub(nodes: u8, owners: usize) -> World {
+    World::new(nodes, Config { owners, scrub_every: ms(1_000 * HOUR_MS), ..Config::default() }, 1)
+}
+
+fn put_blob(world: &mut World, n: u8, bytes: &[u8], expires: Option<WallTime>) -> RecordKey {
+    let put = RecordOp::PutBlob { bytes: bytes.into(), expires, quorum: None };
+    assert!(world.execute_op(n, put).0.result.is_ok());
+    world.run(ms(1_000));
+    RecordKey::Blob(BlobHash::of(bytes))
+}
+
+#[test]
+fn a_leaving_member_replaces_the_damaged_copies_of_its_successor() {
+    let mut world = world_without_scrub(2, 5);
+    let keys: Vec<RecordKey> =
+        (0..100).map(|n| put_blob(&mut world, 1, &[n], Some(NOW.plus_ms(HOUR_MS)))).collect();
+    // The successor holds another version of this one, so the first transfer changes only its index.
+    world.link(1, 2, false);
+    world.set_state(2, 1, MemberState::Down, false);
+    put_blob(&mut world, 2, &[0], None);
+    world.set_state(2, 1, MemberState::Alive, false);
+    world.set_leaving(1, true);
+    world.link(1, 2, true);
+    world.disk(2).blobs.remove(&keys[1].id());
+    for key in keys.iter().step_by(3) {
+        world.disk(2).blobs.insert(key.id(), (*b"rot").into());
+    }
+    leave_and_hand_off(&mut world, 1);
+    assert_eq!(world.disk(2).blobs.clone(), world.disk(1).blobs);
+}
+
+#[test]
+fn a_stray_is_kept_until_its_owner_has_a_good_copy() {
+    let mut world = world_without_scrub(1, 1);
+    let keys: Vec<RecordKey> = (0..20).map(|n| put_blob(&mut world, 1, &[n], None)).collect();
+    let (index, blobs) = (world.disk(1).index.clone(), world.disk(1).blobs.clone());
+    world.join();
+    world.kill(2);
+    world.disk(2).index = index;
+    world.disk(2).blobs = blobs.keys().map(|id| (*id, (*b"rot").into())).collect();
+    world.restart(2);
+    world.run(ms(120_000));
+    let moved: Vec<_> = keys.iter().filter(|key| world.owners(key) == [2]).map(RecordKey::id).collect();
+    assert!(!moved.is_empty());
+    for id in moved {
+        assert!(!world.disk(1).blobs.contains_key(&id));
+        assert_eq!(world.disk(2).blobs.get(&id), blobs.get(&id));
+    }
+}
+
+/// Node 1 alone holds a cell and a blob that expire in an hour, and begins to leave when the clocks are ahead by these hours.
+fn leave_with_clocks_ahead(hours: [i64; 2]) -> World {
+    let mut world = world_without_scrub(2, 5);
+    world.stop(2);
+    let expires = Some(NOW.plus_ms(HOUR_MS));
+    put_blob(&mut world, 1, b"photo", expires);
+    let put = RecordOp::Put { key: "k".parse().unwrap(), edit: Edit::Set(value("x")), expires, quorum: None };
+    assert!(world.execute_op(1, put).0.result.is_ok());
+    world.set_clock_offset(1, hours[0] * HOUR_MS as i64);
+    world.run(ms(1_000));
+    world.set_leaving(1, true);
+    world.restart(2);
+    world.set_clock_offset(2, hours[1] * HOUR_MS as i64);
+    world.run(ms(3_000));
+    world
+}
+
+#[test]
+fn a_leave_drops_a_record_only_if_it_has_expired_by_both_clocks() {
+    for (hours, sole_copies, handed_over) in [([0, 0], 0, 2), ([2, 0], 0, 2), ([0, 2], 2, 0), ([2, 2], 0, 0)]
+    {
+        let mut world = leave_with_clocks_ahead(hours);
+        assert_eq!(
+            (world.dht(1).sole_copies(), world.disk(2).index.len()),
+            (sole_copies, handed_over),
+            "{hours:?}"
+        );
+        let refusal = (sole_copies > 0).then(|| (node(2), Refusal::Expired));
+        assert_eq!(world.dht(1).leave_refusal(), refusal, "{hours:?}");
+    }
+}
+
+#[test]
+fn a_leave_that_cannot_finish_has_its_reason_within_two_seconds() {
+    let refusal_after = |is_shared: bool, fault: fn(&mut World)| {
+        let mut world = world_without_scrub(2, 5);
+        if !is_shared {
+            world.stop(2);
+        }
+        put_blob(&mut world, 1, b"photo", None);
+        world.set_leaving(1, true);
+        if !is_shared {
+            world.restart(2);
+        }
+        fault(&mut world);
+        world.run(ms(2_000));
+        assert_eq!(world.dht(1).sole_copies(), 1);
+        world.dht(1).leave_refusal().unwrap()
+    };
+    assert_eq!(refusal_after(false, |world| world.measure_disk(2, -1)), (node(2), Refusal::Full));
+    let is_disk_of = |n, (by, why)| by == node(n) && matches!(why, Refusal::Disk(_));
+    assert!(is_disk_of(1, refusal_after(false, |world| world.disk(1).unreadable = true)));
+    assert!(is_disk_of(2, refusal_after(true, |world| world.disk(2).unreadable = true)));
 }

@@ -182,7 +182,7 @@ fn ask_failure(error: DhtError, key: &RecordKey) -> Failure {
                 Refusal::Publisher => Kind::Permission,
                 // The owner is full, holds another type, or considers the record expired. An oversized record is refused
                 // before any owner is asked.
-                Refusal::Record(_) => Kind::Refused,
+                Refusal::Record(_) | Refusal::Expired => Kind::Refused,
             };
             Failure::new(kind, message)
         }
