@@ -23,7 +23,8 @@ pub mod eviction;
 pub mod false_death;
 pub mod incarnations;
 pub mod lasting_difference;
-pub mod reach;
+pub mod majority;
+mod reach;
 pub mod records;
 pub mod resurrection;
 pub mod set_full;
@@ -47,6 +48,7 @@ pub use eviction::Eviction;
 pub use false_death::FalseDeath;
 pub use incarnations::Incarnations;
 pub use lasting_difference::LastingDifference;
+pub use majority::Majority;
 pub use reach::Reach;
 pub use records::Records;
 pub use resurrection::Resurrection;
@@ -118,6 +120,7 @@ pub fn all(time_limits: TimeLimits) -> Checkers {
         Box::new(Chunks::default()),
         Box::new(Reach::default()),
         Box::new(HolderCounts::default()),
+        Box::new(Majority::default()),
         Box::new(Ttl::default()),
         Box::new(LastingDifference::default()),
     ])

@@ -152,7 +152,7 @@ pub enum Fact {
         request: Request,
         /// The members that the client waited for.
         wait: WaitFor,
-        /// Number of hosts whose disks have stored the write.
+        /// Number of hosts whose disks have stored the write. A majority counts no readers, here and in `members`.
         holders: usize,
         /// Number of members that the node must count, running or not.
         members: usize,

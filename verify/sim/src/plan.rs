@@ -353,6 +353,11 @@ pub enum Action {
         /// Duration of a commit in milliseconds.
         fsync_ms: u64,
     },
+    /// Destroys the bytes of the chunks that `spared` holds too, unnoticed by the host.
+    DamageChunks {
+        host: Host,
+        spared: Host,
+    },
     FullDisk {
         host: Host,
     },
@@ -490,6 +495,7 @@ impl Action {
             | Action::SlowDisk { host, .. }
             | Action::FullDisk { host }
             | Action::GoodDisk { host } => vec![*host],
+            Action::DamageChunks { host, spared } => vec![*host, *spared],
             Action::Cut { from, to } | Action::Restore { from, to } => vec![*from, *to],
             Action::Reset { one, other } => vec![*one, *other],
             Action::Partition { side } => side.clone(),

@@ -1,6 +1,6 @@
-//! No chunk of a named file is dropped from its last holder, and chunks that no file needs are finally gone everywhere.
+//! No chunk of a named file is dropped from its last holder, not even by a leave, and chunks that no file needs are finally gone everywhere.
 //!
-//! A file is protected from the write that names it until a client gives it up: for good by a purge, a week after a removal or
+//! A damaged copy doesn't count. A file is protected from the write that names it until a client gives it up: for good by a purge, a week after a removal or
 //! replacement, or at the end of its ttl. These times are true times, whatever the wall clocks show. A file loses its protection
 //! if a fault destroys the only copy of one of its writes or chunks.
 
@@ -51,13 +51,10 @@ impl Checker for Chunks {
             Fact::Damaged { lost, .. } => lost.iter().for_each(|lost| self.end_protection(&lost.key, now)),
             Fact::ChunkDropped { host, chunk, named, is_leaving } => {
                 self.drops += 1;
-                for version in named {
-                    // A member that leaves doesn't hand off the chunks of removed files.
-                    if *is_leaving && self.ends.get(version).is_some_and(Option::is_some) {
-                        self.end_protection(version, now);
-                    } else if self.is_protected(version, now) {
-                        violations.push(format!("{host} drops the last copy of chunk {chunk} of {version}"));
-                    }
+                let cause = if *is_leaving { "leaves with" } else { "drops" };
+                for version in named.iter().filter(|version| self.is_protected(version, now)) {
+                    violations
+                        .push(format!("{host} {cause} the last good copy of chunk {chunk} of {version}"));
                 }
             }
             Fact::FileNamed { host, version, missing } if self.is_protected(version, now) => {
@@ -117,7 +114,7 @@ mod tests {
         assert_eq!(violations([(1_000, dropped(true))]), 1);
         assert_eq!(violations([(1_000, ends_after(0)), (1_000, dropped(false))]), 0);
         assert_eq!(violations([(1_000, ends_after(60)), (2_000, dropped(false))]), 1);
-        assert_eq!(violations([(1_000, ends_after(60)), (2_000, dropped(true))]), 0);
+        assert_eq!(violations([(1_000, ends_after(60)), (2_000, dropped(true))]), 1);
         let skip = Fact::TimeSkipped { time: Duration::from_secs(60) };
         assert_eq!(violations([(1_000, ends_after(60)), (2_000, skip), (2_000, dropped(false))]), 0);
     }

@@ -132,6 +132,10 @@ impl PlanBuilder<'_> {
             0 => Action::Evict { host },
             how => Action::Leave { host, force: how == 1 },
         };
+        if self.plan.files.is_some() && removal == (Action::Leave { host, force: false }) {
+            let others = (0..self.plan.hosts).map(Host).filter(|other| *other != host);
+            others.for_each(|other| self.push(at, Action::DamageChunks { host: other, spared: host }));
+        }
         self.push(at, removal);
         self.add_newcomer(Some((host, at)));
     }

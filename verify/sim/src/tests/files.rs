@@ -9,7 +9,7 @@ use crate::swarm::{Overrides, draw};
 use crate::world::files::IMPORTED_KEY;
 use chinwag_base::{Generation, Key, RequestId, ReservedPrefix};
 use chinwag_crdt::{Clock, Dot, Op};
-use chinwag_dht::{Change, Input as Dht, Message, PinState, PinStates, RecordOp};
+use chinwag_dht::{Change, Input as Dht, Message, PinState, PinStates, RecordOp, Want};
 use chinwag_gossip::{Event as GossipEvent, Input as Gossip, Wait};
 use chinwag_node::wire::{self, Frame};
 use chinwag_node::{Config, Event, Input, Output, Recovered};
@@ -262,6 +262,33 @@ fn a_wait_that_ends_during_a_handoff_is_detected() {
     ]);
     (plan.seed, plan.disk.fsync_us) = (3, (1_500_000, 1_500_000));
     assert_mutant_detected("counts", &[plan], || ReportsHandoffsEarly);
+}
+
+/// A mutant that confirms a copy from its index, without reading it.
+struct TrustsItsIndex;
+
+impl Interceptor for TrustsItsIndex {
+    fn output(&mut self, _: Host, mut output: Output) -> Vec<Output> {
+        if let Output::Send { lane, bytes, .. } = &mut output
+            && let Ok(Frame::Dht(Message::Get { rpc, key, want: Want::Verified })) =
+                wire::decode(*lane, bytes)
+        {
+            *bytes = wire::encode(&Frame::Dht(Message::Get { rpc, key, want: Want::Digest }));
+        }
+        vec![output]
+    }
+}
+
+/// Bob's clock is a year ahead when he leaves with the last good copy of a file that expires in a day.
+#[test]
+fn a_leave_that_counts_a_damaged_copy_is_detected() {
+    let plan = two_host_plan([
+        (3_000, by_ada(0, FileOp::Put { content: 0, ttl_ms: Some(DAY_MS), pause_ms: 0 })),
+        (5_000, Action::Clock { host: BOB, by_ms: 365 * DAY_MS as i64 }),
+        (8_000, Action::DamageChunks { host: ADA, spared: BOB }),
+        (8_000, Action::Leave { host: BOB, force: false }),
+    ]);
+    assert_mutant_detected("chunks", &[plan], || TrustsItsIndex);
 }
 
 #[test]

@@ -49,6 +49,7 @@ impl World {
                 self.count("slow_disks");
                 self.machines[host.index()].disk.slow_us = Some(fsync_ms * 1_000);
             }
+            Action::DamageChunks { host, spared } => self.damage_chunks(host, spared),
             Action::FullDisk { host } => {
                 self.count("full_disks");
                 self.machines[host.index()].disk.full = true;

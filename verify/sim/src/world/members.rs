@@ -171,6 +171,7 @@ impl World {
     /// Lets the founder grant `host` the member role. Does nothing if the founder has no process.
     pub(super) fn grant(&mut self, host: Host) {
         self.count("grants_signed");
+        self.promoted_readers.insert(host);
         let grant = Arc::new(AccessChange::Grant(grant_by_founder(host, Role::Member)));
         self.feed(FOUNDER, chinwag_membership::Input::AccessChanges(vec![grant]));
     }

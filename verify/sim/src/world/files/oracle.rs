@@ -41,6 +41,17 @@ impl World {
         self.observe(Fact::ChunkDropped { host, chunk, named, is_leaving });
     }
 
+    /// Destroys the bytes of each chunk of `host` that `spared` holds too, with the same pins. The index of `host` still lists them.
+    pub(in crate::world) fn damage_chunks(&mut self, host: Host, spared: Host) {
+        let (disk, good) = (&self.machines[host.index()].disk, &self.machines[spared.index()].disk);
+        let pins = |disk: &Disk, id: &Id| disk.records.get(id).map(|entry| entry.pins.clone());
+        let shared = good.blobs.keys().filter(|id| host != spared && pins(disk, id) == pins(good, id));
+        for id in shared.copied().collect::<Vec<_>>() {
+            self.count("chunks_damaged");
+            self.machines[host.index()].disk.blobs.remove(&id);
+        }
+    }
+
     /// Reports that a node names this version, with the chunks of it that no disk has.
     pub(super) fn report_named(&mut self, host: Host, version: Key) {
         let chunks = self.files.get(&version).into_iter().flat_map(|version| &version.chunks);
@@ -60,9 +71,8 @@ impl World {
         let mut lost = Vec::new();
         for (key, version) in &self.files {
             let has_pin = |disk: &Disk, chunk: &Id| {
-                disk.records
-                    .get(chunk)
-                    .is_some_and(|entry| entry.pins.iter().any(|pin| Some(pin) == version.pin))
+                let entry = disk.records.get(chunk).filter(|_| disk.blobs.contains_key(chunk));
+                entry.is_some_and(|entry| entry.pins.iter().any(|pin| Some(pin) == version.pin))
             };
             let is_lost = |chunk: &Id| {
                 has_pin(before, chunk) && !self.machines.iter().any(|machine| has_pin(&machine.disk, chunk))
