@@ -119,10 +119,10 @@ impl Usage {
 /// The change of one record in a batch.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Change {
-    /// Stores this index entry, and a new blob's bytes.
+    /// Stores this index entry, and a blob's bytes.
     Write {
         entry: Arc<IndexEntry>,
-        /// The blob's bytes, unless they are already on disk.
+        /// The bytes of a blob that was put. They replace a copy on disk that differs, so no new pin rests on damaged bytes.
         blob: Option<Blob>,
     },
     /// Deletes the index entry and the blob's bytes.
@@ -177,8 +177,8 @@ pub struct Store {
     all: Usage,
     /// The space used by the staged writes.
     all_staged: Usage,
-    /// Size of the staged blobs whose bytes aren't on disk yet. A change of pins or expiry needs no more room.
-    new_blob_bytes: usize,
+    /// The sizes of the staged blobs that aren't on disk yet. A change of pins or expiry needs no more room.
+    new_blobs: BTreeMap<Id, usize>,
     is_leaving: bool,
 }
 
@@ -249,7 +249,7 @@ impl Store {
         now: WallTime,
     ) -> Result<Option<Id>, PutError> {
         let id = record.key.id();
-        let (mut entry, mut blob) = IndexEntry::of(record);
+        let (mut entry, blob) = IndexEntry::of(record);
         // A change that only removes is accepted even if the cell stays too large.
         let adds = entry.cell().is_some_and(|cell| !cell.is_deleted());
         entry.retention.since = self.uptime;
@@ -266,10 +266,6 @@ impl Store {
                 tombstone.join(&entry)?;
                 entry = tombstone;
             }
-            // A known blob's bytes needn't be written again, unless they are still only staged.
-            if !matches!(self.staged.get(&id), Some(Change::Write { blob: Some(_), .. })) {
-                blob = None;
-            }
         }
         if adds && !forwarded && entry.cell().is_some_and(Cell::is_too_large) {
             return Err(CellError::Full.into());
@@ -277,7 +273,8 @@ impl Store {
         self.check_capacity(&id, &entry)?;
         self.unstage(&id);
         self.all_staged.add(&entry);
-        self.new_blob_bytes += blob.as_ref().map_or(0, |blob| blob.len());
+        self.new_blobs
+            .extend(blob.as_ref().filter(|_| !self.rows.contains_key(&id)).map(|it| (id, it.len())));
         self.staged.insert(id, Change::Write { entry: Arc::new(entry), blob });
         Ok(Some(id))
     }
@@ -357,8 +354,8 @@ impl Store {
     /// Drops the staged change of a record after the disk refused it.
     pub fn unstage(&mut self, id: &Id) {
         self.reclaimed.remove(id);
-        if let Some(Change::Write { entry, blob }) = self.staged.remove(id) {
-            self.new_blob_bytes -= blob.map_or(0, |blob| blob.len());
+        self.new_blobs.remove(id);
+        if let Some(Change::Write { entry, .. }) = self.staged.remove(id) {
             self.all_staged.subtract(&entry);
         }
     }
@@ -511,7 +508,7 @@ mod tests {
     }
 
     #[test]
-    fn a_blob_is_written_once_and_the_later_expiry_wins() {
+    fn a_blob_takes_room_once_and_the_later_expiry_wins() {
         let mut store = Store::default();
         let first = store.stage(blob(b"hello", 1), false, NOW).unwrap().unwrap();
         let change = store.staged(&first).unwrap().clone();
@@ -520,7 +517,8 @@ mod tests {
         let longer = Record::blob(*b"hello", node(1), NOW).until(None, NOW).validate(NOW).unwrap();
         store.stage(longer, false, NOW).unwrap().unwrap();
         let change = store.staged(&first).unwrap().clone();
-        assert!(matches!(&change, Change::Write { blob: None, entry } if entry.expires.is_none()));
+        assert!(matches!(&change, Change::Write { blob: Some(_), entry } if entry.expires.is_none()));
+        assert!(store.new_blobs.is_empty());
         store.apply(first, &change);
         assert_eq!(store.stage(blob(b"hello", 1), false, NOW), Ok(None), "an earlier expiry changes nothing");
         assert_eq!(store.usage().blob_bytes, 5);

@@ -219,7 +219,7 @@ fn a_leaving_member_replaces_the_damaged_copies_of_its_successor() {
     let mut world = world_without_scrub(2, 5);
     let keys: Vec<RecordKey> =
         (0..100).map(|n| put_blob(&mut world, 1, &[n], Some(NOW.plus_ms(HOUR_MS)))).collect();
-    // The successor holds another version of this one, so the first transfer changes only its index.
+    // The successor holds this one with another expiry.
     world.link(1, 2, false);
     world.set_state(2, 1, MemberState::Down, false);
     put_blob(&mut world, 2, &[0], None);

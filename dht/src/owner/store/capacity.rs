@@ -15,7 +15,7 @@ impl Store {
     pub(crate) fn space(&self) -> Option<Space> {
         self.disk_bytes_max?;
         // The blobs of removed files are deleted when their space is needed.
-        let needed = self.all.blob_bytes + self.new_blob_bytes - self.pin_index.removed_bytes();
+        let needed = self.all.blob_bytes + self.new_blob_bytes() - self.pin_index.removed_bytes();
         let free_bytes = if self.can_index_blob() { self.blob_bytes_max().saturating_sub(needed) } else { 0 };
         let stores_blobs = self.limits.blob_bytes_max > 0 || self.all.blobs > 0;
         Some(Space { free_bytes: free_bytes as u64, stores_blobs })
@@ -23,7 +23,7 @@ impl Store {
 
     /// Whether `bytes` more would exceed the limit for blobs.
     pub(super) fn lacks_room(&self, bytes: usize) -> bool {
-        self.all.blob_bytes + self.new_blob_bytes + bytes
+        self.all.blob_bytes + self.new_blob_bytes() + bytes
             > self.blob_bytes_max().saturating_add(self.reclaimed_bytes())
     }
 
@@ -48,6 +48,10 @@ impl Store {
             return Err(PutError::PublisherRecords { records_max: limits.publisher_records_max });
         }
         Ok(())
+    }
+
+    fn new_blob_bytes(&self) -> usize {
+        self.new_blobs.values().sum()
     }
 
     fn blob_bytes_max(&self) -> usize {

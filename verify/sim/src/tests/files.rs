@@ -303,6 +303,13 @@ fn an_interrupted_put_leaves_no_chunks_after_a_restart_or_an_eviction() {
     }
 }
 
+/// A put shares a chunk whose copy is damaged, just before the member with the good copy leaves.
+#[test]
+fn a_put_does_not_count_a_damaged_copy() {
+    let outcome = run(&draw(38_000_104, &Overrides { files: true, ..Overrides::default() }));
+    assert!(outcome.failed.is_empty(), "{:#?}", outcome.failed);
+}
+
 #[test]
 #[ignore = "slow"]
 fn the_first_seeds_with_files_pass() {
