@@ -238,12 +238,10 @@ impl Handoff {
             owners.into_iter().filter(|owner| *owner != me).for_each(|owner| self.sums.update(owner, change));
         } else if change.after.is_none() {
             self.strays.remove(&change.id);
-        } else {
+        } else if change.after != change.before {
             // A changed stray must be offered to all owners again.
             self.strays.reset(change.id, change.kind);
-            if change.after != change.before {
-                self.queued.extend(owners);
-            }
+            self.queued.extend(owners);
         }
     }
 }

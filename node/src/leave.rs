@@ -145,6 +145,8 @@ impl Leave {
                         (*best, *since) = (remaining, now);
                     }
                 }
+                // A change of the owners voids all confirmations of records. Collecting them again is progress.
+                best[1] = lost.records;
                 lost
             }
         };

@@ -3,6 +3,7 @@
 use crate::engine::State;
 use chinwag_api::{Failure, Kind, LeaveReply, PendingHandoff};
 use chinwag_base::{OverlayName, Role};
+use chinwag_dht::Refusal;
 use chinwag_node::{Input, LeaveError, Left, Node, Reply, SoleCopies};
 use chinwag_os::clock;
 use std::time::Duration;
@@ -63,7 +64,7 @@ pub(crate) async fn pending_handoff(state: &State) -> Result<PendingHandoff, Fai
 }
 
 async fn leave_failure(state: &State, error: LeaveError, overlay: &OverlayName) -> Failure {
-    let refused = |kind, why: &str, SoleCopies { writes, records }| {
+    let not_left = |kind, why: &str, SoleCopies { writes, records }| {
         let count = |n: u64, noun: &str| format!("{n} {noun}{}", if n == 1 { "" } else { "s" });
         let lost = match (writes, records) {
             (0, 0) => "the other members would not learn of the leave".to_owned(),
@@ -73,9 +74,10 @@ async fn leave_failure(state: &State, error: LeaveError, overlay: &OverlayName) 
                 count(records, "DHT record")
             ),
         };
-        Failure::new(kind, format!("this daemon has not left {overlay}"))
-            .because(why)
-            .because(lost)
+        Failure::new(kind, format!("this daemon has not left {overlay}")).because(why).because(lost)
+    };
+    let refused = |kind, why, lost| {
+        not_left(kind, why, lost)
             .hint("start another member, and leave again: chinwag members")
             .hint(FORCE_HINT)
     };
@@ -88,7 +90,14 @@ async fn leave_failure(state: &State, error: LeaveError, overlay: &OverlayName) 
         LeaveError::Refused { lost, by, why } => {
             let member = super::write::summarize_members(state, vec![by]).await.pop();
             let name = member.map_or(by.to_string(), |member| member.name);
-            refused(Kind::Refused, &format!("the handoff has failed at {name}: {why}"), lost)
+            let failure = not_left(Kind::Refused, &format!("the handoff has failed at {name}: {why}"), lost);
+            let failure = match why {
+                Refusal::Full => failure
+                    .hint(format!("on {name}: chinwag config set storage_max SIZE"))
+                    .hint("removed files are handed over too; to purge one: chinwag file rm --purge NAME"),
+                _ => failure.hint(format!("on {name}: chinwag doctor")),
+            };
+            failure.hint(FORCE_HINT)
         }
         LeaveError::Timeout(sole_copies) => {
             refused(Kind::Timeout, "the handoff has not finished in time", sole_copies)

@@ -232,9 +232,13 @@ impl Session {
     }
 
     fn send_record(&mut self, cx: &mut Context, store: &Store, id: Id, mut record: Record) {
-        let rpc = cx.next_rpc();
         let Some((entry, digest)) = store.shown(&id) else { return };
         record.ttl_ms = entry.retention.left_ms(cx.uptime());
+        self.send_put(cx, (id, digest), record);
+    }
+
+    fn send_put(&mut self, cx: &mut Context, (id, digest): PeerCopy, record: Record) {
+        let rpc = cx.next_rpc();
         self.sent.insert(rpc, (id, digest, record.content.len()));
         cx.send(self.peer, Message::Put { rpc, record, forwarded: true });
     }
@@ -242,7 +246,7 @@ impl Session {
     /// Handles the peer's reply to a handed-off record. Returns `None` if this session didn't send `rpc`.
     pub(super) fn on_put_reply(
         &mut self,
-        cx: &Context,
+        cx: &mut Context,
         store: &Store,
         rpc: RpcId,
         result: &PutResult,
@@ -252,7 +256,12 @@ impl Session {
         if let PutResult::Refused(refusal) = result {
             if *refusal == Refusal::Expired && store.row(&id).is_none_or(|entry| entry.has_expired(cx.wall()))
             {
-                return Some(PutOutcome::Expired(id, digest));
+                // The peer may still hold values that the expired record has replaced.
+                let tombstone =
+                    store.row(&id).and_then(|entry| entry.to_tombstone(cx.uptime())?.to_record(None));
+                let Some(tombstone) = tombstone else { return Some(PutOutcome::Expired(id, digest)) };
+                self.send_put(cx, (id, digest), tombstone);
+                return Some(PutOutcome::RecordRefused);
             }
             self.refusal = Some(refusal.clone());
         }
@@ -265,6 +274,8 @@ impl Session {
                 self.is_peer_full = true;
                 PutOutcome::RecordRefused
             }
+            // This node has become a reader, whose cells are still accepted.
+            PutResult::Refused(Refusal::Reader) => PutOutcome::RecordRefused,
             PutResult::Refused(_) => PutOutcome::OwnerUnavailable,
             PutResult::Durable | PutResult::Merged(_) => {
                 self.stored += 1;

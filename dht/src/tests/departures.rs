@@ -307,3 +307,29 @@ fn a_leave_that_cannot_finish_has_its_reason_within_two_seconds() {
     assert!(is_disk_of(1, refusal_after(false, |world| world.disk(1).unreadable = true)));
     assert!(is_disk_of(2, refusal_after(true, |world| world.disk(2).unreadable = true)));
 }
+
+#[test]
+fn a_leave_hands_over_the_tombstone_of_an_expired_record() {
+    let mut world = world_without_scrub(2, 5);
+    world.put(1, "k", "old");
+    world.run(ms(1_000));
+    world.stop(2);
+    let (edit, expires) = (Edit::Set(value("new")), Some(NOW.plus_ms(HOUR_MS)));
+    let put = RecordOp::Put { key: "k".parse().unwrap(), edit, expires, quorum: None };
+    assert!(world.execute_op(1, put).0.result.is_ok());
+    world.set_clock_offset(1, 2 * HOUR_MS as i64);
+    world.run(ms(1_000));
+    world.set_leaving(1, true);
+    world.restart(2);
+    world.set_clock_offset(2, 2 * HOUR_MS as i64);
+    leave_and_hand_off(&mut world, 1);
+    assert!(world.disk(2).index[&cell("k").id()].is_tombstone());
+}
+
+#[test]
+fn a_record_that_expires_during_a_leave_stays_handed_over() {
+    let mut world = leave_with_clocks_ahead([0, 0]);
+    world.set_clock_offset(1, 2 * HOUR_MS as i64);
+    world.run(ms(1_000));
+    assert_eq!(world.dht(1).sole_copies(), 0);
+}
