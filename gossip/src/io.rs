@@ -201,6 +201,8 @@ pub struct Written {
     pub outcomes: Vec<Outcome>,
     /// Number of the counted members that are known to store the write durably, including this node.
     pub holders: usize,
+    /// Number of the holders that may write, and so can pass the write on.
+    pub writers: usize,
     /// Number of members that the wait required.
     pub needed: usize,
     /// Number of the members that the [`Wait`] counts, online or not.

@@ -453,13 +453,15 @@ impl State {
         self.members.others().map(move |member| clock(member.node))
     }
 
-    /// Number of writes that no other member has made or acknowledged.
+    /// Number of writes that no other writer has made or acknowledged. A reader's copy can't be passed on.
     pub(crate) fn writes_only_here(&self) -> u64 {
         let mut elsewhere = Clock::new();
-        self.acknowledged_clocks().for_each(|(_, clock)| elsewhere.merge(&clock));
-        let is_other_member = |node| node != self.replica.me().node && self.members.get(node).is_some();
+        let is_other_writer = |node| node != self.replica.me().node && self.members.may_write(node);
+        self.acknowledged_clocks()
+            .filter(|(id, _)| is_other_writer(*id))
+            .for_each(|(_, it)| elsewhere.merge(&it));
         let unacknowledged = self.replica.clock().minus(&elsewhere);
-        let only_here = unacknowledged.filter(|(writer, _)| !is_other_member(writer.node));
+        let only_here = unacknowledged.filter(|(writer, _)| !is_other_writer(writer.node));
         only_here.fold(0, |sum: u64, (_, range)| sum.saturating_add(range.end() - range.start() + 1))
     }
 

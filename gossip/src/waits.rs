@@ -298,6 +298,7 @@ impl OpenWait {
         };
         Written {
             holders: self.holder_count,
+            writers: 1 + self.confirmed.iter().filter(|id| members.may_write(**id)).count(),
             needed: self.needed_holder_count(members),
             of: if self.counts_readers() { members.count() } else { members.writer_count() },
             met,

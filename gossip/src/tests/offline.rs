@@ -394,4 +394,8 @@ fn only_waits_for_all_and_for_the_online_members_count_readers() {
         outcomes(&mut world),
         [unmet.clone(), unmet, (false, 3, 4, vec![id(1)]), (true, 3, 4, vec![])]
     );
+    assert_eq!(world.gossip(0).writes_only_here(), 4);
+    let request = write(&mut world, Wait::Online, None);
+    world.run(S);
+    assert_eq!((world.written(request).holders, world.written(request).writers), (3, 1));
 }

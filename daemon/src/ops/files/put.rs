@@ -183,7 +183,7 @@ impl Put {
         let written =
             commit(&self.state, ops, Wait::Online, Some(timeout)).await.map_err(explain_ended_upload)?;
         self.pin.is_named = true;
-        let copies = self.fewest_copies.min(written.holders);
+        let copies = self.fewest_copies.min(written.writers);
         if !owners.is_met(self.query.wait, copies)
             || self.query.wait == Some(chinwag_api::Wait::Online) && !written.met
         {
