@@ -214,6 +214,7 @@ impl Core for Dht {
             }
             Input::Loaded { load, blob } => self.on_loaded(load, blob),
         }
+        self.handoff.report_ended_sessions(&mut self.cx);
         self.run_coordinator();
         self.owner.commit(&mut self.cx);
         self.announce_space();

@@ -26,6 +26,7 @@ mod sums;
 
 use crate::context::Context;
 use crate::distance::Id;
+use crate::event::Event;
 use crate::handoff_check::HandoffProgress;
 use crate::members::Members;
 use crate::message::{GetResult, Message, PutResult, Refusal, RpcId};
@@ -55,6 +56,15 @@ pub(crate) struct Comparison {
     pub(crate) answer: bool,
 }
 
+/// The records that an owner has acknowledged, and that no event has reported yet.
+#[derive(Debug)]
+struct Transferred {
+    records: usize,
+    bytes: usize,
+    began: Moment,
+    after: Duration,
+}
+
 #[derive(Debug, Default)]
 pub(crate) struct Handoff {
     sums: DigestSums,
@@ -76,6 +86,7 @@ pub(crate) struct Handoff {
     /// When the owners last changed, or one of them gained room. Earlier sessions may have left out records.
     changed_at: Moment,
     finished: BTreeMap<NodeId, FinishedSession>,
+    transferred: BTreeMap<NodeId, Transferred>,
 }
 
 impl Handoff {
@@ -144,7 +155,9 @@ impl Handoff {
             is_finished &= finished.is_some();
             match (finished, self.sessions.get(owner)) {
                 (Some(session), _) => progress.full.extend(session.refusal.as_ref().map(|_| owner)),
-                (None, Some(session)) => progress.records += session.stored() as u64,
+                (None, Some(_)) => {
+                    progress.records += self.transferred.get(owner).map_or(0, |it| it.records as u64)
+                }
                 (None, None) => {
                     self.backoff_until.remove(owner);
                     self.queued.insert(*owner);
@@ -379,6 +392,17 @@ impl Handoff {
         });
     }
 
+    /// Reports the records that each session has handed off, once it has ended or was interrupted.
+    pub(crate) fn report_ended_sessions(&mut self, cx: &mut Context) {
+        self.transferred.retain(|&to, &mut Transferred { records, bytes, after, .. }| {
+            let is_running = self.sessions.contains_key(&to);
+            if !is_running {
+                cx.event(Event::HandedOff { to, records, bytes, after });
+            }
+            is_running
+        });
+    }
+
     /// Answers an offer with the records that are missing here.
     pub(crate) fn on_offer(
         &mut self,
@@ -490,7 +514,14 @@ impl Handoff {
         let Some(session) = self.sessions.get_mut(&from) else { return false };
         match session.on_put_reply(cx, store, rpc, result) {
             None => return false,
-            Some(PutOutcome::Stored(id, digest)) => self.count_copy(cx, members, store, from, (id, digest)),
+            Some(PutOutcome::Stored { copy, bytes }) => {
+                let first =
+                    Transferred { records: 0, bytes: 0, began: session.began(), after: Duration::ZERO };
+                let sum = self.transferred.entry(from).or_insert(first);
+                (sum.records, sum.bytes, sum.after) =
+                    (sum.records + 1, sum.bytes + bytes, cx.now().since(sum.began));
+                self.count_copy(cx, members, store, from, copy);
+            }
             Some(PutOutcome::Expired(id, digest)) => {
                 self.strays.confirm(cx.now(), members, store, id, digest, from)
             }

@@ -3,7 +3,6 @@
 
 use crate::context::{Context, LoadPurpose};
 use crate::distance::Id;
-use crate::event::Event;
 use crate::index_entry::IndexEntry;
 use crate::members::Members;
 use crate::message::{GetResult, Message, OfferedRecords, PutResult, Refusal, RpcId, Text, Want};
@@ -23,7 +22,7 @@ const REFUSALS_MAX: usize = 16;
 /// The result of handing off one record.
 pub(super) enum PutOutcome {
     /// The owner has durably stored this version of the record.
-    Stored(Id, Digest),
+    Stored { copy: PeerCopy, bytes: usize },
     /// The record has expired by the clocks of both members, and needs no copy.
     Expired(Id, Digest),
     /// The owner refused this record, and may accept others.
@@ -53,9 +52,6 @@ pub(super) struct Session {
     verifying: BTreeMap<RpcId, PeerCopy>,
     /// Blobs that have failed a verification. Each is sent again once.
     damaged: BTreeSet<Id>,
-    /// Number of records that the peer has acknowledged.
-    stored: usize,
-    stored_bytes: usize,
     began: Moment,
     /// Consecutive records refused for a reason other than space.
     refusals: usize,
@@ -91,8 +87,6 @@ impl Session {
             unverified: VecDeque::new(),
             verifying: BTreeMap::new(),
             damaged: BTreeSet::new(),
-            stored: 0,
-            stored_bytes: 0,
             began: now,
             refusals: 0,
             last_progress: now,
@@ -103,9 +97,8 @@ impl Session {
         }
     }
 
-    /// Number of records that the peer has acknowledged.
-    pub(super) fn stored(&self) -> usize {
-        self.stored
+    pub(super) fn began(&self) -> Moment {
+        self.began
     }
 
     pub(super) fn finish(&self) -> FinishedSession {
@@ -146,10 +139,6 @@ impl Session {
         } else if !self.offered_all {
             self.send_offer(cx, members, store);
         } else {
-            if self.stored > 0 {
-                let (bytes, after) = (self.stored_bytes, cx.now().since(self.began));
-                cx.event(Event::HandedOff { to: self.peer, records: self.stored, bytes, after });
-            }
             return false;
         }
         true
@@ -278,10 +267,8 @@ impl Session {
             PutResult::Refused(Refusal::Reader) => PutOutcome::RecordRefused,
             PutResult::Refused(_) => PutOutcome::OwnerUnavailable,
             PutResult::Durable | PutResult::Merged(_) => {
-                self.stored += 1;
-                self.stored_bytes += bytes;
                 self.refusals = 0;
-                PutOutcome::Stored(id, digest)
+                PutOutcome::Stored { copy: (id, digest), bytes }
             }
         })
     }

@@ -2,7 +2,7 @@
 
 use super::world::*;
 use crate::testing::{NOW, node};
-use crate::{BlobHash, CellError, Config, DhtError, Edit, Outcome, RecordKey, RecordOp, Refusal};
+use crate::{BlobHash, CellError, Config, DhtError, Edit, Event, Outcome, RecordKey, RecordOp, Refusal};
 use chinwag_base::{MemberState, WallTime};
 
 fn put_many(world: &mut World, n: u8, count: usize) -> Vec<String> {
@@ -332,4 +332,15 @@ fn a_record_that_expires_during_a_leave_stays_handed_over() {
     world.set_clock_offset(1, 2 * HOUR_MS as i64);
     world.run(ms(1_000));
     assert_eq!(world.dht(1).sole_copies(), 0);
+}
+
+#[test]
+fn an_interrupted_handoff_is_reported() {
+    let mut world = World::with_nodes(1);
+    put_many(&mut world, 1, 300);
+    world.join();
+    world.run_until(ms(5_000), "a part of the handoff", |world| world.dht(2).store().usage().records > 100);
+    world.stop(2);
+    let mut events = world.events.iter();
+    assert!(events.any(|event| matches!(event, (1, Event::HandedOff { records: 50..300, .. }))));
 }
