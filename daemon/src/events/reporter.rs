@@ -106,7 +106,7 @@ impl Reporter {
                 }
                 if ReservedPrefix::of(change.key.as_str()) != Some(ReservedPrefix::Files) {
                     self.writes.on_applied((now, at), change, (*path, *age_ms), replica, &self.names);
-                } else if let Some(line) = self.records.on_applied(now, change, replica) {
+                } else if let Some(line) = self.records.on_applied(change, replica) {
                     let author = author(change, *path).map(|author| self.name(&author));
                     self.writes.log((now, at), line.with_some("from", author));
                 }
@@ -149,7 +149,7 @@ impl Reporter {
 
     /// Logs the received files, and the conflicts of records and files. Call this once a second.
     pub(crate) fn check_records(&mut self, now: Moment, at: WallTime, node: &Node) {
-        let lines = self.records.flush((now, at), node, &self.names);
+        let lines = self.records.flush((Some(now), at), node, &self.names);
         lines.into_iter().for_each(|line| self.writes.log((now, at), line));
     }
 
@@ -166,6 +166,8 @@ impl Reporter {
 
     /// Logs all deferred lines. Call it when the node stops.
     pub(crate) fn close(&mut self, now: Moment, at: WallTime, node: &Node) {
+        let lines = self.records.flush((None, at), node, &self.names);
+        lines.into_iter().for_each(|line| self.writes.log((now, at), line));
         self.writes.close((now, at), node.gossip().replica(), &self.names);
     }
 

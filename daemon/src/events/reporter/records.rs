@@ -1,7 +1,7 @@
 //! The default log's lines about files, and about conflicts of records.
 //!
 //! A file's name and its chunks arrive separately, in either order, and a put of a record may replace concurrent values in a
-//! second round. So received chunks and conflicts are logged once the changes have settled.
+//! second round. So received chunks and conflicts are logged once the changes of their file or record have settled.
 
 use super::writes::conflict_line;
 use crate::events::LogEvent;
@@ -20,34 +20,37 @@ const SETTLE_TIME: Duration = Duration::from_secs(1);
 
 #[derive(Debug, Default)]
 pub(super) struct RecordLog {
-    /// The time of the last change that is not logged yet.
-    changed: Option<Moment>,
-    /// Records that were in conflict after a change.
-    records: BTreeSet<Key>,
+    /// Whether any change is yet to be looked at.
+    has_changed: bool,
+    /// Records that were in conflict after a change, with its time.
+    records: BTreeMap<Key, Moment>,
     /// Names of files that have a new version.
     files: BTreeSet<FileName>,
-    /// The bytes of received chunks, by the pin of their file. They stay here until the file has a name.
-    chunks: BTreeMap<Dot, u64>,
+    /// The bytes of received chunks, and the time of the last, by the pin of their file. They stay here until the file has a name.
+    chunks: BTreeMap<Dot, (u64, Moment)>,
 }
 
 impl RecordLog {
     pub(super) fn on_event(&mut self, (now, at): (Moment, WallTime), event: &Event, node: &Node) {
         match event {
             Event::Stored { key, .. } if conflict(key, at, node).is_some() => {
-                self.records.extend((self.records.len() < LOG_PENDING_MAX).then(|| key.clone()));
+                self.records.extend((self.records.len() < LOG_PENDING_MAX).then(|| (key.clone(), now)));
             }
-            Event::ChunkReceived { pin, bytes } => *self.chunks.entry(*pin).or_default() += *bytes as u64,
+            Event::ChunkReceived { pin, bytes } => {
+                let received = self.chunks.entry(*pin).or_default();
+                *received = (received.0 + *bytes as u64, now);
+            }
             _ => return,
         }
         // The chunks of an abandoned upload never get a name.
         if self.chunks.len() > LOG_PENDING_MAX {
             self.chunks.pop_first();
         }
-        self.changed = Some(now);
+        self.has_changed = true;
     }
 
     /// Returns the line for a change of a file's register, if the change puts or removes the file.
-    pub(super) fn on_applied(&mut self, now: Moment, change: &Change, replica: &Replica) -> Option<LogEvent> {
+    pub(super) fn on_applied(&mut self, change: &Change, replica: &Replica) -> Option<LogEvent> {
         let named_by = |value| files::named_by(&change.key, value);
         let (ChangeKind::Set { was, .. } | ChangeKind::Deleted { was, .. }) = &change.what else {
             return None;
@@ -56,7 +59,7 @@ impl RecordLog {
             && let Some((name, size)) = named_by(value)
         {
             self.files.extend((self.files.len() < LOG_PENDING_MAX).then(|| name.clone()));
-            self.changed = Some(now);
+            self.has_changed = true;
             return Some(file_line(Level::Info, "file.put", &name).with("bytes", size));
         }
         let (name, _) = was.iter().find_map(named_by)?;
@@ -64,24 +67,33 @@ impl RecordLog {
         files::versions(replica, &name).is_empty().then(|| file_line(Level::Info, "file.removed", &name))
     }
 
-    /// Returns the lines for the received files and for the conflicts that still exist, if the changes have settled.
+    /// Returns the lines for the received files and for the conflicts that still exist, if they have settled at `now`, or all
+    /// of them without it.
     pub(super) fn flush(
         &mut self,
-        (now, at): (Moment, WallTime),
+        (now, at): (Option<Moment>, WallTime),
         node: &Node,
         names: &Names,
     ) -> Vec<LogEvent> {
-        if self.changed.take_if(|changed| now.since(*changed) >= SETTLE_TIME).is_none() {
+        if !self.has_changed {
             return Vec::new();
         }
-        let line = |key| Some(conflict_line(&key, &conflict(&key, at, node)?, true, names));
-        let mut lines: Vec<_> = std::mem::take(&mut self.records).into_iter().filter_map(line).collect();
+        let has_settled = |changed: Moment| now.is_none_or(|now| now.since(changed) >= SETTLE_TIME);
+        let line = |(key, _)| Some(conflict_line(&key, &conflict(&key, at, node)?, true, names));
+        let settled: BTreeMap<Key, Moment>;
+        (settled, self.records) =
+            std::mem::take(&mut self.records).into_iter().partition(|(_, at)| has_settled(*at));
+        let mut lines: Vec<_> = settled.into_iter().filter_map(line).collect();
+        self.has_changed = !self.records.is_empty() || self.chunks.values().any(|(_, at)| !has_settled(*at));
         let changed = std::mem::take(&mut self.files);
         for versions in files::list(node.gossip().replica()).chunk_by(|one, next| one.name == next.name) {
             let (name, shown, others) = (&versions[0].name, &versions[0], &versions[1..]);
             // The blobs of a file include its manifests, which its size doesn't count.
-            let received =
-                versions.iter().filter_map(|file| Some(self.chunks.remove(&file.pin)?.min(file.size)));
+            let received = versions.iter().filter_map(|file| {
+                let (bytes, _) = *self.chunks.get(&file.pin).filter(|(_, at)| has_settled(*at))?;
+                self.chunks.remove(&file.pin);
+                Some(bytes.min(file.size))
+            });
             lines.extend(
                 received.map(|bytes| file_line(Level::Info, "file.received", name).with("bytes", bytes)),
             );
