@@ -76,10 +76,12 @@ impl Listen {
             return UdpSocket::bind(socket).map(drop);
         }
         check_tcp_port_free(socket)?;
-        match (self, setting) {
-            (Listen::Socket(_), "open" | "dns") => UdpSocket::bind(socket).map(drop),
+        if matches!((self, setting), (Listen::Socket(_) | Listen::Port(_), "open" | "dns")) {
+            UdpSocket::bind(socket)?;
+        }
+        match self {
             // A machine may have no IPv6.
-            (Listen::Port(port), _) => check_tcp_port_free((Ipv6Addr::UNSPECIFIED, port).into())
+            Listen::Port(port) => check_tcp_port_free((Ipv6Addr::UNSPECIFIED, port).into())
                 .or_else(|error| if is_port_taken(&error) { Err(error) } else { Ok(()) }),
             _ => Ok(()),
         }
@@ -90,6 +92,12 @@ impl Listen {
 mod tests {
     use super::super::args::defaults;
     use super::*;
+
+    #[test]
+    fn a_port_whose_udp_side_is_taken_is_not_free_for_the_gateway() {
+        let socket = UdpSocket::bind("127.0.0.1:0").unwrap();
+        assert!(Listen::Port(socket.local_addr().unwrap().port()).check_free("open").is_err());
+    }
 
     #[test]
     fn a_taken_port_is_refused_unless_the_daemon_itself_has_it() {
