@@ -46,6 +46,8 @@ pub enum Rule {
     EvictionEndsWriteRights,
     /// Mutant: a second grant readmits an evicted node.
     SecondGrantReadmits,
+    /// Mutant: the evictions of an evicted admin still count.
+    EvictedAdminsEvict,
 }
 
 /// The permissions that result from a set of changes.
@@ -89,13 +91,15 @@ pub fn evaluate(changes: &[AccessChange], rule: Rule) -> Permissions {
     for admins in grants.iter().filter(is_admin).map(|(admins, _)| &admins[..]).chain([&[][..]]) {
         let signer = admins.last().copied().unwrap_or(ROOT);
         let chain = match rule {
-            Rule::EqualRanksEvict => &admins[admins.len().min(1)..],
-            Rule::AnyoneEvicts => &[],
-            _ => admins,
+            Rule::EqualRanksEvict => admins[admins.len().min(1)..].to_vec(),
+            Rule::AnyoneEvicts => Vec::new(),
+            // The rank stays, and the chain has no admin that can be evicted.
+            Rule::EvictedAdminsEvict => vec![ROOT; admins.len()],
+            _ => admins.to_vec(),
         };
         let signed =
             changes.iter().filter(|change| change.signer == signer && change.kind == ChangeKind::Evict);
-        evictions.extend(signed.map(|change| (chain.to_vec(), change.subject)));
+        evictions.extend(signed.map(|change| (chain.clone(), change.subject)));
     }
     let evicted = Evicted::read(evictions);
 
@@ -172,6 +176,9 @@ pub const WRITE_RIGHTS_ONLY_GROW: &str = "rights to write only grow";
 pub const EVICTION_IS_FINAL: &str = "evictions are final";
 /// Every member was admitted by the root or by an admin that is still admitted.
 pub const ADMITTED_BY_AN_ADMIN: &str = "every member has an admitted admin";
+/// Once the root has evicted the founder, no change by the founder, or by an admin that only it has appointed, decides which
+/// nodes are members or admins.
+pub const ROOT_EVICTION_ENDS_A_THEFT: &str = "an evicted founder and its appointees change no membership";
 
 fn check_properties(set: &[AccessChange], rule: Rule) -> Result<(), &'static str> {
     let now = evaluate(set, rule);
@@ -213,6 +220,13 @@ fn check_properties(set: &[AccessChange], rule: Rule) -> Result<(), &'static str
         };
         if !(1..NODES).filter(is_back).all(is_from_above) {
             return Err(EVICTION_IS_FINAL);
+        }
+    }
+    // Without the founder's changes its appointees have no grants, so their changes are left out too.
+    if set.contains(&AccessChange { signer: ROOT, subject: FOUNDER, kind: ChangeKind::Evict }) {
+        let without_founder = without(&|change| change.signer == FOUNDER);
+        if (without_founder.is_admitted, without_founder.rank) != (now.is_admitted, now.rank) {
+            return Err(ROOT_EVICTION_ENDS_A_THEFT);
         }
     }
     Ok(())

@@ -50,3 +50,8 @@ fn an_admin_cannot_evict_a_higher_admin() {
 fn a_second_grant_does_not_readmit_an_evicted_node() {
     println!("{}", counterexample(Rule::SecondGrantReadmits, EVICTION_IS_FINAL));
 }
+
+#[test]
+fn final_evictions_let_a_stolen_founder_evict_after_its_own_eviction() {
+    println!("{}", counterexample(Rule::EvictedAdminsEvict, ROOT_EVICTION_ENDS_A_THEFT));
+}
