@@ -3,7 +3,8 @@ use crate::context::Context;
 use crate::exit::Abort;
 use crate::render::text;
 use crate::{process, progress};
-use chinwag_api::{Client, Exit, Failure, Kind, LeaveReply, LeaveRequest, PendingHandoff, human};
+use chinwag_api::{Client, Exit, Failure, Kind, LeaveReply, LeaveRequest, PendingHandoff, Status, human};
+use chinwag_base::Role;
 use chinwag_base::key::printable;
 use indicatif::ProgressBar;
 use std::convert::Infallible;
@@ -32,7 +33,7 @@ pub(crate) struct LeaveArgs {
 impl LeaveArgs {
     pub(crate) async fn run(self, context: &mut Context) -> Result<Exit, Abort> {
         let client = context.client()?;
-        let data = client.status().await?.data;
+        let Status { data, role, id, .. } = client.status().await?;
         if client.pending_handoff().await?.is_last_admin {
             context.out.message(
                 "! This is the last admin. After it has left, only the root code can make another member an admin.",
@@ -56,6 +57,12 @@ impl LeaveArgs {
         }
         if !context.out.json(&reply)? {
             report(context, &reply)?;
+        }
+        if role == Some(Role::Admin) {
+            context.out.note(&format!(
+                "! A copy of this admin's key, as in a backup, can invite and evict until the key is evicted.\n  \
+                 On a higher admin, or with --root: chinwag evict {id}"
+            ))?;
         }
         autostart::remove_after_leave(context, &data)?;
         Ok(Exit::Yes)
