@@ -28,14 +28,18 @@ pub struct GrantRow {
     pub evicted_unix_ms: Option<u64>,
 }
 
-/// `POST /v1/grants`: raises a member's role. The reply is the member's [`GrantRow`].
+/// `POST /v1/grants`: raises a member's role, or pardons the member. The reply is the member's [`GrantRow`].
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct GrantRequest {
     /// The member's name or id.
     pub member: String,
     /// The new role. A grant never lowers a role.
-    pub role: Role,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub role: Option<Role>,
+    /// Instead of `role`: keep a member whose eviction has no effect, and end the warning about it.
+    #[serde(default)]
+    pub pardon: bool,
 }
 
 /// `POST /v1/evict`: removes a member permanently.
@@ -51,7 +55,8 @@ pub struct EvictRequest {
     /// If the evicted member is an admin, re-sign its grants and evictions only for these nodes; for all nodes if absent.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub renew: Option<Vec<NodeId>>,
-    /// Nodes that the evicted admin had itself evicted, and that should become members again. They get a new grant if necessary.
+    /// Nodes that the evicted admin had itself evicted, and that should become members again. They get a pardon, and a new
+    /// grant if necessary.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub readmit: Vec<NodeId>,
     /// Only report what the eviction would do, and change nothing.
@@ -80,6 +85,10 @@ pub struct Evicted {
     /// The grants and evictions that this daemon has re-signed, because the evicted admin, or admins that it appointed, had
     /// signed them.
     pub renewed: Vec<Renewed>,
+    /// If the evicted node is an admin: the members that are not alive. They may know of its grants and evictions that this
+    /// daemon lacks, and so could not re-sign.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub offline: Vec<String>,
     /// Number of connected members that know of the eviction.
     pub informed: usize,
     /// Number of connected members.

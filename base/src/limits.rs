@@ -143,7 +143,7 @@ pub const RANK_MAX: usize = 8;
 /// Maximum distance between a writer's known dot counter and one that another member claims to have seen: 2^31. A returning
 /// member is never that far behind, and a writer that has to skip counters survives four billion such claims.
 pub const COUNTER_AHEAD_MAX: u64 = 1 << 31;
-/// Evictions and grants in the access list: room for one eviction and one replacement grant per member.
+/// Evictions, grants and pardons in the access list: room for one eviction and one replacement grant per member.
 pub const ACCESS_CHANGES_MAX: usize = 2 * MEMBERS_MAX;
 /// Leaves in the access list. Invites are refused once half of the limit is used, so the leave of every member still fits.
 pub const LEAVES_MAX: usize = 2 * MEMBERS_MAX;

@@ -53,6 +53,14 @@ pub enum Event {
         /// The signer of the eviction: an admin, or the overlay's root.
         by: NodeId,
     },
+    /// A node is a member although an admin has evicted it: the eviction is void, or its signer doesn't outrank the node.
+    /// Repeated at each start, until an admin evicts or pardons the member.
+    EvictionUnsettled {
+        id: NodeId,
+        name: Name,
+        /// The signer of the eviction.
+        by: NodeId,
+    },
     /// This node was suspected or declared down, and refuted the accusation.
     SelfRefuted {
         /// Our new incarnation.

@@ -19,6 +19,28 @@ async fn wait_for_grant(daemon: &Daemon, name: &str, is_evicted: bool) {
     .await;
 }
 
+async fn shut_down(daemon: &mut Daemon) {
+    daemon.terminate();
+    daemon.wait_exit().await;
+}
+
+/// Starts the daemon `name` as an admin that `inviter` appoints.
+async fn start_admin(env: &TestEnv, inviter: &str, name: &str) -> Daemon {
+    let invite = env.run(&format!("-n {inviter} invite --role admin --json")).await.exits(0).json();
+    env.start_with(name, &[], &["--join", invite["token"].as_str().unwrap()]).await
+}
+
+/// Waits until the status of `daemon` has exactly these messages about unsettled evictions.
+async fn wait_for_unsettled(daemon: &Daemon, expected: &[&str]) {
+    eventually(&format!("{} reports {expected:?}", daemon.name), async || {
+        let problems = daemon.status().await.problems;
+        let found: Vec<&str> =
+            problems.iter().filter(|it| it.kind == "eviction").map(|it| &*it.message).collect();
+        ensure(found == expected, || format!("{problems:?}"))
+    })
+    .await;
+}
+
 #[tokio::test]
 async fn evicted_member_cannot_return_by_restart_invite_or_copy() {
     let env = TestEnv::new();
@@ -318,4 +340,94 @@ async fn members_evicted_by_a_stolen_admin_are_readmitted_with_their_roles() {
     })
     .await;
     assert_eq!(gamma.write(vec![set("k", "w")]).await.unwrap_err().kind, Kind::ReadOnly);
+    wait_for_unsettled(&beta, &[]).await;
+}
+
+#[tokio::test]
+async fn an_eviction_that_ends_with_its_admin_is_reported_until_it_is_repeated() {
+    let env = TestEnv::new();
+    let [mut ada, mut cleo, mut thief] = env.overlay(["ada", "cleo", "thief"]).await;
+    let mut bob = start_admin(&env, "ada", "bob").await;
+    for daemon in [&ada, &cleo] {
+        wait_for_grant(daemon, "bob", false).await;
+    }
+    wait_for_grant(&bob, "thief", false).await;
+    shut_down(&mut ada).await;
+    shut_down(&mut thief).await;
+    bob.client.evict(&evict_request("thief")).await.unwrap();
+    wait_for_grant(&cleo, "thief", true).await;
+    shut_down(&mut bob).await;
+    shut_down(&mut cleo).await;
+
+    ada.restart().await;
+    let output = env.run("-n ada evict bob --yes").await.exits(0);
+    output
+        .assert_stderr("Offline members may know of other invites and evictions by bob")
+        .assert_stderr("cleo");
+    cleo.restart().await;
+    let warning = "the eviction of thief by bob has no effect: its key is still valid";
+    wait_for_unsettled(&ada, &[warning]).await;
+    assert_eq!(ada.wait_for_events("eviction.unsettled", 1).await[0].field("name"), "thief");
+    let doctor = env.run("-n ada doctor").await.exits(1);
+    assert!(doctor.out.contains(warning), "{doctor:?}");
+    env.run("-n cleo grant thief --pardon").await.exits(4);
+
+    env.run("-n ada evict thief --yes").await.exits(0);
+    wait_for_unsettled(&ada, &[]).await;
+    assert_eq!(ada.member("thief").await, None);
+}
+
+#[tokio::test]
+async fn an_eviction_that_misses_after_a_promotion_is_reported_until_another_admin_pardons() {
+    let env = TestEnv::new();
+    let [mut ada, mut max] = env.overlay(["ada", "max"]).await;
+    let mut bob = start_admin(&env, "ada", "bob").await;
+    wait_for_grant(&bob, "max", false).await;
+    wait_for_grant(&max, "bob", false).await;
+    shut_down(&mut bob).await;
+    env.run("-n ada grant max --role admin").await.exits(0);
+    shut_down(&mut ada).await;
+    shut_down(&mut max).await;
+    bob.restart().await;
+    env.run("-n bob evict max --yes").await.exits(0);
+
+    ada.restart().await;
+    let warning = ["the eviction of max by bob has no effect: its key is still valid"];
+    wait_for_unsettled(&ada, &warning).await;
+    wait_for_unsettled(&bob, &warning).await;
+    max.restart().await;
+    wait_for_unsettled(&max, &warning).await;
+    env.run("-n max grant max --pardon").await.exits(4).assert_stderr("cannot pardon max");
+    // A stolen admin can't end the warning by a leave either.
+    wait_converged(&[&ada, &bob, &max]).await;
+    let id = max.status().await.id;
+    env.run("-n max leave").await.exits(0);
+    eventually("ada has the leave", async || ensure(ada.member("max").await.is_none(), String::new)).await;
+    wait_for_unsettled(&ada, &warning).await;
+    let status = env.run("-n ada status").await;
+    assert!(status.out.contains(&format!("grant {id} --pardon")), "{status:?}");
+    let plan = ada.client.evict(&EvictRequest { dry_run: true, ..evict_request("bob") }).await.unwrap();
+    assert!(plan.renewed.is_empty(), "an eviction that missed is not renewed: {plan:?}");
+
+    assert_eq!(env.run("-n ada grant max --pardon").await.exits(0).out, "✓ max is pardoned\n");
+    for daemon in [&ada, &bob] {
+        wait_for_unsettled(daemon, &[]).await;
+    }
+    env.run("-n ada grant bob --pardon").await.exits(4).assert_stderr("needs no pardon");
+}
+
+#[tokio::test]
+async fn an_admin_that_leaves_is_told_that_only_an_eviction_from_above_ends_its_key() {
+    let env = TestEnv::new();
+    let [ada] = env.overlay(["ada"]).await;
+    let (mut bob, cleo) = (start_admin(&env, "ada", "bob").await, start_admin(&env, "ada", "cleo").await);
+    wait_for_grant(&cleo, "bob", false).await;
+    wait_converged(&[&ada, &bob, &cleo]).await;
+    let evict_bob = format!("evict {}", bob.status().await.id);
+    let output = env.run("-n bob leave").await.exits(0);
+    output.assert_stderr("can invite and evict until the key is evicted").assert_stderr(&evict_bob);
+    bob.wait_exit().await;
+    eventually("cleo has the leave", async || ensure(cleo.member("bob").await.is_none(), String::new)).await;
+    env.run("-n cleo evict bob --yes").await.exits(4).assert_stderr("ranks too high");
+    env.run(&format!("-n ada {evict_bob} --yes")).await.exits(0);
 }

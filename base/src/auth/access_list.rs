@@ -12,13 +12,18 @@
 //! So neither the order of arrival nor a clock decides, two admins can't evict each other, and one stolen admin key can't evict
 //! admins of higher or equal rank. `verify/model/src/access_list.rs` checks this rule for every small set of changes.
 //!
+//! An eviction can therefore be void, or miss its node because of rank. If that node still has rights, the eviction is
+//! *unsettled* until an admin evicts the node again or signs a [`Pardon`].
+//!
 //! A leave removes only its signer. It voids nothing that the signer has signed as an admin, and that key can still be evicted.
 
 use super::grant::{Grant, GrantError};
+use super::pardon::Pardon;
 use super::removal::Removal;
+use super::role::Role;
 use crate::codec;
 use crate::digest::Digest;
-use crate::identity::{NodeId, OverlayId};
+use crate::identity::{Keypair, NodeId, OverlayId};
 use crate::limits::{ACCESS_CHANGES_MAX, LEAVES_MAX, MEMBERS_MAX};
 use serde::{Deserialize, Serialize};
 use std::cmp::Reverse;
@@ -32,6 +37,8 @@ pub enum AccessChange {
     Removal(Removal),
     /// The member has this grant in addition to the one that it sends to peers itself.
     Grant(Grant),
+    /// An admin accepts the member in spite of evictions that have no effect.
+    Pardon(Pardon),
 }
 
 impl AccessChange {
@@ -40,6 +47,14 @@ impl AccessChange {
         match self {
             AccessChange::Removal(eviction) => eviction.node(),
             AccessChange::Grant(grant) => grant.node(),
+            AccessChange::Pardon(pardon) => pardon.node(),
+        }
+    }
+
+    fn as_removal(&self) -> Option<&Removal> {
+        match self {
+            AccessChange::Removal(removal) => Some(removal),
+            AccessChange::Grant(_) | AccessChange::Pardon(_) => None,
         }
     }
 
@@ -56,6 +71,7 @@ impl AccessChange {
         match self {
             AccessChange::Removal(eviction) => eviction.verify(overlay),
             AccessChange::Grant(grant) => grant.verify(overlay, grant.node()).map(|_| ()),
+            AccessChange::Pardon(pardon) => pardon.verify(overlay),
         }
     }
 
@@ -64,23 +80,25 @@ impl AccessChange {
         1 + match self {
             AccessChange::Removal(eviction) => eviction.weight(),
             AccessChange::Grant(grant) => grant.weight(),
+            AccessChange::Pardon(pardon) => pardon.weight(),
         }
     }
 
-    /// The order in which the access list keeps changes if there are too many: by the rank of the signer, and evictions
-    /// before grants. So a hostile admin can't displace changes that higher admins have signed.
+    /// The order in which the access list keeps valid changes if there are too many: by the rank of the signer, and evictions
+    /// first. So a hostile admin can't displace changes that higher admins have signed.
     pub fn priority(&self) -> Priority {
         let (rank, is_grant) = match self {
             AccessChange::Removal(eviction) => (eviction.admins().count(), false),
             AccessChange::Grant(grant) => {
                 (grant.admins().filter(|admin| *admin != grant.node()).count(), true)
             }
+            AccessChange::Pardon(pardon) => (pardon.by().admins().count(), true),
         };
         (rank, is_grant, Digest::of("chinwag notice", &codec::encode(self)))
     }
 }
 
-/// The sort key of a change: the signer's rank, whether the change is a grant, and the change's digest.
+/// The sort key of a change: the signer's rank, whether the change is a grant or a pardon, and the change's digest.
 pub type Priority = (usize, bool, Digest);
 
 /// The evicted nodes, each with the rank of the highest admin that has evicted it.
@@ -131,8 +149,8 @@ impl<N: Ord + Copy> Evicted<N> {
 pub struct AccessList {
     changes: BTreeMap<Priority, Arc<AccessChange>>,
     evicted: Evicted<NodeId>,
-    /// The grants among `changes`, by the node that they admit.
-    grants_of: BTreeMap<NodeId, Vec<Arc<AccessChange>>>,
+    /// `changes`, by the node that they apply to.
+    by_node: BTreeMap<NodeId, Vec<Arc<AccessChange>>>,
     /// One leave per node. Leaves have their own limit, so that they never displace an eviction.
     leaves: BTreeMap<NodeId, (Priority, Arc<AccessChange>)>,
 }
@@ -206,18 +224,51 @@ impl AccessList {
             return Vec::new();
         }
         self.changes.extend(new.iter().map(|(priority, change)| (*priority, change.clone())));
-        while self.changes.len() > ACCESS_CHANGES_MAX
-            && let Some((last, _)) = self.changes.pop_last()
-        {
-            new.remove(&last);
+        self.evicted = self.read_evictions();
+        if self.changes.len() > ACCESS_CHANGES_MAX {
+            // Void changes are dropped first, or those of an evicted admin would displace the evictions of lower admins.
+            let mut order: Vec<(bool, Priority)> =
+                self.changes.iter().map(|(priority, change)| (self.is_void(change), *priority)).collect();
+            order.sort_unstable();
+            for (_, dropped) in &order[ACCESS_CHANGES_MAX..] {
+                self.changes.remove(dropped);
+                new.remove(dropped);
+            }
+            self.evicted = self.read_evictions();
         }
-        let evictions = self.evictions().map(|eviction| (eviction.admins().collect(), eviction.node()));
-        self.evicted = Evicted::read(evictions);
-        self.grants_of.clear();
-        for grant in self.changes.values().filter(|change| matches!(***change, AccessChange::Grant(_))) {
-            self.grants_of.entry(grant.node()).or_default().push(grant.clone());
+        self.by_node.clear();
+        for change in self.changes.values() {
+            self.by_node.entry(change.node()).or_default().push(change.clone());
         }
         grants_first(new.values()).cloned().collect()
+    }
+
+    fn read_evictions(&self) -> Evicted<NodeId> {
+        let evictions = self.changes.values().filter_map(|change| change.as_removal());
+        Evicted::read(evictions.map(|eviction| (eviction.admins().collect(), eviction.node())))
+    }
+
+    /// An eviction of `presented`'s node that has no effect and no pardon. A leave settles it, unless the node is an admin,
+    /// whose key can still sign.
+    pub fn unsettled_eviction(&self, presented: &Grant) -> Option<&Removal> {
+        let (node, role) = (presented.node(), self.unevicted_grant(presented)?.role());
+        let eviction = self.evictions_of(node).next()?;
+        let all = self.evictions_digest(node);
+        let is_pardoned = self.changes_of(node).any(|change| {
+            matches!(change, AccessChange::Pardon(pardon) if pardon.evictions() == all && !self.is_void(change))
+        });
+        (!is_pardoned && (role == Role::Admin || self.leave(&node).is_none())).then_some(eviction)
+    }
+
+    /// Signs a pardon for all evictions of `node`. Returns `None` if it has none, if `own` is not an admin's grant, or if
+    /// `node` ranks below 1 and is this admin or has appointed it.
+    pub fn sign_pardon(&self, admin: &Keypair, own: Grant, node: NodeId) -> Option<AccessChange> {
+        self.evictions_of(node).next()?;
+        Pardon::sign(admin, own, node, self.evictions_digest(node)).map(AccessChange::Pardon)
+    }
+
+    fn evictions_digest(&self, node: NodeId) -> Digest {
+        Digest::of("chinwag evictions", &codec::encode(&self.evictions_of(node).collect::<Vec<_>>()))
     }
 
     /// All changes, in the order in which they are sent to peers.
@@ -233,21 +284,25 @@ impl AccessList {
         changes + MEMBERS_MAX < ACCESS_CHANGES_MAX && leaves + MEMBERS_MAX < LEAVES_MAX
     }
 
+    /// Whether each further change displaces one, which may be an eviction. Invites are refused long before, so only a hostile
+    /// admin fills the list.
+    pub fn is_full(&self) -> bool {
+        self.changes.len() >= ACCESS_CHANGES_MAX
+    }
+
     /// Whether an admin in the change's chain of signers is evicted.
     fn is_void(&self, change: &AccessChange) -> bool {
         let admins: Vec<NodeId> = match change {
             AccessChange::Removal(eviction) => eviction.admins().collect(),
             AccessChange::Grant(grant) => grant.admins().collect(),
+            AccessChange::Pardon(pardon) => pardon.by().admins().collect(),
         };
         self.evicted.has_evicted_admin(&admins)
     }
 
     /// The signed leave of `node`, if the node has left the overlay.
     pub fn leave(&self, node: &NodeId) -> Option<&Removal> {
-        match &*self.leaves.get(node)?.1 {
-            AccessChange::Removal(leave) => Some(leave),
-            AccessChange::Grant(_) => None,
-        }
+        self.leaves.get(node)?.1.as_removal()
     }
 
     /// The eviction of a node, or else its leave.
@@ -261,11 +316,13 @@ impl AccessList {
         self.evicted().chain(only_left.filter_map(|node| self.leave(node)))
     }
 
-    fn evictions(&self) -> impl Iterator<Item = &Removal> {
-        self.changes.values().filter_map(|change| match &**change {
-            AccessChange::Removal(eviction) => Some(eviction),
-            AccessChange::Grant(_) => None,
-        })
+    fn changes_of(&self, node: NodeId) -> impl Iterator<Item = &AccessChange> {
+        self.by_node.get(&node).into_iter().flatten().map(|change| &**change)
+    }
+
+    /// The evictions of a node, including void ones.
+    fn evictions_of(&self, node: NodeId) -> impl Iterator<Item = &Removal> {
+        self.changes_of(node).filter_map(AccessChange::as_removal)
     }
 
     /// The digest of all changes, by which two members compare their access lists.
@@ -274,14 +331,9 @@ impl AccessList {
         priorities.fold(Digest::EMPTY, |sum, (.., digest)| sum + *digest)
     }
 
-    fn is_in_force(&self, grant: &Grant) -> bool {
-        let admins: Vec<NodeId> = grant.admins().collect();
-        self.evicted.allows(&admins, grant.node()) && !self.leaves.contains_key(&grant.node())
-    }
-
     /// Whether the node of `presented` has a grant that no removal voids: `presented` itself, or a grant in the access list.
     pub fn admits(&self, presented: &Grant) -> bool {
-        self.grants(presented).next().is_some()
+        self.leave(&presented.node()).is_none() && self.unevicted_grant(presented).is_some()
     }
 
     /// Returns the grant that determines a node's role: among its valid grants, the one with the highest role, then the one with
@@ -290,32 +342,34 @@ impl AccessList {
     /// # Errors
     /// If all of the node's grants are void: the eviction or leave that voids them.
     pub fn grant<'a>(&'a self, presented: &'a Grant) -> Result<&'a Grant, &'a Removal> {
-        self.grants(presented)
-            .max_by_key(|grant| (grant.role(), Reverse(grant.admins().count())))
-            .ok_or_else(|| self.removal_that_voids(presented))
+        let grant = self.unevicted_grant(presented).filter(|grant| self.leave(&grant.node()).is_none());
+        grant.ok_or_else(|| self.removal_that_voids(presented))
     }
 
-    /// The grants of `presented`'s node that no removal voids. `presented` comes last, so `max_by_key` prefers it to an equally
-    /// good grant.
-    fn grants<'a>(&'a self, presented: &'a Grant) -> impl Iterator<Item = &'a Grant> {
-        self.listed_grants(&presented.node()).chain([presented]).filter(|grant| self.is_in_force(grant))
+    /// Like [`AccessList::grant`], but ignores a leave: a copy of the node's key can still sign with this grant.
+    pub fn unevicted_grant<'a>(&'a self, presented: &'a Grant) -> Option<&'a Grant> {
+        // `presented` comes last, so `max_by_key` prefers it to an equally good grant.
+        let grants = self.listed_grants(presented.node()).chain([presented]);
+        grants
+            .filter(|grant| self.evicted.allows(&grant.admins().collect::<Vec<_>>(), grant.node()))
+            .max_by_key(|grant| (grant.role(), Reverse(grant.admins().count())))
     }
 
     /// The grants of a node that are in the access list, including void grants.
-    fn listed_grants<'a>(&'a self, node: &NodeId) -> impl Iterator<Item = &'a Grant> + use<'a> {
-        self.grants_of.get(node).into_iter().flatten().filter_map(|change| match &**change {
+    fn listed_grants(&self, node: NodeId) -> impl Iterator<Item = &Grant> {
+        self.changes_of(node).filter_map(|change| match change {
             AccessChange::Grant(grant) => Some(grant),
-            AccessChange::Removal(_) => None,
+            AccessChange::Removal(_) | AccessChange::Pardon(_) => None,
         })
     }
 
     /// The nodes to which a grant in the access list gives, or gave, write access. Their writes stay valid when that grant
     /// is voided.
     pub fn writers(&self) -> impl Iterator<Item = NodeId> + '_ {
-        self.grants_of
+        self.by_node
             .keys()
             .copied()
-            .filter(|node| self.listed_grants(node).any(|grant| grant.role().may_write()))
+            .filter(|node| self.listed_grants(*node).any(|grant| grant.role().may_write()))
     }
 
     /// Returns the leave or eviction that made the grant `void` invalid.
@@ -331,20 +385,16 @@ impl AccessList {
 
     /// The eviction of a node. It has no effect if the node is an admin of the signer's rank or above.
     pub fn eviction(&self, node: &NodeId) -> Option<&Removal> {
-        let is_of = |eviction: &&Removal| {
-            let admins: Vec<NodeId> = eviction.admins().collect();
-            eviction.node() == *node && !self.evicted.has_evicted_admin(&admins)
-        };
-        self.evicted.by(node).and_then(|_| self.evictions().find(is_of))
+        self.evictions_of(*node).find(|it| !self.evicted.has_evicted_admin(&it.admins().collect::<Vec<_>>()))
     }
 }
 
-/// Orders grants before evictions. A member whose inviter is evicted gets a new grant, which peers must receive before the
-/// eviction.
+/// Orders grants and pardons before evictions. A member whose inviter is evicted gets a new grant, which peers must receive
+/// before the eviction.
 fn grants_first<'a>(
     changes: impl Iterator<Item = &'a Arc<AccessChange>> + Clone,
 ) -> impl Iterator<Item = &'a Arc<AccessChange>> {
-    let is_grant = |change: &&Arc<AccessChange>| matches!(***change, AccessChange::Grant(_));
+    let is_grant = |change: &&Arc<AccessChange>| change.as_removal().is_none();
     changes.clone().filter(is_grant).chain(changes.filter(move |change| !is_grant(change)))
 }
 
@@ -354,8 +404,6 @@ mod sequences;
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::auth::role::Role;
-    use crate::identity::Keypair;
     use crate::name::Name;
     use crate::time::WallTime;
 
@@ -472,6 +520,68 @@ mod tests {
         let by_thief = evict(2, &beta, 3);
         assert!(list(&[&by_thief]).grant(&member).is_err());
         assert_eq!(list(&[&by_thief, &evict(1, &founder(), 2)]).grant(&member), Ok(&member));
+    }
+
+    fn pardon(list: &AccessList, by: u8, own: &Grant, node: u8) -> Arc<AccessChange> {
+        Arc::new(list.sign_pardon(&key(by), own.clone(), key(node).id()).unwrap())
+    }
+
+    #[test]
+    fn a_pardon_covers_the_evictions_that_its_signer_had_until_that_signer_is_evicted() {
+        let [beta, gamma] = [2, 3].map(|node| grant(1, &founder(), node, Role::Admin));
+        let member = grant(1, &founder(), 4, Role::Member);
+        let is_unsettled = |list: &AccessList| list.unsettled_eviction(&member).is_some();
+        let (void, out) = (evict(2, &beta, 4), evict(1, &founder(), 2));
+        let before = list(&[&void, &out]);
+        let pardoned = pardon(&before, 3, &gamma, 4);
+        assert!(is_unsettled(&before));
+        assert!(!is_unsettled(&list(&[&pardoned, &void, &out])));
+        assert!(is_unsettled(&list(&[&void, &out, &pardoned, &evict(1, &founder(), 3)])));
+        let below_beta = grant(2, &beta, 5, Role::Admin);
+        assert!(is_unsettled(&list(&[&void, &out, &pardoned, &evict(5, &below_beta, 4)])));
+    }
+
+    #[test]
+    fn a_leave_settles_an_eviction_unless_the_node_is_an_admin() {
+        let beta = grant(1, &founder(), 2, Role::Admin);
+        let (void, out) = (evict(2, &beta, 3), evict(1, &founder(), 2));
+        for (role, stays_unsettled) in [(Role::Member, false), (Role::Admin, true)] {
+            let own = grant(1, &founder(), 3, role);
+            let left = leave(3, &own, NOW);
+            assert_eq!(list(&[&void, &out, &left]).unsettled_eviction(&own).is_some(), stays_unsettled);
+            assert_eq!(list(&[&void, &out, &left, &evict(1, &founder(), 3)]).unsettled_eviction(&own), None);
+        }
+    }
+
+    #[test]
+    fn a_pardon_does_not_undo_a_valid_eviction() {
+        let out = evict(1, &founder(), 2);
+        let pardoned = pardon(&list(&[&out]), 1, &founder(), 2);
+        assert!(!list(&[&out, &pardoned]).admits(&grant(1, &founder(), 2, Role::Member)));
+    }
+
+    #[test]
+    fn a_full_list_drops_void_changes_before_the_eviction_of_a_lower_admin() {
+        let [stolen, beta] = [2, 3].map(|node| grant(1, &founder(), node, Role::Admin));
+        let gamma = grant(3, &beta, 4, Role::Admin);
+        let mut full = list(&[&evict(1, &founder(), 2)]);
+        assert!(!full.is_full());
+        // Signatures were verified before `add`, so the test can store one signed eviction many times.
+        let void = evict(2, &stolen, 9);
+        let priority = |n: usize| (2, false, Digest::from_bytes((n as u128).to_be_bytes()));
+        full.changes.extend((1..ACCESS_CHANGES_MAX).map(|n| (priority(n), void.clone())));
+        let valid = evict(4, &gamma, 5);
+        assert_eq!(full.merge(overlay(), [valid.clone()]), Ok(vec![valid]));
+        assert_eq!(full.changes().count(), ACCESS_CHANGES_MAX);
+        assert!(full.is_full() && full.eviction(&key(5).id()).is_some());
+    }
+
+    #[test]
+    fn the_grant_of_an_admin_that_has_left_ends_only_by_an_eviction_from_above() {
+        let [beta, gamma] = [2, 3].map(|node| grant(1, &founder(), node, Role::Admin));
+        let left = leave(2, &beta, NOW);
+        assert_eq!(list(&[&left, &evict(3, &gamma, 2)]).unevicted_grant(&beta), Some(&beta));
+        assert_eq!(list(&[&left, &evict(1, &founder(), 2)]).unevicted_grant(&beta), None);
     }
 
     #[test]

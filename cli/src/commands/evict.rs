@@ -26,7 +26,8 @@ const AFTER_ROOT_EVICTION: [&str; 5] = [
 /// Only an admin can evict, and it cannot evict an admin with the same or a lower rank number (see `chinwag members -l`).
 /// When an admin is evicted, the members that it invited stay, but lose the admin role.
 ///
-/// Only evicting the admin that made an eviction, with --drop, undoes it.
+/// An eviction ends if its admin is evicted with --drop, or by an admin that hasn't received it. In the second case
+/// `chinwag status` warns each admin.
 ///
 /// A machine that is found again can be invited anew, and joins as a new member.
 #[derive(Debug, clap::Args)]
@@ -98,7 +99,7 @@ impl EvictArgs {
         if context.out.json(&evicted)? {
             return Ok(Exit::Yes);
         }
-        if self.yes && !evicted.renewed.is_empty() {
+        if self.yes && !(evicted.renewed.is_empty() && evicted.offline.is_empty()) {
             context.out.note(&describe_eviction(&evicted))?;
         }
         let Evicted { name, informed, connected, after_ms, .. } = &evicted;
@@ -134,7 +135,20 @@ fn describe_eviction(plan: &Evicted) -> String {
             text += &format!("\n{name} {what}: {}", text::names(&names));
         }
     }
+    if let Some(warning) = offline_warning(plan) {
+        text += &format!("\n{warning}");
+    }
     text
+}
+
+fn offline_warning(plan: &Evicted) -> Option<String> {
+    let (name, offline) = (printable(&plan.name), text::names(&plan.offline));
+    (!plan.offline.is_empty()).then(|| {
+        format!(
+            "! Offline members may know of other invites and evictions by {name}, which end too: {offline}\n  \
+             When they are back, run `chinwag status`."
+        )
+    })
 }
 
 /// Asks the user to confirm the eviction. Fails if there is no terminal.

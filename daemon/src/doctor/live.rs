@@ -8,6 +8,7 @@ mod ports;
 use super::clocks;
 use crate::engine::{State, health};
 use crate::net::nat::Report;
+use crate::ops::grants::eviction_problems;
 use crate::ops::members::{OFFLINE_PROBLEM, isolation_problem};
 use crate::ops::status::NodeStats;
 use chinwag_api::status::CONFLICTS_COUNTED_MAX;
@@ -116,6 +117,8 @@ async fn examine_node(state: &State) -> Result<Vec<Finding>, Failure> {
     let addresses = state.addresses();
     let names: BTreeMap<NodeId, String> = peers.iter().map(|peer| (peer.id, peer.name.clone())).collect();
     findings.extend(members::fork_findings(&gauges, &names));
+    let evictions = engine.query(eviction_problems).await?.into_iter();
+    findings.extend(evictions.map(|it| Finding::bad(&it.kind, it.message, it.hint.unwrap_or_default())));
     let stats = NodeStats::query(&engine).await?;
     findings.extend(members::online_count_finding(
         stats.members.online(),

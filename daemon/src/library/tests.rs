@@ -1,5 +1,6 @@
 //! Tests the library, and that it refuses the same requests as the HTTP API.
 
+mod eviction;
 mod import;
 mod services;
 

@@ -1,7 +1,8 @@
 //! Evicts a member.
 //!
 //! Evicting an admin also voids the grants and evictions that this admin has signed. The evicting node signs them again, unless
-//! the request excludes them.
+//! the request excludes them. It can't renew those that haven't reached it: their nodes lose their grants, or become members
+//! with an unsettled eviction.
 
 use super::grants::{announced_grants, not_admin_failure};
 use super::member_name::{NamedNode, resolve_with_former};
@@ -10,7 +11,8 @@ use crate::net::transport::admission::Admission;
 use crate::store::data_dir::Credentials;
 use chinwag_api::{EvictRequest, Evicted, Failure, Kind, Renewed};
 use chinwag_base::{
-    AccessChange, AccessList, Grant, Name, NodeId, OverlayId, Removal, Role, RootCode, RootCodeError,
+    AccessChange, AccessList, Grant, MemberState, Name, NodeId, OverlayId, Removal, Role, RootCode,
+    RootCodeError,
 };
 use chinwag_membership::Input;
 use chinwag_os::clock;
@@ -40,6 +42,8 @@ pub(crate) async fn evict(state: &State, request: EvictRequest) -> Result<Evicte
     let is_renewed = |id: &NodeId| renew.as_ref().is_none_or(|ids| ids.contains(id));
     let (changes, renewed) =
         sign_changes(&engine, overlay, &members, (id, &name), root.as_ref(), is_renewed, &readmit)?;
+    let role = unevicted_grant(&engine.authorizer().access_list(), &members, id).map(Grant::role);
+    let offline = if role == Some(Role::Admin) { offline_members(&engine, id).await? } else { Vec::new() };
     let started = Instant::now();
     if !dry_run {
         engine.send(Command::Input(Input::AccessChanges(changes).into()))?;
@@ -62,7 +66,20 @@ pub(crate) async fn evict(state: &State, request: EvictRequest) -> Result<Evicte
         // The catalog ignores the keys of a former member, so the eviction is complete even if this daemon can't write.
         let _ = super::services::keys::replace(state, id, Vec::new()).await;
     }
-    Ok(Evicted { name, id, renewed, informed, connected, after_ms })
+    Ok(Evicted { name, id, renewed, offline, informed, connected, after_ms })
+}
+
+/// The names of the members other than `evicted` that are not alive.
+async fn offline_members(engine: &Engine, evicted: NodeId) -> Result<Vec<String>, Failure> {
+    let names = engine.query(move |node, reporter, now| {
+        let offline = node.membership().members(now).filter(|member| member.state != MemberState::Alive);
+        offline.filter(|member| member.id != evicted).map(|member| reporter.name(&member.id)).collect()
+    });
+    Ok(names.await?)
+}
+
+fn unevicted_grant<'a>(list: &'a AccessList, members: &'a [(Name, Grant)], id: NodeId) -> Option<&'a Grant> {
+    list.unevicted_grant(members.iter().map(|(_, grant)| grant).find(|grant| grant.node() == id)?)
 }
 
 /// Counts the peers that have our access list, and all connected peers. Both counts exclude `evicted`.
@@ -94,7 +111,7 @@ fn parse_root_code(code: &str, overlay: &Credentials) -> Result<RootCode, Failur
 /// Signs the eviction, and signs again the voided grants and evictions that `is_renewed` selects.
 ///
 /// A stolen key may have appointed admins, so a renewed grant has the role `member` at most. The nodes in `readmit`, which the
-/// evicted admin had evicted, become members again.
+/// evicted admin had evicted, become members again, and are pardoned.
 fn sign_changes(
     engine: &Engine,
     overlay: &Credentials,
@@ -129,6 +146,7 @@ fn sign_changes(
     {
         if let Ok(old) = before.grant(announced)
             && !after.admits(announced)
+            && after.eviction(&announced.node()).is_none()
             && is_renewed(&announced.node())
         {
             changes.push(grant(announced.node(), old.role())?);
@@ -144,10 +162,15 @@ fn sign_changes(
             // The readmitted node was evicted before this node joined, so its role is unknown.
             None => changes.push(grant(*node, Role::Reader)?),
         }
+        changes.extend(after.sign_pardon(me, own.clone(), *node));
     }
+    // The root code vouches for this machine, which the evicted admin may have evicted.
+    changes.extend(root.and_then(|_| after.sign_pardon(me, own.clone(), me.id())));
     let must_evict_again = |evicted: &&Removal| {
         let node = evicted.node();
-        after.eviction(&node).is_none() && is_renewed(&node) && !readmit.contains(&node) && node != me.id()
+        // An eviction that missed because of rank is not renewed, or a stolen admin could have its equals evicted.
+        let has_ended = unevicted_grant(&before, members, node).is_none() && after.eviction(&node).is_none();
+        has_ended && is_renewed(&node) && !readmit.contains(&node) && node != me.id()
     };
     for evicted in before.evicted().filter(must_evict_again) {
         let (id, name) = (evicted.node(), evicted.name().clone());
@@ -187,7 +210,7 @@ fn sign_eviction(
     access_list
         .merge(overlay.overlay(), [eviction.clone()])
         .map_err(|e| Failure::new(Kind::Internal, e.to_string()))?;
-    if let Some(grant) = known.and_then(|(_, announced)| access_list.grant(announced).ok()) {
+    if let Some(grant) = unevicted_grant(access_list, members, id) {
         let (theirs, ours) = (grant.admins().count(), own.admins().count());
         let message = format!(
             "{name} ranks too high in {}: it is admin {theirs}, and you are admin {ours}",

@@ -1,12 +1,14 @@
-//! Lists the members' grants, and raises a member's role.
+//! Lists the members' grants, raises a member's role, and pardons a member.
 
 use super::member_name::{NamedNode, resolve_with_former};
 use crate::engine::{Command, Engine, State};
+use crate::events::Reporter;
 use crate::net::transport::admission::Admission;
 use crate::store::data_dir::Credentials;
-use chinwag_api::{Failure, GrantRequest, GrantRow, Grants, Kind};
-use chinwag_base::{AccessChange, Grant, GrantError, Name, NodeId, Role};
+use chinwag_api::{Failure, GrantRequest, GrantRow, Grants, Kind, Problem};
+use chinwag_base::{AccessChange, Grant, GrantError, Moment, Name, NodeId, Role};
 use chinwag_membership::Input;
+use chinwag_node::Node;
 use std::sync::Arc;
 
 /// Returns the name and the announced grant of each member and former member.
@@ -64,34 +66,72 @@ fn grant_row(name: String, grant: &Grant, by: String) -> GrantRow {
     }
 }
 
-/// Issues a grant with a higher role. Only an eviction takes rights away.
+/// Issues a grant with a higher role, or a pardon. Only an eviction takes rights away.
 pub(crate) async fn grant(state: &State, request: GrantRequest) -> Result<GrantRow, Failure> {
     let engine = state.member_engine().await?;
     let overlay = engine.require_overlay()?;
     let NamedNode { name, id } = resolve_with_former(&engine, request.member, "grant").await?;
     let (members, mut access_list) = (announced_grants(&engine).await?, engine.authorizer().access_list());
     let announced = members.iter().map(|(_, announced)| announced).find(|announced| announced.node() == id);
-    let Some(announced) = announced.filter(|announced| access_list.admits(announced)) else {
+    let is_unsettled = announced.is_some_and(|announced| access_list.unsettled_eviction(announced).is_some());
+    let Some(announced) = announced.filter(|it| access_list.admits(it) || request.pardon && is_unsettled)
+    else {
         return Err(Failure::new(Kind::Refused, format!("{name} is evicted from {}", overlay.name))
             .hint("invite it again: chinwag invite"));
     };
-    let grant = engine
-        .authorizer()
-        .issue(id, request.role)
-        .map_err(|why| not_admin_failure(&engine, overlay, why))?;
-    let access_changes = vec![Arc::new(AccessChange::Grant(grant.clone()))];
+    let not_admin = |why| not_admin_failure(&engine, overlay, why);
+    let change = match (request.role, request.pardon) {
+        (Some(role), false) => AccessChange::Grant(engine.authorizer().issue(id, role).map_err(not_admin)?),
+        (None, true) if is_unsettled => {
+            access_list.sign_pardon(engine.keypair(), engine.authorizer().grant(), id).ok_or_else(|| {
+                Failure::new(Kind::NotAdmin, format!("this member cannot pardon {name}"))
+                    .because(format!("only another admin can, which {name} has not appointed"))
+                    .hint("chinwag members    lists the admins")
+            })?
+        }
+        (None, true) => return Err(Failure::new(Kind::Refused, format!("{name} needs no pardon"))),
+        _ => return Err(Failure::new(Kind::BadRequest, "a grant needs either `role` or `pardon`")),
+    };
+    let access_changes = vec![Arc::new(change.clone())];
     access_list
         .merge(overlay.overlay(), access_changes.clone())
         .map_err(|e| Failure::new(Kind::Internal, e.to_string()))?;
-    if access_list.grant(announced) != Ok(&grant) {
+    let grant = access_list.unevicted_grant(announced).unwrap_or(announced).clone();
+    if matches!(&change, AccessChange::Grant(issued) if *issued != grant) {
         return Err(Failure::new(Kind::Refused, format!("{name} already has this role or a higher one"))
             .because("a grant never lowers a role")
             .hint(format!("chinwag evict {name}, and then chinwag invite")));
     }
     engine.send(Command::Input(Input::AccessChanges(access_changes).into()))?;
-    let by = engine.id();
-    let by = engine.query(move |_, reporter, _| reporter.name(&by)).await?;
-    Ok(grant_row(name, &grant, by))
+    let signer = grant.signer();
+    let by = engine.query(move |_, reporter, _| reporter.name(&signer)).await?;
+    Ok(grant_row(name, &grant, if grant.is_by_root() { "root".to_owned() } else { by }))
+}
+
+/// One problem for each unsettled eviction, and one if the access list may have dropped an eviction. Empty unless this node is
+/// an admin.
+pub(crate) fn eviction_problems(node: &Node, reporter: &Reporter, _: Moment) -> Vec<Problem> {
+    let (membership, mut problems) = (node.membership(), Vec::new());
+    if membership.role(membership.record().grant()) != Some(Role::Admin) {
+        return problems;
+    }
+    let mut add =
+        |message, hint| problems.push(Problem { kind: "eviction".into(), message, hint: Some(hint) });
+    for record in membership.records().chain(membership.former_records()) {
+        let Some(eviction) = membership.access_list().unsettled_eviction(record.grant()) else { continue };
+        let (id, by) = (record.id(), reporter.name(&eviction.signer()));
+        // A member may have the name of an admin that has left.
+        let name = if membership.is_member(&id) { reporter.name(&id) } else { id.to_string() };
+        add(
+            format!("the eviction of {} by {by} has no effect: its key is still valid", reporter.name(&id)),
+            format!("chinwag evict {name} --dry-run    or, to keep it: chinwag grant {name} --pardon"),
+        );
+    }
+    if membership.access_list().is_full() {
+        let message = "an admin's key has filled the access list, so evictions may have been dropped";
+        add(message.into(), "chinwag members    lists the machines that have access".into());
+    }
+    problems
 }
 
 pub(super) fn not_admin_failure(engine: &Engine, overlay: &Credentials, why: GrantError) -> Failure {

@@ -1,5 +1,6 @@
 //! The daemon's version, status and health.
 
+use super::grants::eviction_problems;
 use super::members::isolation_problem;
 use super::overlay;
 use crate::engine::authorizer::format_eviction;
@@ -45,6 +46,7 @@ pub(crate) async fn status(state: &State) -> Result<Status, Failure> {
     let nat =
         engine.query(|node, reporter, now| Report::new(external_addresses, node, reporter, now)).await?;
     let Health { ok: healthy, mut problems } = health(state).await;
+    problems.extend(engine.query(eviction_problems).await?);
     match problems.iter_mut().find(|problem| problem.kind == ProblemKind::Evicted.as_str()) {
         // The members refuse a former member, so their silence is no problem of its own.
         Some(removal) => {

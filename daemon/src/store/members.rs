@@ -19,9 +19,9 @@ use tokio::sync::{mpsc, watch};
 use tokio::task::{JoinHandle, spawn_blocking};
 use tokio::time::timeout;
 
-pub(crate) const HEADER: &[u8] = b"chinwag members 2\n";
+pub(crate) const HEADER: &[u8] = b"chinwag members 3\n";
 /// The number in [`HEADER`].
-const FORMAT: u64 = 2;
+const FORMAT: u64 = 3;
 /// The delay before a failed write of a snapshot is retried.
 const RETRY_AFTER: Duration = Duration::from_secs(2);
 

@@ -169,3 +169,55 @@ fn a_member_whose_grant_is_void_is_removed_until_it_gets_a_new_grant() {
     network.run(s(10));
     assert!(network.is_complete(), "{}", network.describe());
 }
+
+/// The nodes that have reported an unsettled eviction of `of`, once for each report.
+fn warners(network: &Network, of: usize) -> Vec<usize> {
+    let member = network.id(of);
+    let is_warning = |event: &Event| matches!(event, Event::EvictionUnsettled { id, .. } if *id == member);
+    let mut nodes: Vec<usize> =
+        network.events.iter().filter(|(.., event)| is_warning(event)).map(|(_, n, _)| *n).collect();
+    nodes.sort_unstable();
+    nodes
+}
+
+#[test]
+fn a_void_eviction_is_reported_once_by_each_process_until_a_pardon() {
+    let mut network = converged_network(7, 3);
+    let absent_admin = Identity { grant: grant(&founder(), 9, Role::Admin), ..identity(9, 1) };
+    network.kill(2);
+    network.handle(0, Input::AccessChanges(vec![eviction(&absent_admin, 2)]));
+    network.run(s(5));
+    assert!(warners(&network, 2).is_empty());
+    evict(&mut network, 9);
+    network.run(s(5));
+    evict(&mut network, 8);
+    network.run(s(5));
+    assert_eq!(warners(&network, 2), [0, 1]);
+    network.restart(1, 1);
+    network.run(s(5));
+    assert_eq!(warners(&network, 2), [0, 1, 1]);
+
+    let admin = founder();
+    let pardon = network.membership(0).access_list().sign_pardon(&admin.keypair, admin.grant, network.id(2));
+    network.handle(0, Input::AccessChanges(vec![Arc::new(pardon.unwrap())]));
+    network.run(s(5));
+    network.restart(1, 1);
+    network.run(s(5));
+    assert_eq!(warners(&network, 2), [0, 1, 1]);
+}
+
+#[test]
+fn an_eviction_that_misses_because_of_rank_is_reported_in_either_order() {
+    let absent_admin = Identity { grant: grant(&founder(), 9, Role::Admin), ..identity(9, 1) };
+    let changes =
+        [eviction(&absent_admin, 2), Arc::new(AccessChange::Grant(grant(&founder(), 2, Role::Admin)))];
+    for order in [[0, 1], [1, 0]] {
+        let mut network = converged_network(8, 3);
+        network.kill(2);
+        for n in order {
+            network.handle(0, Input::AccessChanges(vec![changes[n].clone()]));
+            network.run(s(5));
+        }
+        assert_eq!(warners(&network, 2), [0, 1]);
+    }
+}

@@ -7,6 +7,7 @@ use crate::view::record::Record;
 use crate::view::snapshots::StoredMember;
 use crate::view::{View, merge};
 use chinwag_base::{AccessChange, AccessList, Digest, Grant, NodeId, Removal, Role};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -17,13 +18,15 @@ pub(crate) struct Access {
     issued: Grant,
     list: AccessList,
     digest: Digest,
+    /// The members whose unsettled eviction this process has reported.
+    reported: BTreeSet<NodeId>,
 }
 
 impl Access {
     /// The access list that consists of the `stored` changes.
     pub(crate) fn new(issued: Grant, stored: &[Arc<AccessChange>]) -> Self {
         let list = AccessList::recovered(issued.overlay(), stored);
-        Access { issued, digest: list.digest(), list }
+        Access { issued, digest: list.digest(), list, reported: BTreeSet::new() }
     }
 
     pub(crate) fn list(&self) -> &AccessList {
@@ -73,16 +76,25 @@ pub(crate) fn merge(
     Some(new)
 }
 
-/// Derives a member's role again, after its record or the access list has changed.
+/// Derives a member's role again, after its record or the access list has changed, and reports an unsettled eviction.
 pub(super) fn update_role(cx: &mut Context, view: &mut View, id: NodeId, emit_event: bool) {
     let Some(record) = view.get(&id).map(|entry| entry.record().clone()) else { return };
     let access = view.access();
-    let role = access.role(if id == cx.me() { &access.issued } else { record.grant() });
+    let presented = if id == cx.me() { &access.issued } else { record.grant() };
+    let (role, evictor) =
+        (access.role(presented), access.list.unsettled_eviction(presented).map(Removal::signer));
     // Only this node stays in the view without rights. As a reader it refuses its own clients' writes.
     if view.set_role(&id, role.unwrap_or(Role::Reader))
         && let Some(role) = role.filter(|_| emit_event)
     {
         cx.event(Event::Granted { id, name: record.statement().name.clone(), role });
+    }
+    match evictor {
+        Some(by) if view.access_mut().reported.insert(id) => {
+            cx.event(Event::EvictionUnsettled { id, name: record.statement().name.clone(), by });
+        }
+        Some(_) => {}
+        None => _ = view.access_mut().reported.remove(&id),
     }
 }
 
@@ -103,6 +115,7 @@ fn review_members(cx: &mut Context, view: &mut View) {
         let id = record.id();
         report_removal(cx, view.access(), &record);
         view.remove(record);
+        view.access_mut().reported.remove(&id);
         cx.effect(Effect::Removed(id));
         if cx.is_connected(&id) {
             cx.output(Output::Close { peer: id });

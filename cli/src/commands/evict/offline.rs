@@ -56,6 +56,9 @@ pub(super) async fn evict(
                 if !context.out.json(&evicted)? && !dry_run {
                     context.out.done(&format!("{} evicted", printable(&evicted.name)))?;
                 }
+                if let Some(warning) = super::offline_warning(&evicted) {
+                    context.out.note(&warning)?;
+                }
             }
             Err(failure) => {
                 context.out.failure(&failure)?;

@@ -127,6 +127,11 @@ impl<'a> Describer<'a> {
             Membership::Evicted { name, by, .. } => LogEvent::new(Level::Warn, "member.evicted")
                 .with("name", name.to_string())
                 .with("by", self.name(by)),
+            Membership::EvictionUnsettled { name, by, .. } => {
+                LogEvent::new(Level::Warn, "eviction.unsettled")
+                    .with("name", name.as_str())
+                    .with("by", self.name(by))
+            }
             Membership::Left { name, .. } => {
                 LogEvent::new(Level::Info, "member.left").with("name", name.as_str())
             }

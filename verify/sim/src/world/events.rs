@@ -65,6 +65,7 @@ impl World {
                     self.observe(Fact::MemberRemoved { host, about });
                 }
             }
+            E::EvictionUnsettled { .. } => {}
             E::Granted { .. } => self.count("grants"),
             E::SelfRefuted { .. } => self.count("refutations"),
             E::SelfStalled { .. } => self.count("stalls_noticed"),
