@@ -107,6 +107,18 @@ pub enum Fact {
         /// The evicted member.
         about: Host,
     },
+    /// A node's access list has evictions of a member, and for each one its signer's eviction or a grant of its signer's rank.
+    EvictionOverruled {
+        host: Host,
+        about: Host,
+        /// Whether the node lists `about` as a member.
+        is_listed: bool,
+    },
+    /// A node warns that the eviction of a member has no effect.
+    EvictionUnsettled {
+        host: Host,
+        about: Host,
+    },
     /// A node handles a frame of a hostile member.
     HostileFrame {
         host: Host,

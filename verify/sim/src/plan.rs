@@ -281,6 +281,16 @@ pub enum Action {
     Evict {
         host: Host,
     },
+    /// The deputy, an admin of rank 2 without a host, evicts a host. The eviction reaches the founder first.
+    EvictByDeputy {
+        host: Host,
+    },
+    /// The founder evicts the deputy, and renews none of its evictions.
+    EvictDeputy,
+    /// The founder makes a host an admin, of the deputy's rank.
+    Promote {
+        host: Host,
+    },
     /// The host's process is killed with kill -9.
     Kill {
         host: Host,
@@ -485,6 +495,8 @@ impl Action {
             | Action::DeleteRecord { host, .. }
             | Action::Grant { host }
             | Action::Evict { host }
+            | Action::EvictByDeputy { host }
+            | Action::Promote { host }
             | Action::Stop { host }
             | Action::Leave { host, .. }
             | Action::Start { host, .. }
@@ -499,7 +511,9 @@ impl Action {
             Action::Cut { from, to } | Action::Restore { from, to } => vec![*from, *to],
             Action::Reset { one, other } => vec![*one, *other],
             Action::Partition { side } => side.clone(),
-            Action::RestoreAll | Action::Loss { .. } | Action::Skip { .. } => Vec::new(),
+            Action::EvictDeputy | Action::RestoreAll | Action::Loss { .. } | Action::Skip { .. } => {
+                Vec::new()
+            }
         }
     }
 

@@ -172,6 +172,7 @@ pub(crate) fn describe_event(world: &World, host: Host, event: &Event) -> Option
             M::Stopped { id, .. } => format!("{} has stopped", name(world, id)),
             M::Left { id, .. } => format!("{} has left", name(world, id)),
             M::Evicted { id, by, .. } => format!("{} is evicted by {}", name(world, id), name(world, by)),
+            M::EvictionUnsettled { id, .. } => format!("the eviction of {} has no effect", name(world, id)),
             M::Granted { id, role, .. } => format!("{} is {role}", name(world, id)),
             M::SelfRefuted { incarnation } => format!("refutes, incarnation {incarnation}"),
             M::SelfStalled { ms, .. } => format!("detects its own stall of {ms} ms"),

@@ -3,7 +3,8 @@
 //! SWIM (Das, Gupta, Motivala 2002, section 4.2) orders rumours by incarnation, and at equal incarnation alive <
 //! suspect < down < left; a restart is a new generation above all earlier incarnations. Merging takes the larger one,
 //! so within one generation of the observer no belief may decrease. This also holds after a member was dropped from the
-//! member list: it can't return in its old state.
+//! member list: it can't return in its old state. Only a member whose eviction has ended returns without the accusations
+//! against it, because a view keeps just the record of a former member.
 //!
 //! One belief may be withdrawn at the same incarnation: down by silence alone. It is the observer's own and isn't
 //! gossiped, and received rumours are merged as if it didn't exist.
@@ -44,6 +45,11 @@ impl Checker for Incarnations {
             Fact::Started { host } => {
                 if let Some(beliefs) = self.beliefs.get_mut(host.index()) {
                     *beliefs = Vec::new();
+                }
+            }
+            Fact::EvictionUnsettled { host, about } => {
+                if let Some(belief) = self.belief_mut(*host, *about) {
+                    belief.state = State::Alive;
                 }
             }
             Fact::MemberChanged { host, about, state, generation, incarnation, unverified } => {

@@ -28,7 +28,7 @@ pub(super) fn draw(plan: &mut Plan, wanted: Option<bool>) {
     let mut builder = PlanBuilder { rng: &mut rng, plan, begin_ms: BEGIN_MS };
     // Newcomers are drawn first, so that they take part in the steps drawn afterwards.
     type AddSteps = fn(&mut PlanBuilder<'_>);
-    let kinds: [(f64, AddSteps); 10] = [
+    let kinds: [(f64, AddSteps); 11] = [
         (0.3, |builder| builder.add_newcomer(None)),
         (0.3, |builder| builder.add_rejoin()),
         (0.6, |builder| builder.add_mass_shutdown()),
@@ -39,6 +39,7 @@ pub(super) fn draw(plan: &mut Plan, wanted: Option<bool>) {
         (0.3, |builder| builder.add_reader_promotion()),
         (0.5, |builder| builder.add_slow_starts()),
         (0.05, |builder| builder.add_lasting_full_disk()),
+        (0.25, |builder| builder.add_overruled_eviction()),
     ];
     for (probability, draw) in kinds {
         if builder.rng.random_bool(probability) {
@@ -138,6 +139,23 @@ impl PlanBuilder<'_> {
         }
         self.push(at, removal);
         self.add_newcomer(Some((host, at)));
+    }
+
+    /// Adds steps in which the deputy evicts a member, and the founder evicts the deputy or promotes that member, usually
+    /// afterwards.
+    fn add_overruled_eviction(&mut self) {
+        let Some(host) = self.ordinary_member() else { return };
+        // After a refused leave, the world takes the host for a member, in spite of an eviction meanwhile.
+        if self.plan.has(|it| matches!(it, Action::Leave { host: leaver, .. } if *leaver == host)) {
+            return;
+        }
+        let mut times = [self.any_time(), self.any_time()];
+        if self.rng.random_bool(0.7) {
+            times.sort_unstable();
+        }
+        let overrule = if self.rng.random_bool(0.5) { Action::EvictDeputy } else { Action::Promote { host } };
+        self.push(times[0], Action::EvictByDeputy { host });
+        self.push(times[1], overrule);
     }
 
     /// Adds a host that joins at a random time, or after the removal of the member whose name it takes.

@@ -99,6 +99,32 @@ fn two_of_three_members_are_evicted_after_a_year_offline() {
     assert!(outcome.exercised["evicted_refused"] > 0, "Bob is refused");
 }
 
+/// A mutant that admits an evicted node again without a warning.
+struct ReadmitsSilently;
+
+impl Interceptor for ReadmitsSilently {
+    fn output(&mut self, _: Host, output: Output) -> Vec<Output> {
+        match output {
+            Output::Event(Event::Membership(chinwag_membership::Event::EvictionUnsettled { .. })) => {
+                Vec::new()
+            }
+            output => vec![output],
+        }
+    }
+}
+
+#[test]
+fn an_eviction_that_ends_without_a_warning_is_detected() {
+    for overrule in [Action::EvictDeputy, Action::Promote { host: CLEO }] {
+        let steps = [
+            (6_000, Action::Stop { host: CLEO }),
+            (7_000, Action::EvictByDeputy { host: CLEO }),
+            (8_000, overrule),
+        ];
+        assert_mutant_detected("eviction", &[three_host_plan(steps)], || ReadmitsSilently);
+    }
+}
+
 /// A mutant whose write waits count only the members that are online.
 struct WaitsOnlyForOnlineMembers;
 

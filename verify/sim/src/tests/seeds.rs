@@ -1,5 +1,6 @@
 //! The seeds that the tests run; `chinwag-sim --seeds 2000` is the long form. A seed that failed once stays in this list.
 
+use crate::plan::Action;
 use crate::run::run;
 use crate::swarm::{Overrides, draw};
 
@@ -92,4 +93,17 @@ fn the_first_seeds_and_all_regression_seeds_pass() {
         meaningful += usize::from(outcome.is_meaningful());
     }
     assert!(meaningful >= 8, "only {meaningful} seeds had faults, writes and several hosts");
+}
+
+#[test]
+#[ignore = "slow"]
+fn seeds_reach_evictions_that_end() {
+    let plans = (0..).map(|seed| draw(seed, &Overrides::default())).filter(|plan| plan.hosts <= 5);
+    let mut ended = 0;
+    for plan in plans.filter(|plan| plan.has(|it| matches!(it, Action::EvictByDeputy { .. }))).take(3) {
+        let outcome = run(&plan);
+        assert!(outcome.failed.is_empty(), "seed {}: {:#?}", plan.seed, outcome.failed);
+        ended += outcome.checked["evictions ended"];
+    }
+    assert!(ended > 0);
 }

@@ -17,17 +17,20 @@ impl World {
             self.trace(LineKind::Event, &text);
         }
         match event {
-            Event::Membership(event) => self.membership_event(host, event),
+            Event::Membership(event) => self.membership_event(host, event, node),
             Event::Gossip(event) => self.gossip_event(host, event, node),
             Event::Dht(event) => self.dht_event(&event),
             Event::FrameRefused { .. } => self.count("frames_refused"),
         }
     }
 
-    fn membership_event(&mut self, host: Host, event: chinwag_membership::Event) {
+    fn membership_event(&mut self, host: Host, event: chinwag_membership::Event, node: &Node) {
         use chinwag_membership::Event as E;
         match event {
             E::Alive { id, generation, incarnation, .. } => {
+                if let Some(about) = self.host_of(&id) {
+                    self.report_if_overruled(host, about, node.membership());
+                }
                 self.on_member_changed(host, id, State::Alive, Some(generation), Some(incarnation), false);
             }
             E::Tagged { .. } => self.count("tags_changed"),
@@ -65,7 +68,11 @@ impl World {
                     self.observe(Fact::MemberRemoved { host, about });
                 }
             }
-            E::EvictionUnsettled { .. } => {}
+            E::EvictionUnsettled { id, .. } => {
+                if let Some(about) = self.host_of(&id) {
+                    self.observe(Fact::EvictionUnsettled { host, about });
+                }
+            }
             E::Granted { .. } => self.count("grants"),
             E::SelfRefuted { .. } => self.count("refutations"),
             E::SelfStalled { .. } => self.count("stalls_noticed"),

@@ -1,12 +1,14 @@
 //! Changes to the set of members: joins, grants, evictions and leaves.
 //!
-//! The founder signs grants and evictions. Each host refuses removed nodes by its node's access list, as the daemon's admission does.
+//! The founder signs grants and evictions, and the deputy signs evictions that can lose their effect.
+//! Each host refuses removed nodes by its node's access list, as the daemon's admission does.
 
 use super::World;
 use super::machine::{FOUNDER, OpenRequest, grant_by_founder};
 use crate::observation::{Damage, Fact, Host};
-use chinwag_base::{AccessChange, AccessList, Removal, RequestId, Role};
+use chinwag_base::{AccessChange, AccessList, Grant, Keypair, Removal, RequestId, Role};
 use chinwag_crdt::{Clock, Dot, Replica};
+use chinwag_membership::Membership;
 use chinwag_node::{Input, LeaveError, Left};
 use rand::RngExt;
 use std::sync::Arc;
@@ -17,6 +19,27 @@ pub(crate) struct Leaving {
     is_forced: bool,
     /// Number of disks that were damaged or abandoned before the request.
     disks_lost: u64,
+}
+
+/// The key of an admin of rank 2 that has no host.
+fn deputy() -> Keypair {
+    Keypair::from_secret([254; 32])
+}
+
+/// Whether only the deputy has evicted the node of `presented`, and the deputy is evicted or the node is promoted. Reads the
+/// signed changes, not the rights that the list derives from them.
+fn is_overruled(access_list: &AccessList, presented: &Grant) -> bool {
+    let (node, deputy) = (presented.node(), deputy().id());
+    let (mut signers, mut is_justified) = (Vec::new(), presented.role() == Role::Admin);
+    for change in access_list.changes() {
+        match &**change {
+            AccessChange::Removal(removal) if removal.node() == node => signers.push(removal.signer()),
+            AccessChange::Removal(removal) => is_justified |= removal.node() == deputy,
+            AccessChange::Grant(grant) => is_justified |= grant.node() == node && grant.role() == Role::Admin,
+            AccessChange::Pardon(_) => {}
+        }
+    }
+    is_justified && !signers.is_empty() && signers.iter().all(|signer| *signer == deputy)
 }
 
 impl World {
@@ -155,25 +178,50 @@ impl World {
 
     /// Lets the founder evict `host`. Does nothing if the founder has no process.
     pub(super) fn evict(&mut self, host: Host) {
+        let founder = &self.machines[FOUNDER.index()];
+        let (key, own) = (founder.keypair.clone(), founder.grant.clone());
+        self.evict_as(&key, own, host);
+    }
+
+    pub(super) fn evict_by_deputy(&mut self, host: Host) {
+        let founder = &self.machines[FOUNDER.index()];
+        let own = Grant::by_admin(&founder.keypair, &founder.grant, deputy().id(), Role::Admin);
+        self.evict_as(&deputy(), own.expect("a grant, because the founder is an admin"), host);
+    }
+
+    fn evict_as(&mut self, admin: &Keypair, own: Grant, host: Host) {
         if self.machines[FOUNDER.index()].is_up() {
             self.removed.insert(host);
         }
-        let (admin, evicted) = (&self.machines[FOUNDER.index()], &self.machines[host.index()]);
-        let (node, name, at) = (evicted.keypair.id(), evicted.name.clone(), admin.wall(self.now));
-        let eviction = Removal::by_admin(&admin.keypair, admin.grant.clone(), node, name, at);
-        let eviction = eviction.expect("an eviction, because the founder is an admin");
-        self.feed(
-            FOUNDER,
-            chinwag_membership::Input::AccessChanges(vec![Arc::new(AccessChange::Removal(eviction))]),
-        );
+        let (evicted, at) = (&self.machines[host.index()], self.machines[FOUNDER.index()].wall(self.now));
+        let eviction = Removal::by_admin(admin, own, evicted.id, evicted.name.clone(), at);
+        self.change_access(AccessChange::Removal(
+            eviction.expect("an eviction, because its signer is an admin"),
+        ));
+    }
+
+    pub(super) fn evict_deputy(&mut self) {
+        let founder = &self.machines[FOUNDER.index()];
+        let (name, at) = ("deputy".parse().expect("a name, because it is a word"), founder.wall(self.now));
+        let eviction = Removal::by_admin(&founder.keypair, founder.grant.clone(), deputy().id(), name, at);
+        self.change_access(AccessChange::Removal(
+            eviction.expect("an eviction, because the founder is an admin"),
+        ));
+    }
+
+    pub(super) fn promote(&mut self, host: Host) {
+        self.change_access(AccessChange::Grant(grant_by_founder(host, Role::Admin)));
+    }
+
+    fn change_access(&mut self, change: AccessChange) {
+        self.feed(FOUNDER, chinwag_membership::Input::AccessChanges(vec![Arc::new(change)]));
     }
 
     /// Lets the founder grant `host` the member role. Does nothing if the founder has no process.
     pub(super) fn grant(&mut self, host: Host) {
         self.count("grants_signed");
         self.promoted_readers.insert(host);
-        let grant = Arc::new(AccessChange::Grant(grant_by_founder(host, Role::Member)));
-        self.feed(FOUNDER, chinwag_membership::Input::AccessChanges(vec![grant]));
+        self.change_access(AccessChange::Grant(grant_by_founder(host, Role::Member)));
     }
 
     /// Whether the access list of the process on `host` has a removal of `peer`.
@@ -183,12 +231,30 @@ impl World {
     }
 
     /// Reports the evictions in a host's access list, and closes its connections to these nodes.
-    pub(super) fn apply_access_list(&mut self, host: Host, access_list: &AccessList) {
+    pub(super) fn apply_access_list(&mut self, host: Host, membership: &Membership) {
         for about in self.hosts() {
-            if !access_list.admits(&self.machines[about.index()].grant) {
+            if membership.access_list().admits(self.presented_grant(about, membership)) {
+                self.report_if_overruled(host, about, membership);
+            } else {
                 self.observe(Fact::Evicted { host, about });
                 self.close(host, self.id_of(about));
             }
         }
+    }
+
+    pub(super) fn report_if_overruled(&mut self, host: Host, about: Host, membership: &Membership) {
+        if self.removed.contains(&about)
+            && is_overruled(membership.access_list(), self.presented_grant(about, membership))
+        {
+            let is_listed = membership.is_member(&self.id_of(about));
+            self.observe(Fact::EvictionOverruled { host, about, is_listed });
+        }
+    }
+
+    /// The record of an evicted host may bring its promotion to a node whose access list still lacks it.
+    fn presented_grant<'a>(&'a self, host: Host, membership: &'a Membership) -> &'a Grant {
+        let machine = &self.machines[host.index()];
+        let find = || membership.records().find(|record| record.id() == machine.id);
+        self.removed.contains(&host).then(find).flatten().map_or(&machine.grant, |record| record.grant())
     }
 }
