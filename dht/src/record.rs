@@ -8,7 +8,7 @@
 //! - Blobs are equal, because their name is their hash. Their pins are united.
 //! - The later expiry wins. A tombstone has none: `owner/expiry.rs` says when it is deleted.
 //!
-//! Blobs can't be deleted, because other members may have put the same bytes. A blob stays until it has expired and has no pin.
+//! No request deletes a blob, because other members may have put the same bytes. A blob stays until it has expired and has no pin.
 //!
 //! # Validation
 //! [`Record::validate`] checks a blob's hash, sizes, and the expiry. The signatures in a cell are checked before a record
