@@ -2,7 +2,7 @@
 
 use crate::distance::Id;
 use crate::event::Event;
-use crate::io::{Config, LoadId, Output};
+use crate::io::{Config, DhtError, LoadId, Outcome, Output, Reply, RequestId};
 use crate::message::{Message, RpcId, Want};
 use chinwag_base::limits::BLOB_READS_MAX;
 use chinwag_base::{Moment, NodeId, ReplicaId, Uptime, UptimeClock, WallTime};
@@ -164,6 +164,14 @@ impl Context {
 
     pub(crate) fn event(&mut self, event: Event) {
         self.output(Output::Event(event));
+    }
+
+    /// Answers a request for which no member was asked.
+    pub(crate) fn reply(&mut self, request: RequestId, result: Result<Outcome, DhtError>) {
+        self.output(Output::Reply {
+            request,
+            reply: Reply { result, trace: Vec::new(), unasked: Vec::new() },
+        });
     }
 
     pub(crate) fn send(&mut self, to: NodeId, message: Message) {

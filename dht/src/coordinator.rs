@@ -72,8 +72,7 @@ impl Coordinator {
         until: Moment,
     ) {
         if let Err(error) = self.start(cx, members, store, Origin::Client(request), op, until) {
-            let reply = Reply { result: Err(error), trace: Vec::new(), unasked: Vec::new() };
-            cx.output(Output::Reply { request, reply });
+            cx.reply(request, Err(error));
         }
     }
 

@@ -8,8 +8,8 @@ use crate::index_entry::IndexEntry;
 use crate::io::{Config, Input, LoadId, Member, Output};
 use crate::members::Members;
 use crate::message::{GetResult, Message, PutResult, Refusal, RpcId, Want};
-use crate::owner::{Ages, Completion, Owner, Store};
-use crate::record::RecordKey;
+use crate::owner::{Ages, Completion, Owner, PutSource, Store};
+use crate::record::{Record, RecordKey};
 use crate::space::{Space, SpaceAnnouncer};
 use chinwag_base::{Blob, Core, Moment, NodeId, ReplicaId};
 use chinwag_crdt::Signer;
@@ -196,6 +196,17 @@ impl Core for Dht {
             }
             Input::Pins(states) => owner.set_pin_states(states),
             Input::DiskSpace { usable_bytes } => owner.set_disk_space(usable_bytes),
+            Input::Unindexed(blobs) => owner.set_unindexed(blobs),
+            Input::Adopt { request, blob, pin } => {
+                let record = Record::blob(blob, pin.replica.node, cx.wall()).pinned(pin).validate(cx.wall());
+                match record {
+                    Ok(record) => drop(owner.put(cx, members, record, PutSource::Adoption(request))),
+                    Err(why) => cx.reply(request, Err(why.into())),
+                }
+            }
+            Input::DeleteUnindexed => {
+                owner.delete_strays(cx, owner.store().unindexed().keys().copied().collect());
+            }
             Input::Wall(wall) => cx.set_wall(wall),
             Input::Request { request, op, until } => {
                 coordinator.on_request(cx, members, owner.store(), request, op, until);

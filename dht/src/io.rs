@@ -9,7 +9,7 @@ use crate::pins::PinStates;
 use crate::record::{Record, RecordError, RecordKey};
 use chinwag_base::{Blob, Key, MemberState, Moment, NodeId, Role, WallTime};
 use chinwag_crdt::Dot;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 pub use chinwag_base::RequestId;
@@ -125,6 +125,16 @@ pub enum Input {
         /// Bytes that further blobs may take; negative if the blobs should shrink.
         usable_bytes: i64,
     },
+    /// The blobs that the disk has without an index entry, with their sizes. They take room until they are stored or deleted.
+    Unindexed(BTreeMap<Id, usize>),
+    /// Stores a blob of a file on this node, owner or not, with the file's pin. The [`Output::Reply`] is an error if that fails.
+    Adopt {
+        request: RequestId,
+        blob: Blob,
+        pin: Dot,
+    },
+    /// Deletes the unindexed blobs, except those that are being stored.
+    DeleteUnindexed,
     /// A wall-clock reading. The monotonic clock extrapolates in between.
     Wall(WallTime),
     /// A client's request. Answered by [`Output::Reply`].

@@ -17,7 +17,7 @@ use crate::context::{AttemptId, Context, LoadPurpose};
 use crate::distance::Id;
 use crate::event::Event;
 use crate::index_entry::IndexEntry;
-use crate::io::BatchId;
+use crate::io::{BatchId, DhtError, Outcome};
 use crate::members::Members;
 use crate::message::{GetResult, Message, PutResult, Refusal, RpcId, Text, Want};
 use crate::pins::PinStates;
@@ -26,6 +26,7 @@ use chinwag_base::limits::SCAN_RECORDS_MAX;
 use chinwag_base::{Blob, Moment, NodeId, Uptime};
 use commit::Commits;
 use expiry::Expiry;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 /// A blob that failed its check and was removed from the index.
@@ -70,6 +71,10 @@ impl Owner {
 
     pub(crate) fn set_disk_space(&mut self, usable_bytes: i64) {
         self.store.set_disk_space(usable_bytes);
+    }
+
+    pub(crate) fn set_unindexed(&mut self, blobs: BTreeMap<Id, usize>) {
+        self.store.set_unindexed(blobs);
     }
 
     pub(crate) fn set_pin_states(&mut self, states: PinStates) {
@@ -182,11 +187,17 @@ impl Owner {
                 }
             }
             PutSource::ReadRepair => {}
+            PutSource::Adoption(request) => {
+                cx.reply(
+                    request,
+                    stored.map(|_| Outcome::Found(None)).map_err(|why| DhtError::Refused { why }),
+                );
+            }
         }
         None
     }
 
-    /// Stages the deletion of records that this node doesn't own and that all their owners have confirmed.
+    /// Stages the deletion of records that this node doesn't own and that all their owners have confirmed, or of unindexed blobs.
     pub(crate) fn delete_strays(&mut self, cx: &mut Context, mut strays: Vec<Id>) {
         strays.retain(|id| self.store.stage_delete(*id));
         if !strays.is_empty() {

@@ -7,7 +7,7 @@ use crate::cell::Cell;
 use crate::context::{AttemptId, Context};
 use crate::distance::Id;
 use crate::event::Event;
-use crate::io::{BatchId, Output};
+use crate::io::{BatchId, Output, RequestId};
 use crate::message::{Refusal, RpcId, Text};
 use crate::record::RecordKey;
 use chinwag_base::NodeId;
@@ -29,6 +29,8 @@ pub(crate) enum PutSource {
     BlobRepair,
     /// The read repair of this node's copy, which expects no acknowledgement.
     ReadRepair,
+    /// [`Input::Adopt`](crate::Input::Adopt).
+    Adoption(RequestId),
 }
 
 impl PutSource {
@@ -37,7 +39,7 @@ impl PutSource {
         match self {
             PutSource::Peer { forwarded, .. } => forwarded,
             PutSource::Local(_) => false,
-            PutSource::BlobRepair | PutSource::ReadRepair => true,
+            PutSource::BlobRepair | PutSource::ReadRepair | PutSource::Adoption(_) => true,
         }
     }
 }
@@ -187,7 +189,7 @@ fn report(cx: &mut Context, store: &Store, change: &Change, puts: &[Waiter]) {
     let from = match put.source {
         PutSource::Peer { from, .. } => Some(from),
         PutSource::ReadRepair => Some(entry.publisher),
-        PutSource::Local(_) | PutSource::BlobRepair => None,
+        PutSource::Local(_) | PutSource::BlobRepair | PutSource::Adoption(_) => None,
     };
     if let RecordKey::Cell(key) = &entry.key {
         cx.event(Event::Stored { key: key.clone(), is_deleted: entry.is_tombstone(), from });

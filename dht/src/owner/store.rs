@@ -180,6 +180,9 @@ pub struct Store {
     /// The sizes of the staged blobs that aren't on disk yet. A change of pins or expiry needs no more room.
     new_blobs: BTreeMap<Id, usize>,
     is_leaving: bool,
+    /// The sizes of the blobs on disk that have no row, and their sum.
+    unindexed: BTreeMap<Id, usize>,
+    unindexed_bytes: usize,
 }
 
 impl Store {
@@ -281,7 +284,8 @@ impl Store {
 
     /// Stages the removal of a record, unless another change is staged for it.
     pub fn stage_delete(&mut self, id: Id) -> bool {
-        let drops = self.rows.contains_key(&id) && !self.staged.contains_key(&id);
+        let drops = (self.rows.contains_key(&id) || self.unindexed.contains_key(&id))
+            && !self.staged.contains_key(&id);
         if drops {
             self.staged.insert(id, Change::Delete);
         }
@@ -343,6 +347,7 @@ impl Store {
     /// Applies a durable change. Changes staged since then stay staged.
     pub fn apply(&mut self, id: Id, change: &Change) {
         self.remove(&id);
+        self.unindexed_bytes -= self.unindexed.remove(&id).unwrap_or(0);
         if let Change::Write { entry, .. } = change {
             self.insert(id, entry.clone(), false);
         }

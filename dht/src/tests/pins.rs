@@ -155,3 +155,41 @@ fn a_chunk_has_a_limited_number_of_pins() {
     let one_more = chunk.pinned(pin(BLOB_PINS_MAX as u64 + 1)).validate(NOW).unwrap();
     assert_eq!(store.stage(one_more, false, NOW), Err(PutError::Pins));
 }
+
+/// Puts blobs on the disk of node 1 that its index lacks.
+fn find_unindexed(world: &mut World, texts: &[&str]) {
+    world.disk(1).blobs.extend(texts.iter().map(|text| (key_of(text).id(), text.as_bytes().into())));
+    world.handle(0, Input::Unindexed(texts.iter().map(|text| (key_of(text).id(), text.len())).collect()));
+    world.measure_disk(1, 1 << 30);
+}
+
+fn adopt(world: &mut World, text: &str, counter: u64) {
+    let request = crate::RequestId(1_000 + counter);
+    world.handle(0, Input::Adopt { request, blob: text.as_bytes().into(), pin: pin(counter) });
+}
+
+#[test]
+fn unindexed_blobs_take_room_until_they_are_deleted_and_need_none_to_be_stored() {
+    let limits = StoreLimits { blob_bytes_max: 20, ..StoreLimits::default() };
+    let mut world = World::new(1, Config { limits, ..Config::default() }, 1);
+    find_unindexed(&mut world, &["adopted", "put again", "nameless"]);
+    assert_eq!(world.dht(1).free_bytes(&node(1)), Some(0));
+    assert!(!put_chunk(&mut world, "new", 1) && put_chunk(&mut world, "put again", 2));
+    adopt(&mut world, "adopted", 3);
+    world.handle(0, Input::DeleteUnindexed);
+    world.run(ms(200));
+    assert_eq!((stored_pins(&mut world, 1, "adopted"), world.disk(1).blobs.len()), (Some(vec![3]), 2));
+    assert_eq!(world.dht(1).free_bytes(&node(1)), Some(4));
+    assert!(put_chunk(&mut world, "new", 1));
+}
+
+#[test]
+fn an_adopted_chunk_reaches_its_owners_and_is_deleted_with_its_last_file() {
+    let mut world = World::with_nodes(2);
+    find_unindexed(&mut world, &["shared"]);
+    [1, 2].into_iter().for_each(|counter| adopt(&mut world, "shared", counter));
+    world.run(ms(130_000));
+    assert_eq!(stored_pins(&mut world, 2, "shared"), Some(vec![1, 2]));
+    set_pins(&mut world, 2, &[]);
+    assert!(world.disk(1).blobs.is_empty() && world.disk(2).blobs.is_empty());
+}

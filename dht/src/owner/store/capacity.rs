@@ -4,18 +4,34 @@ use super::{PutError, Store};
 use crate::distance::Id;
 use crate::index_entry::IndexEntry;
 use crate::space::Space;
+use std::collections::BTreeMap;
 
 impl Store {
     /// Limits the blobs to their present size plus `usable_bytes`. See [`Input::DiskSpace`](crate::Input::DiskSpace).
     pub(in crate::owner) fn set_disk_space(&mut self, usable_bytes: i64) {
-        self.disk_bytes_max = Some(self.all.blob_bytes.saturating_add_signed(usable_bytes as isize));
+        self.disk_bytes_max = Some(self.bytes_on_disk().saturating_add_signed(usable_bytes as isize));
+    }
+
+    pub(in crate::owner) fn set_unindexed(&mut self, mut blobs: BTreeMap<Id, usize>) {
+        blobs.retain(|id, _| !self.rows.contains_key(id));
+        (self.unindexed_bytes, self.unindexed) = (blobs.values().sum(), blobs);
+    }
+
+    /// See [`Input::Unindexed`](crate::Input::Unindexed).
+    pub fn unindexed(&self) -> &BTreeMap<Id, usize> {
+        &self.unindexed
+    }
+
+    /// The size of all blobs, indexed or not.
+    pub fn bytes_on_disk(&self) -> usize {
+        self.all.blob_bytes + self.unindexed_bytes
     }
 
     /// The room for further blobs; `None` until the disk has been measured.
     pub(crate) fn space(&self) -> Option<Space> {
         self.disk_bytes_max?;
         // The blobs of removed files are deleted when their space is needed.
-        let needed = self.all.blob_bytes + self.new_blob_bytes() - self.pin_index.removed_bytes();
+        let needed = self.bytes_on_disk() + self.new_blob_bytes() - self.pin_index.removed_bytes();
         let free_bytes = if self.can_index_blob() { self.blob_bytes_max().saturating_sub(needed) } else { 0 };
         let stores_blobs = self.limits.blob_bytes_max > 0 || self.all.blobs > 0;
         Some(Space { free_bytes: free_bytes as u64, stores_blobs })
@@ -23,14 +39,15 @@ impl Store {
 
     /// Whether `bytes` more would exceed the limit for blobs.
     pub(super) fn lacks_room(&self, bytes: usize) -> bool {
-        self.all.blob_bytes + self.new_blob_bytes() + bytes
+        self.bytes_on_disk() + self.new_blob_bytes() + bytes
             > self.blob_bytes_max().saturating_add(self.reclaimed_bytes())
     }
 
     /// Whether `entry` fits if it replaces the current row. Staged changes count too.
     pub(super) fn check_capacity(&self, id: &Id, entry: &IndexEntry) -> Result<(), PutError> {
         let is_new_blob = entry.cell().is_none() && self.latest_row(id).is_none();
-        if is_new_blob && (self.lacks_room(entry.blob_bytes()) || !self.can_index_blob()) {
+        let lacks_room = !self.unindexed.contains_key(id) && self.lacks_room(entry.blob_bytes());
+        if is_new_blob && (lacks_room || !self.can_index_blob()) {
             return Err(PutError::Full);
         }
         let (before, limits) = (self.rows.get(id).map(|row| &row.entry), self.limits);

@@ -62,7 +62,10 @@ impl Store {
 
     /// Stages the deletion of removed files' blobs until `record` fits. Returns their ids.
     pub(in crate::owner) fn make_room_for(&mut self, record: &ValidRecord) -> Vec<Id> {
-        let needs_room = record.content.cell().is_none() && self.latest_row(&record.key.id()).is_none();
+        let id = record.key.id();
+        let needs_room = record.content.cell().is_none()
+            && self.latest_row(&id).is_none()
+            && !self.unindexed.contains_key(&id);
         // A leaving member hands over removed files too. They displace no others.
         let is_removed = || self.pin_index.is_removed(&IndexEntry::of(record.clone()).0);
         if needs_room && !is_removed() { self.reclaim(record.content.len()) } else { Vec::new() }
