@@ -2,6 +2,14 @@
 
 use serde::{Deserialize, Serialize};
 
+/// The query of `POST /v1/compact`.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
+pub struct CompactQuery {
+    /// Also delete the chunks that have no index entry and belong to no known file.
+    #[serde(default, deserialize_with = "crate::paths::flag")]
+    pub chunks: bool,
+}
+
 /// The reply to `POST /v1/compact`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Compacted {
@@ -13,4 +21,7 @@ pub struct Compacted {
     pub log_entries: u64,
     /// The names of the members that still need some of the kept log entries.
     pub log_for: Vec<String>,
+    /// With [`CompactQuery::chunks`], the size of the deleted chunks.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub chunk_bytes: Option<u64>,
 }

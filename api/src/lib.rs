@@ -119,7 +119,7 @@ pub use check::{Check, CheckQuery, CheckedRecords, CheckedStore};
 pub use chinwag_base::{BlobHash, Digest, Pattern};
 #[cfg(feature = "client")]
 pub use client::Client;
-pub use compact::Compacted;
+pub use compact::{CompactQuery, Compacted};
 pub use config::{Setting, SettingSource, Settings};
 pub use convergence::{Convergence, ConvergenceQuery};
 pub use dht::{

@@ -1,7 +1,8 @@
 //! Creating and joining an overlay, invites, and stopping a daemon.
 
-use chinwag_base::{Address, NodeId, OverlayId, OverlayName, Role};
+use chinwag_base::{Address, BlobHash, NodeId, OverlayId, OverlayName, Role};
 use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
 
 /// An overlay's name and id.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -106,6 +107,12 @@ pub struct JoinReply {
     /// The files with keys from before an `init` or `join`, until they are imported or deleted.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub unsent: Vec<Unsent>,
+    /// The files of an earlier membership that the overlay lacks: their hashes, by name.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub unsent_files: BTreeMap<String, BlobHash>,
+    /// The keys or hashes of the DHT records of an earlier membership that no owner has returned.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub unsent_records: Vec<String>,
 }
 
 /// A file with keys that a node stored before it created or joined its overlay, and that the overlay lacked then.

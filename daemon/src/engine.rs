@@ -41,7 +41,7 @@ use chinwag_api::{Failure, Kind};
 use chinwag_base::auth::invite::Secret;
 use chinwag_base::limits::API_QUEUE_MAX;
 use chinwag_base::{Address, Generation, Grant, Keypair, Moment, NodeId, RequestId, Role, WallTime};
-use chinwag_crdt::Verifier;
+use chinwag_crdt::{Dot, Verifier};
 use chinwag_gossip::Gossip;
 use chinwag_membership::StoredMembers;
 use chinwag_node::{Input, Node, Reply};
@@ -78,6 +78,7 @@ pub(crate) struct Engine {
     clocks: PeerClocks,
     storage: Storage,
     records: RecordStorage,
+    adopted_pins: Option<tokio::sync::Mutex<BTreeSet<Dot>>>,
     commands: mpsc::Sender<Command>,
     stopped: watch::Receiver<Option<StopReason>>,
     /// The tasks of the driver, the port mapper and the gateway.
@@ -125,14 +126,6 @@ impl Engine {
             let path = data_dir.path().join("blobs").display().to_string();
             reporter.emit(LogEvent::new(Level::Warn, "store.missing").with("path", path).with("why", why));
         }
-        if record_store.kept_orphans > 0 {
-            let why = format!(
-                "the index lacks {} blobs, which have moved to blobs/orphans; see chinwag doctor",
-                record_store.kept_orphans
-            );
-            let path = data_dir.records_path().display().to_string();
-            reporter.emit(LogEvent::new(Level::Warn, "store.missing").with("path", path).with("why", why));
-        }
         for event in quarantine_events(&record_store.bad_rows) {
             reporter.emit(event);
         }
@@ -147,6 +140,9 @@ impl Engine {
         // values: if its credentials are restored, the members would refuse entries that are signed for no overlay.
         let grant = grant.unwrap_or_else(|| Grant::by_root(&keypair, keypair.id(), Role::Reader));
         let (commands, queue) = mpsc::channel(API_QUEUE_MAX);
+        let adopted_pins = (!record_store.unindexed.is_empty()).then(Default::default);
+        let _ =
+            commands.try_send(Command::Input(chinwag_dht::Input::Unindexed(record_store.unindexed).into()));
         let blobs: Arc<dyn BlobStore> = Arc::new(OverlayBlobStore::new(records.reader(), &commands));
         let kad_gateway = match &credentials {
             Some(_) => listen::start_gateway(state, blobs, &tasks).await?,
@@ -249,6 +245,7 @@ impl Engine {
             clocks,
             storage,
             records,
+            adopted_pins,
             commands,
             stopped,
             tasks,
@@ -350,6 +347,11 @@ impl Engine {
 
     pub(crate) fn records(&self) -> &RecordStorage {
         &self.records
+    }
+
+    /// The pins of the files whose chunks are adopted; `None` if the start has found no unindexed blob.
+    pub(crate) fn adopted_pins(&self) -> Option<&tokio::sync::Mutex<BTreeSet<Dot>>> {
+        self.adopted_pins.as_ref()
     }
 
     /// The Kademlia gateway; `None` without `--open`.

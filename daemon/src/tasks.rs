@@ -1,5 +1,6 @@
 //! Background tasks that run beside the engine, and outlive its restarts.
 
+mod adoption;
 mod discovery;
 mod engine_exit;
 mod health;
@@ -36,7 +37,8 @@ pub(crate) fn spawn_all(
     tasks.spawn("services", services::run(state.clone()));
     tasks.spawn("history", state.history().clone().persist());
     tasks.spawn("backlog", state.events().clone().persist());
-    tasks.spawn("unsent", unsent::review(state.clone()));
+    tasks.spawn("unsent", unsent::review(state.clone(), joined.seed().is_some()));
+    tasks.spawn("adoption", adoption::run(state.clone()));
     if let Some(dir) = config.runtime_dir.clone() {
         tasks.spawn("runtime-entry", runtime_dir::publish(state.clone()));
         tasks.spawn("runtime-scan", runtime_dir::scan(state.clone(), dir));

@@ -31,7 +31,7 @@ pub use version::FileVersion;
 
 use chinwag_base::limits::BATCH_OPS_MAX;
 use chinwag_base::{FileName, Key, ReservedPrefix, Value};
-use chinwag_crdt::{Op, Replica};
+use chinwag_crdt::{Clock, Op, Replica};
 use version::{Phase, StoredVersion, name_in, prefix_of};
 
 const PREFIX: &str = ReservedPrefix::Files.as_str();
@@ -39,6 +39,18 @@ const PREFIX: &str = ReservedPrefix::Files.as_str();
 /// The named files, by name. Several versions of one name were put concurrently; the newest is first.
 pub fn list(replica: &Replica) -> Vec<FileVersion> {
     shown(replica, PREFIX, false).into_iter().map(StoredVersion::into_file).collect()
+}
+
+/// The named or the removed versions, including those that the wall clock hides.
+pub fn list_stored(replica: &Replica, is_removed: bool) -> Vec<FileVersion> {
+    let versions = StoredVersion::all(replica, PREFIX).filter(|version| version.is_removed() == is_removed);
+    versions.map(StoredVersion::into_file).collect()
+}
+
+/// The named files whose name was written by a write that `known` doesn't cover.
+pub fn list_unsent(replica: &Replica, known: &Clock) -> Vec<FileVersion> {
+    let is_unsent = |version: &StoredVersion| replica.writes_in(version.key()).any(|dot| !known.covers(dot));
+    shown(replica, PREFIX, false).into_iter().filter(is_unsent).map(StoredVersion::into_file).collect()
 }
 
 /// The versions that have this name, the newest first. Empty if there is no such file.

@@ -1,6 +1,7 @@
 //! Files on real daemons: names, removal, full and absent members, damage, and kills in the middle of a transfer.
 
 use crate::dht::random_bytes;
+use crate::eviction::evict_request;
 use crate::full_disk::Disk;
 use crate::support::transcript::assert_transcript;
 use crate::support::{Daemon, TestEnv, ensure, eventually, set, wait_converged};
@@ -443,5 +444,117 @@ async fn a_leave_names_the_member_that_has_no_room() {
         env.run("-n bob file put photo").await.exits(0);
         env.run("-n bob leave").await.exits(4).assert_stderr("failed at ada: its storage for files is full");
         assert_gets(&env, "bob", "photo", &bytes).await;
+    }
+}
+
+async fn wait_until_readable(env: &TestEnv, member: &str, name: &str, expected: &[u8]) {
+    wait_for_output(env, &format!("-n {member} file get {name} -o copy"), " after ").await;
+    assert_gets(env, member, name, expected).await;
+}
+
+#[tokio::test]
+async fn a_machine_that_joins_again_brings_its_chunks_and_names_what_it_leaves_behind() {
+    let env = TestEnv::new();
+    let mut ada =
+        env.start_with("ada", &["--listen", "127.0.0.1:0", "--storage-max", "0"], &["--init", "home"]).await;
+    let mut bob = env.start_with("bob", &["--listen", "127.0.0.1:0"], &["--join", &ada.invite().await]).await;
+    let (thesis, draft) = (local_file(&env, "thesis", 3, 1), local_file(&env, "draft", 2, 2));
+    env.run("-n bob file put thesis").await.exits(0);
+    env.run("-n bob dht put shared 1 --wait all").await.exits(0);
+    wait_for_names(&ada, &["thesis"]).await;
+    shut_down(&mut ada).await;
+    bob.wait_for_state("ada", MemberState::Stopped).await;
+    let put = env.run("-n bob file put draft --json").await.exits(0).json();
+    env.run("-n bob dht put private 2").await.exits(0);
+    shut_down(&mut bob).await;
+    ada.restart().await;
+    ada.client.evict(&evict_request("bob")).await.unwrap();
+    bob.restart().await;
+
+    let hash = put["hash"].as_str().unwrap();
+    let joined = env.run(&format!("-n bob join {}", ada.invite().await)).await.exits(0);
+    assert!(!joined.err.contains("thesis"), "{joined:?}");
+    joined.assert_stderr("lacks the file draft").assert_stderr(hash).assert_stderr("left behind: private\n");
+    wait_until_readable(&env, "ada", "thesis", &thesis).await;
+    assert_gets(&env, "bob", hash, &draft).await;
+
+    wait_for_output(&env, "-n bob doctor", "data compact --chunks").await;
+    env.run("-n bob data compact").await.exits(0);
+    assert_eq!(blobs(&bob).len(), 7);
+    let compacted = env.run("-n bob data compact --chunks").await.exits(0);
+    assert!(compacted.out.contains("513.1 KiB of chunks deleted"), "{compacted:?}");
+    assert_eq!(blobs(&bob).len(), 4);
+    assert!(!env.run("-n bob doctor").await.out.contains("--chunks"));
+    assert_gets(&env, "ada", "thesis", &thesis).await;
+}
+
+#[tokio::test]
+async fn chunks_outlive_their_index_and_get_the_pins_of_all_their_files() {
+    let env = TestEnv::new();
+    let [mut ada] = env.overlay(["ada"]).await;
+    let film = local_file(&env, "film", 3, 1);
+    fs::write(env.path().join("trailer"), &film[..CHUNK_BYTES]).unwrap();
+    let (photo, damaged) = (local_file(&env, "photo", 1, 2), local_file(&env, "damaged", 1, 3));
+    for line in ["put film", "put trailer", "put photo", "rm photo", "put damaged"] {
+        env.run(&format!("file {line}")).await.exits(0);
+    }
+    shut_down(&mut ada).await;
+    fs::remove_file(ada.data.join("records.redb")).unwrap();
+    fs::write(blobs(&ada).iter().find(|path| fs::read(path).unwrap() == damaged).unwrap(), "rot").unwrap();
+    ada.restart().await;
+
+    // The command may come before the first adoption.
+    assert_eq!(env.run("data compact --chunks --json").await.exits(0).json()["chunk_bytes"], 3);
+    wait_for_blobs(&[&ada], 8).await;
+    assert_gets(&env, "ada", "film", &film).await;
+    env.run("file rm film --purge").await.exits(0);
+    wait_for_blobs(&[&ada], 5).await;
+    assert_gets(&env, "ada", "trailer", &film[..CHUNK_BYTES]).await;
+    env.run("file restore photo").await.exits(0);
+    assert_gets(&env, "ada", "photo", &photo).await;
+}
+
+#[tokio::test]
+async fn chunks_are_kept_until_their_manifest_is_online() {
+    let env = TestEnv::new();
+    let [mut ada, mut bob] = env.overlay(["ada", "bob"]).await;
+    let film = local_file(&env, "film", 3, 1);
+    env.run("-n ada file put film --wait 2").await.exits(0);
+    wait_for_names(&bob, &["film"]).await;
+    // ada has only the manifest, and bob has only the chunks and no index.
+    for (daemon, keeps_manifest) in [(&mut ada, true), (&mut bob, false)] {
+        shut_down(daemon).await;
+        let is_lost = |path: &PathBuf| (size_of(path) < 1_000) != keeps_manifest;
+        blobs(daemon).into_iter().filter(is_lost).for_each(|path| fs::remove_file(path).unwrap());
+    }
+    fs::remove_file(bob.data.join("records.redb")).unwrap();
+    bob.restart().await;
+    env.run("-n bob data compact --chunks").await.exits(7).assert_stderr("film is unavailable");
+    assert_eq!(blobs(&bob).len(), 3);
+
+    ada.restart().await;
+    wait_converged(&[&ada, &bob]).await;
+    bob.wait_for_events("file.adopted", 1).await;
+    assert_gets(&env, "ada", "film", &film).await;
+}
+
+#[tokio::test]
+async fn a_member_leaves_although_its_blobs_are_a_link_or_a_mount() {
+    for is_mount in [false, true] {
+        let env = TestEnv::new();
+        let [ada, mut bob] = env.overlay(["ada", "bob"]).await;
+        let (dir, other) = (bob.data.join("blobs"), env.path().join("other disk"));
+        let disk = is_mount.then(|| Disk::mount(&dir, "8m"));
+        match disk {
+            Some(None) => return,
+            Some(Some(_)) => {}
+            None => fs::create_dir(&other).and_then(|()| std::os::unix::fs::symlink(&other, &dir)).unwrap(),
+        }
+        let scan = local_file(&env, "scan", 2, 1);
+        env.run("-n bob file put scan --wait 2").await.exits(0);
+        env.run("-n bob leave").await.exits(0).assert_stderr("blobs was not moved");
+        assert!(bob.wait_exit().await.success() && !bob.data.join("identity.key").exists());
+        assert_eq!(blobs(&bob).len(), 3);
+        assert_gets(&env, &ada.name, "scan", &scan).await;
     }
 }

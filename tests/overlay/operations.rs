@@ -197,7 +197,7 @@ async fn the_check_command_sees_one_consistent_commit_during_writes() {
         positions.insert(check.store.unwrap().position);
         checks += 1;
         if checks % 4 == 0 {
-            checker.compact().await.unwrap();
+            checker.compact(&Default::default()).await.unwrap();
         }
     }
     writing.await.unwrap();
@@ -214,13 +214,13 @@ async fn compact_frees_the_space_of_deleted_keys() {
         alpha.write(vec![set(format!("k{n}"), &value)]).await.unwrap();
     }
     wait_converged(&[&alpha, &beta]).await;
-    alpha.client.compact().await.unwrap();
+    alpha.client.compact(&Default::default()).await.unwrap();
     for n in 0..100 {
         alpha.write(vec![crate::support::del(format!("k{n}"))]).await.unwrap();
     }
     // The log can be truncated once beta has acknowledged all writes.
     let compacted = eventually("compaction frees the space", async || {
-        let compacted = alpha.client.compact().await.unwrap();
+        let compacted = alpha.client.compact(&Default::default()).await.unwrap();
         ensure(compacted.log_entries == 0 && compacted.after_bytes < 1 << 20, || format!("{compacted:?}"))?;
         Ok(compacted)
     })
@@ -304,7 +304,7 @@ async fn down_member_is_evicted_by_name() {
         assert_eq!(daemon.wait_for_events("member.evicted", 1).await[0].field("by"), "alpha");
         // The log is truncated once the two remaining members agree.
         eventually("the log is truncated", async || {
-            let compacted = daemon.client.compact().await.unwrap();
+            let compacted = daemon.client.compact(&Default::default()).await.unwrap();
             ensure(compacted.log_entries == 0 && compacted.log_for.is_empty(), || format!("{compacted:?}"))
         })
         .await;

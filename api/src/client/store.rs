@@ -2,8 +2,8 @@
 
 use super::Client;
 use crate::{
-    Check, CheckQuery, Compacted, Diff, EvictRequest, Evicted, Failure, GrantRequest, GrantRow, Grants,
-    ImportQuery, Imported, LabCut, Settings, SnapshotTaken, Trace, paths,
+    Check, CheckQuery, CompactQuery, Compacted, Diff, EvictRequest, Evicted, Failure, GrantRequest, GrantRow,
+    Grants, ImportQuery, Imported, LabCut, Settings, SnapshotTaken, Trace, paths,
 };
 use chinwag_base::NodeId;
 use hyper::Method;
@@ -31,8 +31,9 @@ impl Client {
     ///
     /// # Errors
     /// `storage` if the disk is full, or a transport error.
-    pub async fn compact(&self) -> Result<Compacted, Failure> {
-        self.post(paths::COMPACT, &serde_json::Map::new(), self.timeout.max(STORE_TIMEOUT)).await
+    pub async fn compact(&self, query: &CompactQuery) -> Result<Compacted, Failure> {
+        let path = paths::COMPACT.to_owned() + &paths::query(query);
+        self.post(&path, &serde_json::Map::new(), self.timeout.max(STORE_TIMEOUT)).await
     }
 
     /// Writes all keys to a snapshot in the daemon's data directory, unless the newest snapshot has the same content.

@@ -85,6 +85,17 @@ impl JoinArgs {
         if !context.out.json(&reply)? {
             context.out.done(&summary(&reply, was_member))?;
             print_unsent(context, &reply.unsent)?;
+            for (name, hash) in &reply.unsent_files {
+                let get = context.out.localize_hint(&format!("chinwag file get {hash}"));
+                context.out.note(&format!(
+                    "The overlay lacks the file {}. To read it here:\n  {get}",
+                    printable(name)
+                ))?;
+            }
+            if !reply.unsent_records.is_empty() {
+                let records = text::names(&reply.unsent_records);
+                context.out.note(&format!("These DHT records of this machine are left behind: {records}"))?;
+            }
         }
         self.autostart.offer(context, &client).await?;
         Ok(Exit::Yes)

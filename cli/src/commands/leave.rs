@@ -95,6 +95,13 @@ fn report(context: &mut Context, reply: &LeaveReply) -> std::io::Result<()> {
     if !reply.confirmed {
         context.out.note(&format!("! No other member knows of the leave. An admin has to evict {name}."))?;
     }
+    for path in ["blobs", "store.redb", "records.redb", "snapshots", "root.key"]
+        .map(|name| reply.archive.with_file_name(name))
+    {
+        if path.exists() {
+            context.out.note(&format!("! {} was not moved, and still has its data.", path.display()))?;
+        }
+    }
     if reply.archive.join("root.key").exists() {
         context.out.note(
             "! The copy below includes the overlay's root key, which can evict every member. Keep it safe.",

@@ -1,6 +1,5 @@
 //! Checks the permissions and sizes of the database files.
 
-use crate::store::dht::BlobFiles;
 use chinwag_api::{Finding, human};
 use chinwag_base::limits::{RECORD_MEMORY_BYTES_MAX, STATE_BYTES_MAX};
 use chinwag_os::fs::Access;
@@ -50,19 +49,7 @@ const DATABASES: [Database; 3] = [
 ];
 
 pub(super) fn examine(dir: &Path) -> Vec<Finding> {
-    DATABASES.iter().filter_map(|database| database.examine(dir)).chain(orphans_finding(dir)).collect()
-}
-
-/// Warns of the blobs that a start has set aside.
-fn orphans_finding(dir: &Path) -> Option<Finding> {
-    let orphans = BlobFiles::beside(&dir.join("records.redb")).orphans_dir();
-    let count = fs::read_dir(&orphans).ok()?.count();
-    let message = format!("{} has blobs that records.redb did not list: {count}", orphans.display());
-    let recover =
-        "if a file is incomplete: POST each blob to /v1/dht/blobs, then get the file and put it again";
-    (count > 0).then(|| {
-        Finding::warning("blobs", message, recover).hint("delete the directory, if all files can be fetched")
-    })
+    DATABASES.iter().filter_map(|database| database.examine(dir)).collect()
 }
 
 impl Database {

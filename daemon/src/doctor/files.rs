@@ -24,13 +24,21 @@ pub(super) async fn examine(state: &State) -> Vec<Finding> {
     if state.config().storage_max != Some(0) && !listed.files.is_empty() {
         findings.extend(full_finding(&engine).await);
     }
+    if let Ok(bytes @ 1..) = engine.query(|node, _, _| files::unindexed_bytes(node)).await {
+        let message = format!(
+            "{} of chunks belong to no known file, and count towards storage_max",
+            human::size(bytes)
+        );
+        let hint = "if no file is missing: chinwag data compact --chunks    deletes them";
+        findings.push(Finding::warning("chunks", message, hint));
+    }
     findings
 }
 
 async fn full_finding(engine: &Engine) -> Option<Finding> {
     let stored = engine.query(|node, _, _| {
         let is_full = node.dht().full_members().any(|member| member == node.membership().me());
-        is_full.then(|| node.dht().store().usage().blob_bytes as u64)
+        is_full.then(|| node.dht().store().bytes_on_disk() as u64)
     });
     let message =
         format!("this member stores {} of files, and has no room for more", human::size(stored.await.ok()??));

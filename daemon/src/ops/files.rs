@@ -3,6 +3,7 @@
 //! [`chinwag_node::files`] has the rules for names and pins, and [`chinwag_api::file`] the format. The operations here move the
 //! bytes: they stream, so a transfer holds a few chunks in memory regardless of the file's size.
 
+mod adopt;
 mod blobs;
 mod copies;
 mod download;
@@ -10,6 +11,7 @@ mod pipeline;
 mod put;
 mod room;
 
+pub(crate) use adopt::{adopt, delete_unindexed, unindexed_bytes};
 pub(crate) use download::Download;
 pub(crate) use put::Put;
 

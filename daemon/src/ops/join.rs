@@ -3,8 +3,10 @@
 //! A node without valid credentials takes one path, whether it is new, was evicted or has lost `overlay.toml`: it redeems the
 //! invite, and starts with an empty store. [`unsent`] describes what happens to its keys.
 
+mod left_behind;
 mod redeem;
 
+pub(crate) use left_behind::find_left_behind;
 pub(crate) use redeem::format_sockets;
 
 use super::overlay;
@@ -17,7 +19,8 @@ use crate::store::data_dir::{Credentials, DataDir};
 use crate::store::unsent;
 use chinwag_api::event::Level;
 use chinwag_api::{Failure, Inviter, JoinReply, JoinRequest, Kind, Unsent, text_file};
-use chinwag_base::{Address, Invite, Name, NodeId};
+use chinwag_base::{Address, Invite, Moment, Name, NodeId};
+use chinwag_crdt::Clock;
 use chinwag_node::Node;
 use chinwag_os::hints::quote;
 use redeem::{RedeemedInvite, identify_inviter, redeem};
@@ -30,6 +33,7 @@ use tokio::time::{Instant, sleep};
 const REDEEM_TIMEOUT: Duration = Duration::from_secs(15);
 /// Time that a new member waits to be in sync with its inviter before it replies.
 const SYNC_TIMEOUT: Duration = Duration::from_secs(10);
+const ADOPTION_TIMEOUT: Duration = Duration::from_secs(2);
 const SYNC_POLL_INTERVAL: Duration = Duration::from_millis(10);
 const INVITE_FILE_POLL_INTERVAL: Duration = Duration::from_millis(100);
 
@@ -101,7 +105,10 @@ impl Join<'_> {
     /// Waits for the inviter's keys and list of members, and builds the reply. A slow sync doesn't fail the join.
     async fn finish(&self, inviter: NodeId, address: Address) -> Result<JoinReply, Failure> {
         wait_for_sync(self.state, Some(inviter)).await?;
+        // A background task continues the adoption.
+        let _ = tokio::time::timeout(ADOPTION_TIMEOUT, super::files::adopt(self.state)).await;
         let unsent = review_unsent(self.state).await?;
+        let (unsent_files, unsent_records) = find_left_behind(self.state).await?;
         let engine = self.state.engine().await?;
         let stats = NodeStats::query(&engine).await?;
         let name = engine.query(move |_, reporter, _| reporter.name(&inviter)).await?;
@@ -112,6 +119,8 @@ impl Join<'_> {
             members: stats.in_sync.of,
             keys: stats.keys,
             unsent,
+            unsent_files,
+            unsent_records,
         })
     }
 }
@@ -134,13 +143,6 @@ pub(crate) async fn review_unsent(state: &Arc<State>) -> Result<Vec<Unsent>, Fai
     if unsent::list(state.data_dir().path()).is_empty() {
         return Ok(Vec::new());
     }
-    let overlay_clock = |node: &Node, _: &Reporter, _| {
-        let replica = node.gossip().replica();
-        let mut clock = replica.clock().clone();
-        // A state transfer may still be running, but it sends its clock first.
-        replica.session().into_iter().for_each(|session| clock.merge(&session.clock));
-        clock
-    };
     let clock = state.engine().await?.query(overlay_clock).await?;
     // A file that can't be reduced keeps all keys, which is no reason to fail the join.
     for failure in state.with_data_dir(move |data_dir| Ok(data_dir.reduce_unsent(&clock))).await? {
@@ -153,6 +155,14 @@ pub(crate) async fn review_unsent(state: &Arc<State>) -> Result<Vec<Unsent>, Fai
             .emit(LogEvent::new(Level::Warn, "keys.unsent").with("keys", *keys).with("file", file.as_str()));
     }
     Ok(files)
+}
+
+fn overlay_clock(node: &Node, _: &Reporter, _: Moment) -> Clock {
+    let replica = node.gossip().replica();
+    let mut clock = replica.clock().clone();
+    // A state transfer may still be running, but it sends its clock first.
+    replica.session().into_iter().for_each(|session| clock.merge(&session.clock));
+    clock
 }
 
 /// The result of `--join` at the daemon's start.

@@ -27,6 +27,9 @@ pub(crate) async fn leave(
     if !force && engine.authorizer().access_list().leave(&engine.id()).is_none() {
         engine.check_member().map_err(|excluded| excluded.hint(FORCE_HINT))?;
     }
+    if !force && engine.check_member().is_ok() {
+        super::files::adopt(state).await.map_err(|failure| failure.hint(FORCE_HINT))?;
+    }
     // Without a peer the deletions would reach no member, and only count as lost writes.
     let has_peers = !engine.gauges().connections.is_empty();
     let _withdrawal = if has_peers { Some(super::services::withdraw(state).await) } else { None };

@@ -10,7 +10,7 @@
 //! The index is loaded into memory at the start; blobs are read on demand. A blob needs no checksum, because its key is its hash,
 //! which the DHT's state machine verifies at each read. A damaged index row is quarantined and reported. The record's other
 //! owners send it again, and its blob is kept until then. A row without a file moves to `lost`, and returns at a start that finds
-//! the file again, as after a disk was not mounted. [`BlobFiles::clear_orphans`] handles the files without a row.
+//! the file again, as after a disk was not mounted. `dht/blob_files.rs` describes the files without a row.
 //!
 //! Records have a separate file because they are large and replaceable: other owners can restore a damaged `records.redb`,
 //! but a damaged `store.redb` may lose this node's unsent writes.
@@ -24,8 +24,7 @@ mod shared;
 mod space;
 mod threads;
 
-pub(crate) use blob_files::BlobFiles;
-pub(crate) use examine::{ExaminedRecords, examine};
+pub(crate) use examine::{ExaminedRecords, examine, read_entries};
 pub(crate) use space::default_storage_max;
 pub(crate) use threads::{RecordStorage, RecordStorageEvent};
 
@@ -33,11 +32,12 @@ use crate::store::missing::is_missing_or_empty;
 use crate::store::state::QuarantinedRow;
 use crate::store::state::database::{META, open_database, read_guarded, unusable_database_failure};
 use crate::store::state::rows::Checksummed as _;
+use blob_files::BlobFiles;
 use chinwag_api::{Failure, Kind};
 use chinwag_dht::{Blob, Id, IndexEntry};
 use redb::{Database, ReadableTable, Table, TableDefinition};
 use shared::{Opener, SharedDatabase};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
 const INDEX: TableDefinition<&[u8], &[u8]> = TableDefinition::new("index");
@@ -60,8 +60,8 @@ pub(crate) struct Opened {
     pub(crate) bad_rows: Vec<QuarantinedRow>,
     /// Number of blobs whose file was missing. Their rows have left the index.
     pub(crate) lost_blobs: usize,
-    /// Number of files without a row that this start has moved to [`BlobFiles::orphans_dir`].
-    pub(crate) kept_orphans: usize,
+    /// The sizes of the files that have no row.
+    pub(crate) unindexed: BTreeMap<Id, usize>,
 }
 
 /// The database, its commit counter, and the files of its blobs.
@@ -83,18 +83,13 @@ pub(crate) fn open(path: &Path) -> Result<Opened, Failure> {
             .because(error.to_string())
             .hint("check its owner and permissions, and that its disk is mounted")
     };
-    let mut orphans = files.ids().map_err(unusable)?;
-    // Without their index all files would be orphans. They are kept, because the index may still be restored.
-    if is_missing_or_empty(path) && !orphans.is_empty() {
-        files.set_aside("blobs.damaged").map_err(unusable)?;
-        orphans.clear();
-    }
+    let (mut without_row, is_new) = (files.ids().map_err(unusable)?, is_missing_or_empty(path));
     let (db, _) = open_database(path, CACHE_BYTES, FORMAT)?;
     let LoadedIndex { records, bad_rows, lost_blobs, commits } =
-        read_guarded(path, || Ok(load_index(&db, &mut orphans)?))?;
-    let kept_orphans = files.clear_orphans(&orphans);
+        read_guarded(path, || Ok(load_index(&db, &mut without_row)?))?;
+    let unindexed = files.recover(without_row, is_new).map_err(unusable)?;
     let store = RecordStore { db: SharedDatabase::new(db, opener(path)), commits, files };
-    Ok(Opened { store, records, bad_rows, lost_blobs, kept_orphans })
+    Ok(Opened { store, records, bad_rows, lost_blobs, unindexed })
 }
 
 fn opener(path: &Path) -> Opener {
@@ -112,7 +107,7 @@ struct LoadedIndex {
 }
 
 /// Creates missing tables, reads the index, quarantines its bad rows and moves rows to and from `lost` according to `files`,
-/// in one transaction. Leaves only the orphans in `files`.
+/// in one transaction. Leaves only the files without a row in `files`.
 fn load_index(db: &Database, files: &mut BTreeSet<Id>) -> Result<LoadedIndex, redb::Error> {
     let mut loaded = LoadedIndex::default();
     let mut txn = db.begin_write()?;
@@ -146,11 +141,6 @@ fn load_index(db: &Database, files: &mut BTreeSet<Id>) -> Result<LoadedIndex, re
         }
         for id in unusable {
             index.remove(id.as_slice())?;
-        }
-        for row in quarantine.iter()? {
-            if let Ok(id) = <[u8; 32]>::try_from(row?.0.value()) {
-                files.remove(&Id::from_bytes(id));
-            }
         }
     }
     txn.commit()?;

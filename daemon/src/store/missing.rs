@@ -33,7 +33,7 @@ pub(crate) fn lost_files_at_start(data_dir: &DataDir, is_member: bool) -> Vec<(P
         lost.push((journal, "unless the daemon was stopped cleanly, its latest writes are gone; other members send those that they have"));
     }
     if had_store && is_missing_or_empty(&records) {
-        lost.push((records, "the DHT records on this member are gone; their other owners send them again; any blobs have moved to blobs.damaged"));
+        lost.push((records, "the DHT records on this member are gone; their other owners send them again; the chunks of files in blobs are adopted"));
     }
     if !is_member && data_dir.members_path().exists() {
         let why =

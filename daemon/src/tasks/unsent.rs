@@ -1,13 +1,15 @@
 //! Reduces and logs the files of unsent keys at the start: after `--init` or `--join`, or after an interrupted join.
 
 use crate::engine::State;
-use crate::ops::join::{review_unsent, wait_for_sync};
+use crate::ops::join::{find_left_behind, review_unsent, wait_for_sync};
 use crate::store::unsent;
 use std::sync::Arc;
 
-pub(super) async fn review(state: Arc<State>) {
-    // Both calls fail only if this node is no member, or is stopping. A later join repeats them.
-    if !unsent::list(state.data_dir().path()).is_empty() && wait_for_sync(&state, None).await.is_ok() {
+pub(super) async fn review(state: Arc<State>, has_joined: bool) {
+    // The calls fail only if this node is no member, or is stopping. A later join repeats them.
+    let is_due = has_joined || !unsent::list(state.data_dir().path()).is_empty();
+    if is_due && wait_for_sync(&state, None).await.is_ok() {
+        let _ = find_left_behind(&state).await;
         let _ = review_unsent(&state).await;
     }
 }

@@ -531,6 +531,8 @@ fn write_json_seeds() {
     write_seed_with_selector("json", "entry", 21, chinwag_api::to_json(&entry).as_bytes());
     let joined = chinwag_api::JoinReply {
         unsent: Vec::new(),
+        unsent_files: Default::default(),
+        unsent_records: Vec::new(),
         overlay: chinwag_api::Overlay { name: "home".parse().expect("a name"), id: samples::overlay() },
         inviter: chinwag_api::Inviter { name: "ada".into(), address: Some(samples::address(2)) },
         after_ms: 4,

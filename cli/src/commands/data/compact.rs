@@ -1,7 +1,7 @@
 use crate::context::Context;
 use crate::exit::Abort;
 use crate::render::text::{count, list};
-use chinwag_api::{Compacted, Exit, human};
+use chinwag_api::{CompactQuery, Compacted, Exit, human};
 
 /// Reclaim disk space
 ///
@@ -10,11 +10,15 @@ use chinwag_api::{Compacted, Exit, human};
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Examples:
   chinwag data compact")]
-pub(crate) struct CompactArgs {}
+pub(crate) struct CompactArgs {
+    /// Also delete this member's chunks that belong to no known file; this cannot be undone
+    #[arg(long)]
+    chunks: bool,
+}
 
 impl CompactArgs {
     pub(crate) async fn run(self, context: &mut Context) -> Result<Exit, Abort> {
-        let compacted = context.client()?.compact().await?;
+        let compacted = context.client()?.compact(&CompactQuery { chunks: self.chunks }).await?;
         if !context.out.json(&compacted)? {
             context.out.line(&summary(&compacted))?;
         }
@@ -23,7 +27,7 @@ impl CompactArgs {
 }
 
 fn summary(compacted: &Compacted) -> String {
-    let Compacted { before_bytes, after_bytes, log_entries, log_for } = compacted;
+    let Compacted { before_bytes, after_bytes, log_entries, log_for, chunk_bytes } = compacted;
     let (before, after) = (human::size(*before_bytes), human::size(*after_bytes));
     let size = match before_bytes.saturating_sub(*after_bytes) {
         0 => format!("the store has {after}, and nothing to free"),
@@ -34,7 +38,8 @@ fn summary(compacted: &Compacted) -> String {
         (n, []) => format!("; {} of its log will be dropped in the next round", count(n, "write")),
         (n, names) => format!("; {} of its log are kept for {}", count(n, "write"), list(names)),
     };
-    size + &log
+    let chunks = chunk_bytes.map(|bytes| format!("; {} of chunks deleted", human::size(bytes)));
+    size + &log + &chunks.unwrap_or_default()
 }
 
 #[cfg(test)]
@@ -45,7 +50,7 @@ mod tests {
     fn the_compaction_summary_shows_freed_bytes_and_retained_log_entries() {
         let of = |before_bytes, after_bytes, log_entries, log_for: &[&str]| {
             let log_for = log_for.iter().map(|name| (*name).to_owned()).collect();
-            summary(&Compacted { before_bytes, after_bytes, log_entries, log_for })
+            summary(&Compacted { before_bytes, after_bytes, log_entries, log_for, chunk_bytes: None })
         };
         assert_eq!(
             of(4 << 20, 1 << 20, 0, &[]),

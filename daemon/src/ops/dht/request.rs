@@ -132,7 +132,7 @@ pub(super) fn unasked_names(
     names
 }
 
-pub(super) fn record_name(key: &RecordKey) -> String {
+pub(in crate::ops) fn record_name(key: &RecordKey) -> String {
     match key {
         RecordKey::Cell(key) => key.to_string(),
         RecordKey::Blob(hash) => hash.to_string(),

@@ -70,8 +70,20 @@ async fn fetch(state: &State, hash: BlobHash, timeout_ms: Option<u64>) -> Result
     match replies.outcome() {
         Ok(Outcome::Found(Some(Record { content: Content::Blob(blob), .. }))) => Ok(FetchResult::Found(blob)),
         Err(failure) if failure.kind != Kind::Inconclusive => Err(failure),
-        _ => Ok(FetchResult::Missing { unasked: replies.unasked }),
+        // This disk may have the blob without an index entry.
+        _ => Ok(read_local(&engine, hash)
+            .await?
+            .map_or(FetchResult::Missing { unasked: replies.unasked }, FetchResult::Found)),
     }
+}
+
+/// Reads a blob from this member's disk, indexed or not; `None` if it is missing or damaged.
+pub(super) async fn read_local(engine: &Engine, hash: BlobHash) -> Result<Option<Blob>, Failure> {
+    let reader = engine.records().reader();
+    let read = tokio::task::spawn_blocking(move || reader.blob(&RecordKey::Blob(hash).id())).await;
+    let blob =
+        read.map_err(|panic| panic.to_string()).flatten().map_err(|why| Failure::new(Kind::Storage, why))?;
+    Ok(blob.filter(|blob| blob.hash() == hash))
 }
 
 /// The names of the online members that hold a blob.
@@ -164,7 +176,7 @@ impl FileSource {
         Ok(blob)
     }
 
-    fn invalid(&self, why: &ManifestError) -> Failure {
+    pub(super) fn invalid(&self, why: &ManifestError) -> Failure {
         Failure::new(Kind::Incompatible, format!("{} has an invalid manifest", self.label()))
             .because(why.to_string())
     }

@@ -1,12 +1,14 @@
 //! Moving a node's data aside when it joins or leaves an overlay. Nothing but the node's key is erased.
 
 use super::{Credentials, DataDir};
-use crate::store::dht::BlobFiles;
+use crate::store::dht::read_entries;
 use crate::store::state::{journal_path, read_replica};
 use crate::store::{members, unsent};
 use chinwag_api::{Failure, Kind};
 use chinwag_base::{Keypair, Name, NodeId};
 use chinwag_crdt::Clock;
+use chinwag_dht::IndexEntry;
+use chinwag_node::files::{FileVersion, list_unsent};
 use chinwag_os::fs::{create_private_dir, sync_dir};
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -19,8 +21,7 @@ const OLD_RECORDS: &str = "records-before-join";
 
 /// The files that move to an archive when a member leaves, by the beginning of their names. The root key is among them: it may be the
 /// only copy, so it is not erased.
-const ARCHIVED: [&str; 13] = [
-    "blobs",
+const ARCHIVED: [&str; 12] = [
     "store.",
     OLD_STORE,
     "records.",
@@ -37,8 +38,8 @@ const ARCHIVED: [&str; 13] = [
 
 impl DataDir {
     /// Makes this node the member `name` with `key` and `credentials`. If it was a member before, its keys are saved as
-    /// [`unsent`] and its store is set aside. So are its DHT records, unless it stays the same member of the same overlay. The
-    /// store must be closed.
+    /// [`unsent`] and its store is set aside. So are its DHT records, unless it stays the same member of the same overlay. Its
+    /// blobs stay, to be adopted. The store must be closed.
     ///
     /// # Errors
     /// If a file can't be read, written or renamed. The credentials are unchanged then, and another call completes the work.
@@ -57,10 +58,10 @@ impl DataDir {
             if self.last_port().is_some() {
                 self.remove("port")?;
             }
-            if !(is_same_key
-                && matches!(members::read(&self.members_path(), credentials.overlay()), Ok(Some(_))))
-            {
-                self.set_records_aside()?;
+            let is_same_member = is_same_key
+                && matches!(members::read(&self.members_path(), credentials.overlay()), Ok(Some(_)));
+            if !is_same_member && self.records_path().exists() {
+                self.rename(&self.records_path(), &self.unused_path(OLD_RECORDS))?;
             }
             if self.store_path().exists() {
                 self.rename_store(&self.store_path(), &self.unused_path(OLD_STORE))?;
@@ -75,63 +76,63 @@ impl DataDir {
 
     /// Calls [`unsent::reduce`] for each store that [`DataDir::begin_membership`] has set aside, and returns the errors.
     pub(crate) fn reduce_unsent(&self, overlay: &Clock) -> Vec<Failure> {
-        let is_old_store = |entry: &fs::DirEntry| {
-            entry
-                .file_name()
-                .to_str()
-                .is_some_and(|name| name.starts_with(OLD_STORE) && name.ends_with(".redb"))
-        };
-        let reduce =
-            |store: fs::DirEntry| unsent::reduce(self.path(), &read_replica(&store.path())?, overlay);
-        let stores = fs::read_dir(self.path()).into_iter().flatten().flatten().filter(is_old_store);
-        stores.map(reduce).filter_map(Result::err).collect()
+        let reduce = |store: PathBuf| unsent::reduce(self.path(), &read_replica(&store)?, overlay);
+        self.old_databases(OLD_STORE).map(reduce).filter_map(Result::err).collect()
     }
 
-    fn set_records_aside(&self) -> Result<(), Failure> {
-        // The blobs move first, because a start removes files that the index lacks.
-        BlobFiles::beside(&self.records_path()).set_aside("blobs-before-join").map_err(|e| {
-            Failure::new(Kind::Storage, "cannot rename blobs to blobs-before-join").because(e.to_string())
-        })?;
-        if self.records_path().exists() {
-            self.rename(&self.records_path(), &self.unused_path(OLD_RECORDS))?;
+    /// The files that `overlay` lacks, and all DHT records, in the databases that [`DataDir::begin_membership`] has set aside.
+    pub(crate) fn read_old(&self, overlay: &Clock) -> Result<(Vec<FileVersion>, Vec<IndexEntry>), Failure> {
+        let (mut files, mut records) = (Vec::new(), Vec::new());
+        for path in self.old_databases(OLD_STORE) {
+            files.extend(list_unsent(&read_replica(&path)?, overlay));
         }
-        Ok(())
+        for path in self.old_databases(OLD_RECORDS) {
+            records.extend(read_entries(&path)?);
+        }
+        Ok((files, records))
+    }
+
+    fn old_databases(&self, prefix: &'static str) -> impl Iterator<Item = PathBuf> {
+        let is_old = move |name: &String| name.starts_with(prefix) && name.ends_with(".redb");
+        self.file_names().into_iter().filter(is_old).map(|name| self.path().join(name))
+    }
+
+    fn file_names(&self) -> Vec<String> {
+        let entries = fs::read_dir(self.path()).into_iter().flatten().flatten();
+        entries.filter_map(|entry| entry.file_name().into_string().ok()).collect()
     }
 
     /// Moves the data of the member `id`, which has left its overlay, to an archive directory, and erases its key, so that
     /// the daemon next starts as a new node. The store must be closed.
     ///
     /// # Errors
-    /// If a file can't be moved or removed. The daemon then next starts as a member that has left, and can repeat the leave.
+    /// If a file can't be moved or removed. All other steps are still taken, so that the key is erased whatever else fails.
     pub(crate) fn archive(&self, id: NodeId) -> Result<(), Failure> {
         let mut archive = self.archive_path(id);
         // After an interrupted attempt, the new empty store must not replace the archived one.
         while archive.exists() {
             archive.push("again");
         }
-        create_private_dir(&archive).map_err(|e| {
+        let mut results = vec![create_private_dir(&archive).map_err(|e| {
             Failure::new(Kind::Storage, format!("cannot create {}", archive.display())).because(e.to_string())
-        })?;
-        let files = fs::read_dir(self.path()).map_err(|e| {
-            Failure::new(Kind::Storage, format!("cannot read {}", self.path().display()))
-                .because(e.to_string())
-        })?;
-        let files: Vec<String> =
-            files.flatten().filter_map(|file| file.file_name().into_string().ok()).collect();
-        for file in &files {
+        })];
+        for file in self.file_names() {
+            let (from, to) = (self.path().join(&file), archive.join(&file));
             if ARCHIVED.iter().any(|prefix| file.starts_with(prefix)) {
-                self.rename(&self.path().join(file), &archive.join(file))?;
+                results.push(self.rename(&from, &to));
             } else if file.starts_with("identity-") {
-                self.remove(file)?;
+                results.push(self.remove(&file));
+            } else if file == "blobs" && !from.is_symlink() {
+                // A mount can't move. Like a link, it stays for the next membership.
+                let _ = self.rename(&from, &to);
             }
         }
         let exists = |file: &&str| self.path().join(file).exists();
         // The grant is removed before the key: a key without a grant starts as a node without an overlay, but a grant
         // without its key can't start.
-        ["port", "overlay.toml", "identity.key", "members", "name"]
-            .into_iter()
-            .filter(exists)
-            .try_for_each(|file| self.remove(file))
+        let identity = ["port", "overlay.toml", "identity.key", "members", "name"];
+        results.extend(identity.into_iter().filter(exists).map(|file| self.remove(file)));
+        results.into_iter().collect()
     }
 
     /// The directory to which [`DataDir::archive`] moves the data of the member `id`.
@@ -141,9 +142,8 @@ impl DataDir {
 
     /// A directory that [`DataDir::archive`] has made, if there is one.
     pub(crate) fn find_archive(&self) -> Option<PathBuf> {
-        let mut entries = fs::read_dir(self.path()).ok()?.filter_map(Result::ok);
-        let archive = entries.find(|entry| entry.file_name().to_string_lossy().starts_with(ARCHIVE_PREFIX));
-        archive.map(|entry| entry.path())
+        let archive = self.file_names().into_iter().find(|name| name.starts_with(ARCHIVE_PREFIX));
+        archive.map(|name| self.path().join(name))
     }
 
     /// Renames a store and its journal. On error both keep their names.

@@ -99,3 +99,18 @@ fn damaged_files_are_reported_and_not_overwritten() {
         assert!(data_dir.keypair(|| [1; 32]).unwrap_err().to_string().contains("mode 644"));
     }
 }
+
+#[test]
+fn a_leave_erases_the_keys_even_if_no_file_can_be_archived() {
+    let dir = tempfile::tempdir().unwrap();
+    let data_dir = DataDir::open(dir.path()).unwrap();
+    data_dir.init_overlay(&"ada".parse().unwrap(), "home".parse().unwrap(), true, entropy()).unwrap();
+    let id = data_dir.identity().unwrap().unwrap().id();
+    fs::write(data_dir.archive_path(id), "in the way").unwrap();
+    fs::write(dir.path().join("identity-earlier.key"), "secret").unwrap();
+    fs::create_dir(dir.path().join("port")).unwrap();
+    assert!(data_dir.archive(id).is_err());
+    let exists =
+        ["identity.key", "identity-earlier.key", "root.key"].map(|file| dir.path().join(file).exists());
+    assert_eq!((exists, data_dir.credentials()), ([false, false, true], Ok(None)));
+}

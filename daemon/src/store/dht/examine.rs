@@ -2,10 +2,10 @@
 
 use super::{BlobFiles, CACHE_BYTES, FORMAT, INDEX, QUARANTINE, RecordReader, read_row};
 use super::{open_database, opener, shared::SharedDatabase};
-use crate::store::state::database::table;
+use crate::store::state::database::{read_guarded, table};
 use chinwag_api::{CheckedRecords, Failure};
-use chinwag_dht::{BlobHash, Id, RecordKey};
-use redb::{ReadTransaction, ReadableTable, ReadableTableMetadata};
+use chinwag_dht::{BlobHash, Id, IndexEntry, RecordKey};
+use redb::{ReadTransaction, ReadableDatabase, ReadableTable, ReadableTableMetadata};
 use std::path::Path;
 
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -30,6 +30,15 @@ pub(crate) fn examine(path: &Path, blobs: bool) -> Result<Option<ExaminedRecords
     let reader = RecordReader { db: SharedDatabase::new(db, opener(path)), files: BlobFiles::beside(path) };
     let examined = reader.examine(blobs);
     examined.map(Some).map_err(|why| super::unusable_database_failure(path, &why))
+}
+
+/// The intact rows of the database at `path`, which no daemon may have open.
+pub(crate) fn read_entries(path: &Path) -> Result<Vec<IndexEntry>, Failure> {
+    let (db, _) = open_database(path, CACHE_BYTES, FORMAT)?;
+    read_guarded(path, || {
+        let Some(index) = table(&db.begin_read()?, INDEX)? else { return Ok(Vec::new()) };
+        Ok(index.iter()?.flatten().filter_map(|(id, row)| read_row(id.value(), row.value()).ok()).collect())
+    })
 }
 
 impl RecordReader {

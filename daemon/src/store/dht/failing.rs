@@ -118,3 +118,16 @@ async fn a_commit_on_a_full_disk_fails_cleanly_and_the_next_one_succeeds() {
     assert!(harness.load(accepted.0).await.unwrap().is_some());
     harness.close();
 }
+
+#[tokio::test]
+async fn a_writer_that_ends_before_its_commit_has_marked_the_files_of_its_batch() {
+    let dir = tempfile::tempdir().unwrap();
+    let (old, new) = (blob_of(b"old"), blob_of(b"new"));
+    let (store, faults) = faulty_store(dir.path(), vec![old.clone()]).await;
+    let mut harness = Harness::start(store);
+    faults.panics.store(true, SeqCst);
+    harness.commit(vec![(old.0, Change::Delete), new.clone()]).await;
+    faults.panics.store(false, SeqCst);
+    harness.close();
+    assert!([old.0, new.0].iter().all(|id| dir.path().join(format!("blobs/{id}.pending")).exists()));
+}

@@ -131,7 +131,7 @@ async fn a_bad_index_row_is_quarantined_and_its_blob_is_kept() {
 }
 
 #[tokio::test]
-async fn a_start_removes_files_without_rows_and_rows_without_files() {
+async fn a_start_removes_interrupted_files_and_rows_without_files() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("records.redb");
     let (files, mut harness) = (BlobFiles::beside(&path), Harness::start(open(&path).unwrap().store));
@@ -140,7 +140,7 @@ async fn a_start_removes_files_without_rows_and_rows_without_files() {
     harness.commit(blobs.clone()).await;
     harness.close();
     files.remove(&blobs[0].0);
-    std::fs::write(files.path(&blob_of(b"interrupted").0), "inter").unwrap();
+    files.write(&[(blob_of(b"interrupted").0, &Blob::from(*b"inter"))], &mut Vec::new()).unwrap();
     std::fs::write(files.dir().join("notes.txt"), "not ours").unwrap();
     let opened = open(&path).unwrap();
     assert_eq!((opened.records.len(), opened.lost_blobs), (19, 1));
@@ -149,20 +149,12 @@ async fn a_start_removes_files_without_rows_and_rows_without_files() {
     drop(opened);
     assert_eq!(open(&path).unwrap().lost_blobs, 0, "a loss is reported once");
 
+    files.mark_for_removal(&[blobs[1].0]);
     std::fs::remove_file(&path).unwrap();
-    assert!(open(&path).unwrap().records.is_empty());
-    assert_eq!(
-        dir.path().join("blobs.damaged").read_dir().unwrap().count(),
-        20,
-        "a lost index deletes nothing"
-    );
-
-    files.write(&[(blobs[0].0, &Blob::from([0]))], &mut Vec::new()).unwrap();
-    std::fs::remove_file(&path).unwrap();
-    drop(open(&path).unwrap());
-    let kept =
-        ["blobs.damaged", "blobs.damaged.2"].map(|name| dir.path().join(name).read_dir().unwrap().count());
-    assert_eq!(kept, [20, 1], "nor does a second loss");
+    for _ in 0..2 {
+        let opened = open(&path).unwrap();
+        assert_eq!((opened.records.len(), opened.unindexed.len()), (0, 19), "a lost index deletes nothing");
+    }
 }
 
 #[tokio::test]
@@ -172,26 +164,45 @@ async fn blobs_that_were_absent_for_one_start_are_adopted_again() {
     let (files, mut harness) = (BlobFiles::beside(&path), Harness::start(open(&path).unwrap().store));
     harness.commit(vec![blob_of(b"only copy")]).await;
     harness.close();
-    files.set_aside("unmounted").unwrap();
+    std::fs::rename(files.dir(), dir.path().join("unmounted")).unwrap();
     assert_eq!(open(&path).unwrap().lost_blobs, 1);
     std::fs::rename(dir.path().join("unmounted"), files.dir()).unwrap();
     assert_eq!(open(&path).unwrap().records.len(), 1);
     assert_eq!(files.ids().unwrap().len(), 1);
 }
 
-#[test]
-fn more_orphans_than_a_crash_leaves_are_kept() {
+#[tokio::test]
+async fn a_file_that_an_older_index_lacks_is_kept_even_if_its_adoption_is_interrupted() {
+    let dir = tempfile::tempdir().unwrap();
+    let (path, backup) = (dir.path().join("records.redb"), dir.path().join("backup"));
+    drop(open(&path).unwrap());
+    std::fs::copy(&path, &backup).unwrap();
+    let (mut harness, blob) = (Harness::start(open(&path).unwrap().store), blob_of(b"later"));
+    harness.commit(vec![blob.clone()]).await;
+    harness.close();
+    std::fs::copy(&backup, &path).unwrap();
+    assert_eq!(open(&path).unwrap().unindexed, [(blob.0, 5)].into());
+    BlobFiles::beside(&path).write(&[(blob.0, &Blob::from(*b"later"))], &mut Vec::new()).unwrap();
+    assert_eq!(open(&path).unwrap().unindexed, [(blob.0, 5)].into());
+}
+
+#[tokio::test]
+async fn a_start_completes_an_interrupted_deletion_only_if_it_was_committed() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("records.redb");
-    let files = BlobFiles::beside(&path);
-    drop(open(&path).unwrap());
-    std::fs::create_dir(files.dir()).unwrap();
-    for n in 0..20 {
-        std::fs::write(files.path(&blob_of(&[n]).0), [n]).unwrap();
-    }
-    assert_eq!(open(&path).unwrap().kept_orphans, 20);
-    assert_eq!(open(&path).unwrap().kept_orphans, 0, "they are reported once");
-    assert_eq!(files.orphans_dir().read_dir().unwrap().count(), 20);
+    let (files, mut harness) = (BlobFiles::beside(&path), Harness::start(open(&path).unwrap().store));
+    let blobs: Vec<_> = (0..40).map(|n| blob_of(&[n])).collect();
+    harness.commit(blobs.clone()).await;
+    harness.close();
+    let ids: Vec<Id> = blobs.iter().map(|(id, _)| *id).collect();
+    files.mark_for_removal(&ids);
+    alter(&path, |txn| {
+        let mut index = txn.open_table(INDEX).unwrap();
+        ids[1..].iter().for_each(|id| drop(index.remove(id.as_bytes().as_slice()).unwrap()));
+    });
+    let opened = open(&path).unwrap();
+    assert_eq!((opened.records.len(), opened.unindexed.len()), (1, 0));
+    assert_eq!((files.dir().read_dir().unwrap().count(), files.ids().unwrap()), (1, [ids[0]].into()));
 }
 
 #[tokio::test]

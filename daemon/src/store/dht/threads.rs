@@ -164,19 +164,23 @@ impl Writer {
     /// Writes the new blobs, commits the rows, and removes the deleted blobs. `Some` is the error of a batch that certainly had
     /// no effect; `Err` means that the content of the disk is unknown.
     fn write(&mut self, changes: &[(Id, Change)]) -> Result<Option<String>, String> {
-        let mut created = Vec::new();
+        let (mut created, mut deleted) = (Vec::new(), Vec::new());
+        self.progress.begin(COMMIT_STUCK_MS);
+        for (id, change) in changes {
+            deleted.extend((*change == Change::Delete && self.store.files.path(id).exists()).then_some(*id));
+        }
+        self.store.files.mark_for_removal(&deleted);
         let failure = match self.write_blobs(changes, &mut created) {
             Ok(()) => self.write_rows(changes)?,
             Err(error) => {
                 Some(format!("a blob cannot be written to {}: {error}", self.store.files.dir().display()))
             }
         };
-        let deleted =
-            changes.iter().filter(|(_, change)| matches!(change, Change::Delete)).map(|(id, _)| *id);
-        for id in if failure.is_some() { created } else { deleted.collect() } {
+        for id in if failure.is_some() { &created } else { &deleted } {
             self.progress.begin(COMMIT_STUCK_MS);
-            self.store.files.remove(&id);
+            self.store.files.remove(id);
         }
+        created.iter().chain(&deleted).for_each(|id| self.store.files.unmark(id));
         Ok(failure)
     }
 

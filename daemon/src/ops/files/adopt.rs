@@ -1,0 +1,131 @@
+//! Adopts the chunks of files from the blobs that a start has found without an index entry.
+//!
+//! A blob is named by its hash, so its origin doesn't matter. Each file's manifests are read, and each of its blobs that this disk
+//! has is stored again with the file's pin. That includes indexed blobs, which may have been adopted for another file.
+
+use super::blobs::{FileSource, read_local};
+use crate::engine::{Command, Engine, State};
+use crate::events::LogEvent;
+use chinwag_api::event::Level;
+use chinwag_api::file::manifest::Manifest;
+use chinwag_api::{BlobHash, Failure, Kind};
+use chinwag_crdt::Dot;
+use chinwag_dht::{Input, RecordKey};
+use chinwag_node::files::{self, FileVersion};
+use chinwag_node::{Node, Reply};
+use chinwag_os::clock;
+use futures::future::try_join_all;
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+/// Blobs that are adopted at a time, and so share a commit.
+const CONCURRENT_BLOBS: usize = 16;
+const DELETION_POLL_INTERVAL: Duration = Duration::from_millis(20);
+
+/// Adopts the blobs of the files that earlier calls have not finished.
+///
+/// # Errors
+/// If unindexed blobs remain that may belong to a file: its manifest is on offline members, or the disk has failed.
+pub(crate) async fn adopt(state: &State) -> Result<(), Failure> {
+    let engine = state.engine().await?;
+    let Some(adopted) = engine.adopted_pins() else { return Ok(()) };
+    engine.check_member()?;
+    let mut adopted = adopted.lock().await;
+    let (earlier, mut failure) = (std::mem::take(&mut *adopted), None);
+    // Removed files come last: a full member deletes a blob that has only their pins.
+    for is_removed in [false, true] {
+        for file in
+            engine.query(move |node, _, _| files::list_stored(node.gossip().replica(), is_removed)).await?
+        {
+            let result =
+                if earlier.contains(&file.pin) { Ok(()) } else { adopt_file(state, &engine, &file).await };
+            match result {
+                Ok(()) => drop(adopted.insert(file.pin)),
+                Err(Failure { kind: Kind::NoSuchKey | Kind::Incompatible, .. }) => {}
+                Err(why) => failure = Some(why),
+            }
+        }
+        if let Some(failure) = failure {
+            let failure = failure.because("this member may have chunks of it that are not adopted yet");
+            return if engine.query(|node, _, _| unindexed_bytes(node)).await? > 0 {
+                Err(failure)
+            } else {
+                Ok(())
+            };
+        }
+    }
+    Ok(())
+}
+
+async fn adopt_file(state: &State, engine: &Engine, file: &FileVersion) -> Result<(), Failure> {
+    let (source, pin) = (FileSource::new(file.hash, Some(file.name.to_string()), None), file.pin);
+    let (mut manifests, mut seen, mut count) = (vec![file.hash], BTreeSet::new(), 0);
+    while let Some(hash) = manifests.pop() {
+        let blob = match read_local(engine, hash).await? {
+            Some(blob) => blob,
+            None => source.blob(state, hash).await?,
+        };
+        let manifest = Manifest::from_blob(&blob).map_err(|why| source.invalid(&why))?;
+        let mut hashes: Vec<BlobHash> = manifest.children().iter().map(|child| child.hash).collect();
+        if manifest.height() > 0 {
+            manifests.extend(hashes.drain(..).filter(|child| seen.insert(*child)));
+        }
+        // The manifest comes last. While it is unindexed, a restart repeats the adoption.
+        hashes.push(hash);
+        let found = engine.query(move |node, _, _| {
+            hashes.retain(|hash| lacks_pin(node, *hash, pin));
+            hashes
+        });
+        for hashes in found.await?.chunks(CONCURRENT_BLOBS) {
+            let adoptions: Vec<_> = hashes.iter().map(|hash| adopt_blob(engine, *hash, file)).collect();
+            count += try_join_all(adoptions).await?.into_iter().sum::<u64>();
+        }
+    }
+    if count > 0 {
+        let event = LogEvent::new(Level::Info, "file.adopted").with("name", file.name.as_str());
+        state.events().emit(event.with("blobs", count));
+    }
+    Ok(())
+}
+
+/// Whether the node's disk has this blob, and the index lacks it or its `pin`.
+fn lacks_pin(node: &Node, hash: BlobHash, pin: Dot) -> bool {
+    let (store, id) = (node.dht().store(), RecordKey::Blob(hash).id());
+    store.unindexed().contains_key(&id)
+        || store.get(&id, clock::wall()).is_some_and(|entry| entry.pins.iter().all(|held| held != pin))
+}
+
+/// Returns the number of adopted blobs: 0 if this one is damaged.
+async fn adopt_blob(engine: &Engine, hash: BlobHash, file: &FileVersion) -> Result<u64, Failure> {
+    let (Some(blob), pin) = (read_local(engine, hash).await?, file.pin) else { return Ok(0) };
+    let Reply::Dht(reply) = engine.call(move |request| Input::Adopt { request, blob, pin }).await? else {
+        unreachable!("the DHT has one reply")
+    };
+    let failure = Failure::new(Kind::Storage, format!("cannot store {}", file.name));
+    reply.result.map(|_| 1).map_err(|why| failure.because(why.to_string()))
+}
+
+pub(crate) fn unindexed_bytes(node: &Node) -> u64 {
+    (node.dht().store().bytes_on_disk() - node.dht().store().usage().blob_bytes) as u64
+}
+
+/// Deletes the unindexed blobs that belong to no file, and returns their size.
+pub(crate) async fn delete_unindexed(state: &State) -> Result<u64, Failure> {
+    adopt(state).await?;
+    let engine = state.engine().await?;
+    let bytes = engine.query(|node, _, _| unindexed_bytes(node)).await?;
+    engine.send(Command::Input(Input::DeleteUnindexed.into()))?;
+    let progress = |node: &Node, _: &_, _| {
+        let store = node.dht().store();
+        (store.unindexed().len(), store.unindexed().keys().any(|id| store.staged(id).is_some()))
+    };
+    loop {
+        match engine.query(progress).await? {
+            (0, _) => return Ok(bytes),
+            (_, true) => tokio::time::sleep(DELETION_POLL_INTERVAL).await,
+            (_, false) => {
+                return Err(Failure::new(Kind::Storage, "cannot delete the chunks").hint("chinwag doctor"));
+            }
+        }
+    }
+}
