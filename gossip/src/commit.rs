@@ -116,9 +116,9 @@ impl Commits {
         if self.queue.cancel(request) || self.waits.cancel(request) {
             return;
         }
-        if let Some(batch) = &mut self.in_flight
-            && batch.writes.iter().any(|(write, _)| write.request == request)
-        {
+        let Some(batch) = &mut self.in_flight else { return };
+        batch.refusals.retain(|(refused, _)| *refused != request);
+        if batch.writes.iter().any(|(write, _)| write.request == request) {
             batch.cancelled.insert(request);
         }
     }
@@ -137,6 +137,9 @@ impl Commits {
     /// Answers the clients of a durable batch, or lets them wait until other members have stored their writes. Then decides
     /// whether to delay the next writes for these clients' next writes.
     pub(crate) fn answer_clients(&mut self, cx: &mut Context, state: &State, batch: Batch) {
+        for (request, error) in batch.refusals {
+            cx.reply_to_write(request, Err(error.into()));
+        }
         if batch.writes.is_empty() {
             return;
         }
@@ -284,7 +287,10 @@ impl Commits {
         {
             match replica.stage_local(&write.ops, cx.wall()) {
                 Ok(staged) => batch.writes.push((write, staged)),
-                Err(error) => cx.reply_to_write(write.request, Err(error.into())),
+                Err(error) if replica.staged().is_empty() => {
+                    cx.reply_to_write(write.request, Err(error.into()))
+                }
+                Err(error) => batch.refusals.push((write.request, error)),
             }
         }
     }

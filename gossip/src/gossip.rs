@@ -684,8 +684,10 @@ impl Gossip {
         let rows = batch.transferred.as_ref().map_or(0, |transferred| transferred.rows.len());
         let entries = state.replica().staged().len() + rows;
         state.replica_mut().abort();
-        for (write, _) in batch.writes.iter().filter(|(write, _)| !batch.cancelled.contains(&write.request)) {
-            cx.reply_to_write(write.request, Err(WriteError::Storage(why.to_owned())));
+        let writes = batch.writes.iter().map(|(write, _)| &write.request);
+        let requests = writes.chain(batch.refusals.iter().map(|(request, _)| request));
+        for request in requests.filter(|request| !batch.cancelled.contains(request)) {
+            cx.reply_to_write(*request, Err(WriteError::Storage(why.to_owned())));
         }
         cx.event(Event::StorageFailed { entries, why: why.to_owned() });
         self.anti_entropy.disk_failed(cx, state, batch.transferred.is_some());

@@ -13,7 +13,7 @@ use crate::transfer::TransferRows;
 use crate::{BatchId, Path, RequestId, Wait};
 use chinwag_base::limits::{STAGED_BYTES_MAX, STAGED_ENTRIES_MAX};
 use chinwag_base::{Moment, NodeId};
-use chinwag_crdt::{Bundle, Dot, Op, Outcome};
+use chinwag_crdt::{Bundle, Dot, Op, OpError, Outcome};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
@@ -221,6 +221,8 @@ pub(crate) struct Batch {
     pub(crate) submitted: Moment,
     /// The client writes in the batch.
     pub(crate) writes: Vec<(Write, StagedWrite)>,
+    /// Writes that were refused in view of the batch's entries. A reader must see these entries before the refusal arrives.
+    pub(crate) refusals: Vec<(RequestId, OpError)>,
     /// Requests cancelled after staging: the write is still committed, but gets no reply.
     pub(crate) cancelled: BTreeSet<RequestId>,
     /// The batch's entries, as logged and sent to peers.
@@ -233,7 +235,7 @@ pub(crate) struct Batch {
 
 impl Batch {
     pub(crate) fn new(id: BatchId, submitted: Moment) -> Self {
-        let (writes, cancelled, bundles, paths, transferred) = Default::default();
-        Batch { id, submitted, writes, cancelled, bundles, paths, transferred }
+        let (writes, refusals, cancelled, bundles, paths, transferred) = Default::default();
+        Batch { id, submitted, writes, refusals, cancelled, bundles, paths, transferred }
     }
 }

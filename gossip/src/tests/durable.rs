@@ -139,6 +139,46 @@ fn two_conditional_writes_in_one_commit_exclude_each_other() {
     assert_eq!((world.read(0, "n"), world.read(0, "lock")), (None, None), "all or nothing");
 }
 
+/// Sends two writes that need the key `lock` to be absent, and runs until the disk has the commit of the first in progress.
+fn race_for_a_lock(world: &mut World) -> [RequestId; 2] {
+    world.conditions.fsync_us = 10_000..=10_000;
+    let acquire = |owner| vec![Op::If { condition: Condition::Absent, op: Box::new(set("lock", owner)) }];
+    world.write(0, vec![set("other", "keeps the disk busy")]);
+    let requests = ["ada", "bob"].map(|owner| world.write(0, acquire(owner)));
+    world.run(15 * MS);
+    requests
+}
+
+#[test]
+fn a_refusal_waits_until_the_write_that_causes_it_is_visible() {
+    let mut world = World::new(1, 50);
+    let [_, bob] = race_for_a_lock(&mut world);
+    assert_eq!((world.read(0, "lock"), world.reply(bob)), (None, None));
+    world.run(10 * MS);
+    assert!(world.read(0, "lock").is_some());
+    assert!(matches!(world.reply(bob), Some(Err(WriteError::Op(OpError::Unmet { .. })))));
+}
+
+#[test]
+fn a_refusal_becomes_a_storage_error_if_the_write_that_causes_it_fails() {
+    let mut world = World::new(1, 51);
+    world.set_disk_full(0, true);
+    let requests = race_for_a_lock(&mut world);
+    world.run(50 * MS);
+    for request in requests {
+        assert!(matches!(world.reply(request), Some(Err(WriteError::Storage(_)))));
+    }
+}
+
+#[test]
+fn a_cancelled_write_gets_no_refusal() {
+    let mut world = World::new(1, 52);
+    let [ada, bob] = race_for_a_lock(&mut world);
+    world.cancel(0, bob);
+    world.run(50 * MS);
+    assert!(world.written(ada).met && world.reply(bob).is_none());
+}
+
 #[test]
 fn a_crash_loses_only_unacknowledged_writes() {
     for survives in [false, true] {
