@@ -4,7 +4,7 @@ mod copy_on_write;
 
 use crate::store::data_dir::format_mismatch_failure;
 use chinwag_api::{Failure, Kind};
-use chinwag_os::fs::open_private;
+use chinwag_os::fs::{open_private, real_path, rename, sync_dir};
 use chinwag_os::hints::quote;
 use copy_on_write::CopyOnWrite;
 use redb::backends::FileBackend;
@@ -67,8 +67,12 @@ pub(crate) fn open_database(
     cache_bytes: usize,
     format: u64,
 ) -> Result<(SafeDatabase, bool), Failure> {
-    let file = open_private(path).map_err(|e| unusable_database_failure(path, &e.to_string()))?;
-    let is_new = file.metadata().map(|m| m.len() == 0).unwrap_or(false);
+    let open = || open_private(path).map_err(|e| unusable_database_failure(path, &e.to_string()));
+    let is_new = open()?.metadata().is_ok_and(|m| m.len() == 0);
+    if is_new {
+        read_guarded(path, || create_database(&real_path(path)?))?;
+    }
+    let file = open()?;
     check_file_format(path, format)?;
     let create = || -> Result<Database, redb::DatabaseError> {
         redb::Builder::new().set_cache_size(cache_bytes).create_with_backend(FileBackend::new(file)?)
@@ -77,6 +81,16 @@ pub(crate) fn open_database(
     check_format(&*db, path, format)?;
     read_guarded(path, || read_table_definitions(&db))?;
     Ok((db, is_new))
+}
+
+/// Creates the database under another name, because redb can't open a file whose creation was interrupted.
+fn create_database(path: &Path) -> Result<(), ReadError> {
+    let temporary = path.with_extension("redb.new");
+    let file = open_private(&temporary)?;
+    file.set_len(0)?;
+    drop(redb::Builder::new().create_with_backend(FileBackend::new(file)?)?);
+    rename(&temporary, path)?;
+    Ok(sync_dir(&path.with_file_name("."))?)
 }
 
 /// Refuses a database of another format without opening it for writing, which would change it. A file that is missing, in use or
