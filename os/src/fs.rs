@@ -40,7 +40,7 @@ pub fn create_private_dir(path: &Path) -> io::Result<()> {
     imp::create_private_dir(path)
 }
 
-/// Creates a private directory and its missing parents. An existing directory keeps its permissions.
+/// Durably creates a private directory and its missing parents. An existing directory keeps its permissions.
 pub fn create_private_dir_all(path: &Path) -> io::Result<()> {
     if path.as_os_str().is_empty() {
         return Ok(());
@@ -51,7 +51,10 @@ pub fn create_private_dir_all(path: &Path) -> io::Result<()> {
         }
         (created, _) => created,
     };
-    created.or_else(|error| if path.is_dir() { Ok(()) } else { Err(error) })
+    // A user may be allowed to create a directory in a parent that they can't open.
+    created
+        .map(|()| _ = sync_dir(&path.join("..")))
+        .or_else(|error| if path.is_dir() { Ok(()) } else { Err(error) })
 }
 
 /// Replaces a file atomically with a private one, by way of `PATH.new`.

@@ -22,7 +22,7 @@ pub(super) fn read(path: io::Result<PathBuf>) -> io::Result<Option<String>> {
 
 pub(super) fn write(path: &Path, text: &str) -> io::Result<()> {
     let dir = path.parent().unwrap_or(path);
-    std::fs::create_dir_all(dir)?;
+    crate::fs::create_private_dir_all(dir)?;
     crate::fs::replace(path, text.as_bytes())?;
     crate::fs::sync_dir(dir)
 }
@@ -30,7 +30,7 @@ pub(super) fn write(path: &Path, text: &str) -> io::Result<()> {
 pub(super) fn remove(path: &Path) -> io::Result<()> {
     match std::fs::remove_file(path) {
         Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
-        result => result,
+        result => result.and_then(|()| crate::fs::sync_dir(&path.with_file_name("."))),
     }
 }
 

@@ -6,7 +6,7 @@
 
 use chinwag_api::{BlobHash, Failure, human};
 use chinwag_os::User;
-use chinwag_os::fs::{Access, FileId, copy_access, drop_from_cache, private_options, try_lock};
+use chinwag_os::fs::{Access, FileId, copy_access, drop_from_cache, private_options, sync_dir, try_lock};
 use std::fs::{self, File, OpenOptions, TryLockError};
 use std::io::{self, ErrorKind, Seek as _, SeekFrom, Write as _};
 use std::path::{Path, PathBuf};
@@ -106,7 +106,10 @@ impl Destination {
         if !may_replace && path.symlink_metadata().is_ok() {
             return Err(ErrorKind::AlreadyExists.into());
         }
-        chinwag_os::fs::rename(part, path)
+        chinwag_os::fs::rename(part, &path)?;
+        // The directory may be one that this user can write but not open, or on a file system that can't sync it.
+        let _ = sync_dir(&path.with_file_name("."));
+        Ok(())
     }
 }
 
