@@ -89,10 +89,10 @@ pub struct Evicted {
     /// daemon lacks, and so could not re-sign.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub offline: Vec<String>,
-    /// Number of connected members that know of the eviction.
+    /// Number of connected members that have stored the eviction.
     pub informed: usize,
     /// Number of connected members.
     pub connected: usize,
-    /// The time until the `informed` members knew of the eviction.
+    /// The time until the `informed` members had stored the eviction.
     pub after_ms: u64,
 }

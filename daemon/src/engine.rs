@@ -43,7 +43,7 @@ use chinwag_base::limits::API_QUEUE_MAX;
 use chinwag_base::{Address, Generation, Grant, Keypair, Moment, NodeId, RequestId, Role, WallTime};
 use chinwag_crdt::{Dot, Verifier};
 use chinwag_gossip::Gossip;
-use chinwag_membership::StoredMembers;
+use chinwag_membership::{Membership, StoredMembers};
 use chinwag_node::{Input, Node, Reply};
 use chinwag_os::{Progress, clock, lock};
 use driver::{Connections, Disks, DriverResources};
@@ -56,8 +56,10 @@ use std::thread::JoinHandle;
 use std::time::Duration;
 use tokio::sync::{mpsc, oneshot, watch};
 
-/// The interval at which the node is asked whether its access list is durable.
-const ACCESS_LIST_POLL_INTERVAL: Duration = Duration::from_millis(2);
+/// The interval at which the node is asked whether its members are durable.
+const STORED_POLL_INTERVAL: Duration = Duration::from_millis(2);
+/// The interval at which peers are asked for a receipt.
+const RECEIPT_POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 /// A member to dial first, and its addresses.
 pub(crate) type Seed = (NodeId, Vec<Address>);
@@ -398,23 +400,47 @@ impl Engine {
         uses: u32,
         not_after: WallTime,
     ) -> Result<bool, String> {
-        let invite = OpenInvite { role, created: clock::wall(), not_after, uses, bound: Vec::new() };
+        let evictions = self.authorizer.evictions();
+        let invite =
+            OpenInvite { role, created: clock::wall(), not_after, uses, bound: Vec::new(), evictions };
         self.storage.add_invite(secret, invite, clock::wall()).await
     }
 
-    /// Waits until the access list is durable, and the invites that an eviction revokes are deleted.
+    /// Waits until the members and the access list are durable.
     ///
     /// # Errors
-    /// The disk's error if the write fails. The daemon keeps retrying the write.
-    pub(crate) async fn persist_access_list(&self) -> Result<(), String> {
-        let is_stored = || self.query(|node, _, _| node.membership().is_stored());
-        while !is_stored().await.map_err(|why| Failure::from(why).message)? {
+    /// A failure with the message `unstored` if the write fails. The daemon keeps retrying the write.
+    pub(crate) async fn persist_members(&self, unstored: &str) -> Result<(), Failure> {
+        self.send(Command::Input(chinwag_membership::Input::Flush.into()))?;
+        while !self.query(|node, _, _| node.membership().is_stored()).await? {
             if let Some(why) = lock(&self.gauges).members_fault.clone() {
-                return Err(why);
+                let hint = "free space on the disk, and repeat the command";
+                return Err(Failure::new(Kind::Storage, unstored).because(why).hint(hint));
             }
-            tokio::time::sleep(ACCESS_LIST_POLL_INTERVAL).await;
+            tokio::time::sleep(STORED_POLL_INTERVAL).await;
         }
-        self.storage.flush_invites().await
+        Ok(())
+    }
+
+    /// Waits until `peers` have stored this member and its access list, for `timeout` at most. Returns how many have, and of how many.
+    pub(crate) async fn await_receipts(
+        &self,
+        peers: impl Fn(&Membership) -> Vec<NodeId> + Copy + Send + 'static,
+        timeout: Duration,
+    ) -> Result<(usize, usize), EngineError> {
+        let count = move |node: &Node, _: &Reporter, _| {
+            let peers = peers(node.membership());
+            (peers.iter().filter(|peer| node.membership().has_receipt(peer)).count(), peers.len())
+        };
+        let deadline = clock::now() + timeout;
+        loop {
+            let (confirmed, all) = self.query(count).await?;
+            if confirmed == all || clock::now() >= deadline {
+                return Ok((confirmed, all));
+            }
+            self.send(Command::Input(chinwag_membership::Input::RequestReceipts.into()))?;
+            tokio::time::sleep(RECEIPT_POLL_INTERVAL).await;
+        }
     }
 
     /// Whether the member list is complete, and a peer has confirmed it since the start.

@@ -70,6 +70,10 @@ pub enum Input {
         /// The serial number of the snapshot of members and access list.
         serial: u64,
     },
+    /// Takes a scheduled snapshot now, for a client that waits until the view [is stored](crate::Membership::is_stored).
+    Flush,
+    /// Asks the connected peers for a [receipt](crate::Membership::has_receipt). Repeat it until they have answered.
+    RequestReceipts,
     /// Begins or cancels an attempt to leave: peers are asked whether they are leaving too.
     Leaving(bool),
     /// Sends this node's signed leave to its peers, during an attempt to leave. [`Event::Left`] follows once a peer has stored it.
@@ -152,8 +156,8 @@ pub enum Output {
         /// The members and the access list.
         members: Arc<StoredMembers>,
     },
-    /// These access changes were added to the access list, so the set of peers that may connect may have changed.
-    AccessChanged(Vec<Arc<AccessChange>>),
+    /// The access list has changed, so the set of peers that may connect may have changed.
+    AccessChanged,
     /// The answer to a client's request.
     Reply { request: RequestId, reply: Reply },
     /// An event, for logs and metrics.

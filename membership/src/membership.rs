@@ -156,6 +156,8 @@ impl Core for Membership {
                     self.access_sync.merge(cx, view, cx.me(), leaves);
                 }
             }
+            Input::Flush => self.snapshots.flush(cx, view, self.leaves.unstored_leaves()),
+            Input::RequestReceipts => self.access_sync.request_receipts(cx, view),
             Input::Leaving(is_leaving) => self.leaves.set_leaving(cx, is_leaving),
             Input::Leave(leave) => self.leaves.send_leave(cx, leave),
             Input::Stop => {
@@ -266,7 +268,10 @@ impl Membership {
             Effect::RecordAccepted { id, is_new } => {
                 self.broadcasts.enqueue(id);
                 self.view_sync.on_record(&id);
-                self.snapshots.on_changed(cx, is_new);
+                match is_new {
+                    true => self.snapshots.on_added(cx, id),
+                    false => self.snapshots.on_changed(cx, false),
+                }
                 detector.on_record(cx, view, id);
                 if !view.is_online(&id) {
                     dialer.plan_redial(cx, view, id);
@@ -275,7 +280,7 @@ impl Membership {
             Effect::OfflineRecordAccepted(id) => {
                 self.broadcasts.remove(&id);
                 self.view_sync.on_record(&id);
-                self.snapshots.on_changed(cx, true);
+                self.snapshots.on_added(cx, id);
                 dialer.plan_redial(cx, view, id);
             }
             Effect::AnnouncedItself(id) => self.on_frame(id),
@@ -461,6 +466,8 @@ impl Membership {
             Message::AccessChanges(changes) => self.on_access_changes(from, changes),
             Message::Leaving { nonce } => self.leaves.on_leaving(cx, from, nonce),
             Message::LeavingAck { nonce, is_leaving } => self.leaves.on_ack(view, from, nonce, is_leaving),
+            Message::ReceiptRequest => self.snapshots.on_receipt_request(cx, view, from),
+            Message::Receipt(digest) => self.access_sync.on_receipt(cx, from, digest),
             Message::HolePunch(request) => self.nat.on_hole_punch(cx, view, from, request),
             Message::ReachQuery(query) => self.reach.on_query(cx, view, from, query),
             Message::ReachReply(reply) => self.reach.on_reply(cx, view, from, reply),
@@ -743,9 +750,9 @@ impl Membership {
         self.view.access().role(shown)
     }
 
-    /// The connected peers that are known to have our newest access change.
-    pub fn peers_with_newest_access_change(&self) -> &BTreeSet<NodeId> {
-        self.access_sync.peers_with_newest_access_change()
+    /// Whether a connected peer has confirmed that its disk has this node as a member, and our current access list.
+    pub fn has_receipt(&self, peer: &NodeId) -> bool {
+        self.access_sync.has_receipt(&self.view, peer)
     }
 
     /// The eviction or the leave of this node, if it is removed.

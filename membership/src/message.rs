@@ -58,6 +58,10 @@ pub enum Message {
         /// Whether the sender is leaving too.
         is_leaving: bool,
     },
+    /// Asks for a [`Message::Receipt`]. A receiver that can't give one yet doesn't answer. Gossip lane.
+    ReceiptRequest,
+    /// The sender's disk has the receiver as a member, and the access list with this digest. Gossip lane.
+    Receipt(Digest),
 }
 
 /// A hole-punch request. It carries no addresses, because only the addresses in a signed record are dialled.
@@ -337,6 +341,8 @@ impl Message {
             Message::ViewEnd => 11,
             Message::Leaving { .. } => 12,
             Message::LeavingAck { .. } => 13,
+            Message::ReceiptRequest => 14,
+            Message::Receipt(_) => 15,
             Message::PingReq(request) => 64 + subject(&request.subject),
             Message::PingReqReply(reply) => 128 + subject(&reply.subject),
             Message::HolePunch(request) => 192 + (subject(&request.from) ^ subject(&request.to)),
@@ -360,6 +366,7 @@ impl Message {
             }
             Message::ReachQuery(_) => 1 + 32 + 9,
             Message::ViewEnd | Message::Leaving { .. } | Message::LeavingAck { .. } => 1 + 9 + 1,
+            Message::ReceiptRequest | Message::Receipt(_) => 1 + 19,
             Message::HolePunch(_) => 1 + 32 + 32,
             Message::ReachReply(reply) => 1 + 32 + 9 + 32 + 5 + 4 + 33 * reply.report.unreachable.len() + 5,
             Message::ViewParts(parts) => 10 + 3 * parts.parts.len() + VERSION_BYTES * parts.members.len(),
@@ -380,6 +387,8 @@ impl Message {
             | Message::ViewEnd
             | Message::Leaving { .. }
             | Message::LeavingAck { .. }
+            | Message::ReceiptRequest
+            | Message::Receipt(_)
             | Message::HolePunch(_) => true,
             Message::ReachReply(reply) => reply.report.unreachable.len() <= REACH_SILENT_MAX,
             Message::Want(ids) => ids.len() <= UPDATES_PER_FRAME_MAX,

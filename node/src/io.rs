@@ -2,7 +2,7 @@
 
 use crate::event::Event;
 use crate::leave::{LeaveError, Left};
-use chinwag_base::{AccessChange, Address, Grant, Lane, Moment, NodeId, RequestId, WallTime};
+use chinwag_base::{Address, Grant, Lane, Moment, NodeId, RequestId, WallTime};
 use chinwag_crdt::{Checkpoint, Dot, Replaced, Row, Verifier};
 use chinwag_gossip::BatchId;
 use chinwag_membership::{DisconnectCause, StoredMembers};
@@ -183,8 +183,8 @@ pub enum Output {
     /// Atomically replace the stored snapshot of members and access list, then answer the membership with `Stored`. An older
     /// snapshot that still waits for the disk may be skipped.
     Store { serial: u64, members: Arc<StoredMembers> },
-    /// These changes were added to the access list, which may change the set of peers that are allowed to connect.
-    AccessChanged(Vec<Arc<AccessChange>>),
+    /// The access list has changed, which may change the set of peers that are allowed to connect.
+    AccessChanged,
     /// The answer to a client's request.
     Reply { request: RequestId, reply: Reply },
     /// An event, for logs and metrics.

@@ -377,7 +377,7 @@ impl Node {
             let mut is_idle = true;
             while let Some(output) = self.membership.poll_output() {
                 is_idle = false;
-                let has_access_changed = matches!(output, chinwag_membership::Output::AccessChanged(_));
+                let has_access_changed = matches!(output, chinwag_membership::Output::AccessChanged);
                 self.membership_output(output);
                 if has_access_changed {
                     pass_writers(now, &self.membership, &mut self.gossip, &mut self.dht);
@@ -408,7 +408,7 @@ impl Node {
             From::DialThrough { peer, relays } => Output::DialThrough { peer, relays },
             From::Close { peer } => Output::Close { peer },
             From::Store { serial, members } => Output::Store { serial, members },
-            From::AccessChanged(access_changes) => Output::AccessChanged(access_changes),
+            From::AccessChanged => Output::AccessChanged,
             From::ShutdownReady => Output::ShutdownReady,
             From::Reply { request, reply } => Output::Reply { request, reply: Reply::Membership(reply) },
             From::Event(event) => Output::Event(Event::Membership(event)),

@@ -96,3 +96,30 @@ async fn full_disk_refuses_writes_and_recovers_without_loss() {
     }
     drop(beta);
 }
+
+#[tokio::test]
+async fn a_grant_fails_until_the_disk_has_it() {
+    let env = TestEnv::new();
+    let Some(_disk) = Disk::mount(&env.data_dir("alpha"), "12m") else { return };
+    let filler = env.data_dir("alpha").join("filler");
+    let [mut alpha, mut beta] = env.overlay(["alpha", "beta"]).await;
+    beta.kill_9();
+    std::fs::write(&filler, vec![0; 12 * 1024 * 1024]).unwrap_err();
+    for _ in 0..2 {
+        env.run("-n alpha grant beta --role admin")
+            .await
+            .exits(4)
+            .assert_stderr("try: free space on the disk");
+    }
+
+    std::fs::remove_file(&filler).unwrap();
+    eventually("the grant succeeds", async || {
+        let output = env.run("-n alpha grant beta --role admin").await;
+        ensure(output.code == 0, || output.err)
+    })
+    .await;
+    alpha.kill_9();
+    alpha.restart().await;
+    let members = env.run("-n alpha members").await.exits(0).out;
+    assert!(members.lines().any(|line| line.starts_with("beta") && line.contains("admin")), "{members}");
+}

@@ -253,7 +253,7 @@ impl AccessList {
     pub fn unsettled_eviction(&self, presented: &Grant) -> Option<&Removal> {
         let (node, role) = (presented.node(), self.unevicted_grant(presented)?.role());
         let eviction = self.evictions_of(node).next()?;
-        let all = self.evictions_digest(node);
+        let all = self.pardon_digest(node);
         let is_pardoned = self.changes_of(node).any(|change| {
             matches!(change, AccessChange::Pardon(pardon) if pardon.evictions() == all && !self.is_void(change))
         });
@@ -264,10 +264,10 @@ impl AccessList {
     /// `node` ranks below 1 and is this admin or has appointed it.
     pub fn sign_pardon(&self, admin: &Keypair, own: Grant, node: NodeId) -> Option<AccessChange> {
         self.evictions_of(node).next()?;
-        Pardon::sign(admin, own, node, self.evictions_digest(node)).map(AccessChange::Pardon)
+        Pardon::sign(admin, own, node, self.pardon_digest(node)).map(AccessChange::Pardon)
     }
 
-    fn evictions_digest(&self, node: NodeId) -> Digest {
+    fn pardon_digest(&self, node: NodeId) -> Digest {
         Digest::of("chinwag evictions", &codec::encode(&self.evictions_of(node).collect::<Vec<_>>()))
     }
 
@@ -329,6 +329,15 @@ impl AccessList {
     pub fn digest(&self) -> Digest {
         let priorities = self.changes.keys().chain(self.leaves.values().map(|(priority, _)| priority));
         priorities.fold(Digest::EMPTY, |sum, (.., digest)| sum + *digest)
+    }
+
+    /// The digest of the evictions of all evicted nodes.
+    pub fn evictions_digest(&self) -> Digest {
+        let evicts = |change: &AccessChange| {
+            matches!(change, AccessChange::Removal(_)) && self.evicted.by(&change.node()).is_some()
+        };
+        let evictions = self.changes.iter().filter(|(_, change)| evicts(change));
+        evictions.fold(Digest::EMPTY, |sum, ((.., digest), _)| sum + *digest)
     }
 
     /// Whether the node of `presented` has a grant that no removal voids: `presented` itself, or a grant in the access list.

@@ -9,7 +9,7 @@ use crate::store::state::{JoinerProof, RedeemOutcome, Storage};
 use chinwag_api::event::Level;
 use chinwag_api::{Failure, Kind, human};
 use chinwag_base::{
-    AccessChange, AccessList, Grant, GrantError, Keypair, NodeId, OverlayId, Removal, Role, WallTime,
+    AccessChange, AccessList, Digest, Grant, GrantError, Keypair, NodeId, OverlayId, Removal, Role, WallTime,
 };
 use chinwag_os::clock;
 use chinwag_os::lock;
@@ -45,6 +45,11 @@ impl Authorizer {
 
     pub(crate) fn update(&self, access_list: AccessList) {
         *lock(&self.access_list) = access_list;
+    }
+
+    /// The digest of the evictions in force. An invite is valid only while it stays the same.
+    pub(crate) fn evictions(&self) -> Digest {
+        lock(&self.access_list).evictions_digest()
     }
 
     /// Checks that this node is still a member. See [`check_member`].
@@ -141,7 +146,8 @@ impl Admission for Authorizer {
             Proof::Invite(proof) => proof,
         };
         let authorizer = self.clone();
-        let presented = JoinerProof { proof, joiner: peer, inviter: self.keypair.id() };
+        let presented =
+            JoinerProof { proof, joiner: peer, inviter: self.keypair.id(), evictions: self.evictions() };
         async move {
             if lock(&authorizer.access_list).eviction(&peer).is_some() {
                 return Err(RefusalReason::Revoked);

@@ -21,7 +21,7 @@ use crate::events::reporter::has_left;
 use crate::net::transport::NetEvent;
 use crate::store::members::MembersWriter;
 use chinwag_base::limits::TASK_STUCK_MS;
-use chinwag_base::{AccessChange, Core, Generation, Lane, Moment, RequestId};
+use chinwag_base::{Core, Generation, Lane, Moment, RequestId};
 use chinwag_gossip::Input as Gossip;
 use chinwag_membership::Input as Membership;
 use chinwag_node::{Input, Node, Output, Reply};
@@ -487,19 +487,11 @@ impl Driver {
                     None => return Some(Membership::Stored { serial }.into()),
                 }
             }
-            Output::AccessChanged(access_changes) => {
-                let access_list = self.node.membership().access_list();
-                let evicts = |change: &Arc<AccessChange>| {
-                    matches!(**change, AccessChange::Removal(_))
-                        && !change.is_leave()
-                        && access_list.eviction(&change.node()).is_some()
-                };
-                // An eviction revokes all open invites, because the evicted node may know one of them.
-                let ends_invites = access_changes.iter().any(evicts);
-                self.authorizer.update(access_list.clone());
+            Output::AccessChanged => {
+                let evictions = self.authorizer.evictions();
+                self.authorizer.update(self.node.membership().access_list().clone());
                 self.services.invalidate_keys();
-                if ends_invites {
-                    self.disks.state().revoke_invites();
+                if self.authorizer.evictions() != evictions {
                     self.connections.renew_invite_file();
                 }
             }

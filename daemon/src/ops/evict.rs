@@ -14,15 +14,14 @@ use chinwag_base::{
     AccessChange, AccessList, Grant, MemberState, Name, NodeId, OverlayId, Removal, Role, RootCode,
     RootCodeError,
 };
-use chinwag_membership::Input;
+use chinwag_membership::{Input, Membership};
 use chinwag_os::clock;
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::time::{Instant, sleep};
+use tokio::time::Instant;
 
-/// Time that an eviction waits for all connected members to acknowledge it.
+/// Time that an eviction waits for all connected members to store it.
 const ACK_TIMEOUT: Duration = Duration::from_secs(1);
-const ACK_POLL_INTERVAL: Duration = Duration::from_millis(2);
 
 /// Signs, broadcasts and stores an eviction. With the root code (the overlay's recovery secret), even a node that is no longer a
 /// member can evict.
@@ -48,21 +47,14 @@ pub(crate) async fn evict(state: &State, request: EvictRequest) -> Result<Evicte
     if !dry_run {
         engine.send(Command::Input(Input::AccessChanges(changes).into()))?;
     }
-    let (informed, connected) = loop {
-        let (informed, connected) = count_acks(&engine, id).await?;
-        if dry_run || informed == connected || started.elapsed() > ACK_TIMEOUT {
-            break (informed, connected);
-        }
-        sleep(ACK_POLL_INTERVAL).await;
-    };
+    let peers = move |membership: &Membership| membership.connected().filter(|peer| *peer != id).collect();
+    let (informed, connected) =
+        engine.await_receipts(peers, if dry_run { Duration::ZERO } else { ACK_TIMEOUT }).await?;
     let after_ms = started.elapsed().as_millis() as u64;
     if !dry_run {
-        engine.persist_access_list().await.map_err(|why| {
-            let message = format!("{name} is evicted, but this machine could not store the eviction");
-            Failure::new(Kind::Storage, message)
-                .because(why)
-                .hint("free space on the disk, and evict it again")
-        })?;
+        engine
+            .persist_members(&format!("{name} is evicted, but this machine could not store the eviction"))
+            .await?;
         // The catalog ignores the keys of a former member, so the eviction is complete even if this daemon can't write.
         let _ = super::services::keys::replace(state, id, Vec::new()).await;
     }
@@ -80,18 +72,6 @@ async fn offline_members(engine: &Engine, evicted: NodeId) -> Result<Vec<String>
 
 fn unevicted_grant<'a>(list: &'a AccessList, members: &'a [(Name, Grant)], id: NodeId) -> Option<&'a Grant> {
     list.unevicted_grant(members.iter().map(|(_, grant)| grant).find(|grant| grant.node() == id)?)
-}
-
-/// Counts the peers that have our access list, and all connected peers. Both counts exclude `evicted`.
-async fn count_acks(engine: &Engine, evicted: NodeId) -> Result<(usize, usize), Failure> {
-    let counts = engine.query(move |node, _, _| {
-        let membership = node.membership();
-        let peers = membership.connected().filter(|peer| *peer != evicted);
-        peers.fold((0, 0), |(informed, all), peer| {
-            (informed + usize::from(membership.peers_with_newest_access_change().contains(&peer)), all + 1)
-        })
-    });
-    Ok(counts.await?)
 }
 
 fn parse_root_code(code: &str, overlay: &Credentials) -> Result<RootCode, Failure> {

@@ -70,6 +70,8 @@ fn grant_row(name: String, grant: &Grant, by: String) -> GrantRow {
 pub(crate) async fn grant(state: &State, request: GrantRequest) -> Result<GrantRow, Failure> {
     let engine = state.member_engine().await?;
     let overlay = engine.require_overlay()?;
+    // The refusals below must not depend on a change that a crash would undo.
+    engine.persist_members("this machine cannot store its list of members").await?;
     let NamedNode { name, id } = resolve_with_former(&engine, request.member, "grant").await?;
     let (members, mut access_list) = (announced_grants(&engine).await?, engine.authorizer().access_list());
     let announced = members.iter().map(|(_, announced)| announced).find(|announced| announced.node() == id);
@@ -103,6 +105,9 @@ pub(crate) async fn grant(state: &State, request: GrantRequest) -> Result<GrantR
             .hint(format!("chinwag evict {name}, and then chinwag invite")));
     }
     engine.send(Command::Input(Input::AccessChanges(access_changes).into()))?;
+    engine
+        .persist_members(&format!("the change for {name} applies, but this machine could not store it"))
+        .await?;
     let signer = grant.signer();
     let by = engine.query(move |_, reporter, _| reporter.name(&signer)).await?;
     Ok(grant_row(name, &grant, if grant.is_by_root() { "root".to_owned() } else { by }))

@@ -56,6 +56,8 @@ pub(crate) async fn create(state: &State, uses: u32, ttl: Duration, role: Role) 
         );
     }
     addresses.extend(engine.external_addresses().invite_addresses());
+    // The invite is valid only with the current evictions.
+    engine.persist_members("this machine cannot store its list of members").await?;
     let secret = Secret::from_bytes(rand::random());
     let not_after = clock::wall().plus_ms(ttl.as_millis() as u64);
     match engine.add_invite(secret, role, uses, not_after).await {

@@ -31,7 +31,7 @@ use tokio::time::{Instant, sleep};
 
 /// Default time to reach the inviter and redeem the invite.
 const REDEEM_TIMEOUT: Duration = Duration::from_secs(15);
-/// Time that a new member waits to be in sync with its inviter before it replies.
+/// Time that a new member waits for its inviter's receipt, and then to be in sync with it, before it replies.
 const SYNC_TIMEOUT: Duration = Duration::from_secs(10);
 const ADOPTION_TIMEOUT: Duration = Duration::from_secs(2);
 const SYNC_POLL_INTERVAL: Duration = Duration::from_millis(10);
@@ -102,14 +102,24 @@ impl Join<'_> {
         self.finish(inviter, address).await
     }
 
-    /// Waits for the inviter's keys and list of members, and builds the reply. A slow sync doesn't fail the join.
+    /// Waits until both members have stored each other, and for the inviter's keys. A slow sync doesn't fail the join.
     async fn finish(&self, inviter: NodeId, address: Address) -> Result<JoinReply, Failure> {
+        let engine = self.state.engine().await?;
+        if engine.await_receipts(move |_| vec![inviter], SYNC_TIMEOUT).await? != (1, 1) {
+            return Err(Failure::new(
+                Kind::Timeout,
+                "the inviter has not confirmed that it has stored this member",
+            )
+            .hint(
+                "check there that its daemon runs and has disk space, then join again with the same invite",
+            ));
+        }
         wait_for_sync(self.state, Some(inviter)).await?;
+        engine.persist_members("this machine has joined, but could not store the list of members").await?;
         // A background task continues the adoption.
         let _ = tokio::time::timeout(ADOPTION_TIMEOUT, super::files::adopt(self.state)).await;
         let unsent = review_unsent(self.state).await?;
         let (unsent_files, unsent_records) = find_left_behind(self.state).await?;
-        let engine = self.state.engine().await?;
         let stats = NodeStats::query(&engine).await?;
         let name = engine.query(move |_, reporter, _| reporter.name(&inviter)).await?;
         Ok(JoinReply {

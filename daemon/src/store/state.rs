@@ -67,7 +67,7 @@ const GENERATION: &str = "generation";
 const GENERATION_SUM: &str = "generation sum";
 
 /// The format version of the tables in `store.redb` and of the journal.
-pub(super) const FORMAT: u64 = 8;
+pub(super) const FORMAT: u64 = 9;
 /// The size of redb's cache. The store is read only once, at the start, so the cache only needs the pages that a checkpoint
 /// changes.
 const CACHE_BYTES: usize = 8 * 1024 * 1024;

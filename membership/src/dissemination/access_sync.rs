@@ -1,8 +1,10 @@
 //! Replication of the access list.
 //!
-//! A member sends each access change that is new to it to all connected peers, also to the one that it came from: so an
-//! admin knows which peers have it. Members that were away get the whole list when they connect
-//! ([`Hello`](crate::Hello)), and digests on pings reveal a lost frame.
+//! A member sends each access change that is new to it to all connected peers. Members that were away get the whole list when
+//! they connect ([`Hello`](crate::Hello)), and digests on pings reveal a lost frame.
+//!
+//! A change is forwarded before it is stored, so a forwarded change confirms nothing. A member that must know what a peer has
+//! stored asks for a *receipt*.
 
 use crate::context::{Context, Effect};
 use crate::io::Output;
@@ -10,7 +12,7 @@ use crate::message::Message;
 use crate::view::{View, access};
 use chinwag_base::limits::ACCESS_CHANGES_PER_FRAME_MAX;
 use chinwag_base::{AccessChange, Digest, Lane, Moment, NodeId};
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -19,9 +21,8 @@ const FULL_SYNC_INTERVAL: Duration = Duration::from_secs(5);
 
 #[derive(Debug, Default)]
 pub(crate) struct AccessSync {
-    newest: Option<Arc<AccessChange>>,
-    /// The connected peers that are known to have `newest`.
-    informed: BTreeSet<NodeId>,
+    /// For each connected peer that has sent a receipt, the digest of the access list on its disk.
+    receipts: BTreeMap<NodeId, Digest>,
     /// Time at which each connected peer was last sent the whole list.
     last_full_sync: BTreeMap<NodeId, Moment>,
 }
@@ -41,14 +42,9 @@ impl AccessSync {
         let Some(new) = access::merge(cx, view, &changes, forward) else {
             return cx.refuse_frame(from, "an access change that no admin has signed");
         };
-        if let Some(last) = new.last() {
-            self.newest = Some(last.clone());
-            self.informed.clear();
+        if !new.is_empty() {
             cx.effect(Effect::Snapshot);
-            cx.output(Output::AccessChanged(new));
-        }
-        if self.newest.as_ref().is_some_and(|newest| changes.contains(newest)) {
-            self.informed.insert(from);
+            cx.output(Output::AccessChanged);
         }
     }
 
@@ -62,13 +58,24 @@ impl AccessSync {
     }
 
     pub(crate) fn on_disconnected(&mut self, peer: &NodeId) {
-        self.informed.remove(peer);
+        self.receipts.remove(peer);
         self.last_full_sync.remove(peer);
     }
 
-    /// The connected peers that are known to have our newest access change.
-    pub(crate) fn peers_with_newest_access_change(&self) -> &BTreeSet<NodeId> {
-        &self.informed
+    pub(crate) fn request_receipts(&self, cx: &mut Context, view: &View) {
+        for peer in cx.peers().into_iter().filter(|peer| !self.has_receipt(view, peer)) {
+            cx.send(peer, Lane::Gossip, Message::ReceiptRequest);
+        }
+    }
+
+    pub(crate) fn on_receipt(&mut self, cx: &Context, from: NodeId, digest: Digest) {
+        if cx.is_connected(&from) {
+            self.receipts.insert(from, digest);
+        }
+    }
+
+    pub(crate) fn has_receipt(&self, view: &View, peer: &NodeId) -> bool {
+        self.receipts.get(peer) == Some(&view.access().digest())
     }
 }
 

@@ -38,6 +38,42 @@ fn evictions(network: &Network, of: usize) -> usize {
     network.events.iter().filter(|(.., event)| is_eviction(event)).count()
 }
 
+/// Lets node `n` ask for receipts, and returns the nodes of which it then has one.
+fn receipts(network: &mut Network, n: usize) -> Vec<usize> {
+    network.handle(n, Input::RequestReceipts);
+    network.run(ms(100));
+    network
+        .running()
+        .into_iter()
+        .filter(|peer| network.membership(n).has_receipt(&network.id(*peer)))
+        .collect()
+}
+
+#[test]
+fn a_peer_confirms_an_eviction_only_when_it_has_stored_it() {
+    let mut network = converged_network(1, 4);
+    assert_eq!(receipts(&mut network, 0), [1, 2, 3]);
+    network.nodes[2].is_disk_full = true;
+    evict(&mut network, 3);
+    network.run(s(1));
+    assert_eq!(network.state(2, 3), None, "the eviction applies even with a full disk");
+    assert_eq!(receipts(&mut network, 0), [1]);
+}
+
+#[test]
+fn a_peer_confirms_a_newcomer_only_when_it_has_stored_it() {
+    let mut network = converged_network(1, 2);
+    network.nodes[1].is_disk_full = true;
+    let newcomer = network.add(2);
+    network.seed(newcomer, 1);
+    network.wait_for(s(5), Network::is_complete);
+    // Node 1 takes its snapshot during these requests.
+    for _ in 0..10 {
+        assert!(!receipts(&mut network, newcomer).contains(&1));
+    }
+    assert_eq!(receipts(&mut network, newcomer), [0]);
+}
+
 #[test]
 fn an_evicted_member_is_removed_from_all_views_within_a_second_and_cannot_rejoin() {
     for seed in 0..5 {
@@ -50,11 +86,9 @@ fn an_evicted_member_is_removed_from_all_views_within_a_second_and_cannot_rejoin
                 .into_iter()
                 .all(|n| network.state(n, 7).is_none() && !network.membership(n).is_connected(&removed))
         };
-        let informed = |network: &Network| {
-            let admin = network.membership(0);
-            admin.connected().all(|peer| admin.peers_with_newest_access_change().contains(&peer))
-        };
-        network.wait_for(s(1), |network| is_out(network) && informed(network));
+        let took = network.wait_for(s(1), is_out);
+        network.run(s(1) - took);
+        assert_eq!(receipts(&mut network, 0).len(), network.membership(0).connected().count());
         network.run(s(30));
         assert!(network.membership(7).eviction().is_some(), "it knows");
         network.restart(7, 7);

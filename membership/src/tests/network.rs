@@ -504,7 +504,7 @@ impl World for Network {
                 self.nodes[n].stored = members;
                 self.hosts.put(self.now() + ms(1), n, Arrival::Stored { serial });
             }
-            Output::AccessChanged(_) => {}
+            Output::AccessChanged => {}
             Output::Event(event) => self.events.push((self.now(), n, event)),
             Output::Reply { request, reply: crate::Reply::Reach(result) } => {
                 self.reach_results.push((n, request, result))

@@ -6,11 +6,13 @@
 
 use crate::context::Context;
 use crate::io::Output;
+use crate::message::Message;
 use crate::timers::Timer;
 use crate::view::View;
 use crate::view::record::Record;
-use chinwag_base::{AccessChange, Moment};
+use chinwag_base::{AccessChange, Lane, Moment, NodeId};
 use serde::{Deserialize, Serialize};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -49,6 +51,8 @@ pub(crate) struct Snapshots {
     last_taken: Option<Moment>,
     /// The number of members in the last snapshot, including this node.
     members: u32,
+    /// The members that the last snapshot may lack.
+    added: BTreeSet<NodeId>,
     /// The serial number of the last durable snapshot.
     durable: u64,
 }
@@ -73,12 +77,13 @@ impl Snapshots {
         });
         self.serial += 1;
         self.members = view.len() as u32;
+        self.added.clear();
         self.last_taken = Some(cx.now());
         cx.cancel_timer(Timer::Snapshot);
         cx.output(Output::Store { serial: self.serial, members });
     }
 
-    /// Takes the scheduled snapshot now, because the process is about to exit.
+    /// Takes the scheduled snapshot now.
     pub(crate) fn flush(
         &mut self,
         cx: &mut Context,
@@ -94,6 +99,18 @@ impl Snapshots {
     pub(crate) fn on_changed(&self, cx: &mut Context, is_urgent: bool) {
         let urgent = (MEMBER_SET_CHANGE_INTERVAL_PER_MEMBER * self.members).min(RECORD_CHANGE_INTERVAL);
         self.schedule(cx, if is_urgent { urgent } else { RECORD_CHANGE_INTERVAL });
+    }
+
+    pub(crate) fn on_added(&mut self, cx: &mut Context, id: NodeId) {
+        self.added.insert(id);
+        self.on_changed(cx, true);
+    }
+
+    /// Sends a receipt if the disk has the peer and the whole access list, whose changes are stored at once.
+    pub(crate) fn on_receipt_request(&self, cx: &mut Context, view: &View, from: NodeId) {
+        if self.is_durable() && view.contains(&from) && !self.added.contains(&from) {
+            cx.send(from, Lane::Gossip, Message::Receipt(view.access().digest()));
+        }
     }
 
     /// Schedules a snapshot if members are offline, so that a crash loses little of their offline time.

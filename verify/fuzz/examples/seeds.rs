@@ -605,7 +605,8 @@ mod daemon {
         let members = StoredMembers { members, ..Default::default() };
         write_row("members", 1, &(overlay, members), fuzzing::members_file);
         // The fields of the daemon's `OpenInvite`.
-        let invite = (chinwag_base::Role::Member, NOW, NOW.plus_ms(600_000), 3_u32, vec![samples::id(3)]);
+        let (bound, evictions) = (vec![samples::id(3)], chinwag_base::Digest::EMPTY);
+        let invite = (chinwag_base::Role::Member, NOW, NOW.plus_ms(600_000), 3_u32, bound, evictions);
         write_row("invite", 2, &invite, fuzzing::invite_row);
         for (n, entry) in sample_records().into_iter().map(index_entry).enumerate() {
             let id = entry.key.id();

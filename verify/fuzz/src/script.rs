@@ -459,7 +459,7 @@ impl World {
                 let _ = format!("{event:?}");
                 None
             }
-            Output::AccessChanged(_) | Output::ShutdownReady => None,
+            Output::AccessChanged | Output::ShutdownReady => None,
         }
     }
 

@@ -40,6 +40,8 @@ pub(crate) fn frame_kind(lane: chinwag_base::Lane, bytes: &[u8]) -> Option<&'sta
             Membership::ViewEnd => "view-end",
             Membership::Leaving { .. } => "leaving",
             Membership::LeavingAck { .. } => "leaving-ack",
+            Membership::ReceiptRequest => "receipt-request",
+            Membership::Receipt(_) => "receipt",
         },
         Frame::Gossip(message) => message.name(),
         Frame::Dht(_) => "record",
@@ -105,6 +107,8 @@ fn describe_frame(world: &World, frame: &Frame) -> String {
             Membership::ViewEnd => "end of view".to_owned(),
             Membership::Leaving { .. } => "leaving".to_owned(),
             Membership::LeavingAck { is_leaving, .. } => format!("leaving too: {is_leaving}"),
+            Membership::ReceiptRequest => "receipt request".to_owned(),
+            Membership::Receipt(_) => "receipt".to_owned(),
             Membership::ReachQuery(call) => format!("reach query of {}", name(world, &call.origin)),
             Membership::AccessChanges(access_changes) => {
                 let about: Vec<String> =

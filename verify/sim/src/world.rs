@@ -627,7 +627,7 @@ impl World {
                 let at = self.now + self.draw_fsync_duration(host);
                 self.queue.put(at, SimEvent::MembersStored { host, process, serial });
             }
-            Output::AccessChanged(_) => self.apply_access_list(host, node.membership()),
+            Output::AccessChanged => self.apply_access_list(host, node.membership()),
             Output::Reply { request, reply } => self.on_reply(host, request, reply, node),
             Output::Event(event) => self.event(host, event, node),
             Output::ShutdownReady => {

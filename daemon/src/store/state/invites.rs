@@ -3,12 +3,15 @@
 //! Only the member that created an invite can redeem it. Each use is bound to the first node key that redeems it, so a joiner
 //! whose reply was lost can repeat the request, and another key can't take its place. An expired invite can't be redeemed, not
 //! even by a bound key: that joiner needs a new invite.
+//!
+//! An eviction revokes all invites, because the evicted node may know one of them. So an invite is valid only with the evictions
+//! that were in force at its creation. Revoking then needs no write of its own, which a crash could separate from the eviction's.
 
 use super::INVITES;
 use super::rows::Checksummed as _;
 use chinwag_base::auth::invite::{InviteKey, Secret};
 use chinwag_base::limits::INVITES_MAX;
-use chinwag_base::{InviteProof, NodeId, Role, WallTime};
+use chinwag_base::{Digest, InviteProof, NodeId, Role, WallTime};
 use redb::{ReadTransaction, ReadableTable, WriteTransaction};
 use serde::{Deserialize, Serialize};
 
@@ -24,6 +27,8 @@ pub(crate) struct OpenInvite {
     pub(crate) uses: u32,
     /// The nodes that have redeemed the invite.
     pub(crate) bound: Vec<NodeId>,
+    /// The digest of the evictions at the time of creation.
+    pub(crate) evictions: Digest,
 }
 
 impl OpenInvite {
@@ -43,6 +48,8 @@ pub(crate) struct JoinerProof {
     pub(crate) joiner: NodeId,
     /// This node.
     pub(crate) inviter: NodeId,
+    /// The digest of the current evictions.
+    pub(crate) evictions: Digest,
 }
 
 /// The result of redeeming an invite.
@@ -51,7 +58,7 @@ pub(crate) enum RedeemOutcome {
     /// The joiner's key is durably bound to the invite. The fields are the joiner's role, and the proof that the inviter knows
     /// the secret.
     Admitted(Role, InviteProof),
-    /// No stored invite has this secret.
+    /// No stored invite has this secret, or an eviction has revoked it.
     Unknown,
     Expired,
     /// Other nodes have taken all uses of the invite.
@@ -69,9 +76,10 @@ pub(super) fn add(
     const KEPT_MS: u64 = 24 * 3_600 * 1_000;
     let is_kept = |i: OpenInvite| i.not_after.plus_ms(KEPT_MS) > now && i.created < now.plus_ms(KEPT_MS);
     table.retain(|_, row| OpenInvite::from_row(row).is_ok_and(is_kept))?;
+    let is_open = |i: OpenInvite| i.is_open(now) && i.evictions == invite.evictions;
     let mut open = 0;
     for row in table.iter()? {
-        open += usize::from(OpenInvite::from_row(row?.1.value()).is_ok_and(|i| i.is_open(now)));
+        open += usize::from(OpenInvite::from_row(row?.1.value()).is_ok_and(is_open));
     }
     if open >= INVITES_MAX {
         return Ok(false);
@@ -80,21 +88,25 @@ pub(super) fn add(
     Ok(true)
 }
 
-/// Whether the invite that the proof was made with is stored.
+/// Whether the invite that the proof was made with is stored, and not revoked.
 pub(super) fn is_known(txn: &ReadTransaction, shown: &JoinerProof) -> Result<bool, redb::Error> {
     Ok(find(&txn.open_table(INVITES)?, shown)?.is_some())
 }
 
-/// Finds the stored invite key that the proof was made with. A proof does not reveal its key, so each of the few rows is tried.
+/// Finds the invite that the proof was made with. A proof does not reveal its key, so each of the few rows is tried.
 fn find(
     table: &impl ReadableTable<&'static [u8], &'static [u8]>,
     shown: &JoinerProof,
-) -> Result<Option<InviteKey>, redb::Error> {
+) -> Result<Option<(InviteKey, OpenInvite)>, redb::Error> {
     for row in table.iter()? {
-        let Ok(bytes) = <[u8; 32]>::try_from(row?.0.value()) else { continue };
+        let (key, invite) = row?;
+        let Ok(bytes) = <[u8; 32]>::try_from(key.value()) else { continue };
         let key = InviteKey::from_bytes(bytes);
         if key.joiner_proof(&shown.joiner, &shown.inviter) == shown.proof {
-            return Ok(Some(key));
+            let invite = OpenInvite::from_row(invite.value()).ok();
+            return Ok(invite
+                .filter(|invite| invite.evictions == shown.evictions)
+                .map(|invite| (key, invite)));
         }
     }
     Ok(None)
@@ -106,9 +118,7 @@ pub(super) fn redeem(
     now: WallTime,
 ) -> Result<RedeemOutcome, redb::Error> {
     let mut table = txn.open_table(INVITES)?;
-    let Some(key) = find(&table, shown)? else { return Ok(RedeemOutcome::Unknown) };
-    let row = table.get(key.as_bytes().as_slice())?.map(|row| OpenInvite::from_row(row.value()));
-    let Some(Ok(mut invite)) = row else { return Ok(RedeemOutcome::Unknown) };
+    let Some((key, mut invite)) = find(&table, shown)? else { return Ok(RedeemOutcome::Unknown) };
     if !invite.is_open(now) {
         return Ok(RedeemOutcome::Expired);
     }

@@ -37,8 +37,8 @@ pub(crate) enum StorageEvent {
 
 /// A handle on the writer thread.
 ///
-/// The channel needs no bound of its own: the node has one batch in flight, evictions are bounded by the access list, and
-/// invite jobs by the API's queue and the limit on concurrent admissions.
+/// The channel needs no bound of its own: the node has one batch in flight, and invite jobs are bounded by the API's queue
+/// and the limit on concurrent admissions.
 #[derive(Debug, Clone)]
 pub(crate) struct Storage {
     jobs: Sender<Job>,
@@ -58,8 +58,6 @@ pub(super) enum Job {
         checkpoint: Box<Checkpoint>,
         cut: u64,
     },
-    RevokeInvites,
-    FlushInvites(oneshot::Sender<Result<(), String>>),
     Acknowledged(Clocks),
     Close,
     Probe,
@@ -163,21 +161,6 @@ impl Storage {
     /// itself. Runs after all earlier jobs, and blocks later ones.
     pub(crate) fn compact(&self, cut: u64, reply: oneshot::Sender<Result<Compacted, String>>) {
         self.send(Job::Compact { cut, reply });
-    }
-
-    /// Revokes all open invites. If the write fails, the next transaction revokes the invites before it redeems any.
-    pub(crate) fn revoke_invites(&self) {
-        self.send(Job::RevokeInvites);
-    }
-
-    /// Waits until the revocation of the invites is durable.
-    ///
-    /// # Errors
-    /// If the write fails, or the store is closed.
-    pub(crate) async fn flush_invites(&self) -> Result<(), String> {
-        let (reply, result) = oneshot::channel();
-        self.send(Job::FlushInvites(reply));
-        result.await.unwrap_or_else(|_| Err("the store is closed".into()))
     }
 
     /// Stores an invite. Returns false if too many are open.

@@ -4,7 +4,7 @@ use super::faulty::{Faults, alter};
 use super::*;
 use chinwag_base::auth::invite::Secret;
 use chinwag_base::limits::{CLOCK_REPLICAS_MAX, COMMIT_STUCK_MS};
-use chinwag_base::{Keypair, NodeId, OverlayId, ReplicaId, Role};
+use chinwag_base::{Digest, Keypair, NodeId, OverlayId, ReplicaId, Role};
 use chinwag_crdt::{
     Checkpoint, Clock, Cursor, Dot, Entry, Extent, Op, Replica, Row as LogRow, Signer, Slice, TransferContext,
 };
@@ -252,7 +252,12 @@ async fn an_invite_binds_to_its_first_joiner_and_redeems_idempotently() {
     let secret = Secret::from_bytes([1; 10]);
     let shown = |secret: Secret, joiner: u8| {
         let (joiner, inviter) = (node(joiner), node(9));
-        JoinerProof { proof: secret.key().joiner_proof(&joiner, &inviter), joiner, inviter }
+        JoinerProof {
+            proof: secret.key().joiner_proof(&joiner, &inviter),
+            joiner,
+            inviter,
+            evictions: Digest::EMPTY,
+        }
     };
     let admitted = RedeemOutcome::Admitted(Role::Member, secret.key().inviter_proof(&node(2), &node(9)));
     let invite = OpenInvite {
@@ -261,6 +266,7 @@ async fn an_invite_binds_to_its_first_joiner_and_redeems_idempotently() {
         not_after: NOW.plus_ms(1_000),
         uses: 1,
         bound: vec![],
+        evictions: Digest::EMPTY,
     };
     assert_eq!(storage.add_invite(secret, invite, NOW).await, Ok(true));
     let unknown = Secret::from_bytes([2; 10]);
@@ -272,6 +278,8 @@ async fn an_invite_binds_to_its_first_joiner_and_redeems_idempotently() {
         "a proof is bound to its joiner"
     );
     assert_eq!(storage.redeem(shown(secret, 2), NOW.plus_ms(1_001)).await, Ok(RedeemOutcome::Expired));
+    let after_eviction = JoinerProof { evictions: Digest::from_bytes([1; 16]), ..shown(secret, 2) };
+    assert_eq!(storage.redeem(after_eviction, NOW).await, Ok(RedeemOutcome::Unknown));
     let set_back = WallTime::from_unix_ms(NOW.unix_ms() - 3_600_000);
     assert_eq!(
         storage.redeem(shown(secret, 2), set_back).await,

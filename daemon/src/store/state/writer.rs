@@ -7,8 +7,7 @@ use super::database::{META, is_disk_full, open_database};
 use super::invites::{self, JoinerProof, RedeemOutcome};
 use super::storage::{Job, StorageEvent};
 use super::{
-    CACHE_BYTES, CommitMetrics, Compacted, FORMAT, INVITES, Snapshot, Store, acknowledged, journal, replaced,
-    tables,
+    CACHE_BYTES, CommitMetrics, Compacted, FORMAT, Snapshot, Store, acknowledged, journal, replaced, tables,
 };
 use crate::store::export::ExportFile;
 use chinwag_base::limits::{COMMIT_ENTRIES_MAX, COMMIT_STUCK_MS, COMPACTION_STUCK_MS};
@@ -33,8 +32,6 @@ const INCONSISTENT: &str = "the pages of the store are inconsistent";
 pub(super) struct Writer {
     store: Store,
     events: mpsc::UnboundedSender<StorageEvent>,
-    /// Whether the write of a [`Job::RevokeInvites`] has failed, so that the next transaction must repeat it.
-    must_revoke_invites: bool,
     /// A job that has arrived during a checkpoint, and must wait for its end.
     deferred: Option<Job>,
     /// Cloned by each [`Snapshot`], so the reference count shows whether any exists.
@@ -50,8 +47,8 @@ impl Writer {
         metrics: CommitMetrics,
         progress: Progress,
     ) -> Self {
-        let (must_revoke_invites, deferred, readers) = Default::default();
-        Writer { store, events, must_revoke_invites, deferred, readers, metrics, progress }
+        let (deferred, readers) = Default::default();
+        Writer { store, events, deferred, readers, metrics, progress }
     }
 
     pub(super) fn run(mut self, queue: &Receiver<Job>) {
@@ -64,9 +61,6 @@ impl Writer {
                 jobs.push(job);
             }
             let is_closing = jobs.iter().any(|job| matches!(job, Job::Close));
-            if std::mem::take(&mut self.must_revoke_invites) {
-                jobs.insert(0, Job::RevokeInvites);
-            }
             let mut saved = Vec::new();
             let jobs: Vec<Job> = jobs.into_iter().filter_map(|job| self.prepare(job, &mut saved)).collect();
             if jobs.is_empty() {
@@ -147,20 +141,12 @@ impl Writer {
                     StorageEvent::CheckpointFailed(why)
                 }
                 Job::Probe => StorageEvent::Probed(result),
-                Job::RevokeInvites => {
-                    self.must_revoke_invites = result.is_err();
-                    continue;
-                }
                 Job::AddInvite { added, reply, .. } => {
                     let _ = reply.send(result.map(|()| added));
                     continue;
                 }
                 Job::Redeem { redeemed, reply, .. } => {
                     let _ = reply.send(result.map(|()| redeemed));
-                    continue;
-                }
-                Job::FlushInvites(reply) => {
-                    let _ = reply.send(result);
                     continue;
                 }
                 Job::Acknowledged(_) | Job::Close | Job::Snapshot | Job::Compact { .. } => continue,
@@ -200,7 +186,6 @@ impl Writer {
         for job in &mut *jobs {
             match job {
                 Job::Commit { first, rows, .. } => tables::append(&txn, (*first..).zip(&*rows))?,
-                Job::RevokeInvites => txn.open_table(INVITES)?.retain(|_, _| false)?,
                 Job::Acknowledged(clocks) => acknowledged::write(&txn, clocks)?,
                 Job::Probe => drop(txn.open_table(META)?.insert("probed", clock::wall().unix_ms())?),
                 Job::AddInvite { secret, invite, now, added, .. } => {
@@ -208,11 +193,7 @@ impl Writer {
                 }
                 Job::Redeem { proof, now, redeemed, .. } => *redeemed = invites::redeem(&txn, proof, *now)?,
                 // These jobs write nothing in the transaction: they are handled before or after it.
-                Job::Checkpoint { .. }
-                | Job::Close
-                | Job::Snapshot
-                | Job::Compact { .. }
-                | Job::FlushInvites(_) => {}
+                Job::Checkpoint { .. } | Job::Close | Job::Snapshot | Job::Compact { .. } => {}
             }
         }
         // A checkpoint must not be ahead of the log in the database, and leaves an empty journal to the commits beside it.

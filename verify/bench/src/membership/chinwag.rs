@@ -236,10 +236,7 @@ impl chinwag_world::World for Chinwag {
             Output::DialThrough { .. } => unreachable!("all simulated routes are near"),
             Output::Close { peer } => self.close(n, peer),
             Output::Event(event) => self.note(n, &event),
-            Output::Store { .. }
-            | Output::AccessChanged(_)
-            | Output::ShutdownReady
-            | Output::Reply { .. } => {}
+            Output::Store { .. } | Output::AccessChanged | Output::ShutdownReady | Output::Reply { .. } => {}
         }
     }
 
