@@ -42,6 +42,7 @@ mod internet;
 mod interop;
 mod kademlia;
 mod lan;
+mod linearizability;
 mod live_view;
 mod load;
 mod logs;
