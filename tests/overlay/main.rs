@@ -28,6 +28,7 @@ mod catalog;
 mod clocks;
 mod configuration;
 mod consul;
+mod crashes;
 mod deleting;
 mod dht;
 mod dns;
