@@ -8,7 +8,7 @@ use chinwag_base::address::Transport;
 use chinwag_base::limits::CHECK_TIMEOUT_MS;
 use chinwag_base::{HostAddress, HostName};
 use hyper::body::Body as _;
-use hyper::header::{CONNECTION, HOST, HeaderValue, USER_AGENT};
+use hyper::header::{ACCEPT, CONNECTION, HOST, HeaderValue, USER_AGENT};
 use hyper::http::uri::Authority;
 use hyper::{Request, StatusCode, Uri};
 use hyper_util::rt::TokioIo;
@@ -100,7 +100,8 @@ fn http_request(
         request = values.iter().fold(request, |request, value| request.header(name.as_str(), value.as_str()));
     }
     let mut request = request.body(body.to_owned()).map_err(|error| error.to_string())?;
-    for (name, value) in [(HOST, authority.as_str()), (USER_AGENT, "chinwag"), (CONNECTION, "close")] {
+    let host = authority.as_str();
+    for (name, value) in [(HOST, host), (USER_AGENT, "chinwag"), (ACCEPT, "*/*"), (CONNECTION, "close")] {
         request.headers_mut().entry(name).or_insert(HeaderValue::from_str(value).map_err(|_| INVALID)?);
     }
     Ok((target, request))
@@ -200,6 +201,7 @@ mod tests {
             let probe = prepare(&http(&format!("http://{address}?full=1"), 60_000)).unwrap().unwrap();
             let (request, result) = tokio::join!(server, probe.run());
             assert!(result.0 == status && result.1.starts_with(output), "{response}: {result:?}");
+            assert!(request.contains("accept: */*\r\n"), "{request}");
             assert!(request.starts_with("GET /?full=1 HTTP/1.1\r\n"), "{request}");
             assert!(request.contains(&format!("host: {address}\r\n")) && request.contains("x-token: secret"));
         }
