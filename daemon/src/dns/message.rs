@@ -36,6 +36,7 @@ pub(super) struct Query {
     name_end: usize,
     /// The size of a datagram that the client accepts, if it uses EDNS.
     edns_bytes: Option<u16>,
+    edns_version: u8,
 }
 
 /// The code and the sections of a reply.
@@ -68,11 +69,11 @@ impl Query {
         };
         let (name, name_end) = decode_name(bytes).filter(|_| flags & RESPONSE == 0)?;
         let (type_and_class, rest) = bytes[name_end..].split_first_chunk::<4>()?;
-        let edns_bytes = match *rest {
-            [0, 0, 41, high, low, _, _, _, _, _, _, ..] if additional > 0 => {
-                Some(u16::from_be_bytes([high, low]))
+        let (edns_bytes, edns_version) = match *rest {
+            [0, 0, 41, high, low, _, version, _, _, _, _, ..] if additional > 0 => {
+                (Some(u16::from_be_bytes([high, low])), version)
             }
-            _ => None,
+            _ => (None, 0),
         };
         Some(Query {
             id: u16::from_be_bytes([id_high, id_low]),
@@ -81,6 +82,7 @@ impl Query {
             type_and_class: *type_and_class,
             name_end,
             edns_bytes,
+            edns_version,
         })
     }
 
@@ -109,7 +111,8 @@ impl Query {
             }
             Transport::Tcp => u16::MAX,
         });
-        let mut packet = self.reply_packet(answer);
+        let mut packet =
+            self.reply_packet(if self.edns_version > 0 { RCODE::BADVERS.into() } else { answer });
         // Records that can't fit aren't encoded, so that a large catalog doesn't make a datagram expensive.
         let mut count_max = bytes_max / RECORD_BYTES_MIN;
         loop {
@@ -122,6 +125,11 @@ impl Query {
             // A reply without records fits, because a name has at most 255 bytes.
             if bytes.len() <= bytes_max || packet.answers.is_empty() {
                 bytes[self.name_end..self.name_end + 4].copy_from_slice(&self.type_and_class);
+                if packet.rcode() == RCODE::BADVERS {
+                    // The code's upper bits are the first byte of OPT's TTL (RFC 6891, 6.1.3). simple-dns puts them last.
+                    let ttl = bytes.len() - 6;
+                    bytes.swap(ttl, ttl + 3);
+                }
                 return bytes;
             }
             if packet.additional_records.is_empty() {

@@ -161,6 +161,16 @@ fn malformed_queries_get_an_error_and_replies_get_nothing() {
     assert_eq!(code(|bytes| bytes.truncate(11)), None);
 }
 
+#[test]
+fn an_unknown_edns_version_gets_badvers() {
+    let mut query = sample::query("web.service.consul", A, Some(4_096));
+    let opt = query.len() - 11;
+    query[opt + 6] = 1;
+    let reply = reply(&query, Transport::Udp, Some(&catalog())).unwrap();
+    assert_eq!(reply[2..12], [0x81, 0, 0, 1, 0, 0, 0, 0, 0, 1]);
+    assert_eq!(reply[opt..], [0, 0, 41, 4, 208, 1, 0, 0, 0, 0, 0], "the code 16, and version 0");
+}
+
 async fn send_over_tcp(stream: &mut (impl AsyncWrite + Unpin)) {
     let query = query("web.service.consul", A);
     stream.write_u16(query.len() as u16).await.unwrap();

@@ -19,6 +19,7 @@ fuzz_target!(|bytes: &[u8]| {
     assert_eq!(fuzzing::dns(&reply, Some(&CATALOG)), None);
 
     let starting = fuzzing::dns(bytes, None).expect("a reply without a catalog too");
-    assert!(![0, 3].contains(&(starting[3] & 0x0f)), "neither NOERROR nor NXDOMAIN");
+    let is_bad_version = starting[11] == 1 && starting.ends_with(&[1, 0, 0, 0, 0, 0]);
+    assert!(is_bad_version || ![0, 3].contains(&(starting[3] & 0x0f)), "neither NOERROR nor NXDOMAIN");
     assert_eq!(starting[6..10], [0; 4], "no records");
 });
