@@ -481,6 +481,8 @@ pub const SERVICE_CHECKS_MAX: usize = 8;
 pub const CHECK_OUTPUT_BYTES_MAX: usize = 256;
 /// Shortest interval of a check. A flapping check writes at each run.
 pub const CHECK_INTERVAL_MS_MIN: u64 = 1_000;
+/// Shortest `DeregisterCriticalServiceAfter`, as in Consul. Its clients rely on it, and register before they listen.
+pub const CONSUL_DEREGISTER_MS_MIN: u64 = 60_000;
 /// Default timeout of a check: one lost SYN, which is repeated after a second, doesn't fail it.
 pub const CHECK_TIMEOUT_MS: u64 = 3_000;
 /// Longest timeout of a check. A hanging service keeps its status for this long.

@@ -3,7 +3,7 @@
 mod registry;
 mod validate;
 
-pub(crate) use registry::{DueProbe, Registry, StatusChange};
+pub(crate) use registry::{Clocks, DueProbe, Registry, StatusChange};
 pub(crate) use validate::{check_service, complete_registration};
 
 use chinwag_api::{Catalog, Failure, Kind, json};
@@ -14,7 +14,6 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use tokio::sync::{Mutex, Notify, OwnedMutexGuard, watch};
-use tokio::time::Instant;
 
 pub(crate) type RegistryGuard = OwnedMutexGuard<Registry>;
 
@@ -47,7 +46,7 @@ impl Services {
             Err(error) => Err(error.to_string()),
             Ok(bytes) => serde_json::from_slice::<Registry>(&bytes)
                 .map_err(|error| json::explain(&error))
-                .and_then(|stored| stored.resume(Instant::now()).map_err(|failure| failure.to_string())),
+                .and_then(|stored| stored.resume(Clocks::now()).map_err(|failure| failure.to_string())),
         };
         let registry = registry.map_err(|why| {
             Failure::new(Kind::Storage, format!("cannot read {}", path.display())).because(why).hint(format!(
@@ -172,6 +171,8 @@ impl Services {
             Event::Gossip(Gossip::Applied { change, .. }) => &change.key,
             Event::Gossip(Gossip::VisibilityChanged { key, .. }) => key,
             Event::Membership(Membership::Granted { .. }) => return self.invalidate_keys(),
+            // A TTL may have ended during a suspend, which stops the task's timer.
+            Event::Membership(Membership::SelfStalled { .. }) => return self.invalidate_keys(),
             Event::Membership(_) => return self.invalidate_catalog(),
             _ => return,
         };

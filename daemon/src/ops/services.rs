@@ -8,7 +8,7 @@ pub(super) mod keys;
 use super::catalog;
 use crate::engine::State;
 use crate::engine::services::{
-    DueProbe, Registry, RegistryGuard, StatusChange, Withdrawal, complete_registration,
+    Clocks, DueProbe, Registry, RegistryGuard, StatusChange, Withdrawal, complete_registration,
 };
 use crate::events::LogEvent;
 use crate::net::health_probe::HealthProbe;
@@ -93,7 +93,7 @@ async fn store_registration(
 ) -> Result<(), Failure> {
     let event = service_event(Level::Info, "service.registered", id).with("port", registration.port);
     change(state, event, |registry| {
-        let now = Instant::now();
+        let now = Clocks::now();
         registry.register(now, id, registration)?;
         Ok(results
             .iter()
@@ -153,7 +153,7 @@ pub(crate) async fn report_ttl(
     state.member_engine().await?;
     let mut registry = state.services().lock().await;
     let check = registry.ttl_check(check_id)?;
-    let Some(change) = registry.record(Instant::now(), &check, status, output) else { return Ok(()) };
+    let Some(change) = registry.record(Clocks::now(), &check, status, output) else { return Ok(()) };
     log_status(state, change);
     save_and_publish(state, registry).await
 }
@@ -182,7 +182,7 @@ pub(crate) async fn advance_checks(
     result: Option<CheckResult>,
 ) -> (Vec<DueProbe>, Option<Instant>) {
     let mut registry = state.services().lock().await;
-    let now = Instant::now();
+    let now = Clocks::now();
     let mut changes = registry.expire_ttls(now);
     changes.extend(result.and_then(|(check, status, output)| registry.record(now, &check, status, &output)));
     let removed = registry.deregister_critical(now);

@@ -6,9 +6,12 @@ use chinwag_api::{
 };
 use chinwag_base::key::{is_unprintable, printable};
 use chinwag_base::limits::{CHECK_OUTPUT_BYTES_MAX, MEMBER_SERVICES_MAX};
+use chinwag_base::{Moment, WallTime};
+use chinwag_os::clock;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
+use std::ops::Add;
 use std::time::Duration;
 use tokio::time::Instant;
 
@@ -34,10 +37,42 @@ struct CheckState {
     status: HealthStatus,
     output: String,
     /// The time of the next probe, or the end of the TTL; `None` while a probe runs, and after the TTL.
-    #[serde(skip)]
-    due: Option<Instant>,
+    due: Option<Clocks>,
+    /// A suspend doesn't count, because the service can't recover during it.
     #[serde(skip)]
     deregister_at: Option<Instant>,
+    #[serde(skip)]
+    last_result_at: Option<Instant>,
+}
+
+/// One time by three clocks: that of timers stops during a suspend, and only the wall clock outlasts a restart.
+#[derive(Debug, Clone, Copy, Serialize, Deserialize)]
+#[serde(transparent)]
+pub(crate) struct Clocks {
+    #[serde(skip, default = "Instant::now")]
+    awake: Instant,
+    #[serde(skip, default = "clock::now")]
+    since_boot: Moment,
+    wall: WallTime,
+}
+
+impl Clocks {
+    pub(crate) fn now() -> Self {
+        Clocks { awake: Instant::now(), since_boot: clock::now(), wall: clock::wall() }
+    }
+
+    fn has_reached(self, due: Clocks) -> bool {
+        self.awake >= due.awake || self.since_boot >= due.since_boot
+    }
+}
+
+impl Add<Duration> for Clocks {
+    type Output = Clocks;
+
+    fn add(self, time: Duration) -> Clocks {
+        let wall = self.wall.plus_ms(time.as_millis() as u64);
+        Clocks { awake: self.awake + time, since_boot: self.since_boot + time, wall }
+    }
 }
 
 /// A check that must be probed now, with the address and port of its service.
@@ -57,14 +92,19 @@ pub(crate) struct StatusChange {
 
 impl Registry {
     /// Checks a registry that was read from the disk, and starts its timers. Each check keeps its status until its first
-    /// result, or for one TTL.
-    pub(super) fn resume(self, now: Instant) -> Result<Self, Failure> {
+    /// result, or for the rest of its TTL.
+    pub(super) fn resume(self, now: Clocks) -> Result<Self, Failure> {
         let mut resumed = Registry::default();
         for (id, stored) in self.0 {
             let service = resumed.insert(now, &id, complete_registration(&id, stored.registration)?)?;
             service.maintenance = stored.maintenance.as_deref().map(shorten);
             for ((check, state), result) in service.checks_mut().zip(stored.results) {
                 state.set(now, check, result.status, &result.output);
+                if let Probe::Ttl { ttl_ms } = check.probe {
+                    let end_ms = result.due.map_or(0, |due| due.wall.unix_ms());
+                    let left_ms = end_ms.saturating_sub(now.wall.unix_ms()).min(ttl_ms);
+                    state.due = Some(now + Duration::from_millis(left_ms));
+                }
             }
         }
         Ok(resumed)
@@ -75,12 +115,13 @@ impl Registry {
     }
 
     /// Adds or replaces a service. An unchanged check keeps its status, so a repeated registration interrupts no traffic.
+    /// Its timers start again, as in Consul.
     ///
     /// # Errors
     /// If the member has too many services, or a check's id is in use. The registry is unchanged then.
     pub(crate) fn register(
         &mut self,
-        now: Instant,
+        now: Clocks,
         id: &str,
         registration: Registration,
     ) -> Result<(), Failure> {
@@ -89,7 +130,7 @@ impl Registry {
 
     fn insert(
         &mut self,
-        now: Instant,
+        now: Clocks,
         id: &str,
         registration: Registration,
     ) -> Result<&mut LocalService, Failure> {
@@ -109,8 +150,13 @@ impl Registry {
         }
         let old = self.0.remove(id);
         let state_of = |check: &CheckDefinition| {
-            let kept = old.iter().flat_map(LocalService::checks).find(|(old, _)| *old == check);
-            kept.map_or_else(|| CheckState::new(now, check), |(_, state)| state.clone())
+            let mut state = CheckState::new(now, check);
+            if let Some((_, kept)) = old.iter().flat_map(LocalService::checks).find(|old| old.0 == check) {
+                state.set(now, check, kept.status, &kept.output);
+                // A running probe isn't started a second time.
+                state.due = state.due.filter(|_| is_ttl(check) || kept.due.is_some());
+            }
+            state
         };
         let results = registration.checks.iter().map(state_of).collect();
         let service =
@@ -142,7 +188,7 @@ impl Registry {
     pub(crate) fn ttl_check(&self, id: &str) -> Result<CheckDefinition, Failure> {
         let mut checks = self.0.values().flat_map(|service| &service.registration.checks);
         match checks.find(|check| check_id(check) == id) {
-            Some(check) if matches!(check.probe, Probe::Ttl { .. }) => Ok(check.clone()),
+            Some(check) if is_ttl(check) => Ok(check.clone()),
             Some(_) => Err(Failure::new(Kind::BadRequest, format!("{} is not a TTL check", printable(id)))),
             None => Err(Failure::new(
                 Kind::NoSuchService,
@@ -152,10 +198,10 @@ impl Registry {
     }
 
     /// Records the result of a probe or a client's report, unless `check` was removed or replaced meanwhile. The output is
-    /// kept only with a new status, so that a check writes nothing while its status stays.
+    /// kept only with a new status, so that a check publishes nothing while its status stays.
     pub(crate) fn record(
         &mut self,
-        now: Instant,
+        now: Clocks,
         check: &CheckDefinition,
         status: HealthStatus,
         output: &str,
@@ -167,17 +213,17 @@ impl Registry {
         | Probe::Tcp { interval_ms: ms, .. }
         | Probe::Ttl { ttl_ms: ms }) = &check.probe;
         state.due = Some(now + Duration::from_millis(*ms));
+        state.last_result_at = Some(now.awake);
         state.update(now, id, check, status, output)
     }
 
     /// Returns the probes that are due, and marks them as running.
-    pub(crate) fn take_due_probes(&mut self, now: Instant) -> Vec<DueProbe> {
+    pub(crate) fn take_due_probes(&mut self, now: Clocks) -> Vec<DueProbe> {
         let mut probes = Vec::new();
         for service in self.0.values_mut() {
             let (address, port) = (service.registration.address, service.registration.port);
             for (check, state) in service.checks_mut() {
-                if !matches!(check.probe, Probe::Ttl { .. }) && state.due.take_if(|due| *due <= now).is_some()
-                {
+                if !is_ttl(check) && state.due.take_if(|due| now.has_reached(*due)).is_some() {
                     probes.push(DueProbe { check: check.clone(), address, port });
                 }
             }
@@ -186,12 +232,11 @@ impl Registry {
     }
 
     /// Makes the checks critical whose TTL has ended.
-    pub(crate) fn expire_ttls(&mut self, now: Instant) -> Vec<StatusChange> {
+    pub(crate) fn expire_ttls(&mut self, now: Clocks) -> Vec<StatusChange> {
         let mut changes = Vec::new();
         for (id, service) in &mut self.0 {
             for (check, state) in service.checks_mut() {
-                if matches!(check.probe, Probe::Ttl { .. }) && state.due.take_if(|due| *due <= now).is_some()
-                {
+                if is_ttl(check) && state.due.take_if(|due| now.has_reached(*due)).is_some() {
                     changes.extend(state.update(now, id, check, HealthStatus::Critical, "TTL expired"));
                 }
             }
@@ -200,9 +245,9 @@ impl Registry {
     }
 
     /// Removes the services with a check that has been critical for its `deregister_after_ms`, and returns their ids.
-    pub(crate) fn deregister_critical(&mut self, now: Instant) -> Vec<String> {
-        let is_overdue = |state: &CheckState| state.deregister_at.is_some_and(|at| at <= now);
-        let overdue = self.0.iter().filter(|(_, service)| service.results.iter().any(is_overdue));
+    pub(crate) fn deregister_critical(&mut self, now: Clocks) -> Vec<String> {
+        let is_overdue = |service: &LocalService| service.deregistrations().any(|at| at <= now.awake);
+        let overdue = self.0.iter().filter(|(_, service)| is_overdue(service));
         let ids: Vec<String> = overdue.map(|(id, _)| id.clone()).collect();
         self.0.retain(|id, _| !ids.contains(id));
         ids
@@ -211,7 +256,8 @@ impl Registry {
     /// The time of the next probe, TTL expiry or deregistration; `None` if no timer is needed.
     pub(crate) fn next_deadline(&self) -> Option<Instant> {
         let states = self.0.values().flat_map(|service| &service.results);
-        states.flat_map(|state| [state.due, state.deregister_at]).flatten().min()
+        let due = states.filter_map(|state| state.due).map(|due| due.awake);
+        due.chain(self.0.values().flat_map(LocalService::deregistrations)).min()
     }
 
     /// The services as they are published: without URLs and headers.
@@ -227,6 +273,13 @@ impl LocalService {
 
     fn checks_mut(&mut self) -> impl Iterator<Item = (&CheckDefinition, &mut CheckState)> {
         self.registration.checks.iter().zip(&mut self.results)
+    }
+
+    /// The times at which critical checks remove the service. That of a probe counts only once a later probe has failed.
+    fn deregistrations(&self) -> impl Iterator<Item = Instant> {
+        self.checks().filter_map(|(check, state)| {
+            state.deregister_at.filter(|at| is_ttl(check) || state.last_result_at >= Some(*at))
+        })
     }
 
     fn to_service(&self, id: &str) -> Service {
@@ -245,11 +298,11 @@ impl LocalService {
 }
 
 impl CheckState {
-    fn new(now: Instant, check: &CheckDefinition) -> Self {
+    fn new(now: Clocks, check: &CheckDefinition) -> Self {
         let wait_ms = if let Probe::Ttl { ttl_ms } = check.probe { ttl_ms } else { 0 };
         let due = Some(now + Duration::from_millis(wait_ms));
-        let mut state =
-            CheckState { status: HealthStatus::Critical, output: String::new(), due, deregister_at: None };
+        let (status, output) = (HealthStatus::Critical, String::new());
+        let mut state = CheckState { status, output, due, deregister_at: None, last_result_at: None };
         state.set(now, check, check.status.unwrap_or(HealthStatus::Critical), NO_RESULT);
         state
     }
@@ -257,7 +310,7 @@ impl CheckState {
     /// Like [`CheckState::set`], but only for a new status or the first result.
     fn update(
         &mut self,
-        now: Instant,
+        now: Clocks,
         service: &str,
         check: &CheckDefinition,
         status: HealthStatus,
@@ -269,10 +322,10 @@ impl CheckState {
         })
     }
 
-    fn set(&mut self, now: Instant, check: &CheckDefinition, status: HealthStatus, output: &str) {
+    fn set(&mut self, now: Clocks, check: &CheckDefinition, status: HealthStatus, output: &str) {
         let deregister_after = check.deregister_after_ms.filter(|_| status == HealthStatus::Critical);
         self.deregister_at =
-            deregister_after.map(|ms| self.deregister_at.unwrap_or(now + Duration::from_millis(ms)));
+            deregister_after.map(|ms| self.deregister_at.unwrap_or(now.awake + Duration::from_millis(ms)));
         self.status = status;
         self.output = shorten(output);
     }
@@ -291,6 +344,10 @@ impl CheckState {
             output: self.output.clone(),
         }
     }
+}
+
+fn is_ttl(check: &CheckDefinition) -> bool {
+    matches!(check.probe, Probe::Ttl { .. })
 }
 
 /// The id that [`complete_registration`] has filled in.

@@ -7,6 +7,7 @@ use super::error::{self, ConsulError};
 use super::parameters::parse_duration;
 use chinwag_api::json::explain;
 use chinwag_api::{CheckDefinition, HealthStatus, Probe, Registration, Weights};
+use chinwag_base::limits::CONSUL_DEREGISTER_MS_MIN;
 use serde::de::DeserializeOwned;
 use serde_json::{Map, Value};
 
@@ -62,8 +63,9 @@ fn parse_check(mut fields: Fields) -> Result<CheckDefinition, ConsulError> {
     let (interval_ms, timeout_ms) = (fields.take_ms("Interval")?, fields.take_ms("Timeout")?);
     let (method, headers, body) = (fields.take("Method")?, fields.take("Header")?, fields.take("Body")?);
     let (id, name, notes) = (fields.take("CheckID")?, fields.take("Name")?, fields.take("Notes")?);
-    let (status, deregister_after_ms) =
-        (fields.take("Status")?, fields.take_ms("DeregisterCriticalServiceAfter")?);
+    let status = fields.take("Status")?;
+    let deregister_after_ms =
+        fields.take_ms("DeregisterCriticalServiceAfter")?.map(|ms| ms.max(CONSUL_DEREGISTER_MS_MIN));
     fields.finish()?;
     let probe = match (url, address, ttl_ms, interval_ms) {
         (Some(url), ..) if url.to_ascii_lowercase().starts_with("https:") => {
@@ -187,6 +189,15 @@ mod tests {
                 matches!(&result, Err(ConsulError::Refused { reason, .. }) if *reason == expected),
                 "{fields}: {result:?}"
             );
+        }
+    }
+
+    #[test]
+    fn a_critical_service_stays_for_at_least_a_minute() {
+        for (after, ms) in [("5s", 60_000), ("90s", 90_000)] {
+            let check = format!(r#"{{"TTL":"1s","DeregisterCriticalServiceAfter":"{after}"}}"#);
+            let (_, registration) = parse(format!(r#"{{"Name":"web","Check":{check}}}"#).as_bytes()).unwrap();
+            assert_eq!(registration.checks[0].deregister_after_ms, Some(ms));
         }
     }
 

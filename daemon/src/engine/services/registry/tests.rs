@@ -20,14 +20,14 @@ fn web(checks: Vec<CheckDefinition>) -> Registration {
 
 fn register(
     registry: &mut Registry,
-    now: Instant,
+    now: Clocks,
     id: &str,
     registration: Registration,
 ) -> Result<(), Failure> {
     registry.register(now, id, complete_registration(id, registration)?)
 }
 
-fn with_web(now: Instant, checks: Vec<CheckDefinition>) -> Registry {
+fn with_web(now: Clocks, checks: Vec<CheckDefinition>) -> Registry {
     let mut registry = Registry::default();
     register(&mut registry, now, "web", web(checks)).unwrap();
     registry
@@ -40,18 +40,18 @@ fn statuses(registry: &Registry) -> Vec<HealthStatus> {
 #[test]
 fn a_registry_without_checks_needs_no_timer() {
     assert_eq!(Registry::default().next_deadline(), None);
-    assert_eq!(with_web(Instant::now(), vec![]).next_deadline(), None);
+    assert_eq!(with_web(Clocks::now(), vec![]).next_deadline(), None);
 }
 
 #[test]
 fn a_probe_runs_at_once_never_overlaps_and_changes_nothing_while_its_status_stays() {
-    let now = Instant::now();
+    let now = Clocks::now();
     let mut registry = with_web(now, vec![tcp()]);
     assert_eq!(statuses(&registry), [Critical]);
     let check = registry.take_due_probes(now).remove(0).check;
     assert!(registry.take_due_probes(now + 60 * SECOND).is_empty(), "the first is still running");
     assert!(registry.record(now, &check, Critical, "refused").is_some(), "the first result has the reason");
-    assert_eq!(registry.next_deadline(), Some(now + SECOND), "the interval is raised");
+    assert_eq!(registry.next_deadline(), Some(now.awake + SECOND), "the interval is raised");
     let before = registry.services();
     assert_eq!(registry.record(now, &check, Critical, "timed out"), None);
     assert_eq!(registry.services(), before);
@@ -65,8 +65,8 @@ fn a_probe_runs_at_once_never_overlaps_and_changes_nothing_while_its_status_stay
 }
 
 #[test]
-fn a_ttl_check_expires_and_keeps_its_status_for_one_ttl_after_a_restart() {
-    let now = Instant::now();
+fn a_ttl_check_expires_and_keeps_its_status_for_the_rest_of_its_ttl_after_a_restart() {
+    let now = Clocks::now();
     let mut registry = with_web(now, vec![ttl()]);
     let check = registry.ttl_check("service:web").unwrap();
     registry.record(now, &check, Warning, "busy");
@@ -74,17 +74,17 @@ fn a_ttl_check_expires_and_keeps_its_status_for_one_ttl_after_a_restart() {
     assert!(registry.expire_ttls(now + 18 * SECOND).is_empty());
     registry.set_maintenance("web", Some("upgrade")).unwrap();
 
-    let (stored, restart) = (serde_json::to_vec(&registry).unwrap(), now + 100 * SECOND);
+    let (stored, restart) = (serde_json::to_vec(&registry).unwrap(), now + 15 * SECOND);
     let mut resumed = serde_json::from_slice::<Registry>(&stored).unwrap().resume(restart).unwrap();
     assert_eq!(resumed.services(), registry.services());
-    assert!(resumed.expire_ttls(restart + 9 * SECOND).is_empty());
-    assert_eq!(resumed.expire_ttls(restart + 10 * SECOND)[0].check.output, "TTL expired");
+    assert!(resumed.expire_ttls(restart + 3 * SECOND).is_empty());
+    assert_eq!(resumed.expire_ttls(restart + 4 * SECOND)[0].check.output, "TTL expired");
     assert_eq!((statuses(&resumed), resumed.next_deadline()), (vec![Critical, Critical], None));
 }
 
 #[test]
 fn a_service_is_deregistered_only_after_an_unbroken_critical_time() {
-    let now = Instant::now();
+    let now = Clocks::now();
     let mut registry = with_web(now, vec![CheckDefinition { deregister_after_ms: Some(60_000), ..ttl() }]);
     let check = registry.ttl_check("service:web").unwrap();
     registry.record(now + 50 * SECOND, &check, Passing, "");
@@ -96,8 +96,71 @@ fn a_service_is_deregistered_only_after_an_unbroken_critical_time() {
 }
 
 #[test]
+fn a_ttl_counts_suspends_and_downtime_but_no_jump_of_the_wall_clock() {
+    let now = Clocks::now();
+    let registry = with_web(now, vec![CheckDefinition { status: Some(Passing), ..ttl() }]);
+    let stored = serde_json::to_vec(&registry).unwrap();
+    let restarted = |at| serde_json::from_slice::<Registry>(&stored).unwrap().resume(at).unwrap();
+    let later = Clocks { wall: now.wall.plus_ms(10_000), ..now };
+    let set_back = Clocks { wall: WallTime::from_unix_ms(0), ..now };
+    assert!(registry.clone().expire_ttls(later).is_empty(), "clock set forward");
+    for (what, mut registry, at) in [
+        ("suspend", registry.clone(), Clocks { awake: now.awake, ..now + 10 * SECOND }),
+        ("downtime", restarted(later), later),
+        ("clock set back", registry, set_back + 10 * SECOND),
+        ("clock set back before the start", restarted(set_back), set_back + 10 * SECOND),
+    ] {
+        registry.expire_ttls(at);
+        assert_eq!(statuses(&registry), [Critical], "{what}");
+    }
+}
+
+#[test]
+fn a_suspend_deregisters_no_service() {
+    let now = Clocks::now();
+    let mut registry = with_web(now, vec![CheckDefinition { deregister_after_ms: Some(60_000), ..ttl() }]);
+    assert!(registry.deregister_critical(Clocks { awake: now.awake, ..now + 3_600 * SECOND }).is_empty());
+}
+
+#[test]
+fn only_a_failed_probe_after_the_deadline_deregisters_a_service() {
+    let now = Clocks::now();
+    for (status, removed) in [(Passing, 0), (Critical, 1)] {
+        let mut registry = with_web(now, vec![CheckDefinition { deregister_after_ms: Some(500), ..tcp() }]);
+        let check = registry.take_due_probes(now).remove(0).check;
+        registry.record(now, &check, Critical, "refused");
+        assert_eq!(registry.take_due_probes(now + SECOND).len(), 1);
+        assert!(registry.deregister_critical(now + SECOND).is_empty());
+        assert_eq!(registry.next_deadline(), None, "the probe is running");
+        registry.record(now + SECOND, &check, status, "");
+        assert_eq!(registry.deregister_critical(now + SECOND).len(), removed);
+    }
+}
+
+#[test]
+fn registering_again_restarts_the_timers() {
+    let now = Clocks::now();
+    let checks = vec![
+        tcp(),
+        CheckDefinition { status: Some(Passing), ..ttl() },
+        CheckDefinition { deregister_after_ms: Some(10_000), ..ttl() },
+    ];
+    let mut registry = with_web(now, checks.clone());
+    let check = registry.take_due_probes(now).remove(0).check;
+    let again = now + 9 * SECOND;
+    registry.record(again, &check, Critical, "refused");
+    for probes in [1, 0] {
+        register(&mut registry, again, "web", web(checks.clone())).unwrap();
+        assert_eq!(registry.take_due_probes(again).len(), probes, "at once, unless it is running");
+    }
+    assert!(registry.expire_ttls(again + 9 * SECOND).is_empty());
+    assert!(registry.deregister_critical(again + 9 * SECOND).is_empty());
+    assert_eq!(registry.deregister_critical(again + 10 * SECOND), ["web"]);
+}
+
+#[test]
 fn invalid_and_excessive_registrations_are_refused_and_change_nothing() {
-    let now = Instant::now();
+    let now = Clocks::now();
     let mut registry = with_web(now, vec![ttl()]);
     let before = registry.services();
     let named = |name: &str| Registration { name: name.into(), ..web(vec![]) };
@@ -128,7 +191,7 @@ fn invalid_and_excessive_registrations_are_refused_and_change_nothing() {
 
 #[test]
 fn the_largest_registration_with_the_longest_outputs_fits_its_key() {
-    let (now, id, quotes) = (Instant::now(), "\"".repeat(128), "\"".repeat(1_000));
+    let (now, id, quotes) = (Clocks::now(), "\"".repeat(128), "\"".repeat(1_000));
     let mut registration = complete_registration(&id, web(vec![ttl(); SERVICE_CHECKS_MAX])).unwrap();
     let free = SERVICE_BYTES_MAX - serde_json::to_vec(&registration).unwrap().len();
     registration.tags = vec!["t".repeat(free - 2)];
