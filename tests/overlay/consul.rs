@@ -382,3 +382,34 @@ async fn a_port_that_is_in_use_stops_the_start_before_the_invite_is_used() {
         .assert_stderr("is taken by another program");
     env.start_with("gamma", &FLAGS, &["--join", &invite]).await;
 }
+
+#[tokio::test]
+async fn a_change_of_a_service_succeeds_only_once_it_is_stored() {
+    let env = TestEnv::new();
+    let [mut alpha] = env.overlay_with(["alpha"], &FLAGS).await;
+    let client = HttpClient::with_write_token(&env, &alpha).await;
+    let job = r#"{"Name":"job","Check":{"TTL":"1h"}}"#;
+    client.put("/v1/agent/service/register", job).await;
+
+    let obstacle = alpha.data.join("services.json.new");
+    std::fs::create_dir(&obstacle).unwrap();
+    for (target, body) in [
+        ("service/register", job),
+        ("service/maintenance/job?enable=true", ""),
+        ("service/deregister/job", ""),
+        ("check/pass/service:job", ""),
+        // This report changes only the end of the TTL.
+        ("check/pass/service:job", ""),
+    ] {
+        let response = client.send(&format!("PUT /v1/agent/{target}"), body).await;
+        assert!(response.status >= 500 && response.body.contains("services.json"), "{target}: {response:?}");
+    }
+    std::fs::remove_dir(&obstacle).unwrap();
+    client.put("/v1/agent/check/pass/service:job", "").await;
+
+    alpha.kill_9();
+    alpha.restart().await;
+    let client = HttpClient::without_token(&alpha).await;
+    client.wait_ready().await;
+    assert_eq!(client.get("/v1/agent/checks").await.json()["service:job"]["Status"], "passing");
+}

@@ -143,7 +143,8 @@ async fn change(
 /// Records a client's report for a TTL check.
 ///
 /// # Errors
-/// `no_such_service` for an unknown check, `bad_request` if it is no TTL check, or why a new status can't be published.
+/// `no_such_service` for an unknown check, `bad_request` if it is no TTL check, or why the report can't be stored or published.
+/// It counts until the next start then, so that a full disk doesn't remove a service that works.
 pub(crate) async fn report_ttl(
     state: &State,
     check_id: &str,
@@ -153,8 +154,10 @@ pub(crate) async fn report_ttl(
     state.member_engine().await?;
     let mut registry = state.services().lock().await;
     let check = registry.ttl_check(check_id)?;
-    let Some(change) = registry.record(Clocks::now(), &check, status, output) else { return Ok(()) };
-    log_status(state, change);
+    if let Some(change) = registry.record(Clocks::now(), &check, status, output) {
+        log_status(state, change);
+    }
+    // Also without a new status, because the end of the TTL must survive a restart.
     save_and_publish(state, registry).await
 }
 
@@ -195,17 +198,16 @@ pub(crate) async fn advance_checks(
         let event = service_event(Level::Warn, "service.deregistered", &id);
         state.events().emit(event.with("why", "a check was critical for too long"));
     }
-    // `repair` follows each save, and reports the failure.
+    // `repair` follows each save, and reports a failure to publish. An outdated file costs only an old status after a restart.
     let _ = save_and_publish(state, registry).await;
     next
 }
 
-/// Stores and publishes a change that is already in the registry. On a full disk the file stays behind, which costs only an
-/// outdated status after a restart.
+/// Stores and publishes a change that is already in the registry. It is published even if it can't be stored.
 async fn save_and_publish(state: &State, registry: RegistryGuard) -> Result<(), Failure> {
     let next = Registry::clone(&registry);
-    let (registry, _) = state.services().save(registry, next).await;
-    publish(state, &registry).await.map(drop)
+    let (registry, saved) = state.services().save(registry, next).await;
+    publish(state, &registry).await.and(saved)
 }
 
 /// Makes this member's keys equal to its registry. Returns the number of keys that differed.
