@@ -125,7 +125,7 @@ impl Network {
 }
 
 /// Whether two addresses seem to be on the same subnet. The real prefix lengths are unknown, so the usual lengths are assumed.
-fn is_same_subnet(a: IpAddr, b: IpAddr) -> bool {
+pub fn is_same_subnet(a: IpAddr, b: IpAddr) -> bool {
     let network = Network::of(a);
     if network != Network::of(b) {
         return false;

@@ -4,7 +4,7 @@
 //! are closed.
 
 use crate::net::transport::Path;
-use chinwag_base::address::{self, Address, Transport};
+use chinwag_base::address::{self, Address, Network, Transport};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 
 /// A member's address, and whether it leads there.
@@ -41,7 +41,7 @@ impl MemberAddress {
         };
         let location = match connection.map(|path| path.address.filter(|_| path.is_direct())) {
             Some(Some(peer)) if peer.is_loopback() => Location::ThisMachine,
-            Some(Some(peer)) => match tcp_at(peer.socket.ip()) {
+            Some(Some(peer)) => match ipv4_instead_of(peer, announced, own).or(tcp_at(peer.socket.ip())) {
                 Some(at) if is_own(at.ip()) => Location::ThisMachine,
                 Some(at) => {
                     socket = at;
@@ -86,6 +86,21 @@ impl MemberAddress {
 
 fn tcp(addresses: &[Address]) -> impl Iterator<Item = &Address> {
     addresses.iter().filter(|address| address.transport == Transport::Tcp)
+}
+
+/// An IPv4 address of a member that is connected by IPv6 at `peer`. Many services listen only on IPv4, and the member checks them
+/// there. A private address counts only if the connection shows that both machines share a LAN or a VPN.
+fn ipv4_instead_of(peer: Address, announced: &[Address], own: &[Address]) -> Option<SocketAddr> {
+    let own_ips = || own.iter().map(|own| own.socket.ip());
+    let is_neighbour = |at: &Address| own_ips().any(|ip| address::is_same_subnet(ip, at.socket.ip()));
+    let is_home = |ip| matches!(ip, IpAddr::V4(ip) if ip.octets().starts_with(&[192, 168]));
+    tcp(announced)
+        .filter(|_| peer.socket.ip().to_canonical().is_ipv6())
+        .filter(|at| at.network() <= Network::Shared && own_ips().all(|ip| ip != at.socket.ip()))
+        .filter(|at| at.is_open() || (is_neighbour(&peer) && is_neighbour(at)))
+        // A VPN's address comes first, because the homes at its ends often have the same subnet.
+        .min_by_key(|at| (at.network() != Network::Shared, is_home(at.socket.ip())))
+        .map(|at| at.socket)
 }
 
 /// The first TCP address by [`address::sort`]. Loopback comes last, because clients on other machines may get the answer.
@@ -137,6 +152,31 @@ mod tests {
         assert_choice(seen_from_home(&nas, direct("::ffff:100.64.0.2")), "100.64.0.2", true);
         assert_choice(seen_from_home(&nas, direct("fd00::2")), "fd00::2", true);
         assert_choice(seen_from_home(&nas, None), "192.168.1.12", true);
+    }
+
+    #[test]
+    fn a_connection_by_ipv6_gives_an_ipv4_address_that_leads_to_the_member() {
+        let own =
+            tcp_at(&["192.168.1.10", "10.0.0.1", "100.64.0.1", "172.17.0.1", "2001:db8:1::1", "fd7a::1"]);
+        for (announced, connection, expected) in [
+            ("172.17.0.1 192.168.1.12 2001:db8:1::2", "2001:db8:1::2", "192.168.1.12"),
+            // The connection comes from a temporary address.
+            ("192.168.1.12 2001:db8:1::2", "2001:db8:1::77", "192.168.1.12"),
+            ("192.168.1.12 100.64.0.2 fd7a::2", "fd7a::2", "100.64.0.2"),
+            ("10.0.0.2 100.64.0.2 fd7a::2", "fd7a::2", "100.64.0.2"),
+            ("192.168.1.12 10.0.0.2 fd7a::2", "fd7a::2", "10.0.0.2"),
+            ("203.0.113.5 2001:db8:2::2", "2001:db8:2::2", "203.0.113.5"),
+            // Another home with the same private subnet.
+            ("192.168.1.12 2001:db8:2::2", "2001:db8:2::2", "2001:db8:2::2"),
+            ("172.17.0.1 2001:db8:1::2", "2001:db8:1::2", "2001:db8:1::2"),
+        ] {
+            let announced = tcp_at(&announced.split(' ').collect::<Vec<_>>());
+            assert_choice(
+                MemberAddress::of_peer(&announced, &own, direct(connection).as_ref()),
+                expected,
+                true,
+            );
+        }
     }
 
     #[test]
