@@ -383,6 +383,21 @@ async fn a_port_that_is_in_use_stops_the_start_before_the_invite_is_used() {
     env.start_with("gamma", &FLAGS, &["--join", &invite]).await;
 }
 
+/// Traefik watches all checks, and reloads only if their list differs.
+#[tokio::test]
+async fn a_new_port_or_address_changes_the_list_of_checks() {
+    let env = TestEnv::new();
+    let [alpha] = env.overlay_with(["alpha"], &FLAGS).await;
+    let client = HttpClient::with_write_token(&env, &alpha).await;
+    let mut lists = Vec::new();
+    for (address, port) in [("10.0.0.1", 80), ("10.0.0.1", 80), ("10.0.0.1", 81), ("10.0.0.2", 81)] {
+        let web = json!({ "Name": "web", "Address": address, "Port": port });
+        client.put("/v1/agent/service/register", &web.to_string()).await;
+        lists.push(client.get("/v1/health/state/any").await.json());
+    }
+    assert_eq!(lists.windows(2).map(|pair| pair[0] != pair[1]).collect::<Vec<_>>(), [false, true, true]);
+}
+
 #[tokio::test]
 async fn a_change_of_a_service_succeeds_only_once_it_is_stored() {
     let env = TestEnv::new();

@@ -2,7 +2,7 @@
 //!
 //! The overlay is the datacenter, a member is a node, and its tags are the node's `Meta`.
 
-use super::blocking::Answer;
+use super::blocking::{Answer, first_index};
 use super::error::ConsulError;
 use crate::engine::State;
 use crate::ops::services;
@@ -186,7 +186,11 @@ impl CatalogView<'_> {
 
     fn node_checks(&self, member: &CatalogMember) -> Vec<Value> {
         let of_services = self.instances_on(member).flat_map(|instance| service_checks(member, instance));
-        std::iter::once(check(member, None, &member.health)).chain(of_services).collect()
+        // Traefik reloads only if the service names, their tags or the checks differ, so a new address or port must show here.
+        let instances: Value = self.instances_on(member).map(|instance| self.instance(instance)).collect();
+        let mut health = check(member, None, &member.health);
+        health["ModifyIndex"] = first_index(instances.to_string().as_bytes()).into();
+        std::iter::once(health).chain(of_services).collect()
     }
 
     fn agent_member(&self, member: &CatalogMember) -> Value {
