@@ -128,11 +128,12 @@ async fn exchange(stream: &mut (impl AsyncRead + AsyncWrite + Unpin), state: Opt
 }
 
 async fn reply_from_state(bytes: &[u8], transport: Transport, state: Option<&State>) -> Option<Vec<u8>> {
-    let catalog = match state {
-        Some(state) => ops::catalog::settled(state).await.ok(),
-        None => None,
+    let Some(state) = state else { return reply(bytes, transport, None) };
+    let prepare = async {
+        let (query, catalog) = (bytes.to_vec(), ops::catalog::settled(state).await.ok());
+        Ok(move || reply(&query, transport, catalog.as_deref()))
     };
-    reply(bytes, transport, catalog.as_deref())
+    state.locks().dns_reply.run(prepare).await.ok()?
 }
 
 /// The reply to any bytes; `None` if they aren't a query. Without a catalog, each name in the zone is SERVFAIL.

@@ -25,7 +25,7 @@ pub(crate) use extract::parse_query;
 pub(crate) use socket::bind;
 pub(crate) use tcp::TcpServer;
 
-use crate::engine::State;
+use crate::engine::{Slots, State};
 use axum::extract::FromRef;
 use budget::ByteBudget;
 use chinwag_base::limits::{API_ANSWERS_BYTES_MAX, API_REQUESTS_BYTES_MAX};
@@ -40,6 +40,10 @@ struct Api {
     requests: ByteBudget,
     /// Bounds the responses that clients haven't read yet.
     responses: ByteBudget,
+    /// Held while an answer that needs no token is built: its cost grows with the overlay.
+    rendering: Slots<1>,
+    /// Held while Consul's API changes a service, so that the CLI waits for at most one such change.
+    registering: Slots<1>,
     refusals: consul::RefusalLog,
 }
 
@@ -49,6 +53,8 @@ impl Api {
             state,
             requests: ByteBudget::new(API_REQUESTS_BYTES_MAX),
             responses: ByteBudget::new(API_ANSWERS_BYTES_MAX),
+            rendering: Slots::default(),
+            registering: Slots::default(),
             refusals: consul::RefusalLog::default(),
         }
     }

@@ -3,8 +3,11 @@
 use crate::support::{Daemon, TIMEOUT, TestEnv, add, ensure, eventually, incr, set, wait_converged};
 use serde_json::{Value, json};
 use std::net::SocketAddr;
-use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
-use tokio::net::TcpStream;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _, BufReader};
+use tokio::net::{TcpStream, UdpSocket};
+use tokio::task::JoinSet;
 
 const FLAGS: [&str; 4] = ["--listen", "127.0.0.1:0", "--http", "0"];
 
@@ -427,4 +430,75 @@ async fn a_change_of_a_service_succeeds_only_once_it_is_stored() {
     let client = HttpClient::without_token(&alpha).await;
     client.wait_ready().await;
     assert_eq!(client.get("/v1/agent/checks").await.json()["service:job"]["Status"], "passing");
+}
+
+/// A delay is counted in answers to the flood, so the machine's speed doesn't matter.
+#[tokio::test]
+#[ignore = "slow"]
+async fn the_sockets_clients_do_not_queue_behind_a_flood_of_the_open_endpoints() {
+    const READERS: usize = 150;
+    const READ: &[u8] = b"HEAD /v1/health/service/web HTTP/1.1\r\n\r\n";
+    const DNS_QUERY: &[u8] = b"\0\0\0\0\0\x01\0\0\0\0\0\0\x03web\x07service\x06consul\0\0\x21\0\x01";
+    let env = TestEnv::new();
+    let [alpha] = env.overlay_with(["alpha"], &[&FLAGS[..], &["--dns", "0"]].concat()).await;
+    let owner = HttpClient::with_write_token(&env, &alpha).await;
+    for port in 1..=32 {
+        let web =
+            json!({ "Name": "web", "ID": format!("web{port}"), "Port": port, "Tags": vec!["t"; 1_500] });
+        owner.put("/v1/agent/service/register", &web.to_string()).await;
+    }
+
+    let stranger = HttpClient::without_token(&alpha).await;
+    let (answers, is_over) = (Arc::new(AtomicUsize::new(0)), Arc::new(AtomicBool::new(false)));
+    let mut flood = JoinSet::new();
+    for _ in 0..READERS {
+        let mut stream = BufReader::new(TcpStream::connect(stranger.address).await.unwrap());
+        let (answers, is_over) = (answers.clone(), is_over.clone());
+        flood.spawn(async move {
+            // With pipelined requests, the connection's task always has work.
+            stream.write_all(&READ.repeat(20)).await.unwrap();
+            while !is_over.load(Ordering::Relaxed) {
+                let mut line = String::new();
+                assert_ne!(stream.read_line(&mut line).await.unwrap(), 0, "the connection stays open");
+                if line.starts_with("HTTP/1.1 200 ") {
+                    answers.fetch_add(1, Ordering::Relaxed);
+                    stream.write_all(READ).await.unwrap();
+                }
+            }
+        });
+    }
+    for target in ["/metrics", "/sd/prometheus", "/healthz"].repeat(10) {
+        let (stranger, is_over) = (stranger.clone(), is_over.clone());
+        flood.spawn(async move {
+            while !is_over.load(Ordering::Relaxed) {
+                assert_eq!(stranger.send(&format!("HEAD {target}"), "").await.status, 200, "{target}");
+            }
+        });
+    }
+    for _ in 0..10 {
+        let (socket, is_over) = (UdpSocket::bind("127.0.0.1:0").await.unwrap(), is_over.clone());
+        socket.connect(alpha.status().await.dns.unwrap()).await.unwrap();
+        flood.spawn(async move {
+            while !is_over.load(Ordering::Relaxed) {
+                socket.send(DNS_QUERY).await.unwrap();
+                let mut reply = [0; 512];
+                tokio::time::timeout(TIMEOUT, socket.recv(&mut reply)).await.unwrap().unwrap();
+                assert_ne!(reply[6..8], [0, 0], "the number of records");
+            }
+        });
+    }
+
+    let count = || answers.load(Ordering::Relaxed);
+    eventually("the flood has begun", async || ensure(count() >= 10, || count().to_string())).await;
+    let mut delays = Vec::new();
+    for _ in 0..5 {
+        let before = count();
+        alpha.write(vec![incr("writes", 1)]).await.unwrap();
+        assert_eq!(alpha.client.services().await.unwrap().instances.len(), 32);
+        delays.push(count() - before);
+    }
+    delays.sort();
+    assert!(delays[2] < READERS / 2, "{delays:?}");
+    is_over.store(true, Ordering::Relaxed);
+    flood.join_all().await;
 }

@@ -77,6 +77,8 @@ pub(crate) struct OperationLocks {
     pub(crate) file_transfers: Slots<FILE_TRANSFERS_MAX>,
     /// One is held while a chunk of a file is stored or fetched.
     pub(crate) file_chunks: Slots<FILE_CHUNKS_MAX>,
+    /// Held while the reply to a DNS query is built.
+    pub(crate) dns_reply: Slots<1>,
 }
 
 impl State {

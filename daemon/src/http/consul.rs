@@ -53,8 +53,11 @@ async fn execute(api: &Api, request: Request) -> Result<Response, ConsulError> {
         return Err(ConsulError::refused(error::ONE_DATACENTER, &format!("dc={other}")));
     }
     drop(current);
+    let is_kv_or_read =
+        matches!(call, Call::Read(_) | Call::PutKey(_) | Call::DeleteKey(_) | Call::DeletePrefix(_));
+    let _turn = if is_kv_or_read { None } else { Some(api.registering.take().await) };
     match call {
-        Call::Read(read) => return blocking::read(state, &read, block).await,
+        Call::Read(read) => return blocking::read(api, &read, block).await,
         Call::PutKey(key) => return kv::put(state, key, &body).await,
         Call::DeleteKey(key) => return kv::delete(state, &[key]).await,
         Call::DeletePrefix(prefix) => return kv::delete_prefix(state, &prefix).await,

@@ -1,8 +1,9 @@
 //! Prometheus metrics (OpenMetrics 1.0). They are read from the node at each scrape, except for the disk's latencies, which the
 //! store records. Labels are names of members, states and events, never keys.
 
-use super::extract::Daemon;
+use super::Api;
 use super::response::ApiResult;
+use crate::engine::State;
 use crate::engine::gauges::Gauges;
 use crate::engine::health::{Problem, ProblemKind};
 use crate::events::Reporter;
@@ -15,6 +16,7 @@ use chinwag_api::{Failure, Kind, LookupCause};
 use chinwag_base::Moment;
 use chinwag_base::limits::STATE_BYTES_MAX;
 use chinwag_node::Node;
+use futures::TryFutureExt as _;
 use prometheus_client::encoding::text::encode;
 use prometheus_client::metrics::counter::{ConstCounter, Counter};
 use prometheus_client::metrics::family::Family;
@@ -26,14 +28,24 @@ use std::time::Duration;
 
 const CONTENT_TYPE: &str = "application/openmetrics-text; version=1.0.0; charset=utf-8";
 
-pub(super) async fn metrics(state: Daemon) -> ApiResult {
+pub(super) async fn metrics(axum::extract::State(api): axum::extract::State<Api>) -> ApiResult {
+    let prepare = collect(&api.state).map_ok(|registry| {
+        let mut text = String::new();
+        move || encode(&mut text, &registry).map(|()| text)
+    });
+    let text = api.rendering.run(prepare).await?;
+    let text = text.map_err(|_| Failure::new(Kind::Internal, "the metrics do not encode"))?;
+    Ok(([(header::CONTENT_TYPE, CONTENT_TYPE)], text).into_response())
+}
+
+async fn collect(state: &State) -> Result<Registry, Failure> {
     let engine = state.engine().await?;
     let gauges = engine.gauges();
     let meter = engine.storage().metrics().clone();
     let problems: Vec<ProblemKind> = state.problems().await.iter().map(Problem::kind).collect();
     let uptime = state.uptime();
     let kad = engine.network().map(|network| network.kad_stats()).unwrap_or_default();
-    let render = move |node: &Node, reporter: &Reporter, now: Moment| {
+    let read = move |node: &Node, reporter: &Reporter, now: Moment| {
         let mut registry = Registry::with_prefix("chinwag");
         register_process(&mut registry, uptime);
         register_health(&mut registry, &problems);
@@ -42,12 +54,9 @@ pub(super) async fn metrics(state: Daemon) -> ApiResult {
         register_kad(&mut registry, &kad);
         meter.register(&mut registry);
         register_events(&mut registry, reporter);
-        let mut text = String::new();
-        encode(&mut text, &registry).map(|()| text)
+        registry
     };
-    let text =
-        engine.query(render).await?.map_err(|_| Failure::new(Kind::Internal, "the metrics do not encode"))?;
-    Ok(([(header::CONTENT_TYPE, CONTENT_TYPE)], text).into_response())
+    Ok(engine.query(read).await?)
 }
 
 /// A family of gauges with one label.

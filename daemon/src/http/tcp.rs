@@ -6,15 +6,17 @@
 use super::consul::{self, ConsulError};
 use super::extract::Daemon;
 use super::{Api, access, connections, metrics, router};
-use crate::engine::{State, Supervisor};
+use crate::engine::{Slots, State, Supervisor};
 use crate::events::{EventSink, LogEvent};
 use axum::Router;
+use axum::extract::{self, Request};
 use axum::http::{StatusCode, header};
-use axum::middleware::from_fn_with_state;
+use axum::middleware::{Next, from_fn_with_state};
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
 use chinwag_api::event::Level;
-use chinwag_api::paths;
+use chinwag_api::{Catalog, paths};
+use futures::TryFutureExt as _;
 use serde_json::json;
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -71,7 +73,17 @@ fn routes(state: &Arc<State>) -> Router {
         .fallback(consul::handle)
         .layer(from_fn_with_state(state.clone(), access::guard))
         .layer(from_fn_with_state(api.clone(), router::budget_and_log))
+        .layer(from_fn_with_state(Slots::<1>::default(), admit))
         .with_state(api)
+}
+
+/// Middleware that starts one request at a time, each after tokio's other ready tasks. Otherwise the driver and the socket's
+/// clients would queue behind hundreds of connections.
+async fn admit(extract::State(turn): extract::State<Slots<1>>, request: Request, next: Next) -> Response {
+    let slot = turn.take().await;
+    tokio::task::yield_now().await;
+    drop(slot);
+    next.run(request).await
 }
 
 /// Like `/healthz`, but also fails while a new member waits for the overlay's state.
@@ -81,14 +93,18 @@ async fn readiness(daemon: Daemon) -> Result<Response, ConsulError> {
 }
 
 /// Lists the instances that have a port, in the format of Prometheus's `http_sd`. Critical ones stay, so that `up == 0` can fire.
-async fn prometheus_targets(daemon: Daemon) -> Result<Response, ConsulError> {
-    consul::current_catalog(&daemon).await?;
-    let catalog = crate::ops::catalog::settled(&daemon).await?;
+async fn prometheus_targets(extract::State(api): extract::State<Api>) -> Result<Response, ConsulError> {
+    consul::current_catalog(&api.state).await?;
+    let prepare = crate::ops::catalog::settled(&api.state).map_ok(|catalog| move || render_targets(&catalog));
+    Ok(api.rendering.run(prepare).await?)
+}
+
+fn render_targets(catalog: &Catalog) -> Response {
     let targets = catalog.instances.iter().filter(|instance| instance.service.port != 0).map(|instance| {
         json!({
             "targets": [SocketAddr::new(instance.address, instance.service.port)],
             "labels": { "service": instance.service.name, "member": instance.member },
         })
     });
-    Ok(axum::Json(targets.collect::<Vec<_>>()).into_response())
+    axum::Json(targets.collect::<Vec<_>>()).into_response()
 }

@@ -15,8 +15,8 @@ use super::error::ConsulError;
 use super::parameters::parse_duration;
 use super::request::Read;
 use super::{catalog, current_catalog, kv};
-use crate::engine::State;
 use crate::events::bus::Subscription;
+use crate::http::Api;
 use crate::ops;
 use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Response};
@@ -108,7 +108,8 @@ fn next_index(known: u64, hash: u32) -> u64 {
 }
 
 /// Answers `read`, at once or when `block` ends.
-pub(super) async fn read(state: &State, read: &Read, block: Option<Block>) -> Result<Response, ConsulError> {
+pub(super) async fn read(api: &Api, read: &Read, block: Option<Block>) -> Result<Response, ConsulError> {
+    let state = &*api.state;
     let Block { index: known, wait } = block.unwrap_or(Block { index: 0, wait: Duration::ZERO });
     let deadline = Instant::now() + wait;
     loop {
@@ -122,7 +123,7 @@ pub(super) async fn read(state: &State, read: &Read, block: Option<Block>) -> Re
         };
         // A waiting request holds no answer, because an answer can have megabytes.
         {
-            let answer = current_answer(state, read).await?;
+            let answer = current_answer(api, read).await?;
             let index = next_index(known, answer.hash);
             if index != known || Instant::now() >= deadline {
                 return Ok(answer.into_response(index));
@@ -136,13 +137,11 @@ pub(super) async fn read(state: &State, read: &Read, block: Option<Block>) -> Re
     }
 }
 
-async fn current_answer(state: &State, read: &Read) -> Result<Answer, ConsulError> {
-    current_catalog(state).await?;
+async fn current_answer(api: &Api, read: &Read) -> Result<Answer, ConsulError> {
+    current_catalog(&api.state).await?;
     match read {
-        Read::Kv(read) => kv::read(state, read).await,
-        Read::Catalog(read, filter) => {
-            catalog::read(state, &*ops::catalog::settled(state).await?, read, filter).await
-        }
+        Read::Kv(read) => kv::read(&api.state, read).await,
+        Read::Catalog(read, filter) => catalog::read(api, read.clone(), filter.clone()).await,
     }
 }
 

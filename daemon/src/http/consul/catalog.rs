@@ -4,8 +4,8 @@
 
 use super::blocking::{Answer, first_index};
 use super::error::ConsulError;
-use crate::engine::State;
-use crate::ops::services;
+use crate::http::Api;
+use crate::ops::{self, services};
 use chinwag_api::{
     Catalog, CatalogMember, CheckKind, Failure, HealthCheck, HealthStatus, Instance, Kind, Service,
 };
@@ -15,7 +15,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
 
 /// An endpoint, with the name or id in its path.
-#[derive(Debug, PartialEq)]
+#[derive(Debug, Clone, PartialEq)]
 pub(super) enum CatalogRead {
     AgentSelf,
     AgentMembers,
@@ -37,7 +37,7 @@ pub(super) enum CatalogRead {
 }
 
 /// The parameters that select members and instances. All of them must match.
-#[derive(Debug, Default, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub(super) struct CatalogFilter {
     /// Tags of the member, each as `NAME:VALUE`.
     pub(super) node_meta: Vec<String>,
@@ -60,21 +60,23 @@ impl CatalogFilter {
     }
 }
 
-pub(super) async fn read(
-    state: &State,
-    catalog: &Catalog,
-    read: &CatalogRead,
-    filter: &CatalogFilter,
-) -> Result<Answer, ConsulError> {
+pub(super) async fn read(api: &Api, read: CatalogRead, filter: CatalogFilter) -> Result<Answer, ConsulError> {
     use CatalogRead::{AgentChecks, AgentService, AgentServices};
-    let local = match read {
-        AgentServices | AgentService(_) | AgentChecks => services::local(state).await?,
-        _ => Vec::new(),
+    let prepare = async move {
+        let catalog = ops::catalog::settled(&api.state).await?;
+        let local = match read {
+            AgentServices | AgentService(_) | AgentChecks => services::local(&api.state).await?,
+            _ => Vec::new(),
+        };
+        Ok(move || {
+            let me = catalog.members.iter().find(|member| member.is_self);
+            let me =
+                me.ok_or_else(|| Failure::new(Kind::Busy, "this daemon is not in its member list yet"))?;
+            let view = CatalogView { catalog: &catalog, filter: &filter, me, local: &local };
+            view.render(&read).map(|json| Answer::json(json.to_string()))
+        })
     };
-    let me = catalog.members.iter().find(|member| member.is_self);
-    let me = me.ok_or_else(|| Failure::new(Kind::Busy, "this daemon is not in its member list yet"))?;
-    let view = CatalogView { catalog, filter, me, local: &local };
-    Ok(Answer::json(view.render(read)?.to_string()))
+    Ok(api.rendering.run(prepare).await??)
 }
 
 /// The part of the catalog that one request selects.
