@@ -269,6 +269,8 @@ pub const API_QUEUE_MAX: usize = 1_024;
 pub const API_CONNECTIONS_MAX: usize = 512;
 /// Connections above [`API_CONNECTIONS_MAX`] that are answered "busy" at a time. Further ones are closed without an answer.
 pub const API_BUSY_REPLIES_MAX: usize = 64;
+/// Further connections are closed after a second without a request, so that idle clients can't take the last slots.
+pub const API_CONNECTIONS_CROWDED: usize = API_CONNECTIONS_MAX * 3 / 4;
 /// Timeout for receiving the header of an API request, or the next part of its body.
 pub const API_RECEIVE_MS_MAX: u64 = 30_000;
 /// Timeout after which the API closes a connection whose client doesn't read its reply or stream.

@@ -9,7 +9,8 @@ use axum::response::IntoResponse;
 use chinwag_api::event::Level;
 use chinwag_api::{Failure, Kind};
 use chinwag_base::limits::{
-    API_BUFFER_BYTES_MAX, API_BUSY_REPLIES_MAX, API_CONNECTIONS_MAX, API_RECEIVE_MS_MAX, API_UNREAD_MS_MAX,
+    API_BUFFER_BYTES_MAX, API_BUSY_REPLIES_MAX, API_CONNECTIONS_CROWDED, API_CONNECTIONS_MAX,
+    API_RECEIVE_MS_MAX, API_UNREAD_MS_MAX,
 };
 use chinwag_os::User;
 use chinwag_os::socket::{LocalListener, LocalStream};
@@ -28,6 +29,8 @@ use tokio_io_timeout::TimeoutStream;
 
 /// Delay after a failed `accept`, which usually means that too many files are open.
 const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(500);
+/// Time in which a client of a crowded server must send each request.
+const CROWDED_IDLE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Serves `router` to processes of the daemon's user and of root. Aborting the task leaves open connections running.
 pub(super) async fn serve(listener: LocalListener, router: Router, events: EventSink) {
@@ -92,10 +95,12 @@ impl Connections {
                 Err(_) => return,
             },
         };
+        let is_crowded = API_CONNECTIONS_MAX - self.slots.available_permits() > API_CONNECTIONS_CROWDED;
+        let idle = if is_crowded { CROWDED_IDLE_TIMEOUT } else { Duration::from_millis(API_RECEIVE_MS_MAX) };
         let events = self.events.clone();
         tokio::spawn(async move {
             let _slot = slot;
-            serve_connection(stream, router, &events).await;
+            serve_connection(stream, router, idle, &events).await;
         });
     }
 
@@ -110,13 +115,14 @@ fn is_own_user(stream: &LocalStream) -> bool {
     stream.peer_user().is_ok_and(|user| user == User::current() || user.is_superuser())
 }
 
-async fn serve_connection(stream: Pin<Box<dyn Stream>>, router: Router, events: &EventSink) {
+/// `idle` is the time in which the header of each request must arrive.
+async fn serve_connection(stream: Pin<Box<dyn Stream>>, router: Router, idle: Duration, events: &EventSink) {
     let mut stream = TimeoutStream::new(stream);
     // A write waits only while the client reads nothing and the socket's buffer is full.
     stream.set_write_timeout(Some(Duration::from_millis(API_UNREAD_MS_MAX)));
     let connection = http1::Builder::new()
         .timer(TokioTimer::new())
-        .header_read_timeout(Duration::from_millis(API_RECEIVE_MS_MAX))
+        .header_read_timeout(idle)
         .max_buf_size(API_BUFFER_BYTES_MAX)
         .serve_connection(TokioIo::new(Box::pin(stream)), TowerToHyperService::new(router));
     if let Err(error) = connection.await {
@@ -137,7 +143,7 @@ mod tests {
     use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
     use tokio::time::{Instant, timeout};
 
-    /// Serves a short response at `/` and an endless one at `/endless`.
+    /// Serves a short response at `/`, an endless one at `/endless`, and none at `/never`.
     async fn start_server(dir: &tempfile::TempDir) -> std::path::PathBuf {
         let path = dir.path().join("s");
         let endless = || async {
@@ -147,6 +153,7 @@ mod tests {
             axum::body::Body::from_stream(blocks)
         };
         let router = Router::new().route("/", get(async || "hello")).route("/endless", get(endless));
+        let router = router.route("/never", get(std::future::pending::<()>));
         tokio::spawn(serve(LocalListener::bind(&path).unwrap(), router, EventSink::in_memory()));
         path
     }
@@ -163,25 +170,46 @@ mod tests {
         String::from_utf8_lossy(&reply).into_owned()
     }
 
+    const NEVER: &str = "GET /never HTTP/1.1\r\nhost: x\r\n\r\n";
     const HELLO: &str = "GET / HTTP/1.1\r\nhost: x\r\nconnection: close\r\n\r\n";
 
     #[tokio::test]
     async fn connections_beyond_the_limit_get_a_busy_error() {
         let dir = tempfile::tempdir().unwrap();
         let path = start_server(&dir).await;
-        let mut idle = Vec::new();
+        let mut waiting = Vec::new();
         for _ in 0..API_CONNECTIONS_MAX {
-            idle.push(LocalStream::connect(&path).await.unwrap());
+            waiting.push(send(&path, NEVER).await);
         }
         let reply = read_to_end(send(&path, HELLO).await).await;
         assert!(reply.starts_with("HTTP/1.1 503 ") && reply.contains(r#""kind":"busy""#), "{reply}");
-        idle.pop();
+        waiting.pop();
         let answered = async {
             while !read_to_end(send(&path, HELLO).await).await.ends_with("hello") {
                 tokio::task::yield_now().await;
             }
         };
         timeout(Duration::from_secs(30), answered).await.expect("one slot is free again");
+    }
+
+    #[tokio::test]
+    async fn idle_connections_leave_the_last_slots_to_requests() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = start_server(&dir).await;
+        let mut idle = Vec::new();
+        for _ in 0..API_CONNECTIONS_CROWDED {
+            idle.push(send(&path, "").await);
+        }
+        let mut waiting = send(&path, NEVER).await;
+        let (silent, answered) =
+            (send(&path, "").await, send(&path, "GET / HTTP/1.1\r\nhost: x\r\n\r\n").await);
+        assert_eq!(read_to_end(silent).await, "");
+        assert!(read_to_end(answered).await.ends_with("hello"));
+
+        assert!(timeout(Duration::from_millis(50), waiting.read_u8()).await.is_err(), "a slow request stays");
+        let mut earlier = idle.pop().unwrap();
+        earlier.write_all(HELLO.as_bytes()).await.unwrap();
+        assert!(read_to_end(earlier).await.ends_with("hello"), "it has the usual timeout");
     }
 
     #[tokio::test(start_paused = true)]
