@@ -100,6 +100,6 @@ pub trait Core {
 pub struct RequestId(pub u64);
 
 /// The wire protocol version of this build.
-pub const PROTOCOL_VERSION: u16 = 6;
+pub const PROTOCOL_VERSION: u16 = 7;
 /// The oldest wire protocol version that this build supports.
-pub const PROTOCOL_VERSION_MIN: u16 = 6;
+pub const PROTOCOL_VERSION_MIN: u16 = 7;

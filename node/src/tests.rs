@@ -580,7 +580,7 @@ fn undecodable_frames_are_reported_and_close_the_connection() {
     let ping = wire::encode(&wire::Frame::Membership(chinwag_membership::Message::Want(vec![])));
     world.input(a, Input::Frame { from: b, lane: Lane::Probe, bytes: ping });
     world.input(a, Input::Frame { from: b, lane: Lane::Bulk, bytes: vec![] });
-    world.input(a, Input::Frame { from: b, lane: Lane::Gossip, bytes: vec![7, 0] });
+    world.input(a, Input::Frame { from: b, lane: Lane::Gossip, bytes: vec![200, 0] });
     world.input(a, Input::Frame { from: b, lane: Lane::Gossip, bytes: vec![PROTOCOL_VERSION as u8, 0xff] });
     let faults: Vec<_> = world
         .events
@@ -589,7 +589,7 @@ fn undecodable_frames_are_reported_and_close_the_connection() {
         .collect();
     assert_eq!(faults[0], FrameError::Lane);
     assert_eq!(faults[1], FrameError::Wire(WireError::Empty));
-    assert_eq!(faults[2], FrameError::Wire(WireError::Version(7)));
+    assert_eq!(faults[2], FrameError::Wire(WireError::Version(200)));
     assert!(matches!(faults[3], FrameError::Wire(WireError::Decode(DecodeError::Malformed(_)))));
     assert!(world.closed.is_empty());
     for _ in 4..BAD_FRAMES_MAX {
