@@ -137,6 +137,7 @@ impl DataDir {
         let _ = lock.set_len(0).and_then(|()| write!(lock, "{}", std::process::id()));
         let data_dir = DataDir { dir, lock: Mutex::new(Some(lock)) };
         data_dir.check_formats()?;
+        data_dir.finish_archive()?;
         Ok(data_dir)
     }
 

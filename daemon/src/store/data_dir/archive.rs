@@ -127,11 +127,21 @@ impl DataDir {
                 let _ = self.rename(&from, &to);
             }
         }
+        results.push(self.erase_identity());
+        results.into_iter().collect()
+    }
+
+    /// Erases the key of a member that has left, if a crash has interrupted [`DataDir::archive`] after the grant's removal.
+    pub(super) fn finish_archive(&self) -> Result<(), Failure> {
+        let has_left = self.identity().ok().flatten().is_some_and(|key| self.archive_path(key.id()).exists());
+        if has_left && !self.path().join("overlay.toml").exists() { self.erase_identity() } else { Ok(()) }
+    }
+
+    fn erase_identity(&self) -> Result<(), Failure> {
         let exists = |file: &&str| self.path().join(file).exists();
-        // The grant is removed before the key: a key without a grant starts as a node without an overlay, but a grant
-        // without its key can't start.
-        let identity = ["port", "overlay.toml", "identity.key", "members", "name"];
-        results.extend(identity.into_iter().filter(exists).map(|file| self.remove(file)));
+        // The key is removed last: a grant without its key can't start, and the key shows that the work is unfinished.
+        let identity = ["port", "overlay.toml", "members", "name", "identity.key"];
+        let results: Vec<_> = identity.into_iter().filter(exists).map(|file| self.remove(file)).collect();
         results.into_iter().collect()
     }
 
@@ -166,7 +176,8 @@ impl DataDir {
     }
 
     fn rename(&self, from: &Path, to: &Path) -> Result<(), Failure> {
-        chinwag_os::fs::rename(from, to).and_then(|()| sync_dir(self.path())).map_err(|e| {
+        let mut dirs = to.parent().filter(|dir| *dir != self.path()).into_iter().chain([self.path()]);
+        chinwag_os::fs::rename(from, to).and_then(|()| dirs.try_for_each(sync_dir)).map_err(|e| {
             Failure::new(Kind::Storage, format!("cannot rename {} to {}", from.display(), to.display()))
                 .because(e.to_string())
         })
