@@ -303,11 +303,13 @@ fn an_interrupted_put_leaves_no_chunks_after_a_restart_or_an_eviction() {
     }
 }
 
-/// A put shares a chunk whose copy is damaged, just before the member with the good copy leaves.
 #[test]
-fn a_put_does_not_count_a_damaged_copy() {
-    let outcome = run(&draw(38_000_104, &Overrides { files: true, ..Overrides::default() }));
-    assert!(outcome.failed.is_empty(), "{:#?}", outcome.failed);
+fn seeds_with_damaged_chunks_pass() {
+    // A put shares a chunk whose copy is damaged; a leave is interrupted, and a damaged copy stays the only one.
+    for seed in [38_000_104, 38_200_311] {
+        let outcome = run(&draw(seed, &Overrides { files: true, ..Overrides::default() }));
+        assert!(outcome.failed.is_empty(), "seed {seed}: {:#?}", outcome.failed);
+    }
 }
 
 #[test]

@@ -51,7 +51,10 @@ impl World {
             let disk = &self.machines[holder.index()].disk;
             let kept =
                 wait.records[holder.index()].iter().filter(|(id, old)| disk.records.get(id) == Some(old));
-            for (id, entry) in kept {
+            // A damaged blob can't be handed off.
+            for (id, entry) in
+                kept.filter(|(id, entry)| entry.cell().is_some() || disk.blobs.contains_key(id))
+            {
                 // `owners_of` skips the offline owners of a blob, so it may list a member that is no owner.
                 if entry.is_tombstone()
                     || entry.expiry().is_some()
