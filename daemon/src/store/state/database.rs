@@ -10,14 +10,22 @@ use copy_on_write::CopyOnWrite;
 use redb::backends::FileBackend;
 use redb::{Database, Key, ReadOnlyTable, ReadTransaction, ReadableDatabase};
 use redb::{TableDefinition, TableError, Value};
-use std::cell::Cell;
+use std::cell::{Cell, RefCell};
+use std::io::Write as _;
 use std::ops::{Deref, DerefMut};
 use std::panic::{AssertUnwindSafe, catch_unwind};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Once;
 
 /// Metadata of the database; `format` is the version of its tables.
 pub(crate) const META: TableDefinition<&str, u64> = TableDefinition::new("meta");
+
+const INCONSISTENT: &str = "its pages are inconsistent";
+
+thread_local! {
+    /// The database that [`read_guarded`] is reading on this thread.
+    static GUARDED_PATH: RefCell<Option<PathBuf>> = const { RefCell::new(None) };
+}
 
 /// A database that can be dropped after redb has panicked at damaged pages: closing it panics again, and would end the
 /// process without an error message.
@@ -137,11 +145,14 @@ pub(crate) fn read_guarded<T>(
     read: impl FnOnce() -> Result<T, ReadError>,
 ) -> Result<T, Failure> {
     // After a panic the caller drops the whole store, so no inconsistent state is used.
-    let why = match catch_quietly(read) {
+    let outer = GUARDED_PATH.replace(Some(path.to_owned()));
+    let result = catch_quietly(read);
+    GUARDED_PATH.set(outer);
+    let why = match result {
         Ok(Ok(found)) => return Ok(found),
         Ok(Err(ReadError::Disk(error))) => error.to_string(),
         Ok(Err(ReadError::Damaged(why))) => format!("it is damaged in two places at once: {why}"),
-        Err(_panic) => "its pages are inconsistent".to_owned(),
+        Err(_panic) => INCONSISTENT.to_owned(),
     };
     Err(unusable_database_failure(path, &why))
 }
@@ -156,6 +167,13 @@ fn catch_quietly<T>(work: impl FnOnce() -> T) -> std::thread::Result<T> {
             let is_redbs = panic.location().is_some_and(|at| at.file().contains("redb"));
             if !(IS_CAUGHT.get() && is_redbs) {
                 print(panic);
+            }
+            // If redb panics again while it unwinds, the process aborts before the caller can report anything.
+            if let Some(path) = GUARDED_PATH.with_borrow(Clone::clone)
+                && panic.to_string().contains("panic in a destructor")
+            {
+                let _ =
+                    writeln!(std::io::stderr(), "error: {}", unusable_database_failure(&path, INCONSISTENT));
             }
         }));
     });
@@ -208,4 +226,35 @@ fn check_format(db: &impl ReadableDatabase, path: &Path, format: u64) -> Result<
 pub(crate) fn is_disk_full(error: &redb::Error) -> bool {
     use std::io::ErrorKind::{QuotaExceeded, StorageFull};
     matches!(error, redb::Error::Io(e) if matches!(e.kind(), StorageFull | QuotaExceeded))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    struct PanicsOnDrop;
+
+    impl Drop for PanicsOnDrop {
+        fn drop(&mut self) {
+            panic!("the second panic");
+        }
+    }
+
+    #[test]
+    fn an_abort_during_a_guarded_read_names_the_damaged_store() {
+        const IS_CHILD: &str = "CHINWAG_TEST_ABORT";
+        if std::env::var_os(IS_CHILD).is_some() {
+            let _ = read_guarded::<()>(Path::new("store.redb"), || {
+                let _guard = PanicsOnDrop;
+                panic!("the first panic");
+            });
+        }
+        let mut child = std::process::Command::new(std::env::current_exe().unwrap());
+        let output = child.arg("an_abort_during_a_guarded_read").env(IS_CHILD, "1").output().unwrap();
+        assert!(!output.status.success());
+        assert!(
+            String::from_utf8_lossy(&output.stderr).contains("move it aside: mv store.redb"),
+            "{output:?}"
+        );
+    }
 }
