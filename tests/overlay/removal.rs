@@ -72,7 +72,7 @@ async fn a_member_with_the_only_copy_of_data_cannot_leave_unless_forced() {
     bob.wait_for_state("ada", MemberState::Stopped).await;
     bob.write(vec![set("k", "v")]).await.unwrap();
     env.run("-n bob dht put motto hello").await.exits(0);
-    env.run("-n bob leave").await.exits(4).assert_stderr("only this machine has 1 write and 1 DHT record");
+    env.run("-n bob leave").await.exits(4).assert_stderr("not handed over: 1 write and 1 DHT record");
     bob.write(vec![set("still", "a member")]).await.unwrap();
 
     let output = env.run("-n bob leave --force").await.exits(0);

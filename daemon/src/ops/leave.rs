@@ -72,7 +72,7 @@ async fn leave_failure(state: &State, error: LeaveError, overlay: &OverlayName) 
         let lost = match (writes, records) {
             (0, 0) => "the other members would not learn of the leave".to_owned(),
             _ => format!(
-                "only this machine has {} and {}",
+                "not handed over: {} and {}, including the chunks of files",
                 count(writes, "write"),
                 count(records, "DHT record")
             ),
@@ -96,9 +96,9 @@ async fn leave_failure(state: &State, error: LeaveError, overlay: &OverlayName) 
             let failure = not_left(Kind::Refused, &format!("the handoff has failed at {name}: {why}"), lost);
             let failure = match why {
                 Refusal::Full => failure
-                    .hint(format!("on {name}: chinwag config set storage_max SIZE"))
+                    .hint(format!("raise the setting storage_max on {name}, or start another member"))
                     .hint("removed files are handed over too; to purge one: chinwag file rm --purge NAME"),
-                _ => failure.hint(format!("on {name}: chinwag doctor")),
+                _ => failure.hint(format!("run the doctor on {name}, or start another member")),
             };
             failure.hint(FORCE_HINT)
         }
