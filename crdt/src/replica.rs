@@ -394,8 +394,16 @@ impl Replica {
     }
 
     /// Merges transferred cells into the local cells, using the session's clock and the local clock, and returns the changes
-    /// that readers see. Does nothing without a session; nothing may be staged.
+    /// that readers see. A damaged cell is repaired by its last part. Does nothing without a session; nothing may be staged.
     pub fn join(&mut self, slice: &Slice) -> Vec<Change> {
+        let changes = self.merge_slice(slice);
+        if self.session.is_some() {
+            self.cells.repair(|key| slice.has_end_of_cell(key), &self.clock);
+        }
+        changes
+    }
+
+    fn merge_slice(&mut self, slice: &Slice) -> Vec<Change> {
         self.log.advance();
         let Some(session) = &mut self.session else { return Vec::new() };
         let changes = self.cells.join(slice, &self.clock, &session.clock);
@@ -451,8 +459,7 @@ impl Replica {
     /// Stops waiting for the repair of damaged cells that no member can restore: their remaining content becomes valid.
     pub fn accept_damage(&mut self) {
         self.log.advance();
-        self.cells.damaged().clone().iter().for_each(|key| self.cells.repair(key));
-        self.cells.drop_applied_removals(&self.clock);
+        self.cells.repair(|_| true, &self.clock);
     }
 
     /// Drops the counter reset baselines of replicas for which `is_over` returns true, and returns the number dropped.
@@ -510,6 +517,9 @@ impl Replica {
     /// Replays a log row at start-up, after the checkpoint, in order of position. Returns whether it changed anything.
     ///
     /// Rows up to the checkpoint are already included; their bundles are kept in the log for peers.
+    ///
+    /// No row ends the damage of a cell; only a checkpoint does. The row may be older than the damage, and a slice from a
+    /// peer that was behind lacks writes that the local clock covers.
     pub fn replay(&mut self, position: u64, row: Row) -> bool {
         if position == 0 {
             return false;
@@ -523,13 +533,13 @@ impl Replica {
             _ if position <= self.recovered => return false,
             Row::TransferBegun(context) => drop(self.begin_transfer(context)),
             Row::ContextPiece(piece) => drop(self.apply_context_piece(&piece)),
-            Row::Slice(slice) => drop(self.join(&slice)),
+            Row::Slice(slice) => drop(self.merge_slice(&slice)),
             // The transferred cells were those that differed, given all rows up to here. The effect of a lost row is missing,
             // so completing the transfer would make the clock cover writes that the cells lack.
             Row::TransferCompleted if self.has_lost_rows => self.abort_transfer(),
             Row::TransferCompleted => drop(self.complete_transfer()),
             Row::TransferAborted => self.abort_transfer(),
-            Row::DamageAccepted => self.accept_damage(),
+            Row::DamageAccepted => self.log.advance(),
             Row::Lost => {
                 // Cells transferred around the lost row may be incomplete, so neither this session nor later ones may
                 // extend the clock.

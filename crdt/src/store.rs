@@ -13,7 +13,7 @@ use crate::dirty::DirtyKeys;
 use crate::index::CellIndex;
 use crate::lease::LeaseIndex;
 use crate::pending_removals::PendingRemovals;
-use crate::{Cell, Dot, Hlc, IncrementRun, Part, Sketch};
+use crate::{Cell, Clock, Dot, Hlc, IncrementRun, Part, Sketch};
 use chinwag_base::{Digest, Key, ReplicaId};
 use std::borrow::Cow;
 use std::collections::btree_map::{Entry, Range};
@@ -289,10 +289,16 @@ impl CellStore {
         keys
     }
 
-    /// Marks a damaged key as repaired: its cell is complete again.
-    pub(crate) fn repair(&mut self, key: &Key) {
-        self.damaged.remove(key);
-        self.make_dirty(key);
+    /// Marks the damaged keys whose cells are complete again as repaired. `ours` is the local clock.
+    pub(crate) fn repair(&mut self, is_complete: impl Fn(&Key) -> bool, ours: &Clock) {
+        let repaired: Vec<Key> = self.damaged.iter().filter(|key| is_complete(key)).cloned().collect();
+        for key in &repaired {
+            self.damaged.remove(key);
+            self.make_dirty(key);
+        }
+        if !repaired.is_empty() {
+            self.drop_applied_removals(ours);
+        }
     }
 
     /// Marks a key as changed for the next checkpoint, even if only its pending removals have changed.

@@ -630,7 +630,12 @@ impl Gossip {
     fn on_durable(&mut self, mut batch: Batch) {
         let Gossip { cx, state, .. } = self;
         if let Some(rows) = batch.transferred.take() {
+            let damaged = state.replica().damaged().count();
             let (changes, is_over) = self.anti_entropy.apply_transfer_rows(cx, state, rows);
+            if state.replica().damaged().count() < damaged {
+                // A replay of the rows doesn't end the damage.
+                self.checkpoints.request();
+            }
             changes
                 .into_iter()
                 .for_each(|(from, change)| self.on_change_applied(change, Path::Transferred { from }));

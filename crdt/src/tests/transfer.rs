@@ -433,6 +433,26 @@ fn a_transfer_repairs_a_damaged_cell_without_restoring_an_overwritten_value() {
     assert_eq!(again.audit().faults, []);
 }
 
+#[test]
+fn log_rows_from_before_the_damage_of_a_cell_do_not_repair_it() {
+    let (mut a, mut behind) = (Replica::new(replica_id(1)), Replica::new(replica_id(2)));
+    write(&mut a, add("s", "only here"));
+    write(&mut behind, add("s", "theirs"));
+    let mut checkpoint = a.checkpoint();
+    checkpoint.cells.clear();
+    checkpoint.damaged.insert(key("s"));
+    let mut again = Replica::new(replica_id(3));
+    again.recover_checkpoint(checkpoint);
+    let slice = behind.slice_for_keys(&[key("s")], usize::MAX).0;
+    let context = behind.transfer_context();
+    let rows = [Row::TransferBegun(context), Row::Slice(slice), Row::TransferCompleted, Row::DamageAccepted];
+    for (position, row) in (2..).zip(rows) {
+        again.replay(position, row);
+        assert!(again.is_damaged(&key("s")), "row {position}");
+    }
+    assert!(again.contains(&key("s"), &value("theirs")));
+}
+
 /// A reset counter leaves nothing behind once its reset baselines are dropped.
 #[test]
 fn a_reset_counter_stays_reset_after_its_reset_baselines_are_dropped() {

@@ -61,12 +61,6 @@ impl CellStore {
         for (key, parts) in cells {
             let (removed, new) = self.compare(key, parts, &slice.extent, ours, theirs);
             self.replace_parts(key, &removed, &new, &mut changes);
-            // A damaged cell is repaired once all its parts have arrived. They arrive in order, so it is enough to check for
-            // the last part.
-            if self.damaged().contains(key) && slice.extent.includes_end_of_cell(key) {
-                self.repair(key);
-                self.drop_applied_removals(ours);
-            }
         }
         self.settle();
         changes

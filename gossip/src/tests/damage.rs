@@ -135,6 +135,16 @@ fn the_repair_of_a_lost_log_row_survives_a_restart() {
 }
 
 #[test]
+fn the_repair_of_a_cell_survives_a_restart() {
+    let mut world = world_with_unrepaired_cell();
+    world.connect_all();
+    world.run(60_000 * MS);
+    world.crash(2);
+    world.start(2);
+    assert!(damaged_keys(&world, 2).is_empty() && world.read(2, "aaa").is_some());
+}
+
+#[test]
 fn two_members_with_a_damaged_cell_each_repair_each_other() {
     let mut world = with_short_log(2, 1, 2_000);
     for i in 0..200 {
