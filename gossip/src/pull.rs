@@ -21,8 +21,8 @@ use std::time::Duration;
 const CONSECUTIVE_TRANSFER_TIME: Duration = Duration::from_secs(30);
 /// Back-off before a refused dot is requested again.
 const REFUSED_BACKOFF: Duration = Duration::from_secs(60);
-/// The shorter back-off for an entry that arrived too early: it depends on missing entries, or on counters that this node
-/// must skip first.
+/// The shorter back-off for an entry that arrived too early: it depends on missing entries, on counters that this node
+/// must skip first, or on its author's promotion from reader.
 const EARLY_ENTRY_BACKOFF: Duration = Duration::from_secs(1);
 /// Delay after a failed commit before entries are requested again. A full disk stays full for a while.
 const RETRY_DELAY: Duration = Duration::from_secs(1);
@@ -452,7 +452,10 @@ impl Pull {
             match state.accepts(bundle.author(), from) {
                 Acceptance::Accepted => taken.push(bundle),
                 Acceptance::NotFromThisPeer => {}
-                Acceptance::ByReader => _ = forbidden.get_or_insert(bundle.first()),
+                Acceptance::ByReader => {
+                    forbidden.get_or_insert(bundle.first());
+                    bundle.dots().for_each(|dot| self.early.insert(dot, cx.now(), EARLY_ENTRY_BACKOFF));
+                }
             }
         }
         if let Some(dot) = forbidden {

@@ -109,7 +109,8 @@ impl State {
     }
 
     /// Up to `max` dots that `theirs`, the clock of `peer`, covers and the local clock lacks. Dots in `excluded` and dots
-    /// that would be refused are left out.
+    /// that would be refused are left out. A writer's clock counts in full, even a reader's dots that a malicious state
+    /// transfer has put there: only another state transfer makes the clocks equal again.
     pub(crate) fn missing_dots(
         &self,
         peer: NodeId,
@@ -126,8 +127,9 @@ impl State {
             clock
         });
         let ours = with_transfer.as_ref().unwrap_or(self.replica.clock());
+        let may_write = |node: NodeId| self.role_of(node).is_some_and(Role::may_write);
         for (replica, range) in theirs.minus(ours) {
-            if self.accepts(replica.node, peer) != Acceptance::Accepted
+            if !may_write(replica.node) && !may_write(peer)
                 || !self.replica.can_accept(Dot::new(replica, *range.start()))
             {
                 continue;

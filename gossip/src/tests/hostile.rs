@@ -7,7 +7,7 @@ use crate::{
 };
 use chinwag_base::limits::*;
 use chinwag_base::{Core, Digest, Generation, Moment, NodeId, ReplicaId, Role};
-use chinwag_crdt::{Clock, Dot, Dots, Effect, Entry, Hlc, Row};
+use chinwag_crdt::{Clock, Dot, Dots, Effect, Entry, Hlc, Row, TransferContext};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -304,18 +304,18 @@ fn a_readers_writes_are_refused_from_any_peer() {
     assert_eq!(world.reply(write), None, "it was not acknowledged by all");
     let refused = |w: &World| w.count(|e| matches!(e, Event::EntryRefused { from, .. } if *from == id(1)));
     assert_eq!(refused(&world), 1);
-    assert_eq!(world.traffic.by_name.get("want"), None, "and it isn't requested");
+    assert!(world.traffic.by_name["want"] <= 5, "node 2 is asked for it once a second at most");
     // Entries requested before the role was known are refused on arrival.
     world.handle(
         0,
         Input::Members { members: world.members().into_iter().filter(|m| m.node != id(1)).collect() },
     );
-    receive(&mut world, report(900, clock_up_to(dot(1, 1, 1))));
+    receive(&mut world, report(900, clock_up_to(dot(1, 1, 2))));
     let want = world.gossip(0).last_request_numbers().0;
     world.make_reader(1, &[2]);
     receive(
         &mut world,
-        Message::Chunk { chunk: want, bundles: vec![signed(entry(dot(1, 1, 1)))], cut: false },
+        Message::Chunk { chunk: want, bundles: vec![signed(entry(dot(1, 1, 2)))], cut: false },
     );
     world.run(1_000 * MS);
     assert_eq!(refused(&world), 2);
@@ -329,6 +329,21 @@ fn a_readers_writes_are_refused_from_any_peer() {
     world.handle(1, Input::Members { members: world.members() });
     let write = world.write(1, vec![set("k", "v")]);
     assert_eq!(world.reply(write), Some(&Err(WriteError::ReadOnly)));
+}
+
+#[test]
+fn clocks_converge_after_a_state_transfer_has_covered_a_readers_dots() {
+    let mut world = World::new(3, 72);
+    world.make_reader(1, &[]);
+    world.run(1_000 * MS);
+    world.crash(2);
+    let context = TransferContext::of_clock(clock_up_to(dot(1, 1, 2)));
+    world.nodes[2].durable = context.clock.clone();
+    world.nodes[2].disk.commit(1, &[Row::TransferBegun(context), Row::TransferCompleted]);
+    world.start(2);
+    world.connect_all();
+    world.run(10_000 * MS);
+    assert!(world.gossip(0).replica().clock().covers(dot(1, 1, 2)));
 }
 
 #[test]

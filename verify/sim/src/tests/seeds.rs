@@ -37,7 +37,8 @@ const REGRESSIONS: [(u64, &str); 16] = [
 ];
 
 /// Seeds with laptop behaviour that have failed in the past, each with the cause.
-const LAPTOP_REGRESSIONS: [(u64, &str); 12] = [
+const LAPTOP_REGRESSIONS: [(u64, &str); 14] = [
+    (55, "the replay of an old slice, from a peer that was behind, counted as the repair of a damaged cell"),
     (409, "a hostile writer sent a value without its lease, so it never expired"),
     (1416, "the last skip was longer than a tombstone's longest retention, and a stray copy was left"),
     (3222, "a newcomer's inviter stopped permanently before it had sent the members"),
@@ -65,6 +66,7 @@ const LAPTOP_REGRESSIONS: [(u64, &str); 12] = [
         14001440,
         "all owners of a record were late, and former owners answered a read with their outdated copies",
     ),
+    (38100352, "a hostile transfer covered dots of a reader, which no other member ever requested"),
 ];
 
 #[test]
