@@ -76,6 +76,8 @@ pub enum Input {
     RequestReceipts,
     /// Begins or cancels an attempt to leave: peers are asked whether they are leaving too.
     Leaving(bool),
+    /// Stores this node's signed leave as [`StoredMembers::own_leave`], without sending it.
+    StoreLeave(Arc<AccessChange>),
     /// Sends this node's signed leave to its peers, during an attempt to leave. [`Event::Left`] follows once a peer has stored it.
     Leave(Arc<AccessChange>),
     /// Announces a shutdown, because the process ends. The node stays a member.

@@ -159,6 +159,10 @@ impl Core for Membership {
             Input::Flush => self.snapshots.flush(cx, view, self.leaves.unstored_leaves()),
             Input::RequestReceipts => self.access_sync.request_receipts(cx, view),
             Input::Leaving(is_leaving) => self.leaves.set_leaving(cx, is_leaving),
+            Input::StoreLeave(leave) => {
+                self.snapshots.set_own_leave(leave);
+                cx.effect(Effect::Snapshot);
+            }
             Input::Leave(leave) => self.leaves.send_leave(cx, leave),
             Input::Stop => {
                 if self.local.stop(cx, view, self.detector.observers()) {

@@ -2,7 +2,8 @@
 //!
 //! The node first hands over: a connected writer that isn't leaving must acknowledge all entries of the replica, and the next
 //! owners must confirm all DHT records, and verify their copies of all chunks. Only then does it send its signed leave (`chinwag_membership`, `dissemination/leave.rs`).
-//! From that moment it sends no acknowledgement, so no peer counts on a copy that is about to be deleted.
+//! From that moment it sends no acknowledgement, so no peer counts on a copy that is about to be deleted. It stores the
+//! leave first: peers that have the leave confirm no handoff any more, so a restarted node couldn't repeat it.
 
 use chinwag_base::{Moment, NodeId, RequestId, Role};
 use chinwag_dht::{Dht, Refusal};
@@ -12,6 +13,8 @@ use std::time::Duration;
 
 /// Handing the data over to other members fails after this long without progress.
 const STALL_TIMEOUT: Duration = Duration::from_secs(30);
+/// Time for the local disk to store the leave. After that the leave is sent anyway, so that a full disk doesn't prevent it.
+const STORE_TIMEOUT: Duration = Duration::from_secs(2);
 /// Time for a peer to store the leave and confirm it, including one redial if the confirmation is lost with the connection.
 const CONFIRM_TIMEOUT: Duration = Duration::from_secs(4);
 
@@ -67,6 +70,8 @@ pub(crate) struct Leave {
 enum Phase {
     /// The data is being handed over. `best` has the lowest remaining counts so far, which last fell at `since`.
     HandingOver { best: RemainingCounts, since: Moment, until: Option<Moment> },
+    /// The data is handed over, and the signed leave is being written to the local disk.
+    Storing { until: Moment },
     /// The signed leave is sent, and the node waits for a peer to confirm it.
     Confirming { lost: SoleCopies, until: Moment },
     /// The request has failed, but the leave may still take effect. So the node keeps refusing writes.
@@ -79,6 +84,8 @@ type RemainingCounts = [u64; 3];
 /// The next step of a leave.
 pub(crate) enum Step {
     Wait,
+    /// Writes the signed leave to the local disk.
+    Store,
     /// Sends the signed leave to the peers.
     Send,
     /// Answers the request.
@@ -89,6 +96,12 @@ impl Leave {
     /// Starts a leave by handing the data over to other members, at the latest until `until`.
     pub(crate) fn new(request: RequestId, is_forced: bool, until: Option<Moment>, now: Moment) -> Self {
         Leave { request, is_forced, phase: Phase::HandingOver { best: [u64::MAX; 3], since: now, until } }
+    }
+
+    /// The leave of an earlier process, which has handed over all data. No request is waiting for it.
+    pub(crate) fn recovered() -> Self {
+        let phase = Phase::Unconfirmed { lost: SoleCopies::default() };
+        Leave { request: RequestId(0), is_forced: false, phase }
     }
 
     /// Attaches a new request to an unconfirmed leave, to wait for the confirmation again. Returns false if the earlier
@@ -111,7 +124,7 @@ impl Leave {
     pub(crate) fn deadline(&self) -> Option<Moment> {
         match self.phase {
             Phase::HandingOver { since, until, .. } => until.into_iter().chain([since + STALL_TIMEOUT]).min(),
-            Phase::Confirming { until, .. } => Some(until),
+            Phase::Storing { until } | Phase::Confirming { until, .. } => Some(until),
             Phase::Unconfirmed { .. } => None,
         }
     }
@@ -127,6 +140,11 @@ impl Leave {
         let has_left = membership.access_list().leave(&membership.me()).is_some();
         let lost = match &mut self.phase {
             Phase::Unconfirmed { .. } => return Step::Wait,
+            Phase::Storing { until } if now < *until && !membership.is_stored() => return Step::Wait,
+            Phase::Storing { .. } => {
+                self.phase = Phase::Confirming { lost: SoleCopies::default(), until: now + CONFIRM_TIMEOUT };
+                return Step::Send;
+            }
             &mut Phase::Confirming { lost, until } => {
                 return match (has_left, now < until) {
                     (false, true) => Step::Wait,
@@ -151,7 +169,7 @@ impl Leave {
             }
         };
         if has_left && (self.is_forced || lost == SoleCopies::default()) {
-            // An earlier process of this node left the overlay, and ended before it erased the key.
+            // An earlier process has left without storing its leave first, or this node runs on a backup.
             return Step::Finish(Ok(Left { is_confirmed: true, lost }));
         }
         let can_take_over = |peer: &NodeId| {
@@ -183,8 +201,11 @@ impl Leave {
             Some(_) if membership.connected().next().is_none() => {
                 Step::Finish(Ok(Left { is_confirmed: false, lost }))
             }
-            _ => {
-                let lost = if is_done { SoleCopies::default() } else { lost };
+            None => {
+                self.phase = Phase::Storing { until: now + STORE_TIMEOUT };
+                Step::Store
+            }
+            Some(_) => {
                 self.phase = Phase::Confirming { lost, until: now + CONFIRM_TIMEOUT };
                 Step::Send
             }

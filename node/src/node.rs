@@ -58,6 +58,7 @@ impl Node {
         let replica = ReplicaId { node: me.keypair.id(), generation: me.generation };
         let overlay = me.grant.overlay();
         let signer = Signer::new(me.keypair.clone(), overlay);
+        let own_leave = recovered.members.own_leave.clone();
         let mut node = Node {
             membership: Membership::new(config.membership, me, recovered.members, seed, now),
             gossip: Gossip::new(
@@ -83,6 +84,11 @@ impl Node {
             verifier: config.verifier,
             waiting: None,
         };
+        if let Some(leave) = own_leave {
+            node.set_leave(now, Some(Leave::recovered()));
+            node.membership.handle(now, chinwag_membership::Input::StoreLeave(leave.clone()));
+            node.membership.handle(now, chinwag_membership::Input::Leave(leave));
+        }
         node.pass_members(now);
         node.drain(now);
         node
@@ -269,6 +275,7 @@ impl Node {
         let signed = || self.membership.sign_leave(self.gossip.wall());
         match leave.advance(now, &self.membership, &self.gossip, &self.dht) {
             Step::Wait => return,
+            Step::Store => self.membership.handle(now, chinwag_membership::Input::StoreLeave(signed())),
             Step::Send => self.membership.handle(now, chinwag_membership::Input::Leave(signed())),
             Step::Finish(result) => {
                 if let Ok(Left { is_confirmed: false, .. }) = result {

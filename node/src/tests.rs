@@ -51,6 +51,7 @@ struct World {
     cuts_transfers: bool,
     /// Whether snapshots of the members reach the disk.
     stores_members: bool,
+    stored_members: BTreeMap<NodeId, Arc<chinwag_membership::StoredMembers>>,
 }
 
 impl World {
@@ -65,6 +66,7 @@ impl World {
             closed: Vec::new(),
             cuts_transfers: false,
             stores_members: true,
+            stored_members: BTreeMap::new(),
         }
     }
 
@@ -242,7 +244,8 @@ impl chinwag_world::World for World {
                 }
                 self.input(id, Gossip::Persisted { batch });
             }
-            Output::Store { serial, .. } if self.stores_members => {
+            Output::Store { serial, members } if self.stores_members => {
+                self.stored_members.insert(id, members);
                 self.input(id, Membership::Stored { serial })
             }
             Output::PersistRecords { batch, .. } => self.input(id, Dht::Persisted { batch }),

@@ -2,7 +2,7 @@
 //!
 //! 1. The node asks each connected peer whether it is leaving too ([`Message::Leaving`]). Of two nodes that leave at the
 //!    same time, the later one receives a yes from the other, so they never both hand their data over to each other.
-//! 2. The caller hands the node's data over to the peers that stay.
+//! 2. The caller hands the node's data over to the peers that stay, and stores the signed leave for the next process.
 //! 3. The node sends its signed leave to its peers. A peer adds it to its access list only once it is on disk, and then
 //!    forwards it like any access change. So when the node's own list has the leave, another member has stored it, and
 //!    the key can be erased.

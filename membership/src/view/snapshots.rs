@@ -33,6 +33,8 @@ pub struct StoredMembers {
     pub access_changes: Vec<Arc<AccessChange>>,
     /// Whether members may be missing, because no peer has sent its view yet.
     pub is_partial: bool,
+    /// This node's own leave, once its data is handed over. It isn't among the access changes before a peer has stored it.
+    pub own_leave: Option<Arc<AccessChange>>,
 }
 
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
@@ -55,6 +57,7 @@ pub(crate) struct Snapshots {
     added: BTreeSet<NodeId>,
     /// The serial number of the last durable snapshot.
     durable: u64,
+    own_leave: Option<Arc<AccessChange>>,
 }
 
 impl Snapshots {
@@ -74,6 +77,7 @@ impl Snapshots {
             members: members.collect(),
             access_changes: view.access().list().changes().cloned().chain(leaves).collect(),
             is_partial: view.is_partial(),
+            own_leave: self.own_leave.clone(),
         });
         self.serial += 1;
         self.members = view.len() as u32;
@@ -93,6 +97,11 @@ impl Snapshots {
         if cx.is_timer_set(Timer::Snapshot) {
             self.store(cx, view, leaves);
         }
+    }
+
+    /// Adds this node's own leave to all later snapshots.
+    pub(crate) fn set_own_leave(&mut self, leave: Arc<AccessChange>) {
+        self.own_leave = Some(leave);
     }
 
     /// Schedules a snapshot after a change of the view. A change of the set of members is urgent.

@@ -93,6 +93,36 @@ fn a_node_whose_leave_is_unconfirmed_refuses_writes_until_it_is_confirmed() {
 }
 
 #[test]
+fn a_leave_that_is_interrupted_after_its_handoff_is_finished_by_the_next_process() {
+    let mut finished = 0;
+    for steps in 0..20 {
+        let (mut world, a, b) = pair();
+        world.leave(a, false);
+        world.run(LATENCY * steps);
+        let members = world.stored_members[&a].as_ref().clone();
+        if members.own_leave.is_none() {
+            world.run(LATENCY / 2);
+            assert!(world.node(b).membership().is_member(&a), "the leave is stored before it is sent");
+            continue;
+        }
+        world.disconnect(a, b);
+        world.hosts.stop(world.hosts.host_of(&a).unwrap());
+        world.replies.clear();
+        world.join_as(1, Role::Member, Recovered { members, ..Recovered::default() });
+        world.write(a, 1, set("stranded", "v"), Wait::Local);
+        assert!(!world.has_key(a, "stranded"));
+        world.run(3 * S);
+        // In the daemon, a peer shows the leave when it refuses the connection.
+        let changes = world.node(b).membership().access_list().changes().cloned().collect();
+        world.input(a, Membership::AccessChanges(changes));
+        world.leave(a, false);
+        assert_eq!(world.take_leave_result(a), CLEAN_LEAVE, "after {steps} steps");
+        finished += 1;
+    }
+    assert!(finished > 5);
+}
+
+#[test]
 fn the_last_two_members_never_both_leave() {
     for delay_ms in 0..25 {
         let (mut world, a, b) = pair();

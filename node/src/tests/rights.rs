@@ -87,7 +87,7 @@ fn a_former_writers_entries_are_accepted_from_a_member() {
     let members = chinwag_membership::StoredMembers {
         members: known.records().filter(|record| record.id() != absent).map(record).collect(),
         access_changes: known.access_list().changes().cloned().collect(),
-        is_partial: false,
+        ..Default::default()
     };
     let newcomer = world.join_as(4, Role::Member, Recovered { members, ..Recovered::default() });
     assert_eq!(world.role_of(newcomer, reader), Some(Role::Reader));
