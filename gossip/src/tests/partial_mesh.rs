@@ -104,6 +104,25 @@ fn a_fresh_comparison_connects_to_all_members() {
 }
 
 #[test]
+fn a_member_that_needs_a_state_transfer_and_has_only_readers_as_peers_dials_a_writer() {
+    let mut world = super::transfer::with_short_log(3, 1, 2_000);
+    world.make_reader(1, &[]);
+    world.partition(&[2]);
+    for i in 0..200 {
+        world.write(0, vec![set(&format!("k{i:03}"), "x")]);
+        world.run(SECOND / 100);
+    }
+    world.requested_connections.clear();
+    world.connect(1, 2);
+    world.run(10 * SECOND);
+    assert!(world.read(2, "k000").is_none() && world.requested_connections.contains(&(2, 0)));
+
+    world.connect(2, 0);
+    world.run(10 * SECOND);
+    assert_eq!(world.digests().len(), 1);
+}
+
+#[test]
 fn a_member_that_is_behind_and_has_only_readers_as_peers_dials_a_writer() {
     let mut world = World::unconnected(3, 1);
     world.make_reader(1, &[]);
