@@ -444,8 +444,8 @@ pub const CHUNKS_PER_PEER_MAX: usize = 2;
 pub const PULL_ENTRIES_MAX: usize = 4_096;
 /// Cells in one slice (one reply) of a state transfer; as many as a chunk has entries.
 pub const SLICE_CELLS_MAX: usize = CHUNK_ENTRIES_MAX;
-/// Coded symbols in the set-reconciliation sketch of all cells, which can decode about 2,400 differences. They fit one frame.
-pub const CELL_SYMBOLS_MAX: usize = 8_192;
+/// Coded symbols in the set-reconciliation sketch of all cells, which can decode about 12,000 changed cells. They fit one frame.
+pub const CELL_SYMBOLS_MAX: usize = 32_768;
 /// Recently changed cells whose previous id is remembered: as many cells as may change during one exchange.
 pub const FORMER_CELL_IDS_MAX: usize = 4_096;
 /// Cells in one request of a state transfer.

@@ -5,7 +5,7 @@
 //! each with its own under both clocks, and extends its clock when the whole state has been compared. The rules and
 //! their reasons are in `chinwag_crdt`'s `transfer`.
 //!
-//! - *By sketch*: if little can differ, the context comes with a sketch of the peer's cells (rateless IBLT). Subtracting
+//! - *By sketch*: unless the replica is empty, the context comes with a sketch of the peer's cells (rateless IBLT). Subtracting
 //!   our own cells leaves the ids of the differing ones, and only these are sent. The required length of the sketch is
 //!   unknown, so it is sent in pieces ([`Message::MoreSymbols`]) until it can be decoded.
 //! - *All cells*: if much differs, or the sketch can't be decoded, all cells are sent in slices, in key order.
@@ -25,7 +25,7 @@ use crate::context::Context;
 use crate::peer::Peer;
 use crate::state::State;
 use crate::{AbandonReason, Event, Message, Refusal};
-use chinwag_base::limits::{CELL_SYMBOLS_MAX, TRANSFER_CLOCK_BYTES_MAX};
+use chinwag_base::limits::TRANSFER_CLOCK_BYTES_MAX;
 use chinwag_base::{Key, Moment, NodeId, ReplicaId};
 use chinwag_crdt::{Change, Clock, Extent, Replaced, Replica, Row, Slice, Symbol, TransferContext};
 use differing::{DifferingCells, SketchResult};
@@ -325,9 +325,8 @@ impl Transfer {
                     self.request_by_key(cx, peer, differing, false);
                 }
                 SketchResult::Undecoded { enough } => {
-                    // Sending a cell is cheaper than four symbols. A peer that returned fewer symbols than requested
-                    // has no more.
-                    let len = enough.min(CELL_SYMBOLS_MAX).min(4 * cells + differing::SYMBOLS_MIN);
+                    // A peer that returned fewer symbols than requested has no more.
+                    let len = enough.min(differing::symbols_max(replica.cells(), cells));
                     match symbols.first().copied() {
                         Some(first) if symbols.len() == requested && len > requested => {
                             let (have, symbols_len) = (requested as u32, len as u32);

@@ -114,6 +114,41 @@ fn a_sketch_finds_many_changed_cells() {
     }
 }
 
+/// Returns the bytes of a return to `keys` keys, of which `changed` were written `rounds` times each.
+fn bytes_of_a_return(keys: usize, changed: usize, rounds: usize) -> usize {
+    let mut world = with_short_log(2, 3, usize::MAX);
+    let write = |world: &mut World, count: usize, round: usize| {
+        for first in (0..count).step_by(100) {
+            world.write(
+                0,
+                (first..first + 100).map(|i| set(&format!("key/{i:06}"), &format!("{round:050}"))).collect(),
+            );
+            world.run(5 * MS);
+        }
+    };
+    write(&mut world, keys, 0);
+    settle(&mut world);
+    world.cut(0, 1);
+    (1..=rounds).for_each(|round| write(&mut world, changed, round));
+    let before = world.traffic.bytes[&Lane::Bulk];
+    world.connect_all();
+    settle(&mut world);
+    world.traffic.bytes[&Lane::Bulk] - before
+}
+
+#[test]
+fn a_return_costs_the_changed_cells_and_not_the_missed_writes() {
+    let bytes = bytes_of_a_return(3_000, 100, 60);
+    assert!(bytes < 20_000, "{bytes}");
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_return_with_ten_thousand_changed_cells_costs_the_difference() {
+    let bytes = bytes_of_a_return(50_000, 10_000, 1);
+    assert!(bytes < 130 * 10_000, "{bytes}");
+}
+
 /// All symbols of a sketch must describe the same cells. If the sender's cells change meanwhile, the sender makes a new context.
 #[test]
 fn a_sketch_is_extended_while_its_sender_keeps_writing() {

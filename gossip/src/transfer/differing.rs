@@ -7,7 +7,9 @@ use chinwag_crdt::{CellId, Decoder, Replica, Symbol};
 use std::collections::BTreeSet;
 
 /// Symbols requested in addition to those for missing writes, because some other cells usually differ too.
-pub(crate) const SYMBOLS_MIN: usize = 8;
+const SYMBOLS_MIN: usize = 8;
+/// The longest first request. Many writes may have changed few cells, and only the sketch shows how many.
+const FIRST_SYMBOLS_MAX: usize = 512;
 
 /// The cells that differ and are still to be requested: the peer's cells by id, and the local cells by key.
 #[derive(Debug)]
@@ -70,18 +72,23 @@ pub(crate) enum SketchResult {
     Undecodable,
 }
 
-/// Number of sketch symbols to request first; 0 if so much may differ that sending all cells is cheaper. Each missing
-/// write changes at most one cell; a differing cell has one id or two, one per side; and each id needs 1.35 to 1.72
-/// symbols. The estimate assumes new cells, with one id.
+/// Number of sketch symbols to request first; 0 for a replica without cells. Each missing write changes at most one cell; a
+/// differing cell has one id or two, one per side; and each id needs 1.35 to 1.72 symbols.
 pub(crate) fn initial_symbol_count(state: &State, peer: NodeId) -> usize {
-    let Some(peer) = state.peers().get(&peer) else { return 0 };
-    let clock = state.replica().clock();
+    let (clock, cells) = (state.replica().clock(), state.replica().cells());
+    let Some(peer) = state.peers().get(&peer).filter(|_| cells > 0) else { return 0 };
     let writes = peer.known_clock().count_minus(clock).saturating_add(clock.count_minus(peer.known_clock()));
-    let symbols = (writes.saturating_mul(3) / 2).saturating_add(SYMBOLS_MIN as u64);
-    if symbols > CELL_SYMBOLS_MAX as u64 || writes > state.replica().cells() as u64 {
+    writes.saturating_mul(3).min(FIRST_SYMBOLS_MAX.min(cells) as u64) as usize + SYMBOLS_MIN
+}
+
+/// The longest sketch that is cheaper than all `theirs` cells of the peer, for a replica with `ours` cells.
+pub(crate) fn symbols_max(ours: usize, theirs: usize) -> usize {
+    // The counts alone can show that most cells are new, or more than a sketch decodes. A cell is cheaper than four symbols.
+    let new = ours.abs_diff(theirs);
+    if new > ours.min(CELL_SYMBOLS_MAX * 2 / 3) {
         0
     } else {
-        symbols as usize
+        CELL_SYMBOLS_MAX.min(4 * theirs.min(ours * 2) + SYMBOLS_MIN)
     }
 }
 
