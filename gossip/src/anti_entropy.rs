@@ -79,7 +79,9 @@ impl AntiEntropy {
             self.pull.reconsider_all_peers();
             self.dial_writer_if_behind_reader(cx, state);
             let differing = state.peers().iter().filter(|(_, peer)| !state.is_in_sync(peer));
-            self.summaries.send(cx, state, differing.map(|(id, _)| *id), true);
+            // While writes go on, each peer sends its summary in its own round.
+            let ask = self.summaries.next_deadline().is_none();
+            self.summaries.send(cx, state, differing.map(|(id, _)| *id), ask);
         }
         let picked = if is_round { self.exchanges.pick_peer(cx) } else { None };
         picked.into_iter().for_each(|peer| self.begin_exchange(cx, state, peer));

@@ -13,8 +13,8 @@ pub struct Config {
     /// how long a lost entry stays undetected, and a round without a difference costs 30 bytes. The rounds of an idle node
     /// are five times as long.
     pub round: Duration,
-    /// Delay between a state change and sending the new digests (a summary) to the peers, so that a burst of writes gives one
-    /// summary.
+    /// Time without a change of the state after which its digests (a summary) are sent to the peers. Up to `summary_spacing`
+    /// after writes that came at longer intervals.
     pub settle: Duration,
     /// Minimum time between two summaries to the same peers.
     pub summary_spacing: Duration,

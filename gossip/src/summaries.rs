@@ -13,6 +13,8 @@ pub(crate) struct Summaries {
     /// When to send the next summary to all peers.
     due: Option<Moment>,
     sent: Option<Moment>,
+    /// When the local state last changed.
+    changed: Option<Moment>,
 }
 
 impl Summaries {
@@ -26,16 +28,17 @@ impl Summaries {
         Summary { number: self.number, ..state.summary() }
     }
 
-    /// Schedules a summary after a change of the local state. The delay lets a burst of writes share one summary.
+    /// Schedules a summary after a change of the local state, for the moment at which the changes seem to have ended. Each
+    /// member would send it to every other, and it would be outdated on arrival. While changes go on, the rounds send summaries.
     pub(crate) fn plan(&mut self, cx: &Context, peers: usize) {
-        if self.due.is_some() || peers == 0 {
-            return;
-        }
-        // Every member sends summaries to every other member, so the spacing grows with the size of the overlay.
+        let (now, config) = (cx.now(), cx.config());
+        let gap =
+            self.changed.replace(now).map(|at| now.since(at)).filter(|gap| *gap < config.summary_spacing);
+        let quiet = (gap.unwrap_or_default() * 2).min(config.summary_spacing).max(config.settle);
+        // The spacing grows with the size of the overlay.
         let factor = 1 + peers as u32 / PUSH_PEERS_MAX as u32;
-        let spaced = self.sent.map(|sent| sent + cx.config().summary_spacing * factor);
-        let settled = cx.now() + cx.config().settle;
-        self.due = Some(spaced.map_or(settled, |spaced| settled.max(spaced)));
+        let spaced = self.sent.map_or(now, |sent| sent + config.summary_spacing * factor);
+        self.due = (peers > 0).then(|| spaced.max(now + quiet));
     }
 
     /// Sends the planned summary to all peers, if it is due.

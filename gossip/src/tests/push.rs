@@ -5,6 +5,7 @@ use crate::{Event, Input, Message, Path, Wait};
 use chinwag_base::limits::PUSH_PEERS_MAX;
 use chinwag_base::{Digest, Lane};
 use chinwag_crdt::KeyContent;
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 const MS: Duration = Duration::from_millis(1);
@@ -311,4 +312,30 @@ fn acknowledgements_alone_complete_a_wait_for_all_members() {
     let bundles = world.nodes[0].logged().into_iter().map(signed).collect();
     world.handle(1, Input::Message { from: id(0), message: Message::Push { bundles } });
     assert_eq!(world.traffic.by_name["ack"], acks + 1);
+}
+
+/// Writes 50 times a second. Returns the bytes of a write for each receiver, and the time from the last write to agreement.
+fn cost_of_steady_writes(nodes: usize) -> (usize, Duration) {
+    const WRITES: usize = 250;
+    let mut world = World::new(nodes, 1);
+    world.run(3_000 * MS);
+    world.traffic = Traffic::default();
+    for i in 0..WRITES as u32 {
+        world.run(MS * (17 + i * 5 % 7));
+        world.write(0, vec![set(&format!("key/{i}"), &"v".repeat(100))]);
+    }
+    let (last, seen) = (world.hosts.now(), world.events.len());
+    world.run(1_000 * MS);
+    let agreed = world.events[seen..].iter().filter(|(.., event)| matches!(event, Event::Converged { .. }));
+    let agreed: BTreeMap<usize, _> = agreed.map(|(at, node, _)| (*node, at.since(last))).collect();
+    assert_eq!(agreed.len(), nodes);
+    (world.traffic.bytes.values().sum::<usize>() / WRITES / (nodes - 1), agreed.into_values().max().unwrap())
+}
+
+#[test]
+fn the_cost_of_a_write_for_each_receiver_hardly_grows_with_the_members() {
+    let ((few, _), (many, agreed_after)) = (cost_of_steady_writes(3), cost_of_steady_writes(25));
+    assert!(many <= few * 6 / 5, "{few} bytes among 3 members, {many} among 25");
+    // Two fsyncs, two hops, and `summary_spacing`.
+    assert!(agreed_after <= 70 * MS, "{agreed_after:?}");
 }
