@@ -129,6 +129,7 @@ impl World {
         }
         if self.knows_removal(from, to) || self.knows_removal(to, from) {
             self.count("evicted_refused");
+            self.show_leave(to, from);
             let (process, why) = (processes.0, DialFailure::Denied("evicted".to_owned()));
             return self
                 .queue

@@ -230,6 +230,15 @@ impl World {
         self.node(host).is_some_and(|node| !node.membership().access_list().admits(grant))
     }
 
+    /// Gives `leaver` its own leave if `host` has it, as a refusal does. The confirmation may have been lost with the connection.
+    pub(super) fn show_leave(&mut self, host: Host, leaver: Host) {
+        let list = self.node(host).map(|node| node.membership().access_list());
+        if let Some(leave) = list.and_then(|list| list.leave(&self.id_of(leaver))) {
+            let changes = vec![Arc::new(AccessChange::Removal(leave.clone()))];
+            self.feed(leaver, chinwag_membership::Input::AccessChanges(changes));
+        }
+    }
+
     /// Reports the evictions in a host's access list, and closes its connections to these nodes.
     pub(super) fn apply_access_list(&mut self, host: Host, membership: &Membership) {
         for about in self.hosts() {
