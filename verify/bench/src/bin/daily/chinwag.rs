@@ -30,7 +30,7 @@ impl Chinwag {
         for member in 0..size {
             let mut command = overlay.isolate(overlay.program.daemon());
             command.args(["--name", &name(member), "--listen", "127.0.0.1:0", "--mdns=off"]);
-            command.args(["--log-format", "json"]);
+            command.args(["--port-mapping=off", "--log-format", "json"]);
             command.arg("--data").arg(overlay.cluster.home(member));
             match member {
                 0 => command.args(["--init", "bench", "--invite-to"]).arg(&invite),
@@ -82,7 +82,7 @@ impl Chinwag {
         Ok(())
     }
 
-    /// Brings the file at `path` from the first member to the second, and returns the path of the copy.
+    /// Brings the file or folder at `path` from the first member to the second, and returns the path of the copy.
     pub async fn share(&self, path: &Path) -> Result<PathBuf> {
         let copy = self.cluster.dir().join("copy");
         self.run(0, &["file", "put", "--as", "film"], path).await?;

@@ -1,4 +1,4 @@
-//! A large file from the disk of one member to a file on another.
+//! A large file, or a folder of small ones, from the disk of one member to that of another.
 
 use crate::chinwag::Chinwag;
 use crate::cluster::{Cluster, Usage};
@@ -14,7 +14,7 @@ use rand::{Rng as _, SeedableRng as _};
 use rand_chacha::ChaCha8Rng;
 use serde::Serialize;
 use serde_json::json;
-use std::fs::File;
+use std::fs::{self, File};
 use std::io::Write as _;
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -23,6 +23,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 const MIB: usize = 1 << 20;
+const SMALL_FILE_BYTES: usize = 20_000;
+const FILES_PER_DIRECTORY: u32 = 100;
 /// Target for the space that a member keeps, as a multiple of the file's size.
 const KEPT_RATIO_TARGET: f64 = 1.05;
 const PEAK_MIB_TARGET: f64 = 64.0;
@@ -49,6 +51,34 @@ pub struct FileArgs {
 enum System {
     Chinwag,
     Syncthing,
+}
+
+/// Send a folder of files of 20 kB from one member to another, compared with Syncthing
+#[derive(Debug, clap::Args)]
+pub struct FolderArgs {
+    /// The number of files
+    #[arg(long, value_name = "N", default_value_t = 10_000, value_parser = clap::value_parser!(u32).range(1..))]
+    files: u32,
+}
+
+impl FolderArgs {
+    pub async fn run(self, setup: &Setup) -> Result<Figures> {
+        let dir = setup.directory()?;
+        let folder = dir.path().join("folder");
+        write_random_folder(&folder, self.files)?;
+        note("chinwag ...");
+        let overlay = Chinwag::start(setup, 2).await?;
+        let ours = measure(System::Chinwag, &overlay.cluster, &folder, overlay.share(&folder)).await?;
+        drop(overlay);
+        note("Syncthing ...");
+        let devices = Syncthing::start(setup, 2).await?;
+        let share = devices.share_folder(&folder, self.files);
+        let theirs = measure(System::Syncthing, &devices.cluster, &devices.shared_path(0), share).await?;
+        let rows = [("chinwag", ours), ("syncthing", theirs)]
+            .map(|(system, t)| (system, [t.seconds, t.daemons_cpu_s, t.commands_cpu_s]));
+        let title = format!("a folder of {} files from one member to another", self.files);
+        Ok(Figures::table("folder", &title, ["seconds", "daemons_cpu_s", "commands_cpu_s"], &rows))
+    }
 }
 
 /// The cost of one transfer.
@@ -143,6 +173,18 @@ fn write_random_file(path: &Path, mib: u32) -> Result<()> {
     Ok(file.sync_all()?)
 }
 
+fn write_random_folder(path: &Path, files: u32) -> Result<()> {
+    let (mut random, mut content) = (ChaCha8Rng::seed_from_u64(1), vec![0; SMALL_FILE_BYTES]);
+    for n in 0..files {
+        let dir = path.join((n / FILES_PER_DIRECTORY).to_string());
+        fs::create_dir_all(&dir)?;
+        random.fill_bytes(&mut content);
+        fs::write(dir.join(n.to_string()), &content)?;
+    }
+    ensure!(Command::new("sync").arg("--file-system").arg(path).status()?.success(), "sync has failed");
+    Ok(())
+}
+
 /// Runs `share`, which returns the path of a copy of `original`, and checks that copy.
 async fn measure(
     system: System,
@@ -155,7 +197,7 @@ async fn measure(
     let copy = share.await?;
     let seconds = begun.elapsed().as_secs_f64();
     let (used, commands) = (cluster.usage_since(before)?, cost::cpu_of_ended_children()? - commands_before);
-    ensure!(Command::new("cmp").arg(original).arg(copy).status()?.success(), "the copy differs");
+    ensure!(Command::new("diff").arg("-rq").arg(original).arg(copy).status()?.success(), "the copy differs");
     let mib = |bytes: u64| bytes as f64 / MIB as f64;
     Ok(Transfer {
         system,

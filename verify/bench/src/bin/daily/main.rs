@@ -8,6 +8,7 @@ mod agents;
 mod chinwag;
 mod cluster;
 mod etcd;
+mod fanout;
 mod file;
 mod idle;
 mod keys;
@@ -61,6 +62,12 @@ enum Task {
         #[arg(long, value_name = "N,...", value_delimiter = ',', default_value = "1,15", value_parser = clap::value_parser!(u16).range(1..=500))]
         clients: Vec<u16>,
     },
+    /// Count the bytes that steady writes cost each receiver
+    Fanout {
+        /// The sizes of the overlay
+        #[arg(long, value_name = "N,...", value_delimiter = ',', default_value = "3,6,12,25", value_parser = clap::value_parser!(u16).range(2..=100))]
+        members: Vec<u16>,
+    },
     /// Restart one of three members that has missed writes, compared with etcd
     Catchup {
         /// The number of missed writes
@@ -76,6 +83,7 @@ enum Task {
     Meet(meet::MeetArgs),
     Recover(recover::RecoverArgs),
     File(file::FileArgs),
+    Folder(file::FolderArgs),
 }
 
 /// The program and the disk that all tasks use.
@@ -126,11 +134,13 @@ async fn run() -> Result<ExitCode> {
     let Figures { mut json, text } = match args.task {
         Task::Idle { seconds } => idle::run(&setup, seconds).await?,
         Task::Writes { clients } => keys::writes(&setup, &clients).await?,
+        Task::Fanout { members } => fanout::run(&setup, &members).await?,
         Task::Catchup { writes } => keys::catch_up(&setup, writes).await?,
         Task::Memory { keys } => keys::memory(&setup, keys).await?,
         Task::Meet(task) => meet::run(task, &setup).await?,
         Task::Recover(task) => task.run(&setup).await?,
         Task::File(task) => task.run(&setup).await?,
+        Task::Folder(task) => task.run(&setup).await?,
     };
     json["machine"] = json!(machine);
     report::print(args.json, &json, &format!("{text}\n{}\n", machine.line()))

@@ -9,8 +9,10 @@ use std::fs;
 use std::net::{SocketAddr, TcpListener};
 use std::path::{Path, PathBuf};
 use std::process::Command;
+use std::time::Duration;
 
 const API_KEY: &str = "bench";
+const STATUS_INTERVAL: Duration = Duration::from_millis(250);
 /// The options that would reach beyond loopback, or lower the priority of the process.
 const DISABLED_OPTIONS: [&str; 7] = [
     "globalAnnounceEnabled",
@@ -62,11 +64,29 @@ impl Syncthing {
 
     /// Brings the file at `path` from the first member to the second, and returns the path of the copy.
     pub async fn share(&self, path: &Path) -> Result<PathBuf> {
-        let [original, copy] = [0, 1].map(|member| self.cluster.home(member).join("files/film"));
+        let [original, copy] = [0, 1].map(|member| self.shared_path(member));
         fs::hard_link(path, original)?;
         self.apis[0].post("/rest/db/scan?folder=f", Vec::new()).await?;
         until("Syncthing has copied the file", async || Ok(copy.exists())).await?;
         Ok(copy)
+    }
+
+    /// Like [`Syncthing::share`] for a folder of `files` files, which moves to the first member's [`Syncthing::shared_path`].
+    pub async fn share_folder(&self, path: &Path, files: u32) -> Result<PathBuf> {
+        fs::rename(path, self.shared_path(0))?;
+        self.apis[0].post("/rest/db/scan?folder=f", Vec::new()).await?;
+        until("Syncthing has copied the folder", async || {
+            // Syncthing counts in its database for each request, which slows it down.
+            tokio::time::sleep(STATUS_INTERVAL).await;
+            let status: Value = serde_json::from_slice(&self.apis[1].get("/rest/db/status?folder=f").await?)?;
+            Ok(status["localFiles"] == files)
+        })
+        .await?;
+        Ok(self.shared_path(1))
+    }
+
+    pub fn shared_path(&self, member: usize) -> PathBuf {
+        self.cluster.home(member).join("files/film")
     }
 }
 
