@@ -13,14 +13,21 @@ pub mod manifest;
 pub mod tree;
 
 use crate::write::Wait;
-use chinwag_base::BlobHash;
 use chinwag_base::limits::BLOB_BYTES_MAX;
+use chinwag_base::{BlobHash, FileAttributes};
+use icu_normalizer::ComposingNormalizerBorrowed;
 use serde::{Deserialize, Serialize};
 
 /// The size of a chunk. It is the maximum blob size, because each blob costs its owners a file and the network a round trip.
 pub const CHUNK_BYTES: usize = BLOB_BYTES_MAX;
 /// The default time for storing or fetching one chunk. It suffices for an uplink of a few hundred kbit/s.
 pub const CHUNK_TIMEOUT_MS: u64 = 60_000;
+
+/// The spelling in which names and patterns of files are stored and compared: Unicode's form NFC, without the slash that may follow
+/// a folder's name. macOS often stores an accent as a character of its own, and keyboards type one character.
+pub fn normalize_name(name: &str) -> String {
+    ComposingNormalizerBorrowed::new_nfc().normalize(name.trim_end_matches('/')).into_owned()
+}
 
 /// The query of `PUT /v1/files/NAME`, whose body is the file, and of `POST /v1/files/NAME/restore`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
@@ -35,6 +42,18 @@ pub struct FilePutQuery {
     /// The timeout for each chunk; [`CHUNK_TIMEOUT_MS`] if absent.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub timeout_ms: Option<u64>,
+    /// The approximate length of a body without a `Content-Length`, so that a file that doesn't fit is refused at once.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub expected_bytes: Option<u64>,
+    /// See [`FileAttributes::folder`]. A restore keeps the file's attributes instead of this one and the next two.
+    #[serde(default, deserialize_with = "crate::paths::flag", skip_serializing_if = "std::ops::Not::not")]
+    pub folder: bool,
+    /// See [`FileAttributes::mode`].
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub mode: Option<u32>,
+    /// See [`FileAttributes::modified_unix_s`].
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub modified_unix_s: Option<u64>,
 }
 
 /// The reply to a put or a restore, sent once the file's chunks and its name are durable.
@@ -130,6 +149,9 @@ pub struct FileInfo {
     pub hash: BlobHash,
     /// The file's length.
     pub bytes: u64,
+    /// Whether it is a folder, and the mode and the time of the original.
+    #[serde(flatten)]
+    pub attributes: FileAttributes,
     /// The fewest copies on online members of any chunk in a sample. Null if they weren't counted, or not in time.
     pub copies: Option<u64>,
     /// The names of the online members that hold any chunk of that sample.

@@ -17,6 +17,9 @@
 //! | `invocation` | the program's path and flags, for suggested commands |
 //! | `render` | output streams, tables, times, values, conclusions |
 //! | `input` | values and JSON lines from files and standard input |
+//! | `source` | a local file that is being put |
+//! | `folder` | a folder as a tar archive |
+//! | `destination` | an output file that appears atomically |
 //! | `process` | signals, and waiting for a process to end |
 //! | `daemon` | the only imports of `chinwag-daemon` |
 //! | `select` | selection among the running daemons |
@@ -41,10 +44,12 @@ mod commands;
 mod complete;
 mod context;
 mod daemon;
+mod destination;
 mod duration;
 mod exit;
 #[cfg(test)]
 mod fixtures;
+mod folder;
 mod input;
 mod invocation;
 mod lab;
@@ -54,6 +59,7 @@ mod progress;
 mod render;
 mod run;
 mod select;
+mod source;
 mod start;
 mod stopped;
 #[cfg(test)]

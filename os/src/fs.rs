@@ -13,11 +13,12 @@ mod options;
 pub use options::PrivateOptions;
 
 use crate::User;
+use std::ffi::OsStr;
 use std::fmt;
 use std::fs::{File, Metadata, TryLockError};
 use std::io::{self, Write as _};
 use std::path::{Path, PathBuf};
-use std::time::{Duration, Instant};
+use std::time::{Duration, Instant, UNIX_EPOCH};
 
 const RENAME_TIMEOUT: Duration = Duration::from_secs(2);
 const RENAME_RETRY_DELAY: Duration = Duration::from_millis(10);
@@ -94,6 +95,54 @@ pub fn real_path(path: impl AsRef<Path>) -> io::Result<PathBuf> {
 /// Whether this system takes the file name for a device, as Windows does with `con` and `nul.json`.
 pub fn is_device_name(name: &str) -> bool {
     imp::is_device_name(name)
+}
+
+/// These bytes as the name of an entry in a directory; `None` if this system would refuse them, or take them for something else.
+pub fn entry_name(bytes: &[u8]) -> Option<&OsStr> {
+    imp::entry_name(bytes).filter(|_| !matches!(bytes, b"" | b"." | b"..") && !bytes.contains(&b'/'))
+}
+
+/// Whether a file or directory that will get this Unix mode must be created private. On Unix it is private until it gets the mode;
+/// Windows keeps only that difference.
+pub fn starts_private(mode: u32) -> bool {
+    cfg!(unix) || mode & 0o077 == 0
+}
+
+/// Sets the time of the last change and, on Unix, the mode without its setuid, setgid and sticky bits. A file system that lacks them,
+/// such as FAT, keeps its own.
+pub fn set_attributes(file: &File, mode: Option<u32>, modified_unix_s: Option<u64>) -> io::Result<()> {
+    let modified = modified_unix_s.and_then(|seconds| UNIX_EPOCH.checked_add(Duration::from_secs(seconds)));
+    let results =
+        [modified.map(|at| file.set_modified(at)), mode.map(|mode| imp::set_mode(file, mode & 0o777))];
+    let lacks = |error: &io::Error| {
+        matches!(error.kind(), io::ErrorKind::PermissionDenied | io::ErrorKind::Unsupported)
+    };
+    results.into_iter().flatten().filter(|result| !result.as_ref().is_err_and(lacks)).collect()
+}
+
+/// Opens a directory for [`set_attributes`].
+pub fn open_dir(dir: &Path) -> io::Result<File> {
+    imp::open_dir(dir)
+}
+
+/// Creates a symbolic link. On Windows that needs a privilege, and a directory must exist before a link to it.
+pub fn symlink(target: &Path, link: &Path) -> io::Result<()> {
+    imp::symlink(target, link)
+}
+
+/// Like [`std::fs::remove_dir_all`], but also removes read-only directories.
+pub fn remove_tree(dir: &Path) -> io::Result<()> {
+    imp::make_removable(dir).and_then(|()| std::fs::remove_dir_all(dir))
+}
+
+/// Closes one of many new files. It is durable after [`sync_batch`], which on Unix is far quicker than a sync of each file.
+pub fn close_in_batch(file: File) -> io::Result<()> {
+    if cfg!(unix) { Ok(()) } else { file.sync_all() }
+}
+
+/// Makes the files of [`close_in_batch`] durable, which are below the open directory `dir`.
+pub fn sync_batch(dir: &File) -> io::Result<()> {
+    imp::sync_batch(dir)
 }
 
 /// Like [`File::try_lock`], but other processes can still read the file on every system. Closing the file releases the lock.
@@ -224,6 +273,11 @@ impl Access {
     /// Whether only the owner has access.
     pub fn is_private(&self) -> bool {
         self.0.is_private()
+    }
+
+    /// The permission bits. Windows has those of a usual private or shared file.
+    pub fn mode(&self) -> u32 {
+        self.0.mode()
     }
 
     /// Whether users other than the owner may write.

@@ -134,7 +134,7 @@ async fn a_file_is_put_replaced_removed_and_restored_by_name() {
     env.run("file rm note").await.exits(1).assert_stderr("no such file: note");
     env.run("file put one --as ../up").await.exits(2).assert_stderr("not a path");
     env.run("file put -").await.exits(2).assert_stderr("--as NAME");
-    env.run("file put run").await.exits(2).assert_stderr("it is a directory");
+    env.run("file put run").await.exits(2).assert_stderr("not a file, a folder or a symbolic link");
     env.run("file put one --wait 2").await.exits(2).assert_stderr("cannot wait for 2 owners");
 
     let stored = env.run("file put one --json").await.exits(0).json();

@@ -38,6 +38,7 @@ mod examples;
 mod failures;
 mod faults;
 mod files;
+mod folders;
 mod full_disk;
 mod internet;
 mod interop;

@@ -5,18 +5,19 @@ mod ls;
 mod put;
 mod restore;
 mod rm;
+mod selection;
 mod storing;
 
 use crate::context::Context;
 use crate::exit::Abort;
 use chinwag_api::Exit;
 
-/// Share files of any size
+/// Share files and folders of any size
 ///
 /// Every member sees every file's name. The content is stored on up to five members, and fetched when it is needed.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Examples:
-  chinwag file put film.mkv
+  chinwag file put film.mkv photos/
   chinwag file get film.mkv   # on any member")]
 pub(crate) struct FileArgs {
     #[command(subcommand)]

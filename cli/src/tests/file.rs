@@ -12,6 +12,7 @@ fn serving(bytes: &'static [u8]) -> TestEnv {
             name: "../chosen-by-another-member".into(),
             hash: BlobHash::of(bytes),
             bytes: bytes.len() as u64,
+            attributes: Default::default(),
             copies: None,
             holders: Vec::new(),
             by: "eve".into(),

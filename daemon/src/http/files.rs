@@ -53,7 +53,7 @@ async fn store(
     body: &mut BodyDataStream,
 ) -> Result<FileStored, Failure> {
     let mut put = Put::begin(daemon, name, query).await?;
-    if let Some(len) = len {
+    if let Some(len) = len.or(query.expected_bytes) {
         put.check_room(len).await?;
     }
     while let Some(bytes) = body.next().await {

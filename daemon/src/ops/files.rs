@@ -19,12 +19,13 @@ use super::key::parse_pattern;
 use super::write::commit;
 use crate::engine::{Engine, State};
 use crate::events::Reporter;
+use chinwag_api::file::normalize_name;
 use chinwag_api::{
     BlobHash, Failure, FileGetQuery, FileInfo, FilePutQuery, FileRemoveQuery, FileRemoved, FileStored, Files,
     FilesQuery, Kind,
 };
 use chinwag_base::limits::REMOVED_FILE_TTL_MS;
-use chinwag_base::{FileName, WallTime};
+use chinwag_base::{FileAttributes, FileName, WallTime};
 use chinwag_gossip::Wait;
 use chinwag_node::Node;
 use chinwag_node::files::{self, FileVersion};
@@ -39,7 +40,8 @@ const NAME_TIMEOUT: Duration = Duration::from_secs(5);
 /// Lists the named files, or the removed ones.
 pub(crate) async fn list(state: &State, query: FilesQuery) -> Result<Files, Failure> {
     let engine = state.member_engine().await?;
-    let (pattern, removed) = (parse_pattern(query.pattern.as_deref())?, query.removed);
+    let (pattern, removed) =
+        (parse_pattern(query.pattern.as_deref().map(normalize_name).as_deref())?, query.removed);
     let listed = engine.query(move |node, reporter, _| {
         let replica = node.gossip().replica();
         let mut found = if removed { files::list_removed(replica) } else { files::list(replica) };
@@ -124,13 +126,15 @@ pub(crate) async fn restore(
     let engine = state.member_engine().await?;
     let removed = engine.query(|node, _, _| files::list_removed(node.gossip().replica())).await?;
     let hash: Option<BlobHash> = name_or_hash.parse().ok();
-    let is_wanted =
-        |file: &FileVersion| hash.map_or(file.name.as_str() == name_or_hash, |hash| file.hash == hash);
+    let name = normalize_name(name_or_hash);
+    let is_wanted = |file: &FileVersion| hash.map_or(file.name.as_str() == name, |hash| file.hash == hash);
     let Some(file) = removed.into_iter().find(is_wanted) else {
         return Err(Failure::new(Kind::NoSuchKey, format!("no removed file to restore: {name_or_hash}"))
             .because("a removed file is kept for a week, unless it is purged")
             .hint("chinwag file ls --removed"));
     };
+    let FileAttributes { folder, mode, modified_unix_s } = file.attributes;
+    let query = FilePutQuery { folder, mode, modified_unix_s, ..query };
     let mut put = Put::begin(state, file.name.as_str(), query).await?;
     let from_start = FileGetQuery { offset: None, timeout_ms: query.timeout_ms };
     let mut download = Download::by_hash(state, file.hash, from_start).await.map_err(explain_reclaimed)?;
@@ -148,7 +152,7 @@ fn explain_reclaimed(failure: Failure) -> Failure {
 }
 
 fn parse_name(text: &str) -> Result<FileName, Failure> {
-    text.parse::<FileName>().map_err(|why| {
+    normalize_name(text).parse::<FileName>().map_err(|why| {
         Failure::new(Kind::BadRequest, format!("invalid file name: {text}")).because(why.to_string())
     })
 }
@@ -178,6 +182,7 @@ fn describe(versions: Vec<FileVersion>, node: &Node, reporter: &Reporter) -> Fil
         name: file.name.into(),
         hash: file.hash,
         bytes: file.size,
+        attributes: file.attributes,
         copies: None,
         holders: Vec::new(),
         by: reporter.name(&file.by),

@@ -2,7 +2,7 @@
 
 use super::version::{Phase, key_of};
 use super::{delete, remove};
-use chinwag_base::{BlobHash, FileName, Key};
+use chinwag_base::{BlobHash, FileAttributes, FileName, Key};
 use chinwag_crdt::{Condition, Dot, LeaseDuration, Op, Replica};
 
 /// A running put of one file. Its steps:
@@ -39,9 +39,16 @@ impl Upload {
 
     /// The batch that names the file, and removes the versions of that name that `replica` has. It is refused with
     /// [`OpError::Unmet`](chinwag_crdt::OpError::Unmet) if the upload has ended.
-    pub fn finish(&self, replica: &Replica, hash: BlobHash, size: u64, ttl_ms: Option<u64>) -> Vec<Op> {
-        let set =
-            Op::Set { key: self.key.clone(), value: Phase::Named { pin: self.pin, hash, size }.encode() };
+    pub fn finish(
+        &self,
+        replica: &Replica,
+        hash: BlobHash,
+        size: u64,
+        attributes: FileAttributes,
+        ttl_ms: Option<u64>,
+    ) -> Vec<Op> {
+        let value = Phase::Named { pin: self.pin, hash, size, attributes }.encode();
+        let set = Op::Set { key: self.key.clone(), value };
         let set = match ttl_ms {
             Some(ms) => Op::Leased { term: LeaseDuration::Ms(ms), op: Box::new(set) },
             None => set,

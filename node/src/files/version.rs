@@ -2,7 +2,7 @@
 
 use super::PREFIX;
 use chinwag_base::limits::REMOVED_FILE_TTL_MS;
-use chinwag_base::{BlobHash, FileName, Key, NodeId, Value, WallTime, codec};
+use chinwag_base::{BlobHash, FileAttributes, FileName, Key, NodeId, Value, WallTime, codec};
 use chinwag_crdt::{Dot, Hlc, KeyContent, Lease, LeaseDuration, Op, Replica, Sibling};
 use serde::{Deserialize, Serialize};
 use std::cmp::Ordering;
@@ -18,6 +18,7 @@ pub struct FileVersion {
     pub hash: BlobHash,
     /// The file's length in bytes.
     pub size: u64,
+    pub attributes: FileAttributes,
     /// The member that put the file.
     pub by: NodeId,
     /// When the put finished, by that member's clock.
@@ -37,11 +38,13 @@ pub(super) enum Phase {
         pin: Dot,
         hash: BlobHash,
         size: u64,
+        attributes: FileAttributes,
     },
     Removed {
         pin: Dot,
         hash: BlobHash,
         size: u64,
+        attributes: FileAttributes,
         added: WallTime,
     },
 }
@@ -101,13 +104,17 @@ impl StoredVersion {
     }
 
     fn parse(key: &Key, sibling: &Sibling) -> Option<Self> {
-        let (pin, hash, size, added, is_removed) = match Phase::decode(&sibling.value)? {
+        let (pin, hash, size, attributes, added, is_removed) = match Phase::decode(&sibling.value)? {
             Phase::Uploading => return None,
-            Phase::Named { pin, hash, size } => (pin, hash, size, sibling.hlc.wall(), false),
-            Phase::Removed { pin, hash, size, added } => (pin, hash, size, added, true),
+            Phase::Named { pin, hash, size, attributes } => {
+                (pin, hash, size, attributes, sibling.hlc.wall(), false)
+            }
+            Phase::Removed { pin, hash, size, attributes, added } => {
+                (pin, hash, size, attributes, added, true)
+            }
         };
         let (name, by) = (name_in(key)?, pin.replica.node);
-        let file = FileVersion { name, hash, size, by, added, expires: None, pin };
+        let file = FileVersion { name, hash, size, attributes, by, added, expires: None, pin };
         Some(StoredVersion { key: key.clone(), written: sibling.hlc, is_removed, file })
     }
 
@@ -131,9 +138,11 @@ impl StoredVersion {
     /// The write that removes this version. Its lease counts the time for an undo, so that all owners delete the blobs together;
     /// with a timer of its own, each owner would receive them again from the others.
     pub(super) fn removal(&self) -> Op {
-        let FileVersion { pin, hash, size, added, .. } = self.file;
-        let set =
-            Op::Set { key: self.key.clone(), value: Phase::Removed { pin, hash, size, added }.encode() };
+        let FileVersion { pin, hash, size, attributes, added, .. } = self.file;
+        let set = Op::Set {
+            key: self.key.clone(),
+            value: Phase::Removed { pin, hash, size, attributes, added }.encode(),
+        };
         Op::Leased { term: LeaseDuration::Ms(REMOVED_FILE_TTL_MS), op: Box::new(set) }
     }
 }

@@ -38,7 +38,11 @@ impl World {
         let bytes = Blob::new(vec![0; size as usize]);
         let put = RecordOp::PutChunk { bytes: bytes.clone(), pin: upload.pin(), quorum: Some(1) };
         assert!(self.request_record_op(id, put).result.is_ok());
-        self.write_batch(id, upload.finish(self.replica_of(id), bytes.hash(), size, ttl_ms)).unwrap();
+        self.write_batch(
+            id,
+            upload.finish(self.replica_of(id), bytes.hash(), size, Default::default(), ttl_ms),
+        )
+        .unwrap();
         upload
     }
 
@@ -95,7 +99,8 @@ fn an_upload_either_finishes_or_aborts() {
     let aborted = Upload::new(name(), 7, world.write_batch(a, Upload::begin(&name(), 7)).unwrap());
     assert_eq!(files::purge(world.replica_of(a), &name()).len(), 1, "a purge leaves a running upload alone");
     world.write_batch(a, aborted.abort()).unwrap();
-    let finish = aborted.finish(world.replica_of(a), Blob::new(Vec::new()).hash(), 0, None);
+    let finish =
+        aborted.finish(world.replica_of(a), Blob::new(Vec::new()).hash(), 0, Default::default(), None);
     assert_eq!(world.write_batch(a, finish), None);
     assert_eq!(sizes(files::list(world.replica_of(a))), [10]);
 }

@@ -2,10 +2,14 @@ use super::options::CreateMode;
 use crate::User;
 use crate::hints::quote;
 use rustix::fs::{Mode, OFlags};
+use std::ffi::OsStr;
 use std::fmt;
-use std::fs::{DirBuilder, File, Metadata, OpenOptions, TryLockError};
+use std::fs::{DirBuilder, File, Metadata, OpenOptions, Permissions, TryLockError};
 use std::io;
-use std::os::unix::fs::{DirBuilderExt as _, FileExt as _, MetadataExt as _, OpenOptionsExt as _};
+use std::os::unix::ffi::OsStrExt as _;
+use std::os::unix::fs::{
+    DirBuilderExt as _, FileExt as _, MetadataExt as _, OpenOptionsExt as _, PermissionsExt as _,
+};
 use std::path::Path;
 
 const PRIVATE_FILE: u32 = 0o600;
@@ -73,6 +77,39 @@ pub(super) fn is_device_name(_: &str) -> bool {
     false
 }
 
+pub(super) fn entry_name(bytes: &[u8]) -> Option<&OsStr> {
+    Some(OsStr::from_bytes(bytes))
+}
+
+pub(super) fn set_mode(file: &File, mode: u32) -> io::Result<()> {
+    file.set_permissions(Permissions::from_mode(mode))
+}
+
+pub(super) fn open_dir(dir: &Path) -> io::Result<File> {
+    File::open(dir)
+}
+
+pub(super) use std::os::unix::fs::symlink;
+
+pub(super) fn make_removable(path: &Path) -> io::Result<()> {
+    if !path.symlink_metadata()?.is_dir() {
+        return Ok(());
+    }
+    std::fs::set_permissions(path, Permissions::from_mode(PRIVATE_DIR))?;
+    path.read_dir()?.try_for_each(|entry| make_removable(&entry?.path()))
+}
+
+#[cfg(target_os = "linux")]
+pub(super) fn sync_batch(dir: &File) -> io::Result<()> {
+    Ok(rustix::fs::syncfs(dir)?)
+}
+
+#[cfg(not(target_os = "linux"))]
+pub(super) fn sync_batch(dir: &File) -> io::Result<()> {
+    rustix::fs::sync();
+    dir.sync_all()
+}
+
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Access {
     uid: u32,
@@ -91,6 +128,10 @@ impl Access {
 
     pub(super) fn is_private(&self) -> bool {
         self.mode & 0o077 == 0
+    }
+
+    pub(super) fn mode(&self) -> u32 {
+        self.mode
     }
 
     pub(super) fn is_writable_by_others(&self) -> bool {

@@ -6,12 +6,13 @@ use super::options::CreateMode;
 use crate::User;
 use crate::hints::quote;
 use crate::windows::{Security, check, has_code, own, wide, with_dacl};
+use std::ffi::OsStr;
 use std::fmt;
 use std::fs::{File, Metadata, OpenOptions, TryLockError};
 use std::io;
-use std::os::windows::fs::{FileExt as _, OpenOptionsExt as _};
+use std::os::windows::fs::{FileExt as _, OpenOptionsExt as _, symlink_dir, symlink_file};
 use std::os::windows::io::AsRawHandle as _;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::ptr::null_mut;
 use windows_sys::Win32::Foundation::{
     ERROR_ACCESS_DENIED, ERROR_INVALID_FUNCTION, ERROR_LOCK_VIOLATION, ERROR_NOT_SUPPORTED,
@@ -96,7 +97,7 @@ fn open_with_rights(path: &Path, rights: u32) -> io::Result<File> {
 }
 
 pub(super) fn sync_dir(dir: &Path) -> io::Result<()> {
-    match open_with_rights(dir, GENERIC_WRITE)?.sync_all() {
+    match open_dir(dir)?.sync_all() {
         // A network share can't flush a directory.
         Err(error) if has_code(&error, &[ERROR_INVALID_FUNCTION, ERROR_NOT_SUPPORTED]) => Ok(()),
         synced => synced,
@@ -166,6 +167,41 @@ pub(super) fn is_device_name(name: &str) -> bool {
         || port.is_some_and(|number| matches!(number.as_bytes(), [b'0'..=b'9']))
 }
 
+pub(super) fn entry_name(bytes: &[u8]) -> Option<&OsStr> {
+    let name = std::str::from_utf8(bytes).ok()?;
+    let is_reserved = |c: char| c < ' ' || r#"<>:"\|?*"#.contains(c);
+    (!name.contains(is_reserved) && !name.ends_with(['.', ' ']) && !is_device_name(name))
+        .then_some(OsStr::new(name))
+}
+
+pub(super) fn set_mode(_: &File, _: u32) -> io::Result<()> {
+    Ok(())
+}
+
+pub(super) fn open_dir(dir: &Path) -> io::Result<File> {
+    open_with_rights(dir, GENERIC_WRITE)
+}
+
+pub(super) fn symlink(target: &Path, link: &Path) -> io::Result<()> {
+    // A link's target needs backslashes.
+    let target: PathBuf = target.components().collect();
+    if link.with_file_name(&target).is_dir() {
+        symlink_dir(target, link)
+    } else {
+        symlink_file(target, link)
+    }?;
+    // Wine reports success without creating the link.
+    link.symlink_metadata().map(drop).map_err(|_| io::Error::other("this system has no symbolic links"))
+}
+
+pub(super) fn make_removable(_: &Path) -> io::Result<()> {
+    Ok(())
+}
+
+pub(super) fn sync_batch(_: &File) -> io::Result<()> {
+    Ok(())
+}
+
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Access {
     owner: User,
@@ -191,6 +227,10 @@ impl Access {
 
     pub(super) fn is_private(&self) -> bool {
         self.others.is_empty()
+    }
+
+    pub(super) fn mode(&self) -> u32 {
+        (if self.is_dir { 0o755 } else { 0o644 }) & (if self.is_private() { 0o700 } else { 0o777 })
     }
 
     pub(super) fn is_writable_by_others(&self) -> bool {
@@ -240,6 +280,14 @@ mod tests {
 
         crate::fs::replace(&dir.join("key"), b"secret").unwrap();
         assert!(access(&dir.join("key")).is_private(), "a private file inherits nothing");
+    }
+
+    #[test]
+    fn a_name_that_windows_would_take_for_another_is_refused() {
+        for name in ["a:stream", "C:", r"a\b", "why?", "dot.", "space ", "nul.txt", "a\tb"] {
+            assert_eq!(entry_name(name.as_bytes()), None, "{name}");
+        }
+        assert!(entry_name(b"\xff").is_none() && entry_name(".résumé (2).txt".as_bytes()).is_some());
     }
 
     #[test]

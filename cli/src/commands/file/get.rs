@@ -1,35 +1,38 @@
-mod destination;
 mod escaper;
 
+use super::selection;
 use crate::context::Context;
+use crate::destination::{Destination, write_failure};
 use crate::duration::{timeout, to_ms};
 use crate::exit::Abort;
 use crate::progress;
 use crate::render::output::{Output, Tone};
 use crate::render::text;
-use chinwag_api::{BlobHash, Client, Exit, Failure, FileFetched, FileInfo, Kind, human};
+use chinwag_api::{BlobHash, Client, Exit, Failure, FileFetched, FileInfo, FilesQuery, Kind, Pattern, human};
+use chinwag_base::FileAttributes;
 use chinwag_base::key::printable;
-use destination::Destination;
 use escaper::Escaper;
 use indicatif::ProgressBar;
 use std::io;
-use std::path::{Component, Path, PathBuf};
-use std::time::Duration;
+use std::path::{Path, PathBuf};
+use std::time::{Duration, Instant};
 
-/// Fetch a file by its name or hash
+/// Fetch files and folders by their names or hashes
 ///
-/// The file appears only once all of it has arrived and is verified. After an interruption, the same command continues where
-/// it stopped. Only a file that --output names is replaced; it keeps its permissions, and a symbolic link is followed.
+/// A file or folder appears only once all of it has arrived and is verified, with the time and the permissions of the original.
+/// After an interruption, the same command continues where it stopped. Only a file that --output names is replaced; it keeps its
+/// permissions, and a symbolic link is followed. A folder is never replaced or merged.
 ///
-/// With -o - on a terminal, control characters are escaped and binary content is refused.
+/// With -o -, a folder is a tar archive. On a terminal, control characters are escaped and binary content is refused.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Examples:
-  chinwag file get film.mkv
-  chinwag file get photos.tar -o - | tar -x")]
+  chinwag file get film.mkv photos
+  chinwag file get '*.pdf' -o Documents
+  chinwag file get photos -o - | tar -t")]
 pub(super) struct GetArgs {
-    /// The file's name, or the hash of its content
-    #[arg(value_name = "NAME|HASH")]
-    file: String,
+    /// Names, patterns with * or ? in quotes, or hashes of the content
+    #[arg(required = true, value_name = "NAME|HASH")]
+    files: Vec<Pattern>,
     /// Write to this file, or into this directory; - is standard output [default: the current directory]
     #[arg(short, long, value_name = "PATH")]
     output: Option<PathBuf>,
@@ -43,8 +46,17 @@ pub(super) struct GetArgs {
 
 impl GetArgs {
     pub(super) async fn run(self, context: &mut Context) -> Result<Exit, Abort> {
-        let client = context.client()?;
-        let (hash, concurrent) = self.resolve(&client).await?;
+        let names = selection::names(&context.client()?, &self.files, false).await?;
+        if let Some(output) = self.output.as_ref().filter(|output| names.len() > 1 && !output.is_dir()) {
+            let message = format!("{} files need a directory, and {} is none", names.len(), output.display());
+            return Err(Failure::new(Kind::BadRequest, message).into());
+        }
+        selection::for_each(context, &names, async |context, name| self.get(context, name).await).await
+    }
+
+    async fn get(&self, context: &mut Context, name: &str) -> Result<Exit, Abort> {
+        let (client, started) = (context.client()?, Instant::now());
+        let (hash, attributes, concurrent) = resolve(&client, name).await?;
         for other in &concurrent {
             let sign = context.out.paint_message(Tone::Warning, "!");
             let get = context.out.localize_hint(&format!("chinwag file get {}", other.hash));
@@ -53,13 +65,13 @@ impl GetArgs {
                 .note(&format!("{sign} {} put another file of this name: {get}", printable(&other.by)))?;
         }
         if self.output.as_deref() == Some(Path::new("-")) {
-            return self.print(&client, hash, &mut context.out).await;
+            return self.print(&client, name, hash, &mut context.out).await;
         }
-        let path = self.target()?;
+        let path = self.target(name, attributes.folder)?;
         let shown = printable(&path.to_string_lossy()).into_owned();
         let bar = progress::bytes_bar(context, Some(0));
         let saved = tokio::select! {
-            saved = self.save(&client, hash, &path, &bar) => saved,
+            saved = self.save(&client, hash, attributes, &path, &bar) => saved,
             () = chinwag_os::signal::ctrl_c() => {
                 let failure = Failure::new(Kind::Interrupted, format!("interrupted; {shown} is unchanged"));
                 Err(failure.hint("repeat the command to continue"))
@@ -67,7 +79,7 @@ impl GetArgs {
         };
         drop(bar);
         let (bytes, resumed_bytes) = saved?;
-        let took_ms = context.started.elapsed().as_secs_f64() * 1_000.0;
+        let took_ms = started.elapsed().as_secs_f64() * 1_000.0;
         let concurrent = concurrent.iter().map(|other| other.hash).collect();
         if !context.out.json(&FileFetched { hash, bytes, resumed_bytes, concurrent, took_ms })? {
             let resumed = match resumed_bytes {
@@ -80,43 +92,22 @@ impl GetArgs {
         Ok(Exit::Yes)
     }
 
-    /// The hash of the file, and the other files that were put under its name concurrently.
-    async fn resolve(&self, client: &Client) -> Result<(BlobHash, Vec<FileInfo>), Failure> {
-        if let Ok(hash) = self.file.parse() {
-            return Ok((hash, Vec::new()));
-        }
-        let mut versions = client.file_versions(&self.file).await?.files;
-        let newest = versions.first().map(|file| file.hash);
-        let hash = newest.ok_or_else(|| Failure::new(Kind::Incompatible, "the reply lists no file"))?;
-        versions.retain(|file| file.hash != hash);
-        Ok((hash, versions))
-    }
-
-    /// The path to write. It consists only of the command's arguments, never of text from another member.
-    fn target(&self) -> Result<PathBuf, Failure> {
-        let dir = match &self.output {
-            Some(path) if !path.is_dir() => return Ok(path.clone()),
-            Some(dir) => dir.as_path(),
-            None => Path::new(""),
+    /// The path to write. A name that another member has chosen can only become a new entry of the directory.
+    fn target(&self, name: &str, is_folder: bool) -> Result<PathBuf, Failure> {
+        let path = match &self.output {
+            Some(path) if !path.is_dir() && !is_folder => return Ok(path.clone()),
+            Some(path) if !path.is_dir() => path.clone(),
+            _ if chinwag_os::fs::entry_name(name.as_bytes()).is_none() => {
+                let message = format!("{name} is not a plain file name on this system");
+                return Err(Failure::new(Kind::BadRequest, message).hint(hint(name, "PATH")));
+            }
+            dir => dir.clone().unwrap_or_default().join(name),
         };
-        let first = Path::new(&self.file).components().next();
-        if first != Some(Component::Normal(self.file.as_ref())) || chinwag_os::fs::is_device_name(&self.file)
-        {
-            let message = format!("{} is not a plain file name on this system", self.file);
-            let hint = format!("chinwag file get {} -o PATH", text::argument(&self.file));
-            return Err(Failure::new(Kind::BadRequest, message).hint(hint));
+        match path.symlink_metadata() {
+            Err(_) => Ok(path),
+            Ok(_) if is_folder || path.is_dir() => Err(taken_failure(&path).hint(hint(name, "NEW_PATH"))),
+            Ok(_) => Err(taken_failure(&path).hint(hint(name, &text::argument(&path)) + "    replaces it")),
         }
-        let path = dir.join(&self.file);
-        if path.symlink_metadata().is_ok() {
-            return Err(self.taken_failure(&path));
-        }
-        Ok(path)
-    }
-
-    fn taken_failure(&self, path: &Path) -> Failure {
-        let (file, output) = (text::argument(&self.file), text::argument(path));
-        Failure::new(Kind::Taken, format!("{} exists already", path.display()))
-            .hint(format!("chinwag file get {file} -o {output}    replaces it"))
     }
 
     /// Writes the file to `path`. Returns its length, and the number of bytes that an earlier attempt had fetched.
@@ -124,15 +115,13 @@ impl GetArgs {
         &self,
         client: &Client,
         hash: BlobHash,
+        attributes: FileAttributes,
         path: &Path,
         bar: &ProgressBar,
     ) -> Result<(u64, u64), Failure> {
-        let failed = |error: io::Error| {
-            Failure::new(Kind::Permission, format!("cannot write {}", path.display()))
-                .because(error.to_string())
-        };
+        let failed = |error: io::Error| write_failure(path, &error);
         let timeout_ms = self.timeout.map(to_ms);
-        let mut destination = Destination::open(path).map_err(failed)?;
+        let mut destination = Destination::open(path, attributes).map_err(failed)?;
         let mut resumed = 0;
         if let Some(mut earlier) = destination.earlier_bytes() {
             // If the file is unavailable, the daemon's error for it says more than that for one of its manifests.
@@ -148,20 +137,27 @@ impl GetArgs {
             destination.write(&bytes).map_err(|error| destination.note_kept_bytes(failed(error)))?;
             bar.inc(bytes.len() as u64);
         }
-        destination.finish(self.output.as_deref() == Some(path)).map_err(|error| match error.kind() {
-            io::ErrorKind::AlreadyExists => {
-                self.taken_failure(path).because("it was created during the transfer")
-            }
+        bar.reset();
+        let finished = match attributes.folder {
+            true => destination.finish_folder(bar).await,
+            false => destination.finish(self.output.as_deref() == Some(path)),
+        };
+        finished.map_err(|error| match error.kind() {
+            io::ErrorKind::AlreadyExists => taken_failure(path).because("it was created during the transfer"),
             _ => failed(error),
         })?;
         Ok((stream.file_bytes(), resumed))
     }
 
-    async fn print(&self, client: &Client, hash: BlobHash, out: &mut Output) -> Result<Exit, Abort> {
-        let refuse = |message: &str| {
-            let hint = format!("chinwag file get {} -o PATH", text::argument(&self.file));
-            Abort::from(Failure::new(Kind::BadRequest, message).hint(hint))
-        };
+    async fn print(
+        &self,
+        client: &Client,
+        name: &str,
+        hash: BlobHash,
+        out: &mut Output,
+    ) -> Result<Exit, Abort> {
+        let refuse =
+            |message: &str| Abort::from(Failure::new(Kind::BadRequest, message).hint(hint(name, "PATH")));
         if out.is_json() {
             return Err(refuse("the bytes and a JSON object cannot both go to standard output"));
         }
@@ -179,4 +175,28 @@ impl GetArgs {
             _ => Ok(Exit::Yes),
         }
     }
+}
+
+/// The hash and the attributes of a file, and the other files that were put under its name concurrently.
+async fn resolve(client: &Client, name: &str) -> Result<(BlobHash, FileAttributes, Vec<FileInfo>), Failure> {
+    if let Ok(hash) = name.parse() {
+        let mut files = client.files(&FilesQuery::default()).await?.files;
+        files.extend(client.files(&FilesQuery { removed: true, ..FilesQuery::default() }).await?.files);
+        let attributes = files.iter().find(|file| file.hash == hash).map(|file| file.attributes);
+        return Ok((hash, attributes.unwrap_or_default(), Vec::new()));
+    }
+    let mut versions = client.file_versions(name).await?.files;
+    let newest =
+        versions.first().ok_or_else(|| Failure::new(Kind::Incompatible, "the reply lists no file"))?;
+    let (hash, attributes) = (newest.hash, newest.attributes);
+    versions.retain(|file| file.hash != hash);
+    Ok((hash, attributes, versions))
+}
+
+fn taken_failure(path: &Path) -> Failure {
+    Failure::new(Kind::Taken, format!("{} exists already", path.display()))
+}
+
+fn hint(name: &str, output: &str) -> String {
+    format!("chinwag file get {} -o {output}", text::argument(Pattern::escape(name)))
 }

@@ -70,7 +70,7 @@ impl LsArgs {
 
 fn row(file: &FileInfo, has_expiry: bool, needs_hash: bool) -> Vec<String> {
     let mut row = vec![
-        printable(&file.name).into_owned(),
+        printable(&file.name).into_owned() + if file.attributes.folder { "/" } else { "" },
         human::size(file.bytes),
         file.copies.map_or_else(|| "?".into(), |copies| copies.to_string()),
         printable(&file.by).into_owned(),

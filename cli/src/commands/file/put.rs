@@ -1,23 +1,32 @@
+use super::selection::for_each;
 use super::storing::{StoreArgs, print_stored};
 use crate::context::Context;
 use crate::exit::Abort;
 use crate::render::text;
-use crate::{input, progress};
-use chinwag_api::{Exit, Failure, Kind};
+use crate::source::{self, Source};
+use crate::{folder, input, progress};
+use chinwag_api::file::normalize_name;
+use chinwag_api::{Exit, Failure, FilePutQuery, Kind, Pattern};
+use chinwag_base::{FileAttributes, FileName};
+use std::collections::BTreeSet;
 use std::fs::File;
+use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 
-/// Store a file under its name
+/// Store files and folders under their names
 ///
-/// A file of the same name is replaced, and can be restored for a week. An interrupted put stores nothing. If the file grows
-/// meanwhile, only its initial length is stored.
+/// A file of the same name is replaced, and can be restored for a week. An interrupted put stores nothing. If a file changes
+/// meanwhile, the put fails; if it only grows, its initial length is stored.
+///
+/// A folder is stored as a whole. It may contain files, folders, and symbolic links that stay within it.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Examples:
-  chinwag file put film.mkv
-  tar -c photos | chinwag file put - --as photos.tar --ttl 7d")]
+  chinwag file put film.mkv photos/
+  pg_dump shop | chinwag file put - --as shop.sql --ttl 7d")]
 pub(super) struct PutArgs {
-    /// The file; - reads standard input
-    path: PathBuf,
+    /// Files or folders, or patterns with * or ? in their last part; - reads standard input
+    #[arg(required = true, value_name = "PATH")]
+    paths: Vec<PathBuf>,
     /// Store it under this name [default: the last part of the path]
     #[arg(long = "as", value_name = "NAME")]
     stored_as: Option<String>,
@@ -27,41 +36,86 @@ pub(super) struct PutArgs {
 
 impl PutArgs {
     pub(super) async fn run(self, context: &mut Context) -> Result<Exit, Abort> {
+        let (mut files, mut names) = (Vec::new(), BTreeSet::new());
+        for path in self.paths.iter().flat_map(|path| expand(path).unwrap_or_else(|| vec![path.clone()])) {
+            let name = self.name(&path)?;
+            if !names.insert(name.clone()) {
+                return Err(name_failure(&path, format!("another argument has the name {name}")).into());
+            }
+            files.push((path, name));
+        }
+        for_each(context, &files, async |context, (path, name)| self.put(context, path, name).await).await
+    }
+
+    async fn put(&self, context: &mut Context, path: &Path, name: &FileName) -> Result<Exit, Abort> {
         let client = context.client()?;
-        let (file, len) = open(&self.path)?;
-        let name = self.name()?;
-        if self.path == Path::new("-") {
+        let mut query = self.store.query();
+        let reader = open(path, name, &mut query).map_err(|error| {
+            let failure = Failure::new(Kind::BadRequest, format!("cannot put {}", path.display()));
+            let hint = format!("tar -c {} | chinwag file put - --as NAME.tar", text::argument(path));
+            let is_unsupported = error.kind() == io::ErrorKind::Other;
+            if is_unsupported { failure.hint(hint) } else { failure }.because(error.to_string())
+        })?;
+        if path == Path::new("-") {
             input::prompt(&mut context.out);
         }
-        let bar = progress::bytes_bar(context, len);
+        let bar = progress::bytes_bar(context, query.expected_bytes);
         let stored =
-            client.put_file(name, file, len, &self.store.query(), |bytes| bar.set_position(bytes)).await;
+            client.put_file(name.as_str(), reader, None, &query, |bytes| bar.set_position(bytes)).await;
         drop(bar);
         print_stored(context, &stored?)
     }
 
-    fn name(&self) -> Result<&str, Failure> {
-        let own = self.path.file_name().and_then(|name| name.to_str()).filter(|name| *name != "-");
-        self.stored_as.as_deref().or(own).ok_or_else(|| {
-            Failure::new(Kind::BadRequest, "the file needs a name")
-                .hint(format!("chinwag file put {} --as NAME", text::argument(&self.path)))
-        })
+    fn name(&self, path: &Path) -> Result<FileName, Failure> {
+        // `.` and `..` have their names only in a real path.
+        let real = chinwag_os::fs::real_path(path).unwrap_or_default();
+        let own = path.file_name().or(real.file_name()).and_then(|name| name.to_str());
+        let name = self.stored_as.as_deref().or(own.filter(|name| *name != "-")).unwrap_or_default();
+        normalize_name(name).parse::<FileName>().map_err(|why| name_failure(path, why.to_string()))
     }
 }
 
-/// Opens a file, or standard input for `-`. Returns its length too, if that is known.
-fn open(path: &Path) -> Result<(File, Option<u64>), Failure> {
-    let failed =
-        |why: String| Failure::new(Kind::BadRequest, format!("cannot read {}", path.display())).because(why);
+fn name_failure(path: &Path, why: String) -> Failure {
+    Failure::new(Kind::BadRequest, format!("{} needs another name", path.display()))
+        .because(why)
+        .hint(format!("chinwag file put {} --as NAME", text::argument(path)))
+}
+
+/// The paths that match a pattern, because the shells of Windows don't expand it; `None` if there are none. As in other shells, a
+/// wildcard doesn't match the dot of a hidden file.
+fn expand(path: &Path) -> Option<Vec<PathBuf>> {
+    let pattern: Pattern = normalize_name(path.file_name()?.to_str()?).parse().ok()?;
+    if pattern.literal().is_some() || path.symlink_metadata().is_ok() {
+        return None;
+    }
+    let is_match = |name: &str| {
+        pattern.matches(&normalize_name(name)) && name.starts_with('.') == pattern.prefix().starts_with('.')
+    };
+    let names = path.with_file_name(".").read_dir().ok()?.flatten().map(|entry| entry.file_name());
+    let names = names.filter(|name| is_match(&name.to_string_lossy()));
+    let mut paths: Vec<PathBuf> = names.map(|name| path.with_file_name(name)).collect();
+    paths.sort();
+    (!paths.is_empty()).then_some(paths)
+}
+
+/// Opens a file, a folder, or standard input for `-`. Adds its length and its attributes to `query`, as far as it has them.
+fn open(path: &Path, name: &FileName, query: &mut FilePutQuery) -> io::Result<Box<dyn Read + Send>> {
     if path == Path::new("-") {
-        return Ok((chinwag_os::stdio::stdin_file().map_err(|e| failed(e.to_string()))?, None));
+        return Ok(Box::new(chinwag_os::stdio::stdin_file()?));
     }
     if path.is_dir() {
-        let hint = format!("tar -c {} | chinwag file put - --as NAME.tar", text::argument(path));
-        return Err(failed("it is a directory".into()).hint(hint));
+        let (archive, len) = folder::pack(path, name.as_str())?;
+        // The archive is private, because some of its files may be.
+        (query.folder, query.mode, query.expected_bytes) = (true, Some(0o600), Some(len));
+        return Ok(Box::new(archive));
     }
-    let file = File::open(path).map_err(|e| failed(e.to_string()))?;
-    let about = file.metadata().map_err(|e| failed(e.to_string()))?;
+    let file = File::open(path)?;
+    let about = file.metadata()?;
+    if about.is_file() {
+        let FileAttributes { mode, modified_unix_s, .. } = source::attributes(path, &about)?;
+        (query.mode, query.modified_unix_s) = (mode, modified_unix_s);
+    }
     // Files that the kernel generates report a length of zero, so zero counts as unknown.
-    Ok((file, Some(about.len()).filter(|len| about.is_file() && *len > 0)))
+    query.expected_bytes = Some(about.len()).filter(|len| about.is_file() && *len > 0);
+    Ok(if query.expected_bytes.is_some() { Box::new(Source::new(path, file, about)) } else { Box::new(file) })
 }

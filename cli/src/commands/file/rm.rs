@@ -1,20 +1,21 @@
+use super::selection;
 use crate::context::Context;
 use crate::exit::Abort;
 use crate::render::{text, time};
-use chinwag_api::{Exit, FileRemoveQuery};
+use chinwag_api::{Exit, FileRemoveQuery, Pattern};
 use chinwag_base::key::printable;
 
-/// Remove a file on all members
+/// Remove files on all members
 ///
-/// It can be restored for a week. Its space returns after that week, or as soon as another file needs it.
+/// A file can be restored for a week. Its space returns after that week, or as soon as another file needs it.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Examples:
   chinwag file rm film.mkv
-  chinwag file rm film.mkv --purge")]
+  chinwag file rm '*.iso' --purge")]
 pub(super) struct RmArgs {
-    /// The file's name
-    #[arg(value_name = "NAME")]
-    file: String,
+    /// Names, or patterns with * or ? in quotes
+    #[arg(required = true, value_name = "NAME")]
+    files: Vec<Pattern>,
     /// Free the space now, also that of removed files of this name; this cannot be undone
     #[arg(long)]
     purge: bool,
@@ -22,8 +23,12 @@ pub(super) struct RmArgs {
 
 impl RmArgs {
     pub(super) async fn run(self, context: &mut Context) -> Result<Exit, Abort> {
-        let removed =
-            context.client()?.remove_file(&self.file, FileRemoveQuery { purge: self.purge }).await?;
+        let names = selection::names(&context.client()?, &self.files, self.purge).await?;
+        selection::for_each(context, &names, async |context, name| self.remove(context, name).await).await
+    }
+
+    async fn remove(&self, context: &mut Context, name: &str) -> Result<Exit, Abort> {
+        let removed = context.client()?.remove_file(name, FileRemoveQuery { purge: self.purge }).await?;
         let out = &mut context.out;
         if out.json(&removed)? {
             return Ok(Exit::Yes);

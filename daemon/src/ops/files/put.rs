@@ -11,7 +11,7 @@ use chinwag_api::file::manifest::{Child, ManifestError};
 use chinwag_api::file::tree::TreeBuilder;
 use chinwag_api::{BlobHash, Failure, FilePutQuery, FileStored, Kind, human};
 use chinwag_base::limits::TTL_MS_MAX;
-use chinwag_base::{Blob, FileName};
+use chinwag_base::{Blob, FileAttributes, FileName};
 use chinwag_dht::RecordKey;
 use chinwag_gossip::Wait;
 use chinwag_node::files::{self, Upload};
@@ -47,7 +47,8 @@ impl Put {
     /// If the name or the query is invalid, or this node may not write.
     pub(crate) async fn begin(state: &Arc<State>, name: &str, query: FilePutQuery) -> Result<Self, Failure> {
         state.overlay_engine().await?;
-        if name.parse::<BlobHash>().is_ok() {
+        let name = parse_name(name)?;
+        if name.as_str().parse::<BlobHash>().is_ok() {
             return Err(Failure::new(Kind::BadRequest, format!("invalid file name: {name}"))
                 .because("64 hexadecimal digits stand for the hash of a file's content")
                 .hint("chinwag file put PATH --as NAME"));
@@ -55,7 +56,7 @@ impl Put {
         if query.ttl_ms.is_some_and(|ms| !(1..=TTL_MS_MAX).contains(&ms)) {
             return Err(Failure::new(Kind::BadRequest, "the ttl is between a millisecond and ten years"));
         }
-        let (name, stores, started) = (parse_name(name)?, Pipeline::new(state)?, Instant::now());
+        let (stores, started) = (Pipeline::new(state)?, Instant::now());
         // On a task of its own, so that the pin gets its guard even if the caller is cancelled during the write.
         let pin = tokio::spawn(PinGuard::write(state.clone(), name.clone())).await;
         let pin = pin.map_err(|error| Failure::new(Kind::Internal, error.to_string()))??;
@@ -172,10 +173,12 @@ impl Put {
         let engine = self.state.member_engine().await?;
         let owners = Owners::of(&engine, RecordKey::Blob(hash)).await?;
         let (upload, name, ttl_ms) = (self.pin.upload.clone(), self.name.clone(), self.query.ttl_ms);
+        let FilePutQuery { folder, mode, modified_unix_s, .. } = self.query;
+        let attributes = FileAttributes { folder, mode, modified_unix_s };
         let planned = engine.query(move |node, _, _| {
             let replica = node.gossip().replica();
             let replaced = files::versions(replica, &name).iter().any(|old| old.hash != hash);
-            (upload.finish(replica, hash, len, ttl_ms), replaced)
+            (upload.finish(replica, hash, len, attributes, ttl_ms), replaced)
         });
         let (ops, replaced) = planned.await?;
         let expires = ttl_ms.map(|ms| clock::wall().plus_ms(ms).unix_ms());

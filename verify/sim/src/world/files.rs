@@ -172,6 +172,7 @@ impl World {
                     node.gossip().replica(),
                     manifest.hash(),
                     transfer.content.into(),
+                    Default::default(),
                     transfer.ttl_ms,
                 );
                 self.report_removals(&transfer.name, &ops, false);

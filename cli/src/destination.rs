@@ -1,12 +1,19 @@
-//! The output file of `file get`.
+//! The output file of a command.
 //!
 //! The bytes go to a hidden *part file* beside the destination, which is renamed once it is complete and durable. So the destination
 //! never holds half a file, even after a crash. The part file's name depends only on the destination's, and a later get continues
-//! it. A device or a pipe is written directly.
+//! it. A device or a pipe is written directly. The part file of a folder is its archive, which is unpacked into a hidden
+//! directory; that directory is renamed.
 
-use chinwag_api::{BlobHash, Failure, human};
+use crate::folder;
+use chinwag_api::{BlobHash, Failure, Kind, human};
+use chinwag_base::FileAttributes;
 use chinwag_os::User;
-use chinwag_os::fs::{Access, FileId, copy_access, drop_from_cache, private_options, sync_dir, try_lock};
+use chinwag_os::fs::{
+    Access, FileId, copy_access, drop_from_cache, private_options, remove_tree, set_attributes,
+    starts_private, sync_dir, try_lock,
+};
+use indicatif::ProgressBar;
 use std::fs::{self, File, OpenOptions, TryLockError};
 use std::io::{self, ErrorKind, Seek as _, SeekFrom, Write as _};
 use std::path::{Path, PathBuf};
@@ -16,12 +23,15 @@ use std::thread::JoinHandle;
 const LINKS_MAX: usize = 40;
 /// After this many bytes a background sync starts, so that the disk works during the transfer and not only after it.
 const SYNC_EVERY_BYTES: u64 = 32 << 20;
+/// Replaces the part file's extension for the directory into which a folder is unpacked.
+const UNPACKED_EXTENSION: &str = "folder";
 
 /// A file that is being received. Dropping it before [`Destination::finish`] leaves the path as it was.
-pub(super) struct Destination {
+pub(crate) struct Destination {
     file: File,
     /// The path of the part file, and the path that it gets in the end. `None` if `file` is the destination.
     rename: Option<(PathBuf, PathBuf)>,
+    attributes: FileAttributes,
     len: u64,
     /// The length at the start of the latest background sync.
     synced_len: u64,
@@ -29,12 +39,14 @@ pub(super) struct Destination {
 }
 
 impl Destination {
+    /// A file that is replaced keeps its permissions, instead of getting the mode in `attributes`.
+    ///
     /// # Errors
     /// If `path` or its directory can't be written, or another process is receiving it.
-    pub(super) fn open(path: &Path) -> io::Result<Self> {
+    pub(crate) fn open(path: &Path, mut attributes: FileAttributes) -> io::Result<Self> {
         let replaced = match OpenOptions::new().write(true).open(path) {
             Ok(file) if !file.metadata()?.is_file() => {
-                return Ok(Destination { file, rename: None, len: 0, synced_len: 0, sync: None });
+                return Ok(Destination { file, rename: None, attributes, len: 0, synced_len: 0, sync: None });
             }
             Ok(file) => Some(file.metadata()?),
             Err(error) if error.kind() == ErrorKind::NotFound => None,
@@ -44,27 +56,30 @@ impl Destination {
         // A hash, because the destination's name may have the maximum length already.
         let name_hash = BlobHash::of(path.file_name().unwrap_or_default().as_encoded_bytes()).to_string();
         let part = path.with_file_name(format!(".chinwag-{}.part", &name_hash[..16]));
-        let file = open_part(&part, replaced.is_some())?;
+        let file = open_part(&part, replaced.is_some() || attributes.mode.is_some_and(starts_private))?;
         if let Some(replaced) = &replaced {
             copy_access(replaced, &file)?;
+            attributes.mode = None;
         }
+        // The part file may be that of another version. It must stay writable for the next attempt.
+        set_attributes(&file, attributes.mode.map(|mode| mode | 0o600), None)?;
         let len = file.metadata()?.len();
-        Ok(Destination { file, rename: Some((part, path)), len, synced_len: len, sync: None })
+        Ok(Destination { file, rename: Some((part, path)), attributes, len, synced_len: len, sync: None })
     }
 
     /// The unverified bytes of an interrupted get, if there are any. Call [`truncate`](Self::truncate) afterwards.
-    pub(super) fn earlier_bytes(&self) -> Option<&File> {
+    pub(crate) fn earlier_bytes(&self) -> Option<&File> {
         (self.len > 0).then_some(&self.file)
     }
 
     /// Keeps the first `len` bytes, and continues behind them.
-    pub(super) fn truncate(&mut self, len: u64) -> io::Result<()> {
+    pub(crate) fn truncate(&mut self, len: u64) -> io::Result<()> {
         (self.len, self.synced_len) = (len, len);
         self.file.set_len(len)?;
         self.file.seek(SeekFrom::Start(len)).map(drop)
     }
 
-    pub(super) fn write(&mut self, bytes: &[u8]) -> io::Result<()> {
+    pub(crate) fn write(&mut self, bytes: &[u8]) -> io::Result<()> {
         self.file.write_all(bytes)?;
         self.len += bytes.len() as u64;
         let is_due = self.rename.is_some() && self.len - self.synced_len >= SYNC_EVERY_BYTES;
@@ -84,7 +99,7 @@ impl Destination {
     }
 
     /// Adds to `failure` where the bytes so far are.
-    pub(super) fn note_kept_bytes(&self, failure: Failure) -> Failure {
+    pub(crate) fn note_kept_bytes(&self, failure: Failure) -> Failure {
         match &self.rename {
             Some((part, _)) if self.len > 0 => failure.because(format!(
                 "{} are in {}, for the next attempt",
@@ -99,27 +114,56 @@ impl Destination {
     ///
     /// # Errors
     /// `AlreadyExists` if the name is taken and `may_replace` is false. The part file stays then.
-    pub(super) fn finish(mut self, may_replace: bool) -> io::Result<()> {
+    pub(crate) fn finish(mut self, may_replace: bool) -> io::Result<()> {
         self.join_sync()?;
         let Some((part, path)) = self.rename.take() else { return Ok(()) };
+        set_attributes(&self.file, None, self.attributes.modified_unix_s)?;
         self.file.sync_all()?;
-        if !may_replace && path.symlink_metadata().is_ok() {
-            return Err(ErrorKind::AlreadyExists.into());
-        }
-        chinwag_os::fs::rename(part, &path)?;
-        // The directory may be one that this user can write but not open, or on a file system that can't sync it.
-        let _ = sync_dir(&path.with_file_name("."));
-        Ok(())
+        rename(&part, &path, may_replace)?;
+        // The part file had the rest of the mode already.
+        let Some(mode) = self.attributes.mode.filter(|mode| mode & 0o600 != 0o600) else { return Ok(()) };
+        set_attributes(&self.file, Some(mode), None).and_then(|()| self.file.sync_all())
+    }
+
+    /// Unpacks the bytes as a folder, and gives that the destination's name.
+    ///
+    /// # Errors
+    /// `AlreadyExists` if the name is taken. Nothing stays after an error.
+    pub(crate) async fn finish_folder(mut self, bar: &ProgressBar) -> io::Result<()> {
+        let Some((part, path)) = &self.rename else { return Err(ErrorKind::AlreadyExists.into()) };
+        let unpacked = part.with_extension(UNPACKED_EXTENSION);
+        // A process that was killed may have left it.
+        let _ = remove_tree(&unpacked);
+        let result =
+            folder::unpack(&self.file, &unpacked, bar).await.and_then(|()| rename(&unpacked, path, false));
+        self.len = 0;
+        result
     }
 }
 
 impl Drop for Destination {
     fn drop(&mut self) {
-        if let (Some((part, _)), 0) = (&self.rename, self.len) {
-            // If this fails, only an empty file remains.
+        let Some((part, _)) = &self.rename else { return };
+        // If these fail, only hidden files remain.
+        let _ = remove_tree(&part.with_extension(UNPACKED_EXTENSION));
+        if self.len == 0 {
             let _ = fs::remove_file(part);
         }
     }
+}
+
+pub(crate) fn write_failure(path: &Path, error: &io::Error) -> Failure {
+    Failure::new(Kind::Permission, format!("cannot write {}", path.display())).because(error.to_string())
+}
+
+fn rename(from: &Path, to: &Path, may_replace: bool) -> io::Result<()> {
+    if !may_replace && to.symlink_metadata().is_ok() {
+        return Err(ErrorKind::AlreadyExists.into());
+    }
+    chinwag_os::fs::rename(from, to)?;
+    // The directory may be one that this user can write but not open, or on a file system that can't sync it.
+    let _ = sync_dir(&to.with_file_name("."));
+    Ok(())
 }
 
 /// The path at the end of a chain of symbolic links. It needn't exist.
@@ -166,8 +210,12 @@ mod tests {
     use super::*;
     use std::os::unix::fs::{PermissionsExt as _, symlink};
 
+    fn open(path: &Path) -> io::Result<Destination> {
+        Destination::open(path, FileAttributes::default())
+    }
+
     fn write(path: &Path, text: &str) {
-        let mut destination = Destination::open(path).unwrap();
+        let mut destination = open(path).unwrap();
         destination.write(text.as_bytes()).unwrap();
         destination.finish(true).unwrap();
     }
@@ -176,12 +224,12 @@ mod tests {
     fn a_file_that_appears_during_the_transfer_is_kept() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("out");
-        let mut destination = Destination::open(&path).unwrap();
+        let mut destination = open(&path).unwrap();
         destination.write(b"fetched").unwrap();
         fs::write(&path, "mine").unwrap();
         assert_eq!(destination.finish(false).unwrap_err().kind(), ErrorKind::AlreadyExists);
         assert_eq!(fs::read_to_string(&path).unwrap(), "mine");
-        assert!(Destination::open(&path).unwrap().earlier_bytes().is_some());
+        assert!(open(&path).unwrap().earlier_bytes().is_some());
     }
 
     #[test]
@@ -201,12 +249,24 @@ mod tests {
     }
 
     #[test]
+    fn a_private_file_is_private_while_it_arrives() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("key");
+        open(&path).unwrap().write(b"a public version").unwrap();
+        let destination =
+            Destination::open(&path, FileAttributes { mode: Some(0o4400), ..Default::default() }).unwrap();
+        assert_eq!(destination.file.metadata().unwrap().permissions().mode() & 0o7777, 0o600);
+        destination.finish(false).unwrap();
+        assert_eq!(path.metadata().unwrap().permissions().mode() & 0o7777, 0o400);
+    }
+
+    #[test]
     fn a_new_file_may_have_a_name_of_255_bytes_or_be_behind_a_symlink() {
         let dir = tempfile::tempdir().unwrap();
         let [long, link, target] = [&"n".repeat(255), "link", "target"].map(|name| dir.path().join(name));
         symlink("target", &link).unwrap();
         for (path, file) in [(&long, &long), (&link, &target)] {
-            drop(Destination::open(path).unwrap());
+            drop(open(path).unwrap());
             assert!(!file.exists(), "it appears only when it is whole");
             write(path, "new");
             assert_eq!(fs::read_to_string(file).unwrap(), "new");
@@ -218,8 +278,8 @@ mod tests {
     fn a_part_file_has_one_writer_and_is_never_a_planted_link() {
         let dir = tempfile::tempdir().unwrap();
         let [path, victim] = ["out", "victim"].map(|name| dir.path().join(name));
-        let first = Destination::open(&path).unwrap();
-        assert!(Destination::open(&path).is_err());
+        let first = open(&path).unwrap();
+        assert!(open(&path).is_err());
         let (part, _) = first.rename.clone().unwrap();
         drop(first);
         fs::write(&victim, "untouched").unwrap();

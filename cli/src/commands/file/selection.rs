@@ -1,0 +1,57 @@
+//! Commands on several files.
+
+use crate::context::Context;
+use crate::exit::Abort;
+use chinwag_api::file::normalize_name;
+use chinwag_api::{Client, Exit, Failure, FilesQuery, Kind, Pattern};
+
+/// The names that the arguments select, each once. An argument without a wildcard is one name, whether its file exists or not.
+///
+/// # Errors
+/// `no_such_key` if a pattern matches no file.
+pub(super) async fn names(
+    client: &Client,
+    args: &[Pattern],
+    with_removed: bool,
+) -> Result<Vec<String>, Failure> {
+    let mut names = Vec::new();
+    for arg in args {
+        let before = names.len();
+        names.extend(arg.literal().map(normalize_name));
+        for removed in [false, true] {
+            if arg.literal().is_none() && (with_removed || !removed) {
+                let query = FilesQuery { pattern: Some(arg.to_string()), removed, copies: false };
+                names.extend(client.files(&query).await?.files.into_iter().map(|file| file.name));
+            }
+        }
+        if names.len() == before {
+            return Err(
+                Failure::new(Kind::NoSuchKey, format!("no file matches {arg}")).hint("chinwag file ls")
+            );
+        }
+    }
+    names.sort();
+    names.dedup();
+    Ok(names)
+}
+
+/// Runs `action` on each item. A failure is printed and decides the exit code; the other items follow, unless they would fail too.
+pub(super) async fn for_each<T>(
+    context: &mut Context,
+    items: &[T],
+    action: impl AsyncFn(&mut Context, &T) -> Result<Exit, Abort>,
+) -> Result<Exit, Abort> {
+    let mut exit = Exit::Yes;
+    for item in items {
+        exit = exit.max(match action(context, item).await {
+            Err(Abort::Failure(failure))
+                if !matches!(failure.exit(), Exit::Unreachable | Exit::Interrupted) =>
+            {
+                context.out.failure(&failure)?;
+                failure.exit()
+            }
+            result => result?,
+        });
+    }
+    Ok(exit)
+}

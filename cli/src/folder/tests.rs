@@ -1,0 +1,144 @@
+use super::*;
+use indicatif::ProgressBar;
+use std::fs;
+use std::io::{Cursor, Read as _};
+use tar::EntryType::{
+    self, Block, Char, Directory, Fifo, GNULongName, GNUSparse, Link, Regular, Symlink, XHeader,
+};
+
+/// An entry's type, its path, and its content or the target of its link.
+type Forged<'a> = (EntryType, &'a str, &'a str);
+
+const TOP: Forged = (Directory, "top/", "");
+
+/// An archive with exactly these paths, and all bits of the mode.
+fn forge(entries: &[Forged]) -> Vec<u8> {
+    let mut builder = tar::Builder::new(Vec::new());
+    for (kind, path, text) in entries {
+        let (target, content) = if matches!(kind, Symlink | Link) { (*text, "") } else { ("", *text) };
+        let mut header = tar::Header::new_gnu();
+        header.as_old_mut().name[..path.len()].copy_from_slice(path.as_bytes());
+        header.set_link_name_literal(target).unwrap();
+        header.set_entry_type(*kind);
+        header.set_mode(0o7755);
+        header.set_size(content.len() as u64);
+        header.set_cksum();
+        builder.append(&header, content.as_bytes()).unwrap();
+    }
+    builder.into_inner().unwrap()
+}
+
+async fn unpack_at(archive: &[u8], root: &Path) -> io::Result<()> {
+    unpack(Cursor::new(archive), root, &ProgressBar::hidden()).await
+}
+
+fn packed(root: &Path) -> Vec<u8> {
+    let ((mut reader, len), mut bytes) = (pack(root, "top").unwrap(), Vec::new());
+    assert_eq!(reader.read_to_end(&mut bytes).unwrap() as u64, len);
+    bytes
+}
+
+async fn assert_refused(archive: &[u8], why: &str) {
+    let dir = tempfile::tempdir().unwrap();
+    let error = unpack_at(archive, &dir.path().join("out")).await.expect_err(why).to_string();
+    assert!(error.contains(why), "{why:?} is missing from {error:?}");
+    assert!(dir.path().read_dir().unwrap().all(|entry| entry.unwrap().file_name() == "out"), "{error}");
+}
+
+#[tokio::test]
+async fn a_forged_path_is_refused() {
+    for path in ["/top/x", "../x", "top/../x", "top/../../x", "top//x", "top/./x", "top/.."] {
+        assert_refused(&forge(&[TOP, (Regular, path, "x")]), "leaves the folder").await;
+    }
+    let long = forge(&[TOP, (GNULongName, "long", "top/../x"), (Regular, "top/x", "x")]);
+    assert_refused(&long, "leaves the folder").await;
+    for entries in [
+        &[(Regular, "top", "x")][..],
+        &[(Symlink, "top", "x")],
+        &[TOP, (Regular, "top/missing/x", "x")],
+        &[TOP, (Symlink, "top/link", "."), (Regular, "top/link/x", "x")],
+    ] {
+        assert_refused(&forge(entries), "not in a folder of the archive").await;
+    }
+}
+
+#[tokio::test]
+async fn a_link_that_may_lead_outside_is_refused() {
+    for target in ["/etc/passwd", "../..", "./../../x", "up/..", "up/../x"] {
+        let entries =
+            [TOP, (Directory, "top/a", ""), (Symlink, "top/a/up", ".."), (Symlink, "top/a/link", target)];
+        assert_refused(&forge(&entries), "may lead out of the folder").await;
+    }
+}
+
+#[tokio::test]
+async fn a_second_entry_of_one_name_is_refused() {
+    let (file, dir) = ((Regular, "top/x", "x"), (Directory, "top/x", ""));
+    for (first, second) in [(file, file), (dir, dir), (dir, file), (file, (Directory, "other/", ""))] {
+        assert_refused(&forge(&[TOP, first, second]), "another name in the folder").await;
+    }
+    if cfg!(unix) {
+        assert_refused(&forge(&[TOP, (Symlink, "top/x", "y"), file]), "another name in the folder").await;
+    }
+}
+
+#[tokio::test]
+async fn other_types_huge_headers_and_damage_are_refused() {
+    for kind in [Char, Block, Fifo, Link, GNUSparse, XHeader] {
+        assert_refused(&forge(&[TOP, (kind, "top/x", "x")]), UNSUPPORTED_TYPE).await;
+    }
+    assert_refused(&forge(&[TOP, (GNULongName, "long", &"x".repeat(5_000)), TOP]), UNSUPPORTED_TYPE).await;
+    assert_refused(&forge(&[]), "empty").await;
+    assert_refused(&forge(&[TOP, (Regular, "top/x", "cut short")])[..1_027], "EOF").await;
+    assert_refused(&[b'7'; 2_000], "checksum").await;
+}
+
+#[tokio::test]
+async fn an_unpacked_folder_packs_to_the_same_bytes() {
+    let dir = tempfile::tempdir().unwrap();
+    let (from, to) = (dir.path().join("from"), dir.path().join("to"));
+    let deep = from.join("é".repeat(60)).join("empty");
+    fs::create_dir_all(&deep).unwrap();
+    for (name, len) in [("b", 0), ("a", 512), ("c", 70_001)] {
+        fs::write(deep.with_file_name(name), "x".repeat(len)).unwrap();
+    }
+    let archive = packed(&from);
+    unpack_at(&archive, &to).await.unwrap();
+    assert!(packed(&to) == archive);
+    let mut parser = tar::Archive::new(&archive[..]);
+    let paths: Vec<_> =
+        parser.entries().unwrap().map(|entry| entry.unwrap().path().unwrap().into_owned()).collect();
+    assert!(paths.len() == 6 && paths.is_sorted(), "{paths:?}");
+}
+
+#[test]
+fn a_file_that_is_rewritten_before_its_turn_is_packed_whole() {
+    let dir = tempfile::tempdir().unwrap();
+    fs::write(dir.path().join("draft"), "short").unwrap();
+    let (reader, _) = pack(dir.path(), "top").unwrap();
+    fs::write(dir.path().join("draft"), "a longer text").unwrap();
+    let mut parser = tar::Archive::new(reader);
+    let entry = parser.entries().unwrap().nth(1).unwrap().unwrap();
+    assert_eq!(io::read_to_string(entry).unwrap(), "a longer text");
+}
+
+#[cfg(unix)]
+#[tokio::test]
+async fn setuid_bits_are_dropped() {
+    use std::os::unix::fs::MetadataExt as _;
+    let dir = tempfile::tempdir().unwrap();
+    let root = dir.path().join("out");
+    unpack_at(&forge(&[TOP, (Regular, "top/x", "x")]), &root).await.unwrap();
+    assert_eq!([root.join("x"), root].map(|path| path.metadata().unwrap().mode() & 0o7777), [0o755; 2]);
+}
+
+#[cfg(unix)]
+#[test]
+fn a_folder_that_could_not_be_unpacked_is_not_packed() {
+    let dir = tempfile::tempdir().unwrap();
+    let error = || pack(dir.path(), "top").map(drop).unwrap_err().to_string();
+    std::os::unix::net::UnixListener::bind(dir.path().join("socket")).unwrap();
+    assert!(error().ends_with(&format!("socket: {UNSUPPORTED_TYPE}")), "{}", error());
+    std::os::unix::fs::symlink("../x", dir.path().join("link")).unwrap();
+    assert!(error().ends_with("link: its link to ../x may lead out of the folder"), "{}", error());
+}

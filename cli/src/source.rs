@@ -1,0 +1,88 @@
+//! A local file that is being put, and that other programs may change meanwhile.
+
+use chinwag_base::FileAttributes;
+use chinwag_os::fs::Access;
+use std::fs::{File, Metadata};
+use std::io::{self, Read, Seek as _};
+use std::path::{Path, PathBuf};
+use std::time::UNIX_EPOCH;
+
+/// Reads the bytes that a file had at the start. If the file has changed since, and not only grown, the read of the last bytes
+/// fails. So the daemon never receives a whole mixture of two versions.
+pub(crate) struct Source {
+    path: PathBuf,
+    file: io::Take<File>,
+    before: Metadata,
+    hasher: blake3::Hasher,
+}
+
+impl Source {
+    /// `before` is the metadata of `file`.
+    pub(crate) fn new(path: &Path, file: File, before: Metadata) -> Self {
+        Source { path: path.to_owned(), file: file.take(before.len()), before, hasher: blake3::Hasher::new() }
+    }
+
+    fn is_intact(&self) -> io::Result<bool> {
+        let (mut file, len) = (self.file.get_ref(), self.before.len());
+        let now = file.metadata()?;
+        if now.len() <= len {
+            return Ok(now.len() == len && now.modified()? == self.before.modified()?);
+        }
+        file.rewind()?;
+        Ok(blake3::Hasher::new().update_reader(file.take(len))?.finalize() == self.hasher.finalize())
+    }
+}
+
+impl Read for Source {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        if buffer.is_empty() || self.file.limit() == 0 {
+            return Ok(0);
+        }
+        let count = self.file.read(buffer).map_err(at(&self.path))?;
+        self.hasher.update(&buffer[..count]);
+        if count == 0 || self.file.limit() == 0 && !self.is_intact().map_err(at(&self.path))? {
+            return Err(at(&self.path)(io::Error::other("it changed while it was read")));
+        }
+        Ok(count)
+    }
+}
+
+/// The mode and the time of the file or directory at `path`, which has this metadata.
+pub(crate) fn attributes(path: &Path, about: &Metadata) -> io::Result<FileAttributes> {
+    let modified_unix_s = about.modified()?.duration_since(UNIX_EPOCH).ok().map(|since| since.as_secs());
+    Ok(FileAttributes { folder: false, mode: Some(Access::of(path, about)?.mode()), modified_unix_s })
+}
+
+/// Returns a function that adds `path` to an error.
+pub(crate) fn at(path: &Path) -> impl Fn(io::Error) -> io::Error {
+    move |error| io::Error::new(error.kind(), format!("{}: {error}", path.display()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::fs;
+
+    /// Reads a file of four bytes, which gets the bytes `later` after the first two.
+    fn read_while_it_becomes(later: &str) -> io::Result<String> {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("ledger");
+        fs::write(&path, "abcd").unwrap();
+        let file = File::options().read(true).write(true).open(&path).unwrap();
+        file.set_modified(UNIX_EPOCH + std::time::Duration::from_secs(1_000_000_000)).unwrap();
+        let before = file.metadata().unwrap();
+        let (mut source, mut text) = (Source::new(&path, file, before), String::new());
+        source.by_ref().take(2).read_to_string(&mut text).unwrap();
+        fs::write(&path, later).unwrap();
+        source.take(2).read_to_string(&mut text).map(|_| text)
+    }
+
+    #[test]
+    fn a_file_may_only_grow_while_it_is_read() {
+        assert_eq!(read_while_it_becomes("abcdef").unwrap(), "abcd");
+        for later in ["ABCD", "abCD", "ABCDEF", "Abcdef", "abc", ""] {
+            let error = read_while_it_becomes(later).unwrap_err().to_string();
+            assert!(error.ends_with("ledger: it changed while it was read"), "{later}: {error}");
+        }
+    }
+}
