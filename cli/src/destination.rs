@@ -152,6 +152,22 @@ impl Drop for Destination {
     }
 }
 
+/// Replaces the file at `path` atomically, unless it has these bytes already. Returns whether it was written.
+pub(crate) fn update(path: &Path, bytes: &[u8]) -> Result<bool, Failure> {
+    if path.is_file() && fs::read(path).is_ok_and(|old| old == bytes) {
+        return Ok(false);
+    }
+    let write = || {
+        let mut destination = Destination::open(path, FileAttributes::default())?;
+        if destination.earlier_bytes().is_some() {
+            destination.truncate(0)?;
+        }
+        destination.write(bytes)?;
+        destination.finish(true)
+    };
+    write().map(|()| true).map_err(|error| write_failure(path, &error))
+}
+
 pub(crate) fn write_failure(path: &Path, error: &io::Error) -> Failure {
     Failure::new(Kind::Permission, format!("cannot write {}", path.display())).because(error.to_string())
 }

@@ -33,6 +33,7 @@ mod deleting;
 mod dht;
 mod dns;
 mod doctor;
+mod effects;
 mod eviction;
 mod examples;
 mod failures;

@@ -1,14 +1,15 @@
 use super::after::AfterArgs;
 use super::write::{FieldArgs, with_key_hint};
-use crate::complete;
 use crate::context::Context;
 use crate::exit::Abort;
 use crate::render::text::{self, Align};
 use crate::render::time;
 use crate::render::value::{key_path, quoted_value, summary};
-use chinwag_api::{Cell, CellQuery, Content, Exit, Failure, Kind, Pattern, Sibling};
+use crate::{complete, destination};
+use chinwag_api::{Cell, CellQuery, Content, Exit, Failure, Kind, Pattern, Sibling, human};
 use chinwag_base::key::printable;
 use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
 
 /// Print the value of a key
 ///
@@ -18,7 +19,7 @@ use std::collections::BTreeMap;
 #[command(after_help = "Examples:
   chinwag get greeting
   chinwag get user --field city
-  chinwag get logo > logo.png")]
+  chinwag get logo -o logo.png")]
 pub(crate) struct GetArgs {
     /// The key
     #[arg(add = complete::keys())]
@@ -33,18 +34,25 @@ pub(crate) struct GetArgs {
     /// Print the exact bytes on a terminal too; fails for a counter, set, flag or map
     #[arg(long, conflicts_with_all = ["siblings", "json"])]
     raw: bool,
+    /// Write the exact bytes to this file, atomically; it keeps its permissions, and is left alone if it has these bytes
+    #[arg(short, long, value_name = "FILE", conflicts_with_all = ["siblings", "json"])]
+    output: Option<PathBuf>,
 }
 
 impl GetArgs {
     pub(crate) async fn run(self, context: &mut Context) -> Result<Exit, Abort> {
         let client = context.client()?;
         let (token, timeout_ms) = self.after.query();
-        let query = CellQuery { siblings: self.siblings, token, timeout_ms };
+        let output = self.output.as_deref().filter(|path| *path != Path::new("-"));
+        let query = CellQuery { siblings: self.siblings || output.is_some(), token, timeout_ms };
         let cell = client
             .field(&self.key, &self.field.field, &query)
             .await
             .map_err(|e| with_key_hint(e, "chinwag keys"))?;
-        if !context.out.json(&cell)? {
+        if let Some(path) = output {
+            let wrote = write_to(context, &cell, path)?;
+            context.out.note(&wrote.unwrap_or_else(|| format!("{} is up to date", path.display())))?;
+        } else if !context.out.json(&cell)? {
             // Print the expiry before the value, because the value may not end with a newline.
             if let Some(note) = format_expiry(&cell) {
                 context.out.note(&note)?;
@@ -53,6 +61,31 @@ impl GetArgs {
         }
         Ok(if matches!(cell.content, Content::Conflict { .. }) { Exit::No } else { Exit::Yes })
     }
+}
+
+/// Writes a register, which was read with its siblings, to a file. Returns a line about that; `None` if the file had these bytes.
+pub(super) fn write_to(context: &mut Context, cell: &Cell, path: &Path) -> Result<Option<String>, Abort> {
+    let Content::Register { value, siblings } = &cell.content else {
+        return Err(no_bytes_failure("get", &cell.key, &cell.field, &cell.content).into());
+    };
+    if siblings.len() > 1 {
+        let all = context
+            .out
+            .localize_hint(&format!("chinwag get {} --siblings", key_arguments(&cell.key, &cell.field)));
+        context.out.note(&format!("{} versions exist: {all}", siblings.len()))?;
+    }
+    let size = human::size(value.as_bytes().len() as u64);
+    let origin = siblings.first().map_or(text::UNKNOWN, |winner| &winner.origin);
+    let is_written = destination::update(path, value.as_bytes())?;
+    Ok(is_written.then(|| format!("wrote {}  {size}  from {}", path.display(), printable(origin))))
+}
+
+fn no_bytes_failure(verb: &str, key: &str, field: &[String], content: &Content) -> Failure {
+    Failure::new(
+        Kind::WrongKind,
+        format!("{} is a {}, which has no raw bytes", key_path(key, field), content.kind()),
+    )
+    .hint(format!("chinwag {verb} {}", key_arguments(key, field)))
 }
 
 /// Formats a cell's expiry as `expires 21 Dec 02:37 (in 3d00h)`; `None` if nothing in the cell expires.
@@ -109,15 +142,7 @@ pub(crate) fn print(
             Some(text) => context.out.line(&text::lines(text.strip_suffix('\n').unwrap_or(text)))?,
             None => return Err(binary_value_failure(verb, &typed, value.as_bytes().len()).into()),
         },
-        _ if raw => {
-            let kind = content.kind();
-            return Err(Failure::new(
-                Kind::WrongKind,
-                format!("{named} is a {kind}, which has no raw bytes"),
-            )
-            .hint(format!("chinwag {verb} {typed}"))
-            .into());
-        }
+        _ if raw => return Err(no_bytes_failure(verb, key, field, content).into()),
         Content::Counter { count } => context.out.line(&count.to_string())?,
         Content::Set { elements } => {
             for element in elements {

@@ -1,3 +1,5 @@
+mod effect;
+
 use super::pattern::PatternArg;
 use crate::context::Context;
 use crate::exit::Abort;
@@ -6,9 +8,10 @@ use crate::render::time::timestamp_ms;
 use crate::render::value::{change_value, key_path, quoted_value, summary};
 use chinwag_api::{AppliedOp, Change, Exit, Failure, Kind, Position, WatchItem, WatchQuery};
 use chinwag_base::key::printable;
+use effect::EffectArgs;
 use std::time::Duration;
 
-/// Print changes to keys as they happen
+/// Print changes to keys, or act on them
 ///
 /// Each line has the time, the change, the key, the value, the member that wrote it, and the delay until it was visible
 /// here. A `merge` has the value that wins among concurrent ones, and the member whose write has just arrived. If the daemon
@@ -16,11 +19,16 @@ use std::time::Duration;
 ///
 /// With --json each change has a `position`, and --position continues from it without a gap. A daemon keeps the last 4,096
 /// changes since its start. If the position is older, the watch says so and shows the current value of each key.
+///
+/// With --to or a COMMAND the watch acts on the current state instead: once at the start, and again a moment after a change or a
+/// restart of the daemon. One command runs at a time, and a failed one is repeated after 1 s, 2 s, and so on up to a minute.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Examples:
   chinwag watch
   chinwag watch cfg/ --current  # the values below cfg/, then their changes
-  chinwag watch greeting --count 1  # waits for the next change")]
+  chinwag watch greeting --count 1  # waits for the next change
+  chinwag watch dns/hosts --to /etc/dnsmasq.d/hosts -- systemctl reload dnsmasq
+  chinwag watch cfg/ -- ./apply")]
 pub(crate) struct WatchArgs {
     #[command(flatten)]
     pattern: PatternArg,
@@ -36,6 +44,8 @@ pub(crate) struct WatchArgs {
     /// If the daemon stops, wait until it is back, and continue
     #[arg(long)]
     reconnect: bool,
+    #[command(flatten)]
+    effect: Option<EffectArgs>,
 }
 
 /// The pause between two attempts to find a stopped daemon.
@@ -43,6 +53,9 @@ const RECONNECT_DELAY: Duration = Duration::from_millis(250);
 
 impl WatchArgs {
     pub(crate) async fn run(self, context: &mut Context) -> Result<Exit, Abort> {
+        if let Some(effect) = self.effect {
+            return effect.run(context, self.pattern.pattern.as_deref()).await;
+        }
         let mut printer = WatchPrinter {
             left: self.count,
             position: self.position.clone().map(Position),

@@ -1,0 +1,131 @@
+//! A watch that keeps a file equal to a key, or runs a command.
+//!
+//! A change only wakes the watch, which then reads the current state. So changes may be merged, and a lost connection loses nothing.
+
+use super::{is_away, wait_for_restart};
+use crate::commands::get::write_to;
+use crate::context::Context;
+use crate::exit::Abort;
+use crate::render::time::{now_unix_ms, timestamp};
+use crate::select::{NAME_ENV, OVERLAY_ENV};
+use chinwag_api::{CellQuery, Client, Exit, Failure, Kind, Pattern, human};
+use std::ffi::OsString;
+use std::path::PathBuf;
+use std::process::Stdio;
+use std::time::Duration;
+use tokio::process::Command;
+use tokio::time::{Instant, timeout};
+
+/// The time without a change after which the watch acts.
+const QUIET_TIME: Duration = Duration::from_millis(200);
+/// The time after which it acts although the changes go on.
+const DELAY_MAX: Duration = Duration::from_secs(2);
+const RETRY_DELAY_MIN: Duration = Duration::from_secs(1);
+const RETRY_DELAY_MAX: Duration = Duration::from_secs(60);
+
+#[derive(Debug, clap::Args)]
+#[group(conflicts_with_all = ["current", "count", "position", "json"])]
+pub(super) struct EffectArgs {
+    /// Keep this file equal to the key, as `get --output` writes it; a deleted key leaves the file
+    #[arg(long, value_name = "FILE")]
+    to: Option<PathBuf>,
+    /// Run this program, without a shell; with --to, only at the start and when the file has changed
+    #[arg(last = true)]
+    command: Vec<OsString>,
+}
+
+impl EffectArgs {
+    pub(super) async fn run(self, context: &mut Context, pattern: Option<&str>) -> Result<Exit, Abort> {
+        let key = pattern.and_then(|pattern| Some(pattern.parse::<Pattern>().ok()?.literal()?.to_owned()));
+        let file = match (self.to, key.filter(|key| !key.ends_with('/'))) {
+            (Some(_), None) => {
+                let failure = Failure::new(Kind::BadRequest, "--to needs one key, not a pattern");
+                return Err(failure.hint("chinwag watch KEY --to FILE").into());
+            }
+            (path, key) => key.zip(path),
+        };
+        // Only a daemon that has answered is waited for, so that a mistyped name fails at once.
+        context.client()?.status().await?;
+        let mut effect = Effect { file, command: self.command, is_command_due: true };
+        loop {
+            match effect.follow(context, pattern).await {
+                Err(Abort::Failure(why)) if is_away(&why) || why.kind == Kind::Busy => {
+                    wait_for_restart(context, &why).await?;
+                }
+                ended => return ended,
+            }
+        }
+    }
+}
+
+struct Effect {
+    /// The key, and the file for its value.
+    file: Option<(String, PathBuf)>,
+    command: Vec<OsString>,
+    /// Whether the command has yet to succeed for the file's content. It is true at the start, because an earlier watch may have ended
+    /// between the write and the command.
+    is_command_due: bool,
+}
+
+impl Effect {
+    /// Acts after each change, until the connection fails.
+    async fn follow(&mut self, context: &mut Context, pattern: Option<&str>) -> Result<Exit, Abort> {
+        let client = context.client()?;
+        let mut watch = client.watch(pattern).await?;
+        // The first item confirms the subscription, so no change falls between it and the first read.
+        watch.next().await?;
+        let mut retry_delay = RETRY_DELAY_MIN;
+        loop {
+            let (mut report, is_done) = self.act(context, &client).await?;
+            report.extend((!is_done).then(|| format!("again in {}", human::duration(retry_delay))));
+            if !report.is_empty() {
+                context.out.line(&format!("{}  {}", timestamp(now_unix_ms()), report.join(" · ")))?;
+            }
+            let mut wait = if is_done { Duration::MAX } else { retry_delay };
+            retry_delay = if is_done { RETRY_DELAY_MIN } else { RETRY_DELAY_MAX.min(2 * retry_delay) };
+            let mut first_change = None;
+            while let Ok(item) = timeout(wait, watch.next()).await {
+                item?;
+                wait = QUIET_TIME;
+                if first_change.get_or_insert_with(Instant::now).elapsed() >= DELAY_MAX {
+                    break;
+                }
+            }
+        }
+    }
+
+    /// Writes the file and runs the command, as far as needed. Returns their results, and false if either has failed.
+    async fn act(&mut self, context: &mut Context, client: &Client) -> Result<(Vec<String>, bool), Abort> {
+        let mut report = Vec::new();
+        if let Some((key, path)) = &self.file {
+            let cell = client.cell(key, &CellQuery { siblings: true, ..CellQuery::default() }).await;
+            match cell.map_err(Abort::from).and_then(|cell| write_to(context, &cell, path)) {
+                Ok(line) => report.extend(line),
+                Err(Abort::Failure(why)) if why.kind == Kind::Permission => {
+                    return Ok((vec![format!("{}: {}", why.message, why.because.join("; "))], false));
+                }
+                Err(Abort::Failure(why)) if matches!(why.kind, Kind::NoSuchKey | Kind::WrongKind) => {
+                    context.out.note(&format!("! {}; {} is left as it is", why.message, path.display()))?;
+                    self.is_command_due &= path.exists();
+                }
+                Err(end) => return Err(end),
+            }
+        }
+        self.is_command_due |= self.file.is_none() || !report.is_empty();
+        let Some((program, args)) = self.command.split_first().filter(|_| self.is_command_due) else {
+            return Ok((report, true));
+        };
+        let (mut command, started) = (Command::new(program), Instant::now());
+        // A `chinwag` in the command reaches the same daemon.
+        command.envs(context.global.name.as_ref().map(|name| (NAME_ENV, name.to_string())));
+        command.envs(context.global.overlay.as_ref().map(|overlay| (OVERLAY_ENV, overlay.to_string())));
+        let status = command.args(args).stdin(Stdio::null()).status().await;
+        self.is_command_due = !status.as_ref().is_ok_and(|status| status.success());
+        let result = match status {
+            Ok(status) => status.code().map_or_else(|| status.to_string(), |code| format!("exit {code}")),
+            Err(error) => error.to_string(),
+        };
+        report.push(format!("{}: {result} after {}", program.display(), human::duration(started.elapsed())));
+        Ok((report, !self.is_command_due))
+    }
+}

@@ -1,0 +1,112 @@
+//! Keys that are written to files, and commands that run after changes.
+
+use crate::support::transcript::assert_transcript;
+use crate::support::{TestEnv, add, del, ensure, eventually, set};
+use std::fs::{self, File, Permissions};
+use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _};
+use tokio::process::{Child, Command};
+
+/// Starts `chinwag LINE -- sh -c SCRIPT`, with all its output in the file `said`.
+fn watch(env: &TestEnv, line: &str, script: &str) -> Child {
+    let said = File::create(env.path().join("said")).unwrap();
+    let mut command = Command::from(env.chinwag());
+    command.args(line.split(' ')).args(["--", "sh", "-c", script]);
+    command.stdout(said.try_clone().unwrap()).stderr(said).kill_on_drop(true).spawn().unwrap()
+}
+
+fn read(env: &TestEnv, file: &str) -> String {
+    fs::read_to_string(env.path().join(file)).unwrap_or_default()
+}
+
+async fn wait_for(env: &TestEnv, file: &str, text: &str) {
+    eventually(&format!("{file} has {text:?}"), async || {
+        ensure(read(env, file).contains(text), || read(env, file) + &read(env, "said"))
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn a_file_follows_its_key_across_a_delete_and_a_restart() {
+    let env = TestEnv::new();
+    let [mut ada] = env.overlay(["ada"]).await;
+    let path = env.path().join("hosts");
+    fs::write(&path, "old").unwrap();
+    fs::set_permissions(&path, Permissions::from_mode(0o640)).unwrap();
+    ada.write(vec![set("dns", "one")]).await.unwrap();
+    let _watch = watch(&env, "watch dns --to hosts", "cat hosts >> runs; env > environment");
+    wait_for(&env, "said", "wrote hosts  3 B  from ada · sh: exit 0 after ").await;
+    let first = path.metadata().unwrap();
+
+    ada.write(vec![del("dns")]).await.unwrap();
+    wait_for(&env, "said", "! no such key: dns; hosts is left as it is").await;
+    ada.write(vec![add("dns", &["x"])]).await.unwrap();
+    wait_for(&env, "said", "! dns is a set, which has no raw bytes; hosts is left as it is").await;
+    ada.write(vec![del("dns")]).await.unwrap();
+    ada.write(vec![set("dns", "one")]).await.unwrap();
+    // Time to act on equal bytes.
+    tokio::time::sleep(std::time::Duration::from_secs(1)).await;
+    assert_eq!((path.metadata().unwrap().ino(), read(&env, "hosts")), (first.ino(), "one".into()));
+
+    ada.kill_9();
+    ada.restart().await;
+    ada.write(vec![set("dns", "secret")]).await.unwrap();
+    wait_for(&env, "said", "wrote hosts  6 B").await;
+    assert_eq!((read(&env, "runs").as_str(), path.metadata().unwrap().mode() & 0o777), ("onesecret", 0o640));
+    assert!(!read(&env, "environment").contains("secret"));
+}
+
+#[tokio::test]
+async fn changes_during_a_run_cause_one_more_run() {
+    let env = TestEnv::new();
+    let [ada, _bob] = env.overlay(["ada", "bob"]).await;
+    ada.write(vec![set("cfg/n", "0")]).await.unwrap();
+    let script = "echo \"<$(chinwag get cfg/n)\" >> runs; until [ -e go -o ! -e runs ]; do sleep 0.05; done; echo '>' >> runs";
+    let _watch = watch(&env, "-n ada watch cfg/", script);
+    wait_for(&env, "runs", "<0").await;
+    for n in 1..=20 {
+        ada.write(vec![set("cfg/n", &n.to_string())]).await.unwrap();
+    }
+    fs::write(env.path().join("go"), "").unwrap();
+    wait_for(&env, "runs", "<20\n>\n").await;
+    assert_eq!(read(&env, "runs"), "<0\n>\n<20\n>\n");
+}
+
+#[tokio::test]
+async fn a_failed_write_or_command_is_repeated_with_growing_delays() {
+    let env = TestEnv::new();
+    let [ada] = env.overlay(["ada"]).await;
+    ada.write(vec![set("dns", "one")]).await.unwrap();
+    let _watch = watch(&env, "watch dns --to etc/hosts", "[ -e failed ] || { touch failed; exit 7; }");
+    wait_for(&env, "said", "cannot write etc/hosts: No such file or directory (os error 2) · again in 1.0 s")
+        .await;
+    assert!(!env.path().join("failed").exists());
+    fs::create_dir(env.path().join("etc")).unwrap();
+    wait_for(&env, "said", "  sh: exit 0").await;
+    let said = read(&env, "said");
+    assert!(said.contains("from ada · sh: exit 7") && said.contains("again in 2.0 s"), "{said}");
+}
+
+#[tokio::test]
+async fn get_writes_a_file_once_and_a_watch_needs_one_key_for_a_file() {
+    let env = TestEnv::new();
+    let [ada] = env.overlay(["ada"]).await;
+    ada.write(vec![set("motto", "idle talk"), add("tags", &["x"])]).await.unwrap();
+    let session = "
+        $ chinwag get motto -o note
+        ! wrote note 9 B from ada
+        $ chinwag get motto -o note
+        ! note is up to date
+        $ chinwag get tags -o note
+        ! error: tags is a set, which has no raw bytes
+        ! try: chinwag get tags
+        ? 4
+        $ chinwag watch cfg/ --to note
+        ! error: --to needs one key, not a pattern
+        ! try: chinwag watch KEY --to FILE
+        ? 2";
+    assert_transcript(&env, session).await;
+    env.run("get missing -o note").await.exits(1);
+    env.run("watch motto --count 1 -- true").await.exits(2);
+    env.run("-n nobody watch motto -- true").await.exits(3);
+    assert_eq!(read(&env, "note"), "idle talk");
+}
