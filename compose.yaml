@@ -17,7 +17,9 @@ x-daemon: &daemon
   read_only: true
   cap_drop: [ALL]
   security_opt: ["no-new-privileges:true"]
-  tmpfs: ["/run/chinwag:uid=10001,mode=0700"]
+  # podman has no `uid` option for a tmpfs, so the daemon creates its own directory in one that everyone may write.
+  tmpfs: [/tmp]
+  environment: {CHINWAG_RUNTIME_DIR: /tmp/chinwag}
   # The daemon says goodbye and ends within two seconds.
   stop_grace_period: 5s
   # Fails if this daemon doesn't work, not if other members are offline.

@@ -6,8 +6,9 @@ use crate::commands;
 use crate::context::{Global, HEADING};
 use crate::invocation::Invocation;
 use clap::{CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
+use std::ffi::OsString;
 
-/// Keep keys and files in sync between your machines, without a server
+/// Share keys and files between your machines, without a server
 #[derive(Debug, Parser)]
 #[command(name = "chinwag", version, max_term_width = 100)]
 #[command(after_help = "Examples:
@@ -32,7 +33,9 @@ pub(crate) struct Cli {
 /// The commands, in the order of the help.
 #[derive(Debug, Subcommand)]
 pub(crate) enum Command {
+    #[command(alias = "start")]
     Up(Box<commands::up::UpArgs>),
+    #[command(alias = "stop")]
     Down(commands::down::DownArgs),
     Restart(commands::restart::RestartArgs),
     Daemon(Box<commands::daemon::ForegroundArgs>),
@@ -46,6 +49,7 @@ pub(crate) enum Command {
     Grant(commands::grant::GrantArgs),
     Evict(commands::evict::EvictArgs),
     Status(commands::status::StatusArgs),
+    #[command(alias = "peers")]
     Members(commands::members::MembersArgs),
     Logs(commands::logs::LogsArgs),
     Top(commands::top::TopArgs),
@@ -55,20 +59,28 @@ pub(crate) enum Command {
     Trace(commands::trace::TraceArgs),
     Doctor(commands::doctor::DoctorArgs),
     Get(commands::get::GetArgs),
+    #[command(alias = "put")]
     Set(commands::set::SetArgs),
+    #[command(alias = "rm")]
     Del(commands::del::DelArgs),
     Incr(commands::incr::IncrArgs),
     Sadd(commands::sadd::SaddArgs),
     Srem(commands::srem::SremArgs),
+    #[command(alias = "ls")]
     Keys(commands::keys::KeysArgs),
     Watch(commands::watch::WatchArgs),
+    #[command(alias = "files")]
     File(commands::file::FileArgs),
+    #[command(alias = "service")]
     Services(commands::services::ServicesArgs),
     Dht(commands::dht::DhtArgs),
     Data(commands::data::DataArgs),
     Completions(commands::completions::CompletionsArgs),
     #[command(hide = true)]
     Man(commands::man::ManArgs),
+    /// Print the version
+    #[command(hide = true, after_help = "Examples:\n  chinwag version")]
+    Version,
 }
 
 /// The headings of `--help`, each with its commands. A test checks that they cover [`Command`].
@@ -84,7 +96,7 @@ impl Cli {
     /// Parses the process's arguments. A usage error ends the process with exit code 2, help with 0.
     pub(crate) fn from_process() -> Self {
         let matches = Cli::command_with_grouped_help()
-            .try_get_matches()
+            .try_get_matches_from(without_list(std::env::args_os().collect()))
             .unwrap_or_else(|error| hints::with_hint(error).exit());
         let mut cli = Cli::from_arg_matches(&matches).unwrap_or_else(|error| error.exit());
         cli.global.invocation = Invocation::new(&matches);
@@ -108,13 +120,30 @@ impl Cli {
     }
 }
 
+/// Removes `list` or `ls` after a command that is a plural, as in `members list`.
+fn without_list(mut words: Vec<OsString>) -> Vec<OsString> {
+    const PLURALS: [&str; 6] = ["members", "peers", "keys", "services", "service", "snapshots"];
+    let is_list = |pair: &[OsString]| {
+        (pair[1] == "list" || pair[1] == "ls") && PLURALS.iter().any(|plural| pair[0] == *plural)
+    };
+    // The plural may also be an argument, as in `chinwag sadd words keys list`.
+    if let Some(at) = words.windows(2).position(is_list)
+        && let Ok(matches) = Cli::command().try_get_matches_from(&words[..=at])
+        && let Some((name, below)) = matches.subcommand()
+        && PLURALS.contains(&below.subcommand_name().unwrap_or(name))
+    {
+        words.remove(at + 1);
+    }
+    words
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
     use std::collections::BTreeSet;
 
     fn parse(line: &str) -> Result<Cli, clap::Error> {
-        let words = line.split_whitespace();
+        let words = without_list(line.split_whitespace().map(OsString::from).collect());
         Cli::command_with_grouped_help().try_get_matches_from(words).and_then(|m| Cli::from_arg_matches(&m))
     }
 
@@ -155,6 +184,35 @@ mod tests {
             let error = parse(&format!("chinwag set k v --if {condition}")).unwrap_err();
             assert_eq!(error.exit_code(), 2, "{condition}");
         }
+    }
+
+    #[test]
+    fn habits_from_other_programs_work_and_stay_out_of_the_help() {
+        let command = |line: &str| format!("{:?}", parse(&format!("chinwag {line}")).unwrap().command);
+        for (habit, meant) in [
+            ("start", "up"),
+            ("stop", "down"),
+            ("ls -l", "keys -l"),
+            ("rm k", "del k"),
+            ("put k v", "set k v"),
+            ("peers", "members"),
+            ("service add web --port 80", "services add web --port 80"),
+            ("-n ada members list --all", "members --all"),
+            ("keys list cfg/", "keys cfg/"),
+            ("service ls", "services"),
+            ("data snapshots list", "data snapshots"),
+            ("files list", "file ls"),
+            ("dht list", "dht ls"),
+        ] {
+            assert_eq!(command(habit), command(meant));
+        }
+        assert_eq!(command("version"), "Version");
+        for line in ["set members list", "sadd words keys list", "keys -- list", "watch k -- echo keys list"]
+        {
+            assert!(command(line).contains("\"list\""), "{line}");
+        }
+        let help = Cli::command_with_grouped_help().render_long_help().to_string();
+        assert!(!help.contains("alias") && !help.contains("\n  version"), "{help}");
     }
 
     #[test]

@@ -76,6 +76,9 @@ pub(crate) async fn dispatch(command: Command, context: &mut Context) -> Result<
         Command::Services(args) => args.run(context).await,
         Command::Dht(args) => args.run(context).await,
         Command::Completions(args) => args.run(context).await,
+        Command::Version => {
+            Ok(context.out.raw(Cli::command().render_version().as_bytes()).map(|()| Exit::Yes)?)
+        }
         Command::Man(args) => args.run(Cli::command(), context),
     }
 }

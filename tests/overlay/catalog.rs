@@ -71,6 +71,19 @@ async fn the_catalog_follows_checks_kills_and_restarts() {
 }
 
 #[tokio::test]
+async fn adding_a_service_that_listens_only_on_loopback_warns() {
+    let env = TestEnv::new();
+    let [_alpha] = env.overlay(["alpha"]).await;
+    let (port, _) = serve_status().await;
+    let add = format!("service add web --port {port} --check http://127.0.0.1:{port}/");
+    assert_eq!(env.run(&add).await.exits(0).err, "");
+    let elsewhere = env.run(&format!("{add} --address 127.0.0.2")).await.exits(0);
+    elsewhere.assert_stderr(&format!("nothing listens at 127.0.0.2:{port}"));
+    assert!(env.run("services list").await.exits(0).out.contains("127.0.0.2"));
+    assert_eq!(env.run("version").await.exits(0).out, env.run("-V").await.out);
+}
+
+#[tokio::test]
 async fn a_restored_file_of_services_wins_and_a_damaged_one_stops_the_start() {
     let env = TestEnv::new();
     let mut alpha = env.start_founder("alpha").await;

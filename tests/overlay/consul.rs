@@ -288,8 +288,10 @@ async fn a_service_is_found_at_another_member_until_its_member_dies() {
     let none = at_alpha.get(passing).await;
     assert_eq!(none.json(), json!([]));
     let watch = at_alpha.watch(passing, none.index()).await;
-    let web =
-        json!({ "name": "web", "id": "web:1", "port": 8080, "tags": ["a", "b"], "check": { "ttl": "1h" } });
+    let web = json!({
+        "name": "web", "id": "web:1", "port": 8080, "tags": ["a", "b"], "check": { "ttl": "1h" },
+        "meta": { "metrics-path": "/m" },
+    });
     at_beta.put("/v1/agent/service/register", &web.to_string()).await;
     assert_eq!(at_beta.get("/v1/health/state/critical").await.column("/CheckID"), json!(["service:web:1"]));
     at_beta.put("/v1/agent/check/pass/service:web:1?note=fine", "").await;
@@ -331,7 +333,11 @@ async fn a_service_is_found_at_another_member_until_its_member_dies() {
     beta.kill_9();
     assert_eq!(Response::read(watch).await.json(), json!([]));
     assert_eq!(at_alpha.get("/v1/agent/members").await.column("/Status"), json!([1, 4]));
-    let target = json!({ "targets": ["127.0.0.1:8080"], "labels": { "service": "web", "member": "beta" } });
+    let labels = json!({
+        "service": "web", "member": "beta",
+        "__meta_consul_tags": ",a,b,", "__meta_consul_service_metadata_metrics_path": "/m",
+    });
+    let target = json!({ "targets": ["127.0.0.1:8080"], "labels": labels });
     assert_eq!(at_alpha.get("/sd/prometheus").await.json(), json!([target]));
 }
 

@@ -1,5 +1,6 @@
 //! Replication of writes between members.
 
+use crate::requests::{get, send_request};
 use crate::support::{
     TIMEOUT, TestEnv, add, del, ensure, eventually, eventually_with_timeout, incr, register, rm, set,
     wait_converged,
@@ -75,7 +76,10 @@ async fn concurrent_register_writes_are_siblings_until_overwritten() {
 
     // A write that has seen both siblings replaces both.
     let key = format!("k{tries}");
+    let plain = || send_request(gamma.client.socket(), &get(&format!("/v1/keys/{key}")));
+    assert!(plain().contains("\r\nchinwag-conflict: 2\r\n"), "{}", plain());
     gamma.write_everywhere(vec![set(&key, "settled")]).await;
+    assert!(plain().ends_with("settled") && !plain().contains("conflict"), "{}", plain());
     let query = CellQuery { siblings: true, ..CellQuery::default() };
     let Content::Register { value, siblings } = alpha.client.cell(&key, &query).await.unwrap().content else {
         panic!("a register");

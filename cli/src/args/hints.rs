@@ -1,4 +1,4 @@
-//! Hints for commands and flags that have another name in other tools. They are not aliases: each command has one name.
+//! Hints for commands and flags that have another name in other tools. The commonest of those names are aliases instead.
 
 use clap::error::{ContextKind, ContextValue, ErrorKind};
 
@@ -6,9 +6,9 @@ use clap::error::{ContextKind, ContextValue, ErrorKind};
 type Guesses = [(&'static [&'static str], &'static str)];
 
 const COMMANDS: &Guesses = &[
-    (&["start", "run", "serve"], "chinwag up"),
-    (&["stop", "shutdown", "quit", "kill"], "chinwag down"),
-    (&["service", "install"], "chinwag autostart on"),
+    (&["run", "serve"], "chinwag up"),
+    (&["shutdown", "quit", "kill"], "chinwag down"),
+    (&["install"], "chinwag autostart on"),
     (&["settings", "configure"], "chinwag config show"),
     (&["root"], "chinwag config root-code"),
     (&["create", "new"], "chinwag init NAME"),
@@ -18,7 +18,7 @@ const COMMANDS: &Guesses = &[
     (&["promote", "admin"], "chinwag grant MEMBER --role admin"),
     (&["kick", "ban", "revoke", "block", "stolen"], "chinwag evict MEMBER"),
     (&["ps", "info", "whoami", "show", "health"], "chinwag status"),
-    (&["peers", "nodes", "member", "roles", "grants"], "chinwag members"),
+    (&["nodes", "member", "roles", "grants"], "chinwag members"),
     (&["log", "events", "journal", "monitor"], "chinwag logs -f"),
     (&["ui", "dashboard"], "chinwag web    or: chinwag top"),
     (&["history", "audit"], "chinwag trace KEY    or: chinwag logs"),
@@ -27,20 +27,19 @@ const COMMANDS: &Guesses = &[
     (&["check", "verify", "fsck"], "chinwag doctor    or: chinwag doctor --store"),
     (&["ping", "reach", "netcheck", "test"], "chinwag doctor --reach"),
     (&["read", "smembers", "hget"], "chinwag get KEY"),
-    (&["put", "write", "hset"], "chinwag set KEY VALUE"),
+    (&["write", "hset"], "chinwag set KEY VALUE"),
     (&["enable"], "chinwag set KEY on --flag"),
     (&["disable"], "chinwag set KEY off --flag"),
-    (&["rm", "delete", "unset", "erase", "drop"], "chinwag del KEY    or: chinwag srem KEY ELEMENT"),
+    (&["delete", "unset", "erase", "drop"], "chinwag del KEY    or: chinwag srem KEY ELEMENT"),
     (&["remove"], "chinwag del KEY    or: chinwag srem KEY ELEMENT    or: chinwag evict MEMBER"),
     (&["sync"], "chinwag wait"),
     (&["inc", "increment", "count", "counter"], "chinwag incr KEY"),
     (&["decr", "dec", "decrement"], "chinwag incr KEY -1"),
     (&["add", "push", "append", "insert"], "chinwag sadd KEY ELEMENT"),
-    (&["ls", "list", "scan"], "chinwag keys    or: chinwag members"),
+    (&["list", "scan"], "chinwag keys    or: chinwag members"),
     (&["subscribe", "follow", "tail"], "chinwag watch"),
     (&["upload", "send", "share"], "chinwag file put PATH"),
     (&["download", "cat", "fetch"], "chinwag file get NAME"),
-    (&["files"], "chinwag file ls"),
     (&["export", "dump", "backup", "save"], "chinwag data export > FILE"),
     (&["import", "load"], "chinwag data import FILE"),
     (&["batch", "txn"], "chinwag data batch FILE"),
@@ -49,19 +48,17 @@ const COMMANDS: &Guesses = &[
     (&["restore", "rollback"], "chinwag data restore SNAPSHOT PATTERN --dry-run"),
     (&["compact", "gc", "vacuum", "defrag"], "chinwag data compact"),
     (&["completion"], "chinwag completions SHELL"),
-    (&["version"], "chinwag -V    or: chinwag status"),
 ];
 
 const DHT_COMMANDS: &Guesses = &[
     (&["set", "write"], "chinwag dht put KEY VALUE"),
     (&["rm", "remove", "delete"], "chinwag dht del KEY"),
-    (&["keys", "list"], "chinwag dht ls"),
+    (&["keys"], "chinwag dht ls"),
 ];
 
 const FILE_COMMANDS: &Guesses = &[
     (&["add", "upload", "send", "share"], "chinwag file put PATH"),
     (&["cat", "download", "fetch"], "chinwag file get NAME"),
-    (&["list"], "chinwag file ls"),
     (&["del", "delete", "remove"], "chinwag file rm NAME"),
     (&["undo", "undelete"], "chinwag file restore NAME"),
 ];

@@ -34,6 +34,7 @@ enum DhtCommand {
     Get(get::GetArgs),
     Del(del::DelArgs),
     Find(find::FindArgs),
+    #[command(alias = "list")]
     Ls(ls::LsArgs),
     Buckets(buckets::BucketsArgs),
 }

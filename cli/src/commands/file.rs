@@ -29,6 +29,7 @@ pub(crate) struct FileArgs {
 enum FileCommand {
     Put(put::PutArgs),
     Get(get::GetArgs),
+    #[command(alias = "list")]
     Ls(ls::LsArgs),
     Rm(rm::RmArgs),
     Restore(restore::RestoreArgs),

@@ -10,6 +10,7 @@ use chinwag_base::key::printable;
 use clap::builder::NonEmptyStringValueParser;
 use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
+use tokio::net::TcpStream;
 
 /// List, add and remove services
 ///
@@ -77,6 +78,9 @@ struct RmArgs {
     #[arg(value_parser = NonEmptyStringValueParser::new())]
     id: String,
 }
+
+/// The time for the connection that tests a new service's address.
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 
 const COLUMNS: [(&str, Align); 5] = [
     ("SERVICE", Align::Left),
@@ -188,6 +192,16 @@ impl AddArgs {
                 instance.status
             );
             context.out.line(&printable(&line))?;
+        }
+        let at = SocketAddr::new(instance.address, self.port);
+        if !registration.checks.is_empty()
+            && self.port != 0
+            && instance.status == HealthStatus::Passing
+            && !matches!(tokio::time::timeout(CONNECT_TIMEOUT, TcpStream::connect(at)).await, Ok(Ok(_)))
+        {
+            let sign = context.out.paint_message(Tone::Warning, "!");
+            let cure = "other members can't reach a service that listens only on loopback";
+            context.out.note(&format!("{sign} the check passes, but nothing listens at {at}; {cure}"))?;
         }
         Ok(Exit::Yes)
     }

@@ -142,10 +142,11 @@ async fn import(daemon: Daemon, Query(query): Query<ImportQuery>, body: axum::bo
 }
 
 async fn get_key(daemon: Daemon, Segment(key): Segment, Query(query): Query<KeyQuery>) -> ApiResult {
-    let value = read::plain_value(&daemon, key, query).await?;
+    let (value, losers) = read::plain_value(&daemon, key, query).await?;
     let content_type =
         if value.as_text().is_some() { "text/plain; charset=utf-8" } else { "application/octet-stream" };
-    Ok(([(header::CONTENT_TYPE, content_type)], value.as_bytes().to_vec()).into_response())
+    let conflict = (losers > 0).then(|| [("chinwag-conflict", losers + 1)]);
+    Ok(([(header::CONTENT_TYPE, content_type)], conflict, value.as_bytes().to_vec()).into_response())
 }
 
 async fn put_key(

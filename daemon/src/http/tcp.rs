@@ -101,10 +101,16 @@ async fn prometheus_targets(extract::State(api): extract::State<Api>) -> Result<
 
 fn render_targets(catalog: &Catalog) -> Response {
     let targets = catalog.instances.iter().filter(|instance| instance.service.port != 0).map(|instance| {
-        json!({
-            "targets": [SocketAddr::new(instance.address, instance.service.port)],
-            "labels": { "service": instance.service.name, "member": instance.member },
-        })
+        let service = &instance.service;
+        // These labels have the names that Prometheus gives them for Consul, so existing relabelling rules work.
+        let tags = format!(",{},", service.tags.join(","));
+        let mut labels =
+            json!({ "service": service.name, "member": instance.member, "__meta_consul_tags": tags });
+        for (key, value) in &service.meta {
+            let key = key.replace(|c: char| !c.is_ascii_alphanumeric(), "_");
+            labels[format!("__meta_consul_service_metadata_{key}")] = json!(value);
+        }
+        json!({ "targets": [SocketAddr::new(instance.address, service.port)], "labels": labels })
     });
     axum::Json(targets.collect::<Vec<_>>()).into_response()
 }

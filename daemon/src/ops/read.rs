@@ -71,13 +71,17 @@ pub(crate) async fn check_no_transfer(state: &State) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Returns a register's value, or a counter's sum in decimal digits.
-pub(crate) async fn plain_value(state: &State, key: String, query: KeyQuery) -> Result<Bytes, Failure> {
+/// Returns a register's value, or a counter's sum in decimal digits, and the number of concurrent values that have lost against it.
+pub(crate) async fn plain_value(
+    state: &State,
+    key: String,
+    query: KeyQuery,
+) -> Result<(Bytes, usize), Failure> {
     let query = CellQuery { siblings: false, token: query.token, timeout_ms: query.timeout_ms };
     let cell = cell(state, CellRequest { key, field: Vec::new(), query, may_be_unescaped: false }).await?;
     match cell.content {
-        Content::Register { value, .. } => Ok(value),
-        Content::Counter { count } => Ok(count.to_string().into()),
+        Content::Register { value, siblings } => Ok((value, siblings.len().saturating_sub(1))),
+        Content::Counter { count } => Ok((count.to_string().into(), 0)),
         other => Err(Failure::new(Kind::WrongKind, format!("`{}` is a {}", cell.key, other.kind()))
             .because("only a register or a counter has a plain value")
             .hint(format!("GET {}", paths::cell(&cell.key, &[])))),
