@@ -108,6 +108,7 @@ schemas! {
     crate::Reset => "chinwag.reset/1",
     crate::NodeEvent => "chinwag.event/1",
     crate::Catalog => "chinwag.services/1",
+    crate::CatalogMember => "chinwag.ip/1",
     crate::Instance => "chinwag.service/1",
     crate::Deregistered => "chinwag.deregistered/1",
     crate::InitReply => "chinwag.init/1",

@@ -237,6 +237,8 @@ pub struct CatalogMember {
     pub state: MemberState,
     /// The address of the member's services that have no registered one.
     pub address: IpAddr,
+    /// Whether that address leads to the member's machine. It doesn't if the member is reached only through a relay or a NAT.
+    pub direct: bool,
     /// The port of the member's daemon at that address; 0 if it has none.
     pub port: u16,
     /// The member's tags.
@@ -260,6 +262,17 @@ impl Catalog {
     /// The instances of the service `name`. Like DNS, it ignores case.
     pub fn instances_of<'a>(&'a self, name: &str) -> impl Iterator<Item = &'a Instance> {
         self.instances.iter().filter(move |instance| instance.service.name.eq_ignore_ascii_case(name))
+    }
+
+    /// The member with this name. Like DNS, it ignores case and takes `-` for `~`. A name that several members share, such as a
+    /// machine before and after its reinstallation, stands for the only one that is online.
+    pub fn member_named(&self, name: &str) -> Option<&CatalogMember> {
+        let is_name = |own: &str| own.replace('~', "-").eq_ignore_ascii_case(&name.replace('~', "-"));
+        let is_online = |member: &&CatalogMember| member.health.status == HealthStatus::Passing;
+        let shares_name = |member: &&CatalogMember| member.name.split('~').next().is_some_and(is_name);
+        let mut online = self.members.iter().filter(is_online).filter(shares_name);
+        let only = online.next().filter(|_| online.next().is_none());
+        self.members.iter().find(|member| is_name(&member.name)).or(only)
     }
 
     /// The member with this id.

@@ -51,6 +51,7 @@ pub(crate) enum Command {
     Status(commands::status::StatusArgs),
     #[command(alias = "peers")]
     Members(commands::members::MembersArgs),
+    Ip(commands::ip::IpArgs),
     Logs(commands::logs::LogsArgs),
     Top(commands::top::TopArgs),
     Web(commands::web::WebArgs),
@@ -87,7 +88,7 @@ pub(crate) enum Command {
 const GROUPS: [(&str, &[&str]); 5] = [
     ("Daemon", &["up", "down", "restart", "daemon", "autostart", "config", "lab"]),
     ("Overlay", &["init", "invite", "join", "leave", "grant", "evict"]),
-    ("Observe", &["status", "members", "logs", "top", "web", "wait", "explain", "trace", "doctor"]),
+    ("Observe", &["status", "members", "ip", "logs", "top", "web", "wait", "explain", "trace", "doctor"]),
     ("Keys", &["get", "set", "del", "incr", "sadd", "srem", "keys", "watch"]),
     ("More", &["file", "services", "dht", "data", "completions"]),
 ];

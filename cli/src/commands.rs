@@ -18,6 +18,7 @@ pub(crate) mod grant;
 pub(crate) mod incr;
 pub(crate) mod init;
 pub(crate) mod invite;
+pub(crate) mod ip;
 pub(crate) mod join;
 pub(crate) mod keys;
 pub(crate) mod lab;

@@ -57,6 +57,7 @@ pub(crate) async fn dispatch(command: Command, context: &mut Context) -> Result<
         Command::Wait(args) => args.run(context).await,
         Command::Top(args) => args.run(context).await,
         Command::Members(args) => args.run(context).await,
+        Command::Ip(args) => args.run(context).await,
         Command::Explain(args) => args.run(context).await,
         Command::Web(args) => args.run(context).await,
         Command::Doctor(args) => args.run(context).await,

@@ -84,6 +84,28 @@ async fn adding_a_service_that_listens_only_on_loopback_warns() {
 }
 
 #[tokio::test]
+async fn ip_prints_a_members_address_and_warns_if_it_is_offline() {
+    let env = TestEnv::new();
+    let [alpha, mut beta] = env.overlay(["alpha", "beta"]).await;
+    let session = "
+        $ chinwag -n alpha ip beta
+        127.0.0.1
+        $ chinwag -n alpha ip al
+        127.0.0.1
+        $ chinwag -n alpha ip gamma
+        ! error: no member has the name or id gamma
+        ! try: chinwag -n alpha members
+        ? 1";
+    assert_transcript(&env, session).await;
+    beta.terminate();
+    beta.wait_exit().await;
+    alpha.wait_for_state("beta", chinwag_api::MemberState::Stopped).await;
+    let offline =
+        env.run("ip beta").await.exits(1).assert_stderr("beta is stopped; this is its last known address");
+    assert_eq!(offline.out, "127.0.0.1\n");
+}
+
+#[tokio::test]
 async fn a_restored_file_of_services_wins_and_a_damaged_one_stops_the_start() {
     let env = TestEnv::new();
     let mut alpha = env.start_founder("alpha").await;

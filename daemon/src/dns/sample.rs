@@ -40,6 +40,7 @@ pub fn catalog() -> Catalog {
         is_self: true,
         state: MemberState::Alive,
         address: lan(10),
+        direct: true,
         port: 7171,
         tags: Default::default(),
         health,

@@ -77,6 +77,33 @@ fn a_member_has_its_address() {
 }
 
 #[test]
+fn a_shared_name_stands_for_its_only_online_member() {
+    use chinwag_api::HealthStatus::{Critical, Passing};
+    let mut catalog = catalog();
+    catalog
+        .members
+        .push(chinwag_api::CatalogMember { name: "ada.lan~0000".into(), ..catalog.members[0].clone() });
+    for (statuses, expected) in [
+        ([Passing, Critical], Some("ada.lan~7f3a")),
+        ([Critical, Passing], Some("ada.lan~0000")),
+        ([Passing, Passing], None),
+        ([Critical, Critical], None),
+    ] {
+        catalog.members.iter_mut().zip(statuses).for_each(|(member, status)| member.health.status = status);
+        assert_eq!(catalog.member_named("Ada.lan").map(|member| member.name.as_str()), expected);
+        assert_eq!(catalog.member_named("ada.lan~0000"), catalog.members.last());
+    }
+}
+
+#[test]
+fn a_member_behind_a_nat_has_no_address() {
+    let mut catalog = catalog();
+    catalog.members[0].direct = false;
+    let reply = reply(&query("ada.lan.node.consul", A), Transport::Udp, Some(&catalog)).unwrap();
+    assert_eq!(Packet::parse(&reply).unwrap().rcode(), RCODE::NameError);
+}
+
+#[test]
 fn missing_names_differ_from_missing_types_and_other_zones() {
     for name in
         ["db.service", "down.service", "red.web.service", "web.service.work", "bob.node", "c0a8.addr", "x"]

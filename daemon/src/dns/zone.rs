@@ -68,10 +68,9 @@ fn find<'a>(labels: &[&str], catalog: &'a Catalog) -> Option<Owner<'a>> {
         [kind] if KINDS.contains(kind) => Some(Owner::Branch),
         [digits, "addr"] => parse_hex_ip(digits).map(Owner::Host),
         [member @ .., "node"] => {
-            let name = member.join(".");
-            let mut members = catalog.members.iter();
-            let member = members.find(|member| member.name.replace('~', "-").eq_ignore_ascii_case(&name))?;
-            Some(Owner::Host(member.address))
+            let member = catalog.member_named(&member.join("."))?;
+            // On this network, the private address of a member behind a NAT is another machine's.
+            member.direct.then_some(Owner::Host(member.address))
         }
         [name, tag, "service"] if name.starts_with('_') && tag.starts_with('_') => {
             find_service(catalog, &name[1..], Some(&tag[1..]).filter(|tag| *tag != "tcp"))

@@ -149,6 +149,7 @@ fn publishers(node: &Node, reporter: &Reporter, now: Moment, gauges: &Gauges) ->
             is_self,
             state,
             address: socket.ip(),
+            direct: address.obstacle(None).is_none(),
             port: socket.port(),
             tags: member.tags,
             health,

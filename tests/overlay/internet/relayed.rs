@@ -43,6 +43,8 @@ async fn relay_carries_records_and_files_past_hard_nats_and_udp_blocks() {
     let members = bob.run("members").await.exits(0).out;
     let is_relayed = |row: &str| row.contains(" 203.0.113.3:") && row.ends_with(" ada");
     assert!(members.contains(" VIA\n") && members.lines().any(is_relayed), "{members}");
+    assert_eq!(bob.run("ip cyn").await.exits(1).assert_stderr("only through a relay or a NAT").out, "");
+    assert!(bob.run("ip ada").await.exits(0).out.starts_with("203.0.113."));
     let doctor = bob.run("doctor").await.out;
     assert!(doctor.contains("switch on PCP or UPnP in the router"), "{doctor}");
 

@@ -1,0 +1,66 @@
+use crate::complete;
+use crate::context::Context;
+use crate::exit::Abort;
+use chinwag_api::{CatalogMember, Client, Exit, Failure, HealthStatus, Kind, MemberState};
+use chinwag_base::key::printable;
+use std::time::Duration;
+
+/// How long a daemon that has just started may take to connect to the member.
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
+
+/// Print the IP address at which this machine reaches a member
+///
+/// Exits with 1 and prints no address if the member is reached only through a relay or a NAT. For an offline member it prints the
+/// last known address, and exits with 1.
+#[derive(Debug, clap::Args)]
+#[command(after_help = "Examples:
+  chinwag ip bob
+  ssh \"$(chinwag ip bob)\"")]
+pub(crate) struct IpArgs {
+    /// The member's name; if several share it, the one that is online
+    #[arg(add = complete::members())]
+    member: String,
+}
+
+impl IpArgs {
+    pub(crate) async fn run(self, context: &mut Context) -> Result<Exit, Abort> {
+        let client = context.client()?;
+        let member = loop {
+            let found = self.find(&client).await;
+            let is_early = match &found {
+                Ok(member) => member.state == MemberState::Connecting,
+                Err(failure) => failure.kind == Kind::Busy,
+            };
+            if !is_early || context.started.elapsed() > CONNECT_TIMEOUT {
+                break found?;
+            }
+            tokio::time::sleep(POLL_INTERVAL).await;
+        };
+        if !member.direct {
+            let message = format!("this machine has no address for {}", member.name);
+            let failure = Failure::new(Kind::CheckFailed, message)
+                .because("it is reached only through a relay or a NAT, which only chinwag's traffic passes");
+            return Err(failure.hint("connect both machines to one network, or to a VPN").into());
+        }
+        if !context.out.json(&member)? {
+            context.out.line(&member.address.to_string())?;
+        }
+        if member.health.status == HealthStatus::Passing {
+            return Ok(Exit::Yes);
+        }
+        let state = printable(&member.health.output);
+        context.out.note(&format!("! {state}; this is its last known address"))?;
+        Ok(Exit::No)
+    }
+
+    async fn find(&self, client: &Client) -> Result<CatalogMember, Failure> {
+        let catalog = client.services().await?;
+        let found = match catalog.member_named(&self.member) {
+            Some(member) => Some(member),
+            // The daemon also resolves ids and prefixes, and has the errors for unknown and ambiguous names.
+            None => catalog.member(&client.explain(&self.member).await?.member.id),
+        };
+        found.cloned().ok_or_else(|| Failure::new(Kind::Busy, format!("{} is still joining", self.member)))
+    }
+}
