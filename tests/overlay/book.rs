@@ -89,7 +89,7 @@ fn run_page(path: &Path, mut runner: Runner) {
 macro_rules! pages {
     ($($name:ident => $path:literal,)*) => {
         $(#[test] fn $name() { run_page(&root().join($path), Runner::new()); })*
-        const TESTED_PAGES: &[&str] = &[TWO_MACHINES, $($path),*];
+        const TESTED_PAGES: &[&str] = &[TWO_MACHINES, RECIPES, $($path),*];
     };
 }
 
@@ -112,14 +112,23 @@ pages! {
     http => "docs/src/reference/http.md",
 }
 
-/// The page whose machines need networks of their own, and programs beside chinwag.
+/// The pages whose machines need networks of their own, and programs beside chinwag.
 const TWO_MACHINES: &str = "docs/src/two-machines.md";
+const RECIPES: &str = "docs/src/recipes.md";
 
 #[test]
 #[ignore = "slow"]
 fn two_machines() {
-    let programs = ["curl", "dig", "haproxy", "prometheus", "python3"];
-    let Some(lan) = has_programs(&programs).then(|| Lan::new(2)).flatten() else { return };
+    run_page_on_a_lan(TWO_MACHINES, &["curl", "dig", "haproxy", "prometheus", "python3"]);
+}
+
+#[test]
+fn recipes() {
+    run_page_on_a_lan(RECIPES, &["age", "node", "python3", "ssh"]);
+}
+
+fn run_page_on_a_lan(page: &str, programs: &[&str]) {
+    let Some(lan) = has_programs(programs).then(|| Lan::new(2)).flatten() else { return };
     let mut runner = Runner::new();
     for (machine, (name, address)) in
         [("ada", "192.168.1.10/24"), ("bob", "192.168.1.11/24")].into_iter().enumerate()
@@ -127,7 +136,7 @@ fn two_machines() {
         lan.address(machine, address);
         runner.place_in(name, &lan.machines[machine]);
     }
-    run_page(&root().join(TWO_MACHINES), runner);
+    run_page(&root().join(page), runner);
 }
 
 /// Every Markdown file of the book.

@@ -1,4 +1,4 @@
-//! The examples work and print what the book shows.
+//! The examples work.
 
 use crate::support::TestEnv;
 use crate::support::settings::{is_ci, skip};
