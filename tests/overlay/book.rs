@@ -311,9 +311,9 @@ fn book_lists_all_routes_events_files_and_errors() {
             events.extend(all(text, r#"(?:Level::\w+|level),\s*"(\w+[.\w]*)""#));
         }
     }
-    missing("events", events, "docs/src/operating/watching.md", 35);
+    missing("events", events, "docs/src/reference/events.md", 35);
     let data_dir = read("daemon/src/store/data_dir.rs");
-    missing("files", all(&data_dir, r"//! \| `([\w.]+)` \|"), "docs/src/operating/running.md", 7);
+    missing("files", all(&data_dir, r"//! \| `([\w.]+)` \|"), "docs/src/reference/data-directory.md", 7);
     // Each error kind must have a table row with its exit code and its HTTP status.
     for (kind, exit, status) in chinwag_api::Kind::TABLE {
         if kind == chinwag_api::Kind::Unknown {
