@@ -210,7 +210,7 @@ async fn file_is_readable_after_an_owner_is_killed() {
     let bytes = random_bytes(len, 1);
     let started = Instant::now();
     let reader = std::io::Cursor::new(bytes.clone());
-    let added = alpha.client.put_file("film", reader, None, &Default::default(), |_| {}).await.unwrap();
+    let added = alpha.client.put_file("film", reader, &Default::default(), |_| {}).await.unwrap();
     eprintln!("{len} bytes in after {:?}", started.elapsed());
     assert_eq!(added.bytes, len as u64);
 

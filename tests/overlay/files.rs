@@ -270,7 +270,7 @@ async fn a_file_that_does_not_fit_is_refused_with_the_full_members() {
     let refused = env.run("-n ada file put film").await.exits(4);
     refused.assert_stderr("film does not fit").assert_stderr("ada (").assert_stderr("bob (");
     let (stream, query) = (std::io::Cursor::new(film), FilePutQuery::default());
-    let refused = ada.client.put_file("film", stream, None, &query, |_| {}).await.unwrap_err();
+    let refused = ada.client.put_file("film", stream, &query, |_| {}).await.unwrap_err();
     assert!(format!("{refused:?}").contains("full: ada, bob"), "{refused:?}");
     for daemon in [&ada, &bob] {
         daemon.write_everywhere(vec![set(&daemon.name, "still writes")]).await;

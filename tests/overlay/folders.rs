@@ -128,7 +128,7 @@ async fn a_folder_is_never_merged_and_a_forged_one_leaves_nothing() {
     link.set_size(0);
     forged.append_link(&mut link, "evil/\u{1b}[2J", "/etc").unwrap();
     let query = FilePutQuery { folder: true, ..FilePutQuery::default() };
-    ada.client.put_file("evil", Cursor::new(forged.into_inner().unwrap()), None, &query, drop).await.unwrap();
+    ada.client.put_file("evil", Cursor::new(forged.into_inner().unwrap()), &query, drop).await.unwrap();
     env.run("file get evil -o out")
         .await
         .exits(4)
@@ -204,7 +204,7 @@ async fn both_spellings_of_an_accent_name_one_file() {
     let env = TestEnv::new();
     let [ada] = env.overlay(["ada"]).await;
     let (composed, decomposed) = ("résumé", "re\u{301}sume\u{301}");
-    ada.client.put_file(decomposed, &b"first"[..], None, &FilePutQuery::default(), drop).await.unwrap();
+    ada.client.put_file(decomposed, &b"first"[..], &FilePutQuery::default(), drop).await.unwrap();
     for name in [composed, decomposed] {
         assert_eq!(env.run(&format!("file get {name} -o -")).await.exits(0).out, "first");
         assert_eq!(env.run(&format!("file ls {name}* --json")).await.json()["files"][0]["name"], composed);

@@ -14,7 +14,7 @@ use crate::schema::Schema;
 use chinwag_base::BlobHash;
 use http_body_util::{BodyExt as _, Empty};
 use hyper::Method;
-use hyper::body::{Body, Bytes, Frame, Incoming, SizeHint};
+use hyper::body::{Body, Bytes, Frame, Incoming};
 use serde::de::DeserializeOwned;
 use std::io::{self, Read};
 use std::pin::{Pin, pin};
@@ -41,8 +41,7 @@ impl Client {
         self.get(&format!("{}/versions", paths::file(name)), self.timeout).await
     }
 
-    /// Stores the bytes of `reader` under `name`, and calls `progress` with the number of bytes sent so far. With a `len`, exactly
-    /// that many bytes are read.
+    /// Stores the bytes of `reader` under `name`, and calls `progress` with the number of bytes sent so far.
     ///
     /// # Errors
     /// `storage` if the file doesn't fit, another error reply, an error of `reader`, or a transport error. Only after a transport
@@ -51,12 +50,11 @@ impl Client {
         &self,
         name: &str,
         reader: impl Read + Send + 'static,
-        len: Option<u64>,
         query: &FilePutQuery,
         progress: impl FnMut(u64),
     ) -> Result<FileStored, Failure> {
         let (path, stall) = (paths::file(name) + &paths::query(query), self.stall_timeout(query.timeout_ms));
-        self.upload(Method::PUT, &path, reader, len, stall, progress).await
+        self.upload(Method::PUT, &path, reader, stall, progress).await
     }
 
     /// Sends the bytes of `reader` as a request's body. `stall` limits the wait for the daemon to accept a piece, and to reply.
@@ -65,17 +63,16 @@ impl Client {
         method: Method,
         path: &str,
         reader: impl Read + Send + 'static,
-        len: Option<u64>,
         stall: Duration,
         mut progress: impl FnMut(u64),
     ) -> Result<T, Failure> {
         let (sender, pieces) = mpsc::channel(1);
         let mut reply = pin!(async {
-            let body = self.send_body(method, path, UploadBody { pieces, len }, Some(OCTETS), JSON).await?;
+            let body = self.send_body(method, path, UploadBody { pieces }, Some(OCTETS), JSON).await?;
             parse::<T>(&read_body(body, REPLY_BYTES_MAX).await?)
         });
         let send = async move {
-            let (mut read, mut sent) = (read_in_background(reader, len), 0);
+            let (mut read, mut sent) = (read_in_background(reader), 0);
             while let Some(piece) = read.recv().await {
                 let piece = piece.map_err(|error| read_failure(&error))?;
                 sent += piece.len() as u64;
@@ -219,20 +216,13 @@ impl FileStream {
 
 /// Reads on a thread of its own, which may block on a pipe for good without keeping the runtime from ending. An empty piece is the
 /// last, and stands for the end of the file.
-fn read_in_background(
-    reader: impl Read + Send + 'static,
-    len: Option<u64>,
-) -> mpsc::Receiver<io::Result<Bytes>> {
+fn read_in_background(mut reader: impl Read + Send + 'static) -> mpsc::Receiver<io::Result<Bytes>> {
     let (sender, pieces) = mpsc::channel(2);
     std::thread::spawn(move || {
-        let mut reader = reader.take(len.unwrap_or(u64::MAX));
         loop {
             let mut piece = Vec::with_capacity(CHUNK_BYTES);
             let read = reader.by_ref().take(CHUNK_BYTES as u64).read_to_end(&mut piece);
-            let piece = read.and_then(|count| match count == 0 && len.is_some() && reader.limit() > 0 {
-                true => Err(io::Error::other("it became shorter while it was read")),
-                false => Ok(Bytes::from(piece)),
-            });
+            let piece = read.map(|_| Bytes::from(piece));
             let has_more = piece.as_ref().is_ok_and(|piece| !piece.is_empty());
             if sender.blocking_send(piece).is_err() || !has_more {
                 return;
@@ -246,7 +236,6 @@ fn read_in_background(
 /// a part for the whole file.
 struct UploadBody {
     pieces: mpsc::Receiver<Bytes>,
-    len: Option<u64>,
 }
 
 impl Body for UploadBody {
@@ -259,10 +248,6 @@ impl Body for UploadBody {
             Some(piece) => Some(Ok(Frame::data(piece))),
             None => Some(Err(io::ErrorKind::UnexpectedEof.into())),
         })
-    }
-
-    fn size_hint(&self) -> SizeHint {
-        self.len.map_or_else(SizeHint::default, SizeHint::with_exact)
     }
 }
 

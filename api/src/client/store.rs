@@ -58,7 +58,7 @@ impl Client {
         const IMPORT_TIMEOUT: Duration = Duration::from_secs(24 * 3_600);
         let path = paths::IMPORT.to_owned() + &paths::query(query);
         let timeout = IMPORT_TIMEOUT.saturating_add(self.timeout_for(query.timeout_ms));
-        self.upload(Method::POST, &path, reader, None, timeout, drop).await
+        self.upload(Method::POST, &path, reader, timeout, drop).await
     }
 
     /// Lists the daemon's settings.

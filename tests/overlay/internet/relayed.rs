@@ -52,7 +52,7 @@ async fn relay_carries_records_and_files_past_hard_nats_and_udp_blocks() {
     assert_eq!(dan.run("dht get colour").await.exits(0).out.trim(), "blue");
     let (bytes, started) = (random_bytes(64 << 20, 1), Instant::now());
     let reader = Cursor::new(bytes.clone());
-    let added = bob.client.put_file("film", reader, None, &FilePutQuery::default(), |_| {}).await.unwrap();
+    let added = bob.client.put_file("film", reader, &FilePutQuery::default(), |_| {}).await.unwrap();
     let copy = dan.data.with_extension("copy");
     dan.run(&format!("file get {} -o {}", added.hash, copy.display())).await.exits(0);
     assert!(std::fs::read(copy).unwrap() == bytes);
@@ -148,7 +148,7 @@ async fn saturated_link_causes_no_suspicion() {
         while is_running() {
             sent += 4;
             let reader = Cursor::new(random_bytes(4 << 20, sent));
-            bob.client.put_file("film", reader, None, &FilePutQuery::default(), |_| {}).await.unwrap();
+            bob.client.put_file("film", reader, &FilePutQuery::default(), |_| {}).await.unwrap();
         }
     };
     let watch = async {

@@ -60,8 +60,7 @@ impl PutArgs {
             input::prompt(&mut context.out);
         }
         let bar = progress::bytes_bar(context, query.expected_bytes);
-        let stored =
-            client.put_file(name.as_str(), reader, None, &query, |bytes| bar.set_position(bytes)).await;
+        let stored = client.put_file(name.as_str(), reader, &query, |bytes| bar.set_position(bytes)).await;
         drop(bar);
         print_stored(context, &stored?)
     }
