@@ -168,6 +168,26 @@ pub(crate) fn update(path: &Path, bytes: &[u8]) -> Result<bool, Failure> {
     write().map(|()| true).map_err(|error| write_failure(path, &error))
 }
 
+/// Gives the file at `path` a second name, which it returns, unless the file has one of the `known` contents. The next [`update`]
+/// makes that name durable.
+pub(crate) fn keep_copy(path: &Path, known: &[&[u8]]) -> io::Result<Option<PathBuf>> {
+    let old = path.is_file().then(|| fs::read(path)).transpose()?;
+    let Some(old) = old.filter(|old| !known.contains(&old.as_slice())) else { return Ok(None) };
+    let path = follow_links(path);
+    // Programs that read a whole directory of settings skip a name with the dot, or one with the tilde.
+    let name = path.file_name().unwrap_or_default().to_string_lossy();
+    let copy = path.with_file_name(format!(
+        ".{:.60}.{:.8}~",
+        name.trim_start_matches('.'),
+        BlobHash::of(&old).to_string()
+    ));
+    if !copy.exists() {
+        // FAT has no links.
+        fs::hard_link(&path, &copy).or_else(|_| fs::copy(&path, &copy).map(drop))?;
+    }
+    Ok(Some(copy))
+}
+
 pub(crate) fn write_failure(path: &Path, error: &io::Error) -> Failure {
     Failure::new(Kind::Permission, format!("cannot write {}", path.display())).because(error.to_string())
 }

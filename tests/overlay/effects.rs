@@ -2,6 +2,7 @@
 
 use crate::support::transcript::assert_transcript;
 use crate::support::{TestEnv, add, del, ensure, eventually, set};
+use std::collections::BTreeSet;
 use std::fs::{self, File, Permissions};
 use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _};
 use tokio::process::{Child, Command};
@@ -53,6 +54,36 @@ async fn a_file_follows_its_key_across_a_delete_and_a_restart() {
     wait_for(&env, "said", "wrote hosts  6 B").await;
     assert_eq!((read(&env, "runs").as_str(), path.metadata().unwrap().mode() & 0o777), ("onesecret", 0o640));
     assert!(!read(&env, "environment").contains("secret"));
+}
+
+#[tokio::test]
+async fn a_watch_loses_no_content_that_it_has_not_written() {
+    let env = TestEnv::new();
+    let [mut ada] = env.overlay(["ada"]).await;
+    let path = env.path().join(".vimrc");
+    let copies = || {
+        let names = env.path().read_dir().unwrap().map(|entry| entry.unwrap().file_name());
+        let names = names.map(|name| name.into_string().unwrap()).filter(|name| name.starts_with(".vimrc."));
+        BTreeSet::from_iter(names.map(|name| read(&env, &name)))
+    };
+    fs::write(&path, "mine").unwrap();
+    ada.write(vec![set("vimrc", "1")]).await.unwrap();
+    let _watch = watch(&env, "watch vimrc --to .vimrc", "true");
+    wait_for(&env, "said", "! the old .vimrc is kept as .vimrc.").await;
+    ada.write(vec![set("vimrc", "22")]).await.unwrap();
+    wait_for(&env, "said", "wrote .vimrc  2 B").await;
+
+    fs::write(&path, "edited").unwrap();
+    ada.kill_9();
+    ada.restart().await;
+    // Time to reconnect.
+    tokio::time::sleep(std::time::Duration::from_secs(1)).await;
+    assert_eq!(read(&env, ".vimrc"), "edited");
+    for value in ["333", ""] {
+        ada.write(vec![set("vimrc", value)]).await.unwrap();
+        wait_for(&env, "said", &format!("wrote .vimrc  {} B", value.len())).await;
+    }
+    assert_eq!(copies(), ["mine", "edited", "333"].map(String::from).into());
 }
 
 #[tokio::test]

@@ -35,6 +35,8 @@ pub(crate) struct GetArgs {
     #[arg(long, conflicts_with_all = ["siblings", "json"])]
     raw: bool,
     /// Write the exact bytes to this file, atomically; it keeps its permissions, and is left alone if it has these bytes
+    ///
+    /// A key has no permissions, so a new file gets the usual ones. For a private file, create it first.
     #[arg(short, long, value_name = "FILE", conflicts_with_all = ["siblings", "json"])]
     output: Option<PathBuf>,
 }
@@ -65,19 +67,26 @@ impl GetArgs {
 
 /// Writes a register, which was read with its siblings, to a file. Returns a line about that; `None` if the file had these bytes.
 pub(super) fn write_to(context: &mut Context, cell: &Cell, path: &Path) -> Result<Option<String>, Abort> {
-    let Content::Register { value, siblings } = &cell.content else {
-        return Err(no_bytes_failure("get", &cell.key, &cell.field, &cell.content).into());
-    };
+    let (value, siblings) = register(cell)?;
     if siblings.len() > 1 {
-        let all = context
-            .out
-            .localize_hint(&format!("chinwag get {} --siblings", key_arguments(&cell.key, &cell.field)));
-        context.out.note(&format!("{} versions exist: {all}", siblings.len()))?;
+        note_versions(context, "get", &key_arguments(&cell.key, &cell.field), siblings.len())?;
     }
-    let size = human::size(value.as_bytes().len() as u64);
+    let size = human::size(value.len() as u64);
     let origin = siblings.first().map_or(text::UNKNOWN, |winner| &winner.origin);
-    let is_written = destination::update(path, value.as_bytes())?;
+    let is_written = destination::update(path, value)?;
     Ok(is_written.then(|| format!("wrote {}  {size}  from {}", path.display(), printable(origin))))
+}
+
+pub(super) fn register(cell: &Cell) -> Result<(&[u8], &[Sibling]), Failure> {
+    match &cell.content {
+        Content::Register { value, siblings } => Ok((value.as_bytes(), siblings)),
+        other => Err(no_bytes_failure("get", &cell.key, &cell.field, other)),
+    }
+}
+
+fn note_versions(context: &mut Context, verb: &str, typed: &str, count: usize) -> std::io::Result<()> {
+    let all = context.out.localize_hint(&format!("chinwag {verb} {typed} --siblings"));
+    context.out.note(&format!("{count} versions exist: {all}"))
 }
 
 fn no_bytes_failure(verb: &str, key: &str, field: &[String], content: &Content) -> Failure {
@@ -118,8 +127,7 @@ pub(crate) fn print(
         && siblings.len() > 1
         && !with_siblings
     {
-        let all = context.out.localize_hint(&format!("chinwag {verb} {typed} --siblings"));
-        context.out.note(&format!("{} versions exist: {all}", siblings.len()))?;
+        note_versions(context, verb, &typed, siblings.len())?;
         context.out.note(&replace_hint)?;
     }
     match content {

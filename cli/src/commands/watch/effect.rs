@@ -1,14 +1,17 @@
 //! A watch that keeps a file equal to a key, or runs a command.
 //!
 //! A change only wakes the watch, which then reads the current state. So changes may be merged, and a lost connection loses nothing.
+//! An edit of the file stays until the key changes, and then remains in a copy.
 
 use super::{is_away, wait_for_restart};
-use crate::commands::get::write_to;
+use crate::commands::get::{register, write_to};
 use crate::context::Context;
+use crate::destination::{keep_copy, write_failure};
 use crate::exit::Abort;
 use crate::render::time::{now_unix_ms, timestamp};
 use crate::select::{NAME_ENV, OVERLAY_ENV};
 use chinwag_api::{CellQuery, Client, Exit, Failure, Kind, Pattern, human};
+use chinwag_base::Digest;
 use std::ffi::OsString;
 use std::path::PathBuf;
 use std::process::Stdio;
@@ -26,7 +29,9 @@ const RETRY_DELAY_MAX: Duration = Duration::from_secs(60);
 #[derive(Debug, clap::Args)]
 #[group(conflicts_with_all = ["current", "count", "position", "json"])]
 pub(super) struct EffectArgs {
-    /// Keep this file equal to the key, as `get --output` writes it; a deleted key leaves the file
+    /// Write the key to this file, as `get --output` does; a deleted key leaves the file
+    ///
+    /// The old file is kept as a hidden copy if it has content that this watch has not written, or the value is empty.
     #[arg(long, value_name = "FILE")]
     to: Option<PathBuf>,
     /// Run this program, without a shell; with --to, only at the start and when the file has changed
@@ -42,7 +47,7 @@ impl EffectArgs {
                 let failure = Failure::new(Kind::BadRequest, "--to needs one key, not a pattern");
                 return Err(failure.hint("chinwag watch KEY --to FILE").into());
             }
-            (path, key) => key.zip(path),
+            (path, key) => key.zip(path).map(|(key, path)| Target { key, path, last: Default::default() }),
         };
         // Only a daemon that has answered is waited for, so that a mistyped name fails at once.
         context.client()?.status().await?;
@@ -59,8 +64,7 @@ impl EffectArgs {
 }
 
 struct Effect {
-    /// The key, and the file for its value.
-    file: Option<(String, PathBuf)>,
+    file: Option<Target>,
     command: Vec<OsString>,
     /// Whether the command has yet to succeed for the file's content. It is true at the start, because an earlier watch may have ended
     /// between the write and the command.
@@ -97,14 +101,14 @@ impl Effect {
     /// Writes the file and runs the command, as far as needed. Returns their results, and false if either has failed.
     async fn act(&mut self, context: &mut Context, client: &Client) -> Result<(Vec<String>, bool), Abort> {
         let mut report = Vec::new();
-        if let Some((key, path)) = &self.file {
-            let cell = client.cell(key, &CellQuery { siblings: true, ..CellQuery::default() }).await;
-            match cell.map_err(Abort::from).and_then(|cell| write_to(context, &cell, path)) {
+        if let Some(file) = &mut self.file {
+            match file.write(context, client).await {
                 Ok(line) => report.extend(line),
                 Err(Abort::Failure(why)) if why.kind == Kind::Permission => {
                     return Ok((vec![format!("{}: {}", why.message, why.because.join("; "))], false));
                 }
                 Err(Abort::Failure(why)) if matches!(why.kind, Kind::NoSuchKey | Kind::WrongKind) => {
+                    let path = &file.path;
                     context.out.note(&format!("! {}; {} is left as it is", why.message, path.display()))?;
                     self.is_command_due &= path.exists();
                 }
@@ -127,5 +131,29 @@ impl Effect {
         };
         report.push(format!("{}: {result} after {}", program.display(), human::duration(started.elapsed())));
         Ok((report, !self.is_command_due))
+    }
+}
+
+struct Target {
+    key: String,
+    path: PathBuf,
+    /// The version and the value of the key that the file got last.
+    last: (Option<Digest>, Vec<u8>),
+}
+
+impl Target {
+    /// Writes the key to the file, if the key has changed. Returns a line about the write.
+    async fn write(&mut self, context: &mut Context, client: &Client) -> Result<Option<String>, Abort> {
+        let cell = client.cell(&self.key, &CellQuery { siblings: true, ..CellQuery::default() }).await?;
+        let (path, new) = (&self.path, register(&cell)?.0);
+        if self.last.0 == cell.version && path.exists() {
+            return Ok(None);
+        }
+        // An empty value often comes from a pipe whose first command has failed.
+        let known: [&[u8]; 3] = [b"", new, if new.is_empty() { new } else { &self.last.1 }];
+        if let Some(copy) = keep_copy(path, &known).map_err(|error| write_failure(path, &error))? {
+            context.out.note(&format!("! the old {} is kept as {}", path.display(), copy.display()))?;
+        }
+        write_to(context, &cell, path).inspect(|_| self.last = (cell.version, new.to_vec()))
     }
 }
