@@ -143,6 +143,15 @@ async fn a_folder_is_never_merged_and_a_forged_one_leaves_nothing() {
         .assert_stderr("notes exists already")
         .assert_stderr("-o NEW_PATH");
     env.run("file get notes -o notes/todo").await.exits(4).assert_stderr("exists already");
+    env.run("file get notes -o notes/").await.exits(4).assert_stderr("exists already");
+    env.run("get notes").await.exits(1).assert_stderr("a shared file has this name");
+    env.run("rm notes").await.exits(0).assert_stderr("a shared file has this name");
+    let own = env.run(&format!("file put {}", ada.data.display())).await.exits(2);
+    assert!(
+        own.err.contains("identity.key: it is a daemon's secret key") && !own.err.contains("tar"),
+        "{}",
+        own.err
+    );
     env.run("file rm notes/").await.exits(0);
     let hash = env.run("file restore notes/ --json").await.exits(0).json()["hash"].clone();
     env.run(&format!("file get {} -o copy", hash.as_str().unwrap())).await.exits(0);

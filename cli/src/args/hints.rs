@@ -19,7 +19,7 @@ const COMMANDS: &Guesses = &[
     (&["kick", "ban", "revoke", "block", "stolen"], "chinwag evict MEMBER"),
     (&["ps", "info", "whoami", "show", "health"], "chinwag status"),
     (&["nodes", "member", "roles", "grants"], "chinwag members"),
-    (&["ssh", "address", "addr", "resolve"], "chinwag ip MEMBER"),
+    (&["ssh", "address", "addr", "resolve"], "ssh \"$(chinwag ip MEMBER)\""),
     (&["log", "events", "journal", "monitor"], "chinwag logs -f"),
     (&["ui", "dashboard"], "chinwag web    or: chinwag top"),
     (&["history", "audit"], "chinwag trace KEY    or: chinwag logs"),
@@ -94,9 +94,11 @@ const GUESSES: [(&str, &Guesses); 6] = [
     ("data", DATA_COMMANDS),
 ];
 
+const SET_USAGE: &str = "chinwag set KEY VALUE    or: chinwag set KEY - < FILE    or: chinwag file put PATH";
+
 /// The commands that take a name and one value, each with its usage, and with how to write a value of several words.
 const SETTERS: [(&str, &str, &str); 3] = [
-    ("set", "chinwag set KEY VALUE", "quote a value with spaces: chinwag set KEY \"TWO WORDS\""),
+    ("set", SET_USAGE, "quote a value with spaces: chinwag set KEY \"TWO WORDS\""),
     ("dht put", "chinwag dht put KEY VALUE", "quote a value with spaces: chinwag dht put KEY \"TWO WORDS\""),
     (
         "config set",

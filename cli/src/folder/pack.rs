@@ -10,7 +10,7 @@ const BLOCK_BYTES: u64 = 512;
 /// Returns the archive of the folder `root`, in which it is called `name`, and the archive's length if no file changes.
 ///
 /// # Errors
-/// If an entry can't be read, or [`unpack`](super::unpack) would refuse it.
+/// If an entry can't be read, is the key in a data directory, or [`unpack`](super::unpack) would refuse it.
 pub(crate) fn pack(root: &Path, name: &str) -> io::Result<(impl Read + Send + use<>, u64)> {
     // The final separator follows a link to the folder.
     let mut packer =
@@ -47,7 +47,10 @@ impl Packer {
         let mut about = path.symlink_metadata()?;
         let (mut header, mut builder) = (Header::new_gnu(), Builder::new(Vec::new()));
         let (mut content, mut size): (Box<dyn Read + Send>, u64) = (Box::new(io::empty()), 0);
-        if about.is_file() {
+        if path.ends_with("identity.key") && path.with_file_name("store.redb").exists() {
+            let why = "it is a daemon's secret key, with which any member could act as that daemon";
+            return Err(io::Error::new(io::ErrorKind::PermissionDenied, why));
+        } else if about.is_file() {
             let file = File::open(&path)?;
             about = file.metadata()?;
             (content, size) = (Box::new(Source::new(&path, file, about.clone())), about.len());

@@ -6,6 +6,7 @@ use crate::engine::{Engine, State};
 use crate::events::Reporter;
 use crate::store::convert::{cell_kind, content, to_api_cell};
 use chinwag_api::cell::{CELLS_PAGE_BYTES_MAX, CELLS_PAGE_MAX, KEYS_PAGE_MAX};
+use chinwag_api::file::normalize_name;
 use chinwag_api::{
     Bytes, Cell, CellKind, CellQuery, Cells, CellsQuery, Content, Failure, KeyQuery, KeyRow, Keys, KeysQuery,
     Kind, Pattern, paths,
@@ -13,7 +14,7 @@ use chinwag_api::{
 use chinwag_base::Key;
 use chinwag_base::limits::QUERY_STEP_VALUES_MAX;
 use chinwag_crdt::KeyContent;
-use chinwag_node::Node;
+use chinwag_node::{Node, files};
 use chinwag_os::hints::quote;
 use tokio::task::yield_now;
 
@@ -97,9 +98,17 @@ pub(crate) async fn cell(state: &State, request: CellRequest) -> Result<Cell, Fa
     let wanted = key.clone();
     let found = engine.query(move |node, reporter, _| match node.gossip().replica().get(&wanted) {
         Some(read) => Ok(to_cell(node, reporter, &wanted, &read, query.siblings)),
-        None => Err(suggestion_candidates(node)),
+        None => Err((suggestion_candidates(node), is_file(node, &wanted))),
     });
-    found.await?.map_err(|candidates| no_such_key(&key, &candidates, may_be_unescaped))
+    found.await?.map_err(|(candidates, is_file)| {
+        let failure = no_such_key(&key, &candidates, may_be_unescaped);
+        if is_file { failure.hint("chinwag file --help    a shared file has this name") } else { failure }
+    })
+}
+
+fn is_file(node: &Node, key: &Key) -> bool {
+    let name = normalize_name(key.as_str()).parse();
+    name.is_ok_and(|name| !files::versions(node.gossip().replica(), &name).is_empty())
 }
 
 fn no_such_key(key: &Key, candidates: &[Key], may_be_unescaped: bool) -> Failure {

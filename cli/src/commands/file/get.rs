@@ -96,7 +96,8 @@ impl GetArgs {
     fn target(&self, name: &str, is_folder: bool) -> Result<PathBuf, Failure> {
         let path = match &self.output {
             Some(path) if !path.is_dir() && !is_folder => return Ok(path.clone()),
-            Some(path) if !path.is_dir() => path.clone(),
+            // A repeated `get photos -o new/photos` must not create `new/photos/photos`.
+            Some(path) if !path.is_dir() || is_folder && path.ends_with(name) => path.clone(),
             _ if chinwag_os::fs::entry_name(name.as_bytes()).is_none() => {
                 let message = format!("{name} is not a plain file name on this system");
                 return Err(Failure::new(Kind::BadRequest, message).hint(hint(name, "PATH")));
@@ -105,7 +106,9 @@ impl GetArgs {
         };
         match path.symlink_metadata() {
             Err(_) => Ok(path),
-            Ok(_) if is_folder || path.is_dir() => Err(taken_failure(&path).hint(hint(name, "NEW_PATH"))),
+            Ok(_) if is_folder || path.is_dir() => {
+                Err(taken_failure(&path).hint(hint(name, "NEW_PATH") + "    or rename the old one first"))
+            }
             Ok(_) => Err(taken_failure(&path).hint(hint(name, &text::argument(&path)) + "    replaces it")),
         }
     }
