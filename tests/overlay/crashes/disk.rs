@@ -16,6 +16,8 @@ use std::sync::{Arc, Mutex, OnceLock};
 
 /// The line that ends a disk's thread.
 const END: &str = "end\n";
+/// The library sends this instead of a path for a `syncfs`, which counts as one fsync of everything.
+const ALL: &str = "all";
 
 /// What a crash does to the changes that no fsync has covered.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -125,7 +127,7 @@ impl Disk {
         }
         let root = state.root.clone();
         if loss == Loss::Bytes {
-            state.sync_all_names(&root);
+            state.sync_tree(&root, false);
         }
         let inode = root.metadata().unwrap().ino();
         fs::remove_dir_all(&root).unwrap();
@@ -141,7 +143,8 @@ impl Drop for Disk {
 
 impl State {
     fn on_fsync(&mut self, mut caller: UnixStream, file: &Path) -> io::Result<()> {
-        if fs::read_link(file)?.starts_with(&self.root) {
+        let is_all = file == Path::new(ALL);
+        if is_all || fs::read_link(file)?.starts_with(&self.root) {
             match &mut self.power {
                 Power::On => {}
                 Power::Failing(0) => {
@@ -155,8 +158,10 @@ impl State {
                 }
                 Power::Off => return Ok(()),
             }
-            if !self.ignores_fsync {
-                self.sync(file)?;
+            match (self.ignores_fsync, is_all) {
+                (true, _) => {}
+                (false, true) => self.sync_tree(&self.root.clone(), true),
+                (false, false) => self.sync(file)?,
             }
         }
         caller.write_all(b"y")
@@ -183,10 +188,15 @@ impl State {
         Ok(metadata)
     }
 
-    fn sync_all_names(&mut self, dir: &Path) {
+    fn sync_tree(&mut self, dir: &Path, with_bytes: bool) {
         self.sync(dir).unwrap();
-        for entry in fs::read_dir(dir).unwrap().flatten().filter(|entry| entry.path().is_dir()) {
-            self.sync_all_names(&entry.path());
+        for path in fs::read_dir(dir).unwrap().flatten().map(|entry| entry.path()) {
+            if path.is_dir() {
+                self.sync_tree(&path, with_bytes);
+            } else if with_bytes {
+                // The daemon may have removed the file meanwhile.
+                let _ = self.sync(&path);
+            }
         }
     }
 
