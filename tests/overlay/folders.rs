@@ -1,5 +1,6 @@
 //! Folders, the attributes of files, and commands on several files.
 
+use crate::support::settings::is_long_run;
 use crate::support::transcript::assert_transcript;
 use crate::support::{TestEnv, ensure, eventually};
 use chinwag_api::FilePutQuery;
@@ -81,11 +82,13 @@ fn kill_when(mut command: Child, has_begun: impl Fn() -> bool) -> bool {
     !command.wait().unwrap().success()
 }
 
-async fn assert_tree_arrives_after_kills(dirs: usize) {
+/// With `CHINWAG_LONG=1` the tree has 10,000 files.
+#[tokio::test]
+async fn a_tree_arrives_equal_after_a_kill_of_each_command() {
     let env = TestEnv::new();
     let [ada, _bob] = env.overlay(["ada", "bob"]).await;
     let [tree, out] = ["photos", "out"].map(|name| env.path().join(name));
-    create_tree(&tree, dirs);
+    create_tree(&tree, if is_long_run() { 100 } else { 8 });
     fs::create_dir(&out).unwrap();
     let has_blobs = || ada.data.join("blobs").read_dir().is_ok_and(|mut blobs| blobs.next().is_some());
     kill_when(spawn(&env, "-n ada file put photos/"), has_blobs);
@@ -100,17 +103,6 @@ async fn assert_tree_arrives_after_kills(dirs: usize) {
     }
     assert!(describe(&out.join("photos")) == describe(&tree));
     [tree, out].iter().for_each(|dir| chinwag_os::fs::remove_tree(dir).unwrap());
-}
-
-#[tokio::test]
-async fn a_tree_arrives_equal_after_a_kill_of_each_command() {
-    assert_tree_arrives_after_kills(8).await;
-}
-
-#[tokio::test]
-#[ignore = "slow"]
-async fn a_tree_of_10_000_files_arrives_equal_after_a_kill_of_each_command() {
-    assert_tree_arrives_after_kills(100).await;
 }
 
 #[tokio::test]
