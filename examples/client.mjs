@@ -6,7 +6,7 @@ import { createInterface } from "node:readline";
 import { buffer, json } from "node:stream/consumers";
 
 const { stdout, stderr } = spawnSync("chinwag", ["status", "--json"], { encoding: "utf8" });
-const socketPath = JSON.parse(stdout || fail(stderr ?? "chinwag is not installed")).socket, utf8 = new TextDecoder("utf8", { fatal: true });
+const socketPath = JSON.parse(stdout || fail(stderr ? JSON.parse(stderr).message : "chinwag is not installed")).socket, utf8 = new TextDecoder("utf8", { fatal: true });
 
 async function request(method, path, body) {
   const reply = await new Promise((resolve, reject) => http.request({ socketPath, method, path }, resolve).on("error", reject).end(body));
