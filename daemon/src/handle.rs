@@ -184,7 +184,7 @@ impl Handle {
         }
     }
 
-    /// Leaves the overlay if `--leave-on-terminate` is set. A failure is logged, and the node stays a member.
+    /// Leaves the overlay if `--leave-on-terminate` is set. A failure is logged. The node stays a member if its handoff has failed.
     pub(crate) async fn leave_on_terminate(&self) {
         if self.state.config().leave_on_terminate
             && let Ok(engine) = self.state.engine().await

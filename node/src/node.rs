@@ -58,7 +58,8 @@ impl Node {
         let replica = ReplicaId { node: me.keypair.id(), generation: me.generation };
         let overlay = me.grant.overlay();
         let signer = Signer::new(me.keypair.clone(), overlay);
-        let own_leave = recovered.members.own_leave.clone();
+        // A machine that joins again with a new key keeps its stored members.
+        let own_leave = recovered.members.own_leave.clone().filter(|leave| leave.node() == replica.node);
         let mut node = Node {
             membership: Membership::new(config.membership, me, recovered.members, seed, now),
             gossip: Gossip::new(

@@ -123,6 +123,18 @@ fn a_leave_that_is_interrupted_after_its_handoff_is_finished_by_the_next_process
 }
 
 #[test]
+fn the_stored_leave_of_an_earlier_key_is_ignored() {
+    let (mut world, a, _) = pair();
+    world.leave(a, false);
+    world.run(3 * S);
+    let members = world.stored_members[&a].as_ref().clone();
+    assert!(members.own_leave.is_some());
+    let again = world.join_as(3, Role::Member, Recovered { members, ..Recovered::default() });
+    world.write(again, 1, set("k", "v"), Wait::Local);
+    assert!(world.has_key(again, "k"));
+}
+
+#[test]
 fn the_last_two_members_never_both_leave() {
     for delay_ms in 0..25 {
         let (mut world, a, b) = pair();
