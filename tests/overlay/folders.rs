@@ -183,6 +183,14 @@ async fn several_files_keep_their_modes_and_times() {
         ! try: chinwag file get b.sh -o out/b.sh replaces it
         ! out/c.sh 4 B after [..]
         ? 4
+        $ chinwag file put in/.hidden
+        .hidden 7 B · on 1 of 1 member after [..]
+        $ chinwag file get *den -o out
+        ! error: no file matches *den
+        ! try: chinwag file ls
+        ? 1
+        $ chinwag file get .h* -o out
+        ! out/.hidden 7 B after [..]
         $ chinwag file rm a.key *.pdf
         ! error: no file matches *.pdf
         ! try: chinwag file ls
@@ -195,7 +203,7 @@ async fn several_files_keep_their_modes_and_times() {
         b.sh purged
         c.sh purged";
     assert_transcript(&env, session).await;
-    for (name, _) in &files[..3] {
+    for (name, _) in &files {
         assert_eq!(describe(&env.path().join("out").join(name)), describe(&env.path().join("in").join(name)));
     }
 }

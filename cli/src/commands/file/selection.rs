@@ -6,6 +6,7 @@ use chinwag_api::file::normalize_name;
 use chinwag_api::{Client, Exit, Failure, FilesQuery, Kind, Pattern};
 
 /// The names that the arguments select, each once. An argument without a wildcard is one name, whether its file exists or not.
+/// As in a shell, a wildcard doesn't match the dot of a hidden file: any member can put a `.bashrc`.
 ///
 /// # Errors
 /// `no_such_key` if a pattern matches no file.
@@ -21,7 +22,8 @@ pub(super) async fn names(
         for removed in [false, true] {
             if arg.literal().is_none() && (with_removed || !removed) {
                 let query = FilesQuery { pattern: Some(arg.to_string()), removed, copies: false };
-                names.extend(client.files(&query).await?.files.into_iter().map(|file| file.name));
+                let found = client.files(&query).await?.files.into_iter().map(|file| file.name);
+                names.extend(found.filter(|name| !name.starts_with('.') || arg.prefix().starts_with('.')));
             }
         }
         if names.len() == before {
