@@ -9,10 +9,21 @@ mod unpack;
 pub(crate) use pack::pack;
 pub(crate) use unpack::unpack;
 
+use chinwag_os::fs::entry_name;
 use std::io;
 use std::path::{Component, Path};
 
 const UNSUPPORTED_TYPE: &str = "it is not a file, a folder or a symbolic link";
+
+/// The most levels of directories. Removing a tree takes a file descriptor for each level, and macOS has 256.
+const DEPTH_MAX: usize = 128;
+
+fn check_depth(inner: &Path) -> io::Result<()> {
+    match inner.components().count() <= DEPTH_MAX {
+        true => Ok(()),
+        false => Err(io::Error::other(format!("it is more than {DEPTH_MAX} folders deep"))),
+    }
+}
 
 /// Checks that a link stays within the folder. `link` is its path in the folder.
 ///
@@ -20,7 +31,10 @@ const UNSUPPORTED_TYPE: &str = "it is not a file, a folder or a symbolic link";
 fn check_link(link: &Path, target: &Path) -> io::Result<()> {
     let parts = || target.components().filter(|part| *part != Component::CurDir);
     let ups = parts().take_while(|part| *part == Component::ParentDir).count();
-    if ups < link.components().count() && parts().skip(ups).all(|part| matches!(part, Component::Normal(_))) {
+    // On Windows a name such as `C:` would begin a new path.
+    let is_name =
+        |part| matches!(part, Component::Normal(name) if entry_name(name.as_encoded_bytes()).is_some());
+    if ups < link.components().count() && parts().skip(ups).all(is_name) {
         return Ok(());
     }
     Err(io::Error::other(format!("its link to {} may lead out of the folder", target.display())))

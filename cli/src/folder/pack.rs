@@ -1,4 +1,4 @@
-use super::{UNSUPPORTED_TYPE, check_link};
+use super::{UNSUPPORTED_TYPE, check_depth, check_link};
 use crate::source::{self, Source, at};
 use std::fs::{self, File};
 use std::io::{self, Cursor, Read};
@@ -44,6 +44,7 @@ impl Packer {
     /// Returns the bytes of an entry, and their number.
     fn open(&self, inner: &Path) -> io::Result<(Box<dyn Read + Send>, u64)> {
         let (path, name) = (self.root.join(inner), self.name.join(inner));
+        check_depth(inner)?;
         let mut about = path.symlink_metadata()?;
         let (mut header, mut builder) = (Header::new_gnu(), Builder::new(Vec::new()));
         let (mut content, mut size): (Box<dyn Read + Send>, u64) = (Box::new(io::empty()), 0);

@@ -72,6 +72,13 @@ async fn a_link_that_may_lead_outside_is_refused() {
 }
 
 #[tokio::test]
+async fn a_tree_that_is_too_deep_to_remove_is_refused() {
+    let deep = format!("top{}", "/a".repeat(DEPTH_MAX + 1));
+    assert_refused(&forge(&[TOP, (GNULongName, "long", &deep), (Directory, "top/a", "")]), "folders deep")
+        .await;
+}
+
+#[tokio::test]
 async fn a_second_entry_of_one_name_is_refused() {
     let (file, dir) = ((Regular, "top/x", "x"), (Directory, "top/x", ""));
     for (first, second) in [(file, file), (dir, dir), (dir, file), (file, (Directory, "other/", ""))] {

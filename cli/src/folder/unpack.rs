@@ -3,7 +3,7 @@
 //! Each entry is created anew, in a directory that an earlier entry has created. So no entry is written through a link, and two
 //! names that the file system takes for one are an error.
 
-use super::{UNSUPPORTED_TYPE, check_link};
+use super::{UNSUPPORTED_TYPE, check_depth, check_link};
 use crate::source::at;
 use chinwag_os::fs::{self as os, entry_name, private_options, set_attributes, starts_private};
 use indicatif::ProgressBar;
@@ -61,6 +61,7 @@ struct Unpacker<'a> {
 impl Unpacker<'_> {
     fn add(&mut self, entry: &mut Entry<'_, impl Read>) -> io::Result<()> {
         let (inner, kind) = (inner_path(&entry.path_bytes())?, entry.header().entry_type());
+        check_depth(&inner)?;
         if !inner.parent().map_or(kind.is_dir(), |parent| self.dirs.contains_key(parent)) {
             return Err(io::Error::other("it is not in a folder of the archive"));
         }
