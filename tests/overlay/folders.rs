@@ -91,11 +91,13 @@ async fn a_tree_arrives_equal_after_a_kill_of_each_command() {
     create_tree(&tree, if is_long_run() { 100 } else { 8 });
     fs::create_dir(&out).unwrap();
     let has_blobs = || ada.data.join("blobs").read_dir().is_ok_and(|mut blobs| blobs.next().is_some());
-    kill_when(spawn(&env, "-n ada file put photos/"), has_blobs);
+    let is_put_killed = kill_when(spawn(&env, "-n ada file put photos/"), has_blobs);
     env.run("-n ada file put photos/").await.exits(0);
 
     let is_unpacking = || entries(&out).iter().any(|name| name.ends_with(".folder"));
-    kill_when(spawn(&env, "-n bob file get photos -o out"), is_unpacking);
+    let is_get_killed = kill_when(spawn(&env, "-n bob file get photos -o out"), is_unpacking);
+    // A command may be done with the small tree before a busy machine kills it.
+    assert!(is_put_killed && is_get_killed || !is_long_run());
     if !out.join("photos").exists() {
         let fetched = env.run("-n bob file get photos -o out --json").await.exits(0).json();
         assert_eq!(fetched["resumed_bytes"], fetched["bytes"]);
