@@ -87,6 +87,23 @@ async fn a_watch_loses_no_content_that_it_has_not_written() {
 }
 
 #[tokio::test]
+async fn an_edit_that_is_set_runs_the_command_and_survives_the_next_value() {
+    let env = TestEnv::new();
+    let [ada] = env.overlay(["ada"]).await;
+    ada.write(vec![set("conf", "base")]).await.unwrap();
+    let _watch = watch(&env, "watch conf --to conf", "cat conf >> runs");
+    wait_for(&env, "said", "sh: exit 0").await;
+    fs::write(env.path().join("conf"), "edit").unwrap();
+    ada.write(vec![set("conf", "edit")]).await.unwrap();
+    wait_for(&env, "said", "conf is up to date · sh: exit 0").await;
+    ada.write(vec![set("conf", "other")]).await.unwrap();
+    wait_for(&env, "runs", "baseeditother").await;
+    let said = read(&env, "said");
+    let copy = said.lines().find_map(|line| line.strip_prefix("! the old conf is kept as ")).unwrap();
+    assert_eq!(read(&env, copy), "edit");
+}
+
+#[tokio::test]
 async fn changes_during_a_run_cause_one_more_run() {
     let env = TestEnv::new();
     let [ada, _bob] = env.overlay(["ada", "bob"]).await;

@@ -34,7 +34,7 @@ pub(super) struct EffectArgs {
     /// The old file is kept as a hidden copy if it has content that this watch has not written, or the value is empty.
     #[arg(long, value_name = "FILE")]
     to: Option<PathBuf>,
-    /// Run this program, without a shell; with --to, only at the start and when the file has changed
+    /// Run this program, without a shell; with --to, only at the start and for a new value
     #[arg(last = true)]
     command: Vec<OsString>,
 }
@@ -47,7 +47,7 @@ impl EffectArgs {
                 let failure = Failure::new(Kind::BadRequest, "--to needs one key, not a pattern");
                 return Err(failure.hint("chinwag watch KEY --to FILE").into());
             }
-            (path, key) => key.zip(path).map(|(key, path)| Target { key, path, last: Default::default() }),
+            (path, key) => key.zip(path).map(|(key, path)| Target { key, path, ..Target::default() }),
         };
         // Only a daemon that has answered is waited for, so that a mistyped name fails at once.
         context.client()?.status().await?;
@@ -134,26 +134,33 @@ impl Effect {
     }
 }
 
+#[derive(Default)]
 struct Target {
     key: String,
     path: PathBuf,
-    /// The version and the value of the key that the file got last.
-    last: (Option<Digest>, Vec<u8>),
+    /// The version and the value of the key at the last read.
+    version: Option<Digest>,
+    value: Option<Vec<u8>>,
+    /// Whether this watch has written `value` to the file. Otherwise it may be an edit that no other machine keeps.
+    has_written: bool,
 }
 
 impl Target {
-    /// Writes the key to the file, if the key has changed. Returns a line about the write.
+    /// Writes the key to the file, if the key has changed. Returns a line about that, also if the new value came from the file.
     async fn write(&mut self, context: &mut Context, client: &Client) -> Result<Option<String>, Abort> {
         let cell = client.cell(&self.key, &CellQuery { siblings: true, ..CellQuery::default() }).await?;
-        let (path, new) = (&self.path, register(&cell)?.0);
-        if self.last.0 == cell.version && path.exists() {
+        let (path, old, new) = (&self.path, self.value.as_deref(), register(&cell)?.0);
+        if self.version == cell.version && path.exists() {
             return Ok(None);
         }
         // An empty value often comes from a pipe whose first command has failed.
-        let known: [&[u8]; 3] = [b"", new, if new.is_empty() { new } else { &self.last.1 }];
-        if let Some(copy) = keep_copy(path, &known).map_err(|error| write_failure(path, &error))? {
+        let own = old.filter(|_| self.has_written && !new.is_empty()).unwrap_or_default();
+        if let Some(copy) = keep_copy(path, &[b"", new, own]).map_err(|error| write_failure(path, &error))? {
             context.out.note(&format!("! the old {} is kept as {}", path.display(), copy.display()))?;
         }
-        write_to(context, &cell, path).inspect(|_| self.last = (cell.version, new.to_vec()))
+        let (line, is_new) = (write_to(context, &cell, path)?, old != Some(new));
+        self.has_written = line.is_some() || self.has_written && !is_new;
+        (self.version, self.value) = (cell.version, Some(new.to_vec()));
+        Ok(line.or_else(|| is_new.then(|| format!("{} is up to date", path.display()))))
     }
 }
