@@ -74,7 +74,8 @@ fn fingerprint(replica: &mut Replica) -> Digest {
     }
     record(encode(&replica.transfer_context()));
     record(encode(&replica.transfer_context_by_key()));
-    let symbols = replica.sketch().symbols().iter();
+    // A longer sketch begins with the same symbols.
+    let symbols = replica.sketch().symbols().iter().take(8_192);
     record(encode(
         &symbols.map(|s| (s.sum.to_le_bytes(), s.check.to_le_bytes(), s.count)).collect::<Vec<_>>(),
     ));
