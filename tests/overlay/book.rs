@@ -355,6 +355,8 @@ fn generate_cli_reference() -> String {
                 "",
             );
         }
+        let help = help.replace("  -h, --help\n          Print help (see a summary with '-h')\n\n", "");
+        let help = help.replace("Options:\nExamples:", "Examples:");
         page += &format!("\n## {}\n\n```text\n{}\n```\n", words.join(" "), help.trim_end());
         let commands = parse_subcommands(&help).into_iter().rev();
         waiting.extend(commands.map(|name| words.iter().cloned().chain([name]).collect()));
