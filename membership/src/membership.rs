@@ -163,7 +163,13 @@ impl Core for Membership {
                 self.snapshots.set_own_leave(leave);
                 cx.effect(Effect::Snapshot);
             }
-            Input::Leave(leave) => self.leaves.send_leave(cx, leave),
+            Input::Leave(leave) => {
+                self.leaves.send_leave(cx, leave);
+                if cx.peers().is_empty() {
+                    // A peer that has stored the leave never dials this node again.
+                    self.dialer.reset_backoffs(cx);
+                }
+            }
             Input::Stop => {
                 if self.local.stop(cx, view, self.detector.observers()) {
                     self.detector.stop(cx);

@@ -184,7 +184,10 @@ impl Core for Node {
             Input::Leave { request, force, until } => {
                 match self.leave.as_mut().map(|leave| leave.retry(request, force, now)) {
                     None => self.set_leave(now, Some(Leave::new(request, force, until, now))),
-                    Some(true) => {}
+                    Some(true) => {
+                        let leave = self.membership.sign_leave(self.gossip.wall());
+                        self.membership.handle(now, chinwag_membership::Input::Leave(leave));
+                    }
                     Some(false) => {
                         let reply = Reply::Left(Err(LeaveError::InProgress));
                         self.outputs.push_back(Output::Reply { request, reply });

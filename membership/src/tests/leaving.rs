@@ -36,6 +36,20 @@ fn a_leave_also_reaches_a_member_that_was_offline() {
 }
 
 #[test]
+fn a_leave_without_peers_ends_the_back_off_of_dials() {
+    let mut network = Network::converged(Profile::Lan, 1, 2, s(5));
+    network.kill(0);
+    network.run(s(600));
+    // Like a member that has stored the leave, it doesn't dial.
+    network.nodes[0].stored = Arc::default();
+    network.restart(0, 0);
+    network.run(s(1));
+    assert_eq!(network.membership(1).connected().count(), 0);
+    leave(&mut network, 1);
+    network.wait_for(s(1), |network| network.membership(1).connected().count() == 1);
+}
+
+#[test]
 fn a_leave_is_not_confirmed_until_a_peer_has_stored_it() {
     let mut network = Network::converged(Profile::Lan, 2, 2, s(5));
     network.nodes[0].is_disk_full = true;
