@@ -47,11 +47,13 @@ impl EffectArgs {
                 let failure = Failure::new(Kind::BadRequest, "--to needs one key, not a pattern");
                 return Err(failure.hint("chinwag watch KEY --to FILE").into());
             }
-            (path, key) => key.zip(path).map(|(key, path)| Target { key, path, ..Target::default() }),
+            (path, key) => {
+                key.zip(path).map(|(key, path)| WatchedFile { key, path, ..WatchedFile::default() })
+            }
         };
         // Only a daemon that has answered is waited for, so that a mistyped name fails at once.
         context.client()?.status().await?;
-        let mut effect = Effect { file, command: self.command, is_command_due: true };
+        let mut effect = WatchAction { file, command: self.command, is_command_due: true };
         loop {
             match effect.follow(context, pattern).await {
                 Err(Abort::Failure(why)) if is_away(&why) || why.kind == Kind::Busy => {
@@ -63,15 +65,16 @@ impl EffectArgs {
     }
 }
 
-struct Effect {
-    file: Option<Target>,
+/// What a watch does after a change: it writes a file, runs a command, or both.
+struct WatchAction {
+    file: Option<WatchedFile>,
     command: Vec<OsString>,
     /// Whether the command has yet to succeed for the file's content. It is true at the start, because an earlier watch may have ended
     /// between the write and the command.
     is_command_due: bool,
 }
 
-impl Effect {
+impl WatchAction {
     /// Acts after each change, until the connection fails.
     async fn follow(&mut self, context: &mut Context, pattern: Option<&str>) -> Result<Exit, Abort> {
         let client = context.client()?;
@@ -135,7 +138,7 @@ impl Effect {
 }
 
 #[derive(Default)]
-struct Target {
+struct WatchedFile {
     key: String,
     path: PathBuf,
     /// The version and the value of the key at the last read.
@@ -145,7 +148,7 @@ struct Target {
     has_written: bool,
 }
 
-impl Target {
+impl WatchedFile {
     /// Writes the key to the file, if the key has changed. Returns a line about that, also if the new value came from the file.
     async fn write(&mut self, context: &mut Context, client: &Client) -> Result<Option<String>, Abort> {
         let cell = client.cell(&self.key, &CellQuery { siblings: true, ..CellQuery::default() }).await?;
