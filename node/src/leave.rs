@@ -75,7 +75,7 @@ enum Phase {
     /// The signed leave is sent, and the node waits for a peer to confirm it.
     Confirming { lost: SoleCopies, until: Moment },
     /// The request has failed, but the leave may still take effect. So the node keeps refusing writes.
-    Unconfirmed { lost: SoleCopies },
+    Unconfirmed,
 }
 
 /// Progress counts of a handoff: writes only on this node, records only on this node, and the fewest entries that a peer lacks.
@@ -100,14 +100,15 @@ impl Leave {
 
     /// The leave of an earlier process, which has handed over all data. No request is waiting for it.
     pub(crate) fn recovered() -> Self {
-        let phase = Phase::Unconfirmed { lost: SoleCopies::default() };
-        Leave { request: RequestId(0), is_forced: false, phase }
+        Leave { request: RequestId(0), is_forced: false, phase: Phase::Unconfirmed }
     }
 
     /// Attaches a new request to an unconfirmed leave, to wait for the confirmation again. Returns false if the earlier
     /// request is still running.
     pub(crate) fn retry(&mut self, request: RequestId, is_forced: bool, now: Moment) -> bool {
-        let Phase::Unconfirmed { lost } = self.phase else { return false };
+        let Phase::Unconfirmed = self.phase else { return false };
+        // Only a forced leave loses data, and that never ends unconfirmed.
+        let lost = SoleCopies::default();
         *self = Leave { request, is_forced, phase: Phase::Confirming { lost, until: now + CONFIRM_TIMEOUT } };
         true
     }
@@ -125,7 +126,7 @@ impl Leave {
         match self.phase {
             Phase::HandingOver { since, until, .. } => until.into_iter().chain([since + STALL_TIMEOUT]).min(),
             Phase::Storing { until } | Phase::Confirming { until, .. } => Some(until),
-            Phase::Unconfirmed { .. } => None,
+            Phase::Unconfirmed => None,
         }
     }
 
@@ -139,7 +140,7 @@ impl Leave {
     ) -> Step {
         let has_left = membership.access_list().leave(&membership.me()).is_some();
         let lost = match &mut self.phase {
-            Phase::Unconfirmed { .. } => return Step::Wait,
+            Phase::Unconfirmed => return Step::Wait,
             Phase::Storing { until } if now < *until && !membership.is_stored() => return Step::Wait,
             Phase::Storing { .. } => {
                 self.phase = Phase::Confirming { lost: SoleCopies::default(), until: now + CONFIRM_TIMEOUT };
@@ -149,7 +150,7 @@ impl Leave {
                 return match (has_left, now < until) {
                     (false, true) => Step::Wait,
                     (false, false) if !self.is_forced => {
-                        self.phase = Phase::Unconfirmed { lost };
+                        self.phase = Phase::Unconfirmed;
                         Step::Finish(Err(LeaveError::Unconfirmed))
                     }
                     (is_confirmed, _) => Step::Finish(Ok(Left { is_confirmed, lost })),
