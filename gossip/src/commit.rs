@@ -2,7 +2,7 @@
 //! does `gossip` make them visible, acknowledge them and send them to peers.
 
 use crate::context::Context;
-use crate::queue::{Batch, CommitDelay, PushDelay, Queue, ReceivedBundle, Write};
+use crate::queue::{Batch, CommitDelay, Queue, ReceivedBundle, Write};
 use crate::state::State;
 use crate::transfer::TransferRows;
 use crate::waits::Waits;
@@ -39,7 +39,6 @@ pub(crate) struct Commits {
     next_batch: u64,
     /// Whether the next writes are delayed for the clients of the previous batch.
     delay: Option<CommitDelay>,
-    push_delay: PushDelay,
     /// Clients that wait for other members to store their write.
     waits: Waits,
     /// Earliest time at which this process may write. It is later than the start only if the node seems to be in a crash loop.
@@ -48,29 +47,18 @@ pub(crate) struct Commits {
 
 impl Commits {
     pub(crate) fn new(replica: &Replica, now: Moment) -> Self {
-        let (queue, pending, refused, expired, in_flight, delay, push_delay, waits) = Default::default();
+        let (queue, pending, refused, expired, in_flight, delay, waits) = Default::default();
         let node = replica.me().node;
         let generations = replica.clock().replicas().filter(|writer| writer.node == node).count();
         let writes_from =
             if generations < UNTHROTTLED_GENERATIONS_MAX { now } else { now + CRASH_LOOP_DELAY };
-        Commits {
-            queue,
-            pending,
-            refused,
-            expired,
-            in_flight,
-            next_batch: 1,
-            delay,
-            push_delay,
-            waits,
-            writes_from,
-        }
+        Commits { queue, pending, refused, expired, in_flight, next_batch: 1, delay, waits, writes_from }
     }
 
     pub(crate) fn next_deadline(&self) -> Option<Moment> {
         let waits = self.in_flight.is_none() && self.queue.entries() > 0;
-        let delay_ends = [self.delay.map(|delay| delay.until), self.push_delay.until()];
-        delay_ends.into_iter().flatten().filter(|_| waits).chain(self.waits.next_deadline()).min()
+        let delay_ends = self.delay.filter(|_| waits).map(|delay| delay.until);
+        delay_ends.into_iter().chain(self.waits.next_deadline()).min()
     }
 
     /// Received dots that are queued for the disk or being written.
@@ -209,12 +197,10 @@ impl Commits {
 /// Group commit.
 impl Commits {
     /// Queues a received bundle that isn't already pending. Returns false if the queue is full.
-    pub(crate) fn receive(&mut self, now: Moment, bundle: &Arc<Bundle>, path: Path) -> bool {
-        let is_alone = !self.queue.has_received();
+    pub(crate) fn receive(&mut self, bundle: &Arc<Bundle>, path: Path) -> bool {
         let is_taken = self.queue.push_received(ReceivedBundle { bundle: bundle.clone(), path });
         if is_taken {
             self.pending.extend(bundle.dots());
-            self.push_delay.on_received(now, path, is_alone);
         }
         is_taken
     }
@@ -245,14 +231,10 @@ impl Commits {
             return None;
         }
         self.delay = self.delay.filter(|delay| delay.holds(cx.now(), &self.queue));
-        let has_due_writes = self.delay.is_none() && !self.queue.writes().is_empty();
-        // Received entries don't wait for our clients: the clients of other members wait for them.
-        let has_due_received =
-            self.queue.has_received() && self.push_delay.until().is_none_or(|until| until <= cx.now());
-        if !has_due_writes && !has_due_received && self.expired.is_empty() {
+        // Received entries never wait: the clients of other members wait for them.
+        if self.delay.is_some() && !self.queue.has_received() && self.expired.is_empty() {
             return None;
         }
-        self.push_delay.end();
         let mut batch = self.new_batch(cx);
         self.stage_expired(cx, state.replica_mut());
         if self.delay.is_none() {

@@ -616,7 +616,7 @@ impl Gossip {
     /// Queues a bundle for the disk. Returns false if the queue is full.
     fn receive(&mut self, bundle: &Arc<Bundle>, path: Path) -> bool {
         let new: Vec<Dot> = self.missing_dots(bundle).collect();
-        let is_taken = new.is_empty() || self.commits.receive(self.cx.now(), bundle, path);
+        let is_taken = new.is_empty() || self.commits.receive(bundle, path);
         if is_taken {
             new.into_iter().for_each(|dot| self.traces.record_arrival(dot, path, self.cx.wall()));
         }

@@ -6,22 +6,15 @@
 //!
 //! A batch also costs a signature, and on each peer a verification, an fsync and an acknowledgement. So writes that wait for
 //! other members are grouped by the round trip instead of the fsync: they wait for the clients of the previous batch, as small
-//! segments wait for an acknowledgement in Nagle's algorithm (RFC 896). And while several members write, a pushed bundle waits briefly for
-//! the next one ([`PushDelay`]).
+//! segments wait for an acknowledgement in Nagle's algorithm (RFC 896).
 
 use crate::transfer::TransferRows;
 use crate::{BatchId, Path, RequestId, Wait};
+use chinwag_base::Moment;
 use chinwag_base::limits::{STAGED_BYTES_MAX, STAGED_ENTRIES_MAX};
-use chinwag_base::{Moment, NodeId};
 use chinwag_crdt::{Bundle, Dot, Op, OpError, Outcome};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
-use std::time::Duration;
-
-/// The longest time for which a pushed bundle waits for another one.
-const PUSH_DELAY: Duration = Duration::from_millis(1);
-/// A member that has pushed a bundle within this time is likely to push another one soon.
-const ACTIVE_WRITER_TIME: Duration = Duration::from_millis(10);
 
 /// A client's write that hasn't been staged.
 #[derive(Debug)]
@@ -172,41 +165,6 @@ impl CommitDelay {
             false => !queue.has_received(),
         };
         now < self.until && queue.writes.len() < self.writes && is_worth_it()
-    }
-}
-
-/// Group-commit delay for pushed bundles: while two other members keep writing, each bundle waits for a second one, which halves
-/// their fsyncs. The bundles of a single writer never wait.
-#[derive(Debug, Default)]
-pub(crate) struct PushDelay {
-    /// The writer of the latest pushed bundle, and the time of its arrival.
-    latest: Option<(NodeId, Moment)>,
-    /// The arrival of the latest bundle of any other writer.
-    other_writer_at: Option<Moment>,
-    /// When the queued bundle is committed at the latest; `None` if no bundle waits.
-    until: Option<Moment>,
-}
-
-impl PushDelay {
-    /// Decides whether a received bundle waits. `is_alone`: no other received bundle is queued.
-    pub(crate) fn on_received(&mut self, now: Moment, path: Path, is_alone: bool) {
-        self.end();
-        let Path::Pushed { by: writer } = path else { return };
-        if let Some((_, at)) = self.latest.replace((writer, now)).filter(|(last, _)| *last != writer) {
-            self.other_writer_at = Some(at);
-        }
-        if is_alone && self.other_writer_at.is_some_and(|at| now.since(at) < ACTIVE_WRITER_TIME) {
-            self.until = Some(now + PUSH_DELAY);
-        }
-    }
-
-    pub(crate) fn until(&self) -> Option<Moment> {
-        self.until
-    }
-
-    /// Ends the delay, because the bundle joins a commit.
-    pub(crate) fn end(&mut self) {
-        self.until = None;
     }
 }
 

@@ -340,31 +340,6 @@ fn clients_that_write_again_at_once_share_commits() {
 }
 
 #[test]
-fn bundles_of_two_busy_writers_share_commits_and_those_of_one_do_not_wait() {
-    const ROUNDS: u64 = 50;
-    let mut world = World::new(3, 9);
-    world.conditions.fsync_us = 100..=100;
-    world.conditions.latency_us = 200..=200;
-    world.run(100 * MS);
-    let before = world.gossip(2).commits();
-    for _ in 0..ROUNDS {
-        for (writer, pause) in [(0, MS / 2), (1, 3 * MS)] {
-            world.write(writer, vec![increment("n", 1)]);
-            world.run(pause);
-        }
-    }
-    assert_eq!(world.gossip(2).commits() - before, ROUNDS + 1, "only the first round takes two commits");
-
-    let mut time_to_all = |after| {
-        world.run(after);
-        let request = world.write_and_wait(0, vec![increment("n", 1)], Wait::All, None);
-        world.run_until(20 * MS, "it is answered", |w| w.reply(request).is_some())
-    };
-    let (beside_a_writer, alone) = (time_to_all(Duration::ZERO), time_to_all(10 * MS));
-    assert_eq!((beside_a_writer - alone, time_to_all(MS)), (MS, alone));
-}
-
-#[test]
 fn clients_that_wait_for_a_majority_share_commits_and_delay_no_other_client() {
     const CLIENTS: usize = 5;
     const STEP: Duration = Duration::from_micros(100);
