@@ -256,6 +256,21 @@ impl FileId {
     }
 }
 
+/// The id and the length of the file at `path`. It doesn't read the file's times: after that, Linux gives the next write a time of
+/// its own, and so the next fsync a changed inode to store.
+pub fn id_and_len(path: &Path) -> io::Result<(FileId, u64)> {
+    #[cfg(target_os = "linux")]
+    {
+        use rustix::fs::{AtFlags, CWD, StatxFlags, statx};
+        // A sandbox may refuse `statx`.
+        if let Ok(about) = statx(CWD, path, AtFlags::empty(), StatxFlags::INO | StatxFlags::SIZE) {
+            return Ok((FileId(about.stx_ino), about.stx_size));
+        }
+    }
+    let about = path.metadata()?;
+    Ok((FileId::of(path, &about)?, about.len()))
+}
+
 /// The owner and the permissions of a file or directory. Displays the permissions, for example `mode 644` or `shared with Users`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Access(imp::Access);
@@ -358,7 +373,7 @@ mod tests {
         let id = || FileId::of(&path, &path.metadata().unwrap()).unwrap();
         replace(&path, b"old").unwrap();
         let old = id();
-        assert_eq!(id(), old);
+        assert_eq!(id_and_len(&path).unwrap(), (old, 3));
         replace(&path, b"new").unwrap();
         assert_ne!(id(), old);
         assert_eq!(std::fs::read(&path).unwrap(), b"new");

@@ -24,7 +24,7 @@ use super::rows::{Checksummed as _, to_row};
 use super::tables::{self, DamagedLogRow, Log};
 use chinwag_base::limits::{JOURNAL_BLOCK_BYTES_MAX, JOURNAL_BYTES_MAX};
 use chinwag_crdt::Row;
-use chinwag_os::fs::{FileId, open_private, sync_dir, write_all_at};
+use chinwag_os::fs::{FileId, id_and_len, open_private, sync_dir, write_all_at};
 use redb::backends::FileBackend;
 use redb::{ReadTransaction, StorageBackend, WriteTransaction};
 use serde::{Deserialize, Serialize};
@@ -112,7 +112,7 @@ impl Journal {
         file.sync_data()?;
         sync_dir(&path.with_file_name("."))?;
         let capacity = JOURNAL_BYTES_MAX.min(file.len()? as usize);
-        let (identity, end_mark) = (file_id_and_len(&path)?, open_private(&end_mark_path(store)).ok());
+        let (identity, end_mark) = (id_and_len(&path)?, open_private(&end_mark_path(store)).ok());
         Ok(Journal { file: Box::new(file), capacity, path, identity, end_mark, content })
     }
 
@@ -127,7 +127,7 @@ impl Journal {
     /// If a write or fsync fails so that it is unknown whether the rows are on disk.
     pub(super) fn append(&mut self, first: u64, rows: &[Row]) -> Result<bool, redb::Error> {
         let Content { id, end, rows: existing, .. } = &mut self.content;
-        if file_id_and_len(&self.path).ok() != Some(self.identity) {
+        if id_and_len(&self.path).ok() != Some(self.identity) {
             return Ok(false);
         }
         let Ok(earlier) = existing.len().try_into() else { return Ok(false) };
@@ -179,11 +179,6 @@ impl Journal {
     pub(super) fn with_faults(self, faults: &std::sync::Arc<super::faulty::Faults>) -> Self {
         Journal { file: Box::new(faults.wrap(self.file)), ..self }
     }
-}
-
-fn file_id_and_len(path: &Path) -> io::Result<(FileId, u64)> {
-    let meta = std::fs::metadata(path)?;
-    Ok((FileId::of(path, &meta)?, meta.len()))
 }
 
 /// The copies of the journal's id in a database; none in a new one.
