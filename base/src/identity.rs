@@ -5,7 +5,7 @@
 
 use crate::hex::{self, HexError};
 use crate::time::WallTime;
-use ed25519_dalek::{Signer, SigningKey, VerifyingKey};
+use ed25519_dalek::{Signer, SigningKey, Verifier as _, VerifyingKey};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use std::cmp::Ordering;
 use std::fmt;
@@ -61,9 +61,9 @@ impl NodeId {
     /// Whether `signature` over `message` was made with this id's secret key. Keys of small order, for which signatures can be
     /// made without a secret, are refused.
     pub fn verify(&self, message: &[u8], signature: &Signature) -> bool {
-        VerifyingKey::from_bytes(&self.0).is_ok_and(|key| {
-            key.verify_strict(message, &ed25519_dalek::Signature::from_bytes(&signature.0)).is_ok()
-        })
+        let signature = ed25519_dalek::Signature::from_bytes(&signature.0);
+        VerifyingKey::from_bytes(&self.0)
+            .is_ok_and(|key| !key.is_weak() && key.verify(message, &signature).is_ok())
     }
 }
 
@@ -364,10 +364,7 @@ mod tests {
         signature[..32].copy_from_slice(&neutral);
         let lax = VerifyingKey::from_bytes(&neutral).unwrap();
         let forged = ed25519_dalek::Signature::from_bytes(&signature);
-        assert!(
-            ed25519_dalek::Verifier::verify(&lax, b"anything", &forged).is_ok(),
-            "it would pass otherwise"
-        );
+        assert!(lax.verify(b"anything", &forged).is_ok(), "it would pass otherwise");
         assert!(!NodeId::from_bytes(neutral).verify(b"anything", &Signature::from_bytes(signature)));
     }
 
