@@ -172,7 +172,7 @@ impl Reporter {
     }
 
     /// Records which of the latest changes have reached all members.
-    pub(crate) fn track_replication(&mut self, now: impl FnOnce() -> WallTime, gossip: &Replication) {
+    pub(crate) fn track_replication(&mut self, now: impl Fn() -> WallTime, gossip: &Replication) {
         self.latest.track_replication(now, gossip);
     }
 

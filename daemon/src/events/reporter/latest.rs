@@ -18,6 +18,8 @@ pub(crate) struct LatestWrites {
     changes: VecDeque<TrackedWrite>,
     /// The length of the prefix of `changes` that has reached all members.
     complete: usize,
+    /// The first member, in id order, that wasn't known to have the change after that prefix.
+    lacking: Option<NodeId>,
 }
 
 #[derive(Debug)]
@@ -27,19 +29,8 @@ struct TrackedWrite {
     shown: LatestWrite,
     /// The time from the write until this node applied it.
     age_ms: u64,
-    replication: Replication,
-}
-
-/// The replication state of a change.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Replication {
-    /// The first member, in id order, that is not known to have the change.
-    MissingOn(NodeId),
-    /// All members have acknowledged the change.
-    Complete {
-        /// The number of members at that time, including this node.
-        members: u64,
-    },
+    /// The number of members, including this node, when all had acknowledged the change.
+    members: Option<u64>,
 }
 
 impl LatestWrites {
@@ -65,44 +56,27 @@ impl LatestWrites {
             after_ms: None,
             lacked_by: Vec::new(),
         };
-        self.changes.push_back(TrackedWrite {
-            dot,
-            shown,
-            age_ms,
-            replication: Replication::MissingOn(FIRST_ID),
-        });
+        self.changes.push_back(TrackedWrite { dot, shown, age_ms, members: None });
         if self.changes.len() > LATEST_WRITES_MAX {
             self.changes.pop_front();
-            self.complete = self.complete.saturating_sub(1);
+            (self.complete, self.lacking) = (self.complete.saturating_sub(1), None);
         }
     }
 
     /// Records which changes have reached all members. Call this when the members' acknowledged vector clocks may have changed.
-    pub(crate) fn track_replication(&mut self, now: impl FnOnce() -> WallTime, gossip: &Gossip) {
-        let is_complete = |change: &&TrackedWrite| matches!(change.replication, Replication::Complete { .. });
-        self.complete += self.changes.range(self.complete..).take_while(is_complete).count();
-        if self.complete == self.changes.len() {
-            return;
-        }
-        let now = now();
-        // A peer that lacks one change usually lacks the later ones too.
-        let mut behind = None;
-        let mut members = None;
-        for change in self.changes.range_mut(self.complete..) {
-            let Replication::MissingOn(first) = change.replication else { continue };
-            if behind == Some(first) {
-                continue;
+    ///
+    /// It stops at the first change that a member lacks, because that member usually lacks the later ones too.
+    pub(crate) fn track_replication(&mut self, now: impl Fn() -> WallTime, gossip: &Gossip) {
+        while let Some(change) = self.changes.get_mut(self.complete) {
+            let mut holders = gossip.holders(change.dot, self.lacking.unwrap_or(FIRST_ID));
+            self.lacking = holders.find(|(_, has)| !has).map(|(peer, _)| peer);
+            if self.lacking.is_some() {
+                return;
             }
-            if let Some((peer, _)) = gossip.holders(change.dot, first).find(|(_, has)| !has) {
-                change.replication = Replication::MissingOn(peer);
-                behind = Some(peer);
-                continue;
-            }
-            let count_members = || 1 + gossip.holders(change.dot, FIRST_ID).count() as u64;
-            change.replication =
-                Replication::Complete { members: *members.get_or_insert_with(count_members) };
-            let here_for_ms = now.unix_ms().saturating_sub(change.shown.at_unix_ms);
+            change.members = Some(1 + gossip.holders(change.dot, FIRST_ID).count() as u64);
+            let here_for_ms = now().unix_ms().saturating_sub(change.shown.at_unix_ms);
             change.shown.after_ms = Some(change.age_ms.saturating_add(here_for_ms));
+            self.complete += 1;
         }
     }
 
@@ -111,11 +85,8 @@ impl LatestWrites {
         let shown = self.changes.iter().rev().take(limit).map(|change| {
             let (with, without): (Vec<_>, Vec<_>) =
                 gossip.holders(change.dot, FIRST_ID).partition(|(_, has)| *has);
-            let on = match change.replication {
-                // `after_ms` is about the members of that time, so later removals and joins don't change the count.
-                Replication::Complete { members } if without.is_empty() => members,
-                _ => 1 + with.len() as u64,
-            };
+            // `after_ms` is about the members of that time, so later removals and joins don't change the count.
+            let on = change.members.filter(|_| without.is_empty()).unwrap_or(1 + with.len() as u64);
             LatestWrite {
                 on,
                 of: on + without.len() as u64,
