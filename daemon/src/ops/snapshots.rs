@@ -17,7 +17,7 @@ use crate::ops::read;
 use crate::store::export::ExportFile;
 use chinwag_api::event::Level;
 use chinwag_api::export::{Damage, Verifier};
-use chinwag_api::{CellsQuery, Failure, Kind, SnapshotTaken};
+use chinwag_api::{Cell, CellsQuery, Failure, Kind, SnapshotTaken};
 use chinwag_base::WallTime;
 use chinwag_base::key::printable;
 use chinwag_base::limits::{SNAPSHOT_FREE_BYTES_MIN, SNAPSHOTS_BYTES_MAX};
@@ -174,7 +174,7 @@ async fn take_exclusive(state: Arc<State>) -> Result<SnapshotTaken, Failure> {
     let temp = dir.join(TEMP_FILE);
     let taken = write(&state, &dir, &temp).await;
     // If the temporary file still exists, it is incomplete or a duplicate of the newest snapshot.
-    let _ = fs::remove_file(&temp);
+    let _ = tokio::fs::remove_file(&temp).await;
     let taken = taken?;
     if !taken.unchanged {
         let (name, keys, bytes) = (&taken.name, taken.keys, taken.bytes);
@@ -189,27 +189,15 @@ async fn take_exclusive(state: Arc<State>) -> Result<SnapshotTaken, Failure> {
 }
 
 async fn write(state: &State, dir: &Path, temp: &Path) -> Result<SnapshotTaken, Failure> {
-    let failed = |error: io::Error| snapshot_failed(error.to_string());
-    create_private_dir_all(dir).map_err(failed)?;
-    let file = chinwag_os::fs::open_private(temp).and_then(|file| file.set_len(0).map(|()| file));
-    let mut file = file.and_then(|file| ExportFile::from_file(temp, file)).map_err(failed)?;
+    let (dir, temp) = (dir.to_owned(), temp.to_owned());
+    let paths = (dir.clone(), temp.clone());
+    let mut file = on_disk(move || create(&paths.0, &paths.1)).await?;
     let (mut keys, mut cursor) = (0, None);
     loop {
-        let free = free_bytes(dir).unwrap_or(u64::MAX);
-        if free < SNAPSHOT_FREE_BYTES_MIN {
-            return Err(snapshot_failed(format!(
-                "only {} are free on the disk",
-                chinwag_api::human::size(free)
-            )));
-        }
         let page = read::cells(state, CellsQuery { cursor, ..CellsQuery::default() }).await?;
         keys += page.cells.len() as u64;
-        if !file.append(&page.cells, page.next.is_none(), SNAPSHOTS_BYTES_MAX).map_err(failed)? {
-            return Err(snapshot_failed(format!(
-                "the snapshot would exceed {} MiB",
-                SNAPSHOTS_BYTES_MAX >> 20
-            )));
-        }
+        let (dir, is_last) = (dir.clone(), page.next.is_none());
+        file = on_disk(move || append(file, &dir, &page.cells, is_last)).await?;
         cursor = page.next;
         if cursor.is_none() {
             break;
@@ -217,9 +205,8 @@ async fn write(state: &State, dir: &Path, temp: &Path) -> Result<SnapshotTaken, 
         sleep(PAGE_DELAY).await;
     }
     let bytes = file.bytes();
-    let (dir, temp) = (dir.to_owned(), temp.to_owned());
     let data = state.data_dir().path().to_owned();
-    let finished = tokio::task::spawn_blocking(move || {
+    let finished = on_disk(move || {
         file.sync()?;
         let before = list(&data)?;
         if let Some(newest) = before.first().filter(|newest| newest.bytes == bytes)
@@ -236,9 +223,37 @@ async fn write(state: &State, dir: &Path, temp: &Path) -> Result<SnapshotTaken, 
         }
         Ok((name, false))
     });
-    let finished = finished.await.map_err(|error| snapshot_failed(error.to_string()))?;
-    let (name, unchanged) = finished.map_err(failed)?;
+    let (name, unchanged) = finished.await?;
     Ok(SnapshotTaken { name, keys, bytes, unchanged })
+}
+
+/// Runs `work` on a thread that may block.
+async fn on_disk<T: Send + 'static>(
+    work: impl FnOnce() -> io::Result<T> + Send + 'static,
+) -> Result<T, Failure> {
+    let result = tokio::task::spawn_blocking(work).await.unwrap_or_else(|panic| Err(panic.into()));
+    result.map_err(|why| Failure::new(Kind::Storage, "cannot take a snapshot").because(why.to_string()))
+}
+
+fn create(dir: &Path, temp: &Path) -> io::Result<ExportFile> {
+    create_private_dir_all(dir)?;
+    let file = chinwag_os::fs::open_private(temp)?;
+    file.set_len(0)?;
+    ExportFile::from_file(temp, file)
+}
+
+fn append(mut file: ExportFile, dir: &Path, cells: &[Cell], is_last: bool) -> io::Result<ExportFile> {
+    let free = free_bytes(dir).unwrap_or(u64::MAX);
+    if free < SNAPSHOT_FREE_BYTES_MIN {
+        return Err(io::Error::other(format!(
+            "only {} are free on the disk",
+            chinwag_api::human::size(free)
+        )));
+    }
+    let is_written = file.append(cells, is_last, SNAPSHOTS_BYTES_MAX)?;
+    let too_large =
+        || io::Error::other(format!("the snapshot would exceed {} MiB", SNAPSHOTS_BYTES_MAX >> 20));
+    is_written.then_some(file).ok_or_else(too_large)
 }
 
 /// Returns the time for a new snapshot: `now`, but later than every snapshot that isn't dated in the future.
@@ -248,10 +263,6 @@ fn next_time(snapshots: &[Snapshot], now: WallTime) -> WallTime {
         .map(|snapshot| snapshot.at)
         .filter(|at| *at <= now.plus_ms(FUTURE_DATE_TOLERANCE_MS));
     present.map(|at| at.plus_ms(1_000)).fold(now, WallTime::max)
-}
-
-fn snapshot_failed(why: String) -> Failure {
-    Failure::new(Kind::Storage, "cannot take a snapshot").because(why)
 }
 
 fn hash_of(path: &Path) -> io::Result<blake3::Hash> {

@@ -21,7 +21,7 @@ pub(super) async fn take_daily(state: Arc<State>) {
     let mut not_before = Moment::ZERO;
     loop {
         sleep(POLL_INTERVAL).await;
-        if clock::now() < not_before || !is_due(&state, clock::wall()) {
+        if clock::now() < not_before || !is_due(&state, clock::wall()).await {
             continue;
         }
         not_before = clock::now() + SNAPSHOT_INTERVAL;
@@ -35,7 +35,8 @@ pub(super) async fn take_daily(state: Arc<State>) {
 }
 
 /// Whether the newest snapshot is a day old, or a day ahead because the clock was wrong.
-fn is_due(state: &State, now: WallTime) -> bool {
-    let newest = snapshots::list(state.data_dir().path()).ok().and_then(|all| Some(all.first()?.at));
+async fn is_due(state: &Arc<State>, now: WallTime) -> bool {
+    let all = state.with_data_dir(|dir| Ok(snapshots::list(dir.path()).unwrap_or_default())).await;
+    let newest = all.ok().and_then(|all| Some(all.first()?.at));
     newest.is_none_or(|at| at.unix_ms().abs_diff(now.unix_ms()) >= SNAPSHOT_INTERVAL.as_millis() as u64)
 }

@@ -128,7 +128,9 @@ pub(crate) async fn maintain_invite_file(state: Arc<State>, path: PathBuf) {
 
 async fn renew(state: &Arc<State>, path: &Path) -> Result<(), Failure> {
     let invite = invite::create(state, INVITE_USES_MAX, INVITE_TTL, Role::Member).await?;
-    replace(path, format!("{invite}\n").as_bytes()).map_err(|e| {
+    let file = path.to_owned();
+    let written = tokio::task::spawn_blocking(move || replace(&file, format!("{invite}\n").as_bytes())).await;
+    written.unwrap_or_else(|panic| Err(panic.into())).map_err(|e| {
         Failure::new(Kind::Storage, format!("cannot write {}", path.display())).because(e.to_string())
     })
 }

@@ -43,8 +43,9 @@ pub(super) async fn receive(
             .because("nothing was written")
     };
     let path = dir.join(format!("import-{:016x}", rand::random::<u64>()));
-    let mut file = tokio::fs::File::from_std(open_private(&path).map_err(failed)?);
-    std::fs::remove_file(&path).map_err(failed)?;
+    let create = move || open_private(&path).and_then(|file| std::fs::remove_file(&path).map(|()| file));
+    let created = tokio::task::spawn_blocking(create).await.unwrap_or_else(|panic| Err(panic.into()));
+    let mut file = tokio::fs::File::from_std(created.map_err(failed)?);
     let (mut body, mut bytes) = (pin!(body), 0);
     while let Some(piece) = body.try_next().await? {
         bytes += piece.len() as u64;
