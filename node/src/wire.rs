@@ -54,16 +54,13 @@ pub fn encode(frame: &Frame) -> Vec<u8> {
 /// returned, to be passed as [`Input::DecodedFrame`](crate::Input::DecodedFrame). Other frames stay encoded, because they may take
 /// many times their size when decoded.
 pub fn verify_ahead(lane: Lane, bytes: &[u8], verifier: &Verifier, overlay: OverlayId) -> Option<Frame> {
-    if lane == Lane::Probe || !may_be_signed(bytes) {
-        return None;
-    }
     let frame = decode(lane, bytes).ok()?;
     frame.verify(verifier, overlay);
     frame.blob().is_some().then_some(frame)
 }
 
 /// Whether an encoded frame is of a kind that carries authors' signatures. Reads only the enum tags, without decoding the frame.
-pub(crate) fn may_be_signed(bytes: &[u8]) -> bool {
+pub fn may_be_signed(bytes: &[u8]) -> bool {
     const GOSSIP: u8 = 1;
     const DHT: u8 = 2;
     const PUSH: u8 = 0;

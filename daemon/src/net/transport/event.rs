@@ -130,7 +130,7 @@ pub(crate) enum NetEvent {
         /// The frame, at most [`Lane::frame_bytes_max`] long and never empty.
         bytes: Vec<u8>,
     },
-    /// A frame with a blob arrived. The connection's task has decoded it, and so hashed the blob.
+    /// A large frame with a blob arrived. Another thread has decoded it, and so hashed the blob.
     DecodedFrame {
         peer: NodeId,
         lane: Lane,

@@ -2,7 +2,7 @@
 
 use super::connection::{CloseMode, Connection, Peer};
 use super::frame::{Reader, Writer, is_timeout};
-use super::inbox::FrameSender;
+use super::inbox::{FrameSender, PendingFrame};
 use super::relay::Relay;
 use super::relay_stream::{RelayStream, RelayStreamKind};
 use super::{CLOSE_MS_MAX, DRAIN_MS_MAX, DisconnectReason, OPEN_LANES_MS_MAX, Path, RETIRE_DELAY_MS};
@@ -96,6 +96,8 @@ struct OpenLane {
     stream: Stream,
     reader: Reader,
     writer: Writer,
+    /// The frame that has been read, until the inbox has it.
+    received: Option<PendingFrame>,
     /// Whether the peer has sent a goodbye (an empty frame) on this lane.
     ended: bool,
 }
@@ -191,7 +193,7 @@ impl Handler {
         }
         let reader = Reader::new(lane);
         self.lanes[lane as usize] =
-            Some(OpenLane { stream, reader, writer: Writer::default(), ended: false });
+            Some(OpenLane { stream, reader, writer: Writer::default(), received: None, ended: false });
     }
 
     /// Records why the connection ends, and returns the event that asks the behaviour to close it.
@@ -280,6 +282,11 @@ impl Handler {
             let Some(open) = open else { continue };
             let mut budget = FRAMES_PER_POLL_MAX;
             while !open.ended {
+                if let Some(received) = &mut open.received {
+                    let Poll::Ready(event) = received.as_mut().poll(cx) else { break };
+                    open.received = None;
+                    self.inbox.put(event.ok_or(DisconnectReason::ClosedByUs)?);
+                }
                 match self.inbox.poll_ready(peer, lane) {
                     Poll::Ready(Ok(())) => {}
                     Poll::Ready(Err(_)) => return Err(DisconnectReason::ClosedByUs),
@@ -289,7 +296,7 @@ impl Handler {
                     Poll::Pending => break,
                     Poll::Ready(None) => open.ended = true,
                     Poll::Ready(Some(bytes)) => {
-                        self.inbox.put(peer, lane, bytes);
+                        open.received = Some(self.inbox.prepare(peer.id(), lane, bytes))
                     }
                 }
                 budget -= 1;

@@ -12,20 +12,30 @@ use chinwag_crdt::Verifier;
 use chinwag_node::wire;
 use chinwag_os::lock;
 use futures::FutureExt;
+use futures::future::BoxFuture;
 use futures::task::AtomicWaker;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::{Arc, Mutex};
 use std::task::{Context, Poll};
 use std::time::Duration;
+use tokio::sync::Semaphore;
 
 /// Capacity of the queue of events (connections, dial results, refusals). When the queue is full, the swarm waits.
 const INBOX_EVENTS_MAX: usize = 256;
 /// Maximum number of probes delivered in a row while other frames wait, so that a flood of probes can't starve the other lanes.
 const PROBES_IN_A_ROW_MAX: u32 = 64;
+/// The driver checks the signatures of a frame up to this size itself. They are 40 at most, and usually one, which takes less time
+/// than two changes of thread.
+const SMALL_FRAME_BYTES: usize = 4_096;
+/// Threads that check larger frames.
+const VERIFYING_THREADS_MAX: usize = 2;
 
 /// An event from the swarm's task, with the peer that it connects or disconnects. The peer's frames are read once the driver has
 /// received its `Connected`, and delivered before its `Disconnected`.
 pub(super) type QueuedEvent = (NetEvent, Option<Arc<Peer>>);
+
+/// The result of [`FrameSender::prepare`].
+pub(super) type PendingFrame = BoxFuture<'static, Option<NetEvent>>;
 
 /// The sending end for the swarm's events.
 pub(super) type EventSender = tokio::sync::mpsc::Sender<QueuedEvent>;
@@ -71,6 +81,7 @@ struct Shared {
     driver: AtomicWaker,
     verifier: Verifier,
     overlay: OverlayId,
+    verifying: Arc<Semaphore>,
 }
 
 /// The sending end, for the connections' tasks.
@@ -97,22 +108,33 @@ impl FrameSender {
         Poll::Ready(Ok(()))
     }
 
-    /// Queues a frame, after checking its signatures and hashing its blob. [`Self::poll_ready`] must have returned `Ready` before.
-    pub(super) fn put(&self, peer: &Peer, lane: Lane, bytes: Vec<u8>) {
-        let len = bytes.len();
-        let event = match wire::verify_ahead(lane, &bytes, &self.0.verifier, self.0.overlay) {
-            Some(frame) => NetEvent::DecodedFrame { peer: peer.id(), lane, frame: Box::new(frame), len },
-            None => NetEvent::Frame { peer: peer.id(), lane, bytes },
+    /// Makes the event for a frame. The signatures of a large frame are checked, and its blob is hashed, on another thread first.
+    /// `None` if that thread has failed.
+    pub(super) fn prepare(&self, peer: NodeId, lane: Lane, bytes: Vec<u8>) -> PendingFrame {
+        if bytes.len() <= SMALL_FRAME_BYTES || !wire::may_be_signed(&bytes) {
+            return std::future::ready(Some(NetEvent::Frame { peer, lane, bytes })).boxed();
+        }
+        let (shared, slot) = (self.0.clone(), self.0.verifying.clone().acquire_owned());
+        let verify = move || match wire::verify_ahead(lane, &bytes, &shared.verifier, shared.overlay) {
+            Some(frame) => NetEvent::DecodedFrame { peer, lane, frame: Box::new(frame), len: bytes.len() },
+            None => NetEvent::Frame { peer, lane, bytes },
         };
+        let verified = slot.then(|slot| tokio::task::spawn_blocking(move || (verify(), slot)));
+        verified.map(|done| Some(done.ok()?.0)).boxed()
+    }
+
+    /// Queues a frame. [`Self::poll_ready`] must have returned `Ready` before.
+    pub(super) fn put(&self, event: NetEvent) {
+        let Some((peer, lane, len)) = event.frame_header() else { return };
         let queues = &mut *lock(&self.0.queues);
-        let Some(queue) = queues.peers.get_mut(&peer.id()) else { return };
+        let Some(queue) = queues.peers.get_mut(&peer) else { return };
         if lane != Lane::Probe {
             queue.bytes += len;
             queues.bytes += len;
         }
         queue.lanes[lane as usize].push_back((event, len));
         if queue.is_ready() {
-            queues.ready.insert(peer.id());
+            queues.ready.insert(peer);
             self.0.driver.wake();
         }
     }
@@ -181,7 +203,8 @@ pub(crate) struct Inbox {
 pub(super) fn inbox(verifier: Verifier, overlay: OverlayId) -> (EventSender, FrameSender, Inbox) {
     let (sender, events) = tokio::sync::mpsc::channel(INBOX_EVENTS_MAX);
     let (queues, driver) = Default::default();
-    let frames = Arc::new(Shared { queues, driver, verifier, overlay });
+    let verifying = Arc::new(Semaphore::new(VERIFYING_THREADS_MAX));
+    let frames = Arc::new(Shared { queues, driver, verifier, overlay, verifying });
     (
         sender,
         FrameSender(frames.clone()),
@@ -303,9 +326,14 @@ mod tests {
         (frames, inbox, peers, events)
     }
 
+    fn put(frames: &FrameSender, peer: &Peer, lane: Lane, bytes: Vec<u8>) {
+        frames.put(NetEvent::Frame { peer: peer.id(), lane, bytes });
+    }
+
     /// Sends frames until the lane is full. Returns their number.
     fn fill_lane(frames: &FrameSender, peer: &Peer, lane: Lane, bytes: usize) -> usize {
-        let put = || frames.poll_ready(peer, lane).is_ready().then(|| frames.put(peer, lane, vec![0; bytes]));
+        let put =
+            || frames.poll_ready(peer, lane).is_ready().then(|| put(frames, peer, lane, vec![0; bytes]));
         std::iter::from_fn(put).count()
     }
 
@@ -324,8 +352,8 @@ mod tests {
             assert!(fill_lane(&frames, &flood, Lane::Gossip, 100) > 0);
             assert_eq!(next(&mut inbox), Some((flood.id(), Lane::Gossip)));
             inbox.charge(&flood.id(), now, Duration::from_millis(1));
-            frames.put(&quiet, Lane::Gossip, vec![1]);
-            frames.put(&quiet, Lane::Bulk, vec![1]);
+            put(&frames, &quiet, Lane::Gossip, vec![1]);
+            put(&frames, &quiet, Lane::Bulk, vec![1]);
             assert_eq!(
                 [next(&mut inbox), next(&mut inbox)],
                 [Lane::Gossip, Lane::Bulk].map(|lane| Some((quiet.id(), lane)))
@@ -333,29 +361,30 @@ mod tests {
         }
         // The cost decays over time.
         inbox.charge(&quiet.id(), now + Duration::from_secs(30), Duration::from_millis(1));
-        frames.put(&quiet, Lane::Gossip, vec![1]);
+        put(&frames, &quiet, Lane::Gossip, vec![1]);
         assert_eq!(next(&mut inbox), Some((flood.id(), Lane::Gossip)));
     }
 
-    #[test]
-    fn a_frame_with_a_blob_is_delivered_decoded() {
-        let (frames, mut inbox, [peer], _events) = inbox_with_peers();
-        let record = chinwag_dht::Record::blob(*b"hello", peer.id(), chinwag_os::clock::wall());
-        let put = wire::Frame::Dht(chinwag_dht::Message::Put {
-            rpc: chinwag_dht::RpcId(1),
-            record,
-            forwarded: false,
-        });
-        frames.put(&peer, Lane::Bulk, wire::encode(&put));
-        assert!(matches!(inbox.try_next(), Some(NetEvent::DecodedFrame { frame, .. }) if *frame == put));
+    #[tokio::test]
+    async fn only_a_large_frame_is_decoded_before_the_driver_gets_it() {
+        let (frames, _inbox, [peer], _events) = inbox_with_peers();
+        let prepare = |len| {
+            let record = chinwag_dht::Record::blob(vec![7; len], peer.id(), chinwag_os::clock::wall());
+            let put = chinwag_dht::Message::Put { rpc: chinwag_dht::RpcId(1), record, forwarded: false };
+            let put = wire::Frame::Dht(put);
+            (frames.prepare(peer.id(), Lane::Bulk, wire::encode(&put)), put)
+        };
+        assert!(matches!(prepare(5).0.now_or_never(), Some(Some(NetEvent::Frame { .. }))));
+        let (event, put) = prepare(SMALL_FRAME_BYTES);
+        assert!(matches!(event.await, Some(NetEvent::DecodedFrame { frame, .. }) if *frame == put));
     }
 
     #[test]
     fn a_paused_bulk_lane_delays_no_other_lane() {
         let (frames, mut inbox, [peer], _events) = inbox_with_peers();
-        frames.put(&peer, Lane::Bulk, vec![1]);
+        put(&frames, &peer, Lane::Bulk, vec![1]);
         inbox.pause(peer.id(), Lane::Bulk, true);
-        Lane::ALL.into_iter().for_each(|lane| frames.put(&peer, lane, vec![1]));
+        Lane::ALL.into_iter().for_each(|lane| put(&frames, &peer, lane, vec![1]));
         let lanes = |inbox: &mut Inbox| std::iter::from_fn(|| Some(next(inbox)?.1)).collect::<Vec<_>>();
         assert_eq!(lanes(&mut inbox), [Lane::Probe, Lane::Gossip]);
         inbox.pause(peer.id(), Lane::Bulk, false);
@@ -365,7 +394,7 @@ mod tests {
     #[test]
     fn probes_have_priority_but_do_not_starve_gossip() {
         let (frames, mut inbox, [one, other], _events) = inbox_with_peers();
-        frames.put(&one, Lane::Gossip, vec![1]);
+        put(&frames, &one, Lane::Gossip, vec![1]);
         fill_lane(&frames, &other, Lane::Probe, 10);
         fill_lane(&frames, &one, Lane::Probe, 10);
         let order: Vec<_> = std::iter::from_fn(|| next(&mut inbox)).collect();
@@ -390,8 +419,8 @@ mod tests {
     #[test]
     fn a_peers_last_frames_are_delivered_before_its_disconnected_event() {
         let (frames, mut inbox, [one, other], events) = inbox_with_peers();
-        frames.put(&other, Lane::Gossip, vec![1]);
-        frames.put(&one, Lane::Bulk, vec![1]);
+        put(&frames, &other, Lane::Gossip, vec![1]);
+        put(&frames, &one, Lane::Bulk, vec![1]);
         inbox.charge(&one.id(), Moment::from_millis(1), Duration::from_secs(1));
         let reason = super::super::DisconnectReason::Reset;
         assert!(
