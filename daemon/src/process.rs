@@ -59,7 +59,8 @@ fn try_run(args: &DaemonArgs) -> Result<(), Failure> {
         process::leave_terminal();
     }
     process::raise_open_files_limit();
-    let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build();
+    // A request passes from task to task, and a second worker would be woken at each step. Long work has threads of its own.
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     let runtime = runtime.map_err(os_failure("the system refuses threads or sockets"))?;
     let result = runtime.block_on(serve::serve(args, config, log_file));
     runtime.shutdown_timeout(RUNTIME_SHUTDOWN_TIMEOUT);

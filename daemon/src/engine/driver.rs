@@ -213,7 +213,7 @@ impl Driver {
                 return reason;
             }
             if is_busy {
-                // Yield, because the tasks that this turn has woken may be queued on the same worker thread.
+                // The tasks that this turn has woken need this thread.
                 tokio::task::yield_now().await;
             }
         }

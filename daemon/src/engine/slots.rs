@@ -26,7 +26,7 @@ impl<const N: usize> Slots<N> {
     }
 
     /// Waits for a slot, and keeps it while `prepare` collects the data, and while the work that it returns runs on a blocking
-    /// thread. So a waiting caller holds no data, and occupies neither the driver nor a worker of tokio.
+    /// thread. So a waiting caller holds no data, and occupies neither the driver nor the runtime's thread.
     pub(crate) async fn run<T: Send + 'static, W: FnOnce() -> T + Send + 'static>(
         &self,
         prepare: impl Future<Output = Result<W, Failure>>,
