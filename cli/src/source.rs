@@ -3,7 +3,7 @@
 use chinwag_base::FileAttributes;
 use chinwag_os::fs::Access;
 use std::fs::{File, Metadata};
-use std::io::{self, Read, Seek as _};
+use std::io::{self, BufRead as _, Read, Seek as _};
 use std::path::{Path, PathBuf};
 use std::time::UNIX_EPOCH;
 
@@ -13,13 +13,14 @@ pub(crate) struct Source {
     path: PathBuf,
     file: io::Take<File>,
     before: Metadata,
-    hasher: blake3::Hasher,
+    /// The checksum of the bytes so far.
+    sum: crc32fast::Hasher,
 }
 
 impl Source {
     /// `before` is the metadata of `file`.
     pub(crate) fn new(path: &Path, file: File, before: Metadata) -> Self {
-        Source { path: path.to_owned(), file: file.take(before.len()), before, hasher: blake3::Hasher::new() }
+        Source { path: path.to_owned(), file: file.take(before.len()), before, sum: crc32fast::Hasher::new() }
     }
 
     fn is_intact(&self) -> io::Result<bool> {
@@ -29,7 +30,12 @@ impl Source {
             return Ok(now.len() == len && now.modified()? == self.before.modified()?);
         }
         file.rewind()?;
-        Ok(blake3::Hasher::new().update_reader(file.take(len))?.finalize() == self.hasher.finalize())
+        let (mut again, mut sum) = (io::BufReader::new(file.take(len)), crc32fast::Hasher::new());
+        while let bytes @ [_, ..] = again.fill_buf()? {
+            sum.update(bytes);
+            again.consume(again.buffer().len());
+        }
+        Ok(sum.finalize() == self.sum.clone().finalize())
     }
 }
 
@@ -39,7 +45,7 @@ impl Read for Source {
             return Ok(0);
         }
         let count = self.file.read(buffer).map_err(at(&self.path))?;
-        self.hasher.update(&buffer[..count]);
+        self.sum.update(&buffer[..count]);
         if count == 0 || self.file.limit() == 0 && !self.is_intact().map_err(at(&self.path))? {
             return Err(at(&self.path)(io::Error::other("it changed while it was read")));
         }
