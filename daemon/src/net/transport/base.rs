@@ -6,6 +6,7 @@ use super::{HANDSHAKE_MS_MAX, NetworkError, QUIC_IDLE_MS_MAX, QUIC_KEEP_ALIVE_MS
 use super::{QUIC_CONNECTION_WINDOW_BYTES, QUIC_STREAM_WINDOW_BYTES, STREAMS_MAX};
 use chinwag_base::Keypair;
 use chinwag_base::limits::{CIRCUITS_PER_QUIC_MAX, CIRCUITS_PER_TCP_MAX};
+use futures::io::BufReader;
 use futures::{AsyncRead, AsyncWrite};
 use libp2p::core::muxing::StreamMuxerBox;
 use libp2p::core::transport::Boxed;
@@ -14,6 +15,9 @@ use libp2p::{PeerId, Transport, identity, noise, quic, yamux};
 use std::error::Error;
 use std::time::Duration;
 use std::{fmt, io};
+
+/// Bytes that one system call reads from a TCP connection. Noise asks for 8 KiB at a time.
+const READ_BUFFER_BYTES: usize = 64 * 1024;
 
 /// An encrypted and multiplexed connection, with the peer's proven identity.
 pub(super) type Muxed = (PeerId, StreamMuxerBox);
@@ -73,7 +77,7 @@ fn tcp_and_quic(
     quic_streams_max: usize,
 ) -> Result<Boxed<Muxed>, NetworkError> {
     let keypair = libp2p_keypair(keypair)?;
-    let tcp = SmallSegmentTcp::new();
+    let tcp = SmallSegmentTcp::new().map(|stream, _| BufReader::with_capacity(READ_BUFFER_BYTES, stream));
     let tcp = with_noise_and_yamux(tcp, &keypair, tcp_streams_max)?.map_err(IoErrorAsSource);
     let mut config = quic::Config::new(&keypair);
     config.handshake_timeout = Duration::from_millis(HANDSHAKE_MS_MAX);
