@@ -368,10 +368,10 @@ pub const RECORD_OVERHEAD_BYTES: usize = 256;
 pub const FILE_NAME_BYTES_MAX: usize = 255;
 /// Puts and gets of files that one daemon runs at once. Further ones are answered "busy".
 pub const FILE_TRANSFERS_MAX: usize = 32;
-/// Chunks that one put or get holds in memory: 4 MiB, enough to keep the disks and a fast link busy.
-pub const FILE_TRANSFER_CHUNKS_MAX: usize = 8;
+/// Chunks that one put or get holds in memory: 6 MiB, enough to keep the disks and a fast link busy.
+pub const FILE_TRANSFER_CHUNKS_MAX: usize = 12;
 /// Chunks that one daemon stores or fetches at once. They must fit the bulk queue to one peer, which drops frames when it is full.
-pub const FILE_CHUNKS_MAX: usize = 12;
+pub const FILE_CHUNKS_MAX: usize = 14;
 /// Time for which the removal of a file can be undone, unless the owners need the space: long enough to notice a mistake.
 pub const REMOVED_FILE_TTL_MS: u64 = 7 * 24 * 3_600 * 1_000;
 /// Files that share one blob. Each adds a pin of about 50 bytes, which travels in one frame with the blob.

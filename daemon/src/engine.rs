@@ -137,7 +137,7 @@ impl Engine {
         let (storage, jobs) = Storage::new(report);
         let (report, records_stored) = mpsc::unbounded_channel();
         let (records, record_threads) =
-            RecordStorage::start(record_store.store, report).map_err(thread_start_failure)?;
+            RecordStorage::start(record_store.store, keypair.id(), report).map_err(thread_start_failure)?;
         let grant = credentials.as_ref().map(|credentials| credentials.grant.clone());
         // Without an overlay, a node is its own root and the only member. It is a reader, so that it doesn't even delete expired
         // values: if its credentials are restored, the members would refuse entries that are signed for no overlay.

@@ -1,15 +1,15 @@
 //! The bytes of blobs: one plain file each, named by the record's id, in one directory.
 //!
 //! A file counts only once its index row is committed. So a batch writes and syncs its files *before* the commit, and removes
-//! files *after* it. Meanwhile an empty *marker*, `ID.pending`, stands beside each of these files, and the next start removes a
+//! files *after* it. Meanwhile a *marker*, `ID.pending`, stands beside each of these files, and the next start removes a
 //! marked file that has no row. Any other file without a row is *unindexed*: its index is lost, outdated or from an earlier
 //! membership. It may be the only copy of a chunk, so it stays.
 //!
 //! The files of a batch and their directory are synced concurrently. The file system then joins the fsyncs into a few commits of
 //! its journal, which is about as fast as appending to one file, and three times faster than one fsync after the other.
 //!
-//! A blob leaves the page cache once it is synced or read. A large file then displaces nothing that the user works with, and its
-//! next chunks reuse the same pages.
+//! A blob leaves the page cache once it is read, and one that this node has put once it is synced. A large file then displaces
+//! little, and its next chunks reuse the same pages. A blob from another member stays, because a get often follows.
 
 use chinwag_base::limits::BLOB_BYTES_MAX;
 use chinwag_dht::{Blob, Id};
@@ -20,7 +20,7 @@ use std::io::{self, ErrorKind, Read as _, Seek as _, Write as _};
 use std::path::{Path, PathBuf};
 use std::thread::{self, Builder};
 
-/// Files that are synced at a time, each by a thread. A batch of large blobs has fewer.
+/// Files that are written and synced at a time, each by a thread. A batch of large blobs has fewer.
 pub(super) const CONCURRENT_SYNCS_MAX: usize = 16;
 const MARKER_SUFFIX: &str = ".pending";
 
@@ -64,43 +64,55 @@ impl BlobFiles {
     }
 
     /// Makes at most [`CONCURRENT_SYNCS_MAX`] blobs durable. Marks the files that it creates, and appends their ids to
-    /// `created`, also if it fails.
-    pub(super) fn write(&self, blobs: &[(Id, &Blob)], created: &mut Vec<Id>) -> io::Result<()> {
+    /// `created`, also if it fails. Each blob comes with whether it stays in the page cache.
+    pub(super) fn write(&self, blobs: &[(Id, &Blob, bool)], created: &mut Vec<Id>) -> io::Result<()> {
         if !self.dir.is_dir() {
             create_private_dir(&self.dir)?;
             sync_dir(&self.data_dir)?;
         }
         thread::scope(|scope| {
             let mut syncs = Vec::new();
-            for (id, blob) in blobs {
-                let file = self.write_unsynced(id, blob, created)?;
-                syncs.push(
-                    Builder::new()
-                        .name("blob-sync".into())
-                        .spawn_scoped(scope, move || file.sync_data().inspect(|()| drop_from_cache(&file)))?,
-                );
+            for &(id, blob, stays_cached) in blobs {
+                let (mut file, missing) = self.open_for_write(&id, blob, created)?;
+                let sync = move || {
+                    file.write_all(missing)?;
+                    file.sync_data()?;
+                    if !stays_cached {
+                        drop_from_cache(&file);
+                    }
+                    Ok(())
+                };
+                syncs.push(Builder::new().name("blob-sync".into()).spawn_scoped(scope, sync)?);
             }
             sync_dir(&self.dir)?;
             syncs
                 .into_iter()
-                .try_for_each(|sync| sync.join().expect("a result, because an fsync doesn't panic"))
+                .try_for_each(|sync| sync.join().expect("a result, because writing a file doesn't panic"))
         })
     }
 
-    fn write_unsynced(&self, id: &Id, blob: &Blob, created: &mut Vec<Id>) -> io::Result<File> {
+    /// Returns the file of a blob, and the bytes that it lacks: all or none.
+    fn open_for_write<'a>(
+        &self,
+        id: &Id,
+        blob: &'a Blob,
+        created: &mut Vec<Id>,
+    ) -> io::Result<(File, &'a [u8])> {
         let path = self.path(id);
         if path.try_exists()? {
             // The file may be the only copy, and a crash while rewriting it would lose the blob.
             if self.read(id)?.as_ref() == Some(blob) {
-                return private_options().write(true).open(&path);
+                return Ok((private_options().write(true).open(&path)?, &[]));
             }
             fs::remove_file(&path)?;
         }
         created.push(*id);
-        self.mark(id)?;
-        let mut file = private_options().write(true).create_new(true).open(&path)?;
-        file.write_all(blob)?;
-        Ok(file)
+        // The marker is a second name of the file, because an inode of its own costs as much as the write. FAT has no links.
+        self.unmark(id);
+        let marker = self.mark(id)?;
+        let linked = fs::hard_link(self.marker_path(id), &path).map(|()| marker);
+        let file = linked.or_else(|_| private_options().write(true).create_new(true).open(&path))?;
+        Ok((file, blob))
     }
 
     /// Removes a file, if it exists. Errors are ignored: the next start finds the file unindexed.
@@ -108,23 +120,23 @@ impl BlobFiles {
         let _ = fs::remove_file(self.path(id));
     }
 
-    fn mark(&self, id: &Id) -> io::Result<()> {
-        private_options()
-            .write(true)
-            .create(true)
-            .open(self.dir.join(format!("{id}{MARKER_SUFFIX}")))
-            .map(drop)
+    fn marker_path(&self, id: &Id) -> PathBuf {
+        self.dir.join(format!("{id}{MARKER_SUFFIX}"))
+    }
+
+    fn mark(&self, id: &Id) -> io::Result<File> {
+        private_options().write(true).create(true).open(self.marker_path(id))
     }
 
     /// Durably marks files whose rows are about to be deleted. Errors are ignored, because a full disk must not prevent that.
     pub(super) fn mark_for_removal(&self, ids: &[Id]) {
         if !ids.is_empty() {
-            let _ = ids.iter().try_for_each(|id| self.mark(id)).and_then(|()| sync_dir(&self.dir));
+            let _ = ids.iter().try_for_each(|id| self.mark(id).map(drop)).and_then(|()| sync_dir(&self.dir));
         }
     }
 
     pub(super) fn unmark(&self, id: &Id) {
-        let _ = fs::remove_file(self.dir.join(format!("{id}{MARKER_SUFFIX}")));
+        let _ = fs::remove_file(self.marker_path(id));
     }
 
     /// Removes the markers that a crash has left, and the marked files among `without_row` unless the index is new. Returns the

@@ -38,7 +38,8 @@ pub(super) struct Harness {
 impl Harness {
     pub(super) fn start(store: RecordStore) -> Self {
         let (report, stored) = mpsc::unbounded_channel();
-        let (storage, threads) = RecordStorage::start(store, report).unwrap();
+        let (storage, threads) =
+            RecordStorage::start(store, chinwag_base::NodeId::from_bytes([0; 32]), report).unwrap();
         Harness { storage, stored, threads, batch: 0 }
     }
 
@@ -140,7 +141,7 @@ async fn a_start_removes_interrupted_files_and_rows_without_files() {
     harness.commit(blobs.clone()).await;
     harness.close();
     files.remove(&blobs[0].0);
-    files.write(&[(blob_of(b"interrupted").0, &Blob::from(*b"inter"))], &mut Vec::new()).unwrap();
+    files.write(&[(blob_of(b"interrupted").0, &Blob::from(*b"inter"), false)], &mut Vec::new()).unwrap();
     std::fs::write(files.dir().join("notes.txt"), "not ours").unwrap();
     let opened = open(&path).unwrap();
     assert_eq!((opened.records.len(), opened.lost_blobs), (19, 1));
@@ -182,7 +183,7 @@ async fn a_file_that_an_older_index_lacks_is_kept_even_if_its_adoption_is_interr
     harness.close();
     std::fs::copy(&backup, &path).unwrap();
     assert_eq!(open(&path).unwrap().unindexed, [(blob.0, 5)].into());
-    BlobFiles::beside(&path).write(&[(blob.0, &Blob::from(*b"later"))], &mut Vec::new()).unwrap();
+    BlobFiles::beside(&path).write(&[(blob.0, &Blob::from(*b"later"), false)], &mut Vec::new()).unwrap();
     assert_eq!(open(&path).unwrap().unindexed, [(blob.0, 5)].into());
 }
 
@@ -214,7 +215,7 @@ async fn a_repeated_write_replaces_a_damaged_file_and_leaves_an_intact_one_alone
     harness.commit(vec![intact.clone(), damaged.clone()]).await;
     std::fs::write(files.path(&damaged.0), "damaged, and longer").unwrap();
     let (mut created, blobs) = (Vec::new(), [Blob::from(*b"intact"), Blob::from(*b"damaged")]);
-    files.write(&[(intact.0, &blobs[0]), (damaged.0, &blobs[1])], &mut created).unwrap();
+    files.write(&[(intact.0, &blobs[0], false), (damaged.0, &blobs[1], false)], &mut created).unwrap();
     assert_eq!(created, [damaged.0]);
     assert_eq!([intact.0, damaged.0].map(|id| files.read(&id).unwrap().unwrap()), blobs);
     harness.close();

@@ -5,6 +5,7 @@ use super::shared::Attempt;
 use super::{INDEX, META, RecordReader, RecordStore, space};
 use crate::store::state::database::is_disk_full;
 use crate::store::state::rows::Checksummed as _;
+use chinwag_base::NodeId;
 use chinwag_base::limits::COMMIT_STUCK_MS;
 use chinwag_dht::{BatchId, Blob, Change, Id, LoadId};
 use chinwag_os::Progress;
@@ -57,12 +58,13 @@ enum Load {
 }
 
 impl RecordStorage {
-    /// Starts the threads on `store`; they report to `events`.
+    /// Starts the threads on the `store` of the node `me`; they report to `events`.
     ///
     /// # Errors
     /// If a thread can't be spawned.
     pub(crate) fn start(
         store: RecordStore,
+        me: NodeId,
         events: mpsc::UnboundedSender<RecordStorageEvent>,
     ) -> std::io::Result<(Self, [JoinHandle<()>; 2])> {
         let reader = store.reader();
@@ -81,7 +83,7 @@ impl RecordStorage {
         })?;
         let (batches, queue) = channel();
         let writing = Builder::new().name("records".into());
-        let writer = Writer { store, events, progress: writes.clone() };
+        let writer = Writer { store, me, events, progress: writes.clone() };
         // Reported before the node starts, so that its first put already keeps the reserve.
         writer.report_space();
         let writing = writing.spawn(move || writer.run(&queue))?;
@@ -119,6 +121,7 @@ impl RecordStorage {
 
 struct Writer {
     store: RecordStore,
+    me: NodeId,
     events: mpsc::UnboundedSender<RecordStorageEvent>,
     progress: Progress,
 }
@@ -186,7 +189,7 @@ impl Writer {
 
     fn write_blobs(&self, changes: &[(Id, Change)], created: &mut Vec<Id>) -> std::io::Result<()> {
         let blobs = changes.iter().filter_map(|(id, change)| match change {
-            Change::Write { blob, .. } => Some((*id, blob.as_ref()?)),
+            Change::Write { blob, entry } => Some((*id, blob.as_ref()?, entry.publisher != self.me)),
             Change::Delete => None,
         });
         blobs.collect::<Vec<_>>().chunks(CONCURRENT_SYNCS_MAX).try_for_each(|blobs| {
