@@ -1,8 +1,8 @@
 //! A client for HTTP/1.1 with persistent connections.
 
-use anyhow::{Context as _, Result, ensure};
+use anyhow::{Context as _, Result, bail};
 use http_body_util::{BodyExt as _, Full};
-use hyper::body::Bytes;
+use hyper::body::{Bytes, Incoming};
 use hyper::client::conn::http1::{SendRequest, handshake};
 use hyper::header::{CONTENT_TYPE, HOST};
 use hyper::{Method, Request};
@@ -62,6 +62,17 @@ impl Connections {
             Some(sender) => sender,
             None => self.connect().await?,
         };
+        let answer = self.send(&mut sender, method, path, body).await?.collect().await?.to_bytes();
+        self.idle.lock().unwrap_or_else(PoisonError::into_inner).push(sender);
+        Ok(answer)
+    }
+
+    /// Sends a GET request on a new connection, and returns the response's body as it arrives.
+    pub async fn stream(&self, path: &str) -> Result<Incoming> {
+        self.send(&mut self.connect().await?, Method::GET, path, Vec::new()).await
+    }
+
+    async fn send(&self, sender: &mut Sender, method: Method, path: &str, body: Vec<u8>) -> Result<Incoming> {
         sender.ready().await?;
         let request = Request::builder().method(method).uri(path);
         let mut request = request.header(HOST, "bench").header(CONTENT_TYPE, "application/json");
@@ -70,10 +81,11 @@ impl Connections {
         }
         let response = sender.send_request(request.body(Full::new(body.into()))?).await?;
         let status = response.status();
-        let answer = response.into_body().collect().await?.to_bytes();
-        ensure!(status.is_success(), "{path}: {status}: {}", String::from_utf8_lossy(&answer).trim());
-        self.idle.lock().unwrap_or_else(PoisonError::into_inner).push(sender);
-        Ok(answer)
+        if !status.is_success() {
+            let answer = response.into_body().collect().await?.to_bytes();
+            bail!("{path}: {status}: {}", String::from_utf8_lossy(&answer).trim());
+        }
+        Ok(response.into_body())
     }
 
     /// Sends a POST request with JSON.

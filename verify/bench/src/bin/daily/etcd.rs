@@ -1,59 +1,166 @@
-//! etcd as a process, used through its HTTP/JSON gateway.
+//! etcd's servers, and a client of their native gRPC API.
 
-use anyhow::Result;
-use base64::Engine as _;
-use base64::engine::general_purpose::STANDARD;
-use chinwag_bench::http::Connections;
-use serde_json::{Value, json};
+use crate::cluster::Cluster;
+use crate::grpc::{Channel, Replies};
+use crate::peers;
+use anyhow::{Context as _, Result};
+use prost::Message;
 use std::net::SocketAddr;
-use std::path::Path;
-use std::process::{Command, Stdio};
+use std::process::Command;
 
-/// The etcd executable, from Debian's package `etcd-server`.
 const PROGRAM: &str = "etcd";
-/// The reason for the error if etcd is missing.
-pub const NOT_INSTALLED: &str = "it is not installed; try: apt-get install etcd-server";
 /// etcd's storage quota: enough for all writes including history; the default of 2 GiB isn't.
 const QUOTA_BYTES: u64 = 8 * 1024 * 1024 * 1024;
 
-/// Whether etcd is installed.
-pub fn is_installed() -> bool {
-    let version = Command::new(PROGRAM).arg("--version").stdout(Stdio::null()).stderr(Stdio::null()).status();
-    version.is_ok_and(|status| status.success())
+/// Starts `size` servers, and returns the address of each for clients.
+pub fn spawn(cluster: &mut Cluster, size: usize) -> Result<Vec<SocketAddr>> {
+    peers::version(PROGRAM)?;
+    let [grpc, http, raft] = peers::free_addresses(size)?;
+    let all: Vec<String> = raft.iter().enumerate().map(|(n, peer)| format!("n{n}=http://{peer}")).collect();
+    for member in 0..size {
+        let [grpc, http, raft] = [&grpc, &http, &raft].map(|list| format!("http://{}", list[member]));
+        let mut command = Command::new(PROGRAM);
+        command.args(["--name", &format!("n{member}"), "--log-level", "error", "--logger", "zap"]);
+        command.arg("--data-dir").arg(cluster.home(member));
+        command.args(["--listen-client-urls", &grpc, "--advertise-client-urls", &grpc]);
+        // With a separate port for HTTP, gRPC doesn't pass through a multiplexer.
+        command.args(["--listen-client-http-urls", &http]);
+        command.args(["--listen-peer-urls", &raft, "--initial-advertise-peer-urls", &raft]);
+        command.args(["--initial-cluster", &all.join(",")]);
+        command.args(["--quota-backend-bytes", &QUOTA_BYTES.to_string()]);
+        cluster.spawn(command)?;
+    }
+    Ok(grpc)
 }
 
-/// The command of server number `member` in a cluster whose servers have the peer addresses `peers`.
-pub fn command(data: &Path, clients: SocketAddr, member: usize, peers: &[SocketAddr]) -> Command {
-    let (clients, own) = (format!("http://{clients}"), format!("http://{}", peers[member]));
-    let cluster: Vec<String> =
-        peers.iter().enumerate().map(|(n, peer)| format!("n{n}=http://{peer}")).collect();
-    let mut command = Command::new(PROGRAM);
-    command
-        .args(["--name", &format!("n{member}"), "--log-level", "error", "--logger", "zap", "--data-dir"])
-        .arg(data);
-    command.args(["--listen-client-urls", &clients, "--advertise-client-urls", &clients]);
-    command.args(["--listen-peer-urls", &own, "--initial-advertise-peer-urls", &own]);
-    command.args(["--initial-cluster", &cluster.join(",")]);
-    command.args(["--quota-backend-bytes", &QUOTA_BYTES.to_string()]);
-    command
+/// The number of the leader. Fails until all servers answer and one of them leads.
+pub async fn leader(servers: &[SocketAddr]) -> Result<usize> {
+    let mut leader = None;
+    for (member, address) in servers.iter().enumerate() {
+        let mut channel = Channel::connect(*address).await?;
+        let status: StatusResponse = channel.call("etcdserverpb.Maintenance/Status", &()).await?;
+        if status.header.is_some_and(|header| header.member_id == status.leader) {
+            leader = Some(member);
+        }
+    }
+    leader.context("etcd has no leader")
 }
 
-fn put_request(key: &str, value: &[u8]) -> Value {
-    json!({ "key": STANDARD.encode(key), "value": STANDARD.encode(value) })
+/// A connection to one server. Its reads are serializable: the server answers without asking the others.
+pub struct EtcdClient(Channel);
+
+impl EtcdClient {
+    pub async fn connect(address: SocketAddr) -> Result<Self> {
+        Ok(EtcdClient(Channel::connect(address).await?))
+    }
+
+    pub async fn put(&mut self, key: String, value: String) -> Result<()> {
+        self.0.call("etcdserverpb.KV/Put", &PutRequest { key, value }).await
+    }
+
+    /// Writes at most 128 keys, which is etcd's limit, in one transaction.
+    pub async fn put_all(&mut self, rows: Vec<(String, String)>) -> Result<()> {
+        let put = |(key, value)| RequestOp { request_put: Some(PutRequest { key, value }) };
+        self.0.call("etcdserverpb.KV/Txn", &TxnRequest { success: rows.into_iter().map(put).collect() }).await
+    }
+
+    pub async fn get(&mut self, key: &str) -> Result<Vec<u8>> {
+        let mut reply = self.range(RangeRequest { key: key.into(), ..RangeRequest::default() }).await?;
+        Ok(reply.kvs.pop().with_context(|| format!("etcd has no key {key}"))?.value)
+    }
+
+    pub async fn count(&mut self) -> Result<u64> {
+        // The range from "\0" to "\0" means all keys.
+        let all = RangeRequest { key: "\0".into(), range_end: "\0".into(), ..RangeRequest::default() };
+        Ok(self.range(RangeRequest { count_only: true, ..all }).await?.count)
+    }
+
+    async fn range(&mut self, request: RangeRequest) -> Result<RangeResponse> {
+        self.0.call("etcdserverpb.KV/Range", &RangeRequest { serializable: true, ..request }).await
+    }
+
+    /// Watches all keys. Returns once the server has confirmed the watch.
+    pub async fn watch(mut self) -> Result<Replies> {
+        let all = WatchCreateRequest { key: "\0".into(), range_end: "\0".into() };
+        let request = WatchRequest { create_request: Some(all) };
+        let mut replies = self.0.stream("etcdserverpb.Watch/Watch", &request).await?;
+        replies.next().await?.context("etcd has ended the watch")?;
+        Ok(replies)
+    }
 }
 
-/// Writes at most 128 keys, which is etcd's limit, in one transaction.
-pub async fn put_all(connections: &Connections, rows: &[(String, Vec<u8>)]) -> Result<()> {
-    let puts = rows.iter().map(|(key, value)| json!({ "requestPut": put_request(key, value) }));
-    let request = json!({ "success": puts.collect::<Vec<_>>() }).to_string();
-    connections.post("/v3/kv/txn", request.into_bytes()).await.map(drop)
+// The fields that we use of etcd's `rpc.proto`. `string` and `bytes` have the same encoding, and `()` skips all fields.
+
+#[derive(Message)]
+struct PutRequest {
+    #[prost(string, tag = "1")]
+    key: String,
+    #[prost(string, tag = "2")]
+    value: String,
 }
 
-/// The number of keys that this server has, without asking the others.
-pub async fn count(connections: &Connections) -> Result<u64> {
-    let request = json!({ "key": "AA==", "range_end": "AA==", "count_only": true, "serializable": true });
-    let answer: Value =
-        serde_json::from_slice(&connections.post("/v3/kv/range", request.to_string().into_bytes()).await?)?;
-    // The gateway sends 64-bit numbers as text, and leaves out zero.
-    Ok(answer["count"].as_str().map_or(Ok(0), str::parse)?)
+#[derive(Message)]
+struct TxnRequest {
+    #[prost(message, repeated, tag = "2")]
+    success: Vec<RequestOp>,
+}
+
+#[derive(Message)]
+struct RequestOp {
+    #[prost(message, optional, tag = "2")]
+    request_put: Option<PutRequest>,
+}
+
+#[derive(Message)]
+struct RangeRequest {
+    #[prost(string, tag = "1")]
+    key: String,
+    #[prost(string, tag = "2")]
+    range_end: String,
+    #[prost(bool, tag = "7")]
+    serializable: bool,
+    #[prost(bool, tag = "9")]
+    count_only: bool,
+}
+
+#[derive(Message)]
+struct RangeResponse {
+    #[prost(message, repeated, tag = "2")]
+    kvs: Vec<KeyValue>,
+    #[prost(uint64, tag = "4")]
+    count: u64,
+}
+
+#[derive(Message)]
+struct KeyValue {
+    #[prost(bytes = "vec", tag = "5")]
+    value: Vec<u8>,
+}
+
+#[derive(Message)]
+struct WatchRequest {
+    #[prost(message, optional, tag = "1")]
+    create_request: Option<WatchCreateRequest>,
+}
+
+#[derive(Message)]
+struct WatchCreateRequest {
+    #[prost(string, tag = "1")]
+    key: String,
+    #[prost(string, tag = "2")]
+    range_end: String,
+}
+
+#[derive(Message)]
+struct StatusResponse {
+    #[prost(message, optional, tag = "1")]
+    header: Option<ResponseHeader>,
+    #[prost(uint64, tag = "4")]
+    leader: u64,
+}
+
+#[derive(Message)]
+struct ResponseHeader {
+    #[prost(uint64, tag = "2")]
+    member_id: u64,
 }

@@ -10,12 +10,17 @@ mod cluster;
 mod etcd;
 mod fanout;
 mod file;
+mod grpc;
 mod idle;
 mod keys;
 mod meet;
+mod nats;
+mod peers;
 mod plot;
 mod recover;
+mod requests;
 mod store;
+mod store_client;
 mod syncthing;
 
 use anyhow::{Context as _, Result};
@@ -27,6 +32,7 @@ use clap::{Parser, Subcommand};
 use serde_json::{Value, json};
 use std::path::PathBuf;
 use std::process::ExitCode;
+use std::time::Duration;
 use tempfile::TempDir;
 
 const MIB: f64 = 1_048_576.0;
@@ -56,12 +62,18 @@ enum Task {
         #[arg(long, value_name = "SECONDS", default_value_t = 120, value_parser = clap::value_parser!(u64).range(1..=86_400))]
         seconds: u64,
     },
-    /// Write to a majority of three members, compared with etcd
+    /// Write to a majority of three members, compared with etcd and NATS
     Writes {
         /// The numbers of concurrent clients
-        #[arg(long, value_name = "N,...", value_delimiter = ',', default_value = "1,15", value_parser = clap::value_parser!(u16).range(1..=500))]
+        #[arg(long, value_name = "N,...", value_delimiter = ',', default_value = "1,16", value_parser = clap::value_parser!(u16).range(1..=500))]
         clients: Vec<u16>,
+        #[command(flatten)]
+        length: RunLength,
     },
+    /// Read at one of three members, compared with etcd and NATS
+    Reads(RunLength),
+    /// Time a write until a watcher at another member receives it, compared with etcd and NATS
+    Watch(RunLength),
     /// Count the bytes that steady writes cost each receiver
     Fanout {
         /// The sizes of the overlay
@@ -84,6 +96,19 @@ enum Task {
     Recover(recover::RecoverArgs),
     File(file::FileArgs),
     Folder(file::FolderArgs),
+}
+
+#[derive(Debug, clap::Args)]
+struct RunLength {
+    /// Duration of each measurement
+    #[arg(long, value_name = "SECONDS", default_value_t = 3, value_parser = clap::value_parser!(u64).range(1..=600))]
+    seconds: u64,
+}
+
+impl RunLength {
+    fn duration(&self) -> Duration {
+        Duration::from_secs(self.seconds)
+    }
 }
 
 /// The program and the disk that all tasks use.
@@ -133,7 +158,9 @@ async fn run() -> Result<ExitCode> {
     let setup = Setup { program: Program::find(args.bin_dir.as_deref())?, dir: args.dir };
     let Figures { mut json, text } = match args.task {
         Task::Idle { seconds } => idle::run(&setup, seconds).await?,
-        Task::Writes { clients } => keys::writes(&setup, &clients).await?,
+        Task::Writes { clients, length } => requests::writes(&setup, &clients, length.duration()).await?,
+        Task::Reads(length) => requests::reads(&setup, length.duration()).await?,
+        Task::Watch(length) => requests::watch(&setup, length.duration()).await?,
         Task::Fanout { members } => fanout::run(&setup, &members).await?,
         Task::Catchup { writes } => keys::catch_up(&setup, writes).await?,
         Task::Memory { keys } => keys::memory(&setup, keys).await?,

@@ -1,29 +1,34 @@
-//! A replicated key-value store, chinwag or etcd, behind one interface.
+//! A replicated key-value store (chinwag, etcd or NATS) behind one interface.
 
 use crate::Setup;
 use crate::chinwag::Chinwag;
 use crate::cluster::{Cluster, until};
-use crate::etcd;
-use anyhow::{Context as _, Result, ensure};
-use chinwag_bench::http::{Connections, Endpoint};
-use serde_json::{Value, json};
-use std::net::{SocketAddr, TcpListener};
+use crate::etcd::{self, EtcdClient};
+use crate::nats::{self, NatsClient};
+use crate::store_client::StoreClient;
+use anyhow::Result;
+use std::net::SocketAddr;
+use std::time::Duration;
+use tokio::time::timeout;
 
-const VALUE_BYTES: usize = 100;
+/// A server that isn't ready may never answer a request for the leader.
+const LEADER_TIMEOUT: Duration = Duration::from_secs(2);
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum System {
     Chinwag,
     Etcd,
+    Nats,
 }
 
 impl System {
-    pub const ALL: [System; 2] = [System::Chinwag, System::Etcd];
+    pub const ALL: [System; 3] = [System::Chinwag, System::Etcd, System::Nats];
 
     pub fn name(self) -> &'static str {
         match self {
             System::Chinwag => "chinwag",
             System::Etcd => "etcd",
+            System::Nats => "nats",
         }
     }
 }
@@ -32,103 +37,69 @@ pub enum KeyValueStore {
     Chinwag(Chinwag),
     /// The servers, and the address of each for clients.
     Etcd(Cluster, Vec<SocketAddr>),
+    Nats(Cluster, Vec<SocketAddr>),
 }
 
 impl KeyValueStore {
     /// Starts `size` members, and waits until all accept writes.
     pub async fn start(setup: &Setup, system: System, size: usize) -> Result<Self> {
-        if system == System::Chinwag {
-            return Ok(KeyValueStore::Chinwag(Chinwag::start(setup, size).await?));
-        }
-        ensure!(etcd::is_installed(), "cannot run etcd: {}", etcd::NOT_INSTALLED);
-        let held: Vec<_> =
-            (0..2 * size).map(|_| TcpListener::bind("127.0.0.1:0")).collect::<Result<_, _>>()?;
-        let mut clients: Vec<_> = held.into_iter().map(|port| port.local_addr()).collect::<Result<_, _>>()?;
-        let peers = clients.split_off(size);
-        let mut cluster = Cluster::new(setup.directory()?);
-        for (member, address) in clients.iter().enumerate() {
-            cluster.spawn(etcd::command(&cluster.home(member), *address, member, &peers))?;
-        }
-        for address in &clients {
-            let connections = Connections::to(Endpoint::Tcp(*address));
-            until("etcd has a leader", async || {
-                cluster.check_running()?;
-                Ok(connections.get("/health").await.is_ok())
-            })
-            .await?;
-        }
-        Ok(KeyValueStore::Etcd(cluster, clients))
+        let mut store = match system {
+            System::Chinwag => KeyValueStore::Chinwag(Chinwag::start(setup, size).await?),
+            System::Etcd => {
+                let mut cluster = Cluster::new(setup.directory()?);
+                let servers = etcd::spawn(&mut cluster, size)?;
+                KeyValueStore::Etcd(cluster, servers)
+            }
+            System::Nats => {
+                let mut cluster = Cluster::new(setup.directory()?);
+                let servers = nats::spawn(&mut cluster, size)?;
+                KeyValueStore::Nats(cluster, servers)
+            }
+        };
+        store.leader().await?;
+        Ok(store)
+    }
+
+    /// Waits for a leader, and returns its number. chinwag has no leader, so its first member stands in.
+    pub async fn leader(&mut self) -> Result<usize> {
+        let mut leader = 0;
+        until("the servers have a leader", async || {
+            self.cluster().check_running()?;
+            let answer = match &*self {
+                KeyValueStore::Chinwag(_) => return Ok(true),
+                KeyValueStore::Etcd(_, servers) => timeout(LEADER_TIMEOUT, etcd::leader(servers)).await,
+                KeyValueStore::Nats(_, servers) => timeout(LEADER_TIMEOUT, nats::leader(servers)).await,
+            };
+            let Ok(Ok(member)) = answer else { return Ok(false) };
+            leader = member;
+            Ok(true)
+        })
+        .await?;
+        Ok(leader)
     }
 
     pub fn cluster(&mut self) -> &mut Cluster {
         match self {
             KeyValueStore::Chinwag(overlay) => &mut overlay.cluster,
-            KeyValueStore::Etcd(cluster, _) => cluster,
+            KeyValueStore::Etcd(cluster, _) | KeyValueStore::Nats(cluster, _) => cluster,
         }
     }
 
-    pub fn client(&self, member: usize) -> StoreClient {
-        let (system, connections) = match self {
-            KeyValueStore::Chinwag(overlay) => (System::Chinwag, overlay.connections(member)),
-            KeyValueStore::Etcd(_, clients) => {
-                (System::Etcd, Connections::to(Endpoint::Tcp(clients[member])))
-            }
-        };
-        StoreClient { system, connections }
+    pub async fn client(&self, member: usize) -> Result<StoreClient> {
+        Ok(match self {
+            KeyValueStore::Chinwag(overlay) => StoreClient::Chinwag(overlay.connections(member)),
+            KeyValueStore::Etcd(_, servers) => StoreClient::Etcd(EtcdClient::connect(servers[member]).await?),
+            KeyValueStore::Nats(_, servers) => StoreClient::Nats(NatsClient::connect(servers[member]).await?),
+        })
     }
 
     /// Waits until a member has `keys` keys.
     pub async fn wait_for_keys(&mut self, member: usize, keys: usize) -> Result<()> {
-        let client = self.client(member);
         until("a member has all keys", async || {
             self.cluster().check_running()?;
+            let Ok(mut client) = self.client(member).await else { return Ok(false) };
             Ok(client.count().await.is_ok_and(|count| count == keys as u64))
         })
         .await
     }
-}
-
-/// A client of one member, with a persistent connection.
-pub struct StoreClient {
-    system: System,
-    connections: Connections,
-}
-
-impl StoreClient {
-    /// Writes `count` new keys with random values, `batch` in each request. Each request waits for a majority.
-    pub async fn fill(&self, prefix: usize, count: usize, batch: usize) -> Result<()> {
-        for first in (0..count).step_by(batch) {
-            let rows = (first..count.min(first + batch)).map(|n| (format!("{prefix}/{n}"), random_value()));
-            self.put(rows.collect()).await?;
-        }
-        Ok(())
-    }
-
-    async fn put(&self, rows: Vec<(String, String)>) -> Result<()> {
-        if self.system == System::Etcd {
-            let rows: Vec<_> = rows.into_iter().map(|(key, value)| (key, value.into_bytes())).collect();
-            return etcd::put_all(&self.connections, &rows).await;
-        }
-        let ops: Vec<_> =
-            rows.iter().map(|(key, value)| json!({"op": "set", "key": key, "value": value})).collect();
-        let request = json!({"ops": ops, "wait": "majority"}).to_string();
-        let reply: Value =
-            serde_json::from_slice(&self.connections.post("/v1/write", request.into_bytes()).await?)?;
-        ensure!(reply["met"] == true, "a write has not reached a majority: {reply}");
-        Ok(())
-    }
-
-    async fn count(&self) -> Result<u64> {
-        if self.system == System::Etcd {
-            return etcd::count(&self.connections).await;
-        }
-        let status: Value = serde_json::from_slice(&self.connections.get("/v1/status").await?)?;
-        status["keys"].as_u64().context("the status has no `keys`")
-    }
-}
-
-fn random_value() -> String {
-    let mut bytes = [0_u8; VALUE_BYTES];
-    rand::fill(&mut bytes);
-    String::from_utf8_lossy(&bytes.map(|byte| b'a' + byte % 16)).into_owned()
 }

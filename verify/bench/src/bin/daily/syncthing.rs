@@ -1,7 +1,8 @@
-//! Syncthing's daemons with one shared folder, without discovery and relays.
+//! Daemons of Syncthing 2 with one shared folder, without discovery and relays.
 
 use crate::Setup;
 use crate::cluster::{Cluster, until};
+use crate::peers::{self, INSTALL_HINT};
 use anyhow::{Context as _, Result, ensure};
 use chinwag_bench::http::{Connections, Endpoint};
 use serde_json::Value;
@@ -31,6 +32,8 @@ pub struct Syncthing {
 
 struct Device {
     id: String,
+    /// Syncthing would migrate a configuration of an older version, and change its settings.
+    config_version: String,
     listen: SocketAddr,
     api: SocketAddr,
 }
@@ -38,6 +41,7 @@ struct Device {
 impl Syncthing {
     /// Starts `size` daemons, and waits until all are connected to each other.
     pub async fn start(setup: &Setup, size: usize) -> Result<Self> {
+        check_version()?;
         let mut cluster = Cluster::new(setup.directory()?);
         let devices = (0..size).map(|member| generate(&cluster.home(member))).collect::<Result<Vec<_>>>()?;
         for (member, device) in devices.iter().enumerate() {
@@ -96,17 +100,31 @@ async fn connected_peers(api: &Connections) -> Result<usize> {
     Ok(peers.values().filter(|peer| peer["connected"] == true).count())
 }
 
+fn check_version() -> Result<()> {
+    let output = peers::version("syncthing")?;
+    let version = output.split_whitespace().nth(1).unwrap_or_default();
+    let is_old = version.trim_start_matches('v').starts_with("1.");
+    ensure!(
+        !is_old,
+        "the syncthing on PATH is {version}, but the comparison needs Syncthing 2; {INSTALL_HINT}"
+    );
+    Ok(())
+}
+
 /// Creates a device's key in `home`, and chooses its ports.
 fn generate(home: &Path) -> Result<Device> {
     let mut command = Command::new("syncthing");
-    command.args(["generate", "--no-default-folder", "--home"]).arg(home);
-    let output = command.output().context("cannot run syncthing; try: apt-get install syncthing")?;
+    command.args(["generate", "--no-port-probing", "--home"]).arg(home);
+    let output = command.output().context("cannot run syncthing")?;
     ensure!(output.status.success(), "syncthing generate: {}", String::from_utf8_lossy(&output.stderr));
     let config = fs::read_to_string(home.join("config.xml"))?;
-    let id = config.split("<device id=\"").nth(1).and_then(|rest| rest.split('"').next());
+    let attribute = |start: &str| {
+        let value = config.split(start).nth(1).and_then(|rest| rest.split('"').nth(1));
+        value.map(str::to_owned).with_context(|| format!("Syncthing's config.xml has no `{start}`"))
+    };
+    let (id, config_version) = (attribute("<device id=")?, attribute("<configuration version=")?);
     let (listen, api) = (TcpListener::bind("127.0.0.1:0")?, TcpListener::bind("127.0.0.1:0")?);
-    let id = id.context("Syncthing's config.xml has no device")?.to_owned();
-    Ok(Device { id, listen: listen.local_addr()?, api: api.local_addr()? })
+    Ok(Device { id, config_version, listen: listen.local_addr()?, api: api.local_addr()? })
 }
 
 fn config(folder: &Path, own: &Device, devices: &[Device]) -> String {
@@ -116,10 +134,11 @@ fn config(folder: &Path, own: &Device, devices: &[Device]) -> String {
     };
     let peers: String = devices.iter().map(peer).collect();
     let disabled = DISABLED_OPTIONS.map(|option| format!("<{option}>false</{option}>")).concat();
-    let (folder, Device { listen, api, .. }) = (folder.display(), own);
+    let (folder, Device { config_version, listen, api, .. }) = (folder.display(), own);
+    // Without `pullerDelayS`, the receiver waits a second before it fetches a change.
     format!(
-        r#"<configuration version="36">
-  <folder id="f" path="{folder}" fsWatcherEnabled="false">{sharing}</folder>
+        r#"<configuration version="{config_version}">
+  <folder id="f" path="{folder}" fsWatcherEnabled="false"><pullerDelayS>0</pullerDelayS>{sharing}</folder>
   {peers}
   <gui enabled="true">
     <address>{api}</address><apikey>{API_KEY}</apikey><insecureSkipHostcheck>true</insecureSkipHostcheck>
