@@ -9,7 +9,8 @@ use std::fmt;
 
 /// The bytes of a value or of a set's element. In a JSON list they are a string, or `{"base64": "…"}` if not UTF-8; as a
 /// struct field with `#[serde(flatten, with = "bytes::field")]`, they are `value` or `value_base64`.
-#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Default, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Default, Serialize, Deserialize, derive_more::From)]
+#[from(Vec<u8>, &[u8], String, &str)]
 #[serde(from = "TextOrBase64", into = "TextOrBase64")]
 pub struct Bytes(Vec<u8>);
 
@@ -58,30 +59,6 @@ impl fmt::Display for Bytes {
 impl fmt::Debug for Bytes {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         fmt::Display::fmt(self, f)
-    }
-}
-
-impl From<Vec<u8>> for Bytes {
-    fn from(bytes: Vec<u8>) -> Self {
-        Bytes(bytes)
-    }
-}
-
-impl From<&str> for Bytes {
-    fn from(text: &str) -> Self {
-        Bytes(text.as_bytes().to_vec())
-    }
-}
-
-impl From<String> for Bytes {
-    fn from(text: String) -> Self {
-        Bytes(text.into_bytes())
-    }
-}
-
-impl From<&[u8]> for Bytes {
-    fn from(bytes: &[u8]) -> Self {
-        Bytes(bytes.to_vec())
     }
 }
 

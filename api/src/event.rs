@@ -10,7 +10,6 @@
 use crate::bytes::Bytes;
 use crate::cell::{Cell, Count, Kind};
 use serde::{Deserialize, Serialize};
-use std::fmt;
 
 /// The query of `GET /v1/watch`.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
@@ -119,8 +118,9 @@ pub struct Change {
 }
 
 /// The kind of a change, tagged by `"what"`.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, derive_more::Display)]
 #[serde(tag = "what", rename_all = "snake_case")]
+#[display("{}", self.name())]
 pub enum AppliedOp {
     /// A register was set, replacing all its earlier values.
     Set {
@@ -198,12 +198,6 @@ impl AppliedOp {
             AppliedOp::Enable {} => "enable",
             AppliedOp::Disable {} => "disable",
         }
-    }
-}
-
-impl fmt::Display for AppliedOp {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.pad(self.name())
     }
 }
 

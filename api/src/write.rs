@@ -428,15 +428,11 @@ impl<'de> Deserialize<'de> for Wait {
 
 /// An opaque identifier of a write: its dots. A read on any member can wait until the write is visible. Queries accept
 /// several tokens, separated by commas.
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[derive(
+    Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, derive_more::Display,
+)]
 #[serde(transparent)]
 pub struct Token(pub String);
-
-impl fmt::Display for Token {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.pad(&self.0)
-    }
-}
 
 /// The reply to `POST /v1/write`. The write is durable on the answering daemon and must not be repeated, whether enough
 /// members confirmed it (status 200) or not (202).

@@ -24,7 +24,8 @@ pub enum Transport {
 }
 
 /// An address of a daemon: an IP socket address and a transport, printed as a multiaddr.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, derive_more::Debug)]
+#[debug("{self}")]
 pub struct Address {
     pub transport: Transport,
     /// The IP address and port.
@@ -192,12 +193,6 @@ impl fmt::Display for Address {
             Transport::Tcp => write!(f, "/tcp/{}", self.socket.port()),
             Transport::Quic => write!(f, "/udp/{}/quic-v1", self.socket.port()),
         }
-    }
-}
-
-impl fmt::Debug for Address {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        fmt::Display::fmt(self, f)
     }
 }
 

@@ -12,7 +12,8 @@ use std::sync::Arc;
 ///
 /// Every way to create a `Blob` hashes the bytes, decoding included. So the type proves that its hash is right, and a process
 /// hashes each byte once: where it enters, from a client, a peer or the disk.
-#[derive(Clone)]
+#[derive(Clone, derive_more::Debug)]
+#[debug("Blob({} bytes)", self.len())]
 pub struct Blob {
     hash: BlobHash,
     bytes: Arc<Vec<u8>>,
@@ -69,12 +70,6 @@ impl PartialEq for Blob {
 
 impl Eq for Blob {}
 
-impl fmt::Debug for Blob {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "Blob({} bytes)", self.len())
-    }
-}
-
 /// Encodes only the bytes.
 impl Serialize for Blob {
     fn serialize<S: Serializer>(&self, s: S) -> Result<S::Ok, S::Error> {
@@ -103,7 +98,8 @@ impl Visitor<'_> for BlobVisitor {
 }
 
 /// The BLAKE3 hash of a blob's bytes, which is its name. As JSON, 64 lower-case hexadecimal digits.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, derive_more::Debug)]
+#[debug("{self:#}")]
 pub struct BlobHash([u8; 32]);
 
 impl BlobHash {
@@ -128,12 +124,6 @@ impl fmt::Display for BlobHash {
             return f.write_str("…");
         }
         hex::write(f, &self.0)
-    }
-}
-
-impl fmt::Debug for BlobHash {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{self:#}")
     }
 }
 

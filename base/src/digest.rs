@@ -10,7 +10,8 @@ use std::ops::{Add, AddAssign, Sub, SubAssign};
 use std::str::FromStr;
 
 /// A 128-bit digest of a set of items. Equal digests mean equal sets (up to a collision of 128-bit hashes).
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default, derive_more::Debug)]
+#[debug("Digest({self:#})")]
 pub struct Digest(u128);
 
 impl Digest {
@@ -79,12 +80,6 @@ impl SubAssign for Digest {
 impl fmt::Display for Digest {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         if f.alternate() { write!(f, "{:08x}", self.0 >> 96) } else { write!(f, "{:032x}", self.0) }
-    }
-}
-
-impl fmt::Debug for Digest {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "Digest({self:#})")
     }
 }
 

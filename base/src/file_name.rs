@@ -3,7 +3,6 @@
 use crate::key::is_unprintable;
 use crate::limits::FILE_NAME_BYTES_MAX;
 use serde::{Deserialize, Serialize};
-use std::fmt;
 use std::str::FromStr;
 
 /// Why a text is not a file's name.
@@ -30,7 +29,9 @@ pub enum FileNameError {
 
 /// The name of a shared file. It has no path separators and no control characters, because other members choose it, and it
 /// becomes the name of a local file.
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[derive(
+    Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, derive_more::Display,
+)]
 #[serde(try_from = "String", into = "String")]
 pub struct FileName(String);
 
@@ -68,12 +69,6 @@ impl FromStr for FileName {
 impl From<FileName> for String {
     fn from(name: FileName) -> String {
         name.0
-    }
-}
-
-impl fmt::Display for FileName {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.pad(&self.0)
     }
 }
 

@@ -6,7 +6,6 @@ use crate::address::{Address, Transport};
 use crate::limits::{HOST_NAME_BYTES_MAX, RESOLVED_IPS_PER_FAMILY_MAX};
 use core::net::{IpAddr, SocketAddr};
 use serde::{Deserialize, Serialize};
-use std::fmt;
 use std::str::FromStr;
 
 /// Length of one label of a name (RFC 1035, section 2.3.4).
@@ -18,7 +17,9 @@ const LABEL_BYTES_MAX: usize = 63;
 pub struct HostNameError;
 
 /// A DNS name in lower case. It is safe to print, and a resolver can't mistake it for an IP address.
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[derive(
+    Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, derive_more::Display,
+)]
 #[serde(try_from = "String")]
 pub struct HostName(String);
 
@@ -57,14 +58,9 @@ impl TryFrom<String> for HostName {
     }
 }
 
-impl fmt::Display for HostName {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.0)
-    }
-}
-
 /// A DNS name and a port at which a daemon accepts TCP and QUIC. Printed as `home.example.org:7171`.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, derive_more::Display)]
+#[display("{name}:{port}")]
 pub struct HostAddress {
     pub name: HostName,
     pub port: u16,
@@ -83,12 +79,6 @@ impl HostAddress {
         };
         let chosen = of_family(true).chain(of_family(false));
         chosen.flat_map(|tcp| [*tcp, Address::new(Transport::Quic, tcp.socket)]).collect()
-    }
-}
-
-impl fmt::Display for HostAddress {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}:{}", self.name, self.port)
     }
 }
 

@@ -15,7 +15,8 @@ use std::str::FromStr;
 const PEER_ID_PREFIX: [u8; 6] = [0x00, 0x24, 0x08, 0x01, 0x12, 0x20];
 
 /// A node's Ed25519 public key. Ordered by its bytes.
-#[derive(Clone, Copy, PartialEq, Eq, Hash)]
+#[derive(Clone, Copy, PartialEq, Eq, Hash, derive_more::Debug)]
+#[debug("{}", self.short())]
 pub struct NodeId([u8; 32]);
 
 /// Compares like byte arrays, but avoids a `memcmp` call at each step of a search.
@@ -76,12 +77,6 @@ impl fmt::Display for NodeId {
     }
 }
 
-impl fmt::Debug for NodeId {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.short())
-    }
-}
-
 /// The text is not a valid node id.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("not a node id: expected the PeerId of an Ed25519 key, 12D3KooW…")]
@@ -113,7 +108,8 @@ impl<'de> Deserialize<'de> for NodeId {
     }
 }
 
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, derive_more::Debug)]
+#[debug("Signature({:02x}{:02x}…)", _0[0], _0[1])]
 pub struct Signature([u8; 64]);
 
 impl Signature {
@@ -123,12 +119,6 @@ impl Signature {
 
     pub const fn as_bytes(&self) -> &[u8; 64] {
         &self.0
-    }
-}
-
-impl fmt::Debug for Signature {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "Signature({:02x}{:02x}…)", self.0[0], self.0[1])
     }
 }
 
@@ -154,7 +144,8 @@ impl<'de> Deserialize<'de> for Signature {
 }
 
 /// A node's secret key. Its `Debug` shows the public half only.
-#[derive(Clone)]
+#[derive(Clone, derive_more::Debug)]
+#[debug("Keypair({:?})", self.id())]
 pub struct Keypair(SigningKey);
 
 impl Keypair {
@@ -187,16 +178,24 @@ impl Keypair {
     }
 }
 
-impl fmt::Debug for Keypair {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "Keypair({:?})", self.id())
-    }
-}
-
 /// Identifies one run of a node's process. At each start, the process durably stores a higher generation before its first
 /// write.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default, Serialize, Deserialize)]
+#[derive(
+    Debug,
+    Clone,
+    Copy,
+    PartialEq,
+    Eq,
+    PartialOrd,
+    Ord,
+    Hash,
+    Default,
+    Serialize,
+    Deserialize,
+    derive_more::Display,
+)]
 #[serde(transparent)]
+#[display("{_0:x}")]
 pub struct Generation(u64);
 
 impl Generation {
@@ -226,14 +225,21 @@ impl Generation {
     }
 }
 
-impl fmt::Display for Generation {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{:x}", self.0)
-    }
-}
-
 /// A member's version number within one generation. Only the member itself increases it, for example to refute a suspicion.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default, Serialize, Deserialize)]
+#[derive(
+    Debug,
+    Clone,
+    Copy,
+    PartialEq,
+    Eq,
+    PartialOrd,
+    Ord,
+    Hash,
+    Default,
+    Serialize,
+    Deserialize,
+    derive_more::Display,
+)]
 #[serde(transparent)]
 pub struct Incarnation(u64);
 
@@ -251,14 +257,9 @@ impl Incarnation {
     }
 }
 
-impl fmt::Display for Incarnation {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.0.fmt(f)
-    }
-}
-
 /// The author of dots: one generation of one node.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, derive_more::Debug)]
+#[debug("{node:?}.{generation}")]
 pub struct ReplicaId {
     pub node: NodeId,
     /// The run of the node's process.
@@ -271,15 +272,10 @@ impl ReplicaId {
         ReplicaId { node: NodeId::from_bytes([0; 32]), generation: Generation::new(0) };
 }
 
-impl fmt::Debug for ReplicaId {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{:?}.{}", self.node, self.generation)
-    }
-}
-
 /// The id of an overlay: the hash of its root public key. 128 bits are enough, because an attacker would have to find a
 /// second key with the same hash.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, derive_more::Debug)]
+#[debug("OverlayId({:02x}{:02x}…)", _0[0], _0[1])]
 pub struct OverlayId([u8; 16]);
 
 impl OverlayId {
@@ -303,12 +299,6 @@ impl OverlayId {
 impl fmt::Display for OverlayId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         hex::write(f, &self.0)
-    }
-}
-
-impl fmt::Debug for OverlayId {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "OverlayId({:02x}{:02x}…)", self.0[0], self.0[1])
     }
 }
 

@@ -69,7 +69,8 @@ pub fn printable(text: &str) -> Cow<'_, str> {
 /// down to it. So fields are merged, sent and repaired individually. The parts are separated by U+001F, which names
 /// can't contain and which sorts before all their characters: the fields of a key directly follow it, and keys sort
 /// like the lists of their parts. Text typed by a person is parsed as a key without fields.
-#[derive(Clone, PartialEq, Eq, Hash)]
+#[derive(Clone, PartialEq, Eq, Hash, derive_more::Debug)]
+#[debug("{:?}", self.to_string())]
 pub struct Key(Arc<str>);
 
 /// Compares keys as text. Written by hand so that it is inlined, because map lookups compare keys constantly.
@@ -236,12 +237,6 @@ impl fmt::Display for Key {
         }
         let fields: String = self.fields().map(|name| format!("[{name}]")).collect();
         f.pad(&format!("{}{fields}", self.root_str()))
-    }
-}
-
-impl fmt::Debug for Key {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        fmt::Debug::fmt(&self.to_string(), f)
     }
 }
 

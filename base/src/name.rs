@@ -2,7 +2,6 @@
 
 use crate::limits::{NAME_BYTES_MAX, OVERLAY_NAME_BYTES_MAX};
 use serde::{Deserialize, Serialize};
-use std::fmt;
 use std::str::FromStr;
 use std::sync::Arc;
 
@@ -32,7 +31,9 @@ pub enum NameError {
 /// identify members.
 ///
 /// Events, views and tables contain names, so clones share the text.
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[derive(
+    Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, derive_more::Display,
+)]
 #[serde(try_from = "String", into = "String")]
 pub struct Name(Arc<str>);
 
@@ -75,14 +76,10 @@ impl From<Name> for String {
     }
 }
 
-impl fmt::Display for Name {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.pad(&self.0)
-    }
-}
-
 /// An overlay's name: lower-case letters and digits, starting with a letter. It is part of invite tokens.
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[derive(
+    Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, derive_more::Display,
+)]
 #[serde(try_from = "String", into = "String")]
 pub struct OverlayName(String);
 
@@ -119,12 +116,6 @@ impl TryFrom<String> for OverlayName {
 impl From<OverlayName> for String {
     fn from(name: OverlayName) -> String {
         name.0
-    }
-}
-
-impl fmt::Display for OverlayName {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.pad(&self.0)
     }
 }
 

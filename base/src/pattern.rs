@@ -10,15 +10,17 @@
 
 use crate::limits::KEY_BYTES_MAX;
 use serde::{Deserialize, Serialize};
-use std::fmt;
 use std::str::FromStr;
 
 /// The longest pattern: the longest key with every character escaped, and a star.
 const PATTERN_BYTES_MAX: usize = 2 * KEY_BYTES_MAX + 1;
 
 /// A pattern for whole keys.
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[derive(
+    Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, derive_more::Display,
+)]
 #[serde(into = "String", try_from = "String")]
+#[display("{text}")]
 pub struct Pattern {
     text: String,
     parts: Vec<Part>,
@@ -132,12 +134,6 @@ impl TryFrom<String> for Pattern {
     type Error = PatternError;
     fn try_from(text: String) -> Result<Self, PatternError> {
         text.parse()
-    }
-}
-
-impl fmt::Display for Pattern {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.pad(&self.text)
     }
 }
 

@@ -2,7 +2,6 @@
 
 use crate::limits::{TAG_BYTES_MAX, TAGS_MAX};
 use std::collections::BTreeMap;
-use std::fmt;
 use std::str::FromStr;
 
 /// The tag by which a member reports its own health problems, such as `health=disk_full`. A healthy member has none.
@@ -28,7 +27,8 @@ pub enum TagError {
     TooMany(usize),
 }
 
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, derive_more::Display)]
+#[display("{name}={value}")]
 pub struct Tag {
     pub name: String,
     pub value: String,
@@ -62,12 +62,6 @@ impl FromStr for Tag {
     fn from_str(s: &str) -> Result<Self, TagError> {
         let (name, value) = s.split_once('=').ok_or(TagError::Form)?;
         Tag::new(name, value)
-    }
-}
-
-impl fmt::Display for Tag {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}={}", self.name, self.value)
     }
 }
 

@@ -1,12 +1,12 @@
 //! Time as a value: the protocol state machines receive the current time as an argument and read no clock.
 
 use serde::{Deserialize, Serialize};
-use std::fmt;
 use std::ops::{Add, AddAssign, Sub};
 use std::time::Duration;
 
 /// A reading of one node's monotonic clock, which includes suspended time. Not comparable between nodes.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default, derive_more::Display)]
+#[display("{}.{:03} s", nanos / 1_000_000_000, nanos / 1_000_000 % 1_000)]
 pub struct Moment {
     nanos: u64,
 }
@@ -58,12 +58,6 @@ impl Sub<Duration> for Moment {
     type Output = Moment;
     fn sub(self, d: Duration) -> Moment {
         Moment { nanos: self.nanos.saturating_sub(d.as_nanos().min(u128::from(u64::MAX)) as u64) }
-    }
-}
-
-impl fmt::Display for Moment {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}.{:03} s", self.nanos / 1_000_000_000, self.nanos / 1_000_000 % 1_000)
     }
 }
 

@@ -10,14 +10,16 @@
 use chinwag_base::WallTime;
 use chinwag_base::limits::CLOCK_AHEAD_MS_MAX;
 use serde::{Deserialize, Serialize};
-use std::fmt;
 
 const LOGICAL_BITS: u32 = 16;
 const MILLIS_MAX: u64 = u64::MAX >> LOGICAL_BITS;
 
 /// A hybrid timestamp: 48 bits of milliseconds since 1970, 16 bits of logical counter.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default, Serialize, Deserialize)]
+#[derive(
+    Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default, Serialize, Deserialize, derive_more::Debug,
+)]
 #[serde(transparent)]
+#[debug("{}+{}", self.millis(), self.logical())]
 pub struct Hlc(u64);
 
 impl Hlc {
@@ -49,12 +51,6 @@ impl Hlc {
 
     pub(crate) const fn bits(self) -> u64 {
         self.0
-    }
-}
-
-impl fmt::Debug for Hlc {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}+{}", self.millis(), self.logical())
     }
 }
 

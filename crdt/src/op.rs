@@ -8,7 +8,6 @@ use crate::{Cell, Condition, Dot, Dots, Effect, LeaseDuration};
 use chinwag_base::limits::{ELEMENT_BYTES_MAX, RESTORED_VALUES_MAX, SET_ELEMENTS_MAX};
 use chinwag_base::{Key, Value};
 use serde::{Deserialize, Serialize};
-use std::fmt;
 
 /// One operation on one key.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -246,8 +245,11 @@ fn expect_kind(key: &Key, cell: &Cell, wanted: Kind) -> Result<(), OpError> {
 }
 
 /// The kinds of value that a key can have.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[derive(
+    Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, derive_more::Display,
+)]
 #[serde(rename_all = "lowercase")]
+#[display("{}", self.as_str())]
 pub enum Kind {
     /// One value; readers see the latest.
     Register,
@@ -273,11 +275,5 @@ impl Kind {
             Kind::Flag => "flag",
             Kind::Map => "map",
         }
-    }
-}
-
-impl fmt::Display for Kind {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.pad(self.as_str())
     }
 }

@@ -25,13 +25,14 @@ const ALLOWED_DEPENDENCIES: [(&str, &[&str]); 14] = [
 
 /// Third-party crates that a pure crate may depend on. None has I/O, a clock or threads, and none uses entropy except
 /// through calls that the source rules forbid.
-const PURE_DEPENDENCIES: [&str; 13] = [
+const PURE_DEPENDENCIES: [&str; 14] = [
     "base64",
     "bincode",
     "blake3",
     "bs58",
     "crc32fast",
     "data-encoding",
+    "derive_more",
     "ed25519-dalek",
     "rand",
     "rand_chacha",

@@ -13,7 +13,6 @@ use chinwag_api::{Change, Failure, Kind, NodeEvent, from_json};
 use chinwag_base::limits::{EVENTS_KEPT_BYTES_MAX, EVENTS_KEPT_MAX, WATCH_KEPT_BYTES_MAX, WATCH_KEPT_MAX};
 use chinwag_os::lock;
 use std::collections::VecDeque;
-use std::fmt;
 use std::sync::{Arc, Mutex};
 use tokio::sync::watch;
 
@@ -130,14 +129,9 @@ pub(crate) struct Subscription {
 }
 
 /// The number of items that were dropped before the subscriber read them. Reading continues at the oldest remaining item.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+#[error("this client reads too slowly, and has missed {0} events")]
 pub(crate) struct Missed(pub(crate) u64);
-
-impl fmt::Display for Missed {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "this client reads too slowly, and has missed {} events", self.0)
-    }
-}
 
 impl Ring {
     fn new(items_max: usize, bytes_max: usize) -> Self {

@@ -8,7 +8,6 @@ use chinwag_api::{Failure, Kind};
 use chinwag_base::key::printable;
 use chinwag_os::lock;
 use std::collections::BTreeMap;
-use std::fmt;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use tokio::time::Instant;
@@ -35,12 +34,14 @@ const LOG_INTERVAL: Duration = Duration::from_secs(60);
 const SUBJECT_CHARS_MAX: usize = 64;
 
 /// Why a request has no answer.
-#[derive(Debug)]
+#[derive(Debug, thiserror::Error)]
 pub(in crate::http) enum ConsulError {
     /// chinwag doesn't implement `subject`, which is a path, parameter or field: 501.
+    #[error("{}: {reason}", printable(.subject))]
     Refused { reason: &'static str, subject: String },
     /// The request is invalid, or its operation has failed.
-    Failed(Failure),
+    #[error("{}", printable(&.0.to_string()))]
+    Failed(#[from] Failure),
 }
 
 impl ConsulError {
@@ -50,21 +51,6 @@ impl ConsulError {
 
     pub(super) fn invalid(message: impl Into<String>) -> Self {
         Failure::new(Kind::BadRequest, message).into()
-    }
-}
-
-impl From<Failure> for ConsulError {
-    fn from(failure: Failure) -> Self {
-        ConsulError::Failed(failure)
-    }
-}
-
-impl fmt::Display for ConsulError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            ConsulError::Refused { reason, subject } => write!(f, "{}: {reason}", printable(subject)),
-            ConsulError::Failed(failure) => f.write_str(&printable(&failure.to_string())),
-        }
     }
 }
 

@@ -13,8 +13,8 @@ use libp2p::core::transport::Boxed;
 use libp2p::core::upgrade::Version;
 use libp2p::{PeerId, Transport, identity, noise, quic, yamux};
 use std::error::Error;
+use std::io;
 use std::time::Duration;
-use std::{fmt, io};
 
 /// Bytes that one system call reads from a TCP connection. Noise asks for 8 KiB at a time.
 const READ_BUFFER_BYTES: usize = 64 * 1024;
@@ -103,20 +103,9 @@ fn quic_to_io_error(error: quic::Error) -> io::Error {
 }
 
 /// Wraps an I/O error so that `source()` returns that error. libp2p's `Either` exposes only the source of the error inside it.
-#[derive(Debug)]
-struct IoErrorAsSource(io::Error);
-
-impl fmt::Display for IoErrorAsSource {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.0.fmt(f)
-    }
-}
-
-impl Error for IoErrorAsSource {
-    fn source(&self) -> Option<&(dyn Error + 'static)> {
-        Some(&self.0)
-    }
-}
+#[derive(Debug, thiserror::Error)]
+#[error("{0}")]
+struct IoErrorAsSource(#[source] io::Error);
 
 /// The innermost I/O error with a specific kind.
 pub(crate) fn innermost_io_error<'a>(error: &'a (dyn Error + 'static)) -> Option<&'a io::Error> {
