@@ -7,6 +7,8 @@
 FROM rust:1-bookworm AS build
 WORKDIR /src
 COPY . .
+# .git is not copied: docker build --build-arg CHINWAG_COMMIT=$(git rev-parse --short=10 HEAD) .
+ARG CHINWAG_COMMIT
 RUN cargo build --release --locked --bin chinwag
 
 FROM debian:bookworm-slim

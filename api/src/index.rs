@@ -75,6 +75,7 @@ const ENDPOINTS: &[(&str, &str, &str, &str)] = &[
     ("POST", paths::LAB_CUT, "", "cuts a daemon of a lab off from other members"),
     ("GET", paths::CONFIG, "", "the settings, and the source of each value"),
     ("POST", paths::CONFIG_RELOAD, "", "reads config.toml again"),
+    ("POST", paths::STOP, "", "stops or restarts the daemon"),
     ("GET", paths::DOCTOR, "", "checks the daemon and its machine for problems"),
     ("GET", paths::CHECK, "", "verifies the store on disk"),
     ("POST", paths::COMPACT, "", "compacts the store"),

@@ -87,6 +87,12 @@ pub struct Member {
     /// Whether the member is suspect or down by this daemon's own evidence alone, which no other member has confirmed.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub unverified: bool,
+    /// Whether the member and this daemon have no protocol version in common. `state` is then the last one that is known.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub incompatible: bool,
+    /// The release of chinwag that the member ran when it was last heard, such as `0.1.0`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub release: Option<String>,
     /// The time that the member has been down or stopped while this daemon ran, summed over restarts; absent if it is
     /// online.
     #[serde(default, skip_serializing_if = "Option::is_none")]

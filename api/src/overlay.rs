@@ -137,9 +137,13 @@ pub struct Inviter {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct StopRequest {
-    /// Restart the daemon with the same program, flags and environment.
+    /// Restart the daemon with the same program, flags and environment. The daemon keeps running if the program that is
+    /// installed now would not start.
     #[serde(default)]
     pub restart: bool,
+    /// Only check that; the daemon keeps running.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub dry_run: bool,
 }
 
 /// The reply to `POST /v1/stop`, sent before the daemon ends.

@@ -4,7 +4,6 @@ use crate::member::MemberState;
 use chinwag_base::{NodeId, Tags};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
-use std::fmt;
 use std::net::IpAddr;
 
 /// The body of `PUT /v1/services/ID`. It stays on the daemon; other members get a [`Service`].
@@ -115,8 +114,11 @@ pub enum Probe {
 }
 
 /// The status of a check or an instance. The worst is the greatest.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[derive(
+    Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, derive_more::Display,
+)]
 #[serde(rename_all = "snake_case")]
+#[display("{}", self.as_str())]
 pub enum HealthStatus {
     /// The instance works.
     Passing,
@@ -137,12 +139,6 @@ impl HealthStatus {
     }
 }
 
-impl fmt::Display for HealthStatus {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.pad(self.as_str())
-    }
-}
-
 /// The type of a [`HealthCheck`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
@@ -159,6 +155,9 @@ pub enum CheckKind {
     Ttl,
     /// `_service_maintenance:ID`: present, and critical, while the service is in maintenance.
     Maintenance,
+    /// A check of a newer release. Its status counts like any other.
+    #[serde(other)]
+    Other,
 }
 
 /// A check with its status.

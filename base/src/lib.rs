@@ -23,6 +23,7 @@ pub mod reserved;
 pub mod rtt;
 pub mod tag;
 pub mod time;
+pub mod version;
 
 pub use address::Address;
 pub use auth::access_list::{AccessChange, AccessList};
@@ -46,6 +47,7 @@ pub use reserved::ReservedPrefix;
 pub use rtt::RttEstimator;
 pub use tag::{Tag, TagError, Tags};
 pub use time::{Moment, Uptime, UptimeClock, WallTime};
+pub use version::{PROTOCOL_0_1, PROTOCOL_VERSION, PROTOCOL_VERSION_MIN, Release};
 
 /// The priority class of a frame. Each lane is one long-lived substream per connection, so a probe takes one round trip and never
 /// waits behind data or a protocol negotiation.
@@ -100,8 +102,3 @@ pub trait Core {
 /// Identifies a client's request. The driver assigns the number, which is unique among open requests.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct RequestId(pub u64);
-
-/// The wire protocol version of this build.
-pub const PROTOCOL_VERSION: u16 = 7;
-/// The oldest wire protocol version that this build supports.
-pub const PROTOCOL_VERSION_MIN: u16 = 7;

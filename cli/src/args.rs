@@ -7,10 +7,14 @@ use crate::context::{Global, HEADING};
 use crate::invocation::Invocation;
 use clap::{CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
 use std::ffi::OsString;
+use std::sync::OnceLock;
+
+/// The release and the commit. The program passes them in, so that a commit doesn't rebuild this crate.
+pub(crate) static VERSION: OnceLock<&str> = OnceLock::new();
 
 /// Share keys and files between your machines, without a server
 #[derive(Debug, Parser)]
-#[command(name = "chinwag", version, max_term_width = 100)]
+#[command(name = "chinwag", version = VERSION.get().copied().unwrap_or(env!("CARGO_PKG_VERSION")), max_term_width = 100)]
 #[command(after_help = "Examples:
   chinwag init home           # create an overlay on the first machine
   chinwag invite              # prints the command to run on the next one

@@ -72,8 +72,9 @@ use args::Cli;
 use std::process::ExitCode;
 use std::time::Instant;
 
-/// Parses the process's arguments, runs the command, and returns its exit code.
-pub fn main() -> ExitCode {
+/// Parses the process's arguments, runs the command, and returns its exit code. `version` is the text of `--version`.
+pub fn main(version: &'static str) -> ExitCode {
+    args::VERSION.get_or_init(|| version);
     complete::answer(Cli::command_with_grouped_help);
     let started = Instant::now();
     run::run(Cli::from_process(), started)

@@ -9,5 +9,5 @@ chinwag_os::embed_program_info!();
 
 fn main() -> ExitCode {
     chinwag_os::stdio::enable_escape_sequences();
-    chinwag_cli::main()
+    chinwag_cli::main(concat!(env!("CARGO_PKG_VERSION"), " (commit ", env!("CHINWAG_COMMIT"), ")"))
 }

@@ -70,7 +70,7 @@ pub(crate) async fn stop(client: &Client) -> Result<StopReply, Failure> {
     let status = client.status().await?;
     let reply = match Service::of_process(&status.data, status.pid) {
         Some(service) => service.stop().map(|()| StopReply { name: status.name, pid: status.pid })?,
-        None => client.stop(StopRequest { restart: false }).await?,
+        None => client.stop(StopRequest::default()).await?,
     };
     process::wait_for_exit(&reply).await?;
     Ok(reply)

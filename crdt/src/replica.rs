@@ -27,7 +27,7 @@ use chinwag_base::limits::{
     BATCH_OPS_MAX, CLOCK_GAPS_MAX, ENTRY_BYTES_MAX, GENERATIONS_MAX, STAGED_BYTES_MAX, STAGED_ENTRIES_MAX,
     STATE_BYTES_MAX,
 };
-use chinwag_base::{Digest, Generation, Key, NodeId, ReplicaId, Uptime, WallTime};
+use chinwag_base::{Digest, Generation, Key, NodeId, PROTOCOL_VERSION, ReplicaId, Uptime, WallTime};
 use std::sync::{Arc, OnceLock};
 
 /// All keys, as seen by one generation of one node.
@@ -61,6 +61,10 @@ pub struct Replica {
     /// Memory limit for local writes; received entries and local removals are accepted up to twice the limit. Beyond that
     /// nothing is accepted, and this replica falls behind until values are deleted.
     bytes_max: usize,
+    /// See [`Replica::protocol_min`].
+    protocol_min: u16,
+    /// The newest protocol version that all members have announced.
+    common_protocol: u16,
 }
 
 /// The result of staging a received bundle.
@@ -96,12 +100,26 @@ impl Replica {
             recovered: 0,
             has_lost_rows: false,
             bytes_max: STATE_BYTES_MAX,
+            protocol_min: 0,
+            common_protocol: PROTOCOL_VERSION,
         }
     }
 
     /// The id under which this replica writes.
     pub fn me(&self) -> ReplicaId {
         self.me
+    }
+
+    /// The protocol version of the newest kind of entry that this replica has ever stored. A program without that version
+    /// couldn't read the replica's log and cells.
+    pub fn protocol_min(&self) -> u16 {
+        self.protocol_min
+    }
+
+    /// Sets the newest protocol version that all members have announced. Newer kinds of entry aren't written, because signed data
+    /// can't be translated for an older member.
+    pub fn set_common_protocol(&mut self, version: u16) {
+        self.common_protocol = version;
     }
 
     /// Applies a durable bundle at start-up, in any order. Duplicates are ignored, and so is a
@@ -189,6 +207,9 @@ impl Replica {
         bytes_before: usize,
         wall: WallTime,
     ) -> Result<Dot, OpError> {
+        if effect.protocol() > self.common_protocol.max(self.protocol_min) {
+            return Err(OpError::NeedsUpgrade);
+        }
         let dot = Dot::new(self.me, self.next);
         let mut entry = Entry { dot, hlc: Hlc::ZERO, key, effect, removed };
         let weight = entry.weight();
@@ -317,6 +338,7 @@ impl Replica {
     fn apply(&mut self, entry: &Entry) -> ChangeKind {
         let Some(is_first) = self.clock.cover(entry.dot) else { return ChangeKind::NoEffect };
         self.generations += usize::from(is_first);
+        self.protocol_min = self.protocol_min.max(entry.effect.protocol());
         if entry.dot.replica == self.me {
             self.next = self.next.max(entry.dot.counter.saturating_add(1));
         }
@@ -406,6 +428,8 @@ impl Replica {
     fn merge_slice(&mut self, slice: &Slice) -> Vec<Change> {
         self.log.advance();
         let Some(session) = &mut self.session else { return Vec::new() };
+        let parts = slice.cells.iter().flat_map(|(_, parts)| parts);
+        self.protocol_min = parts.map(|part| part.protocol()).fold(self.protocol_min, u16::max);
         let changes = self.cells.join(slice, &self.clock, &session.clock);
         changes.iter().filter_map(|change| change.hlc).for_each(|hlc| self.hlc.recover(hlc));
         self.unsettled = true;
@@ -486,6 +510,7 @@ impl Replica {
             clock: self.clock.clone(),
             session: self.session.clone(),
             unsettled: self.unsettled,
+            protocol_min: self.protocol_min,
             digest: Some(self.digest()),
             pending_removals: self.cells.pending_removals().to_vec(),
             damaged: self.cells.damaged().clone(),
@@ -509,6 +534,7 @@ impl Replica {
         self.clock_digest = OnceLock::new();
         self.session = checkpoint.session;
         self.unsettled = checkpoint.unsettled;
+        self.protocol_min = checkpoint.protocol_min;
         let newest =
             self.cells.load(checkpoint.cells.into(), &checkpoint.pending_removals, checkpoint.damaged);
         self.hlc.recover(newest);

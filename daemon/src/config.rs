@@ -12,6 +12,7 @@ mod change;
 mod document;
 mod edit;
 pub(crate) mod file;
+pub(crate) mod launch;
 pub(crate) mod log_filter;
 mod origin;
 mod server_address;

@@ -54,7 +54,7 @@ pub fn cell_row(row: &[u8]) -> Option<Vec<u8>> {
 /// Decodes the file `members`, given without its first line, and encodes it again.
 pub fn members_file(bytes: &[u8]) -> Option<Vec<u8>> {
     // After its first line, the file has the format of a row.
-    members::decode(&[members::HEADER, bytes].concat()).ok().map(|contents| contents.to_row())
+    members::decode(&[&members::header()[..], bytes].concat()).ok().map(|contents| contents.to_row())
 }
 
 /// Decodes the row of an open invite, and encodes it again.

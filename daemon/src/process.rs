@@ -1,19 +1,18 @@
 //! The daemon as a process: signals, restarts, and the start in the background.
 
 mod background;
-mod launch;
 mod serve;
 mod service;
 
+pub use crate::config::launch::program;
 pub use background::{Background, failure_in_log, last_failure, log_file};
-pub use launch::program;
 
+use crate::config::launch::{self, Launch};
 use crate::config::{Config, DaemonArgs};
 use crate::engine::StopMode;
 use chinwag_api::{Exit, Failure, Kind};
 use chinwag_os::autostart::launchd;
 use chinwag_os::{process, reaper};
-use launch::Launch;
 use std::io::{self, Write as _};
 use std::process::ExitCode;
 use std::time::Duration;
@@ -23,6 +22,12 @@ const RUNTIME_SHUTDOWN_TIMEOUT: Duration = Duration::from_millis(200);
 
 /// Runs a daemon until it stops, as the command `chinwag daemon`.
 pub fn run(args: &DaemonArgs) -> ExitCode {
+    if args.check {
+        let checked = Config::from_args(args).and_then(|config| crate::store::format::check(&config.data));
+        let Err(failure) = checked else { return ExitCode::SUCCESS };
+        let _ = writeln!(io::stdout(), "{}", chinwag_api::to_json(&failure));
+        return ExitCode::from(failure.exit().code());
+    }
     move_flags_to_environment(args);
     let result = match reaper::is_needed() {
         true => reaper::run().map_err(os_failure("the daemon cannot be started")),
@@ -51,9 +56,10 @@ fn move_flags_to_environment(args: &DaemonArgs) {
 }
 
 fn try_run(args: &DaemonArgs) -> Result<(), Failure> {
-    let config = Config::from_args(args)?;
+    let mut config = Config::from_args(args)?;
     let is_detached = process::is_detached();
     let launch = Launch::of_process(args)?;
+    config.set_launch(&launch);
     let log_file = is_detached.then(|| log_file(&config.data));
     if is_detached {
         process::leave_terminal();

@@ -157,6 +157,7 @@ impl Core for Gossip {
                 state.members_mut().set_partial_mesh(is_partial);
                 self.indirect_agreement.plan(cx, state);
             }
+            Input::CommonProtocol(version) => state.replica_mut().set_common_protocol(version),
             Input::Wall(_) => {}
             Input::Write { request, ops, wait, wait_until: until } => {
                 let write = Write { request, ops, wait, until, asked: cx.now() };

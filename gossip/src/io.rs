@@ -86,6 +86,8 @@ pub enum Input {
     },
     /// Whether this node is connected to only some of the online members by design; assumed not until this input says so.
     PartialMesh(bool),
+    /// The newest protocol version that all members have announced, offline ones too.
+    CommonProtocol(u16),
     /// The client disconnected: no reply is needed. A write that hasn't been staged is dropped.
     Cancel {
         request: RequestId,

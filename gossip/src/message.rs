@@ -387,3 +387,17 @@ pub(crate) fn parts(clock: &Clock, replicas: &[ReplicaId], bytes_max: usize) -> 
     }
     groups.into_iter().map(|group| all.only(group)).collect()
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_combined_digest_is_that_of_the_first_release() {
+        let [clock, state] = [b"clock", b"state"].map(|bytes| Digest::of("test", bytes));
+        assert_eq!(
+            Summary { number: 1, clock, state, unsettled: false }.both().to_string(),
+            "c3178ddf484c9cf4d04543c253bcecdf"
+        );
+    }
+}

@@ -1,4 +1,4 @@
-//! The grants that connected peers have shown at admission, and the roles that follow from them.
+//! The grants and protocol versions of the connected peers, and the roles that follow from them.
 //!
 //! A peer can withhold its member record, so membership alone doesn't notice when its rights change.
 
@@ -12,13 +12,19 @@ pub(crate) struct AdmittedPeers(BTreeMap<NodeId, AdmittedPeer>);
 #[derive(Debug)]
 struct AdmittedPeer {
     grant: Box<Grant>,
-    /// `None` once the peer is no longer a member. The peer's connection is then being closed.
+    version: u16,
+    /// `None` once the peer is no longer a member, or too old. The peer's connection is then being closed.
     role: Option<Role>,
 }
 
 impl AdmittedPeers {
-    pub(crate) fn insert(&mut self, peer: NodeId, grant: Box<Grant>, role: Option<Role>) {
-        self.0.insert(peer, AdmittedPeer { grant, role });
+    pub(crate) fn insert(&mut self, peer: NodeId, grant: Box<Grant>, version: u16, role: Option<Role>) {
+        self.0.insert(peer, AdmittedPeer { grant, version, role });
+    }
+
+    /// The protocol version of the connection to `peer`.
+    pub(crate) fn version(&self, peer: &NodeId) -> Option<u16> {
+        self.0.get(peer).map(|peer| peer.version)
     }
 
     pub(crate) fn remove(&mut self, peer: &NodeId) {
@@ -34,11 +40,11 @@ impl AdmittedPeers {
     /// reconnects.
     pub(crate) fn update_roles(
         &mut self,
-        role_of: impl Fn(&Grant) -> Option<Role>,
+        role_of: impl Fn(&Grant, u16) -> Option<Role>,
     ) -> Vec<(NodeId, Option<Role>)> {
         let mut changed = Vec::new();
         for (id, peer) in self.0.iter_mut().filter(|(_, peer)| peer.role.is_some()) {
-            let role = role_of(&peer.grant);
+            let role = role_of(&peer.grant, peer.version);
             if std::mem::replace(&mut peer.role, role) != role {
                 changed.push((*id, role));
             }

@@ -63,6 +63,8 @@ pub enum Input {
         /// The peer's grant, verified by admission. The node derives the peer's role from this grant for as long as the peer
         /// is connected.
         grant: Box<Grant>,
+        /// The protocol version that admission has agreed on.
+        version: u16,
     },
     /// The last connection to a peer closed.
     Disconnected { peer: NodeId, reason: DisconnectCause },

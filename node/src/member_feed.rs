@@ -1,6 +1,6 @@
 //! Passes the member list to gossip and the DHT, which don't depend on the membership crate.
 
-use chinwag_base::{Core, Moment, NodeId};
+use chinwag_base::{Core, Moment, NodeId, PROTOCOL_VERSION, PROTOCOL_VERSION_MIN};
 use chinwag_dht::Dht;
 use chinwag_gossip::Gossip;
 use chinwag_membership::{Member, Membership};
@@ -12,11 +12,13 @@ pub(crate) struct MemberFeed {
     knows_all_members: bool,
     /// Whether the mesh was partial when that was last passed on.
     has_partial_mesh: bool,
+    /// Whether the member list was current when the common protocol version was last passed on.
+    has_exchanged_views: bool,
 }
 
 impl MemberFeed {
     pub(crate) fn new() -> Self {
-        MemberFeed { knows_all_members: true, has_partial_mesh: false }
+        MemberFeed { knows_all_members: true, has_partial_mesh: false, has_exchanged_views: false }
     }
 
     /// Passes the whole membership to gossip and DHT.
@@ -42,6 +44,7 @@ impl MemberFeed {
         dht.handle(now, chinwag_dht::Input::Members { members: owners });
         dht.handle(now, chinwag_dht::Input::MembersKnown(self.knows_all_members));
         pass_writers(now, membership, gossip, dht);
+        pass_common_protocol(now, membership, gossip);
     }
 
     /// Passes the membership changes since the last call to gossip and the DHT.
@@ -56,6 +59,10 @@ impl MemberFeed {
         if self.has_partial_mesh != membership.has_partial_mesh() {
             self.has_partial_mesh = membership.has_partial_mesh();
             gossip.handle(now, chinwag_gossip::Input::PartialMesh(self.has_partial_mesh));
+        }
+        if self.has_exchanged_views != membership.has_exchanged_views() {
+            self.has_exchanged_views = membership.has_exchanged_views();
+            pass_common_protocol(now, membership, gossip);
         }
         if self.knows_all_members != membership.knows_all_members() {
             self.pass_all(now, membership, gossip, dht);
@@ -86,6 +93,7 @@ impl MemberFeed {
         }
         gossip.handle(now, chinwag_gossip::Input::MembersChanged { members, gone: gone.clone() });
         dht.handle(now, chinwag_dht::Input::MembersChanged { members: owners, removed: gone });
+        pass_common_protocol(now, membership, gossip);
         let rtt = |peer: NodeId| Some((peer, membership.round_trip(&peer)?));
         let round_trips: Vec<_> = dht.peers_without_rtt().filter_map(rtt).collect();
         if !round_trips.is_empty() {
@@ -101,6 +109,18 @@ fn convert(member: Member) -> (chinwag_gossip::Member, chinwag_dht::Member) {
         chinwag_gossip::Member { node, state, is_silent, generation, role },
         chinwag_dht::Member { node, state, is_silent, role, rtt },
     )
+}
+
+/// Passes on the newest protocol version that all members have announced, as long as that decides which entries may be written.
+fn pass_common_protocol(now: Moment, membership: &Membership, gossip: &mut Gossip) {
+    let in_use = gossip.replica().protocol_min().max(PROTOCOL_VERSION_MIN);
+    if in_use < PROTOCOL_VERSION {
+        let common = membership.records().map(|record| record.statement().protocols.1).min();
+        // A list from the disk lacks the members that have joined since, and these may be older.
+        let is_alone = membership.knows_all_members() && membership.records().count() == 1;
+        let common = common.filter(|_| is_alone || membership.has_exchanged_views()).unwrap_or(0);
+        gossip.handle(now, chinwag_gossip::Input::CommonProtocol(common.max(in_use)));
+    }
 }
 
 /// Passes on the nodes to which the access list gives, or gave, write access.

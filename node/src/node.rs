@@ -9,7 +9,10 @@ use crate::member_feed::{MemberFeed, pass_writers};
 use crate::pending_reads::PendingReads;
 use crate::wire::{self, DHT_SLOT, Frame};
 use chinwag_base::limits::BAD_FRAMES_MAX;
-use chinwag_base::{Core, Lane, Moment, NodeId, OverlayId, ReplicaId, Role, WallTime};
+use chinwag_base::{
+    Core, Grant, Lane, Moment, NodeId, OverlayId, PROTOCOL_VERSION, PROTOCOL_VERSION_MIN, ReplicaId, Role,
+    WallTime,
+};
 use chinwag_crdt::{Signer, Verifier};
 use chinwag_dht::Dht;
 use chinwag_gossip::{Gossip, Message, Wait};
@@ -23,6 +26,7 @@ pub struct Node {
     dht: Dht,
     outputs: VecDeque<Output>,
     admitted: AdmittedPeers,
+    protocol_min: u16,
     pending_reads: PendingReads,
     feed: MemberFeed,
     /// Since when a write may have waited for the online members.
@@ -75,6 +79,7 @@ impl Node {
                 .with_ages(recovered.ages.records),
             outputs: VecDeque::new(),
             admitted: AdmittedPeers::default(),
+            protocol_min: PROTOCOL_VERSION_MIN,
             pending_reads: PendingReads::default(),
             feed: MemberFeed::new(),
             awaited_since: None,
@@ -148,14 +153,14 @@ impl Core for Node {
                 self.on_frame(now, from, lane, wire::decode(lane, &bytes).map_err(FrameError::from))
             }
             Input::DecodedFrame { from, lane, frame } => self.on_frame(now, from, lane, Ok(*frame)),
-            Input::Connected { peer, grant } => {
+            Input::Connected { peer, grant, version } => {
                 self.bad_frames.remove(&peer);
-                let role = self.membership.role(&grant);
-                self.admitted.insert(peer, grant, role);
+                let role = self.membership.role(&grant).filter(|_| version >= self.protocol_min);
+                self.admitted.insert(peer, grant, version, role);
                 self.membership.handle(now, chinwag_membership::Input::Connected { peer });
                 match role {
                     Some(role) => self.peer_up(now, peer, role),
-                    // The peer was removed from the overlay after its admission.
+                    // The peer was removed, or has become too old, after its admission.
                     None => self.outputs.push_back(Output::Close { peer }),
                 }
             }
@@ -252,6 +257,12 @@ impl Node {
         &self.dht
     }
 
+    /// The oldest protocol version that a peer may have. It rises for good when this node stores a newer kind of entry, and
+    /// [`Output::AccessChanged`] reports that.
+    pub fn protocol_min(&self) -> u16 {
+        self.protocol_min
+    }
+
     /// Counts the data that no other member is known to have. All local DHT records count until a leave has started.
     pub fn sole_copies(&self) -> SoleCopies {
         SoleCopies::of(&self.gossip, &self.dht)
@@ -332,9 +343,11 @@ impl Node {
         self.dht.handle(now, chinwag_dht::Input::PeerDown { peer });
     }
 
-    /// Applies a change of the access list to the open connections.
+    /// Applies a change of the access list, or of the oldest protocol version, to the open connections.
     fn review_peers(&mut self, now: Moment) {
-        for (peer, role) in self.admitted.update_roles(|grant| self.membership.role(grant)) {
+        let role_of =
+            |grant: &Grant, version| self.membership.role(grant).filter(|_| version >= self.protocol_min);
+        for (peer, role) in self.admitted.update_roles(role_of) {
             let Some(role) = role else {
                 self.peer_down(now, peer);
                 self.outputs.push_back(Output::Close { peer });
@@ -395,6 +408,11 @@ impl Node {
                     self.review_peers(now);
                 }
             }
+            if self.protocol_min < self.gossip.replica().protocol_min() {
+                self.protocol_min = self.gossip.replica().protocol_min();
+                self.outputs.push_back(Output::AccessChanged);
+                self.review_peers(now);
+            }
             self.feed.pass_changes(now, &mut self.membership, &mut self.gossip, &mut self.dht);
             while let Some(output) = self.gossip.poll_output() {
                 is_idle = false;
@@ -414,7 +432,7 @@ impl Node {
     fn membership_output(&mut self, output: chinwag_membership::Output) {
         use chinwag_membership::Output as From;
         self.outputs.push_back(match output {
-            From::Send { to, lane, message } => send(to, lane, &Frame::Membership(message)),
+            From::Send { to, lane, message } => return self.send([to], lane, &Frame::Membership(message)),
             From::Dial { peer, addresses } => Output::Dial { peer, addresses },
             From::DialThrough { peer, relays } => Output::DialThrough { peer, relays },
             From::Close { peer } => Output::Close { peer },
@@ -430,11 +448,7 @@ impl Node {
         use chinwag_gossip::Output as From;
         let output = match output {
             From::Send { .. } if self.has_sent_leave() => return,
-            From::Send { to, lane, message } => {
-                let (slot, bytes) = (wire::GOSSIP_SLOT, wire::encode(&Frame::Gossip(message)));
-                let frames = to.into_iter().map(|to| Output::Send { to, lane, slot, bytes: bytes.clone() });
-                return self.outputs.extend(frames);
-            }
+            From::Send { to, lane, message } => return self.send(to, lane, &Frame::Gossip(message)),
             From::Persist { batch, first, rows, replaced } => {
                 Output::Persist { batch, first, rows, replaced }
             }
@@ -458,7 +472,7 @@ impl Node {
             From::Connect { peer } => {
                 return self.membership.handle(now, chinwag_membership::Input::ConnectionNeeded { peer });
             }
-            From::Send { to, message } => send(to, Lane::Bulk, &Frame::Dht(message)),
+            From::Send { to, message } => return self.send([to], Lane::Bulk, &Frame::Dht(message)),
             From::Persist { batch, changes } => Output::PersistRecords { batch, changes },
             From::Load { load, id } => Output::LoadBlob { load, id },
             From::Reply { request, reply } => Output::Reply { request, reply: Reply::Dht(reply) },
@@ -466,11 +480,16 @@ impl Node {
         });
     }
 
+    /// Sends a frame to those of the peers whose protocol version has its message.
+    fn send(&mut self, peers: impl AsRef<[NodeId]>, lane: Lane, frame: &Frame) {
+        let copies = std::iter::repeat_n(wire::encode(frame), peers.as_ref().len());
+        for (&to, bytes) in peers.as_ref().iter().zip(copies) {
+            let bytes = wire::for_version(bytes, self.admitted.version(&to).unwrap_or(PROTOCOL_VERSION));
+            self.outputs.extend(bytes.map(|bytes| Output::Send { to, lane, slot: frame.slot(), bytes }));
+        }
+    }
+
     fn pass_members(&mut self, now: Moment) {
         self.feed.pass_all(now, &mut self.membership, &mut self.gossip, &mut self.dht);
     }
-}
-
-fn send(to: NodeId, lane: Lane, frame: &Frame) -> Output {
-    Output::Send { to, lane, slot: frame.slot(), bytes: wire::encode(frame) }
 }

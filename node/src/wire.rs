@@ -2,9 +2,12 @@
 //!
 //! The transport splits the stream into frames and limits their size per lane; this module strictly converts between
 //! bytes and typed frames ([`chinwag_base::codec`]). It is pure, so the simulator's frames pass through the same code.
+//!
+//! bincode writes a variant's position and no names. So a message never changes once it is released: a new one is appended to its
+//! enum, and [`MESSAGE_COUNTS`] keeps it from peers that don't know it.
 
 use chinwag_base::codec::{self, DecodeError};
-use chinwag_base::{Blob, Lane, OverlayId, PROTOCOL_VERSION};
+use chinwag_base::{Blob, Lane, OverlayId, PROTOCOL_0_1, PROTOCOL_VERSION, PROTOCOL_VERSION_MIN};
 use chinwag_crdt::Verifier;
 use serde::{Deserialize, Serialize};
 
@@ -22,7 +25,7 @@ pub enum Frame {
 pub enum WireError {
     #[error("an empty frame")]
     Empty,
-    /// The version byte differs from the protocol version agreed on at admission.
+    /// This build doesn't support the protocol version in the first byte.
     #[error("version {0} of the protocol")]
     Version(u8),
     /// The body can't be decoded.
@@ -35,10 +38,12 @@ pub(crate) const GOSSIP_SLOT: u8 = 0;
 /// The send-queue slot number that marks a frame as sent by the DHT.
 pub(crate) const DHT_SLOT: u8 = 1;
 
-/// The version byte of every frame.
+/// For each protocol version, oldest first, how many messages membership, gossip and the DHT have.
+pub const MESSAGE_COUNTS: &[(u16, [u8; 3])] = &[(PROTOCOL_0_1, [19, 24, 10])];
+
 const VERSION: u8 = PROTOCOL_VERSION as u8;
 
-/// Encodes a frame. The cores keep frames within the size limit of their lane.
+/// Encodes a frame for the newest protocol version. The cores keep frames within the size limit of their lane.
 pub fn encode(frame: &Frame) -> Vec<u8> {
     /// Room for the fields around a blob, so that its bytes are copied once.
     const BLOB_MARGIN_BYTES: usize = 512;
@@ -46,6 +51,14 @@ pub fn encode(frame: &Frame) -> Vec<u8> {
     let mut bytes = Vec::with_capacity(blob.len() + BLOB_MARGIN_BYTES);
     codec::encode_into(&(VERSION, frame), &mut bytes);
     bytes
+}
+
+/// Converts an encoded frame for a connection with this protocol version; `None` if the version lacks its message.
+pub(crate) fn for_version(mut bytes: Vec<u8>, version: u16) -> Option<Vec<u8>> {
+    let (_, counts) = MESSAGE_COUNTS.iter().rfind(|(since, _)| *since <= version)?;
+    let [first, core, message, ..] = bytes.as_mut_slice() else { return None };
+    *first = version as u8;
+    (*message < *counts.get(usize::from(*core))?).then_some(bytes)
 }
 
 /// Does the costly checks of a received frame in advance, off the node's thread.
@@ -76,7 +89,7 @@ pub fn may_be_signed(bytes: &[u8]) -> bool {
 pub fn decode(lane: Lane, bytes: &[u8]) -> Result<Frame, WireError> {
     use chinwag_base::limits::{BULK_FRAME_BYTES_MAX, GOSSIP_FRAME_BYTES_MAX, PROBE_FRAME_BYTES_MAX};
     let (&version, body) = bytes.split_first().ok_or(WireError::Empty)?;
-    if version != VERSION {
+    if !(PROTOCOL_VERSION_MIN..=PROTOCOL_VERSION).contains(&version.into()) {
         return Err(WireError::Version(version));
     }
     let frame = match lane {

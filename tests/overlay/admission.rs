@@ -304,7 +304,7 @@ const OLD_DATA_DIR: [(&str, &str); 2] = [
     ("identity.key", "947c125f5a89e573f5fa480d957a98b556a633fb5f00312b5a05e1ab4f154060"),
     (
         "overlay.toml",
-        "name = \"t\"\nid = \"e923c95dc3a05c850b3aec189c4700ca\"\nrole = \"admin\"\ngrant = \"e923c95dc3a05c850b3aec189c4700ca4faad21d398fac3757e32dd2cc3a295798ead70ee114856956c452147ba2e96702fd\
+        "format = 2\nname = \"t\"\nid = \"e923c95dc3a05c850b3aec189c4700ca\"\nrole = \"admin\"\ngrant = \"e923c95dc3a05c850b3aec189c4700ca4faad21d398fac3757e32dd2cc3a295798ead70ee114856956c452147ba2e96702fd\
         d4922ec79901000046190c37a07b86958bc707d1caf395dc1f2d6ab825279a74d126f5e01934931ea6188844b769e7eb0b13\
         fb3d260fc6fe4d78e727315775d4bcdd717d0e32ba09005d930bb97549a7bad5ed328c96564a37f58e58091ce66eca147433\
         2a8d304659\"",

@@ -170,3 +170,13 @@ async fn damaged_or_truncated_snapshot_is_refused_and_reported_by_check() {
         assert!(env.run("doctor --store").await.exits(1).out.contains(&name));
     }
 }
+
+#[tokio::test]
+async fn an_export_with_a_newer_kind_is_called_newer_and_not_incomplete() {
+    let env = TestEnv::new();
+    let _alpha = env.start_founder("alpha").await;
+    let covered = r#"{"schema":"chinwag.cell/1","key":"a","kind":"list","lines":1"#;
+    let checksum = chinwag_base::Digest::of("chinwag export", covered.as_bytes());
+    std::fs::write(env.path().join("newer"), format!("{covered},\"checksum\":\"{checksum:#}\"}}\n")).unwrap();
+    env.run("data import newer").await.exits(2).assert_stderr("written by a newer chinwag");
+}

@@ -49,7 +49,7 @@ pub struct Manifest {
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum ManifestError {
     /// The blob doesn't begin with [`MAGIC`].
-    #[error("it does not begin with the line of a manifest")]
+    #[error("it does not begin with the line of a manifest, or is from a newer chinwag")]
     Magic,
     /// The body doesn't decode.
     #[error(transparent)]

@@ -36,7 +36,8 @@ const TOKEN_BYTES_MAX: usize = 2_048;
 const USUAL_PORT: u16 = 7171;
 
 /// The one-time secret of an invite: 80 random bits, too many to guess before the invite expires, online or offline.
-#[derive(Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[derive(Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize, derive_more::Debug)]
+#[debug("Secret(…)")]
 pub struct Secret([u8; 10]);
 
 impl Secret {
@@ -51,14 +52,9 @@ impl Secret {
     }
 }
 
-impl fmt::Debug for Secret {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("Secret(…)")
-    }
-}
-
 /// The key derived from an invite's secret. The inviter stores it, and both sides prove that they know it.
-#[derive(Clone, Copy, PartialEq, Eq)]
+#[derive(Clone, Copy, PartialEq, Eq, derive_more::Debug)]
+#[debug("InviteKey(…)")]
 pub struct InviteKey([u8; 32]);
 
 impl InviteKey {
@@ -83,12 +79,6 @@ impl InviteKey {
     fn proof(&self, side: &[u8], joiner: &NodeId, inviter: &NodeId) -> InviteProof {
         let text = [joiner.as_bytes(), inviter.as_bytes(), side].concat();
         InviteProof(*blake3::keyed_hash(&self.0, &text).as_bytes())
-    }
-}
-
-impl fmt::Debug for InviteKey {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("InviteKey(…)")
     }
 }
 
@@ -475,5 +465,16 @@ mod tests {
             let _ = text.parse::<Invite>();
             let _ = format!("cw2home-{text}").parse::<Invite>();
         }
+    }
+
+    #[test]
+    fn token_and_proofs_are_those_of_the_first_release() {
+        assert_eq!(invite().to_string(), "cw2home-0M2G-A185-0M2G-A185-H9Y0-1G58-04A0-R03E");
+        let key = invite().secret.key();
+        let proofs = [key.joiner_proof(&id(1), &id(2)).0, key.inviter_proof(&id(1), &id(2)).0];
+        assert_eq!(
+            crate::Digest::of("test", &proofs.concat()).to_string(),
+            "d9a9a99bef330584d4e3185e8b883801"
+        );
     }
 }

@@ -2,8 +2,8 @@ mod table;
 
 use crate::context::Context;
 use crate::exit::Abort;
-use crate::render::evidence;
 use crate::render::output::Tone;
+use crate::render::{evidence, text};
 use chinwag_api::{Client, Exit, Failure, GrantRow, Kind, Member, MemberState, Members, Schema};
 use chinwag_base::key::printable;
 use chinwag_base::{Role, Tag};
@@ -186,7 +186,7 @@ async fn print_last_known_roles(
 fn warn_if_list_is_unreliable(context: &mut Context, members: &Members) -> std::io::Result<()> {
     for problem in &members.problems {
         let sign = context.out.paint_message(Tone::Warning, "!");
-        context.out.note(&format!("{sign} {}", printable(&problem.message)))?;
+        context.out.note(&format!("{sign} {}", text::problem(problem)))?;
     }
     Ok(())
 }

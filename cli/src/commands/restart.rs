@@ -17,7 +17,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(10);
 ///
 /// The daemon reads config.toml again, and runs the program that is installed now. It stays a member of its overlay.
 ///
-/// If config.toml is invalid, the daemon keeps running. A stopped member is started.
+/// If that program can't use config.toml or the data directory, the daemon keeps running. A stopped member is started.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Examples:\n  chinwag restart  # after an upgrade")]
 pub(crate) struct RestartArgs {}
@@ -33,10 +33,16 @@ impl RestartArgs {
             Err(failure) => return Err(failure.into()),
         };
         let before = client.status().await?;
-        check_config(&client, &before).await?;
         let (reply, status) = match Service::of_process(&before.data, before.pid) {
             Some(service) => {
                 service.check()?;
+                // A daemon that can't answer this may need the restart most.
+                match client.stop(StopRequest { restart: true, dry_run: true }).await {
+                    Err(why) if !matches!(why.exit(), Exit::Unreachable | Exit::Timeout) => {
+                        return Err(why.into());
+                    }
+                    _ => {}
+                }
                 let entry = match service.start(&context.runtime, Some(before.pid)).await {
                     Ok(entry) => entry,
                     Err(why) => {
@@ -54,7 +60,7 @@ impl RestartArgs {
             }
             None => {
                 let log = daemon::log_len(&before.data);
-                let reply = client.stop(StopRequest { restart: true }).await?;
+                let reply = client.stop(StopRequest { restart: true, dry_run: false }).await?;
                 let status = wait_until_restarted(context, &client, &before, &reply, log).await?;
                 (reply, status)
             }
@@ -81,18 +87,6 @@ fn only_stopped_member(context: &Context) -> Option<PathBuf> {
     members.retain(|member| member.matches(&selector));
     let last = members.pop()?;
     members.is_empty().then_some(last.data)
-}
-
-/// Fails if the daemon would not start again with its configuration file. Only the daemon knows its file and its flags.
-async fn check_config(client: &Client, status: &Status) -> Result<(), Failure> {
-    // A daemon that can't answer this may need the restart most.
-    let Ok(settings) = client.config().await else { return Ok(()) };
-    let (Some(why), Some(file)) = (settings.invalid, settings.file) else { return Ok(()) };
-    let what = format!("{} was not restarted, because it would not start again", printable(&status.name));
-    Err(Failure::new(Kind::BadRequest, what)
-        .because(why)
-        .because("it keeps running with its old settings")
-        .hint(format!("correct {}", file.display())))
 }
 
 /// The error for a daemon that has stopped, and whose next start has failed with `why`.

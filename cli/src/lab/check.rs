@@ -53,7 +53,7 @@ struct CheckReply {
 }
 
 impl Schema for CheckReply {
-    const SCHEMA: &'static str = "chinwag.check/1";
+    const SCHEMA: &'static str = "chinwag.lab-check/1";
 }
 
 /// The steps of the smoke test, in the order in which they run.

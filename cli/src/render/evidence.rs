@@ -10,6 +10,9 @@ pub(crate) fn conclusion(explained: &Explanation) -> String {
     let (name, heard) = (printable(&member.name), format_last_heard(member));
     let phi = member.phi.map_or_else(String::new, |phi| format!(" φ is {phi:.1}; at {phi_down} it is down."));
     let is_offline = problems.iter().any(|problem| problem.kind == "offline");
+    if let Some(version) = problems.iter().find(|problem| problem.kind == "version") {
+        return text::problem(version) + ".";
+    }
     match member.state {
         _ if member.is_self => format!("{name} is this daemon."),
         MemberState::Stopped => {

@@ -96,6 +96,12 @@ pub(crate) fn table(columns: &[(&str, Align)], rows: &[Vec<String>]) -> Vec<Stri
     all().map(padded).collect()
 }
 
+/// A problem's message and its hint, on one line.
+pub(crate) fn problem(problem: &chinwag_api::Problem) -> String {
+    let hint = problem.hint.as_ref().map(|hint| format!("; {hint}")).unwrap_or_default();
+    chinwag_base::key::printable(&format!("{}{hint}", problem.message)).into_owned()
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -131,6 +131,8 @@ async fn members_are_filtered_by_state_and_tag() {
                 tags: tags(&[("role", "db"), ("x", "\u{1b}[2J")]),
                 rto_ms: Some(21.0),
                 stall_ms: Some(300),
+                incompatible: false,
+                release: Some("0.1.0".into()),
                 ..member("gamma", MemberState::Down)
             },
             member("delta", MemberState::Alive),

@@ -29,6 +29,9 @@ pub struct DaemonArgs {
     /// Stands for CHINWAG_RUNTIME_DIR in an autostart entry, which doesn't have the environment of the user's shell
     #[arg(long, value_name = "DIR", hide = true)]
     pub runtime_dir: Option<PathBuf>,
+    /// Exit with 0 if the daemon would start, and else print the error as JSON. Older releases call this before they restart
+    #[arg(long, hide = true)]
+    pub check: bool,
     /// Stop when standard input closes, so that the daemon does not outlive its parent
     #[arg(long, hide = true)]
     pub stop_on_stdin_close: bool,

@@ -1,5 +1,6 @@
 //! Where a daemon's settings come from, and the listing of `chinwag config show`.
 
+use super::launch::Launch;
 use super::{Config, DaemonArgs, setting_names};
 use chinwag_api::{Failure, Setting, SettingSource, Settings};
 use clap::parser::ValueSource;
@@ -17,6 +18,7 @@ pub struct Origin {
     args: Box<DaemonArgs>,
     file: PathBuf,
     keys_in_file: Vec<String>,
+    launch: Option<Launch>,
 }
 
 impl Origin {
@@ -27,6 +29,7 @@ impl Origin {
             args: Box::new(args.clone()),
             file: std::path::absolute(file).unwrap_or_else(|_| file.to_owned()),
             keys_in_file: table.into_iter().map(|(key, _)| key).collect(),
+            launch: None,
         }
     }
 
@@ -46,6 +49,15 @@ impl Origin {
 }
 
 impl Config {
+    /// The command that runs the daemon again; `None` for a daemon within another program.
+    pub(crate) fn launch(&self) -> Option<&Launch> {
+        self.origin.as_ref()?.launch.as_ref()
+    }
+
+    pub(crate) fn set_launch(&mut self, launch: &Launch) {
+        self.origin.iter_mut().for_each(|origin| origin.launch = Some(launch.clone()));
+    }
+
     /// Lists each setting with its value and source.
     pub fn settings(&self) -> Settings {
         // Only a path that isn't UTF-8 fails to serialize.

@@ -28,7 +28,7 @@ pub fn check_data_dir(dir: &Path, blobs: bool) -> Result<Check, Failure> {
             .hint("use another one: --data DIR"));
     }
     let data_dir = DataDir::read_only(dir);
-    data_dir.check_formats()?;
+    crate::store::format::check(dir)?;
     let examined = state::examine(&data_dir.store_path())?;
     let dht = dht::examine(&data_dir.records_path(), blobs)?.map(Ok);
     let live =

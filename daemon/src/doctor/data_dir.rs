@@ -28,7 +28,7 @@ const FSYNC_BYTES: usize = 4_096;
 
 /// Reports a data directory that this build can't read. It opens the databases, so no daemon should use them.
 pub fn examine_formats(dir: &Path) -> Option<Finding> {
-    DataDir::read_only(dir).check_formats().err().map(|failure| failure_finding("data", &failure))
+    crate::store::format::check(dir).err().map(|failure| failure_finding("data", &failure))
 }
 
 /// Checks the data directory `dir`, with or without a running daemon. It writes only a temporary file, to time the disk.

@@ -9,7 +9,7 @@ use super::clocks;
 use crate::engine::{State, health};
 use crate::net::nat::Report;
 use crate::ops::grants::eviction_problems;
-use crate::ops::members::{OFFLINE_PROBLEM, isolation_problem};
+use crate::ops::members::{OFFLINE_PROBLEM, isolation_problem, version_problem};
 use crate::ops::status::NodeStats;
 use chinwag_api::status::CONFLICTS_COUNTED_MAX;
 use chinwag_api::{Failure, Finding};
@@ -117,8 +117,14 @@ async fn examine_node(state: &State) -> Result<Vec<Finding>, Failure> {
     let addresses = state.addresses();
     let names: BTreeMap<NodeId, String> = peers.iter().map(|peer| (peer.id, peer.name.clone())).collect();
     findings.extend(members::fork_findings(&gauges, &names));
-    let evictions = engine.query(eviction_problems).await?.into_iter();
-    findings.extend(evictions.map(|it| Finding::bad(&it.kind, it.message, it.hint.unwrap_or_default())));
+    let (ids, copy) = (Vec::from_iter(names.keys().copied()), gauges.clone());
+    let problems = engine.query(move |node, reporter, now| {
+        let versions = ids.iter().filter_map(|id| version_problem(node, reporter, &copy, id));
+        Vec::from_iter(versions.chain(eviction_problems(node, reporter, now)))
+    });
+    findings.extend(
+        problems.await?.into_iter().map(|it| Finding::bad(&it.kind, it.message, it.hint.unwrap_or_default())),
+    );
     let stats = NodeStats::query(&engine).await?;
     findings.extend(members::online_count_finding(
         stats.members.online(),

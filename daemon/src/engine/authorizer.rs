@@ -9,7 +9,8 @@ use crate::store::state::{JoinerProof, RedeemOutcome, Storage};
 use chinwag_api::event::Level;
 use chinwag_api::{Failure, Kind, human};
 use chinwag_base::{
-    AccessChange, AccessList, Digest, Grant, GrantError, Keypair, NodeId, OverlayId, Removal, Role, WallTime,
+    AccessChange, AccessList, Digest, Grant, GrantError, Keypair, NodeId, OverlayId, PROTOCOL_VERSION_MIN,
+    Removal, Role, WallTime,
 };
 use chinwag_os::clock;
 use chinwag_os::lock;
@@ -27,6 +28,7 @@ pub(crate) struct Authorizer {
     /// This node's grant as it was issued.
     grant: Grant,
     access_list: Arc<Mutex<AccessList>>,
+    protocol_min: Arc<Mutex<u16>>,
     storage: Storage,
     events: EventSink,
 }
@@ -40,10 +42,12 @@ impl Authorizer {
         events: EventSink,
     ) -> Self {
         let access_list = Arc::new(Mutex::new(AccessList::recovered(grant.overlay(), access_changes)));
-        Authorizer { keypair, grant, access_list, storage, events }
+        let protocol_min = Arc::new(Mutex::new(PROTOCOL_VERSION_MIN));
+        Authorizer { keypair, grant, access_list, protocol_min, storage, events }
     }
 
-    pub(crate) fn update(&self, access_list: AccessList) {
+    pub(crate) fn update(&self, access_list: AccessList, protocol_min: u16) {
+        *lock(&self.protocol_min) = protocol_min;
         *lock(&self.access_list) = access_list;
     }
 
@@ -123,6 +127,10 @@ impl Admission for Authorizer {
 
     fn grant(&self) -> Grant {
         lock(&self.access_list).grant(&self.grant).unwrap_or(&self.grant).clone()
+    }
+
+    fn protocol_min(&self) -> u16 {
+        *lock(&self.protocol_min)
     }
 
     fn now(&self) -> WallTime {

@@ -367,6 +367,11 @@ impl Driver {
         if matches!(&event, NetEvent::Refused { peer: Some(peer), .. } if has_left(&self.node, peer)) {
             return;
         }
+        if let Some((peer, versions)) = event.refused_versions()
+            && self.node.membership().is_member(&peer)
+        {
+            lock(&self.gauges).refused_versions.insert(peer, versions);
+        }
         let affects_addresses = matches!(
             event,
             NetEvent::Connected { .. }
@@ -489,7 +494,8 @@ impl Driver {
             }
             Output::AccessChanged => {
                 let evictions = self.authorizer.evictions();
-                self.authorizer.update(self.node.membership().access_list().clone());
+                self.authorizer
+                    .update(self.node.membership().access_list().clone(), self.node.protocol_min());
                 self.services.invalidate_keys();
                 if self.authorizer.evictions() != evictions {
                     self.connections.renew_invite_file();
@@ -530,6 +536,7 @@ impl Driver {
         match event {
             Event::Gossip(Gossip::ExchangeDone { peer, .. }) => {
                 let mut gauges = lock(&self.gauges);
+                gauges.refused_versions.remove(peer);
                 gauges.rounds += 1;
                 gauges.stuck_exchanges.remove(peer);
             }

@@ -31,6 +31,8 @@ pub(crate) struct Gauges {
     pub(crate) stuck_exchanges: BTreeMap<NodeId, u32>,
     /// The connected members with which sync makes no progress: each member's name, and the time since the last progress.
     pub(crate) stuck_peers: Vec<(String, Duration)>,
+    /// The oldest and newest protocol version of each member that admission has refused for them, until an exchange with it succeeds.
+    pub(crate) refused_versions: BTreeMap<NodeId, (u16, u16)>,
     /// Members that have signed two versions of one write.
     pub(crate) forked: BTreeSet<NodeId>,
     samples: Vec<(Moment, [u64; 3])>,

@@ -6,10 +6,12 @@ mod validate;
 pub(crate) use registry::{Clocks, DueProbe, Registry, StatusChange};
 pub(crate) use validate::{check_service, complete_registration};
 
+use crate::store::format::FORMAT;
 use chinwag_api::{Catalog, Failure, Kind, json};
 use chinwag_base::ReservedPrefix;
 use chinwag_os::fs::{replace, sync_dir};
 use chinwag_os::hints::quote;
+use serde::{Deserialize, Serialize};
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
@@ -32,6 +34,13 @@ pub(crate) struct Services {
     catalog: Mutex<Option<(u64, Arc<Catalog>)>>,
 }
 
+/// The content of `services.json`.
+#[derive(Serialize, Deserialize)]
+struct RegistryFile<R> {
+    format: u64,
+    services: R,
+}
+
 /// Keeps this member's services unpublished until it is dropped.
 pub(crate) struct Withdrawal(Arc<Services>);
 
@@ -44,9 +53,11 @@ impl Services {
         let registry = match std::fs::read(&path) {
             Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(Registry::default()),
             Err(error) => Err(error.to_string()),
-            Ok(bytes) => serde_json::from_slice::<Registry>(&bytes)
+            Ok(bytes) => serde_json::from_slice::<RegistryFile<Registry>>(&bytes)
                 .map_err(|error| json::explain(&error))
-                .and_then(|stored| stored.resume(Clocks::now()).map_err(|failure| failure.to_string())),
+                .and_then(|stored| {
+                    stored.services.resume(Clocks::now()).map_err(|failure| failure.to_string())
+                }),
         };
         let registry = registry.map_err(|why| {
             Failure::new(Kind::Storage, format!("cannot read {}", path.display())).because(why).hint(format!(
@@ -96,7 +107,8 @@ impl Services {
     }
 
     fn write_file(&self, registry: &Registry) -> Result<(), Failure> {
-        let json = serde_json::to_vec_pretty(registry).expect("JSON, because its maps have text for keys");
+        let file = RegistryFile { format: FORMAT, services: registry };
+        let json = serde_json::to_vec_pretty(&file).expect("JSON, because its maps have text for keys");
         replace(&self.path, &json).and_then(|()| self.path.parent().map_or(Ok(()), sync_dir)).map_err(
             |error| {
                 Failure::new(Kind::Storage, format!("cannot write {}", self.path.display()))

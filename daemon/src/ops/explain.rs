@@ -1,7 +1,7 @@
 //! Explains a member's state with the failure detector's evidence.
 
 use super::member_name::resolve;
-use super::members::{describe, former_members, isolation_problem, peer_views};
+use super::members::{describe, former_members, isolation_problem, peer_views, version_problem};
 use crate::engine::State;
 use crate::events::Reporter;
 use chinwag_api::{EvidenceEntry, EvidenceKind, Explanation, Failure, Kind, Member};
@@ -12,7 +12,7 @@ use chinwag_node::Node;
 /// Returns the state of the member `name`, and the evidence for it.
 pub(crate) async fn explain(state: &State, name: String) -> Result<Explanation, Failure> {
     let engine = state.member_engine().await?;
-    let connections = engine.gauges().connections;
+    let gauges = engine.gauges();
     let explain = move |node: &Node, reporter: &Reporter, now: Moment| {
         let id = match resolve(node, reporter, now, &name) {
             Ok(member) => member.id,
@@ -20,8 +20,10 @@ pub(crate) async fn explain(state: &State, name: String) -> Result<Explanation, 
         };
         let member =
             node.membership().member(now, &id).expect("a member, because its id came from this view");
-        let member = describe(node, reporter, &peer_views(node), &connections, member);
-        Ok(with_evidence(node, reporter, now, member))
+        let member = describe(node, reporter, &peer_views(node), &gauges, member);
+        let mut explanation = with_evidence(node, reporter, now, member);
+        explanation.problems.extend(version_problem(node, reporter, &gauges, &id));
+        Ok(explanation)
     };
     engine.query(explain).await?
 }

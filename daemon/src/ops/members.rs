@@ -1,13 +1,13 @@
 //! Lists the members and their states.
 
+use crate::engine::gauges::Gauges;
 use crate::engine::{Engine, State};
 use crate::events::Reporter;
-use crate::net::transport::Path;
 use chinwag_api::human;
 use chinwag_api::{
     Failure, FormerMember, Member, Members, MembersQuery, Problem, ReachMember, RemovalReason, Via,
 };
-use chinwag_base::{Address, Moment, NodeId, address, tag};
+use chinwag_base::{Address, Moment, NodeId, PROTOCOL_VERSION, address, tag};
 use chinwag_gossip::PeerView;
 use chinwag_membership::{self as membership, Isolation, Membership, Route};
 use chinwag_node::Node;
@@ -21,14 +21,15 @@ const SILENT_PROBLEM: &str = "silent";
 /// Lists the members: this node first, then the others by name.
 pub(crate) async fn list(state: &State, query: MembersQuery) -> Result<Members, Failure> {
     let engine = state.member_engine().await?;
-    let connections = engine.gauges().connections;
+    let gauges = engine.gauges();
     let list = move |node: &Node, reporter: &Reporter, now: Moment| {
         let peers = peer_views(node);
         let members = node.membership().members(now);
         let mut members: Vec<Member> =
-            members.map(|m| describe(node, reporter, &peers, &connections, m)).collect();
+            members.map(|m| describe(node, reporter, &peers, &gauges, m)).collect();
         members.sort_by(|a, b| (!a.is_self, &a.name, a.id).cmp(&(!b.is_self, &b.name, b.id)));
-        let problems = isolation_problem(node, reporter, now).into_iter().collect();
+        let versions = members.iter().filter_map(|m| version_problem(node, reporter, &gauges, &m.id));
+        let problems = versions.chain(isolation_problem(node, reporter, now)).collect();
         let former = if query.all { former_members(node.membership()) } else { Vec::new() };
         Members { members, former, problems, probe_loss: Some(node.membership().loss()) }
     };
@@ -98,14 +99,36 @@ pub(crate) fn isolation_problem(node: &Node, reporter: &Reporter, now: Moment) -
     Some(Problem { kind: kind.into(), message, hint: None })
 }
 
+/// Returns a problem if a member has no protocol version in common with this node, by its last greeting or else by its record.
+pub(crate) fn version_problem(
+    node: &Node,
+    reporter: &Reporter,
+    gauges: &Gauges,
+    id: &NodeId,
+) -> Option<Problem> {
+    let announced = node.membership().record_of(id)?.statement().protocols;
+    let (min, max) = gauges.refused_versions.get(id).copied().unwrap_or(announced);
+    let (own_min, own_max) = (node.protocol_min(), PROTOCOL_VERSION);
+    if min <= own_max && own_min <= max {
+        return None;
+    }
+    let name = reporter.name(id);
+    let older = if min > own_max { "this machine" } else { &name };
+    let message = format!(
+        "{name} is refused: it has protocol versions {min} to {max}, and this machine {own_min} to {own_max}"
+    );
+    Some(Problem { kind: "version".into(), message, hint: Some(format!("upgrade chinwag on {older}")) })
+}
+
 /// Converts a member to the API's type.
 pub(super) fn describe(
     node: &Node,
     reporter: &Reporter,
     peers: &BTreeMap<NodeId, PeerView>,
-    connections: &BTreeMap<NodeId, Path>,
+    gauges: &Gauges,
     mut m: membership::Member,
 ) -> Member {
+    let connections = &gauges.connections;
     let is_self = m.id == node.membership().me();
     let observed = !is_self && m.observed && m.state.is_online();
     let peer = peers.get(&m.id);
@@ -132,6 +155,8 @@ pub(super) fn describe(
         is_self,
         state: m.state,
         unverified,
+        incompatible: version_problem(node, reporter, gauges, &m.id).is_some(),
+        release: node.membership().record_of(&m.id).map(|record| record.statement().release.to_string()),
         offline_ms: m.offline_for.map(|time| time.as_millis() as u64),
         health,
         phi: observed.then_some(m.phi),

@@ -50,7 +50,20 @@ pub(crate) fn has_overlay_failure(credentials: &Credentials) -> Failure {
 }
 
 /// Requests a stop or restart, and returns at once, so that the reply is sent before the process exits.
-pub(crate) fn stop(state: &State, request: StopRequest) -> Result<StopReply, Failure> {
+pub(crate) async fn stop(state: &State, request: StopRequest) -> Result<StopReply, Failure> {
+    let reply = StopReply { name: state.name().to_string(), pid: std::process::id() };
+    if let Some(launch) = state.config().launch().filter(|_| request.restart)
+        && let Err(mut why) = launch.check().await.and(check_addresses(state).await)
+    {
+        let message = format!("{} was not restarted, because it would not start again", state.name());
+        why.because.insert(0, std::mem::replace(&mut why.message, message));
+        let file = state.config().settings().file.filter(|_| why.kind == Kind::BadRequest);
+        why.tries.extend(file.map(|file| format!("correct {}", file.display())));
+        return Err(why.because("it keeps running as before"));
+    }
+    if request.dry_run {
+        return Ok(reply);
+    }
     let (verb, mode) =
         if request.restart { ("restart", StopMode::Restart) } else { ("stop", StopMode::Stop) };
     if let Some(command) = chinwag_os::service::control_command(verb) {
@@ -58,7 +71,15 @@ pub(crate) fn stop(state: &State, request: StopRequest) -> Result<StopReply, Fai
         return Err(Failure::new(Kind::Refused, message).hint(command));
     }
     state.stop(StopReason::Requested(mode));
-    Ok(StopReply { name: state.name().to_string(), pid: std::process::id() })
+    Ok(reply)
+}
+
+/// Fails if an address of the next start can't be bound. Only the running daemon knows which ports it would free.
+async fn check_addresses(state: &State) -> Result<(), Failure> {
+    let next = super::config::list(state).await;
+    next.invalid
+        .filter(|_| !next.unusable.is_empty())
+        .map_or(Ok(()), |why| Err(Failure::new(Kind::Taken, why)))
 }
 
 pub(super) fn describe(credentials: &Credentials) -> Overlay {

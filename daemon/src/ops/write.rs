@@ -9,12 +9,13 @@ pub(crate) use batch::Batch;
 use super::members::summarize;
 use super::token;
 use crate::engine::{Engine, State};
+use crate::events::Reporter;
 use chinwag_api::{Failure, Kind, ReachMember, WriteReply};
 use chinwag_base::limits::{BATCH_OPS_MAX, TTL_MS_MAX};
-use chinwag_base::{NodeId, ReservedPrefix};
+use chinwag_base::{Moment, NodeId, PROTOCOL_VERSION, ReservedPrefix};
 use chinwag_crdt::{LeaseDuration, Op};
 use chinwag_gossip::{self as gossip, Wait, Written};
-use chinwag_node::Reply;
+use chinwag_node::{Node, Reply};
 use chinwag_os::clock;
 use failure::write_failure;
 use std::time::Duration;
@@ -64,7 +65,29 @@ pub(crate) async fn commit(
     let Reply::Gossip(gossip::Reply::Written(result)) = engine.call(input).await? else {
         unreachable!("`Write` is answered by `Written`")
     };
-    result.map_err(write_failure)
+    match result.map_err(write_failure) {
+        Err(failure) if failure.kind == Kind::Incompatible => {
+            Err(engine.query(name_older_members(failure)).await?)
+        }
+        result => result,
+    }
+}
+
+/// Adds the members to upgrade to the failure of a write that needs a newer protocol.
+fn name_older_members(failure: Failure) -> impl FnOnce(&Node, &Reporter, Moment) -> Failure {
+    |node, reporter, _| {
+        let older =
+            node.membership().records().filter(|record| record.statement().protocols.1 < PROTOCOL_VERSION);
+        let names: Vec<String> = older.map(|record| reporter.name(&record.id())).collect();
+        match names.is_empty() {
+            true => failure
+                .because("no member has confirmed the list of members since this daemon started")
+                .hint("start another member"),
+            false => {
+                failure.hint(format!("upgrade chinwag on {}, and let it connect once", names.join(", ")))
+            }
+        }
+    }
 }
 
 fn check_not_reserved(ops: &[Op]) -> Result<(), Failure> {

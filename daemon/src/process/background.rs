@@ -1,7 +1,7 @@
 //! Starts a daemon in the background, for `chinwag up`, `init` and `join`.
 
-use super::launch::Launch;
 use super::os_failure;
+use crate::config::launch::Launch;
 use crate::config::{Config, DaemonArgs, InviteSource};
 use crate::engine::authorizer::stored_exclusion;
 use crate::ops::overlay::has_overlay_failure;
@@ -116,7 +116,7 @@ fn find_running(runtime: &Runtime, data: &Path) -> Result<Option<Entry>, Failure
             return Ok(Some(entry));
         }
         // `open` waits a moment for the lock, so the loop doesn't spin.
-        match DataDir::open(data) {
+        match DataDir::open_unconverted(data) {
             Ok(_) => return Ok(None),
             Err(failure) if failure.kind == Kind::Taken && Instant::now() < deadline => {}
             Err(failure) => return Err(failure),

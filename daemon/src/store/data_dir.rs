@@ -26,6 +26,7 @@
 //! | `port` | the last listening port | 0600 |
 //! | `other-directories` | the CLI's list of the user's other data directories | 0600 |
 //! | `superseded` | the node's id, if a copy of this directory has taken its place | 0600 |
+//! | `migration*` | copies of files while they are converted: see [`format`](mod@format) | 0700 |
 //! | `lock` | locked by the process that uses the directory | 0600 |
 //!
 //! Each file is written under a temporary name, synced and renamed, so a crash leaves either the old or the new content.
@@ -44,8 +45,7 @@ pub(crate) use defaults::default_name;
 pub use http_tokens::{HttpTokens, TokenScope};
 pub use keys::{remove_root, root_of};
 
-use super::state::database::check_file_format;
-use super::{dht, members, state};
+use super::format;
 use chinwag_api::{Failure, Kind};
 use chinwag_os::fs::{create_private_dir_all, open_private, real_path, replace, sync_dir, try_lock};
 use chinwag_os::lock;
@@ -67,23 +67,6 @@ pub(crate) struct DataDir {
     lock: Mutex<Option<File>>,
 }
 
-/// The error for a file of a data directory whose format is `found`, where this build reads only `ours`.
-pub(crate) fn format_mismatch_failure(path: &Path, found: u64, ours: u64) -> Failure {
-    let (version, hint) = if found > ours {
-        ("a newer", "run the newer chinwag again, or another data directory: --data DIR")
-    } else {
-        (
-            "an older",
-            "with the older program run `chinwag data export > FILE`; then start this one with a new directory \
-             (--data DIR), create or join an overlay, and run `chinwag data import FILE`",
-        )
-    };
-    Failure::new(Kind::Storage, format!("{} was written by {version} chinwag", path.display()))
-        .because(format!("its format is {found}, this build reads {ours}"))
-        .because("it was not changed")
-        .hint(hint)
-}
-
 /// Checks that the path of a directory is UTF-8, also with the working directory and links resolved. The API and `--json`
 /// have paths as text. The directory need not exist.
 ///
@@ -102,12 +85,21 @@ pub fn check_utf8(dir: &Path) -> Result<(), Failure> {
 }
 
 impl DataDir {
-    /// Opens and locks `dir`. Creates it with mode 0700 if it is missing.
+    /// Opens and locks `dir`. Creates it with mode 0700 if it is missing, and converts the files of an older release.
     ///
     /// # Errors
     /// If another process holds the lock (the message contains its pid), the directory can't be created or written,
-    /// its path is not UTF-8, or one of its files has another format.
+    /// its path is not UTF-8, or one of its files is newer or can't be converted.
     pub(crate) fn open(dir: &Path) -> Result<Self, Failure> {
+        DataDir::open_after(dir, format::migrate)
+    }
+
+    /// As [`open`](Self::open), but converts no file: the daemon that starts next may be an older program, from an autostart entry.
+    pub(crate) fn open_unconverted(dir: &Path) -> Result<Self, Failure> {
+        DataDir::open_after(dir, format::recover)
+    }
+
+    fn open_after(dir: &Path, prepare: fn(&Path) -> Result<(), Failure>) -> Result<Self, Failure> {
         let failed = |what: &str, error: std::io::Error| {
             Failure::new(Kind::Permission, format!("cannot {what} {}", dir.display()))
                 .because(error.to_string())
@@ -136,21 +128,9 @@ impl DataDir {
         // The pid is only for the message above, so a failed write is ignored.
         let _ = lock.set_len(0).and_then(|()| write!(lock, "{}", std::process::id()));
         let data_dir = DataDir { dir, lock: Mutex::new(Some(lock)) };
-        data_dir.check_formats()?;
+        prepare(data_dir.path())?;
         data_dir.finish_archive()?;
         Ok(data_dir)
-    }
-
-    /// Refuses a directory that a build with other formats has written. Call it before the first write to any file, so that the
-    /// other build can still use the directory. Damage is left to the code that reads each file.
-    pub(crate) fn check_formats(&self) -> Result<(), Failure> {
-        let path = self.dir.join("overlay.toml");
-        if let Ok(Some(text)) = read_small(&path) {
-            credentials::check_format(&path, &text)?;
-        }
-        check_file_format(&self.store_path(), state::FORMAT)?;
-        check_file_format(&self.records_path(), dht::FORMAT)?;
-        members::check_format(&self.members_path())
     }
 
     /// Opens `dir` read-only: creates no files and doesn't lock it.

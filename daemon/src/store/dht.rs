@@ -28,6 +28,7 @@ pub(crate) use examine::{ExaminedRecords, examine, read_entries};
 pub(crate) use space::default_storage_max;
 pub(crate) use threads::{RecordStorage, RecordStorageEvent};
 
+use crate::store::format::FORMAT;
 use crate::store::missing::is_missing_or_empty;
 use crate::store::state::QuarantinedRow;
 use crate::store::state::database::{META, open_database, read_guarded, unusable_database_failure};
@@ -44,8 +45,6 @@ const INDEX: TableDefinition<&[u8], &[u8]> = TableDefinition::new("index");
 const QUARANTINE: TableDefinition<&[u8], &[u8]> = TableDefinition::new("quarantine");
 const LOST: TableDefinition<&[u8], &[u8]> = TableDefinition::new("lost");
 
-/// The format version of the tables in `records.redb`.
-pub(super) const FORMAT: u64 = 5;
 /// The cache limit of redb, whose default is a gigabyte. The cache only needs the B-tree's inner pages: the index is in memory.
 const CACHE_BYTES: usize = 4 * 1024 * 1024;
 

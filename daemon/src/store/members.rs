@@ -4,14 +4,14 @@
 //! the identity and survive the loss of the store. The file is one line with its format, a CRC-32, and the encoded overlay
 //! id and [`StoredMembers`]. Each snapshot replaces the whole file atomically.
 
-use crate::store::data_dir::format_mismatch_failure;
+use crate::store::format::{FORMAT, mismatch_failure, stated_format};
 use chinwag_api::{Failure, Kind};
 use chinwag_base::limits::MEMBERS_FILE_BYTES_MAX;
 use chinwag_base::{OverlayId, codec};
 use chinwag_membership::StoredMembers;
 use chinwag_os::fs::{replace, sync_dir};
 use std::fs::File;
-use std::io::{self, BufRead as _, BufReader, Read as _};
+use std::io::{self, Read as _};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
@@ -19,22 +19,12 @@ use tokio::sync::{mpsc, watch};
 use tokio::task::{JoinHandle, spawn_blocking};
 use tokio::time::timeout;
 
-pub(crate) const HEADER: &[u8] = b"chinwag members 3\n";
-/// The number in [`HEADER`].
-const FORMAT: u64 = 3;
 /// The delay before a failed write of a snapshot is retried.
 const RETRY_AFTER: Duration = Duration::from_secs(2);
 
-/// Refuses a file whose first line names another format. A file that is missing or unreadable passes.
-pub(super) fn check_format(path: &Path) -> Result<(), Failure> {
-    let found = || {
-        let line = BufReader::new(File::open(path).ok()?.take(64)).lines().next()?.ok()?;
-        line.strip_prefix("chinwag members ")?.parse().ok()
-    };
-    match found() {
-        Some(found) if found != FORMAT => Err(format_mismatch_failure(path, found, FORMAT)),
-        _ => Ok(()),
-    }
+/// The first line of the file.
+pub(crate) fn header() -> Vec<u8> {
+    format!("chinwag members {FORMAT}\n").into()
 }
 
 /// Reads the members of `overlay`. `None` if the file is missing, or is left from another overlay.
@@ -42,7 +32,9 @@ pub(super) fn check_format(path: &Path) -> Result<(), Failure> {
 /// # Errors
 /// If the file can't be read, has another format or is damaged. The file is left unchanged.
 pub(crate) fn read(path: &Path, overlay: OverlayId) -> Result<Option<StoredMembers>, Failure> {
-    check_format(path)?;
+    if let Some(found) = stated_format(path).filter(|found| *found != FORMAT) {
+        return Err(mismatch_failure(path, found, FORMAT));
+    }
     let mut bytes = Vec::new();
     let read =
         File::open(path).and_then(|file| file.take(MEMBERS_FILE_BYTES_MAX as u64).read_to_end(&mut bytes));
@@ -68,12 +60,12 @@ pub(crate) fn read(path: &Path, overlay: OverlayId) -> Result<Option<StoredMembe
 /// If the write fails. The file then has either its old or its new content.
 pub(crate) fn write(path: &Path, overlay: OverlayId, members: &StoredMembers) -> io::Result<()> {
     let body = codec::encode(&(overlay, members));
-    replace(path, &[HEADER, &crc32fast::hash(&body).to_le_bytes(), &body].concat())?;
+    replace(path, &[&header()[..], &crc32fast::hash(&body).to_le_bytes(), &body].concat())?;
     path.parent().map_or(Ok(()), sync_dir)
 }
 
 pub(crate) fn decode(bytes: &[u8]) -> Result<(OverlayId, StoredMembers), String> {
-    let rest = bytes.strip_prefix(HEADER).ok_or("it is not a members file")?;
+    let rest = bytes.strip_prefix(&header()[..]).ok_or("it is not a members file")?;
     let (sum, body) = rest.split_first_chunk::<4>().ok_or("it is truncated")?;
     if crc32fast::hash(body) != u32::from_le_bytes(*sum) {
         return Err("its checksum is wrong".into());

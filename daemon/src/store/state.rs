@@ -46,6 +46,7 @@ pub(crate) use journal::path_of as journal_path;
 pub(crate) use metrics::CommitMetrics;
 pub(crate) use storage::{Compacted, PendingWriter, Storage, StorageEvent};
 
+use super::format::FORMAT;
 use chinwag_api::Failure;
 use chinwag_base::{Generation, ReplicaId, WallTime};
 use chinwag_crdt::Replica;
@@ -66,8 +67,6 @@ const QUARANTINE: TableDefinition<&[u8], &[u8]> = TableDefinition::new("quaranti
 const GENERATION: &str = "generation";
 const GENERATION_SUM: &str = "generation sum";
 
-/// The format version of the tables in `store.redb` and of the journal.
-pub(super) const FORMAT: u64 = 9;
 /// The size of redb's cache. The store is read only once, at the start, so the cache only needs the pages that a checkpoint
 /// changes.
 const CACHE_BYTES: usize = 8 * 1024 * 1024;

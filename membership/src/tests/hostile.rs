@@ -27,16 +27,15 @@ fn refusal_of_record(network: &mut Network, record: impl Into<Arc<Record>>) -> O
     })
 }
 
-/// If records with an older wire protocol were refused, an updated daemon would forget the addresses of all members that aren't
-/// updated yet.
+/// If their records were refused, a daemon would forget these members, and count too few.
 #[test]
-fn members_with_an_older_wire_protocol_stay_in_the_view() {
+fn members_with_another_wire_protocol_stay_in_the_view() {
     let supports = |protocols| {
         let statement = Statement { protocols, ..statement(2, 1, 1) };
         Record::sign_statement(&keypair(2), grant(2), statement).verify(overlay())
     };
     assert_eq!(supports((1, 1)), Ok(()));
-    assert_eq!(supports((u16::MAX, u16::MAX)), Err(RecordError::Protocol));
+    assert_eq!(supports((u16::MAX, u16::MAX)), Ok(()));
 }
 
 #[test]
@@ -156,6 +155,7 @@ fn a_messages_size_estimate_is_at_least_its_encoded_size() {
         tags: (0..4).map(|n| (format!("{n}{}", &word[1..]), word.clone())).collect(),
         stall_mean_ms: u32::MAX,
         protocols: (0, u16::MAX),
+        release: chinwag_base::Release::current(),
         ..statement(2, u64::MAX, INCARNATION_MAX)
     };
     let record = Arc::new(Record::sign_statement(&keypair(2), longest, statement));

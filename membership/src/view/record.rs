@@ -3,17 +3,17 @@
 //! A record is signed by its subject and carries the subject's grant, so a relay can't invent, resurrect, rename or
 //! retire a member. Suspicion and death are claims of other members; only the subject can refute them, with a record of
 //! the next incarnation.
-
-mod encoding;
+//!
+//! Every release reads the records of every other, so their fields never change. A new fact about a member is a tag.
 
 use crate::config::{Config, Identity};
 use crate::view::version::{State, Version};
 use chinwag_base::limits::ADDRESSES_MAX;
-use chinwag_base::tag;
 use chinwag_base::{
     Address, Generation, Grant, GrantError, HostAddress, Incarnation, Keypair, Name, NodeId, OverlayId,
-    PROTOCOL_VERSION, Signature, Tags,
+    Release, Signature, Tags,
 };
+use chinwag_base::{codec, tag};
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
 
@@ -30,7 +30,7 @@ pub enum AnnouncedState {
 }
 
 /// The signed content of a record.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Statement {
     pub overlay: OverlayId,
     /// The subject: the member that the statement describes and that signs it.
@@ -51,44 +51,13 @@ pub struct Statement {
     pub stall_mean_ms: u32,
     /// The oldest and the newest wire protocol that the subject supports.
     pub protocols: (u16, u16),
+    pub release: Release,
 }
 
 impl Statement {
-    /// The bytes to sign: every field with its length, so that no two statements have the same bytes.
-    /// They include the grant, or a forwarding peer could swap in an older grant of the subject.
+    /// The bytes to sign. They include the grant, or a forwarding peer could swap in an older grant of the subject.
     fn to_signed_bytes(&self, grant: &Grant) -> Vec<u8> {
-        let mut bytes = b"chinwag member 1\0".to_vec();
-        bytes.extend_from_slice(self.overlay.as_bytes());
-        bytes.extend_from_slice(self.id.as_bytes());
-        bytes.extend_from_slice(&self.generation.get().to_be_bytes());
-        bytes.extend_from_slice(&self.incarnation.get().to_be_bytes());
-        bytes.push(match self.state {
-            AnnouncedState::Alive => 0,
-            AnnouncedState::Stopped => 1,
-        });
-        let mut text = |t: &str| {
-            bytes.extend_from_slice(&(t.len() as u32).to_be_bytes());
-            bytes.extend_from_slice(t.as_bytes());
-        };
-        text(self.name.as_str());
-        text(&(self.addresses.len() + self.host.iter().len()).to_string());
-        for address in &self.addresses {
-            text(&address.to_string());
-        }
-        // A name can't be mistaken for an address, which starts with a slash.
-        if let Some(host) = &self.host {
-            text(&host.to_string());
-        }
-        text(&self.tags.len().to_string());
-        for (tag, value) in &self.tags {
-            text(tag);
-            text(value);
-        }
-        bytes.extend_from_slice(&self.stall_mean_ms.to_be_bytes());
-        bytes.extend_from_slice(&self.protocols.0.to_be_bytes());
-        bytes.extend_from_slice(&self.protocols.1.to_be_bytes());
-        bytes.extend(chinwag_base::codec::encode(grant));
-        bytes
+        [b"chinwag member 2\0".as_slice(), &codec::encode(&(self, grant))].concat()
     }
 }
 
@@ -121,9 +90,6 @@ pub enum RecordError {
     /// Too many tags, or a tag with a forbidden length or character.
     #[error("the record has tags that no member may have")]
     Tags,
-    /// The member supports newer wire protocols only.
-    #[error("it only supports newer protocol versions")]
-    Protocol,
     /// No grant admits the record's subject any more.
     #[error("the node is no longer a member")]
     Evicted,
@@ -154,6 +120,7 @@ impl Record {
                 tags: me.tags.clone(),
                 stall_mean_ms: u32::try_from(stall_mean.as_millis()).unwrap_or(u32::MAX),
                 protocols: config.protocols,
+                release: Release::current(),
             },
         )
     }
@@ -186,11 +153,6 @@ impl Record {
             return Err(RecordError::TooLarge);
         }
         tag::check(&s.tags).map_err(|_| RecordError::Tags)?;
-        // Members with an older wire protocol stay known, with their addresses: they are refused at admission until they are
-        // updated.
-        if s.protocols.0 > PROTOCOL_VERSION {
-            return Err(RecordError::Protocol);
-        }
         if s.incarnation.get() > INCARNATION_MAX {
             return Err(RecordError::Jump);
         }
@@ -229,13 +191,13 @@ impl Record {
 
     /// Upper bound of the record's encoded size in bytes.
     pub fn weight(&self) -> usize {
-        const STATEMENT_FIXED_BYTES: usize = 16 + 32 + 9 + 9 + 1 + 2 + 3 + 3 + 5 + 6;
+        const STATEMENT_FIXED_BYTES: usize = 16 + 32 + 9 + 9 + 1 + 2 + 3 + 1 + 3 + 5 + 6 + 9;
         let addresses = self.statement.addresses.iter().map(|a| if a.socket.is_ipv4() { 10 } else { 22 });
         let tags = self.statement.tags.iter().map(|(tag, value)| tag.len() + value.len() + 2);
         STATEMENT_FIXED_BYTES
             + self.statement.name.as_str().len()
             + addresses.sum::<usize>()
-            + self.statement.host.as_ref().map_or(0, |host| host.name.as_str().len() + 7)
+            + self.statement.host.as_ref().map_or(0, |host| host.name.as_str().len() + 6)
             + tags.sum::<usize>()
             + 64
             + self.grant.weight()

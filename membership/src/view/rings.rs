@@ -264,4 +264,13 @@ mod tests {
         }
         assert!((1..200).contains(&refills), "{refills}");
     }
+
+    #[test]
+    fn positions_are_those_of_the_first_release() {
+        let positions = chinwag_base::codec::encode(&positions(&NodeId::from_bytes([1; 32])));
+        assert_eq!(
+            chinwag_base::Digest::of("test", &positions).to_string(),
+            "7e1882070a50637f3730ee56d9abe639"
+        );
+    }
 }

@@ -146,3 +146,17 @@ impl StoredVersion {
         Op::Leased { term: LeaseDuration::Ms(REMOVED_FILE_TTL_MS), op: Box::new(set) }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// A phase is a plain value for the replica, so nothing would keep a new one from older members: they would not see the file.
+    #[test]
+    fn the_phases_are_those_of_the_first_release() {
+        let mut variants = chinwag_world::examples::Variants::default();
+        let examples = chinwag_world::examples::read::<Phase>(include_str!("../tests/examples/phases.txt"));
+        examples.iter().for_each(|(_, phase)| _ = variants.add(phase));
+        assert_eq!((examples.len(), variants.missing()), (3, Vec::new()));
+    }
+}

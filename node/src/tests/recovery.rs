@@ -50,3 +50,25 @@ fn a_node_joins_membership_at_once_and_replicates_once_its_state_is_loaded() {
         assert!(!world.events.iter().any(|(id, event)| *id == a && is_abandoned(event)));
     }
 }
+
+#[test]
+fn a_node_that_has_stored_a_newer_kind_closes_older_connections() {
+    let mut world = World::new();
+    let (a, mut build) = (world.join(1), None);
+    let b = world.join_with(2, Role::Member, |config, me, now| {
+        let (node, builder) = Node::without_state(config, me, Recovered::default(), 2, now);
+        build = Some(builder);
+        node
+    });
+    world.connect(a, b);
+    let mut state = chinwag_gossip::Recovered::default();
+    state.checkpoint.protocol_min = PROTOCOL_VERSION + 1;
+    let (now, host) = (world.now(), world.hosts.host_of(&b).unwrap());
+    world.hosts.core_mut(host).unwrap().recover(now, WALL, build.unwrap()(state));
+    world.input(b, Input::Tick);
+    assert_eq!((world.node(b).protocol_min(), &world.closed), (PROTOCOL_VERSION + 1, &vec![(b, a)]));
+
+    let late = keypair(3).id();
+    world.admit(b, late, Role::Member);
+    assert_eq!((world.closed.last(), world.node(b).gossip().peers().count()), (Some(&(b, late)), 0));
+}

@@ -162,8 +162,22 @@ impl Scenario {
 
     fn connect(&mut self, a: NodeId, b: NodeId) {
         self.links.extend([(a, b), (b, a)]);
-        self.handle(a, Input::Connected { peer: b, grant: samples::grant_of(b) });
-        self.handle(b, Input::Connected { peer: a, grant: samples::grant_of(a) });
+        self.handle(
+            a,
+            Input::Connected {
+                peer: b,
+                grant: samples::grant_of(b),
+                version: chinwag_base::PROTOCOL_VERSION,
+            },
+        );
+        self.handle(
+            b,
+            Input::Connected {
+                peer: a,
+                grant: samples::grant_of(a),
+                version: chinwag_base::PROTOCOL_VERSION,
+            },
+        );
     }
 
     /// A step of the first node. The scenario simulates its effect on the other nodes.
@@ -569,7 +583,7 @@ mod daemon {
             ("welcome", codec::encode(&(0_u8, max, 7_u64, &grant, Some((&grant, proof)), NOW))),
             ("refused", codec::encode(&(1_u8, 0_u8))),
         ] {
-            let framed = [&(bytes.len() as u32 + 8).to_be_bytes()[..], b"chinwag\x02", &bytes].concat();
+            let framed = [&(bytes.len() as u32 + 8).to_be_bytes()[..], b"chinwag\x01", &bytes].concat();
             assert!(fuzzing::admission(&framed).iter().any(Option::is_some), "{name} doesn't decode");
             write("admission", name, &bytes);
         }

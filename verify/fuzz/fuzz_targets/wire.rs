@@ -14,7 +14,7 @@ fuzz_target!(|bytes: &[u8]| {
         match frame {
             Err(why) => assert_printable(&why.to_string()),
             Ok(frame) => {
-                assert!(bytes[0] == PROTOCOL_VERSION as u8 && bytes.len() <= 1 + lane.frame_bytes_max());
+                assert!(bytes[0] <= PROTOCOL_VERSION as u8 && bytes.len() <= 1 + lane.frame_bytes_max());
                 let again = wire::encode(&frame);
                 assert_eq!(wire::decode(lane, &again).as_ref(), Ok(&frame));
                 let _ = (frame.slot(), Lane::ALL.map(|lane| frame.is_allowed_on(lane)));

@@ -71,6 +71,7 @@ pub fn record(n: u8, generation: u64, incarnation: u64, state: AnnouncedState) -
         tags: BTreeMap::from([("os".to_owned(), "linux".to_owned())]),
         stall_mean_ms: 0,
         protocols: (1, 1),
+        release: chinwag_base::Release::current(),
     };
     Record::sign_statement(keypair(n), grant(n), statement)
 }

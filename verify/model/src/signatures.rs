@@ -67,6 +67,7 @@ impl SignatureOracle {
             tags: BTreeMap::new(),
             stall_mean_ms: 0,
             protocols: (PROTOCOL_VERSION, PROTOCOL_VERSION),
+            release: chinwag_base::Release::current(),
         };
         let keypair = match signer {
             Signer::Subject => &self.subject,

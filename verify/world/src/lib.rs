@@ -4,6 +4,7 @@
 //! each event on a host. Its [`Hosts`] have everything that all worlds share: the clock, the processes, and the queue of events
 //! and deadlines. Nothing reads a real clock, and all randomness comes from the seed, so equal seeds give equal runs.
 
+pub mod examples;
 mod hosts;
 mod queue;
 

@@ -10,10 +10,11 @@ use std::io;
 /// A table column: its heading, its alignment, and a function that formats a member's cell if the value is known.
 type Column = (&'static str, Align, fn(&Member, Option<&GrantRow>) -> Option<String>);
 
-const COLUMNS: [Column; 11] = [
+const COLUMNS: [Column; 12] = [
     ("NAME", Align::Left, |m, _| Some(format!("{}{}", m.name, if m.is_self { " *" } else { "" }))),
     ("STATE", Align::Left, |m, _| {
-        Some(format!("{}{}", m.state, if m.unverified && m.state == MemberState::Down { " ?" } else { "" }))
+        let mark = if m.unverified && m.state == MemberState::Down { " ?" } else { "" };
+        Some(if m.incompatible { "incompatible".into() } else { format!("{}{mark}", m.state) })
     }),
     ("LAST SEEN", Align::Right, |m, _| m.heard_ms.map(|ms| human::duration_ms(ms as f64))),
     ("BEHIND", Align::Right, |m, _| m.behind.map(text::thousands)),
@@ -24,6 +25,7 @@ const COLUMNS: [Column; 11] = [
     ("RTT", Align::Right, |m, _| m.rtt_ms.map(human::duration_ms)),
     ("ROLE", Align::Left, |_, grant| Some(grant?.role?.to_string())),
     ("VIA", Align::Left, |m, _| m.via.map(|_| m.relay.as_deref().unwrap_or("direct").to_owned())),
+    ("RELEASE", Align::Left, |m, _| m.release.clone().filter(|_| !m.incompatible)),
     ("HEALTH", Align::Left, |m, _| Some(m.health.as_deref().unwrap_or_default().replace('_', " "))),
     ("TAGS", Align::Left, |m, _| {
         Some(m.tags.iter().map(|(name, value)| format!("{name}={value}")).collect::<Vec<_>>().join(" "))
@@ -56,6 +58,7 @@ pub(super) fn print_members(
     shown.retain(|(name, ..)| match *name {
         "ROLE" => !grants.is_empty(),
         "VIA" => any(|member| member.relay.is_some() || member.address.is_some_and(|at| at.is_public())),
+        "RELEASE" => members.iter().any(|member| member.release != members[0].release),
         "HEALTH" => any(|member| member.health.is_some()),
         "TAGS" => any(|member| !member.tags.is_empty()),
         "DNS NAME" => any(|member| member.host.is_some()),
@@ -68,6 +71,7 @@ pub(super) fn print_members(
     };
     let rows: Vec<Vec<String>> = members.iter().map(row).collect();
     out.table(&columns, &rows, |row| match &members[row] {
+        Member { incompatible: true, .. } => Some(Tone::Bad),
         Member { state: MemberState::Alive, health: None, .. } => None,
         Member { state: MemberState::Alive | MemberState::Suspect, .. } => Some(Tone::Warning),
         Member { state: MemberState::Down, .. } => Some(Tone::Bad),

@@ -94,9 +94,9 @@ impl Connections {
             NetEvent::DecodedFrame { peer, lane, frame, .. } => {
                 return vec![Input::DecodedFrame { from: peer, lane, frame }];
             }
-            NetEvent::Connected { peer, path, grant } => {
+            NetEvent::Connected { peer, path, grant, version } => {
                 reporter.emit(path_event("connection.opened", peer, path, reporter));
-                return vec![Input::Connected { peer, grant }, self.on_path(peer, path)];
+                return vec![Input::Connected { peer, grant, version }, self.on_path(peer, path)];
             }
             NetEvent::Rerouted { peer, path } => {
                 reporter.emit(path_event("connection.replaced", peer, path, reporter));

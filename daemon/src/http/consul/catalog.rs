@@ -263,7 +263,7 @@ fn service_checks(member: &CatalogMember, instance: &Instance) -> Vec<Value> {
 
 fn check(member: &CatalogMember, service: Option<&Service>, check: &HealthCheck) -> Value {
     let kind = match check.kind {
-        CheckKind::Member | CheckKind::Route => "",
+        CheckKind::Member | CheckKind::Route | CheckKind::Other => "",
         CheckKind::Http => "http",
         CheckKind::Tcp => "tcp",
         CheckKind::Ttl => "ttl",

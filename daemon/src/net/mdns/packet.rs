@@ -250,4 +250,9 @@ mod tests {
             let _ = read(&packet, &service(1));
         }
     }
+
+    #[test]
+    fn the_service_name_is_that_of_the_first_release() {
+        assert_eq!(service(1).name(), "_p2p-841964649311664b9ad609df5dec00c6._udp.local");
+    }
 }

@@ -92,4 +92,21 @@ mod tests {
             "a key of small order"
         );
     }
+
+    #[test]
+    fn an_item_of_the_first_release_is_found_and_decrypted() {
+        let [bob, cyn] = [1, 2].map(|n| Keypair::from_secret([n; 32]));
+        let keys = ItemKeys::new(&cyn, &bob.id(), &bob.id(), 7).unwrap();
+        let addresses: Vec<Address> = vec!["/ip4/192.0.2.1/tcp/7171".parse().unwrap()];
+        let plain = codec::encode(&(&addresses, [0u8; 3].as_slice()));
+        let value =
+            [vec![0; NONCE_BYTES], keys.cipher.encrypt(&[0; NONCE_BYTES].into(), &plain[..]).unwrap()]
+                .concat();
+        assert_eq!(
+            chinwag_base::hex::encode(&[&keys.public(), &value[NONCE_BYTES..]].concat()),
+            "c757e54c3e1770c8192a73b97d9d3f4f30b8bb2ccf75dae06da3651a6e764817\
+             f64d6440c17d79154dcbe14cfda98abd75a8bf2b4ee32063f256c44ea356"
+        );
+        assert_eq!(keys.open(&value), Some(addresses));
+    }
 }

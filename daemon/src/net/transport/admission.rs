@@ -13,9 +13,7 @@
 //! The transport has proved both keys, so a stolen grant is useless. A joiner has no grant yet, and knows neither the overlay's
 //! id nor the inviter's key. Both sides prove that they know the invite's secret instead ([`chinwag_base::auth::invite`]).
 
-use chinwag_base::{
-    Grant, GrantError, InviteProof, NodeId, OverlayId, PROTOCOL_VERSION_MIN, Removal, WallTime,
-};
+use chinwag_base::{Grant, GrantError, InviteProof, NodeId, OverlayId, PROTOCOL_VERSION, Removal, WallTime};
 use futures::future::BoxFuture;
 use serde::{Deserialize, Serialize};
 
@@ -68,28 +66,23 @@ pub(crate) enum RefusalReason {
     /// This node has no such invite.
     #[error("the invite is unknown here")]
     InviteUnknown,
+    /// Too many peers are connecting at once. A later attempt may succeed.
+    #[error("too many peers are connecting at once")]
+    Busy,
     /// The two nodes have no protocol version in common.
-    #[error("it only supports protocol versions {min} to {max}: update chinwag {}", machine_to_update(*max))]
+    #[error("it only supports protocol versions {min} to {max}: upgrade chinwag {}", if *min > PROTOCOL_VERSION { "on this machine" } else { "there" })]
     Version {
         /// The oldest version that the refusing node supports.
         min: u16,
         /// The newest version that the refusing node supports.
         max: u16,
     },
-    /// Too many peers are connecting at once. A later attempt may succeed.
-    #[error("too many peers are connecting at once")]
-    Busy,
     /// The peer's message is not a valid message of the admission exchange.
     #[error("it does not speak chinwag's protocol")]
     Malformed,
     /// The peer sent no complete message in time.
     #[error("it took too long to show its grant")]
     TooSlow,
-}
-
-/// Names the machine to update after a version mismatch, for the error message. `max` is the peer's newest version.
-fn machine_to_update(max: u16) -> &'static str {
-    if max < PROTOCOL_VERSION_MIN { "there" } else { "on this machine" }
 }
 
 impl From<GrantError> for RefusalReason {
@@ -107,6 +100,8 @@ pub(crate) trait Admission: Send + Sync + 'static {
     fn overlay(&self) -> OverlayId;
     /// This node's grant.
     fn grant(&self) -> Grant;
+    /// The oldest protocol version that a peer may have.
+    fn protocol_min(&self) -> u16;
     fn now(&self) -> WallTime;
     /// The signed eviction that invalidates the grant `shown`, which is sent to the refused peer as proof.
     fn eviction(&self, shown: &Grant) -> Option<Box<Removal>>;

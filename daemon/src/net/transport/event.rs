@@ -94,6 +94,8 @@ pub(crate) enum NetEvent {
         path: Path,
         /// The grant that the peer has shown.
         grant: Box<Grant>,
+        /// The protocol version of the connection.
+        version: u16,
     },
     /// Another connection to an already connected peer now carries the frames.
     Rerouted {
@@ -149,6 +151,16 @@ pub(crate) enum NetEvent {
 }
 
 impl NetEvent {
+    /// The peer and its oldest and newest protocol version, if the event reports that the two nodes have none in common.
+    pub(crate) fn refused_versions(&self) -> Option<(NodeId, (u16, u16))> {
+        let (NetEvent::Refused { peer: Some(peer), why, .. }
+        | NetEvent::DialFailed { peer, why: DialFailure::Denied(why) }) = self
+        else {
+            return None;
+        };
+        if let RefusalReason::Version { min, max } = why { Some((*peer, (*min, *max))) } else { None }
+    }
+
     /// The sender, the lane and the encoded length of a frame; `None` for other events.
     pub(crate) fn frame_header(&self) -> Option<(NodeId, Lane, usize)> {
         match self {

@@ -1,8 +1,10 @@
 //! The admission exchange on the wire, see [`admission`](super::admission).
 //!
-//! Each message is a length (four bytes, big-endian, checked before anything is allocated), seven bytes of magic, one
-//! byte for the version of this framing, and the message in bincode, which must fill the rest. Other libp2p programs open
+//! Each message is a length (four bytes, big-endian, checked before anything is allocated), eight bytes of magic,
+//! and the message in bincode, which must fill the rest. Other libp2p programs open
 //! their first substream with multistream-select, whose first bytes read as a length of 300 MB: they get no answer.
+//!
+//! These messages never change, so that any two releases can tell each other their versions.
 
 use super::DialFailure;
 use super::admission::{Admission, Admitted, Issued, Proof, RefusalReason};
@@ -19,9 +21,7 @@ use std::io;
 use std::pin::pin;
 use std::task::{Context, Poll};
 
-const MAGIC: &[u8; 7] = b"chinwag";
-/// The version of the framing and of the messages below, independent of [`PROTOCOL_VERSION`].
-const EXCHANGE_VERSION: u8 = 2;
+const MAGIC: &[u8; 8] = b"chinwag\x01";
 
 /// The dialler's message in the admission exchange.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
@@ -47,15 +47,27 @@ impl Hello {
 /// The listener's answer in the admission exchange.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub(super) enum Answer {
-    Welcome { version: u16, instance: u64, grant: Box<Grant>, issued: Option<Box<Issued>>, wall: WallTime },
+    Welcome(Welcome),
     Refused(RefusalReason),
     Evicted(Box<Removal>),
+}
+
+/// The listener's answer to a dialler that it admits.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub(super) struct Welcome {
+    version: u16,
+    instance: u64,
+    pub(super) grant: Box<Grant>,
+    pub(super) issued: Option<Box<Issued>>,
+    wall: WallTime,
 }
 
 /// The result of a successful exchange with a member.
 #[derive(Debug, Clone)]
 pub(super) struct Handshake {
     pub(super) grant: Box<Grant>,
+    /// The protocol version of the connection.
+    pub(super) version: u16,
     pub(super) instance: u64,
     /// The instance number that this node has sent to the peer.
     pub(super) own_instance: u64,
@@ -75,42 +87,23 @@ pub(super) enum Outcome {
     InvalidHello(RefusalReason),
 }
 
-/// The highest protocol version that a peer and this node support.
-fn common_version(min: u16, max: u16) -> Option<u16> {
+/// The highest protocol version that both a peer with these versions and this node support.
+fn common_version((min, max): (u16, u16), own_min: u16) -> Option<u16> {
     let version = max.min(PROTOCOL_VERSION);
-    (version >= min.max(PROTOCOL_VERSION_MIN)).then_some(version)
+    (version >= min.max(own_min)).then_some(version)
 }
 
 fn encode<T: Serialize>(message: &T) -> io::Result<Vec<u8>> {
     let mut bytes = vec![0; 4];
     bytes.extend_from_slice(MAGIC);
-    bytes.push(EXCHANGE_VERSION);
     bytes.extend_from_slice(&codec::encode(message));
     let len = u32::try_from(bytes.len() - 4).map_err(io::Error::other)?;
     bytes[..4].copy_from_slice(&len.to_be_bytes());
     Ok(bytes)
 }
 
-/// Why a message can't be decoded.
-#[derive(Debug, PartialEq, Eq)]
-pub(super) enum UndecodableReason {
-    /// The message is damaged, or belongs to another protocol.
-    Malformed,
-    /// The message belongs to a later version of the admission exchange.
-    Newer,
-}
-
-fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, UndecodableReason> {
-    let rest = bytes.strip_prefix(MAGIC).ok_or(UndecodableReason::Malformed)?;
-    let (version, rest) = rest.split_first().ok_or(UndecodableReason::Malformed)?;
-    if *version != EXCHANGE_VERSION {
-        return Err(if *version > EXCHANGE_VERSION {
-            UndecodableReason::Newer
-        } else {
-            UndecodableReason::Malformed
-        });
-    }
-    codec::decode::<ADMISSION_BYTES_MAX, T>(rest).map_err(|_| UndecodableReason::Malformed)
+fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Option<T> {
+    codec::decode::<ADMISSION_BYTES_MAX, T>(bytes.strip_prefix(MAGIC)?).ok()
 }
 
 async fn write<T: Serialize>(stream: &mut (impl AsyncWrite + Unpin), message: &T) -> io::Result<()> {
@@ -118,14 +111,13 @@ async fn write<T: Serialize>(stream: &mut (impl AsyncWrite + Unpin), message: &T
     stream.flush().await
 }
 
-async fn read<T: DeserializeOwned>(
-    stream: &mut (impl AsyncRead + Unpin),
-) -> io::Result<Result<T, UndecodableReason>> {
+/// Reads a message; `None` if it is damaged, or belongs to another protocol.
+async fn read<T: DeserializeOwned>(stream: &mut (impl AsyncRead + Unpin)) -> io::Result<Option<T>> {
     let mut head = [0; 4];
     stream.read_exact(&mut head).await?;
     let len = u32::from_be_bytes(head) as usize;
     if len > ADMISSION_BYTES_MAX - head.len() {
-        return Ok(Err(UndecodableReason::Malformed));
+        return Ok(None);
     }
     let mut bytes = vec![0; len];
     stream.read_exact(&mut bytes).await?;
@@ -135,7 +127,7 @@ async fn read<T: DeserializeOwned>(
 /// Decodes a stream's first bytes as a dialler's message and as a listener's answer, and encodes them again. For fuzzing.
 pub fn reread(bytes: &[u8]) -> [Option<Vec<u8>>; 2] {
     fn reread<T: Serialize + DeserializeOwned>(mut stream: &[u8]) -> Option<Vec<u8>> {
-        let message = futures::executor::block_on(read::<T>(&mut stream)).ok()?.ok()?;
+        let message = futures::executor::block_on(read::<T>(&mut stream)).ok()??;
         encode(&message).ok()
     }
     [reread::<Hello>(bytes), reread::<Answer>(bytes)]
@@ -186,10 +178,7 @@ async fn stream(
 }
 
 /// Sends `hello` and returns the listener's answer. Only the protocol version in the answer is checked, not the grant.
-pub(super) async fn send_hello(
-    muxer: &mut StreamMuxerBox,
-    hello: &Hello,
-) -> Result<(u64, WallTime, Box<Grant>, Option<Box<Issued>>), DialFailure> {
+pub(super) async fn send_hello(muxer: &mut StreamMuxerBox, hello: &Hello) -> Result<Welcome, DialFailure> {
     let mut stream = open(muxer).await?;
     let answer = run_with_muxer(muxer, async {
         write(&mut stream, hello).await?;
@@ -197,13 +186,14 @@ pub(super) async fn send_hello(
     })
     .await?;
     match answer {
-        Ok(Answer::Welcome { version, .. }) if common_version(version, version).is_none() => {
-            Err(DialFailure::Denied(RefusalReason::Version { min: version, max: version }))
+        Some(Answer::Welcome(welcome))
+            if (hello.version_min..=hello.version_max).contains(&welcome.version) =>
+        {
+            Ok(welcome)
         }
-        Ok(Answer::Welcome { instance, grant, issued, wall, .. }) => Ok((instance, wall, grant, issued)),
-        Ok(Answer::Refused(why)) => Err(DialFailure::Denied(why)),
-        Ok(Answer::Evicted(eviction)) => Err(DialFailure::Evicted(eviction)),
-        Err(_undecodable) => Err(DialFailure::Denied(RefusalReason::Malformed)),
+        Some(Answer::Refused(why)) => Err(DialFailure::Denied(why)),
+        Some(Answer::Evicted(eviction)) => Err(DialFailure::Evicted(eviction)),
+        Some(Answer::Welcome(_)) | None => Err(DialFailure::Denied(RefusalReason::Malformed)),
     }
 }
 
@@ -216,13 +206,13 @@ pub(super) async fn dial(
 ) -> Result<Handshake, DialFailure> {
     let mut hello = Hello::new(admission.overlay(), instance, Proof::Grant(admission.grant()));
     let sent = admission.now();
-    hello.wall = Some(sent);
+    (hello.version_min, hello.wall) = (admission.protocol_min(), Some(sent));
     let own_instance = instance;
-    let (instance, theirs, grant, _) = send_hello(muxer, &hello).await?;
-    let clock = Some(ClockReading::round_trip(sent, theirs, admission.now()));
+    let Welcome { version, instance, grant, wall, .. } = send_hello(muxer, &hello).await?;
+    let clock = Some(ClockReading::round_trip(sent, wall, admission.now()));
     let admit = admission.admit(peer, Proof::Grant(*grant));
     match run_with_muxer(muxer, async { Ok(admit.await) }).await?.map_err(DialFailure::Denied)? {
-        Admitted::Member(grant) => Ok(Handshake { grant, instance, own_instance, clock }),
+        Admitted::Member(grant) => Ok(Handshake { grant, version, instance, own_instance, clock }),
         Admitted::Joiner(_) => Err(DialFailure::Denied(RefusalReason::Malformed)),
     }
 }
@@ -238,18 +228,15 @@ pub(super) async fn listen(
 ) -> io::Result<(Outcome, SubstreamBox)> {
     let mut stream = stream(muxer, |muxer, cx| muxer.poll_inbound_unpin(cx)).await?;
     let outcome = run_with_muxer(muxer, async {
-        let hello = match read::<Hello>(&mut stream).await? {
-            Ok(hello) => hello,
-            Err(UndecodableReason::Malformed) => return Ok(Outcome::InvalidHello(RefusalReason::Malformed)),
-            Err(UndecodableReason::Newer) => {
-                return refuse(&mut stream, version_refusal(), version_refusal()).await;
-            }
+        let Some(hello) = read::<Hello>(&mut stream).await? else {
+            return Ok(Outcome::InvalidHello(RefusalReason::Malformed));
         };
-        if common_version(hello.version_min, hello.version_max).is_none() {
-            let theirs = RefusalReason::Version { min: hello.version_min, max: hello.version_max };
-            return refuse(&mut stream, version_refusal(), theirs).await;
-        }
-        match decide_admission(&hello, peer, admission, instance, full).await {
+        let (min, max, own_min) = (hello.version_min, hello.version_max, admission.protocol_min());
+        let Some(version) = common_version((min, max), own_min) else {
+            let ours = RefusalReason::Version { min: own_min, max: PROTOCOL_VERSION };
+            return refuse(&mut stream, ours, RefusalReason::Version { min, max }).await;
+        };
+        match decide_admission(&hello, peer, admission, (version, instance), full).await {
             Err(why) => {
                 let eviction = match &hello.proof {
                     Proof::Grant(shown) if why == RefusalReason::Revoked => admission.eviction(shown),
@@ -260,20 +247,16 @@ pub(super) async fn listen(
                 Ok(Outcome::Refused(why))
             }
             Ok((outcome, issued)) => {
-                let version = hello.version_max.min(PROTOCOL_VERSION);
                 let grant = Box::new(admission.grant());
                 let wall = admission.now();
-                write(&mut stream, &Answer::Welcome { version, instance, grant, issued, wall }).await?;
+                write(&mut stream, &Answer::Welcome(Welcome { version, instance, grant, issued, wall }))
+                    .await?;
                 Ok(outcome)
             }
         }
     })
     .await?;
     Ok((outcome, stream))
-}
-
-fn version_refusal() -> RefusalReason {
-    RefusalReason::Version { min: PROTOCOL_VERSION_MIN, max: PROTOCOL_VERSION }
 }
 
 /// Sends the refusal `sent` to the peer, and returns `reported` for the local event. They differ after a version mismatch,
@@ -292,7 +275,7 @@ async fn decide_admission(
     hello: &Hello,
     peer: NodeId,
     admission: &dyn Admission,
-    own_instance: u64,
+    (version, own_instance): (u16, u64),
     full: bool,
 ) -> Result<(Outcome, Option<Box<Issued>>), RefusalReason> {
     // A joiner cannot name the overlay yet.
@@ -304,9 +287,10 @@ async fn decide_admission(
     }
     let clock = hello.wall.map(|wall| ClockReading::one_way(wall, admission.now()));
     Ok(match admission.admit(peer, hello.proof.clone()).await? {
-        Admitted::Member(grant) => {
-            (Outcome::Admitted(Handshake { grant, instance: hello.instance, own_instance, clock }), None)
-        }
+        Admitted::Member(grant) => (
+            Outcome::Admitted(Handshake { grant, version, instance: hello.instance, own_instance, clock }),
+            None,
+        ),
         Admitted::Joiner(issued) => (Outcome::Issued, Some(issued)),
     })
 }
@@ -331,9 +315,10 @@ pub(super) async fn linger(mut muxer: StreamMuxerBox) {
 }
 
 #[cfg(test)]
-pub(super) mod tests {
+mod tests {
     use super::*;
     use chinwag_base::Keypair;
+    use chinwag_world::examples::{self, Variants};
     use futures::io::Cursor;
     use proptest::prelude::*;
 
@@ -343,41 +328,50 @@ pub(super) mod tests {
         Hello::new(OverlayId::of_root(&key.id()), 7, Proof::Grant(grant))
     }
 
-    pub(in crate::net::transport) fn bytes_of(hello: &Hello) -> Vec<u8> {
-        encode(hello).unwrap()
-    }
-
     #[test]
     fn a_hello_round_trips_and_trailing_bytes_are_refused() {
         let bytes = encode(&hello()).unwrap();
-        assert_eq!(decode::<Hello>(&bytes[4..]), Ok(hello()));
+        assert_eq!(decode::<Hello>(&bytes[4..]), Some(hello()));
         let mut longer = bytes[4..].to_vec();
         longer.push(0);
-        assert_eq!(decode::<Hello>(&longer), Err(UndecodableReason::Malformed));
-        let mut newer = bytes[4..].to_vec();
-        newer[7] = EXCHANGE_VERSION + 1;
-        assert_eq!(decode::<Hello>(&newer), Err(UndecodableReason::Newer));
+        assert_eq!(decode::<Hello>(&longer), None);
+    }
+
+    /// No variant can be added: each release must read the greeting of every other.
+    #[test]
+    fn the_greeting_is_that_of_the_first_release() {
+        let mut variants = Variants::default();
+        for (_, hello) in examples::read::<Hello>(include_str!("tests/hellos.txt")) {
+            variants.add(&hello);
+            assert_eq!(encode(&hello).unwrap()[4..], [b"chinwag\x01", &codec::encode(&hello)[..]].concat());
+        }
+        let answers = examples::read::<Answer>(include_str!("tests/answers.txt"));
+        answers.iter().for_each(|(_, answer)| _ = variants.add(answer));
+        assert_eq!(variants.missing(), [""; 0]);
     }
 
     #[test]
     fn the_highest_common_protocol_version_is_chosen() {
-        assert_eq!(common_version(1, 9), Some(PROTOCOL_VERSION));
-        assert_eq!(common_version(PROTOCOL_VERSION + 1, 9), None);
-        assert_eq!(common_version(0, 0), None);
+        let (min, max) = (PROTOCOL_VERSION_MIN, PROTOCOL_VERSION);
+        assert_eq!(common_version((1, 99), min), Some(max));
+        assert_eq!(common_version((1, min), min), Some(min));
+        assert_eq!(common_version((max + 1, 99), min), None);
+        assert_eq!(common_version((1, min - 1), min), None);
+        assert_eq!(common_version((1, min), min + 1), None, "this node has stored a newer kind");
     }
 
     #[test]
     fn a_multistream_select_header_is_malformed() {
         let mut stream = Cursor::new(b"\x13/multistream/1.0.0\n".to_vec());
         let read = futures::executor::block_on(read::<Hello>(&mut stream)).unwrap();
-        assert_eq!(read, Err(UndecodableReason::Malformed));
+        assert_eq!(read, None);
     }
 
     proptest! {
         #[test]
         fn decoding_random_bytes_never_panics(bytes in prop::collection::vec(any::<u8>(), 0..300)) {
             let _ = decode::<Hello>(&bytes);
-            let mut ours = [MAGIC.as_slice(), &[EXCHANGE_VERSION]].concat();
+            let mut ours = MAGIC.to_vec();
             ours.extend(bytes);
             let _ = decode::<Hello>(&ours);
             let _ = decode::<Answer>(&ours);

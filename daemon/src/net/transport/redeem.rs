@@ -159,7 +159,7 @@ async fn present_invite(
     let hello = Hello::new(OverlayId::from_bytes([0; 16]), 0, proof);
     let answer = exchange::send_hello(&mut muxer, &hello).await;
     close(muxer).await;
-    let (_, _, inviters, issued) = answer?;
+    let exchange::Welcome { grant: inviters, issued, .. } = answer?;
     let Issued { grant, proof } = *issued.ok_or(DialFailure::Denied(RefusalReason::Malformed))?;
     if proof != key.inviter_proof(&joiner, &inviter) {
         return Err(DialFailure::WrongPeer(inviter).into());

@@ -110,10 +110,14 @@ fn read(mut file: &File, is_partial: bool, take: &mut dyn FnMut(Record) -> bool)
             consul::read(line, lines)?.into_iter().all(take);
             return Ok(());
         }
-        has_checksums |=
+        let is_intact =
             verifier.line(&line.bytes).or_else(|damage| judge(damage, line.number).map(|()| true))?;
+        has_checksums |= is_intact;
         let cell = match from_json(&line.bytes) {
             Ok(cell) => cell,
+            Err(why) if is_intact => {
+                return Err(line.parse_failure("this line was written by a newer chinwag", why));
+            }
             // A crash during an append leaves such a file.
             Err(_) if has_checksums && line.is_last => return judge(Damage::Cut, line.number),
             Err(why) => return Err(line.parse_failure("this is not a line of an export", why)),

@@ -96,3 +96,22 @@ fn plan(replica: &Replica, member: NodeId, wanted: BTreeMap<Key, Value>) -> Vec<
     }
     batches
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_service_of_the_first_release_parses_also_with_a_newer_check_and_field() {
+        let member = NodeId::from_bytes([1; 32]);
+        let key: Key = format!("{}web", prefix(member)).parse().unwrap();
+        let first = r#"{"id":"web","name":"web","port":80,"registered_address":"192.0.2.1","tags":["a"],"meta":{"k":"v"},
+            "weights":{"passing":1,"warning":1},
+            "checks":[{"id":"service:web","name":"port","kind":"tcp","status":"passing","notes":"","output":""}]}"#;
+        let newer = first.replace(r#""kind":"tcp""#, r#""kind":"grpc","use_tls":true"#);
+        for (json, kind) in [(first, chinwag_api::CheckKind::Tcp), (&newer, chinwag_api::CheckKind::Other)] {
+            let service = parse(member, &key, &Value::new(json.as_bytes().to_vec()).unwrap()).unwrap();
+            assert_eq!((service.name.as_str(), service.checks[0].kind), ("web", kind));
+        }
+    }
+}

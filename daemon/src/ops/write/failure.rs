@@ -28,6 +28,7 @@ pub(super) fn write_failure(error: WriteError) -> Failure {
                 Kind::Internal
             }
             OpError::Overflow { .. } => Kind::Overflow,
+            OpError::NeedsUpgrade => Kind::Incompatible,
             OpError::Unmet { .. } => Kind::ConditionFailed,
             _ => Kind::TooLarge,
         },

@@ -1,13 +1,11 @@
 //! `overlay.toml`: the overlay that this node belongs to, and its grant.
 
-use super::{DataDir, SMALL_FILE_BYTES_MAX, format_mismatch_failure, read_small};
+use super::{DataDir, SMALL_FILE_BYTES_MAX, read_small};
+use crate::store::format::{FIRST_FORMAT, FORMAT, mismatch_failure, stated_format};
 use chinwag_api::{Failure, Kind};
 use chinwag_base::{Grant, Keypair, Name, OverlayId, OverlayName, Role, RootCode, codec, hex};
 use serde::{Deserialize, Serialize};
 use std::path::Path;
-
-/// The version of `overlay.toml`.
-const CREDENTIALS_FORMAT: u64 = 3;
 
 /// A node's proof of membership: the overlay's name and the node's grant.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -24,7 +22,7 @@ impl Credentials {
 
     pub(crate) fn to_text(&self) -> String {
         let file = CredentialsFile {
-            format: CREDENTIALS_FORMAT,
+            format: FORMAT,
             name: self.name.clone(),
             id: self.overlay().to_string(),
             role: self.grant.role(),
@@ -57,25 +55,6 @@ struct CredentialsFile {
     grant: String,
 }
 
-/// The format version of an `overlay.toml`; `None` if the text is not such a file. Version 1 has no `format` key.
-fn format_of(text: &str) -> Option<u64> {
-    let file: toml::Table = text.parse().ok()?;
-    match file.get("format") {
-        Some(format) => format.as_integer()?.try_into().ok(),
-        None => file.contains_key("grant").then_some(1),
-    }
-}
-
-/// Refuses the `text` of an `overlay.toml` that has another format.
-pub(super) fn check_format(path: &Path, text: &str) -> Result<(), Failure> {
-    match format_of(text) {
-        Some(found) if found != CREDENTIALS_FORMAT => {
-            Err(format_mismatch_failure(path, found, CREDENTIALS_FORMAT))
-        }
-        _ => Ok(()),
-    }
-}
-
 /// The overlay to which the data directory `dir` belongs; `None` if it belongs to none or can't be read.
 pub fn overlay_of(dir: &Path) -> Option<OverlayName> {
     DataDir::read_only(dir).credentials().ok().flatten().map(|credentials| credentials.name)
@@ -89,7 +68,10 @@ impl DataDir {
     pub(crate) fn credentials(&self) -> Result<Option<Credentials>, Failure> {
         let path = self.path().join("overlay.toml");
         let Some(text) = read_small(&path)? else { return Ok(None) };
-        check_format(&path, &text)?;
+        // Commands read this file before a daemon has converted it.
+        if let Some(found) = stated_format(&path).filter(|found| !(FIRST_FORMAT..=FORMAT).contains(found)) {
+            return Err(mismatch_failure(&path, found, FORMAT));
+        }
         let damaged = |why: String| {
             Failure::new(Kind::Storage, format!("{} is damaged", path.display()))
                 .because(why)

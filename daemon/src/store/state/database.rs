@@ -2,7 +2,7 @@
 
 mod copy_on_write;
 
-use crate::store::data_dir::format_mismatch_failure;
+use crate::store::format::mismatch_failure;
 use chinwag_api::{Failure, Kind};
 use chinwag_os::fs::{open_private, real_path, rename, sync_dir};
 use chinwag_os::hints::quote;
@@ -81,12 +81,16 @@ pub(crate) fn open_database(
         read_guarded(path, || create_database(&real_path(path)?))?;
     }
     let file = open()?;
-    check_file_format(path, format)?;
+    let check = |found: Option<u64>| match found {
+        Some(found) if found != format => Err(mismatch_failure(path, found, format)),
+        _ => Ok(()),
+    };
+    check(file_format(path)?)?;
     let create = || -> Result<Database, redb::DatabaseError> {
         redb::Builder::new().set_cache_size(cache_bytes).create_with_backend(FileBackend::new(file)?)
     };
     let db = SafeDatabase::from(read_guarded(path, || Ok(create()?))?);
-    check_format(&*db, path, format)?;
+    check(read_format(&*db, path)?)?;
     read_guarded(path, || read_table_definitions(&db))?;
     Ok((db, is_new))
 }
@@ -101,19 +105,29 @@ fn create_database(path: &Path) -> Result<(), ReadError> {
     Ok(sync_dir(&path.with_file_name("."))?)
 }
 
-/// Refuses a database of another format without opening it for writing, which would change it. A file that is missing, in use or
-/// unreadable passes.
-pub(crate) fn check_file_format(path: &Path, format: u64) -> Result<(), Failure> {
+/// Reads the format of a database without opening it for writing, which would change it. `None` if the file is missing, in use or
+/// unreadable.
+pub(crate) fn file_format(path: &Path) -> Result<Option<u64>, Failure> {
     let repair_in_memory = || redb::Builder::new().create_with_backend(CopyOnWrite::open(path)?);
     match catch_quietly(|| redb::ReadOnlyDatabase::open(path)) {
-        Ok(Ok(db)) => check_format(&db, path, format),
+        Ok(Ok(db)) => read_format(&db, path),
         // After a crash, redb reads a database only once it has repaired it.
         Ok(Err(redb::DatabaseError::RepairAborted)) => match catch_quietly(repair_in_memory) {
-            Ok(Ok(db)) => check_format(&*SafeDatabase::from(db), path, format),
-            _ => Ok(()),
+            Ok(Ok(db)) => read_format(&*SafeDatabase::from(db), path),
+            _ => Ok(None),
         },
-        _ => Ok(()),
+        _ => Ok(None),
     }
+}
+
+/// Changes the format number of a database.
+pub(crate) fn set_format(path: &Path, from: u64, to: u64) -> Result<(), Failure> {
+    let (db, _) = open_database(path, 0, from)?;
+    read_guarded(path, || {
+        let txn = db.begin_write()?;
+        txn.open_table(META)?.insert("format", to)?;
+        Ok(txn.commit()?)
+    })
 }
 
 /// Makes redb panic now if a table's definition is damaged. In a write transaction that panic poisons a lock, the destructor
@@ -208,16 +222,12 @@ pub(crate) fn table<K: Key + 'static, V: Value + 'static>(
     }
 }
 
-/// Refuses a database of another format, or of another program.
-fn check_format(db: &impl ReadableDatabase, path: &Path, format: u64) -> Result<(), Failure> {
-    let read = || {
-        let Some(meta) = table(&db.begin_read()?, META)? else { return Ok(Some(format)) };
-        Ok(meta.get("format")?.map(|v| v.value()))
-    };
-    match read_guarded(path, read)? {
-        Some(found) if found == format => Ok(()),
-        Some(found) => Err(format_mismatch_failure(path, found, format)),
+/// The format of a database; `None` before its first commit. Refuses a database of another program.
+fn read_format(db: &impl ReadableDatabase, path: &Path) -> Result<Option<u64>, Failure> {
+    let Some(meta) = read_guarded(path, || Ok(table(&db.begin_read()?, META)?))? else { return Ok(None) };
+    match read_guarded(path, move || Ok(meta.get("format")?.map(|found| found.value())))? {
         None => Err(unusable_database_failure(path, "it is a redb database, but not one of chinwag's")),
+        found => Ok(found),
     }
 }
 

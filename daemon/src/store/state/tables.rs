@@ -23,6 +23,7 @@ struct Head {
     /// The state transfer in progress, without its clock, which is stored separately under `TRANSFER_CLOCK`.
     session: Option<Session>,
     unsettled: bool,
+    protocol_min: u16,
 }
 
 /// The number of pending removals, or of damaged keys, that one row of the checkpoint holds.
@@ -68,11 +69,11 @@ pub(super) fn write(txn: &WriteTransaction, checkpoint: &Checkpoint, cut: u64) -
     }
     drop(cells);
 
-    let Checkpoint { position, clock, session, unsettled, digest, pending_removals, damaged, cells: _ } =
-        checkpoint;
+    let Checkpoint { position, clock, session, digest, pending_removals, damaged, .. } = checkpoint;
     let without_clock =
         session.as_ref().map(|session| Session { clock: Clock::new(), done: session.done.clone() });
-    let head = Head { position: *position, session: without_clock, unsettled: *unsettled };
+    let Checkpoint { unsettled, protocol_min, .. } = *checkpoint;
+    let head = Head { position: *position, session: without_clock, unsettled, protocol_min };
     let damaged: Vec<&Key> = damaged.iter().collect();
     let mut lists: Vec<(&str, Vec<Vec<u8>>)> = vec![(HEAD, vec![to_row(&head)])];
     lists.push((CLOCK, clock.pieces().map(|piece| to_row(&piece)).collect()));
@@ -174,6 +175,7 @@ pub(super) fn read_copy(table: &impl MultiRowTable, copy: &str) -> Result<Checkp
         clock: read_clock(table, copy, CLOCK)?,
         session: head.session.map(|session| Session { clock: transfer_clock, ..session }),
         unsettled: head.unsettled,
+        protocol_min: head.protocol_min,
         digest: read_metadata_rows::<Digest>(table, copy, DIGEST)?.pop(),
         pending_removals: read_metadata_rows::<Vec<(Dot, Key)>>(table, copy, PENDING_REMOVALS)?.concat(),
         damaged: read_metadata_rows::<Vec<Key>>(table, copy, DAMAGED)?.into_iter().flatten().collect(),

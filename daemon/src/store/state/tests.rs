@@ -145,7 +145,9 @@ async fn a_bad_log_row_is_quarantined_and_the_rest_is_recovered() {
 
 #[test]
 fn a_store_of_another_format_version_is_refused_and_left_unchanged() {
-    for (format, expected) in [(FORMAT + 1, "newer chinwag"), (FORMAT - 1, "older chinwag")] {
+    for (format, expected) in
+        [(FORMAT + 1, "newer chinwag"), (crate::store::format::FIRST_FORMAT - 1, "older chinwag")]
+    {
         let (_dir, path) = temp_store();
         drop(open(&path, NOW, 1).unwrap());
         alter(&path, |txn| {

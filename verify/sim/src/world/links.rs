@@ -160,9 +160,13 @@ impl World {
                 Some(before) if before.peer_process == peer_process => {}
                 Some(_) => {
                     inputs.push((host, Input::Disconnected { peer, reason: DisconnectCause::Local }));
-                    inputs.push((host, Input::Connected { peer, grant }));
+                    inputs.push((
+                        host,
+                        Input::Connected { peer, grant, version: chinwag_base::PROTOCOL_VERSION },
+                    ));
                 }
-                None => inputs.push((host, Input::Connected { peer, grant })),
+                None => inputs
+                    .push((host, Input::Connected { peer, grant, version: chinwag_base::PROTOCOL_VERSION })),
             }
             if let Some(before) = before {
                 self.forget_connection(before.connection);

@@ -4,7 +4,6 @@ use super::harness::*;
 use crate::net::transport::address::to_multiaddr;
 use crate::net::transport::admission::{Proof, RefusalReason};
 use crate::net::transport::base::libp2p_keypair;
-use crate::net::transport::exchange::tests::bytes_of;
 use crate::net::transport::exchange::{self, Hello};
 use crate::net::transport::{DialFailure, NetEvent};
 use chinwag_base::Address;
@@ -114,15 +113,6 @@ async fn a_version_mismatch_is_reported_on_both_sides() {
     };
     assert_eq!(reported.err(), Some(DialFailure::Denied(ours)));
     assert_eq!(node.wait_for_event(refusal).await, RefusalReason::Version { min: 40, max: 42 });
-
-    // A newer version of the exchange itself gets the same refusal.
-    let mut raw = RawPeer::connect(3, node.addresses[0]).await;
-    let mut bytes = bytes_of(&hello);
-    bytes[11] = 9;
-    let mut stream = raw.open_with(&bytes).await;
-    let mut head = [0; 4];
-    exchange::run_with_muxer(&mut raw.muxer, async { stream.read_exact(&mut head).await }).await.unwrap();
-    assert!(matches!(node.wait_for_event(refusal).await, RefusalReason::Version { .. }));
 }
 
 #[tokio::test]

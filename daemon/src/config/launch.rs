@@ -3,25 +3,29 @@
 //! A daemon outlives the shell that started it, so the command must not depend on that shell. Its paths are absolute, and an
 //! invite is in its environment: all users of a machine can read a command line, but not an environment.
 
-use super::os_failure;
-use crate::config::DaemonArgs;
+use super::DaemonArgs;
 use crate::store::data_dir;
-use chinwag_api::Failure;
 use chinwag_api::runtime::RUNTIME_DIR_ENV;
+use chinwag_api::{Failure, Kind};
 use chinwag_os::fs::real_path;
 use std::env;
 use std::ffi::{OsStr, OsString};
 use std::io;
 use std::path::{Path, PathBuf, absolute};
-use std::process::Command;
+use std::process::{Command, Stdio};
+use std::time::Duration;
+use tokio::time::timeout;
 
+/// How long the installed program may take for its check. It is shorter than the client's timeout, so the client gets the reason.
+const CHECK_TIMEOUT: Duration = Duration::from_secs(8);
 /// The environment variable that stands for `--join`.
 const JOIN_ENV: &str = "CHINWAG_JOIN";
 /// The flags that [`Launch`] rewrites.
 const REPLACED_FLAGS: [&str; 5] = ["--data", "--config", "--invite-to", "--join", "--runtime-dir"];
 
 /// The program, arguments and invite with which to run this daemon again.
-pub(super) struct Launch {
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct Launch {
     program: PathBuf,
     args: Vec<OsString>,
     data: PathBuf,
@@ -35,7 +39,7 @@ impl Launch {
     ///
     /// # Errors
     /// If the program is not found, or a path is relative and the working directory was deleted.
-    pub(super) fn of_process(flags: &DaemonArgs) -> Result<Self, Failure> {
+    pub(crate) fn of_process(flags: &DaemonArgs) -> Result<Self, Failure> {
         Launch::new(flags, env::args_os().skip(1).collect())
     }
 
@@ -43,15 +47,15 @@ impl Launch {
     ///
     /// # Errors
     /// As [`of_process`](Self::of_process).
-    pub(super) fn in_background(flags: &DaemonArgs) -> Result<Self, Failure> {
+    pub(crate) fn in_background(flags: &DaemonArgs) -> Result<Self, Failure> {
         let init = flags.settings.init().map(|overlay| format!("--init={overlay}").into());
         Launch::new(flags, ["daemon".into()].into_iter().chain(init).collect())
     }
 
     fn new(flags: &DaemonArgs, args: Vec<OsString>) -> Result<Self, Failure> {
         let data = flags.data.clone().map_or_else(data_dir::default_dir, Ok)?;
-        Launch::resolve(flags, &data, args)
-            .map_err(os_failure("cannot find this program or the working directory"))
+        let failure = Failure::new(Kind::Permission, "cannot find this program or the working directory");
+        Launch::resolve(flags, &data, args).map_err(|error| failure.because(error.to_string()))
     }
 
     fn resolve(flags: &DaemonArgs, data: &Path, args: Vec<OsString>) -> io::Result<Self> {
@@ -74,15 +78,33 @@ impl Launch {
     }
 
     /// The command that replaces this process.
-    pub(super) fn command(&self) -> Command {
+    pub(crate) fn command(&self) -> Command {
         let mut command = Command::new(&self.program);
         command.args(&self.args).envs(self.join.iter().map(|join| (JOIN_ENV, join)));
         command.envs(self.runtime_dir.iter().map(|dir| (RUNTIME_DIR_ENV, dir)));
         command
     }
 
+    /// Asks the program that is installed now whether it would start with these settings and this data directory.
+    ///
+    /// # Errors
+    /// Its reason why it would not.
+    pub(crate) async fn check(&self) -> Result<(), Failure> {
+        let failure = Failure::new(Kind::Refused, format!("{} does not run", self.program.display()));
+        let mut command = tokio::process::Command::from(self.command());
+        let output = command.arg("--check").stdin(Stdio::null()).kill_on_drop(true).output();
+        match timeout(CHECK_TIMEOUT, output).await.unwrap_or_else(|elapsed| Err(elapsed.into())) {
+            Ok(output) if output.status.success() => Ok(()),
+            Ok(output) => Err(chinwag_api::from_json(&output.stdout).unwrap_or_else(|_| {
+                let said = String::from_utf8_lossy(&output.stderr).lines().next().map(str::to_owned);
+                failure.because(said.unwrap_or_else(|| output.status.to_string()))
+            })),
+            Err(error) => Err(failure.because(error.to_string())),
+        }
+    }
+
     /// The command that starts a background daemon. Its working directory is the data directory, so it keeps no other disk busy.
-    pub(super) fn detached(&self) -> Command {
+    pub(crate) fn detached(&self) -> Command {
         let mut command = self.command();
         chinwag_os::process::detach(command.current_dir(&self.data));
         command
@@ -90,7 +112,7 @@ impl Launch {
 }
 
 /// Whether the command line of this process contains an invite.
-pub(super) fn is_invite_in_args(flags: &DaemonArgs) -> bool {
+pub(crate) fn is_invite_in_args(flags: &DaemonArgs) -> bool {
     let is_invite = flags.join.as_ref().is_some_and(|join| !join.starts_with('@'));
     is_invite && env::args_os().any(|arg| flag_name(&arg) == b"--join")
 }

@@ -1,0 +1,35 @@
+//! The versions of this program and of its wire protocol. CONTRIBUTING.md has the steps for changing them.
+
+use serde::{Deserialize, Serialize};
+
+/// The protocol version of release 0.1.0.
+pub const PROTOCOL_0_1: u16 = 8;
+/// The newest protocol version that this build supports.
+pub const PROTOCOL_VERSION: u16 = PROTOCOL_0_1;
+/// The oldest protocol version that this build supports: that of the previous release, or an older one.
+pub const PROTOCOL_VERSION_MIN: u16 = PROTOCOL_0_1;
+
+/// A release's major, minor and patch number. It is only shown to people: the protocol versions decide what two members can do.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, derive_more::Display)]
+#[display("{}.{}.{}", _0[0], _0[1], _0[2])]
+pub struct Release([u16; 3]);
+
+impl Release {
+    /// The release of this build.
+    pub fn current() -> Self {
+        let parts = [
+            env!("CARGO_PKG_VERSION_MAJOR"),
+            env!("CARGO_PKG_VERSION_MINOR"),
+            env!("CARGO_PKG_VERSION_PATCH"),
+        ];
+        Release(parts.map(|part| part.parse().unwrap_or(u16::MAX)))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn the_release_is_the_version_of_the_package() {
+        assert!(env!("CARGO_PKG_VERSION").starts_with(&super::Release::current().to_string()));
+    }
+}

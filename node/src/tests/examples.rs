@@ -1,0 +1,176 @@
+//! Examples of every frame, signed object and stored row, as each release has encoded them. See [`chinwag_world::examples`].
+//!
+//! A failure here means that members of two releases would misunderstand each other, or that a release would misread the data
+//! of an earlier one. Don't change an example; CONTRIBUTING.md has the steps for changing a format.
+
+use crate::wire::{self, Frame, MESSAGE_COUNTS};
+use chinwag_base::{AccessList, Digest, Key, Keypair, Lane, OverlayId, PROTOCOL_VERSION, ReplicaId};
+use chinwag_base::{Generation, Grant, Moment, Role, Tags};
+use chinwag_crdt::{Part, Replica, Row, Verifier};
+use chinwag_dht::IndexEntry;
+use chinwag_membership::{Config, Identity, Message as Membership, StoredMembers, Update};
+use chinwag_world::examples::{self, Variants};
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+use std::collections::BTreeSet;
+use std::fmt::Debug;
+
+/// The overlay for which the examples are signed.
+fn overlay() -> OverlayId {
+    OverlayId::of_root(&Keypair::from_secret([255; 32]).id())
+}
+
+fn frames() -> Vec<(u16, Frame)> {
+    examples::read(include_str!("examples/frames.txt"))
+}
+
+fn rows() -> Vec<(u16, Row)> {
+    examples::read(include_str!("examples/rows.txt"))
+}
+
+/// Adds the variants of a frame, also those that it packs by hand.
+fn add_frame(variants: &mut Variants, frame: &Frame) -> bool {
+    let packed = match frame {
+        Frame::Gossip(chinwag_gossip::Message::Slice { slice, .. }) => variants.add(slice),
+        Frame::Gossip(message) => variants.add(&message.bundles().to_vec()),
+        Frame::Dht(message) => message.record().is_some_and(|record| variants.add(&record.content)),
+        Frame::Membership(_) => false,
+    };
+    variants.add(frame) | packed
+}
+
+/// Whether all signatures in a frame are valid.
+fn is_signed(frame: &Frame) -> bool {
+    match frame {
+        Frame::Membership(Membership::Hello(hello)) => hello.record.verify(overlay()).is_ok(),
+        Frame::Membership(Membership::Updates(updates) | Membership::View(updates)) => {
+            updates.iter().all(|update| match update {
+                Update::Record(record) | Update::Offline(record) => record.verify(overlay()).is_ok(),
+                Update::Version(_) | Update::Claim(_) => true,
+            })
+        }
+        Frame::Membership(Membership::AccessChanges(all)) => {
+            all.iter().all(|it| it.verify(overlay()).is_ok())
+        }
+        frame => frame.verify(&Verifier::default(), overlay()),
+    }
+}
+
+fn assert_complete<T: Serialize + DeserializeOwned + Debug>(file: &str) {
+    let (examples, mut variants) = (examples::read::<T>(file), Variants::default());
+    examples.iter().for_each(|(_, value)| _ = variants.add(value));
+    assert_eq!(
+        variants.missing(),
+        [""; 0],
+        "these variants of a {} need an example",
+        std::any::type_name::<T>()
+    );
+}
+
+#[test]
+fn each_variant_of_a_frame_has_an_example() {
+    let mut variants = Variants::default();
+    frames().iter().for_each(|(_, frame)| _ = add_frame(&mut variants, frame));
+    assert_eq!(variants.missing(), [""; 0], "these variants need an example in examples/frames.txt");
+}
+
+#[test]
+fn each_variant_of_a_stored_row_has_an_example() {
+    assert_complete::<Row>(include_str!("examples/rows.txt"));
+    assert_complete::<(Key, Vec<Part>)>(include_str!("examples/cells.txt"));
+    assert_complete::<IndexEntry>(include_str!("examples/index.txt"));
+    assert_complete::<StoredMembers>(include_str!("examples/members.txt"));
+}
+
+#[test]
+fn released_signatures_stay_valid() {
+    for (_, frame) in frames() {
+        assert!(is_signed(&frame), "{frame:?}");
+    }
+}
+
+#[test]
+fn a_message_is_sent_from_the_version_that_brought_it() {
+    let frames = frames();
+    assert_eq!(MESSAGE_COUNTS.last().unwrap().0, PROTOCOL_VERSION);
+    for &(version, counts) in MESSAGE_COUNTS {
+        let known = frames.iter().filter(|(since, _)| *since <= version);
+        let messages: BTreeSet<Vec<u8>> =
+            known.map(|(_, frame)| wire::encode(frame)[1..3].to_vec()).collect();
+        assert_eq!(
+            counts,
+            [0, 1, 2].map(|core| messages.iter().filter(|tags| tags[0] == core).count() as u8)
+        );
+    }
+    for (since, frame) in frames {
+        let bytes = wire::for_version(wire::encode(&frame), since.max(chinwag_base::PROTOCOL_VERSION_MIN));
+        assert_eq!(wire::decode(Lane::Bulk, &bytes.unwrap()).as_ref(), Ok(&frame));
+        // A new variant within an old message must be a kind of entry, which is written only when all members know it.
+        let is_new_message = wire::for_version(wire::encode(&frame), since - 1).is_none();
+        assert!(is_new_message || protocol_of_kinds(&frame) == since, "an older member would get {frame:?}");
+    }
+}
+
+/// The protocol version that a replica demands once it has stored the entries or cells of a frame.
+fn protocol_of_kinds(frame: &Frame) -> u16 {
+    let (Frame::Gossip(message), mut replica) = (frame, Replica::new(ReplicaId::ZERO)) else { return 0 };
+    message.bundles().iter().for_each(|bundle| _ = replica.recover(bundle.clone()));
+    if let chinwag_gossip::Message::Slice { slice, .. } = message {
+        replica.begin_transfer(replica.transfer_context());
+        replica.join(slice);
+    }
+    replica.protocol_min()
+}
+
+/// Members compare these digests, so two releases must compute them alike. `crdt` has more, for its sketches and slices.
+#[test]
+fn digests_of_the_first_release_are_unchanged() {
+    let is_first = |version: &u16| *version == 10;
+    let mut replica = Replica::new(ReplicaId::ZERO);
+    for (_, row) in rows().into_iter().filter(|(format, _)| is_first(format)) {
+        if let Row::Bundle(bundle) = row {
+            replica.recover(bundle);
+        }
+    }
+    let members = examples::read::<StoredMembers>(include_str!("examples/members.txt"));
+    let members = members.into_iter().filter(|(format, _)| is_first(format));
+    let members: Vec<_> = members.map(|(_, stored)| stored).collect();
+    let changes: Vec<_> = members.iter().flat_map(|stored| stored.access_changes.clone()).collect();
+    let access_list = AccessList::recovered(overlay(), &changes);
+    let index = examples::read::<IndexEntry>(include_str!("examples/index.txt"));
+    let index = index.iter().filter(|(format, _)| is_first(format));
+    let ids_and_digests = index.map(|(_, entry)| format!("{} {}", entry.key.id(), entry.digest()));
+    let records = Digest::of("records", ids_and_digests.collect::<String>().as_bytes());
+    let keypair = Keypair::from_secret([100; 32]);
+    let me = Identity {
+        grant: Grant::by_root(&Keypair::from_secret([255; 32]), keypair.id(), Role::Member),
+        keypair,
+        name: "me".parse().unwrap(),
+        generation: Generation::new(1),
+        addresses: Vec::new(),
+        host: None,
+        tags: Tags::new(),
+    };
+    let view =
+        chinwag_membership::Membership::new(Config::new(overlay()), me, members[0].clone(), 0, Moment::ZERO);
+    assert_eq!(view.records().count(), 2);
+    let digests = [
+        view.digest(),
+        replica.digest(),
+        replica.clock_digest(),
+        access_list.digest(),
+        access_list.evictions_digest(),
+        records,
+    ];
+    assert_eq!(
+        digests.map(|digest| digest.to_string()),
+        [
+            "47febd9dd963c847da02c468942b6335",
+            "92b9781bf37c8a00a0060486b5222548",
+            "dd1449fb310b218476349bc5cbc9dedf",
+            "9df937872a0d8dba9d6f1908e45227d7",
+            "c51a4879ed280d04d3b4076c6cb85e21",
+            "46acdb4f0c07f5f7cac0e35487cae62c"
+        ]
+    );
+}
