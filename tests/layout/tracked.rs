@@ -27,6 +27,9 @@ fn violation(path: &str, content: &[u8]) -> Option<&'static str> {
         Some("a key")
     } else if ends_in(&[".redb", ".journal", ".db", ".sqlite"]) || content.starts_with(b"redb\x1a") {
         Some("a database")
+    } else if content.starts_with(b"\x1f\x8b") && !path.starts_with("tests/releases/") {
+        // The releases' data directories have throw-away keys.
+        Some("an archive, which may hide keys")
     } else if content.len() > FILE_BYTES_MAX {
         Some("larger than 500 kB")
     } else if !TOP_LEVEL.split(' ').any(|known| Some(known) == top) {
@@ -51,6 +54,7 @@ fn keys_databases_large_files_and_unknown_entries_are_refused() {
     assert_eq!(violation("tests/identity.key", b""), Some("a key"));
     assert_eq!(violation("tests/store.redb", b""), Some("a database"));
     assert_eq!(violation("tests/renamed", b"redb\x1a\x0a"), Some("a database"));
+    assert_eq!(violation("tests/data.tgz", b"\x1f\x8b"), Some("an archive, which may hide keys"));
     assert_eq!(violation("docs/a.png", &[0; FILE_BYTES_MAX + 1]), Some("larger than 500 kB"));
     assert_eq!(violation("scratch/history", b""), Some("an unknown top-level entry"));
 }

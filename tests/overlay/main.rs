@@ -53,6 +53,7 @@ mod offline;
 mod offline_members;
 mod operations;
 mod process_env;
+mod releases;
 mod removal;
 mod replication;
 mod requests;

@@ -1,0 +1,103 @@
+//! The data directories of all releases, from `tests/releases/`, and a restart into a program that would not start.
+
+use crate::support::{TestEnv, eventually};
+use serde_json::Value;
+use std::fs;
+use std::os::unix::fs::PermissionsExt as _;
+use std::path::Path;
+
+/// The lines of an export without what depends on the time or on the other lines.
+fn cells(export: &str) -> Vec<Value> {
+    let cell = |line| {
+        let mut cell: Value = serde_json::from_str(line).unwrap();
+        cell.as_object_mut().unwrap().retain(|name, _| !["checksum", "lines"].contains(&name.as_str()));
+        cell
+    };
+    let is_lasting = |cell: &Value| !["ephemeral", "leased"].contains(&cell["key"].as_str().unwrap());
+    export.lines().map(cell).filter(is_lasting).collect()
+}
+
+#[tokio::test]
+async fn the_data_directory_of_each_release_opens_with_all_that_it_had() {
+    let releases = fs::read_dir(Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/releases")).unwrap();
+    let archives: Vec<_> =
+        releases.map(|entry| entry.unwrap().path()).filter(|path| path.extension().is_some()).collect();
+    assert!(!archives.is_empty());
+    for archive in archives {
+        let env = TestEnv::new();
+        assert!(env.command("tar").arg("-xzf").arg(&archive).status().unwrap().success());
+        fs::rename(env.path().join("data"), env.data_dir("a")).unwrap();
+        let read = |path: &str| fs::read(env.path().join(path)).unwrap();
+        let a = env.start("a").await;
+
+        let expected = cells(str::from_utf8(&read("keys.jsonl")).unwrap());
+        assert_eq!(cells(&env.run("data export").await.exits(0).out), expected, "{archive:?}");
+        assert_eq!(env.run("get journal").await.out, "not in the database");
+        assert_eq!(env.run("dht get record").await.out, "value");
+        env.run("file get film -o film.copy").await.exits(0);
+        env.run("file get notes -o notes.copy").await.exits(0);
+        assert_eq!(
+            [read("film.copy"), read("notes.copy/inner/todo")],
+            [read("film"), read("notes/inner/todo")]
+        );
+        eventually("the service", async || {
+            let services = env.run("services web").await;
+            services.out.contains(":8080").then_some(()).ok_or(services.out)
+        })
+        .await;
+        let members = env.run("members --all --json").await.exits(0).json();
+        assert_eq!([&members["members"][1]["name"], &members["members"][0]["tags"]["role"]], ["b", "db"]);
+        assert_eq!([&members["former"][0]["name"], &members["former"][0]["removal"]], ["c", "evicted"]);
+        assert_eq!(env.run("config token").await.out.as_bytes(), read("http-token"));
+        assert!(str::from_utf8(&read("invite")).unwrap().trim().parse::<chinwag_base::Invite>().is_ok());
+        env.run("data import keys.jsonl --existing overwrite").await.exits(0);
+        env.run("data restore latest *").await.exits(0);
+        env.run("doctor --store --blobs").await.exits(0);
+        env.run("set new value").await.exits(0);
+        for event in ["store.row_quarantined", "store.missing", "members.missing"] {
+            assert!(a.events(event).is_empty(), "{}", a.log());
+        }
+    }
+}
+
+#[tokio::test]
+async fn restart_keeps_the_daemon_if_the_installed_program_would_not_start() {
+    let env = TestEnv::new();
+    let program = env.path().join("installed");
+    std::os::unix::fs::symlink(env!("CARGO_BIN_EXE_chinwag"), &program).unwrap();
+    let mut command = env.command(program.to_str().unwrap());
+    command.args(
+        "daemon --name alpha --init home --listen 127.0.0.1:0 --mdns off --port-mapping off".split(' '),
+    );
+    command.args(["--stop-on-stdin-close", "--data"]).arg(env.data_dir("alpha"));
+    let mut alpha = crate::support::Daemon::spawn(&env, "alpha", command, &[]);
+    alpha.expect_ready().await;
+    let generation = alpha.status().await.generation;
+    let assert_kept = async |why: &str| {
+        let output = env.run("restart").await;
+        output.assert_stderr("alpha was not restarted").assert_stderr(why);
+        assert_eq!(alpha.status().await.generation, generation);
+    };
+
+    let credentials = alpha.data.join("overlay.toml");
+    let text = fs::read_to_string(&credentials).unwrap();
+    for (format, why) in [("1000", "written by a newer chinwag"), ("1", "before the first release")] {
+        fs::write(&credentials, format!("format = {format}\n{}", text.split_once('\n').unwrap().1)).unwrap();
+        assert_kept(why).await;
+    }
+    fs::write(&credentials, text).unwrap();
+    fs::write(alpha.data.join("config.toml"), "setting_of_a_later_release = 1\n").unwrap();
+    assert_kept("setting_of_a_later_release").await;
+    fs::remove_file(alpha.data.join("config.toml")).unwrap();
+
+    fs::remove_file(&program).unwrap();
+    assert_kept("No such file").await;
+    fs::write(env.path().join("broken"), "#!/bin/sh\necho wrong architecture >&2\nexit 1\n").unwrap();
+    fs::set_permissions(env.path().join("broken"), fs::Permissions::from_mode(0o755)).unwrap();
+    fs::rename(env.path().join("broken"), &program).unwrap();
+    assert_kept("wrong architecture").await;
+
+    fs::remove_file(&program).unwrap();
+    std::os::unix::fs::symlink(env!("CARGO_BIN_EXE_chinwag"), &program).unwrap();
+    env.run("restart").await.exits(0);
+}
