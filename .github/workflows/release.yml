@@ -37,8 +37,8 @@ jobs:
     strategy:
       matrix:
         include:
-          # An older runner, because the program needs at least its glibc.
-          - { target: x86_64-unknown-linux-gnu, runner: ubuntu-22.04, packages: "" }
+          # With musl, which makes the program static.
+          - { target: x86_64-unknown-linux-musl, runner: ubuntu-latest, packages: musl-tools }
           - { target: aarch64-unknown-linux-musl, runner: ubuntu-24.04-arm, packages: musl-tools }
           - { target: aarch64-apple-darwin, runner: macos-latest, packages: "" }
           # With MinGW, like the program that .ci/cross tests.
@@ -62,7 +62,7 @@ jobs:
     strategy:
       matrix:
         include:
-          - { target: x86_64-unknown-linux-gnu, runner: ubuntu-latest, unpack: tar -xzf ./*.tar.gz }
+          - { target: x86_64-unknown-linux-musl, runner: ubuntu-latest, unpack: tar -xzf ./*.tar.gz }
           - { target: aarch64-unknown-linux-musl, runner: ubuntu-24.04-arm, unpack: tar -xzf ./*.tar.gz }
           - { target: aarch64-apple-darwin, runner: macos-latest, unpack: tar -xzf ./*.tar.gz }
           - { target: x86_64-pc-windows-gnu, runner: windows-latest, unpack: 7z x ./*.zip }
