@@ -10,7 +10,7 @@ fuzz_target!(|bytes: &[u8]| {
     check_admission_stream(bytes);
     // A valid frame header, so that the fuzzer reaches the content.
     let mut framed = (bytes.len() as u32 + 8).to_be_bytes().to_vec();
-    framed.extend_from_slice(b"chinwag\x02");
+    framed.extend_from_slice(b"chinwag\x01");
     framed.extend_from_slice(bytes);
     check_admission_stream(&framed);
 });
