@@ -26,7 +26,7 @@
 //! | `port` | the last listening port | 0600 |
 //! | `other-directories` | the CLI's list of the user's other data directories | 0600 |
 //! | `superseded` | the node's id, if a copy of this directory has taken its place | 0600 |
-//! | `migration*` | copies of files while they are converted: see [`format`](mod@format) | 0700 |
+//! | `migration*` | copies of files while they are converted: see `format.rs` | 0700 |
 //! | `lock` | locked by the process that uses the directory | 0600 |
 //!
 //! Each file is written under a temporary name, synced and renamed, so a crash leaves either the old or the new content.
