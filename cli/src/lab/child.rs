@@ -44,7 +44,9 @@ impl Child {
             Failure::new(Kind::Permission, format!("cannot start {name}")).because(error.to_string())
         };
         lab_dir.write_default_config(name)?;
-        let mut command = Command::new(std::env::current_exe().map_err(failed)?);
+        // Linux reveals the program in `/proc`, which a chroot may lack.
+        let argv0 = |error| std::env::args_os().next().map(Into::into).ok_or(error);
+        let mut command = Command::new(std::env::current_exe().or_else(argv0).map_err(failed)?);
         // The `CHINWAG_*` variables configure the user's own daemon. Only the log filter applies to a lab's daemons too.
         for (variable, _) in std::env::vars_os() {
             if variable.as_encoded_bytes().starts_with(b"CHINWAG_") && variable != "CHINWAG_LOG" {
@@ -63,7 +65,8 @@ impl Child {
         // The daemon gets its own process group, so that Ctrl-C reaches only the lab, which then stops the daemons in order.
         process::new_group(command.as_std_mut());
         command.kill_on_drop(true);
-        command.stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::piped());
+        // A daemon prints at most its failure to standard output. A pipe takes that without `/dev/null`.
+        command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
         let mut process = command.spawn().map_err(failed)?;
         if let Some(stderr) = process.stderr.take() {
             let source = name.to_owned();

@@ -93,6 +93,7 @@ impl Drop for LabDir {
 fn create_temporary_dir() -> Result<PathBuf, Failure> {
     let base = std::env::temp_dir();
     crate::daemon::check_utf8(&base)?;
+    fs::create_dir_all(&base).map_err(|error| io_failure("make", &base, &error))?;
     let pid = std::process::id();
     for number in 0..TEMPORARY_NAME_ATTEMPTS_MAX {
         let dir = base.join(format!("chinwag-lab-{pid}-{number}"));
