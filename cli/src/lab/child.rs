@@ -44,9 +44,7 @@ impl Child {
             Failure::new(Kind::Permission, format!("cannot start {name}")).because(error.to_string())
         };
         lab_dir.write_default_config(name)?;
-        // Linux reveals the program in `/proc`, which a chroot may lack.
-        let argv0 = |error| std::env::args_os().next().map(Into::into).ok_or(error);
-        let mut command = Command::new(std::env::current_exe().or_else(argv0).map_err(failed)?);
+        let mut command = Command::new(crate::daemon::program().map_err(failed)?);
         // The `CHINWAG_*` variables configure the user's own daemon. Only the log filter applies to a lab's daemons too.
         for (variable, _) in std::env::vars_os() {
             if variable.as_encoded_bytes().starts_with(b"CHINWAG_") && variable != "CHINWAG_LOG" {

@@ -123,8 +123,9 @@ pub(crate) fn is_invite_in_args(flags: &DaemonArgs) -> bool {
 /// # Errors
 /// If the system does not reveal the running program.
 pub fn program() -> io::Result<PathBuf> {
-    let running = env::current_exe()?;
     let argv0 = PathBuf::from(env::args_os().next().unwrap_or_default());
+    // Linux reveals the program in `/proc`, which a chroot may lack.
+    let running = env::current_exe().or_else(|error| real_path(&argv0).map_err(|_| error))?;
     let candidates: Vec<PathBuf> = if argv0.components().count() > 1 {
         vec![argv0]
     } else {
