@@ -125,7 +125,11 @@ impl Detector {
 
     /// Investigates a subject or a connecting member that is still unconnected. The dial of a host that has vanished would take ten seconds to fail.
     pub(crate) fn on_slow_dial(&mut self, cx: &mut Context, view: &View, id: NodeId) {
-        if self.subjects.contains(&id) || view.get(&id).is_some_and(Entry::is_connecting) {
+        let is_connecting = view.get(&id).is_some_and(Entry::is_connecting);
+        if self.links.is_overloaded(cx) && !is_connecting {
+            // All dials of an overloaded node are slow.
+            cx.set_timer(Timer::SlowDial(id), cx.now() + cx.period());
+        } else if is_connecting || self.subjects.contains(&id) {
             self.investigate(cx, view, id);
         }
     }
@@ -363,6 +367,9 @@ impl Detector {
     pub(crate) fn on_record(&mut self, cx: &mut Context, view: &View, id: NodeId) {
         self.investigations.close(cx, &id);
         if view.is_online(&id) {
+            if self.links.is_refused(&id) {
+                self.links.set_refused(id, false);
+            }
             self.indirect_probes.finish(cx, id, ProbeResult::Alive);
         }
     }
@@ -413,9 +420,10 @@ impl Detector {
         let Some(stall) = stall else { return };
         self.last_stall = Some(cx.now());
         self.isolation.on_stalled(cx, view, &self.links, stall.unreported());
+        self.links.on_stalled(cx, stall);
         if stall.lasted() < cx.period() {
             // A busy machine stalls again and again, and would never reach a verdict if it began anew each time.
-            self.indirect_probes.clear(cx);
+            self.indirect_probes.on_short_stall();
             self.investigations.postpone_all(cx, stall.unreported());
             self.links.reset_pings(cx);
         } else {

@@ -7,9 +7,9 @@ use crate::connect::mesh::Mesh;
 use crate::connect::nat::{self, NatTraversal};
 use crate::connect::reach::ReachQueries;
 use crate::context::{Context, Effect};
-use crate::detector::Detector;
 use crate::detector::isolation::Isolation;
 use crate::detector::stall::Stall;
+use crate::detector::{Detector, estimate};
 use crate::dissemination::access_sync::AccessSync;
 use crate::dissemination::broadcast::BroadcastQueue;
 use crate::dissemination::leave::PendingLeaves;
@@ -319,7 +319,8 @@ impl Membership {
     fn on_stalled(&mut self, stall: Stall) {
         let Membership { cx, view, .. } = self;
         self.local.on_stalled(cx, view, stall);
-        if stall.unreported() < cx.config().profile.stall_floor() {
+        let floor = cx.config().profile.stall_floor();
+        if stall.unreported() < floor {
             return;
         }
         if stall.is_sleep() {
@@ -327,7 +328,8 @@ impl Membership {
             deadlines::begin_connecting(cx, view);
             cx.peers().into_iter().for_each(|peer| cx.output(Output::Close { peer }));
             self.dialer.on_network_changed(cx, view, self.detector.links());
-        } else {
+        } else if stall.lasted() >= estimate::silence_at(cx.config().phi_down, floor) {
+            // Peers may have declared this node down. Shorter stalls repeat on an overloaded machine, and would disable the back-off.
             self.dialer.reset_backoffs(cx);
         }
     }

@@ -11,6 +11,7 @@ mod leaving;
 mod lookups;
 mod nat;
 pub(crate) mod network;
+mod overload;
 mod reach;
 mod scale;
 mod sleep;

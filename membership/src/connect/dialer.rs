@@ -85,7 +85,7 @@ impl Dialer {
         self.plans.remove(peer);
     }
 
-    /// Makes all planned dials due now, after an outage of the network or a stall of this process.
+    /// Makes all planned dials due now, after an outage of the network or a long stall of this process.
     pub(crate) fn reset_backoffs(&mut self, cx: &Context) {
         let later: Vec<_> = self.plans.iter().filter(|(plan, _)| plan.due > cx.now()).collect();
         later.into_iter().for_each(|(_, peer)| self.plan_now(cx, peer));

@@ -24,6 +24,16 @@ struct OpenPingReq {
     nonce: u64,
     received: Moment,
     deadline: Moment,
+    /// Whether a stall or outage of this node may explain the subject's silence. It can't explain a refusal or an ack.
+    is_silence_inconclusive: bool,
+}
+
+impl OpenPingReq {
+    fn answer(self, cx: &mut Context, subject: NodeId, result: ProbeResult) {
+        if result != ProbeResult::Silent || !self.is_silence_inconclusive {
+            reply(cx, self.from, subject, self.nonce, result);
+        }
+    }
 }
 
 /// The open ping-reqs of peers, by the member to probe.
@@ -45,21 +55,26 @@ impl IndirectProbes {
         }
         let is_running = view.state(&subject).is_some_and(|state| state != State::Stopped);
         let is_full = self.0.values().map(Vec::len).sum::<usize>() >= INDIRECT_PROBES_MAX;
-        if !is_running || is_full || links.are_missing_acks_inconclusive(cx) || subject == from {
+        if !is_running || is_full || subject == from {
             return;
         }
-        if was_just_closed_for_ping_timeout(cx, view, links, &subject) {
+        let is_silence_inconclusive = links.are_missing_acks_inconclusive(cx);
+        if !is_silence_inconclusive && was_just_closed_for_ping_timeout(cx, view, links, &subject) {
             return reply(cx, from, subject, nonce, ProbeResult::Silent);
+        }
+        if links.is_overloaded(cx) && !cx.is_connected(&subject) && !links.is_refused(&subject) {
+            return;
         }
         let rto = links.rto(cx, &subject);
         let deadline = cx.now() + if cx.is_connected(&subject) { rto } else { rto * DIAL_TIMEOUT_RTOS };
         let relay = cx.connections().last_relay(&subject);
         let requests = self.0.entry(subject).or_default();
         // No failed dial ends the probe of a relayed subject, so a repeated request must not postpone its deadline.
-        let earlier = requests.iter().find(|request| request.from == from && relay.is_some());
+        let earlier =
+            requests.iter().find(|r| r.from == from && relay.is_some() && !r.is_silence_inconclusive);
         let (received, deadline) = earlier.map_or((cx.now(), deadline), |r| (r.received, r.deadline));
         requests.retain(|request| request.from != from);
-        requests.push(OpenPingReq { from, nonce, received, deadline });
+        requests.push(OpenPingReq { from, nonce, received, deadline, is_silence_inconclusive });
         cx.set_timer_earlier(Timer::IndirectProbeTimeout(subject), deadline);
         for peer in [subject].into_iter().chain(relay) {
             cx.effect(Effect::Probe(peer, Purpose::Check));
@@ -78,9 +93,7 @@ impl IndirectProbes {
         if let Some(relay) = cx.connections().last_relay(&subject) {
             expired.retain(|r| cx.connections().is_direct(&relay) && links.has_acked(&relay, r.received));
         }
-        expired
-            .into_iter()
-            .for_each(|request| reply(cx, request.from, subject, request.nonce, ProbeResult::Silent));
+        expired.into_iter().for_each(|request| request.answer(cx, subject, ProbeResult::Silent));
     }
 
     /// Answers the open requests about `subject` with the result of a failed dial.
@@ -106,8 +119,12 @@ impl IndirectProbes {
     pub(super) fn finish(&mut self, cx: &mut Context, subject: NodeId, result: ProbeResult) {
         if let Some(requests) = self.0.remove(&subject) {
             cx.cancel_timer(Timer::IndirectProbeTimeout(subject));
-            requests.into_iter().for_each(|request| reply(cx, request.from, subject, request.nonce, result));
+            requests.into_iter().for_each(|request| request.answer(cx, subject, result));
         }
+    }
+
+    pub(super) fn on_short_stall(&mut self) {
+        self.0.values_mut().flatten().for_each(|request| request.is_silence_inconclusive = true);
     }
 
     /// Drops all requests without a reply.

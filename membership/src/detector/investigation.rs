@@ -4,7 +4,8 @@
 //! and three *new* indirect probers. Phi decides when the subject is suspect and down. The probers' NACKs decide only whether
 //! that is gossiped; without them it stays *unverified*, so a node that is itself cut off accuses no member at its return.
 //!
-//! A prober that stays silent too is investigated in turn. So a node finds many failures at once, not only those of its subjects.
+//! A prober that stays silent too is investigated in turn, unless this node is overloaded. So a node finds many failures at
+//! once, not only those of its subjects.
 //!
 //! A suspicion or verdict received from a peer starts an investigation too: see `claims`.
 
@@ -28,6 +29,8 @@ const PROBERS: usize = 3;
 const PROBERS_FOR_CLAIM: usize = 6;
 /// Number of recent rounds whose replies are still accepted, because a prober that has to dial answers late.
 const OPEN_ROUNDS_MAX: usize = 8;
+/// Periods of silence after which an overloaded node dials probers too: its peers may have no connection to the subject.
+const OVERLOAD_DELAY_PERIODS: u32 = 2;
 /// Growth factor of the round interval, up to one period.
 const ROUND_GROWTH: f64 = 1.25;
 /// Delay added to the time at which a threshold is reached, so that rounding can't make the check too early.
@@ -56,8 +59,7 @@ pub(super) struct Investigation {
     interval: Duration,
     /// All probers asked so far. Later rounds prefer probers that haven't been asked.
     asked: BTreeSet<NodeId>,
-    /// In a partial mesh, the subject's observers. They are preferred as probers, because they are already connected to
-    /// the subject.
+    /// In a partial mesh, the subject's observers. They are already connected to the subject.
     observers: BTreeSet<NodeId>,
     /// Probers that must be dialled first, with the nonce to send them.
     deferred: BTreeMap<NodeId, u64>,
@@ -205,21 +207,22 @@ impl Investigations {
             cx.set_timer(Timer::PingTimeout(subject), cx.now() + rto);
         }
         cx.effect(Effect::Probe(subject, Purpose::Check));
-        for prober in self.silent_probers(view, links, &subject) {
+        for prober in self.silent_probers(cx, view, links, &subject) {
             cx.effect(Effect::Investigate(prober));
         }
-        let probers = self.choose_probers(cx, view, &subject);
+        let probers = self.choose_probers(cx, view, links, &subject);
         // Wait half an RTO before dialling probers: an ack that is only late usually arrives by then, and makes the
         // dials unnecessary.
         self.ask_probers(cx, subject, probers, cx.now() + rto / 2);
         self.evaluate(cx, view, links, subject);
     }
 
-    /// The probers that haven't replied, and have been silent for as long as the subject. None before the subject is suspect: on a
-    /// busy network, each late ack would otherwise start a cascade of investigations.
-    fn silent_probers(&self, view: &View, links: &Links, subject: &NodeId) -> BTreeSet<NodeId> {
+    /// The probers that haven't replied, and have been silent for as long as the subject. None before the subject is suspect, or
+    /// while this node is overloaded: each late ack would otherwise start a cascade of investigations.
+    fn silent_probers(&self, cx: &Context, view: &View, links: &Links, subject: &NodeId) -> BTreeSet<NodeId> {
         let is_suspect = view.get(subject).is_some_and(|entry| entry.last_state() == MemberState::Suspect);
-        let Some(investigation) = self.open.get(subject).filter(|_| is_suspect) else {
+        let Some(investigation) = self.open.get(subject).filter(|_| is_suspect && !links.is_overloaded(cx))
+        else {
             return BTreeSet::new();
         };
         let pending = investigation.rounds.iter().flat_map(|(_, pending)| pending).copied();
@@ -227,9 +230,9 @@ impl Investigations {
         pending.filter(|id| is_silent(id) && view.is_online(id)).collect()
     }
 
-    /// Chooses the indirect probers of a round: the subject's observers first, then connected members that haven't been
-    /// asked yet.
-    fn choose_probers(&self, cx: &mut Context, view: &View, subject: &NodeId) -> Vec<NodeId> {
+    /// Chooses the indirect probers of a round, so that they need few handshakes. In a partial mesh, a connected observer of the
+    /// subject needs none. An unconnected observer must be dialled, and most other members must dial the subject.
+    fn choose_probers(&self, cx: &mut Context, view: &View, links: &Links, subject: &NodeId) -> Vec<NodeId> {
         let Some(investigation) = self.open.get(subject) else { return Vec::new() };
         let is_asked = |id: &NodeId| investigation.asked.contains(id);
         let can_probe = |id: &NodeId| self.can_probe(cx, view, id, subject);
@@ -239,8 +242,17 @@ impl Investigations {
         let (asked, fresh): (Vec<NodeId>, Vec<NodeId>) = connected.partition(is_asked);
         let is_check = investigation.is_check || self.claims.contains_key(subject);
         let count = if is_check { PROBERS_FOR_CLAIM } else { PROBERS };
+        let (observers, unconnected) = observers.into_iter().partition(|id| cx.is_connected(id));
+        let was_disconnected = !cx.is_connected(subject) && links.last_heard(subject).is_some();
+        // If the process has ended, a prober's dial is refused and costs no handshake.
+        let may_have_ended = links.is_refused(subject) || was_disconnected && investigation.rounds.is_empty();
+        let is_recent = cx.now().since(investigation.silent_since) < cx.period() * OVERLOAD_DELAY_PERIODS;
+        let order = match may_have_ended || is_recent && links.is_overloaded(cx) {
+            true => [observers, fresh, asked, unconnected],
+            false => [observers, unconnected, fresh, asked],
+        };
         let mut chosen = Vec::new();
-        for candidates in [observers, fresh, asked] {
+        for candidates in order {
             chosen.extend(cx.sample(candidates, count - chosen.len()));
         }
         chosen

@@ -2,6 +2,7 @@
 
 use crate::context::Context;
 use crate::detector::estimate::{Arrivals, LossRate, RoundTrip};
+use crate::detector::stall::Stall;
 use crate::timers::Timer;
 use chinwag_base::{Moment, NodeId};
 use std::collections::{BTreeMap, VecDeque};
@@ -11,6 +12,8 @@ use std::time::Duration;
 const UNANSWERED_PINGS_MAX: usize = 16;
 /// Ping sequence numbers wrap around here: above the limit of unanswered pings, and small enough for one byte.
 const SEQUENCE_MODULUS: u64 = 128;
+/// Periods after a stall in which this node counts as overloaded.
+const OVERLOAD_PERIODS: u32 = 3;
 
 #[derive(Debug, Default)]
 struct Link {
@@ -41,6 +44,7 @@ pub(crate) struct Links {
     silent_since: Option<Moment>,
     /// End of the last local stall or outage.
     last_reset: Option<Moment>,
+    overloaded_until: Option<Moment>,
 }
 
 /// Recording pings, acks and connections.
@@ -157,6 +161,10 @@ impl Links {
         }
     }
 
+    pub(super) fn on_stalled(&mut self, cx: &Context, stall: Stall) {
+        self.overloaded_until = (!stall.is_sleep()).then(|| cx.now() + cx.period() * OVERLOAD_PERIODS);
+    }
+
     pub(super) fn remove(&mut self, peer: &NodeId) {
         self.links.remove(peer);
     }
@@ -220,6 +228,13 @@ impl Links {
     /// The time for which no peer at all has answered our pings.
     pub(super) fn total_silence(&self, now: Moment) -> Duration {
         self.silent_since.map_or(Duration::ZERO, |since| now.since(since))
+    }
+
+    /// Whether this process has recently had to wait for a processor. It then avoids handshakes for indirect probes: they would
+    /// make other acks late, and each late ack starts another investigation. (Lifeguard's local health; Dadgar, Phillips, Currey
+    /// 2018, section IV.)
+    pub(super) fn is_overloaded(&self, cx: &Context) -> bool {
+        self.overloaded_until.is_some_and(|until| cx.now() < until)
     }
 
     /// Whether a recent local stall or outage makes missing acks inconclusive.

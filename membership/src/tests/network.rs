@@ -128,6 +128,9 @@ pub(crate) struct Network {
     relays: BTreeMap<u64, usize>,
     pub(crate) frames: u64,
     pub(crate) bytes: u64,
+    /// Dials that have reached a running process, and dials that its host has refused.
+    pub(crate) handshakes: u64,
+    pub(crate) refusals: u64,
     /// One-way latency, uniform, in microseconds.
     pub(crate) latency_us: core::ops::Range<u64>,
     pub(crate) config: Config,
@@ -154,6 +157,8 @@ impl Network {
             relays: BTreeMap::new(),
             frames: 0,
             bytes: 0,
+            handshakes: 0,
+            refusals: 0,
             latency_us: 1_000..50_000,
             config: Config { profile, ..Config::new(overlay()) },
             serial: 0,
@@ -375,9 +380,11 @@ impl Network {
             return self.post_failure(n, peer, s(5), DialFailure::TimedOut);
         }
         if self.hosts.core(peer).is_none() {
+            self.refusals += 1;
             let round_trip = self.latency() + self.latency();
             return self.post_failure(n, peer, round_trip, DialFailure::Refused);
         }
+        self.handshakes += 1;
         // Connection, encryption and admission take several round trips.
         let delay = (0..3).map(|_| self.latency()).sum();
         self.hosts.put(self.now() + delay, peer, Arrival::Dial { from: n });
