@@ -39,9 +39,10 @@ const STALL_MIN: Duration = Duration::from_millis(100);
 const SUSPEND_MIN: Duration = Duration::from_secs(1);
 /// The maximum number of frames, and of commands, that one turn of the driver's loop handles.
 const BATCH_MAX: usize = 256;
-/// The time slice in each loop iteration for gossip and bulk frames, so that a flood hardly delays clients and commits. Probes
-/// are exempt.
-const FRAME_TIME_SLICE: Duration = Duration::from_micros(100);
+/// The time of a turn for gossip and bulk frames during a flood, which then hardly delays clients and commits. Probes are exempt.
+const FRAME_SLICE_MIN: Duration = Duration::from_micros(100);
+/// The time for these frames after a pause, and so the longest delay that a burst of them causes.
+const FRAME_SLICE_MAX: Duration = Duration::from_millis(10);
 /// Time for the node to announce its shutdown to its peers.
 const GOODBYE_TIMEOUT: Duration = Duration::from_secs(2);
 /// The interval of [`Driver::housekeeping`].
@@ -78,7 +79,7 @@ pub(super) async fn run(parts: DriverResources) -> StopReason {
         services,
         progress,
     } = parts;
-    let (clients, last_request, was_stalled, frames_ended, exit) = Default::default();
+    let (clients, last_request, frames_ended, exit) = Default::default();
     let mut driver = Driver {
         node,
         connections,
@@ -92,7 +93,6 @@ pub(super) async fn run(parts: DriverResources) -> StopReason {
         services,
         clients,
         last_request,
-        was_stalled,
         clocks: (clock::now(), Instant::now()),
         frames_ended,
         exit,
@@ -116,8 +116,6 @@ struct Driver {
     /// Clients that wait for a reply of the node.
     clients: BTreeMap<RequestId, oneshot::Sender<Reply>>,
     last_request: u64,
-    /// Whether this process has stalled since the last batch of frames.
-    was_stalled: bool,
     /// Readings at the last stall of a clock that counts suspends, and of one that doesn't.
     clocks: (Moment, Instant),
     /// The end of the last batch of frames.
@@ -268,7 +266,6 @@ impl Driver {
 
     fn report_stall(&mut self, lasted: Duration) {
         if lasted >= STALL_MIN {
-            self.was_stalled = true;
             // `Instant` stops during a suspend on Linux and macOS. On Windows only the length of a pause shows a sleep.
             let (now, awake) = (clock::now(), Instant::now());
             let (then, awake_then) = std::mem::replace(&mut self.clocks, (now, awake));
@@ -320,14 +317,9 @@ impl Driver {
 
     /// Handles a batch of queued frames. Returns whether more may be queued.
     fn handle_frames(&mut self, began: Moment) -> bool {
-        let slice = if std::mem::take(&mut self.was_stalled) {
-            STALL_MIN
-        } else {
-            // With many waiting clients, frames get as much time as the rest of the turn took: the replies
-            // depend on these frames.
-            began.since(self.frames_ended).min(FRAME_TIME_SLICE * self.clients.len() as u32)
-        };
-        let until = began + slice.clamp(FRAME_TIME_SLICE, STALL_MIN / 2);
+        // Frames get as much time as has passed since their last batch. So a busy or stalled daemon handles many at once, and its
+        // answers to one peer share a packet.
+        let until = began + began.since(self.frames_ended).clamp(FRAME_SLICE_MIN, FRAME_SLICE_MAX);
         for _ in 0..BATCH_MAX {
             let Some(event) = self.connections.try_next() else { return false };
             let is_data = event.frame_header().is_some_and(|(_, lane, _)| lane != Lane::Probe);
