@@ -21,12 +21,12 @@ use std::path::{Path, PathBuf};
 
 /// Converts a copy of one file to the next format, except for its number. It gets each file, and ignores those whose layout stays.
 /// The journal of a database is beside it.
-type Step = fn(&Path) -> Result<(), Failure>;
+type MigrationStep = fn(&Path) -> Result<(), Failure>;
 
 /// The format of release 0.1.0.
 pub(super) const FIRST_FORMAT: u64 = 10;
 /// The steps from [`FIRST_FORMAT`] on. A released step never changes.
-const STEPS: &[Step] = &[];
+const STEPS: &[MigrationStep] = &[];
 /// The format that this build writes.
 pub(crate) const FORMAT: u64 = FIRST_FORMAT + STEPS.len() as u64;
 
@@ -58,7 +58,7 @@ pub(super) fn migrate(dir: &Path) -> Result<(), Failure> {
     migrate_by(dir, STEPS)
 }
 
-fn migrate_by(dir: &Path, steps: &[Step]) -> Result<(), Failure> {
+fn migrate_by(dir: &Path, steps: &[MigrationStep]) -> Result<(), Failure> {
     finish(dir).map_err(disk_failure(dir))?;
     let files = outdated_files(dir, FIRST_FORMAT + steps.len() as u64)?;
     if files.is_empty() {
@@ -84,7 +84,7 @@ fn migrate_by(dir: &Path, steps: &[Step]) -> Result<(), Failure> {
 }
 
 /// Copies `file`, which has the format `from`, into the directory `copies`, and converts it there.
-fn convert(file: &Path, from: u64, copies: &Path, steps: &[Step]) -> Result<(), Failure> {
+fn convert(file: &Path, from: u64, copies: &Path, steps: &[MigrationStep]) -> Result<(), Failure> {
     let copy_of = |file: &Path| copies.join(file.file_name().unwrap_or_default());
     for file in with_journal(file) {
         let copy = || io::copy(&mut File::open(&file)?, &mut open_private(&copy_of(&file))?);

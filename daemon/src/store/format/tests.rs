@@ -61,7 +61,7 @@ fn each_file_passes_through_the_steps_after_its_format() {
 fn a_failed_step_leaves_all_files_as_they_were() {
     let dir = first_release();
     let before = contents(dir.path());
-    let fail: Step = |copy| match copy.ends_with("records.redb") {
+    let fail: MigrationStep = |copy| match copy.ends_with("records.redb") {
         true => Err(Failure::new(Kind::Storage, "the disk is full")),
         false => Ok(()),
     };
