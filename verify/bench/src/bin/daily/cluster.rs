@@ -135,11 +135,9 @@ impl Cluster {
 
 impl Drop for Cluster {
     fn drop(&mut self) {
-        for member in &mut self.members {
-            // `kill` and `wait` fail only if the process has already ended.
-            let _ = member.kill();
-            let _ = member.wait();
-        }
+        // Kill all members first, so that no member investigates the others. Both calls fail only for an ended process.
+        self.members.iter_mut().for_each(|member| _ = member.kill());
+        self.members.iter_mut().for_each(|member| _ = member.wait());
     }
 }
 
