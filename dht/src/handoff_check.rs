@@ -201,3 +201,26 @@ fn online(members: &Members) -> impl Iterator<Item = NodeId> + '_ {
         .ids()
         .filter(|id| *id == members.me() || members.get(id).is_some_and(|member| member.state.is_online()))
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::Member;
+    use chinwag_base::MemberState::{Alive, Down};
+    use chinwag_base::Role;
+
+    #[test]
+    fn the_digest_of_the_members_is_that_of_the_first_release() {
+        let id = |n| NodeId::from_bytes([n; 32]);
+        let member = |(n, state, role)| Member { node: id(n), state, is_silent: false, role, rtt: None };
+        let all = [
+            (1, Alive, Role::Admin),
+            (2, Alive, Role::Member),
+            (3, Alive, Role::Reader),
+            (4, Down, Role::Member),
+        ];
+        let mut members = Members::new(id(2), 5);
+        members.update(all.map(member).into(), &[]);
+        assert_eq!(view_digest(&members).to_string(), "1d4af868f783fffee27071e04351b4ba");
+    }
+}

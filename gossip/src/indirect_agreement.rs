@@ -165,3 +165,26 @@ impl IndirectAgreement {
         bitmap
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::Member;
+    use crate::acknowledged::AcknowledgedClocks;
+    use chinwag_base::MemberState::{Alive, Down};
+    use chinwag_base::{Generation, ReplicaId, Role};
+    use chinwag_crdt::Replica;
+
+    #[test]
+    fn the_bitmap_is_that_of_the_first_release() {
+        let (id, generation) = (|n| NodeId::from_bytes([n; 32]), Generation::new(7));
+        let replica = Replica::new(ReplicaId { node: id(3), generation });
+        let mut ours = State::new(replica, AcknowledgedClocks::new(BTreeMap::new()));
+        for (n, state) in [(1, Alive), (2, Down), (3, Alive)] {
+            ours.set_member(Member { node: id(n), state, is_silent: false, generation, role: Role::Member });
+        }
+        let bitmap = IndirectAgreement::default().merge_into(&mut ours, id(3));
+        assert_eq!(bitmap.bits, [0b10]);
+        assert_eq!(bitmap.subject.to_string(), "532c9ab62fffc5c1770fa511d11c4a0d");
+    }
+}

@@ -174,3 +174,23 @@ fn digests_of_the_first_release_are_unchanged() {
         ]
     );
 }
+
+/// An older member would refuse what a higher limit allows, and a lower limit would refuse stored data.
+#[test]
+fn limits_of_frames_and_rows_are_those_of_the_first_release() {
+    use chinwag_base::limits::*;
+    const KIB: usize = 1_024;
+    assert_eq!(Lane::ALL.map(Lane::frame_bytes_max), [1_200, 128 * KIB, 1_024 * KIB]);
+    assert_eq!([UPDATES_PER_FRAME_MAX, ACCESS_CHANGES_PER_FRAME_MAX, CHUNK_ENTRIES_MAX], [1_024, 64, 1_024]);
+    assert_eq!(
+        [KEY_BYTES_MAX, VALUE_BYTES_MAX, ELEMENT_BYTES_MAX, MAP_DEPTH_MAX],
+        [512, 64 * KIB, 4 * KIB, 8]
+    );
+    assert_eq!([ENTRY_BYTES_MAX, BUNDLE_BYTES_MAX, ROW_BYTES_MAX], [512 * KIB, 64 * KIB, 4_096 * KIB]);
+    assert_eq!([BUNDLE_ENTRIES_MAX, BATCH_OPS_MAX, REMOVED_DOTS_MAX], [64, 1_024, 40_000]);
+    assert_eq!([NAME_BYTES_MAX, ADDRESSES_MAX, TAGS_MAX, TAG_BYTES_MAX, RANK_MAX], [63, 16, 16, 64, 8]);
+    assert_eq!([RECORD_BYTES_MAX, BLOB_BYTES_MAX, BLOB_PINS_MAX], [256 * KIB, 512 * KIB, 1_024]);
+    assert_eq!([FILE_NAME_BYTES_MAX, SERVICE_VALUE_BYTES_MAX], [255, 16 * KIB]);
+    let refused_in_keys = (char::MIN..=char::MAX).filter(|c| chinwag_base::key::is_unprintable(*c));
+    assert_eq!(refused_in_keys.count(), 79);
+}
