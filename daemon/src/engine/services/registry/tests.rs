@@ -207,3 +207,16 @@ fn the_largest_registration_with_the_longest_outputs_fits_its_key() {
     assert!(serde_json::to_vec(&registry.services()[0]).unwrap().len() <= SERVICE_VALUE_BYTES_MAX);
     assert_eq!(shorten(&format!("a\n{}", "€".repeat(100))), format!("a {}", "€".repeat(84)));
 }
+
+/// The example never changes: each later release must read it.
+#[test]
+fn the_registry_of_the_first_release_resumes_with_each_kind_of_check() {
+    let now = Clocks { wall: WallTime::from_unix_ms(1_800_000_000_000), ..Clocks::now() };
+    let stored: Registry = serde_json::from_str(include_str!("services-0.1.0.json")).unwrap();
+    let web = &stored.resume(now).unwrap().0["web"];
+    let results: Vec<_> = web.results.iter().map(|result| (result.status, result.output.as_str())).collect();
+    assert_eq!(results, [(Warning, "429"), (Critical, "refused"), (Passing, "done")]);
+    assert_eq!(web.results[2].due.unwrap().awake, now.awake + 4 * SECOND);
+    assert_eq!(web.registration.weights, chinwag_api::Weights { passing: 3, warning: 2 });
+    assert_eq!(web.maintenance.as_deref(), Some("upgrade"));
+}
