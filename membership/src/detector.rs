@@ -262,10 +262,7 @@ impl Detector {
             }
         }
         self.indirect_probes.on_dial_failed(cx, peer, why);
-        // A peer that denies admission is alive.
-        if !matches!(why, DialFailure::Denied(_)) {
-            self.on_probe_failed(cx, view, peer, cx.now());
-        }
+        self.on_probe_failed(cx, view, peer, cx.now());
     }
 }
 

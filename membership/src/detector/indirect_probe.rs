@@ -104,9 +104,8 @@ impl IndirectProbes {
         }
         match why {
             DialFailure::Refused => self.finish(cx, subject, ProbeResult::Refused),
-            DialFailure::TimedOut => self.finish(cx, subject, ProbeResult::Silent),
-            // A peer that denies admission is alive.
-            DialFailure::Denied(_) => self.finish(cx, subject, ProbeResult::Alive),
+            // A process that denies admission runs, but it can neither confirm writes nor own records.
+            DialFailure::TimedOut | DialFailure::Denied(_) => self.finish(cx, subject, ProbeResult::Silent),
             // Local limits and missing routes are no evidence about the peer.
             DialFailure::Other => {
                 self.0.remove(&subject);

@@ -20,6 +20,49 @@ fn a_link_cut_one_way_causes_no_accusation() {
     }
 }
 
+/// An overlay whose node 0 has restarted with a release that the nodes `older` can't connect to.
+fn after_an_upgrade(seed: u64, count: usize, older: impl Iterator<Item = usize>) -> Network {
+    let mut network = Network::converged(Profile::Lan, seed, count, s(10));
+    network.incompatible.extend(older.map(|n| (0, n)));
+    network.kill(0);
+    network.restart(0, 0);
+    network
+}
+
+#[test]
+fn a_member_that_admits_no_other_is_down_until_it_does() {
+    for count in [2, 3, 12] {
+        for seed in 0..5 {
+            let mut network = after_an_upgrade(seed, count, 1..count);
+            let is_down =
+                |network: &Network| (1..count).all(|n| network.state(n, 0) == Some(MemberState::Down));
+            network.wait_for(s(20), is_down);
+            network.run(s(60));
+            assert!(is_down(&network), "{}", network.describe());
+
+            network.incompatible.clear();
+            network.kill(0);
+            network.restart(0, 0);
+            network.wait_for(s(10), Network::is_complete);
+        }
+    }
+}
+
+#[test]
+fn a_member_that_admits_some_others_stays_online_for_all() {
+    for (count, older) in [(3, 1), (5, 3), (12, 6), (12, 10)] {
+        for seed in 0..5 {
+            let mut network = after_an_upgrade(seed, count, 1..=older);
+            network.run(s(20));
+            network.events.clear();
+            network.run(s(120));
+            let down = network.events.iter().find(|(.., event)| matches!(event, Event::Down { .. }));
+            assert!(down.is_none(), "{older} of {count}, seed {seed}: {down:?}");
+            assert!((1..count).all(|n| network.state(n, 0).is_some_and(MemberState::is_online)));
+        }
+    }
+}
+
 #[test]
 fn a_link_cut_one_way_causes_one_investigation_per_ping() {
     // Node 1 receives nothing from node 2; all other nodes hear node 2.

@@ -122,6 +122,8 @@ pub(crate) struct Network {
     pub(crate) loss: f64,
     /// Directed links that are cut.
     pub(crate) cut: BTreeSet<(usize, usize)>,
+    /// Pairs of nodes that refuse each other at admission, as releases without a common protocol version do.
+    pub(crate) incompatible: BTreeSet<(usize, usize)>,
     /// The nodes behind NATs. If there are any, the other nodes have public addresses.
     pub(crate) nats: BTreeMap<usize, Nat>,
     /// The relay of each relayed connection.
@@ -153,6 +155,7 @@ impl Network {
             admins: BTreeSet::new(),
             loss: 0.0,
             cut: BTreeSet::new(),
+            incompatible: BTreeSet::new(),
             nats: BTreeMap::new(),
             relays: BTreeMap::new(),
             frames: 0,
@@ -439,6 +442,10 @@ impl Network {
         let open = self.hosts.runs(dialler) && self.dials.remove(&(dialler, listener)).is_some();
         if !open || self.cut.contains(&(listener, dialler)) {
             return;
+        }
+        if [(dialler, listener), (listener, dialler)].iter().any(|pair| self.incompatible.contains(pair)) {
+            let (peer, why) = (self.id(listener), DialFailure::Denied("version".into()));
+            return self.handle(dialler, Input::DialFailed { peer, why });
         }
         let grant_of = |n| self.membership(n).record().grant().clone();
         let (shown, answered) = (grant_of(dialler), grant_of(listener));

@@ -6,6 +6,7 @@ use crate::events::{LogEvent, Reporter};
 use crate::net::dns::{self, LOOKUP_TIMEOUT};
 use crate::net::kad::Contacts;
 use crate::net::nat::{ExternalAddresses, Mapper};
+use crate::net::transport::admission::RefusalReason;
 use crate::net::transport::{DialFailure, DisconnectReason, Inbox, NetEvent, Network, Path, SendError};
 use chinwag_api::event::Level;
 use chinwag_base::limits::ADDRESSES_MAX;
@@ -301,6 +302,8 @@ fn dial_failure(why: DialFailure) -> chinwag_membership::DialFailure {
     match why {
         DialFailure::Refused => To::Refused,
         DialFailure::TimedOut => To::TimedOut,
+        // A peer at its limit of connections is healthy, so a prober must not send a NACK.
+        DialFailure::Denied(RefusalReason::Busy | RefusalReason::TooSlow) => To::Other,
         DialFailure::Denied(_) | DialFailure::Evicted(_) => To::Denied(why.to_string()),
         // A live peer also resets when its handshake queue is full, so only the next dial can show a crash.
         DialFailure::Reset | DialFailure::WrongPeer(_) | DialFailure::NoAddress | DialFailure::Other(_) => {
