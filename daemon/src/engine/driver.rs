@@ -66,38 +66,25 @@ pub(super) struct DriverResources {
 
 /// Drives the node until it is asked to stop or fails. Then closes the network and the stores.
 pub(super) async fn run(parts: DriverResources) -> StopReason {
-    let DriverResources {
-        node,
-        connections,
-        disks,
-        members,
-        authorizer,
-        commands,
-        reporter,
-        recorder,
-        gauges,
-        services,
-        progress,
-    } = parts;
     let (clients, last_request, frames_ended, exit) = Default::default();
     let mut driver = Driver {
-        node,
-        connections,
-        disks,
-        members,
-        authorizer,
-        commands,
-        reporter,
-        recorder,
-        gauges,
-        services,
+        node: parts.node,
+        connections: parts.connections,
+        disks: parts.disks,
+        members: parts.members,
+        authorizer: parts.authorizer,
+        commands: parts.commands,
+        reporter: parts.reporter,
+        recorder: parts.recorder,
+        gauges: parts.gauges,
+        services: parts.services,
         clients,
         last_request,
         clocks: (clock::now(), Instant::now()),
         frames_ended,
         exit,
     };
-    let reason = driver.run(&progress).await;
+    let reason = driver.run(&parts.progress).await;
     driver.close().await;
     reason
 }
