@@ -12,8 +12,9 @@ use std::sync::{Arc, Mutex, OnceLock};
 use tokio::sync::oneshot;
 
 /// Whether and how a connection closes.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum CloseMode {
+    #[default]
     Open,
     /// Another connection to the same peer replaces this one, which closes once both ends have had time to open the replacement.
     Retired,
@@ -25,6 +26,7 @@ pub(super) enum CloseMode {
 pub(super) type RelayStreamRequest = (RelayStreamKind, oneshot::Sender<RelayStream>);
 
 /// The state of one connection that its task shares with the `Network` handle and the behaviour.
+#[derive(Default)]
 pub(super) struct Connection {
     /// Pending requests to open relay streams, at most one for each circuit that is being dialled or relayed.
     relay_streams: Mutex<Vec<RelayStreamRequest>>,
@@ -37,16 +39,6 @@ pub(super) struct Connection {
 }
 
 impl Connection {
-    pub(super) fn new() -> Arc<Self> {
-        Arc::new(Connection {
-            relay_streams: Mutex::default(),
-            close_mode: Mutex::new(CloseMode::Open),
-            peer: OnceLock::new(),
-            close_reason: Mutex::new(None),
-            task: AtomicWaker::new(),
-        })
-    }
-
     /// The next frame to write. A retired (replaced) connection leaves the frames to its replacement.
     pub(super) fn pop(&self, lane: Lane) -> Option<Vec<u8>> {
         let peer = self.peer.get()?;

@@ -193,7 +193,7 @@ impl ConnectionManager {
         let is_far = address.is_some_and(|to| to.is_public() && !address::is_here(&[to], &self.own));
         let route = relay.map_or(if is_far { Route::Internet } else { Route::Local }, Route::Relay);
         let path = Path { route, address, dialled };
-        let (connection, own_instance) = (Connection::new(), handshake.own_instance);
+        let (connection, own_instance) = (Arc::new(Connection::default()), handshake.own_instance);
         let link = Link::new(id, connection.clone(), path, handshake);
         self.peers.entry(peer).or_default().add(link).map_err(ConnectionDenied::new)?;
         self.shared.set_instance(peer, own_instance);
