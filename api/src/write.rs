@@ -7,7 +7,6 @@ use crate::json;
 use chinwag_base::Digest;
 use chinwag_base::key::printable;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
-use std::fmt;
 use std::path::PathBuf;
 use std::str::FromStr;
 
@@ -362,7 +361,8 @@ impl FromStr for Condition {
 }
 
 /// The members that must store a write. As JSON it is `"all"`, `"majority"`, `"online"` or a number.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, derive_more::Display)]
+#[display(rename_all = "lowercase")]
 pub enum Wait {
     /// More than half of all members, online or not.
     Majority,
@@ -387,17 +387,6 @@ impl FromStr for Wait {
             "all" => Ok(Wait::All),
             "online" => Ok(Wait::Online),
             number => number.parse().map(Wait::Members).map_err(|_| WaitError),
-        }
-    }
-}
-
-impl fmt::Display for Wait {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Wait::Majority => f.write_str("majority"),
-            Wait::All => f.write_str("all"),
-            Wait::Online => f.write_str("online"),
-            Wait::Members(n) => n.fmt(f),
         }
     }
 }
