@@ -12,16 +12,20 @@ pub enum ReservedPrefix {
     Services,
     /// `_files/NAME/NONCE`: the versions of the shared files.
     Files,
+    /// `_chinwag/`: the state of features of later releases, which an older member must replicate and leave alone.
+    Extensions,
 }
 
 impl ReservedPrefix {
-    pub const ALL: &[ReservedPrefix] = &[ReservedPrefix::Services, ReservedPrefix::Files];
+    pub const ALL: &[ReservedPrefix] =
+        &[ReservedPrefix::Services, ReservedPrefix::Files, ReservedPrefix::Extensions];
 
     /// The prefix, with its final slash.
     pub const fn as_str(self) -> &'static str {
         match self {
             ReservedPrefix::Services => "_services/",
             ReservedPrefix::Files => "_files/",
+            ReservedPrefix::Extensions => "_chinwag/",
         }
     }
 
@@ -30,17 +34,14 @@ impl ReservedPrefix {
         match self {
             ReservedPrefix::Services => "chinwag services",
             ReservedPrefix::Files => "chinwag file",
+            ReservedPrefix::Extensions => "chinwag",
         }
     }
 
-    /// Whether clients may delete these keys.
+    /// Whether clients may delete these keys. A member writes its services again, so a deletion only removes those of a member that
+    /// is gone. In contrast, owners would delete a file's chunks at once.
     pub const fn is_deletable(self) -> bool {
-        match self {
-            // A member writes its services again, so a deletion only removes those of a member that is gone.
-            ReservedPrefix::Services => true,
-            // Owners would delete the file's chunks at once.
-            ReservedPrefix::Files => false,
-        }
+        matches!(self, ReservedPrefix::Services)
     }
 
     /// The reserved prefix that `key` begins with.

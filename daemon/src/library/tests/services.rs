@@ -44,6 +44,18 @@ fn set_op(key: &str, value: &str) -> Op {
 }
 
 #[tokio::test]
+async fn keys_of_a_later_release_are_replicated_and_kept_from_clients() {
+    let dir = tempfile::tempdir().unwrap();
+    let (ada, bob) = start_pair(&dir, Role::Member).await;
+    let key = "_chinwag/feature/state";
+    write_reserved(&ada, set_op(key, "value")).await;
+    wait_until(async || bob.keys("_chinwag/").await.unwrap() == [key]).await;
+    assert!(bob.keys("*").await.unwrap().is_empty());
+    assert_eq!(bob.set(key, "other").await.unwrap_err().kind, ErrorKind::Refused);
+    assert_eq!(bob.del(key).await.unwrap_err().kind, ErrorKind::Refused);
+}
+
+#[tokio::test]
 async fn ttl_reports_and_maintenance_reach_the_other_members() {
     let dir = tempfile::tempdir().unwrap();
     let (ada, bob) = start_pair(&dir, Role::Member).await;
