@@ -149,8 +149,8 @@ pub const ACCESS_CHANGES_MAX: usize = 2 * MEMBERS_MAX;
 pub const LEAVES_MAX: usize = 2 * MEMBERS_MAX;
 /// Records of former members, which are kept for their names and in case a grant admits them again.
 pub const FORMER_MEMBERS_MAX: usize = ACCESS_CHANGES_MAX + LEAVES_MAX;
-/// Size of the members file when it has the maximum number of records and access changes, at less than 4 KiB each.
-pub const MEMBERS_FILE_BYTES_MAX: usize = (MEMBERS_MAX + 2 * FORMER_MEMBERS_MAX) * 4_096;
+/// Size of the members file when it has the maximum number of records and access changes, at less than 5 KiB each.
+pub const MEMBERS_FILE_BYTES_MAX: usize = (MEMBERS_MAX + 2 * FORMER_MEMBERS_MAX) * 5 * 1024;
 /// Changes of the access list in one frame. Each takes up to nine signatures to check, and the driver checks them.
 pub const ACCESS_CHANGES_PER_FRAME_MAX: usize = 64;
 /// Verified member records cached for all nodes of one process, so that each record is checked and stored once. Allows four
@@ -188,8 +188,10 @@ pub const HOOK_QUEUE_MAX: usize = 256;
 pub const HOOK_SPACING_MS: u64 = 20;
 /// Milliseconds after which an `on-member` command is killed, including its child processes.
 pub const HOOK_TIMEOUT_MS: u64 = 10_000;
-/// Tags on a member (name and value are each a short word).
+/// Tags that an operator gives a member (name and value are each a short word).
 pub const TAGS_MAX: usize = 16;
+/// Tags in a member's record: the operator's, `health`, and those that later releases add.
+pub const RECORD_TAGS_MAX: usize = TAGS_MAX + 8;
 /// Bytes of one tag's name or value.
 pub const TAG_BYTES_MAX: usize = 64;
 /// Maximum increase of a member's incarnation in one update; larger steps are refused, so that no peer can exhaust the

@@ -1,6 +1,6 @@
 //! Tags: short name-value pairs of a member, such as `role=db`, for filtering by people and tools.
 
-use crate::limits::{TAG_BYTES_MAX, TAGS_MAX};
+use crate::limits::{RECORD_TAGS_MAX, TAG_BYTES_MAX, TAGS_MAX};
 use std::collections::BTreeMap;
 use std::str::FromStr;
 
@@ -25,6 +25,9 @@ pub enum TagError {
     /// More tags than a member may have.
     #[error("a member has at most {TAGS_MAX} tags, these are {0}")]
     TooMany(usize),
+    /// The name is kept for the tags of later releases.
+    #[error("names of tags that begin with '_' are reserved for chinwag: {0}")]
+    Reserved(String),
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, derive_more::Display)]
@@ -65,15 +68,23 @@ impl FromStr for Tag {
     }
 }
 
-/// Checks a table of tags.
+/// Checks an operator's tags.
 ///
 /// # Errors
-/// The first invalid tag, or too many tags.
+/// The first invalid or reserved tag, or too many tags.
 pub fn check(tags: &Tags) -> Result<(), TagError> {
     if tags.len() > TAGS_MAX {
         return Err(TagError::TooMany(tags.len()));
     }
-    tags.iter().try_for_each(|(name, value)| Tag::new(name, value).map(drop))
+    tags.iter().try_for_each(|(name, value)| Tag::new(name, value).map(drop))?;
+    tags.keys()
+        .find(|name| name.starts_with('_'))
+        .map_or(Ok(()), |name| Err(TagError::Reserved(name.clone())))
+}
+
+/// Whether a member's record may have these tags, which include those that its daemon has added.
+pub fn are_valid_in_record(tags: &Tags) -> bool {
+    tags.len() <= RECORD_TAGS_MAX && tags.iter().all(|(name, value)| Tag::new(name, value).is_ok())
 }
 
 #[cfg(test)]

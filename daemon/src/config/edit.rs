@@ -130,6 +130,7 @@ mod tests {
         let path = dir.path().join("config.toml");
         let many_tags: Vec<Change> = (0..17).map(|n| set(&format!("tags.t{n}"), "")).collect();
         for (text, changes, expected) in [
+            ("mdns = true\n", vec![set("tags._zone", "a")], "reserved for chinwag: _zone"),
             ("mdns = true\n", many_tags, "at most 16 tags"),
             ("mdns = true\n", vec![Change::unset("mdsn")], "try: chinwag config unset mdns"),
             ("relay = 3\n", vec![set("mdns", "off")], "config.toml:1:9: invalid value for `relay`"),

@@ -15,7 +15,7 @@ use crate::store::state::raise_generation;
 use chinwag_api::event::Level;
 use chinwag_api::runtime::{Claim, Entry};
 use chinwag_api::{Failure, Kind};
-use chinwag_base::limits::{FILE_CHUNKS_MAX, FILE_TRANSFERS_MAX, IMPORTS_MAX, TAGS_MAX};
+use chinwag_base::limits::{FILE_CHUNKS_MAX, FILE_TRANSFERS_MAX, IMPORTS_MAX};
 use chinwag_base::{Address, Generation, Moment, Name, Tags, tag};
 use chinwag_os::{clock, lock};
 use std::net::SocketAddr;
@@ -380,13 +380,10 @@ impl State {
         Ok(self.engine().await?.send(Command::Input(tags.into()))?)
     }
 
-    /// Returns the operator's tags plus the health tag. The health tag overrides an operator's tag of the same name, and is
-    /// omitted if it would exceed [`TAGS_MAX`].
+    /// Returns the operator's tags plus the health tag. The health tag overrides an operator's tag of the same name.
     fn all_tags(&self) -> Tags {
         let mut tags = lock(&self.tags).clone();
-        if let Some(health) = *lock(&self.health_tag)
-            && (tags.len() < TAGS_MAX || tags.contains_key(tag::HEALTH))
-        {
+        if let Some(health) = *lock(&self.health_tag) {
             tags.insert(tag::HEALTH.to_owned(), health.to_owned());
         }
         tags

@@ -3,6 +3,7 @@
 use crate::tests::network::{Network, World, identity, ms, overlay, s};
 use crate::{Config, Event, Input, Membership, Profile, StoredMembers, Update};
 use chinwag_base::MemberState;
+use chinwag_base::limits::RECORD_TAGS_MAX;
 
 fn is_unverified(event: &Event) -> bool {
     matches!(event, Event::Suspect { unverified: true, .. } | Event::Down { unverified: true, .. })
@@ -85,7 +86,7 @@ fn a_link_cut_one_way_causes_one_investigation_per_ping() {
 fn a_member_refutes_a_suspicion_even_if_its_record_is_too_large_for_an_ack() {
     let mut network = Network::converged(Profile::Lan, 1, 5, s(10));
     let word = "w".repeat(60);
-    let tags = (10..26).map(|n| (format!("{n}{word}"), word.clone())).collect();
+    let tags = (0..RECORD_TAGS_MAX).map(|n| (format!("{n:02}{word}"), word.clone())).collect();
     network.handle(1, Input::Tags(tags));
     network.run(s(2));
     network.pause(1);
@@ -93,7 +94,7 @@ fn a_member_refutes_a_suspicion_even_if_its_record_is_too_large_for_an_ack() {
     network.resume(1);
     network.run(s(2));
     assert!(network.is_complete(), "{}", network.describe());
-    assert_eq!(network.belief(0, 1).unwrap().tags.len(), 16);
+    assert_eq!(network.belief(0, 1).unwrap().tags.len(), RECORD_TAGS_MAX);
 }
 
 #[test]

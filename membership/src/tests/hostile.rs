@@ -222,6 +222,10 @@ fn a_record_with_an_invalid_tag_is_refused() {
     for tag in [("x", "1 role=db"), ("a b", "c"), ("", "c"), ("x", "\u{1b}[2J"), ("x", &"w".repeat(65))] {
         assert_eq!(signed(&[tag]), Err(RecordError::Tags), "{tag:?}");
     }
+    let names: Vec<String> =
+        (0..=chinwag_base::limits::RECORD_TAGS_MAX).map(|n| format!("_later{n}")).collect();
+    let many: Vec<(&str, &str)> = names.iter().map(|name| (name.as_str(), "")).collect();
+    assert_eq!([signed(&many[1..]), signed(&many)], [Ok(()), Err(RecordError::Tags)]);
 }
 
 #[test]

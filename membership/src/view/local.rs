@@ -14,7 +14,7 @@ use crate::view::version::{State, Version};
 use crate::view::{View, merge};
 use chinwag_base::limits::ADDRESSES_MAX;
 use chinwag_base::{
-    AccessChange, Address, Grant, Incarnation, Lane, Moment, NodeId, Removal, Tags, WallTime,
+    AccessChange, Address, Grant, Incarnation, Lane, Moment, NodeId, Removal, Tags, WallTime, tag,
 };
 use std::sync::Arc;
 use std::time::Duration;
@@ -87,7 +87,7 @@ impl LocalMember {
 
     /// Publishes a new record with these tags. Ignores invalid tags, which the API has already reported as an error.
     pub(crate) fn set_tags(&mut self, cx: &mut Context, view: &mut View, tags: Tags) {
-        if tags != self.identity.tags && !view.has_stopped() && chinwag_base::tag::check(&tags).is_ok() {
+        if tags != self.identity.tags && !view.has_stopped() && tag::are_valid_in_record(&tags) {
             self.identity.tags = tags;
             self.publish_next(cx, view);
         }

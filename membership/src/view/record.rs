@@ -4,7 +4,8 @@
 //! retire a member. Suspicion and death are claims of other members; only the subject can refute them, with a record of
 //! the next incarnation.
 //!
-//! Every release reads the records of every other, so their fields never change. A new fact about a member is a tag.
+//! Every release reads the records of every other, so their fields never change. A new fact about a member is a tag whose name
+//! begins with `_`.
 
 use crate::config::{Config, Identity};
 use crate::view::version::{State, Version};
@@ -152,7 +153,9 @@ impl Record {
         if s.addresses.len() > ADDRESSES_MAX {
             return Err(RecordError::TooLarge);
         }
-        tag::check(&s.tags).map_err(|_| RecordError::Tags)?;
+        if !tag::are_valid_in_record(&s.tags) {
+            return Err(RecordError::Tags);
+        }
         if s.incarnation.get() > INCARNATION_MAX {
             return Err(RecordError::Jump);
         }

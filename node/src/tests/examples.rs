@@ -188,7 +188,10 @@ fn limits_of_frames_and_rows_are_those_of_the_first_release() {
     );
     assert_eq!([ENTRY_BYTES_MAX, BUNDLE_BYTES_MAX, ROW_BYTES_MAX], [512 * KIB, 64 * KIB, 4_096 * KIB]);
     assert_eq!([BUNDLE_ENTRIES_MAX, BATCH_OPS_MAX, REMOVED_DOTS_MAX], [64, 1_024, 40_000]);
-    assert_eq!([NAME_BYTES_MAX, ADDRESSES_MAX, TAGS_MAX, TAG_BYTES_MAX, RANK_MAX], [63, 16, 16, 64, 8]);
+    assert_eq!(
+        [NAME_BYTES_MAX, ADDRESSES_MAX, RECORD_TAGS_MAX, TAG_BYTES_MAX, RANK_MAX],
+        [63, 16, 24, 64, 8]
+    );
     assert_eq!([RECORD_BYTES_MAX, BLOB_BYTES_MAX, BLOB_PINS_MAX], [256 * KIB, 512 * KIB, 1_024]);
     assert_eq!([FILE_NAME_BYTES_MAX, SERVICE_VALUE_BYTES_MAX], [255, 16 * KIB]);
     let refused_in_keys = (char::MIN..=char::MAX).filter(|c| chinwag_base::key::is_unprintable(*c));
