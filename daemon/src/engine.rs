@@ -20,6 +20,7 @@ mod supervisor;
 
 pub(crate) use command::{Command, EngineError, ReplicaSummary, StopMode, StopReason, stopping};
 pub(crate) use deferred::DeferredAddresses;
+pub(crate) use recovery::check_files;
 pub(crate) use slots::Slots;
 pub(crate) use state::State;
 pub(crate) use supervisor::Supervisor;

@@ -41,9 +41,7 @@ impl Handle {
     /// # Errors
     /// The first step that fails. Nothing is left running.
     pub(crate) async fn start(config: Config) -> Result<Handle, Failure> {
-        if config.rendezvous.is_some() && !cfg!(feature = "rendezvous") {
-            return Err(Failure::missing_feature("rendezvous"));
-        }
+        config.check_features()?;
         let data_dir = DataDir::open(&config.data)?;
         data_dir.check_not_superseded()?;
         unattended::check_not_left(&data_dir, &config)?;

@@ -121,10 +121,12 @@ async fn a_failed_restart_under_the_manager_says_that_the_daemon_has_stopped() {
     init_ada(&env, "ada").await;
     env.run("autostart on --data ada").await.exits(0);
     fs::write(env.stubs().join("await-exit"), "").unwrap();
-    // A running daemon doesn't read its key again.
-    fs::write(env.data_dir("ada").join("identity.key"), "damaged").unwrap();
+    // The check before a restart can't take the lock, so only the start finds this.
+    let lock = env.data_dir("ada").join("lock");
+    fs::rename(&lock, lock.with_extension("moved")).unwrap();
+    fs::create_dir(lock).unwrap();
     let output = env.run("restart").await.exits(4).assert_stderr("ada has stopped, and did not start again");
-    output.assert_stderr("is not a key").assert_stderr("chinwag up --data ");
+    output.assert_stderr("cannot write to").assert_stderr("chinwag up --data ");
 }
 
 #[tokio::test]

@@ -69,7 +69,7 @@ async fn restart_keeps_the_daemon_if_the_installed_program_would_not_start() {
     command.args(
         "daemon --name alpha --init home --listen 127.0.0.1:0 --mdns off --port-mapping off".split(' '),
     );
-    command.args(["--stop-on-stdin-close", "--data"]).arg(env.data_dir("alpha"));
+    command.args(["--open", "127.0.0.1:0", "--stop-on-stdin-close", "--data"]).arg(env.data_dir("alpha"));
     let mut alpha = crate::support::Daemon::spawn(&env, "alpha", command, &[]);
     alpha.expect_ready().await;
     let generation = alpha.status().await.generation;
@@ -86,6 +86,20 @@ async fn restart_keeps_the_daemon_if_the_installed_program_would_not_start() {
         assert_kept(why).await;
     }
     fs::write(&credentials, text).unwrap();
+    env.run("services add web --port 80").await.exits(0);
+    for name in ["identity.key", "gateway.key", "overlay.toml", "members", "services.json"] {
+        let file = alpha.data.join(name);
+        let intact = fs::read(&file).unwrap();
+        fs::write(&file, &intact[..intact.len() / 2]).unwrap();
+        assert_kept(name).await;
+        fs::write(&file, intact).unwrap();
+    }
+    let [key, moved] = ["identity.key", "moved"].map(|name| alpha.data.join(name));
+    fs::rename(&key, &moved).unwrap();
+    assert_kept("identity.key is missing").await;
+    fs::copy(alpha.data.join("gateway.key"), &key).unwrap();
+    assert_kept("this machine is not allowed in home").await;
+    fs::rename(moved, key).unwrap();
     fs::write(alpha.data.join("config.toml"), "setting_of_a_later_release = 1\n").unwrap();
     assert_kept("setting_of_a_later_release").await;
     fs::remove_file(alpha.data.join("config.toml")).unwrap();

@@ -1,11 +1,12 @@
 //! Builds the node from the content of the data directory, and reports damage in it.
 
+use super::services::Services;
 use crate::config::{Config, ProfileName};
 use crate::events::{LogEvent, Reporter};
 use crate::store::data_dir::{Credentials, DataDir};
 use crate::store::dht::default_storage_max;
-use crate::store::members;
 use crate::store::state::QuarantinedRow;
+use crate::store::{format, members};
 use chinwag_api::event::Level;
 use chinwag_api::{Failure, Kind};
 use chinwag_base::{Generation, Grant, Keypair, Name, NodeId};
@@ -14,6 +15,26 @@ use chinwag_gossip::Gossip;
 use chinwag_membership::StoredMembers;
 use chinwag_node::Node;
 use chinwag_os::clock;
+
+/// Reads the files whose damage would stop a start, while another daemon may be using the directory. Nothing is written. Of the
+/// databases, and of files that a start would convert first, only the format is checked.
+pub(crate) fn check_files(config: &Config) -> Result<(), Failure> {
+    format::check(&config.data)?;
+    let data_dir = DataDir::read_only(&config.data);
+    data_dir.check_not_superseded()?;
+    if !format::is_outdated(&data_dir.services_path()) {
+        Services::open(data_dir.services_path())?;
+    }
+    let Some(credentials) = data_dir.credentials()? else { return Ok(()) };
+    check_grant(&credentials, data_dir.member_keypair(credentials.grant.node())?.id())?;
+    if !format::is_outdated(&data_dir.members_path()) {
+        members::read(&data_dir.members_path(), credentials.overlay())?;
+    }
+    if !config.open.is_empty() {
+        data_dir.gateway_identity()?;
+    }
+    Ok(())
+}
 
 /// Reads the members file, or creates it at the first start in an overlay.
 pub(super) fn stored_members(

@@ -190,6 +190,11 @@ fn split_at_number(file: &Path) -> Option<(Vec<u8>, u64, Vec<u8>)> {
     Some((head.to_vec(), str::from_utf8(digits).ok()?.parse().ok()?, tail.to_vec()))
 }
 
+/// Whether `file`, which is not a database, must be converted before this build can read it.
+pub(crate) fn is_outdated(file: &Path) -> bool {
+    stated_format(file).is_some_and(|found| found < FORMAT)
+}
+
 /// The format of a file other than a database; `None` if the file is missing, or states none.
 pub(super) fn stated_format(file: &Path) -> Option<u64> {
     split_at_number(file).map(|(_, format, _)| format)

@@ -2,7 +2,7 @@
 
 use super::{DataDir, read_small};
 use chinwag_api::{Failure, Kind};
-use chinwag_base::{Keypair, OverlayId, OverlayName, RootCode, hex};
+use chinwag_base::{Keypair, NodeId, OverlayId, OverlayName, RootCode, hex};
 use chinwag_os::fs::Access;
 use chinwag_os::hints::quote;
 use std::path::Path;
@@ -42,24 +42,27 @@ impl DataDir {
     /// # Errors
     /// If the file can't be read or written, is readable by other users, is not a key, or is missing in a member's directory.
     pub(crate) fn keypair(&self, entropy: impl FnOnce() -> [u8; 32]) -> Result<Keypair, Failure> {
-        if self.identity()?.is_none() && self.credentials()?.is_some() {
-            return Err(Failure::new(
-                Kind::Storage,
-                format!("{} is missing", self.path().join("identity.key").display()),
-            )
-            .because("the grant in overlay.toml is valid only with that key")
-            .hint("restore it from a backup, or remove overlay.toml and join the overlay again"));
-        }
-        let key = self.read_or_create_key("identity.key", entropy)?;
-        // After a crash between writing a new key and its grant, the grant still names the old key, so that key is restored.
-        if let Some(node) =
-            self.credentials()?.map(|credentials| credentials.grant.node()).filter(|node| *node != key.id())
-            && let Some(old) = self.read_key(&format!("identity-{node}.key"))?
-        {
-            self.write_key("identity.key", &old)?;
-            return Ok(old);
+        let stored = self.identity()?;
+        let Some(credentials) = self.credentials()? else {
+            return self.read_or_create_key("identity.key", entropy);
+        };
+        let key = self.member_keypair(credentials.grant.node())?;
+        if stored.is_some_and(|stored| stored.id() != key.id()) {
+            self.write_key("identity.key", &key)?;
         }
         Ok(key)
+    }
+
+    /// The key of a member whose grant names `node`. Unlike [`DataDir::keypair`], this never writes.
+    pub(crate) fn member_keypair(&self, node: NodeId) -> Result<Keypair, Failure> {
+        let key = self.identity()?.ok_or_else(|| {
+            Failure::new(Kind::Storage, format!("{} is missing", self.path().join("identity.key").display()))
+                .because("the grant in overlay.toml is valid only with that key")
+                .hint("restore it from a backup, or remove overlay.toml and join the overlay again")
+        })?;
+        // After a crash between writing a new key and its grant, the grant still names the old key.
+        let old = if node == key.id() { None } else { self.read_key(&format!("identity-{node}.key"))? };
+        Ok(old.unwrap_or(key))
     }
 
     /// The node's key, if there is one.
