@@ -1,10 +1,9 @@
 //! The symbols of an item: determined by its keyed hash, identically on every machine.
 
-use std::fmt;
-
 /// The keyed hash of an item: SipHash-2-4 (Aumasson, Bernstein: *SipHash: a fast short-input PRF*, 2012), designed for short
 /// inputs and 128-bit keys, and used by Yang et al. 2024 too (section 4.3).
-#[derive(Clone, Copy, PartialEq, Eq)]
+#[derive(Clone, Copy, PartialEq, Eq, derive_more::Debug)]
+#[debug("Keyed(..)")] // The hash key must not appear in logs.
 pub(super) struct KeyedHasher(u64, u64);
 
 impl KeyedHasher {
@@ -30,13 +29,6 @@ impl KeyedHasher {
         v[2] ^= 0xff;
         (0..4).for_each(|_| sip_round(&mut v));
         v[0] ^ v[1] ^ v[2] ^ v[3]
-    }
-}
-
-impl fmt::Debug for KeyedHasher {
-    /// Hides the hash key, which must not appear in logs.
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("Keyed(..)")
     }
 }
 
