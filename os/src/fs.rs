@@ -14,7 +14,6 @@ pub use options::PrivateOptions;
 
 use crate::User;
 use std::ffi::OsStr;
-use std::fmt;
 use std::fs::{File, Metadata, TryLockError};
 use std::io::{self, Write as _};
 use std::path::{Path, PathBuf};
@@ -272,7 +271,7 @@ pub fn id_and_len(path: &Path) -> io::Result<(FileId, u64)> {
 }
 
 /// The owner and the permissions of a file or directory. Displays the permissions, for example `mode 644` or `shared with Users`.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, derive_more::Display)]
 pub struct Access(imp::Access);
 
 impl Access {
@@ -303,12 +302,6 @@ impl Access {
     /// The shell command that makes the file, which is at `path`, private.
     pub fn restrict_command(&self, path: &Path) -> String {
         self.0.restrict_command(path)
-    }
-}
-
-impl fmt::Display for Access {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.0.fmt(f)
     }
 }
 

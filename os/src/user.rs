@@ -4,10 +4,8 @@
 #[cfg_attr(windows, path = "user/windows.rs")]
 mod imp;
 
-use std::fmt;
-
 /// A user account of this machine. Displays its id.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, derive_more::Display)]
 pub struct User(imp::Id);
 
 impl User {
@@ -18,11 +16,5 @@ impl User {
     /// Whether this user may access the files of all other users: root on Unix, SYSTEM on Windows.
     pub fn is_superuser(&self) -> bool {
         self.0 == imp::SUPERUSER
-    }
-}
-
-impl fmt::Display for User {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.0.fmt(f)
     }
 }

@@ -3,7 +3,6 @@ use crate::User;
 use crate::hints::quote;
 use rustix::fs::{Mode, OFlags};
 use std::ffi::OsStr;
-use std::fmt;
 use std::fs::{DirBuilder, File, Metadata, OpenOptions, Permissions, TryLockError};
 use std::io;
 use std::os::unix::ffi::OsStrExt as _;
@@ -110,7 +109,8 @@ pub(super) fn sync_batch(dir: &File) -> io::Result<()> {
     dir.sync_all()
 }
 
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, derive_more::Display)]
+#[display("mode {mode:03o}")]
 pub(super) struct Access {
     uid: u32,
     mode: u32,
@@ -140,11 +140,5 @@ impl Access {
 
     pub(super) fn restrict_command(&self, path: &Path) -> String {
         format!("chmod {:o} {}", if self.is_dir { PRIVATE_DIR } else { PRIVATE_FILE }, quote(path))
-    }
-}
-
-impl fmt::Display for Access {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "mode {:03o}", self.mode)
     }
 }
