@@ -44,7 +44,7 @@ pub struct Ages {
 }
 
 /// An input to the node, which either handles it or passes it to one of its three cores.
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, PartialEq, derive_more::From)]
 pub enum Input {
     /// The time returned by `next_deadline` has come.
     Tick,
@@ -100,29 +100,14 @@ pub enum Input {
     /// Cancels the request of a client that disconnected, in whichever core has the request.
     Cancel { request: RequestId },
     /// An input for the membership core: a client's request, addresses, tags, a failed dial or a stall of this process.
+    #[from]
     Membership(chinwag_membership::Input),
     /// An input for the replication core: a client's request, or the end of a commit or of a checkpoint.
+    #[from]
     Gossip(chinwag_gossip::Input),
     /// An input for the DHT core: a client's request, or the end of a commit or of a read.
+    #[from]
     Dht(chinwag_dht::Input),
-}
-
-impl From<chinwag_membership::Input> for Input {
-    fn from(input: chinwag_membership::Input) -> Self {
-        Input::Membership(input)
-    }
-}
-
-impl From<chinwag_gossip::Input> for Input {
-    fn from(input: chinwag_gossip::Input) -> Self {
-        Input::Gossip(input)
-    }
-}
-
-impl From<chinwag_dht::Input> for Input {
-    fn from(input: chinwag_dht::Input) -> Self {
-        Input::Dht(input)
-    }
 }
 
 /// An output of the node: a frame, a dial, a disk operation, a reply or an event.
