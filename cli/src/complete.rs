@@ -114,6 +114,7 @@ fn selector(line: &[String]) -> Selector {
         name: or_env(value(&["-n", "--name"]), NAME_ENV).and_then(|name| name.parse().ok()),
         overlay: or_env(value(&["--overlay"]), OVERLAY_ENV).and_then(|name| name.parse().ok()),
         socket: value(&["--socket"]).map(Into::into),
+        data: None,
     }
 }
 

@@ -3,7 +3,7 @@
 use crate::invocation::Invocation;
 use crate::render::output::{Color, Output};
 use crate::select::{self, NAME_ENV, OVERLAY_ENV, Selector};
-use crate::{complete, stopped};
+use crate::{complete, daemon, stopped};
 use chinwag_api::runtime::Runtime;
 use chinwag_api::{Client, Failure, Kind};
 use chinwag_base::{Name, OverlayName};
@@ -52,13 +52,6 @@ pub(crate) struct Global {
     pub(crate) invocation: Invocation,
 }
 
-impl Global {
-    /// The flags that select a daemon.
-    pub(crate) fn selector(&self) -> Selector {
-        Selector { name: self.name.clone(), overlay: self.overlay.clone(), socket: self.socket.clone() }
-    }
-}
-
 /// The flags, the runtime directory and the output of a command.
 pub(crate) struct Context {
     pub(crate) global: Global,
@@ -98,9 +91,18 @@ impl Context {
         })
     }
 
+    /// The flags that select a daemon, or without them the default member.
+    pub(crate) fn selector(&self) -> Selector {
+        let Global { name, overlay, socket, .. } = self.global.clone();
+        // The file isn't parsed, because its damage may be why the member is stopped.
+        let member = self.default_data.as_deref().filter(|data| data.join("overlay.toml").exists());
+        let data = member.filter(|_| name.is_none() && overlay.is_none()).map(daemon::canonical);
+        Selector { name, overlay, socket, data }
+    }
+
     /// A client of the daemon that the flags choose, or of the default one.
     pub(crate) fn client(&self) -> Result<Client, Failure> {
-        let selector = self.global.selector();
+        let selector = self.selector();
         select::daemon(&selector, &self.runtime).map_err(|failure| match failure.kind {
             Kind::Unreachable => {
                 let members = stopped::members(self.default_data.as_deref(), &self.runtime);

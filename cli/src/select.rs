@@ -1,8 +1,9 @@
 //! Selects one of the running daemons.
 //!
-//! `--socket`, `-n` and `--overlay` select a daemon. Without these flags the only running daemon is used, or among several the daemon of
-//! the default data directory, which `chinwag up` starts. So starting a second overlay or a lab doesn't change the selection. The
-//! current user's daemons take precedence over other users' daemons, which only root can query.
+//! `--socket`, `-n` and `--overlay` select a daemon. Without these flags the member of the default data directory is selected, even
+//! while it is stopped: its writes must never reach a second overlay or a lab. If there is no such member, the only running daemon is
+//! used, or among several that of the default directory. The current user's daemons take precedence over other users' daemons, which
+//! only root can query.
 
 use crate::daemon;
 use crate::nearest::nearest;
@@ -28,6 +29,8 @@ pub(crate) struct Selector {
     pub(crate) name: Option<Name>,
     pub(crate) overlay: Option<OverlayName>,
     pub(crate) socket: Option<PathBuf>,
+    /// Without those flags: the canonical default data directory, if it has a member.
+    pub(crate) data: Option<PathBuf>,
 }
 
 impl Selector {
@@ -46,7 +49,7 @@ pub(crate) fn daemon(selector: &Selector, runtime: &Runtime) -> Result<Client, F
     find(selector, runtime)?.ok_or_else(|| not_running_failure(runtime))
 }
 
-/// Like [`daemon`], but `None` where no daemon runs.
+/// Like [`daemon`], but `None` where no daemon runs, or the default member is stopped.
 ///
 /// # Errors
 /// If no daemon matches the flags, or several match and none of them is the default.
@@ -63,7 +66,11 @@ pub(crate) fn find(selector: &Selector, runtime: &Runtime) -> Result<Option<Clie
         }
         running.extend(rest);
     }
-    if running.is_empty() { Ok(None) } else { Err(no_match_failure(selector, &running)) }
+    if running.is_empty() || selector.data.is_some() {
+        Ok(None)
+    } else {
+        Err(no_match_failure(selector, &running))
+    }
 }
 
 /// Returns a client of the daemon that runs on the data directory `data`, or `None`. It never falls back to another daemon.
@@ -114,6 +121,7 @@ pub(crate) fn data_of(daemon: &Client, runtime: &Runtime) -> Option<PathBuf> {
 
 fn matches_selector(entry: &Entry, selector: &Selector) -> bool {
     selector.matches(&entry.name, entry.overlay_name.as_ref())
+        && selector.data.as_ref().is_none_or(|data| *data == entry.data)
 }
 
 /// The only matching daemon, or the one in the default data directory.
@@ -184,6 +192,10 @@ fn not_running_failure(runtime: &Runtime) -> Failure {
         .hint("chinwag up, for a daemon of your own");
     }
     let listing = runtime.list().unwrap_or_default();
+    if !listing.live.is_empty() {
+        return Failure::new(Kind::Unreachable, "the default daemon is not running")
+            .because(format!("-n selects one that runs: {}", names(&listing.live)));
+    }
     let looked = format!("looked in {}", runtime.path().display());
     let mut failure = Failure::new(Kind::Unreachable, "no daemon is running for this user").because(
         match listing.stale.len() {

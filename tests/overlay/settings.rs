@@ -132,6 +132,26 @@ async fn restart_refuses_an_invalid_file_and_starts_a_stopped_member() {
 }
 
 #[tokio::test]
+async fn commands_for_a_stopped_default_member_never_reach_another_daemon() {
+    let env = TestEnv::new();
+    let _guard = KillOnDrop(&env);
+    env.run("-n ada init home --listen 127.0.0.1:0").await.exits(0);
+    env.run("-n bob init work --data bob --listen 127.0.0.1:0").await.exits(0);
+    env.run("down").await.exits(0);
+
+    for line in ["set secret value", "status", "invite", "down", "leave --force"] {
+        let output = env.run(line).await.exits(3);
+        output.assert_stderr("ada, a member of home, is stopped").assert_stderr("one that runs: bob");
+    }
+    env.run("-n bob get secret").await.exits(1);
+    env.run("--overlay work get secret").await.exits(1);
+    assert!(env.run("logs").await.exits(0).out.contains("name=ada"));
+    env.run("config set tags.role db").await.exits(0);
+    assert!(env.run("restart").await.exits(0).out.starts_with("✓ ada is running"));
+    assert_eq!(env.run("members --json").await.exits(0).json()["members"][0]["tags"]["role"], "db");
+}
+
+#[tokio::test]
 async fn init_join_and_up_save_their_flags() {
     let env = TestEnv::new();
     let _guard = KillOnDrop(&env);

@@ -66,7 +66,7 @@ impl AutostartArgs {
         if let Some(data) = &self.data {
             return Ok(data.clone());
         }
-        let selector = context.global.selector();
+        let selector = context.selector();
         let running = select::find(&selector, &context.runtime);
         if let Ok(Some(client)) = &running
             && let Some(data) = select::data_of(client, &context.runtime)

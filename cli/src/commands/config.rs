@@ -59,7 +59,7 @@ impl ConfigArgs {
 
     /// Returns the data directory, and its daemon if that is running.
     async fn select(&self, context: &Context) -> Result<(PathBuf, Option<Client>), Failure> {
-        let selector = context.global.selector();
+        let selector = context.selector();
         let is_chosen = selector.name.is_some() || selector.overlay.is_some() || selector.socket.is_some();
         let found = match &self.data {
             Some(data) if !is_chosen => select::find_at(data, &context.runtime),

@@ -101,7 +101,7 @@ fn find_daemon(context: &Context, data: Option<&Path>) -> Result<Option<Client>,
     let is_selected = context.global.name.is_some() || context.global.socket.is_some();
     match data {
         Some(data) if !is_selected => select::find_at(data, &context.runtime),
-        _ => select::find(&context.global.selector(), &context.runtime),
+        _ => select::find(&context.selector(), &context.runtime),
     }
 }
 

@@ -37,11 +37,8 @@ pub(crate) struct InitArgs {
 impl InitArgs {
     pub(crate) async fn run(self, context: &mut Context) -> Result<Exit, Abort> {
         self.autostart.check(self.data.as_deref())?;
-        let mut running = select::find_for_init_or_join(
-            &context.global.selector(),
-            self.data.as_deref(),
-            &context.runtime,
-        )?;
+        let mut running =
+            select::find_for_init_or_join(&context.selector(), self.data.as_deref(), &context.runtime)?;
         let is_running = running.is_some();
         let args =
             DaemonArgs { data: self.data, ..DaemonArgs::from_env(context.global.name.as_ref(), None)? };

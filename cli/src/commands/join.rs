@@ -65,11 +65,8 @@ impl JoinArgs {
         // Parse the token first, so that a typing error fails before a daemon starts or dials.
         daemon::parse_invite(&token)?;
         self.autostart.check(self.data.as_deref())?;
-        let running = select::find_for_init_or_join(
-            &context.global.selector(),
-            self.data.as_deref(),
-            &context.runtime,
-        )?;
+        let running =
+            select::find_for_init_or_join(&context.selector(), self.data.as_deref(), &context.runtime)?;
         let args = DaemonArgs::from_env(context.global.name.as_ref(), None)?;
         let args = DaemonArgs { data: self.data.clone(), ..args };
         let saved = config::save(&self.settings, &args, running.as_ref()).await?;

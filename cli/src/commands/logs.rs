@@ -75,7 +75,7 @@ impl LogsArgs {
         let since = self.since.map_or(0, |since| now_unix_ms().saturating_sub(to_ms(since)));
         let running = match &self.data {
             Some(data) => select::find_at(data, &context.runtime)?,
-            None => select::find(&context.global.selector(), &context.runtime)?,
+            None => select::find(&context.selector(), &context.runtime)?,
         };
         let is_chosen = context.global.name.is_some() || context.global.overlay.is_some();
         match (running, &self.data) {

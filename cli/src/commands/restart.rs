@@ -82,7 +82,7 @@ impl RestartArgs {
 
 /// The data directory of the stopped member that the flags select, unless they select none or several.
 fn only_stopped_member(context: &Context) -> Option<PathBuf> {
-    let selector = context.global.selector();
+    let selector = context.selector();
     let mut members = stopped::members(context.default_data.as_deref(), &context.runtime);
     members.retain(|member| member.matches(&selector));
     let last = members.pop()?;

@@ -70,7 +70,7 @@ struct SelectedDaemon {
 impl SelectedDaemon {
     fn new(context: &Context) -> Self {
         let found = Arc::new(OnceLock::new());
-        SelectedDaemon { selector: context.global.selector(), runtime: context.runtime.clone(), found }
+        SelectedDaemon { selector: context.selector(), runtime: context.runtime.clone(), found }
     }
 }
 
