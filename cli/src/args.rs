@@ -5,8 +5,10 @@ mod hints;
 use crate::commands;
 use crate::context::{Global, HEADING};
 use crate::invocation::Invocation;
+use chinwag_api::{Failure, Kind, to_json};
 use clap::{CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
 use std::ffi::OsString;
+use std::io::{self, Write as _};
 use std::sync::OnceLock;
 
 /// The release and the commit. The program passes them in, so that a commit doesn't rebuild this crate.
@@ -102,8 +104,8 @@ impl Cli {
     pub(crate) fn from_process() -> Self {
         let matches = Cli::command_with_grouped_help()
             .try_get_matches_from(without_list(std::env::args_os().collect()))
-            .unwrap_or_else(|error| hints::with_hint(error).exit());
-        let mut cli = Cli::from_arg_matches(&matches).unwrap_or_else(|error| error.exit());
+            .unwrap_or_else(|error| exit_with(&hints::with_hint(error)));
+        let mut cli = Cli::from_arg_matches(&matches).unwrap_or_else(|error| exit_with(&error));
         cli.global.invocation = Invocation::new(&matches);
         cli
     }
@@ -123,6 +125,16 @@ impl Cli {
             "{{about-with-newline}}\n{{usage-heading}} {{usage}}\n{groups}\n{HEADING}:\n{{options}}{{after-help}}"
         ))
     }
+}
+
+/// Prints the help or a usage error, and ends the process. The parser stops at an error, so it may not have seen `--json`.
+fn exit_with(error: &clap::Error) -> ! {
+    let is_json = std::env::args_os().take_while(|word| word != "--").any(|word| word == "--json");
+    let text = error.to_string();
+    let Some(text) = text.strip_prefix("error: ").filter(|_| is_json) else { error.exit() };
+    let words: Vec<&str> = text.split("\n\n").take(1).flat_map(str::split_whitespace).collect();
+    let _ = writeln!(io::stderr(), "{}", to_json(&Failure::new(Kind::BadRequest, words.join(" "))));
+    std::process::exit(error.exit_code())
 }
 
 /// Removes `list` or `ls` after a command that is a plural, as in `members list`.

@@ -159,3 +159,16 @@ fn the_up_command_finds_the_daemon_of_an_earlier_login_session() {
         "{output:?}"
     );
 }
+
+#[tokio::test]
+async fn usage_errors_follow_the_json_flag() {
+    let env = TestEnv::new();
+    for (line, word) in [("--json get", "<KEY>"), ("bogus --json", "bogus"), ("get a --bad --json", "--bad")]
+    {
+        let output = env.run(line).await.exits(2);
+        let failure: chinwag_api::Failure = chinwag_api::from_json(output.err.as_bytes()).unwrap();
+        assert!(failure.message.contains(word), "{output:?}");
+    }
+    assert!(env.run("get a -- --json").await.exits(2).err.starts_with("error: "));
+    assert!(env.run("--json get --help").await.exits(0).out.contains("Usage: "));
+}
