@@ -135,7 +135,7 @@ fn check_compatible(args: &DaemonArgs, config: &Config, entry: &Entry) -> Result
         |name: &Name| entry.name.as_str().strip_prefix(name.as_str())?.strip_prefix('-')?.parse::<u32>().ok();
     if let Some(name) = args.settings.name().filter(|name| entry.name != **name && suffix(name).is_none()) {
         let reason = format!("a daemon named {name} needs a data directory of its own");
-        return Err(conflict(reason).hint(format!("chinwag up --name {name} --data DIR")));
+        return Err(conflict(reason).hint(format!("chinwag -n {name} up --data DIR")));
     }
     match (&config.init, &config.join, &DataDir::read_only(&config.data).credentials()?) {
         (Some(overlay), _, None) => {
