@@ -36,7 +36,8 @@ impl LeaveArgs {
         let Status { data, role, id, .. } = client.status().await?;
         if client.pending_handoff().await?.is_last_admin {
             context.out.message(
-                "! This is the last admin. After it has left, only the root code can make another member an admin.",
+                &format!("! This is the last admin. After it has left, only the root code can make another member an admin.\n  \
+                 On that member: chinwag evict {id} --root"),
             )?;
             if !self.force && context.is_interactive() && !context.confirm("Leave?")? {
                 return Ok(Exit::No);
