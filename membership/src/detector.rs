@@ -262,7 +262,10 @@ impl Detector {
             }
         }
         self.indirect_probes.on_dial_failed(cx, peer, why);
-        self.on_probe_failed(cx, view, peer, cx.now());
+        // A handshake can fail after a prober has closed the investigation, and a new one would dial again at once, in a loop.
+        if self.is_investigating(&peer) || matches!(why, DialFailure::Refused | DialFailure::TimedOut) {
+            self.on_probe_failed(cx, view, peer, cx.now());
+        }
     }
 }
 

@@ -1,7 +1,7 @@
 //! Cut links, stalls, partitions, loss: no healthy member is declared down, and the overlay heals.
 
 use crate::tests::network::{Network, World, identity, ms, overlay, s};
-use crate::{Config, Event, Input, Membership, Profile, StoredMembers, Update};
+use crate::{Config, DialFailure, Event, Input, Membership, Profile, StoredMembers, Update};
 use chinwag_base::MemberState;
 use chinwag_base::limits::RECORD_TAGS_MAX;
 
@@ -24,7 +24,7 @@ fn a_link_cut_one_way_causes_no_accusation() {
 /// An overlay whose node 0 has restarted with a release that the nodes `older` can't connect to.
 fn after_an_upgrade(seed: u64, count: usize, older: impl Iterator<Item = usize>) -> Network {
     let mut network = Network::converged(Profile::Lan, seed, count, s(10));
-    network.incompatible.extend(older.map(|n| (0, n)));
+    network.incompatible.extend(older.map(|n| ((0, n), DialFailure::Denied("version".into()))));
     network.kill(0);
     network.restart(0, 0);
     network
@@ -62,6 +62,20 @@ fn a_member_that_admits_some_others_stays_online_for_all() {
             assert!((1..count).all(|n| network.state(n, 0).is_some_and(MemberState::is_online)));
         }
     }
+}
+
+#[test]
+fn handshakes_that_fail_late_are_not_repeated_in_a_loop() {
+    // A dial fails with `Other` if another member has taken the address.
+    let handshakes = [DialFailure::Denied("version".into()), DialFailure::Other].map(|why| {
+        let mut network = after_an_upgrade(1, 5, 1..=1);
+        network.incompatible.insert((0, 1), why);
+        network.run(s(20));
+        let before = network.handshakes;
+        network.run(s(120));
+        network.handshakes - before
+    });
+    assert!(handshakes.iter().all(|count| *count <= 150), "{handshakes:?}");
 }
 
 #[test]

@@ -122,8 +122,8 @@ pub(crate) struct Network {
     pub(crate) loss: f64,
     /// Directed links that are cut.
     pub(crate) cut: BTreeSet<(usize, usize)>,
-    /// Pairs of nodes that refuse each other at admission, as releases without a common protocol version do.
-    pub(crate) incompatible: BTreeSet<(usize, usize)>,
+    /// Pairs of nodes, the lower first, whose handshakes fail at their end, as for releases without a common protocol version.
+    pub(crate) incompatible: BTreeMap<(usize, usize), DialFailure>,
     /// The nodes behind NATs. If there are any, the other nodes have public addresses.
     pub(crate) nats: BTreeMap<usize, Nat>,
     /// The relay of each relayed connection.
@@ -155,7 +155,7 @@ impl Network {
             admins: BTreeSet::new(),
             loss: 0.0,
             cut: BTreeSet::new(),
-            incompatible: BTreeSet::new(),
+            incompatible: BTreeMap::new(),
             nats: BTreeMap::new(),
             relays: BTreeMap::new(),
             frames: 0,
@@ -388,6 +388,10 @@ impl Network {
             return self.post_failure(n, peer, round_trip, DialFailure::Refused);
         }
         self.handshakes += 1;
+        if let Some(why) = self.incompatible.get(&(n.min(peer), n.max(peer))).cloned() {
+            let four_round_trips = (0..8).map(|_| self.latency()).sum();
+            return self.post_failure(n, peer, four_round_trips, why);
+        }
         // Connection, encryption and admission take several round trips.
         let delay = (0..3).map(|_| self.latency()).sum();
         self.hosts.put(self.now() + delay, peer, Arrival::Dial { from: n });
@@ -442,10 +446,6 @@ impl Network {
         let open = self.hosts.runs(dialler) && self.dials.remove(&(dialler, listener)).is_some();
         if !open || self.cut.contains(&(listener, dialler)) {
             return;
-        }
-        if [(dialler, listener), (listener, dialler)].iter().any(|pair| self.incompatible.contains(pair)) {
-            let (peer, why) = (self.id(listener), DialFailure::Denied("version".into()));
-            return self.handle(dialler, Input::DialFailed { peer, why });
         }
         let grant_of = |n| self.membership(n).record().grant().clone();
         let (shown, answered) = (grant_of(dialler), grant_of(listener));
