@@ -68,6 +68,11 @@ impl FromStr for Tag {
     }
 }
 
+/// Whether the tag `name` is kept for later releases. Operators can't set it, and lists of members omit it.
+pub fn is_reserved(name: &str) -> bool {
+    name.starts_with('_')
+}
+
 /// Checks an operator's tags.
 ///
 /// # Errors
@@ -77,9 +82,7 @@ pub fn check(tags: &Tags) -> Result<(), TagError> {
         return Err(TagError::TooMany(tags.len()));
     }
     tags.iter().try_for_each(|(name, value)| Tag::new(name, value).map(drop))?;
-    tags.keys()
-        .find(|name| name.starts_with('_'))
-        .map_or(Ok(()), |name| Err(TagError::Reserved(name.clone())))
+    tags.keys().find(|name| is_reserved(name)).map_or(Ok(()), |name| Err(TagError::Reserved(name.clone())))
 }
 
 /// Whether a member's record may have these tags, which include those that its daemon has added.

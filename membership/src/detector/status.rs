@@ -6,7 +6,7 @@ use crate::detector::links::Links;
 use crate::view::View;
 use crate::view::entry::Entry;
 use crate::view::member::{Liveness, Member};
-use chinwag_base::{MemberState, Moment, NodeId};
+use chinwag_base::{MemberState, Moment, NodeId, tag};
 use std::collections::BTreeSet;
 
 /// Read-only access to the view and the detector at one moment.
@@ -67,6 +67,8 @@ impl<'a> Status<'a> {
         {
             suspected_by.push(cx.me());
         }
+        let mut tags = entry.record().statement().tags.clone();
+        tags.retain(|name, _| !tag::is_reserved(name));
         Member {
             id,
             name: entry.name().clone(),
@@ -83,7 +85,7 @@ impl<'a> Status<'a> {
             addresses: entry.addresses().to_vec(),
             rto: self.links.rto(cx, &id),
             host: entry.record().statement().host.clone(),
-            tags: entry.record().statement().tags.clone(),
+            tags,
             role: entry.role(),
             suspected_by,
             down_in: self.investigations.time_to_verdict(cx, view, now, &id),

@@ -176,3 +176,12 @@ fn the_death_of_most_members_is_detected_by_the_rest() {
         }
     }
 }
+
+#[test]
+fn tags_of_a_later_release_are_passed_on_and_not_listed() {
+    let mut network = Network::converged(Profile::Lan, 1, 3, s(10));
+    network.handle(1, Input::Tags(["_later", "role"].map(|name| (name.into(), "x".into())).into()));
+    network.run(s(2));
+    assert_eq!(network.membership(0).record_of(&network.id(1)).unwrap().statement().tags.len(), 2);
+    assert!(network.belief(0, 1).unwrap().tags.keys().eq(["role"]));
+}
