@@ -1,4 +1,5 @@
 use super::*;
+#[cfg(unix)]
 use crate::store::state::database::open_database;
 use std::collections::BTreeMap;
 
