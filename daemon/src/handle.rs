@@ -2,7 +2,7 @@
 
 use crate::config::{Config, Listen, ServerAddress};
 use crate::dns::DnsServer;
-use crate::engine::{DeferredAddresses, State, StopMode, StopReason, Supervisor};
+use crate::engine::{DeferredAddresses, State, StopMode, StopReason, Supervisor, check_files};
 use crate::events::bus::EventBus;
 use crate::events::{EventSink, LogEvent};
 use crate::http::{self, TcpServer};
@@ -35,6 +35,13 @@ pub(crate) struct Handle {
 }
 
 impl Handle {
+    /// The checks of [`Handle::start`] that write nothing, and so can run while another daemon uses the data directory.
+    pub(crate) fn check(config: &Config) -> Result<(), Failure> {
+        config.check_features()?;
+        check_files(config)?;
+        unattended::check(&DataDir::read_only(&config.data), config)
+    }
+
     /// Starts a daemon: locks its data directory, claims a name, founds or joins the configured overlay, opens the stores,
     /// binds the sockets and serves the API.
     ///
@@ -44,7 +51,7 @@ impl Handle {
         config.check_features()?;
         let data_dir = DataDir::open(&config.data)?;
         data_dir.check_not_superseded()?;
-        unattended::check_not_left(&data_dir, &config)?;
+        unattended::check(&data_dir, &config)?;
         let claim =
             config.runtime_dir.as_ref().map(|dir| Runtime::at(dir).claim(&config.name)).transpose()?;
         let events = EventSink::open(EventBus::new(rand::random()), data_dir.events_path());

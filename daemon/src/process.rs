@@ -9,7 +9,8 @@ pub use background::{Background, failure_in_log, last_failure, log_file};
 
 use crate::config::launch::{self, Launch};
 use crate::config::{Config, DaemonArgs};
-use crate::engine::{StopMode, check_files};
+use crate::engine::StopMode;
+use crate::handle::Handle;
 use chinwag_api::{Exit, Failure, Kind};
 use chinwag_os::autostart::launchd;
 use chinwag_os::{process, reaper};
@@ -23,8 +24,7 @@ const RUNTIME_SHUTDOWN_TIMEOUT: Duration = Duration::from_millis(200);
 /// Runs a daemon until it stops, as the command `chinwag daemon`.
 pub fn run(args: &DaemonArgs) -> ExitCode {
     if args.check {
-        let checked =
-            Config::from_args(args).and_then(|config| config.check_features().and(check_files(&config)));
+        let checked = Config::from_args(args).and_then(|config| Handle::check(&config));
         let Err(failure) = checked else { return ExitCode::SUCCESS };
         let _ = writeln!(io::stdout(), "{}", chinwag_api::to_json(&failure));
         return ExitCode::from(failure.exit().code());

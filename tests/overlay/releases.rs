@@ -85,6 +85,8 @@ async fn restart_keeps_the_daemon_if_the_installed_program_would_not_start() {
         fs::write(&credentials, format!("format = {format}\n{}", text.split_once('\n').unwrap().1)).unwrap();
         assert_kept(why).await;
     }
+    fs::write(&credentials, text.replace("\"home\"", "\"work\"")).unwrap();
+    assert_kept("already belongs to overlay work").await;
     fs::write(&credentials, text).unwrap();
     env.run("services add web --port 80").await.exits(0);
     for name in ["identity.key", "gateway.key", "overlay.toml", "members", "services.json"] {
@@ -102,6 +104,8 @@ async fn restart_keeps_the_daemon_if_the_installed_program_would_not_start() {
     fs::rename(moved, key).unwrap();
     fs::write(alpha.data.join("config.toml"), "setting_of_a_later_release = 1\n").unwrap();
     assert_kept("setting_of_a_later_release").await;
+    fs::write(alpha.data.join("config.toml"), "invite_to = \"gone/invite\"\n").unwrap();
+    assert_kept("there is no directory").await;
     fs::remove_file(alpha.data.join("config.toml")).unwrap();
 
     fs::remove_file(&program).unwrap();

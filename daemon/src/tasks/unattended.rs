@@ -41,12 +41,24 @@ const IDENTIFY_TIMEOUT: Duration = Duration::from_secs(5);
 /// The longest interval between attempts to reach the inviter.
 const BACKOFF_MAX: Duration = Duration::from_secs(300);
 
+/// Checks `--init`, `--join` and `--invite-to` against the data directory, without writing.
+///
+/// # Errors
+/// If the node has left its overlay or belongs to another than `--init` names, or the invite's path is unusable.
+pub(crate) fn check(data_dir: &DataDir, config: &Config) -> Result<(), Failure> {
+    check_not_left(data_dir, config)?;
+    if let Some(name) = &config.init {
+        is_member_of(data_dir, name)?;
+    }
+    config.invite_to.as_deref().map_or(Ok(()), check_invite_path)
+}
+
 /// Prevents a service manager's restart from undoing `chinwag leave`: `--join @FILE` would join again, and `--init` would
 /// found a second overlay of the same name. With `--leave-on-terminate`, joining at each start is intended.
 ///
 /// # Errors
 /// A usage error, after which a service is not restarted, if the node has left its overlay and one of these flags is set.
-pub(crate) fn check_not_left(data_dir: &DataDir, config: &Config) -> Result<(), Failure> {
+fn check_not_left(data_dir: &DataDir, config: &Config) -> Result<(), Failure> {
     let why = match (&config.init, &config.join) {
         (Some(name), _) => format!("--init would create a new overlay that is also named {name}"),
         (_, Some(InviteSource::File(path))) if !config.leave_on_terminate => {
@@ -65,10 +77,17 @@ pub(crate) fn check_not_left(data_dir: &DataDir, config: &Config) -> Result<(), 
 /// # Errors
 /// If the node belongs to another overlay, or a write fails.
 pub(crate) fn init_overlay(data_dir: &DataDir, member: &Name, name: &OverlayName) -> Result<(), Failure> {
+    if !is_member_of(data_dir, name)? {
+        data_dir.init_overlay(member, name.clone(), true, clock::entropy)?;
+    }
+    Ok(())
+}
+
+/// Whether the node belongs to the overlay `name`; an error if it belongs to another.
+fn is_member_of(data_dir: &DataDir, name: &OverlayName) -> Result<bool, Failure> {
     match data_dir.credentials()? {
-        None => data_dir.init_overlay(member, name.clone(), true, clock::entropy).map(|_| ()),
-        Some(credentials) if credentials.name == *name => Ok(()),
-        Some(credentials) => Err(has_overlay_failure(&credentials)),
+        Some(credentials) if credentials.name != *name => Err(has_overlay_failure(&credentials)),
+        credentials => Ok(credentials.is_some()),
     }
 }
 
@@ -77,22 +96,29 @@ pub(crate) fn init_overlay(data_dir: &DataDir, member: &Name, name: &OverlayName
 /// # Errors
 /// If the directory doesn't exist, the path is not a regular file, or the file can't be removed.
 pub(crate) fn clear_invite_file(path: &Path) -> Result<(), Failure> {
-    let refused = |why: String| {
-        Failure::new(Kind::Permission, format!("cannot keep an invite in {}", path.display())).because(why)
-    };
+    check_invite_path(path)?;
+    match fs::remove_file(path) {
+        Err(e) if e.kind() != ErrorKind::NotFound => Err(invite_file_failure(path).because(e.to_string())),
+        _ => Ok(()),
+    }
+}
+
+fn check_invite_path(path: &Path) -> Result<(), Failure> {
     let dir = path.parent().filter(|dir| *dir != Path::new("")).unwrap_or(Path::new("."));
     if !dir.is_dir() {
-        return Err(refused(format!("there is no directory {}", dir.display()))
+        return Err(invite_file_failure(path)
+            .because(format!("there is no directory {}", dir.display()))
             .hint(chinwag_os::hints::create_dir(dir)));
     }
     // Each renewal renames over the path, which would destroy a symlink or a device such as /dev/stdout.
     if fs::symlink_metadata(path).is_ok_and(|meta| !meta.is_file()) {
-        return Err(refused("it is not a regular file".into()));
+        return Err(invite_file_failure(path).because("it is not a regular file"));
     }
-    match fs::remove_file(path) {
-        Err(e) if e.kind() != ErrorKind::NotFound => Err(refused(e.to_string())),
-        _ => Ok(()),
-    }
+    Ok(())
+}
+
+fn invite_file_failure(path: &Path) -> Failure {
+    Failure::new(Kind::Permission, format!("cannot keep an invite in {}", path.display()))
 }
 
 /// Renews the invite in the file periodically, and when the addresses change. Never returns.
