@@ -25,7 +25,6 @@ use chinwag_base::limits::{BLOB_BYTES_MAX, JOINED_CELL_BYTES_MAX, RECORD_TTL_MS_
 use chinwag_base::{Blob, BlobHash, Key, NodeId, OverlayId, WallTime};
 use chinwag_crdt::{Dot, Verifier};
 use serde::{Deserialize, Serialize};
-use std::fmt;
 
 /// Prefix of a blob's hash in a key, visible to external Kademlia programs.
 const BLOB_PREFIX: &[u8] = b"/chinwag/blob/";
@@ -35,8 +34,11 @@ const CELL_PREFIX: &[u8] = b"/chinwag/cell/";
 /// The expiry of a blob that only its pins keep. It is the earliest time, so any other expiry wins in a join.
 pub(crate) const KEPT_BY_PINS_ONLY: Option<WallTime> = Some(WallTime::from_unix_ms(0));
 
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[derive(
+    Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, derive_more::Display,
+)]
 pub enum RecordKey {
+    #[display("blob {_0}")]
     Blob(BlobHash),
     /// A cell, by a chosen name. Keys with fields are refused here.
     Cell(#[serde(deserialize_with = "without_fields")] Key),
@@ -92,30 +94,14 @@ impl RecordKey {
     }
 }
 
-impl fmt::Display for RecordKey {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            RecordKey::Blob(hash) => write!(f, "blob {hash}"),
-            RecordKey::Cell(key) => write!(f, "{key}"),
-        }
-    }
-}
-
-#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize, derive_more::Debug)]
 pub enum Content {
     /// Immutable bytes, named by their hash.
+    #[debug("{_0:?}")]
     Blob(Blob),
     /// A cell, or a change of one.
+    #[debug("{_0:?}")]
     Cell(Cell),
-}
-
-impl fmt::Debug for Content {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Content::Blob(bytes) => bytes.fmt(f),
-            Content::Cell(cell) => cell.fmt(f),
-        }
-    }
 }
 
 /// A record as sent between members. It may be forged: see [`Record::validate`].
