@@ -11,3 +11,14 @@ pub(crate) mod missing;
 pub(crate) mod state;
 pub mod undo;
 pub(crate) mod unsent;
+
+use std::path::{Path, PathBuf};
+
+/// The paths in `dir` whose names have this prefix and suffix, sorted. Empty if `dir` can't be read.
+fn matching_paths(dir: &Path, prefix: &str, suffix: &str) -> Vec<PathBuf> {
+    let entries = dir.read_dir().into_iter().flatten().flatten();
+    let mut names: Vec<String> = entries.filter_map(|entry| entry.file_name().into_string().ok()).collect();
+    names.retain(|name| name.starts_with(prefix) && name.ends_with(suffix));
+    names.sort();
+    names.iter().map(|name| dir.join(name)).collect()
+}

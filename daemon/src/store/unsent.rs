@@ -8,7 +8,7 @@
 //! so the next start or join finds the file, and reduces it.
 
 use crate::store::convert::{content, to_api_cell};
-use crate::store::export;
+use crate::store::{export, matching_paths};
 use chinwag_api::export::encode;
 use chinwag_api::{Cell, Failure, Kind, Unsent};
 use chinwag_base::{Key, ReservedPrefix};
@@ -70,29 +70,19 @@ fn write(path: &Path, cells: &[Cell]) -> Result<(), Failure> {
     })
 }
 
-fn paths(dir: &Path) -> Vec<PathBuf> {
-    let is_ours = |entry: &fs::DirEntry| {
-        entry.file_name().to_str().is_some_and(|name| name.starts_with(PREFIX) && name.ends_with(SUFFIX))
-    };
-    let entries = fs::read_dir(dir).into_iter().flatten().flatten();
-    let mut paths: Vec<PathBuf> = entries.filter(is_ours).map(|entry| entry.path()).collect();
-    paths.sort();
-    paths
-}
-
 /// The files of unsent keys in the data directory `dir` that have not been imported.
 pub(crate) fn list(dir: &Path) -> Vec<Unsent> {
     let count = |file| BufReader::new(file).split(b'\n').map_while(Result::ok).count() as u64;
     let describe =
         |path: PathBuf| Unsent { keys: File::open(&path).map_or(0, count), file: path.display().to_string() };
-    paths(dir).into_iter().map(describe).collect()
+    matching_paths(dir, PREFIX, SUFFIX).into_iter().map(describe).collect()
 }
 
 /// Renames the file of unsent keys that has the same bytes as `imported`, so that [`list`] omits it. An import has no path: a client
 /// sends the bytes.
 pub(crate) fn mark_imported(dir: &Path, mut imported: &File) -> io::Result<()> {
     let bytes = |file| BufReader::new(file).bytes().map_while(Result::ok);
-    for path in paths(dir) {
+    for path in matching_paths(dir, PREFIX, SUFFIX) {
         imported.rewind()?;
         if fs::metadata(&path)?.len() == imported.metadata()?.len()
             && bytes(File::open(&path)?).eq(bytes(imported.try_clone()?))

@@ -7,7 +7,7 @@
 
 use crate::store::convert::{content, to_api_cell};
 use crate::store::export::ExportFile;
-use crate::store::undo;
+use crate::store::{matching_paths, undo};
 use chinwag_api::Cell;
 use chinwag_base::WallTime;
 use chinwag_base::limits::{REPLACED_BYTES_MAX, REPLACED_KEPT_MS};
@@ -105,10 +105,7 @@ impl FileAges {
 }
 
 fn files(dir: &Path) -> impl Iterator<Item = PathBuf> {
-    let is_ours = |entry: &fs::DirEntry| {
-        entry.file_name().to_str().is_some_and(|name| name.starts_with(PREFIX) && name.ends_with(SUFFIX))
-    };
-    fs::read_dir(dir).into_iter().flatten().flatten().filter(is_ours).map(|entry| entry.path())
+    matching_paths(dir, PREFIX, SUFFIX).into_iter()
 }
 
 #[cfg(test)]
