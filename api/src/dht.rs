@@ -125,7 +125,7 @@ pub struct DhtWritten {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub silent: Vec<String>,
     /// The duration of the request.
-    pub took_ms: f64,
+    pub after_ms: f64,
     /// The expiry time; absent if it never expires.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub expires_unix_ms: Option<u64>,
@@ -172,7 +172,7 @@ pub struct DhtCell {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub silent: Vec<String>,
     /// The duration of the request.
-    pub took_ms: f64,
+    pub after_ms: f64,
     /// The members that were contacted, if the request set `trace`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub trace: Vec<DhtTraceEntry>,
@@ -194,7 +194,7 @@ pub struct DhtFound {
     /// The number of contacted members that store the record.
     pub holders: u64,
     /// The duration of the request.
-    pub took_ms: f64,
+    pub after_ms: f64,
     /// The members that were contacted, the nearest first.
     pub asked: Vec<DhtTraceEntry>,
     /// If no contacted member stores the record: the names of the members that may have the record but could not be asked.
@@ -311,7 +311,7 @@ pub struct DhtBlob {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub silent: Vec<String>,
     /// The duration of the request.
-    pub took_ms: f64,
+    pub after_ms: f64,
     /// The expiry time; absent if it never expires.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub expires_unix_ms: Option<u64>,

@@ -81,7 +81,7 @@ pub struct FileStored {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub silent: Vec<String>,
     /// The duration of the request.
-    pub took_ms: f64,
+    pub after_ms: f64,
     /// The expiry time; absent if the file is kept until it is removed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub expires_unix_ms: Option<u64>,
@@ -112,7 +112,7 @@ pub struct FileFetched {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub concurrent: Vec<BlobHash>,
     /// The duration of the command.
-    pub took_ms: f64,
+    pub after_ms: f64,
 }
 
 /// The query of `GET /v1/files`.

@@ -35,7 +35,7 @@ struct StepResult {
     step: Step,
     ok: bool,
     what: String,
-    took_ms: f64,
+    after_ms: f64,
     #[serde(skip_serializing_if = "Option::is_none")]
     budget_ms: Option<f64>,
     over_budget: bool,
@@ -167,7 +167,7 @@ impl Check<'_> {
         let out = &mut self.context.out;
         let ms = |d: Duration| (d.as_secs_f64() * 1e6).round() / 1e3;
         let (ok, over_budget) = (because.is_none(), budget.is_some_and(|budget| took > budget));
-        let (took_ms, budget_ms) = (ms(took), budget.map(ms));
+        let (after_ms, budget_ms) = (ms(took), budget.map(ms));
         let because = because.unwrap_or_default();
         if !out.is_json() {
             let mark = match (ok, over_budget) {
@@ -180,12 +180,20 @@ impl Check<'_> {
                     true => out.paint(Tone::Warning, &format!("  OVER ITS BUDGET of {budget}")),
                     false => format!("  (budget {budget})"),
                 });
-            out.line(&format!("{mark} {what:<58} {:>8}{budget}", human::duration_ms(took_ms)))?;
+            out.line(&format!("{mark} {what:<58} {:>8}{budget}", human::duration_ms(after_ms)))?;
             for why in &because {
                 out.line(&format!("    {}", printable(why)))?;
             }
         }
-        self.results.push(StepResult { step: self.step, ok, what, took_ms, budget_ms, over_budget, because });
+        self.results.push(StepResult {
+            step: self.step,
+            ok,
+            what,
+            after_ms,
+            budget_ms,
+            over_budget,
+            because,
+        });
         Ok(())
     }
 

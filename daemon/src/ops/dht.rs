@@ -65,7 +65,7 @@ pub(crate) async fn write(state: &State, request: DhtWrite) -> Result<DhtWritten
         met,
         offline: owners.into_offline(),
         silent: replies.silent,
-        took_ms: replies.took_ms,
+        after_ms: replies.after_ms,
         expires_unix_ms: expires.map(WallTime::unix_ms),
         trace: if request.trace { replies.trace } else { Vec::new() },
         lookup: replies.lookup.filter(|_| request.lookup || request.trace),
@@ -101,7 +101,7 @@ pub(crate) async fn cell(state: &State, key: &str, query: DhtCellQuery) -> Resul
         content,
         silent: replies.silent,
         expires_unix_ms: expires.map(WallTime::unix_ms),
-        took_ms: replies.took_ms,
+        after_ms: replies.after_ms,
         trace: if query.trace { replies.trace } else { Vec::new() },
         lookup: replies.lookup.filter(|_| query.lookup || query.trace),
     })
@@ -156,7 +156,7 @@ async fn find(state: &State, key: RecordKey, query: DhtTimeQuery) -> Result<DhtF
         owners: replies.owners as u64,
         offline,
         holders: replies.trace.iter().filter(|asked| asked.response.holds()).count() as u64,
-        took_ms: replies.took_ms,
+        after_ms: replies.after_ms,
         asked: replies.trace,
         unasked: replies.unasked,
         lookup: replies.lookup,
@@ -190,7 +190,7 @@ pub(crate) async fn put_blob(state: &State, bytes: &[u8], query: DhtBlobQuery) -
         holders: holders as u64,
         owners: owners.full_count(),
         silent: replies.silent,
-        took_ms: replies.took_ms,
+        after_ms: replies.after_ms,
         expires_unix_ms: expires.map(WallTime::unix_ms),
     })
 }

@@ -39,7 +39,9 @@ pub(super) fn print_written(context: &mut Context, what: &str, reply: &DhtWritte
     if !context.out.json(reply)? {
         let until =
             reply.expires_unix_ms.map_or_else(String::new, |at| format!(" · until {}", time::timestamp(at)));
-        context.out.line(&format!("{what} · {copies} after {}{until}", human::duration_ms(reply.took_ms)))?;
+        context
+            .out
+            .line(&format!("{what} · {copies} after {}{until}", human::duration_ms(reply.after_ms)))?;
         for line in reply.lookup.iter().flat_map(lookup::lines).chain(trace::lines(&reply.trace)) {
             context.out.note(&line)?;
         }

@@ -91,7 +91,7 @@ fn print_table(context: &mut Context, lines: &[String]) -> std::io::Result<()> {
 fn summary(target: &str, found: &DhtFound) -> String {
     let holds = found.asked.iter().filter(|asked| asked.response.holds());
     let names: Vec<String> = holds.map(|asked| printable(&asked.name).into_owned()).collect();
-    let (target, took) = (printable(target), human::duration_ms(found.took_ms));
+    let (target, took) = (printable(target), human::duration_ms(found.after_ms));
     match names.is_empty() {
         true => format!(
             "none of {} holds {target} · after {took}",

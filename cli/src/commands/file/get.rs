@@ -79,14 +79,14 @@ impl GetArgs {
         };
         drop(bar);
         let (bytes, resumed_bytes) = saved?;
-        let took_ms = started.elapsed().as_secs_f64() * 1_000.0;
+        let after_ms = started.elapsed().as_secs_f64() * 1_000.0;
         let concurrent = concurrent.iter().map(|other| other.hash).collect();
-        if !context.out.json(&FileFetched { hash, bytes, resumed_bytes, concurrent, took_ms })? {
+        if !context.out.json(&FileFetched { hash, bytes, resumed_bytes, concurrent, after_ms })? {
             let resumed = match resumed_bytes {
                 0 => String::new(),
                 had => format!(" · continued from {}", human::size(had)),
             };
-            let (size, took) = (human::size(bytes), human::duration_ms(took_ms));
+            let (size, took) = (human::size(bytes), human::duration_ms(after_ms));
             context.out.note(&format!("{shown}  {size} after {took}{resumed}"))?;
         }
         Ok(Exit::Yes)

@@ -48,7 +48,7 @@ pub(super) fn print_stored(context: &mut Context, stored: &FileStored) -> Result
         human::size(stored.bytes),
         stored.copies,
         text::count(stored.owners, "member"),
-        human::duration_ms(stored.took_ms)
+        human::duration_ms(stored.after_ms)
     ))?;
     let sign = out.paint_message(Tone::Warning, "!");
     for (names, state) in [(&stored.offline, "offline"), (&stored.full, "full")] {

@@ -73,7 +73,7 @@ impl<'a> Describer<'a> {
                 .with("to", self.name(to))
                 .with("records", *records)
                 .with("bytes", *bytes)
-                .with("took_ms", millis(after)),
+                .with("after_ms", millis(after)),
             Record::Dropped { records } => {
                 LogEvent::new(Level::Debug, "record.dropped").with("records", *records as u64)
             }
@@ -201,7 +201,7 @@ impl<'a> Describer<'a> {
                     .with("equal", *equal)
                     .with("sent", *sent)
                     .with("received", *received)
-                    .with("took_ms", millis(after))
+                    .with("after_ms", millis(after))
             }
             Gossip::ExchangeAbandoned { peer, why } => LogEvent::new(Level::Debug, "sync.abandoned")
                 .with("peer", self.name(peer))
@@ -224,7 +224,7 @@ impl<'a> Describer<'a> {
                     .with("received", *received)
                     .with("sent", *sent)
                     .with("by", if *by_cells { "state-transfer" } else { "anti-entropy" })
-                    .with("took_ms", millis(after))
+                    .with("after_ms", millis(after))
             }
             Gossip::Converged { digest, members, after } => LogEvent::new(Level::Info, "converged")
                 .with("members", *members)
@@ -259,7 +259,7 @@ impl<'a> Describer<'a> {
             Gossip::TransferDone { from, cells, after } => LogEvent::new(Level::Info, "transfer.done")
                 .with("peer", self.name(from))
                 .with("cells", *cells)
-                .with("took_ms", millis(after)),
+                .with("after_ms", millis(after)),
             Gossip::CellsLost { keys } => {
                 let some: Vec<String> = keys.iter().take(16).map(|key| key.to_string()).collect();
                 LogEvent::new(Level::Error, "cells.lost")

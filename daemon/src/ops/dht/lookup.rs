@@ -112,13 +112,13 @@ impl Routing {
         if let Some(lookup) = &lookup {
             self.wait_until_listed(engine, &lookup.nearest).await?;
         }
-        let took_ms = self.elapsed().as_millis() as u64;
+        let after_ms = self.elapsed().as_millis() as u64;
         let report = engine.query(move |node, reporter, now| {
             let lookup = lookup.map(|lookup| describe(node, reporter, now, cause, &lookup, &list_owners));
             let event = LogEvent::new(Level::Debug, "record.lookup").with("cause", cause.to_string());
             let asked = lookup.as_ref().map(|lookup| lookup.steps.len());
             reporter.emit(
-                event.with("finished", lookup.is_some()).with_some("asked", asked).with("after_ms", took_ms),
+                event.with("finished", lookup.is_some()).with_some("asked", asked).with("after_ms", after_ms),
             );
             lookup
         });

@@ -23,7 +23,7 @@ pub(in crate::ops) struct OwnerReplies {
     /// The sorted names of the members that were asked, haven't answered, and are not alive.
     pub(in crate::ops) silent: Vec<String>,
     pub(super) owners: usize,
-    pub(super) took_ms: f64,
+    pub(super) after_ms: f64,
     /// The Kademlia lookup, if one ran and finished.
     pub(super) lookup: Option<DhtLookup>,
 }
@@ -49,7 +49,7 @@ pub(super) async fn ask_routed(
     if is_miss(&reply) && routing.look_up_after_miss(engine).await? {
         reply = send(engine, ask, routing.deadline()).await?;
     }
-    let took_ms = routing.elapsed().as_secs_f64() * 1_000.0;
+    let after_ms = routing.elapsed().as_secs_f64() * 1_000.0;
     let (key, lookup) = routing.into_parts();
     let replies = engine.query(move |node, reporter, _| {
         let owners = node.dht().owners_of(&key).len();
@@ -58,7 +58,7 @@ pub(super) async fn ask_routed(
         let unanswered = reply.trace.iter().filter(|asked| asked.took.is_none()).map(|asked| asked.node);
         let silent = unanswered.filter(|id| node.membership().state(id) != Some(MemberState::Alive));
         let silent = Vec::from_iter(silent.map(|id| reporter.name(&id)).collect::<BTreeSet<_>>());
-        OwnerReplies { key, result: reply.result, trace, unasked, silent, owners, took_ms, lookup }
+        OwnerReplies { key, result: reply.result, trace, unasked, silent, owners, after_ms, lookup }
     });
     Ok(replies.await?)
 }

@@ -210,7 +210,7 @@ impl Put {
             replaced,
             silent: self.silent_members.into_iter().filter(|name| !offline.contains(name)).collect(),
             offline,
-            took_ms: self.started.elapsed().as_secs_f64() * 1_000.0,
+            after_ms: self.started.elapsed().as_secs_f64() * 1_000.0,
             expires_unix_ms: expires,
         })
     }
