@@ -12,7 +12,7 @@ use std::path::PathBuf;
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Version {
     /// The release, such as `0.1.0`.
-    pub version: String,
+    pub release: String,
     /// The wire protocol that the daemon speaks.
     pub protocol: u16,
     /// The oldest wire protocol that the daemon still speaks.
@@ -39,8 +39,8 @@ pub struct Status {
     pub role: Option<Role>,
     /// The daemon's process id.
     pub pid: u32,
-    /// The daemon's release version.
-    pub version: String,
+    /// The release of chinwag that the daemon runs, such as `0.1.0`.
+    pub release: String,
     /// The version of the wire protocol that the daemon speaks.
     pub protocol: u16,
     /// The time since the process started.

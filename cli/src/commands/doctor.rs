@@ -225,7 +225,7 @@ async fn check_running_daemons(listing: &Listing) -> Vec<Finding> {
 }
 
 async fn check_daemon_version(client: &Client) -> Result<Finding, Failure> {
-    let theirs = client.version().await?.version;
+    let theirs = client.version().await?.release;
     let ours = env!("CARGO_PKG_VERSION");
     Ok(match theirs == ours {
         true => Finding::good("version", format!("this program and the daemon are chinwag {ours}")),

@@ -69,13 +69,13 @@ impl RestartArgs {
             return Ok(Exit::Yes);
         }
         let took = human::duration(context.started.elapsed());
-        let version = match status.version == before.version {
+        let release = match status.release == before.release {
             true => String::new(),
             false => {
-                format!("; chinwag {} is now {}", printable(&before.version), printable(&status.version))
+                format!("; chinwag {} is now {}", printable(&before.release), printable(&status.release))
             }
         };
-        context.out.done(&format!("{} has restarted after {took}{version}", printable(&status.name)))?;
+        context.out.done(&format!("{} has restarted after {took}{release}", printable(&status.name)))?;
         Ok(Exit::Yes)
     }
 }

@@ -48,10 +48,10 @@ impl StatusArgs {
 fn lines(status: &Status, health: &str) -> Vec<String> {
     let overlay = status.overlay.as_ref().map_or("no overlay".into(), |o| format!("overlay {}", o.name));
     let uptime = human::duration_ms(status.uptime_ms as f64);
-    let version = printable(&status.version);
+    let release = printable(&status.release);
     let protocol = status.protocol;
     let mut lines = vec![format!(
-        "{:<8} {health} · up {uptime} · {overlay} · chinwag {version}, protocol {protocol}",
+        "{:<8} {health} · up {uptime} · {overlay} · chinwag {release}, protocol {protocol}",
         printable(&status.name)
     )];
 

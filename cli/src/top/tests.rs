@@ -51,7 +51,7 @@ fn replies(members: &[(&str, Value, Vec<u8>)]) -> Replies {
         "minutes": {"from_unix_s": NOW, "rows": [], "writes": "", "others": ""},
     });
     let status = json!({
-        "name": members[0].0, "id": id(0), "generation": "1", "role": "admin", "pid": 1, "version": "0.1.0",
+        "name": members[0].0, "id": id(0), "generation": "1", "role": "admin", "pid": 1, "release": "0.1.0",
         "overlay": {"name": "home", "id": "555996697583af831e1b6a46084b85e5"},
         "protocol": 1, "uptime_ms": 1, "healthy": true, "members": {"alive": 6, "suspect": 0, "down": 0, "stopped": 0},
         "keys": 14, "digest": "00000000000000000000000000000000", "in_sync": {"members": 6, "of": 6},

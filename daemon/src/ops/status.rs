@@ -20,7 +20,7 @@ use chinwag_node::Node;
 /// Returns the versions of the program and of its wire protocol.
 pub(crate) fn version() -> Version {
     Version {
-        version: env!("CARGO_PKG_VERSION").to_owned(),
+        release: env!("CARGO_PKG_VERSION").to_owned(),
         protocol: PROTOCOL_VERSION,
         protocol_min: PROTOCOL_VERSION_MIN,
     }
@@ -66,7 +66,7 @@ pub(crate) async fn status(state: &State) -> Result<Status, Failure> {
         overlay: engine.credentials().map(overlay::describe),
         role: engine.credentials().map(|_| engine.authorizer().grant().role()),
         pid: std::process::id(),
-        version: env!("CARGO_PKG_VERSION").to_owned(),
+        release: env!("CARGO_PKG_VERSION").to_owned(),
         protocol: PROTOCOL_VERSION,
         uptime_ms: state.uptime().as_millis() as u64,
         healthy,
