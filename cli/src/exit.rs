@@ -3,17 +3,11 @@
 use chinwag_api::Failure;
 
 /// The reason why a command ends early.
-#[derive(Debug)]
+#[derive(Debug, derive_more::From)]
 pub(crate) enum Abort {
     Failure(Failure),
     /// The reader of the output has closed it, as in `chinwag keys | head`. This is no error.
     BrokenPipe,
-}
-
-impl From<Failure> for Abort {
-    fn from(failure: Failure) -> Self {
-        Abort::Failure(failure)
-    }
 }
 
 impl From<std::io::Error> for Abort {
