@@ -11,7 +11,8 @@ use std::cmp::Ordering;
 use std::sync::Arc;
 
 /// A shared replica id. Compares like the id.
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, derive_more::From)]
+#[from(ReplicaId)]
 pub(crate) struct Writer(Arc<ReplicaId>);
 
 impl Writer {
@@ -119,12 +120,6 @@ impl Writers {
 }
 
 /// Creates an unshared writer, for a temporary copy of a cell.
-impl From<ReplicaId> for Writer {
-    fn from(id: ReplicaId) -> Self {
-        Writer(Arc::new(id))
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
