@@ -284,7 +284,7 @@ impl Coordinator {
                 Step::Advance(number) => self.advance(cx, members, number),
                 Step::Unreachable(attempt) => self.on_unreachable(attempt),
                 Step::RetryLater(number) => self.timers.extend([(cx.now() + RETRY_DELAY, number)]),
-                Step::RunTimers => self.run_next_timer(cx, members),
+                Step::RunTimers => self.run_next_timer(cx),
                 Step::Close(number) => self.close(cx, number),
             }
         }
@@ -370,17 +370,17 @@ impl Coordinator {
         self.steps.push(Step::Advance(attempt.operation));
     }
 
-    fn run_next_timer(&mut self, cx: &mut Context, members: &Members) {
+    fn run_next_timer(&mut self, cx: &mut Context) {
         if let Some((at, number)) = self.timers.first().copied()
             && at <= cx.now()
         {
             self.timers.remove(&(at, number));
-            self.on_timer(cx, members, number);
+            self.on_timer(cx, number);
             self.steps.push(Step::RunTimers);
         }
     }
 
-    fn on_timer(&mut self, cx: &mut Context, members: &Members, number: u64) {
+    fn on_timer(&mut self, cx: &mut Context, number: u64) {
         let Some(operation) = self.open.get_mut(&number) else { return };
         if operation.close_at().is_some_and(|at| at <= cx.now()) {
             return self.close(cx, number);
@@ -388,10 +388,6 @@ impl Coordinator {
         let newly_late = operation.attempts_mut().mark_late(cx.now());
         if operation.is_answered() {
             return;
-        }
-        if operation.deadline() <= cx.now() {
-            let result = operation.timeout_result(members);
-            return self.finish(cx, members, number, result);
         }
         let unreachable: Vec<usize> =
             operation.attempts().unreachable_members().map(|(index, _)| index).collect();

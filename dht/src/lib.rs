@@ -32,7 +32,7 @@
 //! - **Stand-ins** (Dynamo, section 4.6: sloppy quorum and hinted handoff). When an owner exceeds its RTO, the next
 //!   member in the ranking is asked as well. It counts towards the quorum of a put, and towards that of a read if it
 //!   holds the record. It hands its records off when the owners are back. Until then, a read answered by owners only
-//!   may miss that put.
+//!   may miss that put. A read that finds nothing waits for the late owners.
 //! - **Read repair** (Dynamo, section 5). Owners that answer a read with an outdated record are sent the join.
 //! - **Handoff**. Each pair of owners compares one sum of digests after a change of the membership, and regularly;
 //!   only if the sums differ do they list their records (`handoff.rs`).

@@ -234,12 +234,12 @@ impl Operation {
         self.full.insert(self.attempts.node(index));
     }
 
-    /// Decides the next action from the answers so far.
+    /// Decides the next action from the answers so far. At the deadline, the operation finishes.
     pub(super) fn advance(&mut self, cx: &Context, members: &Members, writer: &mut CellWriter) -> NextAction {
         if self.is_answered() {
             return if self.attempts.expects_answers() { NextAction::Wait } else { NextAction::Close };
         }
-        match &self.work {
+        let action = match &self.work {
             RoundKind::Put { .. } => self.advance_put(cx, members, writer),
             RoundKind::Get { key: RecordKey::Blob(_), found, .. } => {
                 self.advance_blob_get(members, found.clone())
@@ -250,7 +250,9 @@ impl Operation {
                 NextAction::Wait
             }
             RoundKind::Find { .. } => NextAction::Finish(Ok(Outcome::Traced)),
-        }
+        };
+        let is_overdue = cx.now() >= self.deadline && !matches!(action, NextAction::Finish(_));
+        if is_overdue { NextAction::Finish(self.timeout_result(members)) } else { action }
     }
 
     fn advance_put(&mut self, cx: &Context, members: &Members, writer: &mut CellWriter) -> NextAction {
@@ -288,13 +290,16 @@ impl Operation {
         }
         let cell = found.as_ref().and_then(|record| record.content.cell()).cloned().unwrap_or_default();
         writer.remember(self.id, &cell);
-        match then.take().map(|edit| writer.write(cx, key, &cell, &edit)) {
-            Some(Ok(record)) => self.start_put_round(record),
-            Some(Err(why)) => NextAction::Finish(Err(why)),
-            None => {
-                NextAction::Finish(Ok(Outcome::Found(found.clone().filter(|record| !record.is_tombstone()))))
-            }
-        }
+        let result = match then.as_ref().map(|edit| writer.write(cx, key, &cell, edit)) {
+            Some(Ok(record)) => return self.start_put_round(record),
+            Some(Err(why)) => Err(why),
+            None => Ok(Outcome::Found(found.clone().filter(|record| !record.is_tombstone()))),
+        };
+        // An RTO is a few milliseconds on a LAN, so healthy owners are often late. Without their answers a miss is inconclusive.
+        let may_answer = |node: &NodeId| self.attempts.unanswered_requests_to(*node).next().is_some();
+        let unasked = self.unasked(members, &result);
+        let must_wait = unasked.iter().any(|node| members.is_awaited(node) && may_answer(node));
+        if must_wait && cx.now() < self.deadline { NextAction::Wait } else { NextAction::Finish(result) }
     }
 
     fn advance_blob_get(&self, members: &Members, found: Option<Record>) -> NextAction {
@@ -335,8 +340,8 @@ impl Operation {
         }
     }
 
-    /// The result at the deadline.
-    pub(super) fn timeout_result(&self, members: &Members) -> Result<Outcome, DhtError> {
+    /// The result at the deadline, without a quorum.
+    fn timeout_result(&self, members: &Members) -> Result<Outcome, DhtError> {
         let (answered, needed) = match &self.work {
             RoundKind::Find { .. } => return Ok(Outcome::Traced),
             RoundKind::Put { .. } => (self.attempts.count(&AttemptStatus::Stored), self.quorum(members)),

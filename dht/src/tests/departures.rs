@@ -2,7 +2,9 @@
 
 use super::world::*;
 use crate::testing::{NOW, node};
-use crate::{BlobHash, CellError, Config, DhtError, Edit, Event, Outcome, RecordKey, RecordOp, Refusal};
+use crate::{
+    BlobHash, CellError, Config, DhtError, Edit, Event, Outcome, RecordKey, RecordOp, Refusal, RequestId,
+};
 use chinwag_base::{MemberState, WallTime};
 
 fn put_many(world: &mut World, n: u8, count: usize) -> Vec<String> {
@@ -113,12 +115,63 @@ fn a_not_found_reply_lists_the_offline_members() {
     assert_eq!(world.execute_op(2, get("other")).0.unasked, [], "all members are online");
 }
 
+/// Three members, of which the third hangs, and each kind of request to the first that finds nothing, with its result.
+fn misses_with_a_late_owner() -> (World, Vec<(RequestId, Result<Outcome, DhtError>)>) {
+    let mut world = World::with_nodes(3);
+    world.put(2, "deleted", "value");
+    world.execute_op(2, edit("deleted", Edit::Delete));
+    world.execute_op(2, edit("fruit", Edit::Add(value("pear"))));
+    world.run(ms(1_000));
+    world.hang(3);
+    let misses = [
+        (get("absent"), Ok(Outcome::Found(None))),
+        (edit("absent", Edit::Delete), Err(DhtError::Cell(CellError::NoSuchRecord))),
+        (edit("fruit", Edit::Remove(value("apple"))), Err(DhtError::Cell(CellError::NoSuchElement))),
+        (get("deleted"), Ok(Outcome::Found(None))),
+        (edit("deleted", Edit::Delete), Err(DhtError::Cell(CellError::NoSuchRecord))),
+    ];
+    // The second member is late too, so that the quorum is reached after the third one's RTO.
+    world.hang(2);
+    let requests = misses.into_iter().map(|(op, result)| (world.submit(1, op), result)).collect();
+    world.run(ms(400));
+    world.resume(2);
+    world.run(ms(400));
+    (world, requests)
+}
+
 #[test]
-fn a_not_found_reply_lists_an_owner_that_did_not_answer() {
+fn a_miss_waits_for_a_late_owner() {
+    let (mut world, requests) = misses_with_a_late_owner();
+    world.resume(3);
+    world.run(ms(100));
+    for (request, result) in requests {
+        let reply = world.take_reply(request).unwrap();
+        assert_eq!((reply.result, reply.unasked), (result, vec![]));
+    }
+}
+
+#[test]
+fn a_miss_lists_a_late_owner_once_it_is_silent_or_at_the_deadline() {
+    for is_silent in [true, false] {
+        let (mut world, requests) = misses_with_a_late_owner();
+        if is_silent {
+            world.set_state(1, 3, MemberState::Suspect, true);
+        } else {
+            world.run(ms(5_000));
+        }
+        for (request, result) in requests {
+            let reply = world.take_reply(request).unwrap();
+            assert_eq!((reply.result, reply.unasked), (result, vec![node(3)]));
+        }
+    }
+}
+
+#[test]
+fn a_put_of_a_new_set_does_not_wait_for_a_late_owner() {
     let mut world = World::with_nodes(3);
     world.hang(3);
-    let (reply, _) = world.execute_op(1, get("k"));
-    assert_eq!((reply.result, reply.unasked), (Ok(Outcome::Found(None)), vec![node(3)]));
+    let (reply, took) = world.execute_op(1, edit("fruit", Edit::Add(value("pear"))));
+    assert!(reply.result.is_ok() && took < ms(1_000), "{reply:?} after {took:?}");
 }
 
 #[test]
