@@ -384,3 +384,18 @@ async fn a_record_on_an_offline_member_is_not_reported_as_absent() {
     })
     .await;
 }
+
+#[tokio::test]
+async fn a_miss_names_a_hung_owner_at_its_timeout() {
+    let env = TestEnv::new();
+    let [ada, _bob, cleo, _dan] = env.overlay(["ada", "bob", "cleo", "dan"]).await;
+    ada.wait_connected().await;
+    // With a member offline, a miss is followed by a lookup.
+    env.run("-n dan down").await.exits(0);
+    ada.wait_for_state("dan", MemberState::Stopped).await;
+    cleo.pause();
+    let query = DhtCellQuery { timeout_ms: Some(1_500), ..DhtCellQuery::default() };
+    let failure = ada.client.dht_cell("ticket", &query).await.unwrap_err();
+    cleo.resume();
+    assert_eq!(failure.message, "ticket: not found here; cleo and dan could not be asked");
+}

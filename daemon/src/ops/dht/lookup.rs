@@ -69,11 +69,11 @@ impl Routing {
         Ok(routing)
     }
 
-    /// Runs a lookup, unless one has run or all members are connected. Returns whether the request should be repeated.
+    /// Runs a lookup, unless one has run, no time is left, or all members are connected. Returns whether the request should be repeated.
     pub(super) async fn look_up_after_miss(&mut self, engine: &Engine) -> Result<bool, Failure> {
         let is_useful =
             |node: &Node, _: &Reporter, _| may_find_members(node) && !are_all_members_connected(node);
-        if self.has_looked_up || !engine.query(is_useful).await? {
+        if self.has_looked_up || self.time_for_lookup().is_zero() || !engine.query(is_useful).await? {
             return Ok(false);
         }
         self.look_up(engine, LookupCause::Miss).await?;
