@@ -468,6 +468,25 @@ mod tests {
     }
 
     #[test]
+    fn each_form_of_addresses_has_its_token_of_the_first_release() {
+        let one_port = parse_addresses(&["/ip6/2001:db8::1/tcp/9", "/ip6/2001:db8::1/udp/9/quic-v1"]);
+        let any = parse_addresses(&["/ip4/10.0.0.1/tcp/9", "/ip6/2001:db8::1/udp/443/quic-v1"]);
+        let host = Some(HostAddress { name: "ada.example".parse().unwrap(), port: 443 });
+        let invites = [
+            Invite { addresses: one_port, ..invite() },
+            Invite { addresses: any, ..invite() },
+            Invite { host, ..invite() },
+        ];
+        let tokens = [
+            "cw2home-0M2G-A185-0M2G-A185-H9Y0-2009-040J-008D-Q000-0000-0000-0000-0000-2T0Z-1",
+            "cw2home-0M2G-A185-0M2G-A185-H9Y0-40G0-1800-0089-0400-2801-1PW0-0000-0000-0000-0000-00FV-QC0G-008Q-VZ0",
+            "cw2home-0M2G-A185-0M2G-A185-H9Y0-1G58-04A0-PRB4-C4Q6-AY31-DNR6-RSFV-QC0G-BWFH",
+        ];
+        assert_eq!(invites.each_ref().map(Invite::to_string), tokens);
+        assert_eq!(tokens.map(|token| token.parse::<Invite>().unwrap()), invites);
+    }
+
+    #[test]
     fn token_and_proofs_are_those_of_the_first_release() {
         assert_eq!(invite().to_string(), "cw2home-0M2G-A185-0M2G-A185-H9Y0-1G58-04A0-R03E");
         let key = invite().secret.key();

@@ -57,6 +57,14 @@ mod tests {
     use super::*;
 
     #[test]
+    fn a_root_code_is_that_of_the_first_release() {
+        assert_eq!(
+            RootCode(Keypair::from_secret([7; 32])).to_string(),
+            "cwroot-0W3G-E1R7-0W3G-E1R7-0W3G-E1R7-0W3G-E1R7-0W3G-E1R7-0W3G-E1R7-0W3G-HKA7"
+        );
+    }
+
+    #[test]
     fn a_retyped_root_code_parses_and_a_mistyped_one_is_refused() {
         let root = Keypair::from_secret([7; 32]);
         let code = RootCode(root.clone()).to_string();

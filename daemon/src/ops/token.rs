@@ -116,7 +116,15 @@ async fn describe_missing(engine: &Engine, writes: Vec<DotRange>) -> Result<Vec<
 #[cfg(test)]
 mod tests {
     use super::*;
-    use chinwag_base::NodeId;
+    use chinwag_base::{Generation, NodeId};
+
+    /// A client carries a token from one member to another, which may run another release.
+    #[test]
+    fn a_write_token_is_that_of_the_first_release() {
+        let replica = ReplicaId { node: NodeId::from_bytes([1; 32]), generation: Generation::new(0x0708) };
+        let Token(text) = encode(&[250, 251].map(|counter| Dot { replica, counter }));
+        assert_eq!(text, "010101010101010101010101010101010101010101010101010101010101010101fb0807fafbfb00");
+    }
 
     #[test]
     fn a_write_token_round_trips_and_accepts_only_hex_digits() {

@@ -268,3 +268,19 @@ pub(super) fn scan_log(
     bad.extend_from_slice(journal.damaged_log_rows());
     Ok((rows, bad))
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use chinwag_world::examples;
+
+    /// The data directories in `tests/releases/` have no unfinished transfer and no pending removal.
+    #[test]
+    fn a_checkpoint_has_the_rows_of_the_first_release() {
+        examples::read::<Head>(include_str!("tests/examples/heads.txt"));
+        for (_, pending_removals) in examples::read(include_str!("tests/examples/removals.txt")) {
+            let checkpoint: Checkpoint = Checkpoint { pending_removals, ..Checkpoint::default() };
+            assert!(!checkpoint.pending_removals.is_empty());
+        }
+    }
+}
