@@ -122,7 +122,7 @@ pub(crate) fn read(path: &Path, me: NodeId) -> Result<HistoryFileContent, String
 
 pub(super) fn parse(bytes: &[u8], me: NodeId) -> Result<HistoryFileContent, String> {
     let prefix = bytes.get(..PREFIX_BYTES).ok_or("it is truncated")?;
-    let (owner, count) = prefix.strip_prefix(FORMAT).ok_or("it has a different format")?.split_at(ID_BYTES);
+    let (owner, count) = prefix.strip_prefix(FORMAT).ok_or("it is newer or damaged")?.split_at(ID_BYTES);
     let count = usize::from(u16::from_le_bytes([count[0], count[1]]));
     let (header, columns) = bytes.split_at_checked(header_bytes(count)).ok_or("it is truncated")?;
     let ids = &verify_checksum(header).ok_or("its checksum is wrong")?[PREFIX_BYTES..];
