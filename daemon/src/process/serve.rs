@@ -93,7 +93,7 @@ async fn log_started(daemon: &Handle) {
         LogEvent::new(Level::Info, "daemon.started")
             .with("name", daemon.name().as_str())
             .with("overlay", overlay)
-            .with("version", env!("CARGO_PKG_VERSION"))
+            .with("release", env!("CARGO_PKG_VERSION"))
             .with("pid", std::process::id())
             .with("next", next),
     );
