@@ -412,7 +412,7 @@ pub struct DhtStatus {
     /// Number of members that can own records, including this daemon.
     pub owners: u64,
     /// Records that are still to be compared with other owners or passed on to them.
-    pub handing_off: u64,
+    pub pending_handoffs: u64,
 }
 
 #[cfg(test)]

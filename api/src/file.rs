@@ -125,7 +125,7 @@ pub struct FilesQuery {
     /// List the removed files that can be restored instead.
     #[serde(default, deserialize_with = "crate::paths::flag", skip_serializing_if = "std::ops::Not::not")]
     pub removed: bool,
-    /// Ask the owners for [`FileInfo::copies`] and [`FileInfo::holders`], which takes up to a few seconds.
+    /// Ask the owners for [`FileInfo::copies`] and [`FileInfo::held_by`], which takes up to a few seconds.
     #[serde(default, deserialize_with = "crate::paths::flag", skip_serializing_if = "std::ops::Not::not")]
     pub copies: bool,
 }
@@ -156,7 +156,7 @@ pub struct FileInfo {
     pub copies: Option<u64>,
     /// The names of the online members that hold any chunk of that sample.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub holders: Vec<String>,
+    pub held_by: Vec<String>,
     /// The name of the member that put the file.
     pub by: String,
     /// The time of the put, by that member's clock.

@@ -39,7 +39,7 @@ pub struct DhtLookup {
     /// The members that were asked, in the order of their answers.
     pub steps: Vec<DhtLookupStep>,
     /// The names of the owners that the lookup found, the nearest first.
-    pub owners: Vec<String>,
+    pub found_owners: Vec<String>,
     /// The names of the owners by the member list before the lookup, the nearest first.
     pub list_owners: Vec<String>,
 }

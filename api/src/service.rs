@@ -250,7 +250,7 @@ pub struct CatalogMember {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Catalog {
     /// The overlay's name.
-    pub overlay: String,
+    pub overlay_name: String,
     /// All members, sorted by name.
     pub members: Vec<CatalogMember>,
     /// All instances, sorted by service name, member name and id.

@@ -261,7 +261,7 @@ async fn look_up_random_keys(machines: &[Machine]) {
             let query = DhtTimeQuery { lookup: true, timeout_ms: REQUEST_MS };
             let result = asker.client.dht_find_cell(&key, &query).await.map(|found| found.lookup.unwrap());
             let is_slow = match &result {
-                Ok(lookup) if lookup.owners == expected && lookup.list_owners == expected => {
+                Ok(lookup) if lookup.found_owners == expected && lookup.list_owners == expected => {
                     break (lookup.clone(), near);
                 }
                 Ok(lookup) => lookup.steps.iter().any(|step| !step.answered),
@@ -327,7 +327,7 @@ async fn get_with_an_incomplete_list(machines: &[Machine], lock: &Arc<MachineLoc
             let lookup = cell.lookup.expect("a lookup");
             let owners = true_owners(machines, &key);
             let is_new = lookup.list_owners != owners && lookup.steps.iter().any(|step| step.dialled);
-            ensure(lookup.owners == owners && is_new, || format!("{lookup:?}"))
+            ensure(lookup.found_owners == owners && is_new, || format!("{lookup:?}"))
                 .map(|()| (key, known.len(), lookup))
         },
     )
@@ -335,7 +335,7 @@ async fn get_with_an_incomplete_list(machines: &[Machine], lock: &Arc<MachineLoc
     assert_eq!(lookup.cause, LookupCause::IncompleteList);
     eprintln!(
         "a member that knew {known} members got {key} from {:?} after {} FIND_NODE requests; its list gave {:?}",
-        lookup.owners,
+        lookup.found_owners,
         lookup.steps.len(),
         lookup.list_owners
     );

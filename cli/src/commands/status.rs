@@ -100,8 +100,8 @@ fn lines(status: &Status, health: &str) -> Vec<String> {
         };
         let size = human::size(dht.bytes);
         let mut line = format!("dht      {owners} · {} here · {size}", text::count(dht.records, "record"));
-        if dht.handing_off > 0 {
-            line += &format!(" · {} to compare or hand off", text::thousands(dht.handing_off));
+        if dht.pending_handoffs > 0 {
+            line += &format!(" · {} to compare or hand off", text::thousands(dht.pending_handoffs));
         }
         lines.push(line);
     }

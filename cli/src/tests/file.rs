@@ -14,7 +14,7 @@ fn serving(bytes: &'static [u8]) -> TestEnv {
             bytes: bytes.len() as u64,
             attributes: Default::default(),
             copies: None,
-            holders: Vec::new(),
+            held_by: Vec::new(),
             by: "eve".into(),
             added_unix_ms: 0,
             expires_unix_ms: None,

@@ -53,7 +53,7 @@ pub fn catalog() -> Catalog {
         instance("web", lan(12), 8080, HealthStatus::Critical, &["blue", "red"]),
         instance("web", IpAddr::from([0xfd00_u16, 0, 0, 0, 0, 0, 0, 1]), 8080, HealthStatus::Passing, &[]),
     ];
-    Catalog { overlay: "home".into(), members: vec![member], instances }
+    Catalog { overlay_name: "home".into(), members: vec![member], instances }
 }
 
 /// Encodes a query that asks for recursion, as resolvers do. `edns_bytes` adds an OPT record with this size of a datagram.

@@ -57,7 +57,7 @@ pub(super) fn answer(query: &Query, catalog: Option<&Catalog>) -> Answer {
 
 /// Looks up a name, given in lower case and without the zone.
 fn find<'a>(labels: &[&str], catalog: &'a Catalog) -> Option<Owner<'a>> {
-    let is_overlay = |label: &str| catalog.overlay == label && !KINDS.contains(&label);
+    let is_overlay = |label: &str| catalog.overlay_name == label && !KINDS.contains(&label);
     let labels = match labels {
         [] => return Some(Owner::Apex),
         [rest @ .., last] if is_overlay(last) => rest,

@@ -49,7 +49,7 @@ async fn execute(api: &Api, request: Request) -> Result<Response, ConsulError> {
     };
     let ConsulRequest { call, datacenter, block } = ConsulRequest::parse(&head.method, &head.uri, &body)?;
     let current = current_catalog(state).await?;
-    if let Some(other) = datacenter.filter(|name| !name.eq_ignore_ascii_case(&current.overlay)) {
+    if let Some(other) = datacenter.filter(|name| !name.eq_ignore_ascii_case(&current.overlay_name)) {
         return Err(ConsulError::refused(error::ONE_DATACENTER, &format!("dc={other}")));
     }
     drop(current);

@@ -163,7 +163,7 @@ fn register_state(registry: &mut Registry, node: &Node, reporter: &Reporter, now
     gauge(
         "dht_handing_off_records",
         "DHT records waiting for handoff to other owners",
-        stats.dht.handing_off,
+        stats.dht.pending_handoffs,
     );
     let gossip = node.gossip();
     gauge("log_rows", "Log entries kept for members that lack them", gossip.replica().log_len() as u64);

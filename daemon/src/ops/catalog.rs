@@ -103,7 +103,7 @@ async fn assemble(state: &State) -> Result<(Catalog, bool), Failure> {
     // The sort is stable, and keeps the order of members and ids.
     instances.sort_by(|a, b| a.service.name.cmp(&b.service.name));
     let catalog = Catalog {
-        overlay: engine.require_overlay()?.name.to_string(),
+        overlay_name: engine.require_overlay()?.name.to_string(),
         members: publishers.into_iter().map(|publisher| publisher.member).collect(),
         instances,
     };

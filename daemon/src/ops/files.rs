@@ -184,7 +184,7 @@ fn describe(versions: Vec<FileVersion>, node: &Node, reporter: &Reporter) -> Fil
         bytes: file.size,
         attributes: file.attributes,
         copies: None,
-        holders: Vec::new(),
+        held_by: Vec::new(),
         by: reporter.name(&file.by),
         added_unix_ms: file.added.unix_ms(),
         expires_unix_ms: file.expires.map(WallTime::unix_ms),

@@ -172,6 +172,6 @@ fn dht_status(node: &Node) -> DhtStatus {
         records: usage.records as u64,
         bytes: (usage.memory_bytes + usage.blob_bytes) as u64,
         owners: dht.members() as u64,
-        handing_off: dht.pending_handoffs() as u64,
+        pending_handoffs: dht.pending_handoffs() as u64,
     }
 }

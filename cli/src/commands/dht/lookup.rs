@@ -18,11 +18,11 @@ pub(super) fn lines(lookup: &DhtLookup) -> Vec<String> {
         true => "none".to_owned(),
         false => printable(&names.join(", ")).into_owned(),
     };
-    let comparison = match lookup.owners == lookup.list_owners {
+    let comparison = match lookup.found_owners == lookup.list_owners {
         true => "the same as by the member list".to_owned(),
         false => format!("the member list gave {}", names(&lookup.list_owners)),
     };
-    lines.push(format!("owners: {} · {comparison}", names(&lookup.owners)));
+    lines.push(format!("owners: {} · {comparison}", names(&lookup.found_owners)));
     lines
 }
 
@@ -60,7 +60,7 @@ mod tests {
         let mut lookup = DhtLookup {
             cause: LookupCause::Requested,
             steps: vec![step("gamma", false, true), step("n31", true, true), step("n04", true, false)],
-            owners: vec!["n31".into(), "gamma".into()],
+            found_owners: vec!["n31".into(), "gamma".into()],
             list_owners: vec!["n04".into(), "n31".into()],
         };
         assert_eq!(
@@ -73,7 +73,7 @@ mod tests {
                 "owners: n31, gamma · the member list gave n04, n31",
             ]
         );
-        lookup.list_owners.clone_from(&lookup.owners);
+        lookup.list_owners.clone_from(&lookup.found_owners);
         assert_eq!(lines(&lookup)[4], "owners: n31, gamma · the same as by the member list");
     }
 }

@@ -28,14 +28,14 @@ function summary(page, files, offline = []) {
   return [all, away || "Copies and holders are those of a sample of each file's chunks."];
 }
 
-function row({ name, hash, bytes, by, copies, holders = [] }, isConcurrent) {
+function row({ name, hash, bytes, by, copies, held_by = [] }, isConcurrent) {
   return h(
     "tr",
     { key: `${name} ${hash} ${by}` },
     h("th", { scope: "row" }, isolated(name), isConcurrent && h("span.aside", "put concurrently")),
     h("td.size", size(bytes)),
     h("td", h("span", { class: WARNINGS[copies]?.class ?? "" }, copies == null ? "…" : `${copies} ${copies === 1 ? "copy" : "copies"}`)),
-    h("td.holders", holders.flatMap((holder, n) => [n > 0 && ", ", link(holder)])),
+    h("td.holders", held_by.flatMap((holder, n) => [n > 0 && ", ", link(holder)])),
     h("td.muted", "by ", link(by)),
   );
 }
@@ -60,7 +60,7 @@ export const files = {
     if (!reply) return null;
     const tools = page.reply("lab") && h("div.row.tools", observerSwitch(page));
     if (reply.kind) return [screenHead(page, "The files are not known.", reply.message), tools];
-    const found = new Map(page.reply("holders")?.files.map(({ hash, copies, holders }) => [hash, { copies, holders }]));
+    const found = new Map(page.reply("holders")?.files.map(({ hash, copies, held_by }) => [hash, { copies, held_by }]));
     const all = reply.files.map((file) => ({ ...file, ...found.get(file.hash) }));
     return [screenHead(page, ...summary(page, all, reply.offline)), tools, all.length > 0 && table(all)];
   },

@@ -95,7 +95,7 @@ impl CatalogView<'_> {
         Ok(match read {
             CatalogRead::AgentSelf => json!({
                 "Config": {
-                    "Datacenter": self.catalog.overlay,
+                    "Datacenter": self.catalog.overlay_name,
                     "NodeName": self.me.name,
                     "NodeID": node_id(self.me),
                     "Server": false,
@@ -121,7 +121,7 @@ impl CatalogView<'_> {
             CatalogRead::AgentChecks => object(self.local.iter().flat_map(|service| {
                 service.checks.iter().map(move |one| (&one.id, check(self.me, Some(service), one)))
             })),
-            CatalogRead::Datacenters => json!([self.catalog.overlay]),
+            CatalogRead::Datacenters => json!([self.catalog.overlay_name]),
             CatalogRead::Nodes => self.members().map(|member| self.node(member)).collect(),
             CatalogRead::Node(name) => self.member(name).map_or(Value::Null, |member| {
                 let services =
@@ -202,7 +202,7 @@ impl CatalogView<'_> {
             "Name": member.name,
             "Addr": member.address,
             "Port": member.port,
-            "Tags": { "dc": self.catalog.overlay, "role": "node" },
+            "Tags": { "dc": self.catalog.overlay_name, "role": "node" },
             "Status": if member.health.status == HealthStatus::Critical { FAILED } else { ALIVE },
         })
     }
@@ -212,7 +212,7 @@ impl CatalogView<'_> {
             "ID": node_id(member),
             "Node": member.name,
             "Address": member.address,
-            "Datacenter": self.catalog.overlay,
+            "Datacenter": self.catalog.overlay_name,
             "TaggedAddresses": { "lan": member.address, "wan": member.address },
             "Meta": member.tags,
         })
@@ -228,7 +228,7 @@ impl CatalogView<'_> {
             "Port": service.port,
             "Weights": { "Passing": service.weights.passing, "Warning": service.weights.warning },
             "EnableTagOverride": false,
-            "Datacenter": self.catalog.overlay,
+            "Datacenter": self.catalog.overlay_name,
         })
     }
 

@@ -180,7 +180,7 @@ fn describe(
     DhtLookup {
         cause,
         steps: steps.collect(),
-        owners: lookup
+        found_owners: lookup
             .nearest
             .iter()
             .filter(may_own)

@@ -29,7 +29,7 @@ pub(super) async fn count(state: &State, files: &mut [FileInfo]) {
 async fn set_copies(state: &State, file: &mut FileInfo) {
     file.copies = match sample_holders(state, file.hash).await {
         Ok(sample) => {
-            file.holders = BTreeSet::from_iter(sample.concat()).into_iter().collect();
+            file.held_by = BTreeSet::from_iter(sample.concat()).into_iter().collect();
             sample.iter().map(|holders| holders.len() as u64).min()
         }
         Err(Failure { kind: Kind::NoSuchKey | Kind::Inconclusive, .. }) => Some(0),
