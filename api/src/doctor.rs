@@ -36,7 +36,7 @@ pub struct Finding {
     /// A description of the result.
     pub message: String,
     /// Hints, each a command or a short sentence. Never empty if action is needed.
-    #[serde(default)]
+    #[serde(default, rename = "try")]
     pub tries: Vec<String>,
 }
 
