@@ -70,7 +70,7 @@ async fn admit(state: &State, id: &str, registration: Registration) -> Result<Re
     let role = engine.query(move |node, _, now| node.membership().member(now, &me).map(|member| member.role));
     if role.await? == Some(Role::Reader) {
         return Err(refused(Kind::ReadOnly, "this daemon has the role reader, and can't write".into())
-            .hint(format!("on an admin's machine: chinwag grant {} --role member", state.name())));
+            .hint(format!("run `chinwag grant {} --role member` on an admin's machine", state.name())));
     }
     if state.services().is_withdrawn() {
         return Err(refused(Kind::Leaving, "this daemon is leaving its overlay".into()));
