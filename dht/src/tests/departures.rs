@@ -115,8 +115,10 @@ fn a_not_found_reply_lists_the_offline_members() {
     assert_eq!(world.execute_op(2, get("other")).0.unasked, [], "all members are online");
 }
 
+type Miss = (RequestId, Result<Outcome, DhtError>);
+
 /// Three members, of which the third hangs, and each kind of request to the first that finds nothing, with its result.
-fn misses_with_a_late_owner() -> (World, Vec<(RequestId, Result<Outcome, DhtError>)>) {
+fn misses_with_a_late_owner() -> (World, Vec<Miss>) {
     let mut world = World::with_nodes(3);
     world.put(2, "deleted", "value");
     world.execute_op(2, edit("deleted", Edit::Delete));
