@@ -23,8 +23,11 @@ fuzz_target!(|bytes: &[u8]| {
         0 => drop(decode_and_check_length::<DECODE_BYTES_MAX, NestedCollections>(bytes)),
         1 => drop(decode_and_check_length::<DECODE_BYTES_MAX, Value>(bytes)),
         2 => {
-            let key = decode_and_check_length::<DECODE_BYTES_MAX, Key>(bytes);
-            assert!(key.is_none_or(|key| key.as_str().parse() == Ok(key)));
+            if let Some(key) = decode_and_check_length::<DECODE_BYTES_MAX, Key>(bytes) {
+                // Text is parsed as a key without fields, so they are added one by one.
+                let root: Key = key.root_str().parse().unwrap();
+                assert_eq!(key.fields().try_fold(root, |parent, name| parent.field(name)), Ok(key.clone()));
+            }
         }
         3 => {
             let name = decode_and_check_length::<DECODE_BYTES_MAX, Name>(bytes);
