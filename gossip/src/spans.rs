@@ -15,7 +15,7 @@ pub struct Spans(BTreeMap<ReplicaId, BTreeMap<u64, u64>>);
 impl Spans {
     /// Whether there are no runs.
     pub fn is_empty(&self) -> bool {
-        self.0.is_empty()
+        self.0.values().all(BTreeMap::is_empty)
     }
 
     pub fn runs(&self) -> usize {
@@ -174,6 +174,11 @@ mod tests {
         assert_eq!(spans.runs(), 2);
         assert_eq!(spans.skip(replica(1), u64::MAX - 1), None);
         assert_eq!(spans.dots(), Some(5));
+    }
+
+    #[test]
+    fn a_decoded_replica_without_runs_is_empty() {
+        assert!(Spans([(replica(1), BTreeMap::new())].into()).is_empty());
     }
 
     #[test]
