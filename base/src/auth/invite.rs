@@ -267,8 +267,9 @@ impl FromStr for Invite {
                 .map(|payload| (payload, None))
                 .or_else(|_| with_host().map(|(payload, host)| (payload, Some(host))))
                 .map_err(|_| InviteError::Mistyped)?;
-        let addresses = endpoints.addresses().ok_or(InviteError::Mistyped)?;
-        Ok(Invite { overlay_name, overlay, secret, addresses, host })
+        // A token may list a socket twice. Merging them, as `Display` does, makes the invite equal to its printed form.
+        let addresses = endpoints.addresses().and_then(|listed| Endpoints::of(&listed).addresses());
+        Ok(Invite { overlay_name, overlay, secret, addresses: addresses.ok_or(InviteError::Mistyped)?, host })
     }
 }
 
@@ -401,6 +402,14 @@ mod tests {
         };
         let full = Invite { addresses: (0..ADDRESSES_MAX as u8 / 2).flat_map(both).collect(), ..invite() };
         assert_eq!(full.to_string().parse(), Ok(full));
+    }
+
+    #[test]
+    fn an_address_that_a_token_lists_twice_is_parsed_once() {
+        let Invite { secret, overlay, .. } = invite();
+        let endpoints = Endpoints::OnePort(USUAL_PORT.to_be_bytes(), vec![[192, 168, 1, 20].into(); 2]);
+        let text = base32(&codec::encode(&Payload { secret, overlay, endpoints }));
+        assert_eq!(format!("cw2home-{text}{}", checksum("home", &text)).parse(), Ok(invite()));
     }
 
     #[test]
