@@ -369,10 +369,6 @@ impl AntiEntropy {
             }
             Message::Slice { number, slice, left, stale } => {
                 if let Err(why) = self.transfer.on_slice(cx, replica, from, number, (slice, left, stale)) {
-                    self.transfer
-                        .take_claimed_counter()
-                        .into_iter()
-                        .for_each(|counter| state.record_claimed_counter(counter));
                     self.abandon_transfer(cx, state, why);
                 }
             }
@@ -391,10 +387,6 @@ impl AntiEntropy {
     /// Entries from the peer's log are still requested.
     fn on_context_failed(&mut self, cx: &mut Context, state: &mut State, from: NodeId, why: AbandonReason) {
         self.pull.retry_log_of(from);
-        self.transfer
-            .take_claimed_counter()
-            .into_iter()
-            .for_each(|counter| state.record_claimed_counter(counter));
         self.abandon_transfer(cx, state, why);
     }
 
@@ -498,6 +490,9 @@ impl AntiEntropy {
 
     /// Abandons the open request of the state transfer. Another peer may continue the transfer.
     fn abandon_transfer(&mut self, cx: &mut Context, state: &mut State, why: AbandonReason) {
+        if let Some(counter) = self.transfer.take_claimed_counter() {
+            state.record_claimed_counter(counter);
+        }
         if let Some(peer) = self.transfer.abandon() {
             if why != AbandonReason::Disk {
                 state.back_off(peer, cx.now() + cx.config().peer_backoff);
