@@ -5,7 +5,8 @@
 //!
 //! An upload that is unfinished here may have finished: this node may be restored from a backup, or the removed member's last
 //! write may have reached only a member that is offline now. So the upload is ended only after *every* member has been in sync
-//! with this node. The members needn't be online at the same time.
+//! with this node. The members needn't be online at the same time. They also tell it of the members that have joined since a
+//! backup; a node without other members waits for those to dial it.
 
 use super::PinReview;
 use super::upload::abort;
@@ -19,6 +20,8 @@ use std::time::Duration;
 /// Time for which a member must be connected before its state counts. By then it has learned of the writer's removal, and the
 /// writer's last entries no longer wait for its disk.
 const SETTLE_TIME: Duration = Duration::from_secs(10);
+/// Running time after which a node without other members ends uploads: the longest backoff of a member that dials it.
+const ALONE_TIME: Duration = Duration::from_secs(60);
 /// Maximum number of members dialled in one run. In a large overlay, most members aren't connected.
 const DIALS_MAX: usize = 4;
 /// Maximum number of uploads ended in one run.
@@ -29,6 +32,7 @@ pub(super) struct AbandonedUploads {
     /// The pins of the uploads that `members` refers to.
     pins: BTreeSet<Dot>,
     members: BTreeMap<NodeId, SyncProgress>,
+    first_run: Option<Moment>,
 }
 
 /// Whether a member is known not to have the write that finishes one of the uploads.
@@ -52,6 +56,9 @@ impl AbandonedUploads {
         gossip: &mut Gossip,
     ) {
         let me = gossip.replica().me();
+        if now < *self.first_run.get_or_insert(now) + ALONE_TIME && membership.records().nth(1).is_none() {
+            return;
+        }
         let is_ours = |pin: &Dot| match pin.replica.node {
             writer if writer == me.node => pin.replica != me,
             writer => {

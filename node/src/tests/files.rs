@@ -3,7 +3,7 @@
 use super::*;
 use crate::files::{self, FileVersion, Upload};
 use chinwag_base::{Blob, FileName, ReplicaId};
-use chinwag_crdt::Clock;
+use chinwag_crdt::{Clock, Replica};
 use chinwag_dht::{IndexEntry, Record, RecordOp};
 
 const DAY_MS: u64 = 24 * 3_600 * 1_000;
@@ -17,7 +17,7 @@ fn sizes(versions: Vec<FileVersion>) -> Vec<u64> {
 }
 
 impl World {
-    fn replica_of(&self, id: NodeId) -> &chinwag_crdt::Replica {
+    fn replica_of(&self, id: NodeId) -> &Replica {
         self.node(id).gossip().replica()
     }
 
@@ -103,6 +103,23 @@ fn an_upload_either_finishes_or_aborts() {
         aborted.finish(world.replica_of(a), Blob::new(Vec::new()).hash(), 0, Default::default(), None);
     assert_eq!(world.write_batch(a, finish), None);
     assert_eq!(sizes(files::list(world.replica_of(a))), [10]);
+}
+
+/// The node may be restored from a backup that is older than all other members, and one of those may have the file's name.
+#[test]
+fn a_node_without_other_members_waits_a_minute_before_it_ends_an_upload_of_its_earlier_process() {
+    let mut world = World::new();
+    let mut earlier = Replica::new(ReplicaId { node: keypair(1).id(), generation: Generation::new(1) });
+    earlier.stage_local(&Upload::begin(&name(), 1), WALL).unwrap();
+    let signer = Signer::new(keypair(1), OverlayId::of_root(&world.root.id()));
+    let mut recovered = Recovered::default();
+    recovered.state.rows.push((1, Row::Bundle(signer.sign(earlier.staged()).remove(0))));
+    let a = world.join_as(1, Role::Member, recovered);
+    let ended_after_s = (0..90).find(|_| {
+        world.collect(a, 0);
+        world.replica_of(a).keys().next().is_none()
+    });
+    assert_eq!(ended_after_s, Some(60));
 }
 
 #[test]
