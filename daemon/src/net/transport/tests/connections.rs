@@ -3,9 +3,10 @@
 use super::harness::*;
 use crate::net::transport::{DialFailure, DisconnectReason, NetEvent, NetworkError, free_port, start};
 use chinwag_base::Lane;
-use chinwag_base::address::Transport as Kind;
+use chinwag_base::address::{Address, Transport as Kind};
 use std::collections::BTreeSet;
 use std::time::Duration;
+use tokio::net::{TcpListener, TcpStream};
 use tokio::time::{Instant, timeout};
 
 fn connection_events(events: &[NetEvent]) -> Vec<&NetEvent> {
@@ -111,6 +112,26 @@ async fn a_restarted_peer_replaces_its_old_connection() {
     );
     a.network.send(b_id, Lane::Probe, 0, vec![1]).unwrap();
     assert_eq!(b.frame().await, (a.id, Lane::Probe, vec![1]));
+}
+
+/// Frames on the half-open connection are lost, so the node must learn that its requests will have no answer.
+#[tokio::test]
+async fn a_peer_that_has_lost_its_end_of_a_connection_replaces_the_other_end() {
+    let (mut a, mut b) = (Node::start(1, &[TCP]).await, Node::start(2, &[TCP]).await);
+    let proxy = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    assert!(b.network.dial(a.id, vec![Address::new(Kind::Tcp, proxy.local_addr().unwrap())]));
+    let (mut to_b, _) = timeout(TIMEOUT, proxy.accept()).await.unwrap().unwrap();
+    let mut to_a = TcpStream::connect(a.addresses[0].socket).await.unwrap();
+    let (a_id, b_id) = (a.id, b.id);
+    tokio::select! {
+        ended = tokio::io::copy_bidirectional(&mut to_a, &mut to_b) => panic!("{ended:?}"),
+        _ = async { tokio::join!(a.until_connected(b_id), b.until_connected(a_id)) } => {}
+    }
+    drop(to_b);
+    b.wait_for_event(|event| matches!(event, NetEvent::Disconnected { .. }).then_some(())).await;
+    b.dial(&a);
+    assert_eq!(a.next().await, NetEvent::Disconnected { peer: b_id, reason: DisconnectReason::Superseded });
+    assert!(matches!(a.next().await, NetEvent::Connected { peer, .. } if peer == b_id));
 }
 
 #[tokio::test]
