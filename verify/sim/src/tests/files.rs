@@ -304,11 +304,15 @@ fn an_interrupted_put_leaves_no_chunks_after_a_restart_or_an_eviction() {
 }
 
 #[test]
-fn seeds_with_damaged_chunks_pass() {
-    // A put shares a chunk whose copy is damaged; a leave is interrupted, and a damaged copy stays the only one.
-    for seed in [38_000_104, 38_200_311] {
+fn the_regression_seeds_with_files_pass() {
+    for (seed, fault) in [
+        (38_000_104, "a put shared a chunk whose copy was damaged"),
+        (38_200_311, "a leave was interrupted, and a damaged copy stayed the only one"),
+        (51_300_030, "a restored writer that knew no other member ended its finished upload"),
+        (51_300_432, "the simulator replaced a half-open connection without telling its node"),
+    ] {
         let outcome = run(&draw(seed, &Overrides { files: true, ..Overrides::default() }));
-        assert!(outcome.failed.is_empty(), "seed {seed}: {:#?}", outcome.failed);
+        assert!(outcome.failed.is_empty(), "seed {seed} ({fault}): {:#?}", outcome.failed);
     }
 }
 

@@ -2,8 +2,8 @@
 //!
 //! A dial is retried like a TCP SYN and fails after five seconds. It is answered by the other host's process, after
 //! handshakes and admission, or, if the process is dead, by its kernel, which refuses over TCP and is silent over QUIC.
-//! A node is informed of the first connection to a peer and of the end of the last one. A connection to another
-//! process of a peer ends those to the earlier one.
+//! A node is informed of the first connection to a peer and of the end of the last one. A connection from a peer that
+//! has restarted, or has lost its end of the last connection, ends that one: admission shows another instance number.
 
 use super::World;
 use super::machine::{Link, ProcessState};
@@ -156,21 +156,11 @@ impl World {
             let before = self.machines[host.index()].links.insert(peer, link);
             let grant = Box::new(self.machines[peer.index()].grant.clone());
             let peer = self.id_of(peer);
-            match before {
-                Some(before) if before.peer_process == peer_process => {}
-                Some(_) => {
-                    inputs.push((host, Input::Disconnected { peer, reason: DisconnectCause::Local }));
-                    inputs.push((
-                        host,
-                        Input::Connected { peer, grant, version: chinwag_base::PROTOCOL_VERSION },
-                    ));
-                }
-                None => inputs
-                    .push((host, Input::Connected { peer, grant, version: chinwag_base::PROTOCOL_VERSION })),
-            }
             if let Some(before) = before {
+                inputs.push((host, Input::Disconnected { peer, reason: DisconnectCause::Local }));
                 self.forget_connection(before.connection);
             }
+            inputs.push((host, Input::Connected { peer, grant, version: chinwag_base::PROTOCOL_VERSION }));
         }
         for (host, input) in inputs {
             self.feed(host, input);
