@@ -118,6 +118,12 @@ impl Recorder {
         let running: Vec<&Daemon> = (0..daemons.len()).filter(runs).map(|host| daemons[host]).collect();
         wait_converged(&running).await;
         self.record(Fact::Meshed);
+        // The digests come first, because the time to read all keys must not count towards the limit for convergence.
+        for host in (0..daemons.len()).filter(runs) {
+            let state = Digest::of("digest", &daemons[host].status().await.digest.to_bytes());
+            // The API doesn't provide the causal clock's digest, so the state's digest stands in for it.
+            self.record(Fact::Digests { host: Host(host as u32), state, clock: state });
+        }
         for host in (0..daemons.len()).filter(runs) {
             self.record_final_state(daemons, host).await;
         }
@@ -157,9 +163,6 @@ impl Recorder {
 
     async fn record_final_state(&self, daemons: &[&Daemon], host: usize) {
         let (daemon, at) = (daemons[host], Host(host as u32));
-        let state = Digest::of("digest", &daemon.status().await.digest.to_bytes());
-        // The API doesn't provide the causal clock's digest, so the state's digest stands in for it.
-        self.record(Fact::Digests { host: at, state, clock: state });
         for (about, member) in daemons.iter().enumerate() {
             let state = daemon.member(&member.name).await.map(|member| match member.state {
                 MemberState::Connecting | MemberState::Alive => State::Alive,
