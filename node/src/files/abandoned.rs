@@ -20,8 +20,9 @@ use std::time::Duration;
 /// Time for which a member must be connected before its state counts. By then it has learned of the writer's removal, and the
 /// writer's last entries no longer wait for its disk.
 const SETTLE_TIME: Duration = Duration::from_secs(10);
-/// Running time after which a node without other members ends uploads: the longest backoff of a member that dials it.
-const ALONE_TIME: Duration = Duration::from_secs(60);
+/// Time after its start for which a node without other members ends no uploads. A member that has missed it for days waits up to
+/// 750 s between two dials.
+const ALONE_TIME: Duration = Duration::from_secs(15 * 60);
 /// Maximum number of members dialled in one run. In a large overlay, most members aren't connected.
 const DIALS_MAX: usize = 4;
 /// Maximum number of uploads ended in one run.
@@ -56,7 +57,7 @@ impl AbandonedUploads {
         gossip: &mut Gossip,
     ) {
         let me = gossip.replica().me();
-        if now < *self.first_run.get_or_insert(now) + ALONE_TIME && membership.records().nth(1).is_none() {
+        if now < *self.first_run.get_or_insert(now) + ALONE_TIME && membership.records().count() == 1 {
             return;
         }
         let is_ours = |pin: &Dot| match pin.replica.node {
