@@ -6,7 +6,7 @@
 //! An upload that is unfinished here may have finished: this node may be restored from a backup, or the removed member's last
 //! write may have reached only a member that is offline now. So the upload is ended only after *every* member has been in sync
 //! with this node. The members needn't be online at the same time. They also tell it of the members that have joined since a
-//! backup; a node without other members waits for those to dial it.
+//! backup. A node without other members can't learn of those, so it ends no upload.
 
 use super::PinReview;
 use super::upload::abort;
@@ -20,9 +20,6 @@ use std::time::Duration;
 /// Time for which a member must be connected before its state counts. By then it has learned of the writer's removal, and the
 /// writer's last entries no longer wait for its disk.
 const SETTLE_TIME: Duration = Duration::from_secs(10);
-/// Time after its start for which a node without other members ends no uploads. A member that has missed it for days waits up to
-/// 750 s between two dials.
-const ALONE_TIME: Duration = Duration::from_secs(15 * 60);
 /// Maximum number of members dialled in one run. In a large overlay, most members aren't connected.
 const DIALS_MAX: usize = 4;
 /// Maximum number of uploads ended in one run.
@@ -33,7 +30,6 @@ pub(super) struct AbandonedUploads {
     /// The pins of the uploads that `members` refers to.
     pins: BTreeSet<Dot>,
     members: BTreeMap<NodeId, SyncProgress>,
-    first_run: Option<Moment>,
 }
 
 /// Whether a member is known not to have the write that finishes one of the uploads.
@@ -57,9 +53,6 @@ impl AbandonedUploads {
         gossip: &mut Gossip,
     ) {
         let me = gossip.replica().me();
-        if now < *self.first_run.get_or_insert(now) + ALONE_TIME && membership.records().count() == 1 {
-            return;
-        }
         let is_ours = |pin: &Dot| match pin.replica.node {
             writer if writer == me.node => pin.replica != me,
             writer => {
@@ -74,8 +67,8 @@ impl AbandonedUploads {
             self.members.clear();
         }
         self.pins = pins;
-        if self.pins.is_empty() || !membership.knows_all_members() || !self.sync_all(now, membership, gossip)
-        {
+        let knows_others = membership.knows_all_members() && membership.records().nth(1).is_some();
+        if self.pins.is_empty() || !knows_others || !self.sync_all(now, membership, gossip) {
             return;
         }
         // One batch for each upload, so that one that has just turned out to be finished doesn't block the others.

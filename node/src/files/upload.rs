@@ -12,7 +12,7 @@ use chinwag_crdt::{Condition, Dot, LeaseDuration, Op, Replica};
 ///    the pin too, because its other pins may be released at any time.
 /// 3. Once all blobs are stored, write [`Upload::finish`]. After any failure, write [`Upload::abort`].
 ///
-/// If the process ends before step 3, the node's next process ends the upload.
+/// If the process ends before step 3, a later process of the node ends the upload, once all other members have been in sync.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Upload {
     name: FileName,

@@ -107,7 +107,7 @@ fn an_upload_either_finishes_or_aborts() {
 
 /// The node may be restored from a backup that is older than all other members, and one of those may have the file's name.
 #[test]
-fn a_node_without_other_members_waits_15_minutes_before_it_ends_an_upload_of_its_earlier_process() {
+fn a_node_ends_an_upload_of_its_earlier_process_only_if_it_has_another_member() {
     let mut world = World::new();
     let mut earlier = Replica::new(ReplicaId { node: keypair(1).id(), generation: Generation::new(1) });
     earlier.stage_local(&Upload::begin(&name(), 1), WALL).unwrap();
@@ -115,11 +115,17 @@ fn a_node_without_other_members_waits_15_minutes_before_it_ends_an_upload_of_its
     let mut recovered = Recovered::default();
     recovered.state.rows.push((1, Row::Bundle(signer.sign(earlier.staged()).remove(0))));
     let a = world.join_as(1, Role::Member, recovered);
-    let ended_after_s = (0..1_000).find(|_| {
-        world.collect(a, 0);
-        world.replica_of(a).keys().next().is_none()
-    });
-    assert_eq!(ended_after_s, Some(900));
+    let ends_within = |world: &mut World, seconds| {
+        (0..seconds).any(|_| {
+            world.collect(a, 0);
+            world.replica_of(a).keys().next().is_none()
+        })
+    };
+    assert!(!ends_within(&mut world, 3_600));
+
+    let b = world.join(2);
+    world.connect(a, b);
+    assert!(ends_within(&mut world, 30));
 }
 
 #[test]

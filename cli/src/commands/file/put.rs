@@ -15,7 +15,7 @@ use std::path::{Path, PathBuf};
 
 /// Store files and folders under their names
 ///
-/// A file of the same name is replaced, and can be restored for a week. An interrupted put stores nothing. If a file changes
+/// A file of the same name is replaced, and can be restored for a week. An interrupted put stores no file. If a file changes
 /// meanwhile, the put fails; if it only grows, its initial length is stored.
 ///
 /// A folder is stored as a whole. It may contain files, folders, and symbolic links that stay within it.

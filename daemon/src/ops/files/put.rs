@@ -231,7 +231,7 @@ fn explain_ended_upload(failure: Failure) -> Failure {
 
 /// Releases the pin of an upload when it is dropped, unless the file has its name.
 struct PinGuard {
-    /// Weak, so that a pending abort doesn't keep a stopped daemon's data directory locked. The next start ends the upload then.
+    /// Weak, so that a pending abort doesn't keep a stopped daemon's data directory locked. A later process ends the upload then.
     state: Weak<State>,
     upload: Upload,
     is_named: bool,

@@ -296,10 +296,31 @@ fn an_interrupted_put_leaves_no_chunks_after_a_restart_or_an_eviction() {
     let put =
         Action::File { host: BOB, name: 0, op: FileOp::Put { content: 0, ttl_ms: None, pause_ms: 1_000 } };
     for then in [Action::Start { host: BOB, damage: None }, Action::Evict { host: BOB }] {
-        let outcome =
-            run(&two_host_plan([(3_000, put.clone()), (6_000, Action::Kill { host: BOB }), (7_000, then)]));
+        let steps = [(3_000, put.clone()), (6_000, Action::Kill { host: BOB }), (7_000, then)];
+        let outcome = run(&Plan { hosts: 3, ..two_host_plan(steps) });
         assert!(outcome.failed.is_empty(), "{:#?}", outcome.failed);
         assert!(outcome.exercised["chunk_copies_deleted"] >= 2);
+    }
+}
+
+#[test]
+fn the_only_member_keeps_the_chunks_of_an_interrupted_put() {
+    let op = FileOp::Put { content: 0, ttl_ms: None, pause_ms: 1_000 };
+    let own = two_host_plan([
+        (2_000, Action::Evict { host: BOB }),
+        (3_000, by_ada(0, op)),
+        (6_000, Action::Kill { host: ADA }),
+        (7_000, Action::Start { host: ADA, damage: None }),
+    ]);
+    let of_evicted = two_host_plan([
+        (3_000, Action::File { host: BOB, name: 0, op }),
+        (6_000, Action::Kill { host: BOB }),
+        (7_000, Action::Evict { host: BOB }),
+    ]);
+    for plan in [own, of_evicted] {
+        let outcome = run(&plan);
+        assert!(outcome.failed.is_empty(), "{:#?}", outcome.failed);
+        assert_eq!(outcome.exercised.get("chunk_copies_deleted"), None);
     }
 }
 

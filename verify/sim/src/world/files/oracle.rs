@@ -119,7 +119,7 @@ impl World {
         let all_run =
             node.membership().records().all(|record| self.host_of(&record.id()).is_some_and(is_running));
         let versions: Vec<Key> = if is_a_year_later && all_run {
-            self.listed_versions(node)
+            [self.listed_versions(node), self.uploads_kept_alone(node)].concat()
         } else {
             replica.stored_registers(ReservedPrefix::Files.as_str()).map(|(key, _)| key.clone()).collect()
         };
@@ -140,6 +140,19 @@ impl World {
             .filter(|chunk| !needed.contains(chunk) && !lost_pins.contains(chunk))
             .copied()
             .collect()
+    }
+
+    /// The unfinished uploads of other processes, if the node knows no other member. A member that it has forgotten may have their last writes.
+    fn uploads_kept_alone(&self, node: &Node) -> Vec<Key> {
+        if node.membership().records().count() > 1 {
+            return Vec::new();
+        }
+        let registers = node.gossip().replica().stored_registers(ReservedPrefix::Files.as_str());
+        let values: BTreeSet<Dot> =
+            registers.flat_map(|(_, siblings)| siblings).map(|value| value.dot).collect();
+        let is_kept = |pin: Dot| pin.replica != node.gossip().replica().me() && values.contains(&pin);
+        let kept = self.files.iter().filter(|(_, version)| version.pin.is_some_and(is_kept));
+        kept.map(|(key, _)| key.clone()).collect()
     }
 
     fn listed_versions(&self, node: &Node) -> Vec<Key> {
