@@ -331,6 +331,8 @@ fn the_regression_seeds_with_files_pass() {
         (38_200_311, "a leave was interrupted, and a damaged copy stayed the only one"),
         (51_300_030, "a restored writer that knew no other member ended its finished upload"),
         (51_300_432, "the simulator replaced a half-open connection without telling its node"),
+        (51_502_076, "the simulator lost a packet five times after the faults, which delayed convergence"),
+        (51_504_814, "the simulator lost a packet six times after the faults, which delayed a reach report"),
     ] {
         let outcome = run(&draw(seed, &Overrides { files: true, ..Overrides::default() }));
         assert!(outcome.failed.is_empty(), "seed {seed} ({fault}): {:#?}", outcome.failed);

@@ -12,6 +12,7 @@
 //! oldest, the bulk lane refuses new frames.
 
 use super::World;
+use super::finish::Stage;
 use super::sim_event::{ConnectionId, ProcessId, SimEvent};
 use crate::observation::Host;
 use crate::plan::Transport;
@@ -28,6 +29,9 @@ const WINDOW_BYTES: u32 = 256 * 1024;
 const RETRY_MIN: Duration = Duration::from_millis(30);
 /// Maximum retransmission time-out.
 const RETRY_MAX: Duration = Duration::from_secs(60);
+/// After the faults, random loss drops no more retransmissions of one packet than this. Each doubles the stall, so without
+/// a maximum no [time limit](crate::run::time_limits) would hold for every seed.
+const RETRIES_LOST_MAX: u32 = 3;
 /// Number of packets that must arrive after a lost packet to trigger a fast retransmit.
 const FAST_RETRANSMIT_THRESHOLD: u32 = 3;
 /// Maximum delay of the second copy of a datagram.
@@ -344,15 +348,15 @@ impl World {
     pub(crate) fn on_retry(&mut self, id: ConnectionId, from: u8, stream: u8) {
         let Some(connection) = self.network.get(id) else { return };
         let (sender, receiver) = (connection.hosts[from as usize], connection.hosts[1 - from as usize]);
-        let fails = self.network.is_cut(sender, receiver)
-            || self.network.loss > 0.0 && self.rng.random_bool(self.network.loss);
+        let is_cut = self.network.is_cut(sender, receiver);
+        let is_lost = !is_cut && self.network.loss > 0.0 && self.rng.random_bool(self.network.loss);
         let Some(direction) = self.network.direction(id, from) else { return };
         let Some(backlog) = &mut direction.backlog else { return };
         let Some(stall) = &mut backlog.stalls[stream as usize] else { return };
         if self.now < stall.due {
             return; // Already retransmitted, and waiting again.
         }
-        if fails {
+        if is_cut || is_lost && (self.stage == Stage::Faults || stall.attempt < RETRIES_LOST_MAX) {
             stall.attempt += 1;
             stall.arrived = 0;
             let attempt = stall.attempt;
