@@ -130,6 +130,12 @@ pub enum Fact {
         from: Host,
         to: Host,
     },
+    /// Random loss has dropped one packet five times or more, so no probe arrives for the time `lasts`, as if the link were cut.
+    ProbesStalled {
+        from: Host,
+        to: Host,
+        lasts: Duration,
+    },
     /// A cut link was restored.
     Restored {
         from: Host,

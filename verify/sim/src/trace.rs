@@ -235,6 +235,7 @@ pub(crate) fn describe_fact(fact: &Fact) -> Option<String> {
             let how = how.map_or_else(|| "a hostile member".to_owned(), |how| format!("{how:?}"));
             format!("-- the disk of {host}: {how}, {} writes lost", lost.len())
         }
+        Fact::ProbesStalled { from, to, .. } => format!("-- loss stalls the probes {from} -> {to}"),
         Fact::Cut { from, to } => format!("-- {from} -> {to} is cut"),
         Fact::Restored { from, to } => format!("-- {from} -> {to} is restored"),
         Fact::Healed => "-- all faults have ended".to_owned(),

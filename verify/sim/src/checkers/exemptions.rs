@@ -36,6 +36,8 @@ pub(super) struct Exemptions {
     disturbed: BTreeSet<Host>,
     /// When a link was last cut.
     cut_until: Option<Moment>,
+    /// Until when loss stalls the probes, by sender and receiver.
+    probes_stalled_until: BTreeMap<(Host, Host), Moment>,
     stalls: BTreeMap<Host, Stalls>,
     /// Number of pauses that the advertised stall time covers.
     tolerated_pauses: u64,
@@ -65,6 +67,7 @@ impl Exemptions {
             cut_from: BTreeMap::new(),
             disturbed: BTreeSet::new(),
             cut_until: None,
+            probes_stalled_until: BTreeMap::new(),
             stalls: BTreeMap::new(),
             tolerated_pauses: 0,
         }
@@ -108,6 +111,9 @@ impl Exemptions {
                 self.cut_from.entry(*from).or_default().insert(*to);
                 self.cut_from.entry(*to).or_default().insert(*from);
             }
+            Fact::ProbesStalled { from, to, lasts } => {
+                self.probes_stalled_until.insert((*from, *to), now + *lasts);
+            }
             _ => {}
         }
         self.faults.observe(observation);
@@ -123,6 +129,7 @@ impl Exemptions {
     pub(super) fn exempts(&self, now: Moment, host: Host, about: Host, alone: bool) -> bool {
         let is_disturbed = |it| self.faults.had_recent_fault(it, now, self.grace_period);
         is_disturbed(host)
+            || alone && self.probes_stalled_until.get(&(about, host)).is_some_and(|until| now <= *until)
             || is_disturbed(about) && !self.is_tolerated(about, now)
             || self.faults.is_cut(now, self.grace_period) && self.may_be_cut_off(host, about, alone)
     }

@@ -6,6 +6,7 @@
 //!
 //! - the member was cut off from two hosts or more, or, for a belief by silence alone, from the observer; or it was
 //!   disturbed while other links were cut, which delays updates;
+//! - for a belief by silence alone, repeated loss of one packet stalls the member's probes to the observer;
 //! - the observer or the member is or recently was paused, or its process recently started or ended, so that the
 //!   verdict refers to the previous process. A stall covered by the member's advertised stall time is no exemption.
 //!
@@ -95,6 +96,7 @@ impl Checker for FalseDeath {
 mod tests {
     use super::super::history::*;
     use super::*;
+    use crate::observation::Host;
 
     fn declared_down_fact() -> Fact {
         member_changed(0, 1, State::Down)
@@ -135,6 +137,23 @@ mod tests {
             1,
             "a third one's pause is no exemption"
         );
+    }
+
+    #[test]
+    fn stalled_probes_excuse_only_their_receiver_and_only_a_verdict_by_silence_alone() {
+        let verdict = |(from, to), ms, is_alone| {
+            let mut down = declared_down_fact();
+            if let Fact::MemberChanged { unverified, .. } = &mut down {
+                *unverified = is_alone;
+            }
+            let stall =
+                Fact::ProbesStalled { from: Host(from), to: Host(to), lasts: Duration::from_millis(200) };
+            violations(vec![(600, stall), (ms, down)])
+        };
+        assert_eq!(verdict((1, 0), 800, true), 0);
+        assert_eq!(verdict((1, 0), 801, true), 1);
+        assert_eq!(verdict((1, 0), 800, false), 1);
+        assert_eq!(verdict((1, 2), 800, true), 1);
     }
 
     #[test]

@@ -14,7 +14,7 @@
 use super::World;
 use super::finish::Stage;
 use super::sim_event::{ConnectionId, ProcessId, SimEvent};
-use crate::observation::Host;
+use crate::observation::{Fact, Host};
 use crate::plan::Transport;
 use crate::trace::LineKind;
 use chinwag_base::{Lane, Moment};
@@ -75,6 +75,8 @@ struct Backlog {
 #[derive(Debug, Default)]
 struct Stall {
     attempt: u32,
+    /// Number of retransmissions that random loss has dropped, not a cut.
+    lost: u32,
     /// When the lost packet is sent again. A fast retransmit moves this time forward.
     due: Moment,
     /// Number of later packets that have arrived since the lost packet was last sent.
@@ -332,11 +334,14 @@ impl World {
         self.queue.put(at, SimEvent::Frame { connection: id, to: 1 - from, lane, bytes });
     }
 
-    fn schedule_retry(&mut self, id: ConnectionId, from: u8, stream: u8, attempt: u32) {
+    fn retry_timeout(&self, attempt: u32) -> Duration {
         let round_trip =
             Duration::from_micros(2 * (self.plan.network.latency_us.1 + self.plan.network.distance_us));
-        let wait = (round_trip.max(RETRY_MIN) * 2u32.saturating_pow(attempt.min(16))).min(RETRY_MAX);
-        let at = self.now + wait;
+        (round_trip.max(RETRY_MIN) * 2u32.saturating_pow(attempt.min(16))).min(RETRY_MAX)
+    }
+
+    fn schedule_retry(&mut self, id: ConnectionId, from: u8, stream: u8, attempt: u32) {
+        let at = self.now + self.retry_timeout(attempt);
         let backlog = self.network.direction(id, from).and_then(|d| d.backlog.as_mut());
         let Some(stall) = backlog.and_then(|t| t.stalls[stream as usize].as_mut()) else { return };
         if stall.due <= self.now || at < stall.due {
@@ -356,10 +361,17 @@ impl World {
         if self.now < stall.due {
             return; // Already retransmitted, and waiting again.
         }
-        if is_cut || is_lost && (self.stage == Stage::Faults || stall.attempt < RETRIES_LOST_MAX) {
+        if is_cut || is_lost && (self.stage == Stage::Faults || stall.lost < RETRIES_LOST_MAX) {
+            stall.lost += u32::from(is_lost);
             stall.attempt += 1;
             stall.arrived = 0;
             let attempt = stall.attempt;
+            let has_probes = stream_of(self.plan.network.transport, Lane::Probe) == Some(stream);
+            if has_probes && stall.lost > RETRIES_LOST_MAX {
+                // The next retransmission also needs time to arrive.
+                let lasts = self.retry_timeout(attempt) + self.retry_timeout(0);
+                self.observe(Fact::ProbesStalled { from: sender, to: receiver, lasts });
+            }
             return self.schedule_retry(id, from, stream, attempt);
         }
         let frames = std::mem::take(&mut stall.frames);
