@@ -25,6 +25,8 @@ const STALL: Duration = Duration::from_millis(100);
 const POLL_INTERVAL: Duration = Duration::from_millis(2);
 const THREADS: usize = 8;
 const SOCKET: &str = "disk.sock";
+/// The file that exists once the power has been cut.
+const CUT_FILE: &str = "cut";
 
 #[derive(serde::Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -149,6 +151,7 @@ impl<'a> Machines<'a> {
             }
             thread::sleep(POLL_INTERVAL);
         };
+        File::create(self.env.path().join(CUT_FILE)).unwrap();
         self.disk.turn_off();
         self.kill_all();
         child.wait().unwrap();
@@ -171,6 +174,11 @@ impl<'a> Machines<'a> {
             .args(["bash", "-ec"])
             .arg(format!("{}\n{script}", self.scenes.prelude));
         shell.env("CRASH_DISK", self.env.path().join(SOCKET)).env("IP", &self.ip);
+        // `kill_all` misses a process that is in the middle of an exec. The library ends it, if its script began before the cut.
+        let cut_file = self.env.path().join(CUT_FILE);
+        if !cut_file.exists() {
+            shell.env("CRASH_CUT_FILE", cut_file);
+        }
         shell.env("LIBRARY", disk::library()).env("REPOSITORY", env!("CARGO_MANIFEST_DIR"));
         shell.stdin(Stdio::null()).stdout(output.try_clone().unwrap()).stderr(output).spawn().unwrap()
     }

@@ -31,6 +31,12 @@ static int report(const char *format, int fd) {
 int fsync(int fd) { return report("/proc/%d/fd/%d\n", fd); }
 int fdatasync(int fd) { return fsync(fd); }
 
+// No program starts once the file $CRASH_CUT_FILE exists.
+__attribute__((constructor)) static void end_after_cut(void) {
+    const char *file = getenv("CRASH_CUT_FILE");
+    if (file && access(file, F_OK) == 0) raise(SIGKILL);
+}
+
 static void on_syncfs(int signal, siginfo_t *info, void *context) {
     mcontext_t *registers = &((ucontext_t *)context)->uc_mcontext;
 #ifdef __x86_64__
