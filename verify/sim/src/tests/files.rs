@@ -295,9 +295,10 @@ fn a_leave_that_counts_a_damaged_copy_is_detected() {
 fn an_interrupted_put_leaves_no_chunks_after_a_restart_or_an_eviction() {
     let put =
         Action::File { host: BOB, name: 0, op: FileOp::Put { content: 0, ttl_ms: None, pause_ms: 1_000 } };
-    for then in [Action::Start { host: BOB, damage: None }, Action::Evict { host: BOB }] {
+    let restart = Action::Start { host: BOB, damage: None };
+    for (hosts, then) in [(2, restart.clone()), (3, restart), (3, Action::Evict { host: BOB })] {
         let steps = [(3_000, put.clone()), (6_000, Action::Kill { host: BOB }), (7_000, then)];
-        let outcome = run(&Plan { hosts: 3, ..two_host_plan(steps) });
+        let outcome = run(&Plan { hosts, ..two_host_plan(steps) });
         assert!(outcome.failed.is_empty(), "{:#?}", outcome.failed);
         assert!(outcome.exercised["chunk_copies_deleted"] >= 2);
     }

@@ -142,7 +142,8 @@ impl World {
             .collect()
     }
 
-    /// The unfinished uploads of other processes, if the node knows no other member. A member that it has forgotten may have their last writes.
+    /// The unfinished uploads of other processes, if the node knows no other member. A member that it has forgotten may have
+    /// their last writes.
     fn uploads_kept_alone(&self, node: &Node) -> Vec<Key> {
         if node.membership().records().count() > 1 {
             return Vec::new();
