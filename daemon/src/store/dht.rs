@@ -39,7 +39,7 @@ use chinwag_dht::{Blob, Id, IndexEntry};
 use redb::{Database, ReadableTable, Table, TableDefinition};
 use shared::{Opener, SharedDatabase};
 use std::collections::{BTreeMap, BTreeSet};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 const INDEX: TableDefinition<&[u8], &[u8]> = TableDefinition::new("index");
 const QUARANTINE: TableDefinition<&[u8], &[u8]> = TableDefinition::new("quarantine");
@@ -67,6 +67,7 @@ pub(crate) struct Opened {
 #[derive(Debug)]
 pub(crate) struct RecordStore {
     db: SharedDatabase,
+    path: PathBuf,
     commits: u64,
     files: BlobFiles,
 }
@@ -87,7 +88,8 @@ pub(crate) fn open(path: &Path) -> Result<Opened, Failure> {
     let LoadedIndex { records, bad_rows, lost_blobs, commits } =
         read_guarded(path, || Ok(load_index(&db, &mut without_row)?))?;
     let unindexed = files.recover(without_row, is_new).map_err(unusable)?;
-    let store = RecordStore { db: SharedDatabase::new(db, opener(path)), commits, files };
+    let store =
+        RecordStore { db: SharedDatabase::new(db, opener(path)), path: path.to_owned(), commits, files };
     Ok(Opened { store, records, bad_rows, lost_blobs, unindexed })
 }
 

@@ -54,7 +54,7 @@ use chinwag_gossip::Recovered;
 use database::{META, ReadError, SafeDatabase, open_database, read_guarded, unusable_database_failure};
 use journal::Journal;
 use redb::{ReadableDatabase, ReadableTable, TableDefinition};
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 const ROWS: TableDefinition<u64, &[u8]> = TableDefinition::new("rows");
 const CELLS: TableDefinition<(&str, u32), &[u8]> = TableDefinition::new("cells");
@@ -94,7 +94,6 @@ pub(crate) struct QuarantinedRow {
 pub(crate) struct Store {
     db: SafeDatabase,
     journal: Journal,
-    path: PathBuf,
 }
 
 /// Opens or creates the store at `path`, and starts a new generation in it.
@@ -106,8 +105,7 @@ pub(crate) fn open(path: &Path, now: WallTime, entropy: u32) -> Result<Opened, F
     let ids = read_guarded(path, || Ok(journal::ids(&db.begin_read()?)?))?;
     let journal = Journal::open(path, &ids)
         .map_err(|e| unusable_database_failure(&journal_path(path), &e.to_string()))?;
-    let mut opened =
-        Opened { store: Store { db, journal, path: path.to_owned() }, generation: Generation::default() };
+    let mut opened = Opened { store: Store { db, journal }, generation: Generation::default() };
     read_guarded(path, || opened.begin(now, entropy))?;
     Ok(opened)
 }
@@ -160,7 +158,7 @@ impl Store {
     /// # Errors
     /// If the store cannot be read or written, or is corrupt.
     pub(crate) fn load(&mut self) -> Result<(Recovered, Vec<QuarantinedRow>), Failure> {
-        read_guarded(&self.path, || {
+        read_guarded(self.db.path(), || {
             let (mut txn, mut bad_rows) = (self.db.begin_write()?, Vec::new());
             txn.set_quick_repair(true);
             let state = tables::read(&txn, self.journal.content(), &mut bad_rows)?;

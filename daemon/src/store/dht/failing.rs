@@ -3,7 +3,7 @@
 use super::shared::SharedDatabase;
 use super::tests::{Harness, blob_of};
 use super::*;
-use crate::store::state::faulty::Faults;
+use crate::store::state::faulty::{Faults, assert_abort_names};
 use chinwag_dht::{BatchId, Change};
 use std::sync::Arc;
 use std::sync::atomic::Ordering::SeqCst;
@@ -18,9 +18,9 @@ async fn faulty_store(dir: &Path, records: Vec<(Id, Change)>) -> (RecordStore, A
     let again = faults.clone();
     let db = faults.open(&path).unwrap();
     let files = BlobFiles::beside(&path);
-    let store =
-        RecordStore { db: SharedDatabase::new(db, Box::new(move || again.open(&path))), commits: 1, files };
-    (store, faults)
+    let reopened = path.clone();
+    let db = SharedDatabase::new(db, Box::new(move || again.open(&reopened)));
+    (RecordStore { db, path, commits: 1, files }, faults)
 }
 
 /// A reader of a database with these records, on a faulty file.
@@ -94,9 +94,21 @@ async fn a_panic_in_the_writer_is_reported_as_fatal() {
     let mut harness = Harness::start(store);
     faults.panics.store(true, SeqCst);
     let stored = harness.commit(vec![blob_of(b"x")]).await;
-    assert!(matches!(&stored, RecordStorageEvent::Fatal(why) if why.contains("inconsistent")), "{stored:?}");
+    let RecordStorageEvent::Fatal(why) = stored else { panic!("{stored:?}") };
+    assert!(why.contains("inconsistent") && why.contains("records.redb.damaged"), "{why}");
     faults.panics.store(false, SeqCst);
     harness.close();
+}
+
+#[tokio::test]
+async fn an_abort_in_the_writer_names_the_store() {
+    let abort = async || {
+        let dir = tempfile::tempdir().unwrap();
+        let (store, faults) = faulty_store(dir.path(), vec![]).await;
+        faults.aborts.store(true, SeqCst);
+        Harness::start(store).commit(vec![blob_of(b"x")]).await;
+    };
+    assert_abort_names("records.redb", abort).await;
 }
 
 #[tokio::test]
@@ -107,6 +119,7 @@ async fn a_commit_on_a_full_disk_fails_cleanly_and_the_next_one_succeeds() {
     // The reopened database has no faults.
     let mut harness = Harness::start(RecordStore {
         db: SharedDatabase::new(faults.open(&path).unwrap(), opener(&path)),
+        path: path.clone(),
         commits: 0,
         files: BlobFiles::beside(&path),
     });

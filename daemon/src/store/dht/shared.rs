@@ -4,9 +4,8 @@
 //! retries once. Reopening waits for all running calls, and an epoch number ensures that one error causes only one
 //! reopening.
 
-use crate::store::state::database::SafeDatabase;
-use redb::{Database, ReadTransaction, ReadableDatabase};
-use std::panic::{AssertUnwindSafe, catch_unwind};
+use crate::store::state::database::{SafeDatabase, catch_damage};
+use redb::{ReadTransaction, ReadableDatabase};
 use std::sync::{Arc, RwLock, RwLockReadGuard};
 
 const UNPOISONED: &str = "unpoisoned, because nothing panics while it holds this lock";
@@ -56,7 +55,7 @@ impl SharedDatabase {
     /// If the database is not open and cannot be opened.
     pub(super) fn with<T>(
         &self,
-        work: impl FnOnce(&Database) -> Result<T, redb::Error>,
+        work: impl FnOnce(&SafeDatabase) -> Result<T, redb::Error>,
     ) -> Result<Attempt<T>, String> {
         let mut slot = self.0.slot.read().expect(UNPOISONED);
         if slot.db.is_none() {
@@ -77,7 +76,7 @@ impl SharedDatabase {
         &self,
         read: impl Fn(&ReadTransaction) -> Result<T, redb::Error>,
     ) -> Result<T, String> {
-        let read_once = |db: &Database| Ok(read_catching_panic(db, &read));
+        let read_once = |db: &SafeDatabase| Ok(read_catching_panic(db, &read));
         let first = self.with(read_once)?;
         match first.result.map_err(|e| e.to_string()).and_then(|read| read) {
             Ok(found) => Ok(found),
@@ -131,12 +130,10 @@ impl SharedDatabase {
 }
 
 fn read_catching_panic<T>(
-    db: &Database,
+    db: &SafeDatabase,
     read: impl Fn(&ReadTransaction) -> Result<T, redb::Error>,
 ) -> Result<T, String> {
     let read_once = || -> Result<T, redb::Error> { read(&db.begin_read()?) };
-    // redb panics on corrupt pages. That affects only this transaction.
-    catch_unwind(AssertUnwindSafe(read_once))
-        .map_err(|_| "the pages of the records are inconsistent".to_owned())?
-        .map_err(|e| e.to_string())
+    // A panic affects only this transaction.
+    catch_damage(db.path(), read_once)?.map_err(|e| e.to_string())
 }

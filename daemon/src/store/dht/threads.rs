@@ -3,14 +3,13 @@
 use super::blob_files::CONCURRENT_SYNCS_MAX;
 use super::shared::Attempt;
 use super::{INDEX, META, RecordReader, RecordStore, space};
-use crate::store::state::database::is_disk_full;
+use crate::store::state::database::{catch_damage, is_disk_full};
 use crate::store::state::rows::Checksummed as _;
 use chinwag_base::NodeId;
 use chinwag_base::limits::COMMIT_STUCK_MS;
 use chinwag_dht::{BatchId, Blob, Change, Id, LoadId};
 use chinwag_os::Progress;
 use redb::Database;
-use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
 use std::thread::{Builder, JoinHandle};
 use std::time::Duration;
@@ -128,6 +127,7 @@ struct Writer {
 
 impl Writer {
     fn run(mut self, queue: &Receiver<Batch>) {
+        let path = self.store.path.clone();
         loop {
             let (batch, changes) = match queue.recv_timeout(SPACE_INTERVAL) {
                 Ok(Batch::Commit(batch, changes)) => (batch, changes),
@@ -137,9 +137,8 @@ impl Writer {
                 }
                 Ok(Batch::Close) | Err(RecvTimeoutError::Disconnected) => break,
             };
-            // redb panics on corrupt pages. If the panic ended this thread, all later requests would hang.
-            let written = catch_unwind(AssertUnwindSafe(|| self.write(&changes)))
-                .unwrap_or_else(|_panic| Err("the pages of the records are inconsistent".into()));
+            // If a panic ended this thread, all later requests would hang.
+            let written = catch_damage(&path, || self.write(&changes)).flatten();
             self.progress.end();
             let event = match written {
                 Ok(None) => RecordStorageEvent::Persisted(batch),

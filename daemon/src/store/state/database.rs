@@ -10,7 +10,7 @@ use copy_on_write::CopyOnWrite;
 use redb::backends::FileBackend;
 use redb::{Database, Key, ReadOnlyTable, ReadTransaction, ReadableDatabase};
 use redb::{TableDefinition, TableError, Value};
-use std::cell::{Cell, RefCell};
+use std::cell::RefCell;
 use std::io::Write as _;
 use std::ops::{Deref, DerefMut};
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -20,43 +20,41 @@ use std::sync::Once;
 /// Metadata of the database; `format` is the version of its tables.
 pub(crate) const META: TableDefinition<&str, u64> = TableDefinition::new("meta");
 
-const INCONSISTENT: &str = "its pages are inconsistent";
-
-thread_local! {
-    /// The database that [`read_guarded`] is reading on this thread.
-    static GUARDED_PATH: RefCell<Option<PathBuf>> = const { RefCell::new(None) };
-}
-
 /// A database that can be dropped after redb has panicked at damaged pages: closing it panics again, and would end the
 /// process without an error message.
 #[derive(Debug)]
-pub(crate) struct SafeDatabase(Option<Database>);
+pub(crate) struct SafeDatabase {
+    db: Option<Database>,
+    path: PathBuf,
+}
 
 const OPEN: &str = "an open database, because it is not used after `close`";
 
 impl SafeDatabase {
+    pub(crate) fn new(db: Database, path: &Path) -> Self {
+        SafeDatabase { db: Some(db), path: path.to_owned() }
+    }
+
+    pub(crate) fn path(&self) -> &Path {
+        &self.path
+    }
+
     /// Closes and unlocks the file, which can then be opened again.
     pub(crate) fn close(&mut self) {
-        let _closed = catch_quietly(|| drop(self.0.take()));
-    }
-}
-
-impl From<Database> for SafeDatabase {
-    fn from(db: Database) -> Self {
-        SafeDatabase(Some(db))
+        let _closed = catch_damage(&self.path, || drop(self.db.take()));
     }
 }
 
 impl Deref for SafeDatabase {
     type Target = Database;
     fn deref(&self) -> &Database {
-        self.0.as_ref().expect(OPEN)
+        self.db.as_ref().expect(OPEN)
     }
 }
 
 impl DerefMut for SafeDatabase {
     fn deref_mut(&mut self) -> &mut Database {
-        self.0.as_mut().expect(OPEN)
+        self.db.as_mut().expect(OPEN)
     }
 }
 
@@ -89,7 +87,7 @@ pub(crate) fn open_database(
     let create = || -> Result<Database, redb::DatabaseError> {
         redb::Builder::new().set_cache_size(cache_bytes).create_with_backend(FileBackend::new(file)?)
     };
-    let db = SafeDatabase::from(read_guarded(path, || Ok(create()?))?);
+    let db = SafeDatabase::new(read_guarded(path, || Ok(create()?))?, path);
     check(read_format(&*db, path)?)?;
     read_guarded(path, || read_table_definitions(&db))?;
     Ok((db, is_new))
@@ -109,11 +107,11 @@ fn create_database(path: &Path) -> Result<(), ReadError> {
 /// unreadable.
 pub(crate) fn file_format(path: &Path) -> Result<Option<u64>, Failure> {
     let repair_in_memory = || redb::Builder::new().create_with_backend(CopyOnWrite::open(path)?);
-    match catch_quietly(|| redb::ReadOnlyDatabase::open(path)) {
+    match catch_damage(path, || redb::ReadOnlyDatabase::open(path)) {
         Ok(Ok(db)) => read_format(&db, path),
         // After a crash, redb reads a database only once it has repaired it.
-        Ok(Err(redb::DatabaseError::RepairAborted)) => match catch_quietly(repair_in_memory) {
-            Ok(Ok(db)) => read_format(&*SafeDatabase::from(db), path),
+        Ok(Err(redb::DatabaseError::RepairAborted)) => match catch_damage(path, repair_in_memory) {
+            Ok(Ok(db)) => read_format(&*SafeDatabase::new(db, path), path),
             _ => Ok(None),
         },
         _ => Ok(None),
@@ -153,48 +151,43 @@ impl<E: Into<redb::Error>> From<E> for ReadError {
     }
 }
 
-/// Runs `read`, and converts errors and panics to a `Failure`. redb may panic on corrupt pages.
+/// Runs `read`, and converts errors and panics to a `Failure`.
 pub(crate) fn read_guarded<T>(
     path: &Path,
     read: impl FnOnce() -> Result<T, ReadError>,
 ) -> Result<T, Failure> {
-    // After a panic the caller drops the whole store, so no inconsistent state is used.
-    let outer = GUARDED_PATH.replace(Some(path.to_owned()));
-    let result = catch_quietly(read);
-    GUARDED_PATH.set(outer);
-    let why = match result {
+    let why = match catch_damage(path, read) {
         Ok(Ok(found)) => return Ok(found),
         Ok(Err(ReadError::Disk(error))) => error.to_string(),
         Ok(Err(ReadError::Damaged(why))) => format!("it is damaged in two places at once: {why}"),
-        Err(_panic) => INCONSISTENT.to_owned(),
+        Err(_panic) => "its pages are inconsistent".to_owned(),
     };
     Err(unusable_database_failure(path, &why))
 }
 
-/// Runs `work` and catches a panic. A panic inside redb isn't printed: it means a damaged file, which the caller reports.
-fn catch_quietly<T>(work: impl FnOnce() -> T) -> std::thread::Result<T> {
-    thread_local!(static IS_CAUGHT: Cell<bool> = const { Cell::new(false) });
+/// Runs `work` on the database at `path`, and converts a panic to an error: redb panics on damaged pages. Each write must run in
+/// here, on any thread, because redb may panic again while it unwinds. The process then aborts, with an error that names `path`.
+pub(crate) fn catch_damage<T>(path: &Path, work: impl FnOnce() -> T) -> Result<T, String> {
+    thread_local!(static GUARDED_PATH: RefCell<Option<PathBuf>> = const { RefCell::new(None) });
     static HOOK: Once = Once::new();
     HOOK.call_once(|| {
         let print = std::panic::take_hook();
         std::panic::set_hook(Box::new(move |panic| {
-            let is_redbs = panic.location().is_some_and(|at| at.file().contains("redb"));
-            if !(IS_CAUGHT.get() && is_redbs) {
+            let Some(path) = GUARDED_PATH.with_borrow(Clone::clone) else { return print(panic) };
+            if panic.location().is_some_and(|at| at.file().contains("redb")) {
+                tracing::debug!(%panic, "redb panicked");
+            } else {
                 print(panic);
             }
-            // If redb panics again while it unwinds, the process aborts before the caller can report anything.
-            if let Some(path) = GUARDED_PATH.with_borrow(Clone::clone)
-                && panic.to_string().contains("panic in a destructor")
-            {
-                let _ =
-                    writeln!(std::io::stderr(), "error: {}", unusable_database_failure(&path, INCONSISTENT));
+            if panic.to_string().contains("panic in a destructor") {
+                let _ = writeln!(std::io::stderr(), "error: {}", damage_error(&path));
             }
         }));
     });
-    let was_caught = IS_CAUGHT.replace(true);
+    let outer = GUARDED_PATH.replace(Some(path.to_owned()));
     let result = catch_unwind(AssertUnwindSafe(work));
-    IS_CAUGHT.set(was_caught);
-    result
+    GUARDED_PATH.set(outer);
+    result.map_err(|_panic| damage_error(path))
 }
 
 /// The error for an unusable database, with hints.
@@ -203,11 +196,17 @@ pub(crate) fn unusable_database_failure(path: &Path, why: &str) -> Failure {
         .because(why)
         .because("it was not changed")
         .hint("if the disk is full, free some space and start again")
-        .hint(format!(
-            "if it is damaged, move it aside: mv {} {}; the other members will send the keys again",
-            quote(path),
-            quote(format!("{}.damaged", path.display()))
-        ))
+        .hint(move_aside_hint(path))
+}
+
+/// The error for a panic of redb. It has the hint, because damage in redb's list of free pages may never fail a start.
+fn damage_error(path: &Path) -> String {
+    format!("the pages of {} are inconsistent; try: {}", path.display(), move_aside_hint(path))
+}
+
+fn move_aside_hint(path: &Path) -> String {
+    let (from, to) = (quote(path), quote(format!("{}.damaged", path.display())));
+    format!("if it is damaged, move it aside: mv {from} {to}; the other members will send its content again")
 }
 
 /// Opens a table if it exists. After a crash before the first commit, none does.
@@ -236,35 +235,4 @@ fn read_format(db: &impl ReadableDatabase, path: &Path) -> Result<Option<u64>, F
 pub(crate) fn is_disk_full(error: &redb::Error) -> bool {
     use std::io::ErrorKind::{QuotaExceeded, StorageFull};
     matches!(error, redb::Error::Io(e) if matches!(e.kind(), StorageFull | QuotaExceeded))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    struct PanicsOnDrop;
-
-    impl Drop for PanicsOnDrop {
-        fn drop(&mut self) {
-            panic!("the second panic");
-        }
-    }
-
-    #[test]
-    fn an_abort_during_a_guarded_read_names_the_damaged_store() {
-        const IS_CHILD: &str = "CHINWAG_TEST_ABORT";
-        if std::env::var_os(IS_CHILD).is_some() {
-            let _ = read_guarded::<()>(Path::new("store.redb"), || {
-                let _guard = PanicsOnDrop;
-                panic!("the first panic");
-            });
-        }
-        let mut child = std::process::Command::new(std::env::current_exe().unwrap());
-        let output = child.arg("an_abort_during_a_guarded_read").env(IS_CHILD, "1").output().unwrap();
-        assert!(!output.status.success());
-        assert!(
-            String::from_utf8_lossy(&output.stderr).contains("move it aside: mv store.redb"),
-            "{output:?}"
-        );
-    }
 }

@@ -17,6 +17,33 @@ pub(crate) fn alter(path: &Path, change: impl FnOnce(&WriteTransaction)) {
     txn.commit().unwrap();
 }
 
+/// Runs the calling test again in a process of its own, where `abort` must abort it with the hint to move `file` aside.
+pub(crate) async fn assert_abort_names(file: &str, abort: impl AsyncFnOnce()) {
+    const IS_CHILD: &str = "CHINWAG_TEST_ABORT";
+    if std::env::var_os(IS_CHILD).is_some() {
+        return abort().await;
+    }
+    let (dir, test) = (tempfile::tempdir().unwrap(), std::thread::current());
+    let mut child = std::process::Command::new(std::env::current_exe().unwrap());
+    child.args(["--exact", test.name().unwrap()]).env(IS_CHILD, "1").env("TMPDIR", dir.path());
+    let output = child.output().unwrap();
+    let stderr = String::from_utf8_lossy(&output.stderr);
+    assert!(!output.status.success(), "{output:?}");
+    assert!(stderr.contains("move it aside") && stderr.contains(&format!("{file}.damaged")), "{output:?}");
+}
+
+/// Panics, and again while unwinding, as redb does on some damaged pages. That aborts the process.
+pub(super) fn panic_twice() {
+    struct PanicsOnDrop;
+    impl Drop for PanicsOnDrop {
+        fn drop(&mut self) {
+            panic!("the second panic");
+        }
+    }
+    let _guard = PanicsOnDrop;
+    panic!("the first panic");
+}
+
 /// The active faults, shared with every database that was opened with them.
 #[derive(Debug, Default)]
 pub(crate) struct Faults {
@@ -30,6 +57,8 @@ pub(crate) struct Faults {
     pub(crate) syncs: AtomicUsize,
     /// While set, a write panics, as redb does on corrupt pages.
     pub(crate) panics: AtomicBool,
+    /// While set, a write calls [`panic_twice`].
+    pub(crate) aborts: AtomicBool,
     /// Writes block while a test holds this lock.
     pub(crate) hangs: Mutex<()>,
     /// Only the writes of checkpoints block while a test holds this lock.
@@ -55,7 +84,7 @@ impl Faults {
         redb::Builder::new()
             .set_cache_size(0)
             .create_with_backend(backend)
-            .map(Into::into)
+            .map(|db| SafeDatabase::new(db, path))
             .map_err(|e| e.to_string())
     }
 
@@ -72,6 +101,9 @@ impl Faults {
 
 impl FaultyFile {
     fn check_writable(&self) -> io::Result<()> {
+        if self.faults.aborts.load(SeqCst) {
+            panic_twice();
+        }
         assert!(!self.faults.panics.load(SeqCst), "the pages are inconsistent");
         if self.faults.is_full.load(SeqCst) { Err(io::ErrorKind::StorageFull.into()) } else { Ok(()) }
     }

@@ -1,6 +1,6 @@
 //! Recovery of the store after restarts, damage and disk errors.
 
-use super::faulty::{Faults, alter};
+use super::faulty::{Faults, alter, assert_abort_names, panic_twice};
 use super::*;
 use chinwag_base::auth::invite::Secret;
 use chinwag_base::limits::{CLOCK_REPLICAS_MAX, COMMIT_STUCK_MS};
@@ -10,6 +10,7 @@ use chinwag_crdt::{
 };
 use chinwag_gossip::{BatchId, MemoryStore};
 use redb::ReadableDatabase;
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tokio::sync::mpsc;
@@ -243,8 +244,40 @@ async fn a_redb_panic_during_a_write_is_reported_as_fatal() {
     // The batch is too large for the journal, so it is written to the database.
     storage.commit(BatchId(1), 1, rows(&entries(1_000)), Vec::new());
     let Some(StorageEvent::Fatal(why)) = stored.recv().await else { panic!("a fatal event") };
-    assert!(why.contains("inconsistent"), "{why}");
+    assert!(why.contains("inconsistent") && why.contains("store.redb.damaged"), "{why}");
     thread.join().expect("the thread has not panicked");
+}
+
+#[tokio::test]
+async fn an_abort_during_a_start_names_the_store() {
+    let abort = async || {
+        drop(read_guarded(Path::new("store.redb"), || {
+            panic_twice();
+            Ok(())
+        }))
+    };
+    assert_abort_names("store.redb", abort).await;
+}
+
+/// A store whose next write to the database aborts the process.
+fn aborting_store(path: &Path) -> Store {
+    let faults = Arc::new(Faults::default());
+    let store = faulty_store(path, &faults);
+    faults.aborts.store(true, std::sync::atomic::Ordering::SeqCst);
+    store
+}
+
+#[tokio::test]
+async fn an_abort_during_a_commit_names_the_store() {
+    let (_dir, path) = temp_store();
+    let abort = async || commit(aborting_store(&path), vec![entries(1_000)]).await;
+    assert_abort_names("store.redb", abort).await;
+}
+
+#[tokio::test]
+async fn an_abort_during_a_close_names_the_store() {
+    let (_dir, path) = temp_store();
+    assert_abort_names("store.redb", async || drop(aborting_store(&path))).await;
 }
 
 #[tokio::test]

@@ -3,7 +3,7 @@
 //! A checkpoint takes as long as dozens of commits. So a second thread writes it to the database, while this one keeps
 //! appending commits to the journal. Any other job waits for the checkpoint's end.
 
-use super::database::{META, is_disk_full, open_database};
+use super::database::{META, catch_damage, is_disk_full, open_database};
 use super::invites::{self, JoinerProof, RedeemOutcome};
 use super::storage::{Job, StorageEvent};
 use super::{
@@ -14,7 +14,6 @@ use chinwag_base::limits::{COMMIT_ENTRIES_MAX, COMMIT_STUCK_MS, COMPACTION_STUCK
 use chinwag_crdt::Checkpoint;
 use chinwag_os::{Progress, clock};
 use redb::{CompactionError, Database, ReadableDatabase};
-use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::mpsc::{Receiver, RecvTimeoutError};
@@ -26,8 +25,6 @@ use tokio::sync::mpsc;
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
 /// The key in [`META`] of a random number that each checkpoint replaces.
 const CHECKPOINT_ID: &str = "checkpoint";
-/// The error for a panic of redb.
-const INCONSISTENT: &str = "the pages of the store are inconsistent";
 
 pub(super) struct Writer {
     store: Store,
@@ -52,6 +49,17 @@ impl Writer {
     }
 
     pub(super) fn run(mut self, queue: &Receiver<Job>) {
+        let path = self.store.db.path().to_owned();
+        let result = catch_damage(&path, || self.run_jobs(queue)).flatten();
+        self.progress.end();
+        match result {
+            Ok(()) => self.wait_for_readers(),
+            Err(why) => drop(self.events.send(StorageEvent::Fatal(why))),
+        }
+    }
+
+    /// Runs the jobs up to [`Job::Close`]. An error means that the content of the disk is unknown.
+    fn run_jobs(&mut self, queue: &Receiver<Job>) -> Result<(), String> {
         loop {
             let first = self.deferred.take().unwrap_or_else(|| queue.recv().unwrap_or(Job::Close));
             let mut jobs = vec![first];
@@ -66,20 +74,13 @@ impl Writer {
             if jobs.is_empty() {
                 continue;
             }
-            // redb panics on corrupt pages. Damage in its list of free pages first shows during a write.
             self.progress.begin(COMMIT_STUCK_MS);
-            let written = catch_unwind(AssertUnwindSafe(|| self.write(jobs, saved, queue)))
-                .unwrap_or_else(|_panic| Err(INCONSISTENT.into()));
+            self.write(jobs, saved, queue)?;
             self.progress.end();
-            if let Err(error) = written {
-                let _ = self.events.send(StorageEvent::Fatal(error));
-                return;
-            }
             if is_closing {
-                break;
+                return Ok(());
             }
         }
-        self.wait_for_readers();
     }
 
     /// Handles the part of a job that precedes the commit. Returns the job if it needs a commit.
@@ -110,7 +111,7 @@ impl Writer {
     }
 
     fn dir(&self) -> &Path {
-        self.store.path.parent().expect("a directory, because the path is that of a file")
+        self.store.db.path().parent().expect("a directory, because the path is that of a file")
     }
 
     fn is_invite_known(&self, proof: &JoinerProof) -> Result<bool, redb::Error> {
@@ -213,13 +214,13 @@ impl Writer {
         queue: &Receiver<Job>,
     ) -> Result<Result<(), String>, String> {
         let Writer { store: Store { db, journal, .. }, events, deferred, metrics, .. } = self;
-        let (db, id, started) = (&**db, rand::random(), Instant::now());
+        let (db, id, started) = (&*db, rand::random(), Instant::now());
         let written = thread::scope(|scope| {
-            let write = || write_checkpoint(db, checkpoint, cut, id);
+            let write = || catch_damage(db.path(), || write_checkpoint(db, checkpoint, cut, id));
             let Ok(writing) = thread::Builder::new().name("checkpoint".into()).spawn_scoped(scope, write)
             else {
                 // The process is at its limit of threads, so commits must wait.
-                return Ok(write());
+                return write();
             };
             while deferred.is_none() && !writing.is_finished() {
                 let job = match queue.recv_timeout(POLL_INTERVAL) {
@@ -239,7 +240,7 @@ impl Writer {
                     _ => *deferred = Some(job),
                 }
             }
-            writing.join().map_err(|_panic| INCONSISTENT.to_owned())
+            writing.join().expect("no panic, because the thread catches it")
         })?;
         let Err(error) = written else {
             self.metrics.checkpoint(started.elapsed());
@@ -276,17 +277,17 @@ impl Writer {
         self.wait_for_readers();
         // The file is locked as long as it is open.
         self.store.db.close();
-        if !self.store.path.exists() {
-            return Err(format!("{why}; and {} has been deleted", self.store.path.display()));
+        if !self.store.db.path().exists() {
+            return Err(format!("{why}; and {} has been deleted", self.store.db.path().display()));
         }
-        let (db, _) = open_database(&self.store.path, CACHE_BYTES, FORMAT)
+        let (db, _) = open_database(self.store.db.path(), CACHE_BYTES, FORMAT)
             .map_err(|e| format!("{why}; and it cannot be opened again: {e}"))?;
         self.store.db = db;
         Ok(())
     }
 
     fn snapshot(&self) -> Result<Snapshot, String> {
-        Snapshot::take(&self.store.db, &self.store.path, self.readers.clone()).map_err(|e| e.to_string())
+        Snapshot::take(&self.store.db, self.store.db.path(), self.readers.clone()).map_err(|e| e.to_string())
     }
 
     /// Waits until all snapshots are dropped, because a snapshot keeps the file locked. Reading one takes seconds at most.
@@ -333,7 +334,7 @@ impl Writer {
     }
 
     fn file_len(&self) -> u64 {
-        std::fs::metadata(&self.store.path).map_or(0, |meta| meta.len())
+        std::fs::metadata(self.store.db.path()).map_or(0, |meta| meta.len())
     }
 }
 
@@ -347,7 +348,7 @@ fn write_checkpoint(db: &Database, checkpoint: &Checkpoint, cut: u64, id: u64) -
 
 #[cfg(test)]
 mod tests {
-    use super::super::faulty::Faults;
+    use super::super::faulty::{Faults, assert_abort_names};
     use super::super::tests::{NOW, entries, faulty_store, logged, open, rows, start, temp_store};
     use super::*;
     use chinwag_base::ReplicaId;
@@ -392,5 +393,11 @@ mod tests {
         assert!(matches!(result, (StorageEvent::CheckpointFailed(_), 0)), "{result:?}");
         let result = commit_during_checkpoint(|faults| faults.panics.store(true, SeqCst));
         assert!(matches!(result, (StorageEvent::Fatal(_), 0)), "{result:?}");
+    }
+
+    #[tokio::test]
+    async fn an_abort_during_a_checkpoint_names_the_store() {
+        let abort = || commit_during_checkpoint(|faults| faults.aborts.store(true, SeqCst));
+        assert_abort_names("store.redb", async || drop(tokio::task::spawn_blocking(abort).await)).await;
     }
 }
