@@ -4,8 +4,9 @@ use super::rng::Rng;
 use crate::full_disk::Disk;
 use crate::support::settings::is_long_run;
 use crate::support::{Daemon, TestEnv, add, eventually, incr, register, set, wait_converged};
-use chinwag_api::{Bytes, Content, Count, Kind, MemberState, Wait, WriteRequest};
+use chinwag_api::{Bytes, Content, Count, Failure, Kind, MemberState, Wait, WriteRequest};
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 /// Writes values through each daemon, and waits until all members have them.
 async fn write_test_values(daemons: &[&Daemon], round: usize) {
@@ -78,7 +79,7 @@ impl WrittenValues {
         let ops =
             [set(format!("k/{name}"), "a value"), incr("n", 1), add("s", &[&name])].map(Into::into).to_vec();
         let request =
-            WriteRequest { ops, wait: Some(Wait::Online), timeout_ms: Some(10_000), ..Default::default() };
+            WriteRequest { ops, wait: Some(Wait::All), timeout_ms: Some(10_000), ..Default::default() };
         let reply = daemon.client.write(&request).await;
         let is_everywhere = reply.as_ref().is_ok_and(|reply| reply.met);
         // A damaged store may lose a write before other members have received it.
@@ -87,23 +88,55 @@ impl WrittenValues {
         is_everywhere
     }
 
-    async fn assert_stored_on(&self, daemon: &Daemon) {
-        let Ok(Content::Set { elements }) = daemon.get("s").await else { panic!("a set") };
+    /// Checks the values of `daemon`. Returns the error if it can't read one.
+    async fn assert_stored_on(&self, daemon: &Daemon) -> Result<(), Failure> {
+        let Content::Set { elements } = daemon.get("s").await? else { panic!("a set") };
         let elements = BTreeSet::from_iter(elements);
         assert!(self.durable.is_subset(&elements), "{} lacks {:?}", daemon.name, &self.durable - &elements);
         let unexpected = &(&elements - &self.durable) - &self.uncertain;
         assert!(unexpected.is_empty(), "{} has {unexpected:?}", daemon.name);
         let count = Content::Counter { count: Count(elements.len() as i128) };
-        assert_eq!(daemon.get("n").await, Ok(count), "the operations of a write are atomic");
+        assert_eq!(daemon.get("n").await?, count, "the operations of a write are atomic");
         for name in elements {
             let key = format!("k/{}", String::from_utf8_lossy(name.as_bytes()));
-            assert_eq!(daemon.get(&key).await, Ok(register("a value")), "{}", daemon.name);
+            assert_eq!(daemon.get(&key).await?, register("a value"), "{}", daemon.name);
         }
+        Ok(())
+    }
+
+    /// Checks the values of all members once they have converged. Returns an error if `damaged` stops answering.
+    async fn assert_stored(&self, [alpha, beta]: [&Daemon; 2], damaged: &Daemon) -> Result<(), Failure> {
+        let stopped = async {
+            loop {
+                damaged.client.status().await?;
+                tokio::time::sleep(Duration::from_millis(50)).await;
+            }
+        };
+        let all = [alpha, beta, damaged];
+        tokio::select! {
+            error = stopped => return error,
+            _ = wait_converged(&all) => {}
+        }
+        self.assert_stored_on(alpha).await.unwrap();
+        self.assert_stored_on(beta).await.unwrap();
+        self.assert_stored_on(damaged).await
     }
 }
 
+/// Waits until `daemon` exits, checks its error, and starts it without its store. `damaged_at` is the length of its log when the
+/// store was damaged. It is cleared, because the new store must not fail.
+async fn replace_store(daemon: &mut Daemon, damaged_at: &mut Option<usize>) {
+    let damaged_at = damaged_at.take().expect("a damaged store, because the daemon has failed");
+    daemon.wait_exit().await;
+    let log = &daemon.log()[damaged_at..];
+    // The number of the format has no checksum, so a damaged one is taken for that of another release.
+    assert!(log.contains("store.redb.damaged") || log.contains("its format is"), "{log}");
+    std::fs::rename(daemon.data.join("store.redb"), daemon.data.join("store.redb.damaged")).unwrap();
+    daemon.restart().await;
+}
+
 /// Whichever bytes are damaged, the member recovers everything: by itself, or after its store was moved away, as its
-/// error message says. The error may appear at the start, or later, when the daemon first reads a damaged page.
+/// error message says. The error may appear at the start, or at any time later, when the daemon first writes to a damaged page.
 #[tokio::test]
 async fn bit_flips_in_one_store_lose_no_replicated_write() {
     let rounds = if is_long_run() { 20 } else { 3 };
@@ -113,11 +146,10 @@ async fn bit_flips_in_one_store_lose_no_replicated_write() {
     let mut written = WrittenValues::default();
     let (mut refused, mut stopped) = (0, 0);
     for round in 0..rounds {
-        let (data, store) = (gamma.data.clone(), gamma.data.join("store.redb"));
-        let move_aside = |n: usize| std::fs::rename(&store, data.join(format!("store.{round}.{n}")));
-        let assert_logs_hint = |gamma: &Daemon| assert!(gamma.log().contains("try: "), "{}", gamma.log());
+        let mut damaged_at = (round > 0).then(|| gamma.log().len());
         if round > 0 {
             gamma.kill_9();
+            let store = gamma.data.join("store.redb");
             let mut bytes = std::fs::read(&store).unwrap();
             for _ in 0..64 {
                 let at = rng.number_below(bytes.len() as u64) as usize;
@@ -125,7 +157,7 @@ async fn bit_flips_in_one_store_lose_no_replicated_write() {
             }
             std::fs::write(&store, bytes).unwrap();
             // Also flip one bit in the used part of the journal.
-            let journal = data.join("store.journal");
+            let journal = gamma.data.join("store.journal");
             let mut bytes = std::fs::read(&journal).unwrap();
             let used = bytes.iter().rposition(|byte| *byte != 0).unwrap();
             bytes[rng.number_below(used as u64) as usize] ^= 1 << rng.number_below(8);
@@ -134,24 +166,21 @@ async fn bit_flips_in_one_store_lose_no_replicated_write() {
             alpha.write(vec![set("meanwhile", &round.to_string())]).await.unwrap();
             if gamma.try_restart().await.is_err() {
                 refused += 1;
-                assert_logs_hint(&gamma);
-                move_aside(0).unwrap();
-                gamma.restart().await;
+                replace_store(&mut gamma, &mut damaged_at).await;
             }
         }
         for n in 0..3 {
+            // A write fails only if gamma exits because of the damage.
             if !written.write([&alpha, &beta, &gamma][n], n == 2, round).await {
-                // A write fails only if gamma exits because of the damage.
-                gamma.wait_exit().await;
                 stopped += 1;
-                assert_logs_hint(&gamma);
-                move_aside(1 + n).unwrap();
-                gamma.restart().await;
+                replace_store(&mut gamma, &mut damaged_at).await;
             }
         }
-        wait_converged(&[&alpha, &beta, &gamma]).await;
-        for daemon in [&alpha, &beta, &gamma] {
-            written.assert_stored_on(daemon).await;
+        if let Err(error) = written.assert_stored([&alpha, &beta], &gamma).await {
+            assert_ne!(error.kind, Kind::NoSuchKey, "{error}");
+            stopped += 1;
+            replace_store(&mut gamma, &mut damaged_at).await;
+            written.assert_stored([&alpha, &beta], &gamma).await.unwrap();
         }
     }
     let damaged = rounds - 1;
