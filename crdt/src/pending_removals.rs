@@ -69,6 +69,6 @@ impl PendingRemovals {
     }
 }
 
-fn term(key: &Key, dot: Dot) -> Digest {
+pub(crate) fn term(key: &Key, dot: Dot) -> Digest {
     TermBuilder::of_key("chinwag doomed", key).dot(dot).digest()
 }

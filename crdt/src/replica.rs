@@ -523,6 +523,16 @@ impl Replica {
         keys.into_iter().for_each(|key| self.cells.make_dirty(&key));
     }
 
+    /// Recovers a replica from a complete checkpoint and the rows of the log, in order of position.
+    pub fn recovered(me: ReplicaId, checkpoint: Checkpoint<CellStoreBuilder>, rows: Vec<(u64, Row)>) -> Self {
+        let mut replica = Replica::new(me);
+        replica.recover_checkpoint(checkpoint);
+        for (position, row) in rows {
+            replica.replay(position, row);
+        }
+        replica
+    }
+
     /// Loads a complete checkpoint at start-up, before any log row. Invalid parts are ignored.
     pub fn recover_checkpoint(&mut self, checkpoint: Checkpoint<impl Into<CellStoreBuilder>>) {
         self.recovered = checkpoint.position;

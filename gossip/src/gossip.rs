@@ -60,11 +60,7 @@ impl Gossip {
         seed: u64,
         now: Moment,
     ) -> Self {
-        let mut replica = Replica::new(me);
-        replica.recover_checkpoint(recovered.checkpoint);
-        for (position, row) in recovered.rows {
-            replica.replay(position, row);
-        }
+        let mut replica = Replica::recovered(me, recovered.checkpoint, recovered.rows);
         replica.cut_log_to(config.log_bytes_max);
         let mut cx = Context::new(config, me, signer, seed, now);
         let acknowledged = AcknowledgedClocks::new(recovered.acknowledged);

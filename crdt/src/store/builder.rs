@@ -5,8 +5,8 @@
 //! ([`Replica::recover_checkpoint`](crate::Replica::recover_checkpoint)).
 
 use super::DerivedCellData;
-use crate::{Cell, Hlc, Part};
-use chinwag_base::Key;
+use crate::{Cell, Checkpoint, Hlc, Part, pending_removals};
+use chinwag_base::{Digest, Key};
 use std::collections::BTreeMap;
 use std::fmt;
 
@@ -66,6 +66,14 @@ impl CellStoreBuilder {
     /// Whether there are no cells.
     pub fn is_empty(&self) -> bool {
         self.runs.is_empty()
+    }
+}
+
+impl Checkpoint<CellStoreBuilder> {
+    /// The digest of the cells and the pending removals. It equals [`Checkpoint::digest`] unless the storage has lost some.
+    pub fn content_digest(&self) -> Digest {
+        let removals = self.pending_removals.iter().map(|(dot, key)| pending_removals::term(key, *dot));
+        removals.fold(self.cells.derived.digest, |sum, term| sum + term)
     }
 }
 

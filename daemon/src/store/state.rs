@@ -130,12 +130,7 @@ pub(crate) fn read_replica(path: &Path) -> Result<Replica, Failure> {
         let txn = db.begin_write()?;
         let state = tables::read(&txn, &journal, &mut Vec::new())?;
         txn.abort()?;
-        let mut replica = Replica::new(ReplicaId::ZERO);
-        replica.recover_checkpoint(state.checkpoint);
-        for (position, row) in state.rows {
-            replica.replay(position, row);
-        }
-        Ok(replica)
+        Ok(Replica::recovered(ReplicaId::ZERO, state.checkpoint, state.rows))
     })
 }
 

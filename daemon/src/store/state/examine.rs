@@ -147,13 +147,8 @@ fn recover_and_audit(examined: &mut ExaminedStore, Recovered { checkpoint, rows,
         }
         expected = position + 1;
     }
-    let mut replica = Replica::new(ReplicaId::ZERO);
-    let digest = checkpoint.digest;
-    replica.recover_checkpoint(checkpoint);
-    examined.checkpoint_agrees = digest.map(|digest| digest == replica.digest());
-    for (position, row) in rows {
-        replica.replay(position, row);
-    }
+    examined.checkpoint_agrees = checkpoint.digest.map(|digest| digest == checkpoint.content_digest());
+    let replica = Replica::recovered(ReplicaId::ZERO, checkpoint, rows);
     let (counts, audit) = (&mut examined.counts, replica.audit());
     counts.damaged_rows = examined.bad.len() as u64;
     [counts.cells, counts.keys, counts.notes] =

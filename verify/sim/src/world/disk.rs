@@ -145,11 +145,7 @@ impl Disk {
         self.state.damage(|| rng.random_bool(0.125));
         // The remaining state is what a process starting from this disk would recover.
         let recovered = self.state.read();
-        let mut replica = Replica::new(ReplicaId::ZERO);
-        replica.recover_checkpoint(recovered.checkpoint);
-        for (position, row) in recovered.rows {
-            replica.replay(position, row);
-        }
+        let replica = Replica::recovered(ReplicaId::ZERO, recovered.checkpoint, recovered.rows);
         self.covers = replica.clock().clone();
         self.damaged = replica.damaged().cloned().collect();
         let blobs = &mut self.blobs;
