@@ -552,7 +552,8 @@ impl Replica {
 
     /// Replays a log row at start-up, after the checkpoint, in order of position. Returns whether it changed anything.
     ///
-    /// Rows up to the checkpoint are already included; their bundles are kept in the log for peers.
+    /// Rows up to the checkpoint are already included; their bundles are kept in the log for peers. A missing position
+    /// after it counts as [`Row::Lost`].
     ///
     /// No row ends the damage of a cell; only a checkpoint does. The row may be older than the damage, and a slice from a
     /// peer that was behind lacks writes that the local clock covers.
@@ -561,7 +562,8 @@ impl Replica {
             return false;
         }
         self.log.begin_before(position);
-        if position > self.recovered {
+        if position > self.log.last() + 1 {
+            self.replay(self.log.last() + 1, Row::Lost);
             self.log.skip_to(position);
         }
         match row {

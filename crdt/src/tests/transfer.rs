@@ -384,21 +384,18 @@ fn a_transfer_replayed_after_a_lost_log_row_does_not_extend_the_clock() {
     world.write(0, set("other", "x")).unwrap();
     let context = world.replicas[0].transfer_context();
     let (slice, _) = world.replicas[0].slice_for_keys([&key("other")], 10_000);
-    let rows = |damaged: bool| {
-        let second = if damaged { Row::Lost } else { Row::Bundle(Arc::new(second.clone().into())) };
-        [
-            Row::Bundle(Arc::new(first.clone().into())),
-            second,
-            Row::TransferBegun(context.clone()),
-            Row::Slice(slice.clone()),
-            Row::TransferCompleted,
-        ]
-    };
-    for damaged in [false, true] {
-        let mut again = Replica::new(replica_id(2));
-        for (position, row) in (1..).zip(rows(damaged)) {
-            again.replay(position, row);
-        }
+    let intact = Some(Row::Bundle(Arc::new(second.clone().into())));
+    // A damaged page of the store can also hide a row.
+    for (row, damaged) in [(intact, false), (Some(Row::Lost), true), (None, true)] {
+        let rows = [
+            Some(Row::Bundle(Arc::new(first.clone().into()))),
+            row,
+            Some(Row::TransferBegun(context.clone())),
+            Some(Row::Slice(slice.clone())),
+            Some(Row::TransferCompleted),
+        ];
+        let rows = (1..).zip(rows).filter_map(|(position, row)| Some((position, row?))).collect();
+        let again = Replica::recovered(replica_id(2), Default::default(), rows);
         assert_eq!(again.clock().covers(second.dot), !damaged);
         assert_eq!(again.contains(&key("s"), &value("second")), !damaged);
         assert!(again.get(&key("other")).is_some() && again.session().is_none());
