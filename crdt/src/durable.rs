@@ -43,7 +43,7 @@ pub struct Checkpoint<Cells = Vec<(Key, Vec<Part>)>> {
     pub unsettled: bool,
     /// See [`Replica::protocol_min`](crate::Replica::protocol_min).
     pub protocol_min: u16,
-    /// The digest of all cells, including damaged cells, and of the pending removals; `None` if unknown.
+    /// The digest of all cells, including what is left of damaged cells, and of the pending removals; `None` if unknown.
     pub digest: Option<Digest>,
     /// Dots that were removed before they arrived, with their keys.
     pub pending_removals: Vec<(Dot, Key)>,

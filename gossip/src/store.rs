@@ -78,5 +78,6 @@ impl MemoryStore {
             self.cells.remove(&key);
             self.checkpoint.damaged.insert(key);
         }
+        self.checkpoint.digest = Some(self.read().checkpoint.content_digest());
     }
 }

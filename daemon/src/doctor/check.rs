@@ -15,6 +15,7 @@ const RESTART_HINT: &str =
     "chinwag restart: startup sets damaged rows aside, and other members send their content again";
 const REPORT_HINT: &str =
     "copy the data directory, and report this: the cause is a bug in chinwag or bad memory in this machine";
+const SAVE_HINT: &str = "before the daemon stops, save its keys: chinwag data export > FILE, or check that others have them: chinwag members (BEHIND 0)";
 const RESYNC_HINT: &str = "if other members have all writes (chinwag members: BEHIND 0): stop the daemon, rename store.redb, start it; they send everything again";
 
 /// Checks the store in the data directory `dir`, on which no daemon runs. Nothing is changed.
@@ -59,7 +60,8 @@ pub(crate) async fn check(state: &State, query: CheckQuery) -> Result<Check, Fai
     let task = tokio::task::spawn_blocking(move || {
         // The check keeps running if the client disconnects, so it must keep the lock too.
         let _guard = guard;
-        Ok(report_running(name, &dir, snapshot.examine(&path)?, records.examine(query.blobs), live))
+        let examined = snapshot.examine(&path).map_err(|failure| failure.hint(SAVE_HINT))?;
+        Ok(report_running(name, &dir, examined, records.examine(query.blobs), live))
     });
     task.await.map_err(|e| Failure::new(Kind::Internal, "the check task panicked").because(e.to_string()))?
 }
@@ -195,7 +197,7 @@ fn cells_finding(examined: &ExaminedStore) -> Finding {
     if !faults.is_empty() {
         return Finding::bad("cells", list_first(&faults, audit.more), REPORT_HINT).hint(RESYNC_HINT);
     }
-    if examined.checkpoint_agrees == Some(false) && examined.bad.is_empty() {
+    if examined.checkpoint_agrees == Some(false) {
         let message = "the cells do not match the digest in the checkpoint";
         return Finding::bad("cells", message, RESYNC_HINT).hint(REPORT_HINT);
     }
@@ -234,9 +236,7 @@ fn compare_with_replica(examined: &ExaminedStore, live: ReplicaSummary) -> Findi
     // The damaged rows explain the difference, and have their own finding.
     if !examined.bad.is_empty() {
         let message = "the daemon has an intact copy in memory until it stops";
-        return Finding::new("live", CheckStatus::Warning, message).hint(
-            "save it first: chinwag data export > FILE, or check that others have it: chinwag members (BEHIND 0)",
-        );
+        return Finding::new("live", CheckStatus::Warning, message).hint(SAVE_HINT);
     }
     let message = format!(
         "the daemon and its disk differ: position {} and {position}, {} and {}, digest {live_digest:#} and {digest:#}, clock {live_clock:#} and {clock_digest:#}",

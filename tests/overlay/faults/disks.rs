@@ -151,7 +151,8 @@ async fn bit_flips_in_one_store_lose_no_replicated_write() {
             gamma.kill_9();
             let store = gamma.data.join("store.redb");
             let mut bytes = std::fs::read(&store).unwrap();
-            for _ in 0..64 {
+            // Many flips mostly fail the start. A few mostly leave a store that opens.
+            for _ in 0..if round % 2 == 0 { 64 } else { 14 } {
                 let at = rng.number_below(bytes.len() as u64) as usize;
                 bytes[at] ^= 1 << rng.number_below(8);
             }

@@ -133,7 +133,6 @@ fn read_catching_panic<T>(
     db: &SafeDatabase,
     read: impl Fn(&ReadTransaction) -> Result<T, redb::Error>,
 ) -> Result<T, String> {
-    let read_once = || -> Result<T, redb::Error> { read(&db.begin_read()?) };
     // A panic affects only this transaction.
-    catch_damage(db.path(), read_once)?.map_err(|e| e.to_string())
+    catch_damage(db.path(), || read(&db.begin_read()?))?.map_err(|e| e.to_string())
 }

@@ -3,7 +3,8 @@
 //! Verifying, decoding and hashing cells dominates the start time. The threads take turns copying a batch of raw rows from
 //! the table, and decode their batches in parallel. The results can be merged in any order.
 
-use super::rows::Checksummed as _;
+use super::database::corrupted;
+use super::rows::{Checksummed as _, starts_with};
 use super::tables::MISPLACED;
 use chinwag_base::Key;
 use chinwag_crdt::{CellStoreBuilder, Part};
@@ -30,26 +31,28 @@ pub(super) struct ScannedCells {
     /// The damaged rows.
     pub(super) bad: Vec<DamagedCellRow>,
     /// The keys of the cells that lack one of their rows.
-    pub(super) keys: BTreeSet<String>,
+    pub(super) keys: BTreeSet<Key>,
 }
 
-/// A row of the cells table that is damaged, or stored under the wrong key.
+/// A damaged row of the cells table.
 pub(super) struct DamagedCellRow {
     /// The cell key in the table key under which the row was found. `index` is the other half of the table key.
     pub(super) raw_key: String,
     pub(super) index: u32,
     pub(super) row: Vec<u8>,
-    /// The key inside the row, if it decodes. A misplaced row is also missing from that cell.
-    inner_key: Option<Key>,
     pub(super) why: String,
 }
 
 /// Reads every row of every cell.
+///
+/// # Errors
+/// If a read fails, or a cell is lost and its key is unknown. Such a cell can't be repaired, and would look deleted to the peers.
 pub(super) fn scan(table: &impl MultiRowTable) -> Result<ScannedCells, redb::Error> {
     let mut scanned = scan_except(table, &BTreeSet::new())?;
-    for DamagedCellRow { raw_key, inner_key, .. } in &scanned.bad {
-        scanned.keys.insert(raw_key.clone());
-        scanned.keys.extend(inner_key.iter().map(|key| key.as_str().to_owned()));
+    for DamagedCellRow { raw_key, index, row, .. } in &scanned.bad {
+        // The row repeats its key. If the two differ, the page may also be out of order, and a write would delete other rows.
+        let key = Key::try_from(raw_key.as_str()).ok().filter(|key| starts_with(row, &(key, index)));
+        scanned.keys.insert(key.ok_or_else(|| corrupted("the key of a cell is damaged"))?);
     }
     if !scanned.keys.is_empty() {
         // The first pass built partial cells from the intact rows of these keys. Damage is rare, so a second pass is
@@ -60,8 +63,8 @@ pub(super) fn scan(table: &impl MultiRowTable) -> Result<ScannedCells, redb::Err
 }
 
 /// Reads all cells except those with the `excluded` keys.
-fn scan_except(table: &impl MultiRowTable, excluded: &BTreeSet<String>) -> Result<ScannedCells, redb::Error> {
-    let source = Mutex::new(Source { pieces: table.iter()?, lookahead: None });
+fn scan_except(table: &impl MultiRowTable, excluded: &BTreeSet<Key>) -> Result<ScannedCells, redb::Error> {
+    let source = Mutex::new(Source { pieces: table.iter()?, lookahead: None, unread: table.len()? });
     let processors = thread::available_parallelism().map_or(1, NonZeroUsize::get);
     let threads = processors.min(THREADS_MAX).min(table.len()? as usize / BATCH_ROWS + 1);
     let mut scanned = thread::scope(|scope| {
@@ -88,11 +91,13 @@ struct Source<'a> {
     pieces: Range<'a, (&'static str, u32), &'static [u8]>,
     /// The first row of the next batch, read ahead to find the end of the last cell.
     lookahead: Option<(String, u32, Vec<u8>)>,
+    /// The length of the table, less the rows that were read. A damaged page can hide rows.
+    unread: u64,
 }
 
 impl Source<'_> {
     /// Runs one loader thread: takes batches of rows from `source` and decodes them, until no rows are left.
-    fn scan(source: &Mutex<Source<'_>>, excluded: &BTreeSet<String>) -> Result<ScannedCells, redb::Error> {
+    fn scan(source: &Mutex<Source<'_>>, excluded: &BTreeSet<Key>) -> Result<ScannedCells, redb::Error> {
         let (mut scanned, mut batch) = (ScannedCells::default(), Batch::default());
         loop {
             batch.clear();
@@ -113,14 +118,15 @@ impl Source<'_> {
         }
         for piece in &mut self.pieces {
             let (at, row) = piece?;
+            self.unread = self.unread.wrapping_sub(1);
             let (raw_key, index) = at.value();
             if batch.pieces.len() >= BATCH_ROWS && index == 0 {
                 self.lookahead = Some((raw_key.to_owned(), index, row.value().to_vec()));
-                break;
+                return Ok(());
             }
             batch.push(raw_key, index, row.value());
         }
-        Ok(())
+        if self.unread == 0 { Ok(()) } else { Err(corrupted("cells are missing")) }
     }
 }
 
@@ -147,17 +153,15 @@ impl Batch {
     }
 
     /// Decodes the rows into cells.
-    fn cells(&self, excluded: &BTreeSet<String>, bad: &mut Vec<DamagedCellRow>) -> CellStoreBuilder {
+    fn cells(&self, excluded: &BTreeSet<Key>, bad: &mut Vec<DamagedCellRow>) -> CellStoreBuilder {
         let mut cells = CellStoreBuilder::default();
         let mut last: Option<(Key, Vec<Part>)> = None;
         let (mut key_start, mut row_start) = (0, 0);
         for &(key_end, index, row_end) in &self.pieces {
             let (raw_key, row) = (&self.keys[key_start..key_end], &self.rows[row_start..row_end]);
             (key_start, row_start) = (key_end, row_end);
-            if !excluded.is_empty() && excluded.contains(raw_key) {
-                continue;
-            }
             match <(Key, u32, Vec<Part>)>::from_row(row) {
+                Ok((key, ..)) if excluded.contains(&key) => {}
                 Ok((key, at, parts)) if key.as_str() == raw_key && at == index => match &mut last {
                     // The rows of a cell are adjacent.
                     Some((same, cell)) if *same == key => cell.extend(parts),
@@ -171,8 +175,7 @@ impl Batch {
                     raw_key: raw_key.to_owned(),
                     index,
                     row: row.to_vec(),
-                    why: piece.as_ref().err().cloned().unwrap_or_else(|| MISPLACED.into()),
-                    inner_key: piece.ok().map(|(key, ..)| key),
+                    why: piece.err().unwrap_or_else(|| MISPLACED.into()),
                 }),
             }
         }

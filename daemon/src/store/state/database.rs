@@ -151,6 +151,11 @@ impl<E: Into<redb::Error>> From<E> for ReadError {
     }
 }
 
+/// The error for damage that redb itself doesn't notice: it verifies no checksum when it reads a page.
+pub(crate) fn corrupted(why: &str) -> redb::Error {
+    redb::Error::Corrupted(why.to_owned())
+}
+
 /// Runs `read`, and converts errors and panics to a `Failure`.
 pub(crate) fn read_guarded<T>(
     path: &Path,

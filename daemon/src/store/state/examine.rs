@@ -1,7 +1,7 @@
 //! `chinwag doctor --store` for the replicated state: verifies every checksum, and audits the replica that the rows recover to.
 //!
 //! The check reads a redb snapshot, so it changes nothing and blocks no commit. The next start would find the same damage,
-//! quarantine it, and let peers repair it.
+//! and either quarantine it for peers to repair, or refuse the store.
 
 use super::cells::{MultiRowTable, scan};
 use super::database::{ReadError, table};
@@ -11,7 +11,7 @@ use super::tables::{read_copy, read_head, scan_log};
 use super::{CELLS, CHECKPOINT, FORMAT, INVITES, QUARANTINE, ROWS};
 use super::{journal, open_database, read_guarded};
 use chinwag_api::{CheckedStore, Failure};
-use chinwag_base::{Key, ReplicaId};
+use chinwag_base::ReplicaId;
 use chinwag_crdt::{Audit, CellStoreBuilder, Replica};
 use chinwag_gossip::Recovered;
 use redb::{Database, ReadTransaction, ReadableDatabase, ReadableTable, ReadableTableMetadata};
@@ -36,7 +36,7 @@ pub(crate) struct ExaminedStore {
     pub(crate) bad: Vec<String>,
     /// Positions of missing rows in the log.
     pub(crate) gaps: Vec<RangeInclusive<u64>>,
-    /// Whether the recovered state matches the checkpoint's digest; `None` if it has none.
+    /// Whether the recovered state matches the checkpoint's digest; `None` if it has none, or a cell is damaged.
     pub(crate) checkpoint_agrees: Option<bool>,
     pub(crate) audit: Audit,
 }
@@ -51,7 +51,7 @@ impl Snapshot {
     /// Reads the whole snapshot, which takes as much time and memory as a start.
     ///
     /// # Errors
-    /// If a read fails, or both copies of the checkpoint's metadata are damaged.
+    /// If a read fails, the checkpoint's metadata is lost, or the key of a lost cell is unknown.
     pub(crate) fn examine(self, path: &Path) -> Result<ExaminedStore, Failure> {
         let Snapshot { txn, journal, readers } = self;
         read_guarded(path, || {
@@ -96,10 +96,12 @@ fn read(
     if let Some(pieces) = table(txn, CELLS)? {
         counts.cell_rows = pieces.len()?;
         let scanned = scan(&pieces)?;
+        // The digest includes the lost cells.
+        recovered.checkpoint.digest = recovered.checkpoint.digest.filter(|_| scanned.bad.is_empty());
         for piece in scanned.bad {
             bad.push(format!("{}, piece {} of its cell: {}", piece.raw_key, piece.index, piece.why));
         }
-        recovered.checkpoint.damaged.extend(scanned.keys.into_iter().flat_map(Key::try_from));
+        recovered.checkpoint.damaged.extend(scanned.keys);
         recovered.checkpoint.cells = scanned.cells;
     }
     if let Some(log) = table(txn, ROWS)? {
@@ -122,7 +124,7 @@ fn read(
     Ok(recovered)
 }
 
-/// Checks both copies of the checkpoint's metadata. A start reads only the first intact one.
+/// Checks both copies of the checkpoint's metadata. A start needs only one.
 fn damaged_metadata_copies(table: &impl MultiRowTable) -> Result<Vec<String>, ReadError> {
     let mut bad = Vec::new();
     if table.is_empty()? {

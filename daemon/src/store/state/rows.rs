@@ -24,6 +24,11 @@ pub(crate) trait Checksummed: Serialize + DeserializeOwned {
 
 impl<T: Serialize + DeserializeOwned> Checksummed for T {}
 
+/// Whether the value in `row` starts with `field`, whatever its checksum.
+pub(crate) fn starts_with(row: &[u8], field: &impl Serialize) -> bool {
+    row.get(4..).is_some_and(|body| body.starts_with(&codec::encode(field)))
+}
+
 /// Encodes a value with its checksum.
 pub(crate) fn to_row(value: &impl Serialize) -> Vec<u8> {
     let body = codec::encode(value);

@@ -2,10 +2,11 @@
 //!
 //! The checkpoint's metadata (such as the clock and the pending removals) is small, and is stored twice to survive a bad
 //! sector. A damaged cell is recorded by its key, and peers repair it. A damaged row of the log becomes [`Row::Lost`],
-//! which marks the state as incomplete.
+//! which marks the state as incomplete. A store that has lost other cells is refused: the clock would cover values that the cells lack, and a
+//! state transfer would delete them on the peers.
 
 use super::cells::{DamagedCellRow, MultiRowTable, ScannedCells, scan};
-use super::database::ReadError;
+use super::database::{ReadError, corrupted};
 use super::rows::{Checksummed as _, to_row};
 use super::{CELLS, CHECKPOINT, QUARANTINE, QuarantinedRow, ROWS, journal};
 use chinwag_base::{Digest, Key};
@@ -38,7 +39,7 @@ const CLOCK: &str = "clock";
 const TRANSFER_CLOCK: &str = "transfer clock";
 const PENDING_REMOVALS: &str = "pending removals";
 const DAMAGED: &str = "damaged";
-/// The key of the state's digest in the checkpoint. The digest is omitted after a cell was lost.
+/// The key of the state's digest in the checkpoint.
 const DIGEST: &str = "digest";
 
 /// Appends rows to the log.
@@ -138,31 +139,31 @@ pub(super) fn read(
     bad_rows: &mut Vec<QuarantinedRow>,
 ) -> Result<Recovered, ReadError> {
     let mut head = read_head(&txn.open_table(CHECKPOINT)?)?;
-    let damaged_before = head.damaged.len();
     let cells = read_cells(txn, &mut head.damaged, bad_rows)?;
-    if head.damaged.len() > damaged_before {
+    let mut checkpoint = head.clone().with(cells);
+    let digest = checkpoint.content_digest();
+    if !bad_rows.is_empty() {
         // The digest included the lost cells.
-        head.digest = None;
+        (head.digest, checkpoint.digest) = (Some(digest), Some(digest));
         // The damaged keys are recorded in the transaction that removes their rows, or a crash would forget them.
         write(txn, &head, 0)?;
+    } else if head.digest.is_some_and(|stored| stored != digest) {
+        return Err(corrupted("the cells do not match the digest in the checkpoint").into());
     }
     let rows = read_log(txn, journal, bad_rows)?;
-    Ok(Recovered { checkpoint: head.with(cells), rows, acknowledged: super::acknowledged::read(txn)? })
+    Ok(Recovered { checkpoint, rows, acknowledged: super::acknowledged::read(txn)? })
 }
 
-/// The checkpoint without its cells, from the first intact copy.
+/// The checkpoint without its cells, from an intact copy.
 pub(super) fn read_head(table: &impl MultiRowTable) -> Result<Checkpoint, ReadError> {
     if table.first()?.is_none() {
         return Ok(Checkpoint::default());
     }
-    let mut damaged = String::new();
-    for copy in COPIES {
-        match read_copy(table, copy) {
-            Err(ReadError::Damaged(why)) => damaged = why,
-            other => return other,
-        }
+    match COPIES.map(|copy| read_copy(table, copy)) {
+        // One of them lacks a row.
+        [Ok(one), Ok(other)] if one != other => Err(corrupted("the copies of the checkpoint differ").into()),
+        [Err(ReadError::Damaged(_)), copy] | [copy, _] => copy,
     }
-    Err(ReadError::Damaged(damaged))
 }
 
 pub(super) fn read_copy(table: &impl MultiRowTable, copy: &str) -> Result<Checkpoint, ReadError> {
@@ -196,7 +197,8 @@ fn read_metadata_rows<T: DeserializeOwned + Serialize>(
 ) -> Result<Vec<T>, ReadError> {
     let name = format!("{copy}{name}");
     let mut values = Vec::new();
-    for piece in table.range((name.as_str(), 0)..=(name.as_str(), u32::MAX))? {
+    // After one damaged name, a search could miss other rows too.
+    for piece in table.iter()?.filter(|piece| piece.as_ref().map_or(true, |(at, _)| at.value().0 == name)) {
         let (_, row) = piece?;
         let value = T::from_row(row.value());
         values.push(value.map_err(|why| ReadError::Damaged(format!("the {name} of the checkpoint: {why}")))?);
@@ -217,9 +219,9 @@ fn read_cells(
         quarantine.insert(at.as_slice(), row.as_slice())?;
         bad_rows.push(QuarantinedRow { table: "cells", why });
     }
-    for text in keys {
-        table.retain_in((text.as_str(), 0)..=(text.as_str(), u32::MAX), |_, _| false)?;
-        damaged.extend(Key::try_from(text));
+    for key in keys {
+        table.retain_in((key.as_str(), 0)..=(key.as_str(), u32::MAX), |_, _| false)?;
+        damaged.insert(key);
     }
     Ok(cells)
 }

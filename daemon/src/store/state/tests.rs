@@ -10,6 +10,7 @@ use chinwag_crdt::{
 };
 use chinwag_gossip::{BatchId, MemoryStore};
 use redb::ReadableDatabase;
+use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -447,12 +448,12 @@ async fn a_checkpoint_is_read_as_it_was_written() {
     assert_eq!((again.digest(), again.len()), (replica.digest(), replica.len()));
 }
 
-/// Flips a bit in one row.
+/// Flips a bit in the last byte of one row.
 fn corrupt(path: &Path, table: TableDefinition<(&str, u32), &[u8]>, at: (&str, u32)) {
     alter(path, |txn| {
         let mut table = txn.open_table(table).unwrap();
         let mut row = table.get(at).unwrap().unwrap().value().to_vec();
-        row[7] ^= 1;
+        *row.last_mut().unwrap() ^= 1;
         table.insert(at, row.as_slice()).unwrap();
     });
 }
@@ -483,18 +484,131 @@ async fn a_damaged_cell_is_marked_and_damaged_metadata_is_read_from_its_second_c
     assert!(error.to_string().contains("damaged in two places"), "{error}");
 }
 
-#[tokio::test]
-async fn a_cell_stored_under_the_wrong_key_marks_both_keys_as_damaged() {
+/// Changes the cells or the metadata of a new store, and returns why it is refused.
+async fn refusal_after(damage: impl FnOnce(&Path)) -> String {
     let (_dir, path) = temp_store();
     write_checkpoint(open(&path, NOW, 1).unwrap().store, complex_replica().checkpoint(), 0).await;
-    alter(&path, |txn| {
-        let mut cells = txn.open_table(CELLS).unwrap();
-        let row = cells.remove(("small", 0)).unwrap().unwrap().value().to_vec();
-        cells.insert(("smell", 0), row.as_slice()).unwrap();
+    damage(&path);
+    let error = open(&path, NOW, 2).map(drop).unwrap_err().to_string();
+    assert!(error.contains("move it aside"), "{error}");
+    assert!(open(&path, NOW, 3).is_err(), "the first start has removed the evidence");
+    error
+}
+
+/// Replaces one row by what `change` returns.
+fn replace_row(
+    path: &Path,
+    table: TableDefinition<(&str, u32), &[u8]>,
+    name: &str,
+    change: impl FnOnce(Vec<u8>) -> Option<(&'static str, Vec<u8>)>,
+) {
+    alter(path, |txn| {
+        let mut table = txn.open_table(table).unwrap();
+        let row = table.remove((name, 0)).unwrap().unwrap().value().to_vec();
+        if let Some((name, row)) = change(row) {
+            table.insert((name, 0), row.as_slice()).unwrap();
+        }
     });
-    let opened = open(&path, NOW, 2).unwrap();
-    let damaged: Vec<&str> = opened.state.checkpoint.damaged.iter().map(|key| key.as_str()).collect();
-    assert_eq!(damaged, ["small", "smell"]);
+}
+
+#[tokio::test]
+async fn a_store_that_has_lost_an_unknown_cell_is_refused() {
+    let why = refusal_after(|path| replace_row(path, CELLS, "small", |_| None)).await;
+    assert!(why.contains("do not match the digest"), "{why}");
+    for (name, is_zeroed) in [("smell", false), ("smell", true), ("small", true), ("", true)] {
+        let change = |row: Vec<u8>| Some((name, if is_zeroed { vec![0; row.len()] } else { row }));
+        let why = refusal_after(|path| replace_row(path, CELLS, "small", change)).await;
+        assert!(why.contains("the key of a cell is damaged"), "{why}");
+    }
+}
+
+#[tokio::test]
+async fn a_store_that_has_lost_a_row_of_its_metadata_is_refused() {
+    for name in ["clock", "pending removals", "digest", "copy of clock"] {
+        let why = refusal_after(|path| replace_row(path, CHECKPOINT, name, |row| Some(("other", row)))).await;
+        assert!(why.contains("copies of the checkpoint differ"), "{name}: {why}");
+    }
+}
+
+/// A replica with the keys `k0`, `k1` …
+fn replica_with_keys(count: u64) -> Replica {
+    Replica::recovered(ReplicaId::ZERO, Default::default(), (1..).zip(rows(&entries(count))).collect())
+}
+
+/// A disk that has lost a write returns the older content of a page.
+#[tokio::test]
+async fn a_page_with_fewer_cells_than_its_table_is_refused() {
+    let (_dir, path) = temp_store();
+    // A leaf starts with its type, a spare byte and the number of its rows.
+    let is_leaf =
+        |page: &[u8], rows| page.starts_with(&[1, 0, rows, 0]) && page[..256].windows(2).any(|w| w == b"k6");
+    write_checkpoint(open(&path, NOW, 1).unwrap().store, replica_with_keys(7).checkpoint(), 0).await;
+    let older = std::fs::read(&path).unwrap();
+    let older = older.chunks(4_096).find(|page| is_leaf(page, 7)).unwrap();
+    write_checkpoint(open(&path, NOW, 2).unwrap().store, replica_with_keys(8).checkpoint(), 0).await;
+    let mut bytes = std::fs::read(&path).unwrap();
+    bytes.chunks_mut(4_096).filter(|page| is_leaf(page, 8)).for_each(|page| page.copy_from_slice(older));
+    std::fs::write(&path, bytes).unwrap();
+    let error = open(&path, NOW, 3).map(drop).unwrap_err();
+    assert!(error.to_string().contains("cells are missing"), "{error}");
+}
+
+/// Flips each of the bits that `choose` picks from a store with 60 cells on several pages, one of them unrepaired, and starts
+/// twice: the first start may write to the damaged page. Each cell must be intact or marked as damaged, or the store refused.
+async fn assert_no_flip_loses_a_cell(choose: impl FnOnce(&[u8]) -> Vec<usize>) {
+    let (dir, path) = temp_store();
+    let whole = replica_with_keys(60).checkpoint();
+    write_checkpoint(open(&path, NOW, 1).unwrap().store, whole.clone(), 0).await;
+    corrupt(&path, CELLS, ("k59", 0));
+    assert_eq!(open(&path, NOW, 2).unwrap().bad_rows.len(), 1);
+    let (intact, damaged) = (std::fs::read(&path).unwrap(), dir.path().join("damaged.redb"));
+    let mut opened = 0;
+    for bit in choose(&intact) {
+        let mut bytes = intact.clone();
+        bytes[bit / 8] ^= 1 << (bit % 8);
+        std::fs::write(&damaged, bytes).unwrap();
+        for start in 3..5 {
+            let Ok(checkpoint) = open(&damaged, NOW, start).map(|opened| opened.state.checkpoint) else {
+                break;
+            };
+            let cells: BTreeMap<_, _> = checkpoint.cells.iter().collect();
+            for (key, parts) in &whole.cells {
+                let is_kept = cells.get(key) == Some(parts) || checkpoint.damaged.contains(key);
+                assert!(is_kept, "bit {bit}, start {start}: {key} is lost");
+            }
+            assert_eq!(checkpoint.clock, whole.clock, "bit {bit}, start {start}");
+            opened += 1;
+        }
+    }
+    assert!(opened > 0, "each store was refused");
+}
+
+/// The bits of the byte at `offset` in each occurrence of `text`.
+fn bits_in(bytes: &[u8], text: &str, offset: usize) -> Vec<usize> {
+    let found = (0..bytes.len()).filter(|at| bytes[*at..].starts_with(text.as_bytes()));
+    found.flat_map(|at| 8 * (at + offset)..8 * (at + offset + 1)).collect()
+}
+
+/// If a key is out of order, a search misses other rows, and deleting its row deletes them too.
+#[tokio::test]
+async fn no_flipped_bit_in_a_key_loses_another_row() {
+    // The key of a cell, its value, and a name of the metadata.
+    let bits = |bytes: &[u8]| {
+        [("k21", 2), ("k21", 20), ("copy of head", 0)].map(|(text, at)| bits_in(bytes, text, at))
+    };
+    assert_no_flip_loses_a_cell(|bytes| bits(bytes).concat()).await;
+}
+
+/// A page starts with the offsets and keys of its rows. Flipping each of their bits would take minutes.
+#[tokio::test]
+#[ignore = "slow"]
+async fn no_flipped_bit_at_the_start_of_a_page_loses_a_cell() {
+    let sample = |bytes: &[u8]| {
+        let has_keys = |page: &usize| bytes[*page..][..512].windows(2).any(|w| w == b"k2" || w == b"of");
+        let pages = (0..bytes.len()).step_by(4_096).filter(has_keys);
+        pages.flat_map(|page| 8 * page..8 * (page + 512)).step_by(31).collect()
+    };
+    assert_no_flip_loses_a_cell(sample).await;
 }
 
 /// The store has several batches of rows, with multi-row cells and map fields among them.
@@ -536,13 +650,8 @@ async fn a_large_store_is_read_by_several_threads() {
     corrupt(&path, CELLS, ("app0/00003", 0));
     corrupt(&path, CELLS, ("app1/set01000", 1));
     corrupt(&path, CELLS, ("app2/09998", 0));
-    // Overwrites one map field's row with another field's row. Both fields then count as damaged.
-    alter(&path, |txn| {
-        let mut cells = txn.open_table(CELLS).unwrap();
-        let row = cells.get(("app0/map03000\u{1f}on", 0)).unwrap().unwrap().value().to_vec();
-        cells.insert(("app0/map09000\u{1f}on", 0), row.as_slice()).unwrap();
-    });
-    let bad = ["app0/00003", "app0/map03000\u{1f}on", "app0/map09000\u{1f}on", "app1/set01000", "app2/09998"];
+    corrupt(&path, CELLS, ("app0/map03000\u{1f}on", 0));
+    let bad = ["app0/00003", "app0/map03000\u{1f}on", "app1/set01000", "app2/09998"];
     let examined = examine(&path).unwrap().unwrap();
     assert_eq!((examined.bad.len(), examined.audit.faults), (4, vec![]));
     for generation in 3..5 {
@@ -617,12 +726,11 @@ async fn examine_reports_damage_without_changing_the_store() {
     let bad = examine(&path).unwrap().unwrap();
     assert_eq!(bad.bad.len(), 2, "{:?}", bad.bad);
     assert!(bad.bad[0].starts_with("the copy of clock") && bad.bad[1].starts_with("many, piece 2"));
-    assert_eq!(bad.checkpoint_agrees, Some(false), "a cell is not there");
+    assert_eq!(bad.checkpoint_agrees, None, "the digest includes the damaged cell");
     assert_eq!(examine(&path).unwrap().unwrap().bad.len(), 2, "nothing was set aside");
-    let opened = open(&path, NOW, 4).unwrap();
-    assert_eq!(opened.state.checkpoint.digest, None, "the digest included the lost cell");
-    drop(opened);
+    open(&path, NOW, 4).unwrap();
     let after = examine(&path).unwrap().unwrap();
+    assert_eq!(after.checkpoint_agrees, Some(true), "the digest is that of the remaining cells");
     assert_eq!((after.bad.len(), after.counts.unrepaired, after.counts.quarantined_rows), (0, 1, 1));
 }
 

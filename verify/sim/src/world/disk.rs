@@ -8,7 +8,7 @@ use crate::observation::{Damage, Host};
 use chinwag_base::{Generation, Key, ReplicaId};
 use chinwag_crdt::{Checkpoint, Clock, Dot, Replica, Row};
 use chinwag_dht::{Blob, Change, Id, IndexEntry, IndexedContent};
-use chinwag_gossip::MemoryStore;
+use chinwag_gossip::{MemoryStore, Recovered};
 use chinwag_membership::StoredMembers;
 use rand::RngExt;
 use rand_chacha::ChaCha8Rng;
@@ -157,4 +157,13 @@ impl Disk {
             stays
         });
     }
+}
+
+/// Checks what a daemon demands of its store at a start: the cells have the checkpoint's digest, and the log after it has no gap.
+pub(super) fn assert_complete(Recovered { checkpoint, rows, .. }: &Recovered) {
+    let digest = checkpoint.digest;
+    assert!(digest.is_none_or(|digest| digest == checkpoint.content_digest()), "the digest is wrong");
+    let replica = Replica::recovered(ReplicaId::ZERO, checkpoint.clone(), rows.clone());
+    let has_lost_rows = rows.iter().any(|(at, row)| *at > checkpoint.position && *row == Row::Lost);
+    assert_eq!(replica.has_lost_rows(), has_lost_rows, "the log has a gap");
 }

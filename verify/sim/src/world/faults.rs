@@ -89,6 +89,7 @@ impl World {
             records: machine.disk.records.values().cloned().collect(),
             ages: machine.disk.ages.clone(),
         };
+        super::disk::assert_complete(&recovered.state);
         let mut config = self.config(host);
         if let Some(interceptor) = &mut self.interceptor {
             interceptor.start(host, &mut config, &mut generation, &mut recovered);
