@@ -5,9 +5,9 @@ use crate::delta::TermBuilder;
 use chinwag_base::{Digest, Key};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Each dot that an applied entry removes and whose own entry hasn't arrived, with its key (several keys only if a sender is
-/// malicious). A dot is dropped when its entry arrives under any key, so this state too depends only on the set of applied
-/// entries.
+/// Each dot that an entry or a state transfer has removed and whose own entry hasn't arrived, with its key (several keys only if
+/// a sender is malicious). A dot is dropped when its entry arrives under any key, so the order of entries doesn't affect this
+/// state either.
 #[derive(Debug, Default)]
 pub(crate) struct PendingRemovals {
     dots: BTreeMap<Dot, BTreeSet<Key>>,

@@ -344,9 +344,7 @@ impl Replica {
         }
         let is_removed = self.cells.take_pending_removals(entry.dot).contains(&entry.key);
         for dot in entry.removed.iter() {
-            if !self.cells.has_seen(&self.clock, &entry.key, dot) {
-                self.cells.add_pending_removal(dot, &entry.key);
-            }
+            self.cells.add_pending_removal(&self.clock, &entry.key, dot);
         }
         self.cells.alter(&entry.key, |cell, delta| cell.apply(entry, is_removed, delta))
     }

@@ -276,10 +276,12 @@ impl CellStore {
         }
     }
 
-    /// Records that a dot was removed from a key before the dot's entry arrived.
-    pub(crate) fn add_pending_removal(&mut self, dot: Dot, key: &Key) {
-        self.pending_removals.insert(dot, key);
-        self.make_dirty(key);
+    /// Records that a dot was removed from a key, unless the dot's entry has arrived. `ours` is the local clock.
+    pub(crate) fn add_pending_removal(&mut self, ours: &Clock, key: &Key, dot: Dot) {
+        if !self.has_seen(ours, key, dot) {
+            self.pending_removals.insert(dot, key);
+            self.make_dirty(key);
+        }
     }
 
     /// Drops the pending removals of a dot. Returns the keys that the dot was removed from.

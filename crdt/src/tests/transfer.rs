@@ -407,6 +407,24 @@ fn a_transfer_replayed_after_a_lost_log_row_does_not_extend_the_clock() {
 }
 
 #[test]
+fn a_value_that_an_abandoned_transfer_has_removed_does_not_return() {
+    let [mut ahead, mut behind, mut receiver] = [1, 2, 3].map(|n| Replica::new(replica_id(n)));
+    let old = write(&mut ahead, set("k", "old"));
+    take(&mut behind, &old);
+    let new = write(&mut ahead, set("k", "new"));
+    for sender in [&behind, &ahead, &behind] {
+        receiver.begin_transfer(sender.transfer_context());
+        receiver.join(&sender.slice_for_keys(&[key("k")], usize::MAX).0);
+        receiver.abort_transfer();
+    }
+    assert_eq!(receiver.get(&key("k")), ahead.get(&key("k")), "after a transfer from a peer that is behind");
+    take(&mut receiver, &old);
+    assert_eq!(receiver.get(&key("k")), ahead.get(&key("k")), "after the value's own entry");
+    take(&mut receiver, &new);
+    assert_eq!((receiver.digest(), receiver.pending_removals()), (ahead.digest(), 0));
+}
+
+#[test]
 fn a_transfer_repairs_a_damaged_cell_without_restoring_an_overwritten_value() {
     let (mut a, mut b) = (Replica::new(replica_id(1)), Replica::new(replica_id(2)));
     for (k, v) in [("lost", "x"), ("kept", "y")] {

@@ -15,8 +15,8 @@ use serde::{Deserialize, Serialize};
 pub struct TransferContext {
     /// The clock of one replica at one moment. A peer that sends cells may cover more dots.
     pub clock: Clock,
-    /// The dots, with their keys, that covered entries have removed but that this clock doesn't cover. A sender that
-    /// covers more may have applied them meanwhile, so its cells no longer mention them.
+    /// The dots, with their keys, that were removed but that this clock doesn't cover. A sender that covers more
+    /// may have applied them meanwhile, so its cells no longer mention them.
     pub pending_removals: Vec<(Dot, Key)>,
     /// The reset baselines of counters whose reset increments this clock doesn't fully cover: the key, the replica that made
     /// the increments, and how much of their sum was reset.

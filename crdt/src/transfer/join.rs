@@ -17,6 +17,7 @@ use crate::counter::Share;
 use crate::store::CellStore;
 use crate::transfer::{Extent, Slice, TransferContext, keys_after};
 use crate::{Change, Clock, Dot, Part, PartId};
+use chinwag_base::limits::PENDING_REMOVALS_MAX;
 use chinwag_base::{Key, ReplicaId};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -32,9 +33,7 @@ impl CellStore {
         let mut changes = Vec::new();
         for (dot, key) in &context.pending_removals {
             let removed: Vec<Part> = self.parts_of(key).filter(|part| part.dot() == Some(*dot)).collect();
-            if !self.has_seen(ours, key, *dot) {
-                self.add_pending_removal(*dot, key);
-            }
+            self.add_pending_removal(ours, key, *dot);
             self.replace_parts(key, &removed, &[], &mut changes);
         }
         for &(ref key, replica, baseline) in &context.baselines {
@@ -60,6 +59,11 @@ impl CellStore {
         let mut changes = Vec::new();
         for (key, parts) in cells {
             let (removed, new) = self.compare(key, parts, &slice.extent, ours, theirs);
+            // A part from an abandoned session is not covered by our clock, so a peer that is behind could bring it back.
+            let room = PENDING_REMOVALS_MAX.saturating_sub(self.pending_removals().count());
+            for dot in removed.iter().filter_map(Part::dot).take(room) {
+                self.add_pending_removal(ours, key, dot);
+            }
             self.replace_parts(key, &removed, &new, &mut changes);
         }
         self.settle();

@@ -164,13 +164,6 @@ fn slices_from_a_replica_that_is_behind_lose_a_value() {
 }
 
 #[test]
-#[ignore = "slow"]
-fn resuming_an_abandoned_transfer_resurrects_a_value() {
-    let bounds = Bounds { ops: &[ClientOp::Set], writes: 3, breaks: 1, restarts: 1, ..ONE_WRITER_TWO_KEYS };
-    println!("{}", counterexample(AbandonIsNotLogged, bounds, NO_RESURRECTION));
-}
-
-#[test]
 fn not_logging_an_abandoned_transfer_breaks_recovery() {
     println!(
         "{}",

@@ -5,7 +5,7 @@ use crate::run::run;
 use crate::swarm::{Overrides, draw};
 
 /// Seeds that have failed in the past, each with the cause.
-const REGRESSIONS: [(u64, &str); 17] = [
+const REGRESSIONS: [(u64, &str); 19] = [
     (91, "a wiped disk and a clock that is behind: the process stops and isn't restarted"),
     (962, "a stream that a cut has stalled is retried up to as late as the cut was long"),
     (1325, "a record that all owners held was not found: all were late, and stand-ins had never heard of it"),
@@ -35,6 +35,8 @@ const REGRESSIONS: [(u64, &str); 17] = [
         "a restarted host reported a suspicion of a member that it hadn't heard yet, and showed as down",
     ),
     (51600140, "a packet that was lost five times silenced the only peer for three seconds"),
+    (52000334, "a value from an abandoned transfer was removed by a second one, and returned with a third"),
+    (52000561, "the same, and the removal was lost with a disk, so the value stayed"),
 ];
 
 /// Seeds with laptop behaviour that have failed in the past, each with the cause.
