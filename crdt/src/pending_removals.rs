@@ -42,10 +42,6 @@ impl PendingRemovals {
         self.dots.iter().flat_map(|(dot, keys)| keys.iter().map(move |key| (*dot, key)))
     }
 
-    pub(crate) fn len(&self) -> usize {
-        self.dots.len()
-    }
-
     /// Number of pairs of dot and key.
     pub(crate) fn count(&self) -> usize {
         self.count

@@ -735,7 +735,7 @@ impl Replica {
     /// Number of pending removals: removed dots that haven't arrived. Zero once this replica has all writes that its peers
     /// have seen.
     pub fn pending_removals(&self) -> usize {
-        self.cells.pending_removals().len()
+        self.cells.pending_removals().count()
     }
 
     /// Estimated memory of the committed state in bytes: the cells with their values, without the log.
