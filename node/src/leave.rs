@@ -13,6 +13,9 @@ use std::time::Duration;
 
 /// Handing the data over to other members fails after this long without progress.
 const STALL_TIMEOUT: Duration = Duration::from_secs(30);
+/// A refusal ends the leave only after this long without progress. Members take a second or so to delete the chunks of a purged
+/// file: meanwhile this node offers chunks that its successor drops, or the successor lacks the room that they take.
+const REFUSAL_DELAY: Duration = Duration::from_secs(3);
 /// Time for the local disk to store the leave. After that the leave is sent anyway, so that a full disk doesn't prevent it.
 const STORE_TIMEOUT: Duration = Duration::from_secs(2);
 /// Time for a peer to store the leave and confirm it, including one redial if the confirmation is lost with the connection.
@@ -184,13 +187,15 @@ impl Leave {
         };
         let are_keys_done = gossip.queued_entries() == 0 && membership.connected().any(has_all);
         let is_done = are_keys_done && lost.records == 0;
+        let is_refusal_final = (are_keys_done || !self.is_forced)
+            && matches!(self.phase, Phase::HandingOver { since, .. } if since + REFUSAL_DELAY <= now);
         let error = if is_done {
             None
         } else if membership.eviction().is_some()
             || !membership.is_connecting() && !membership.alive_peers().any(|peer| can_take_over(&peer))
         {
             Some(LeaveError::NoSuccessor(lost))
-        } else if let Some((by, why)) = dht.leave_refusal().filter(|_| are_keys_done || !self.is_forced) {
+        } else if let Some((by, why)) = dht.leave_refusal().filter(|_| is_refusal_final) {
             Some(LeaveError::Refused { lost, by, why })
         } else if self.deadline().is_some_and(|deadline| deadline <= now) {
             Some(LeaveError::Timeout(lost))

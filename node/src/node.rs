@@ -179,7 +179,7 @@ impl Core for Node {
             Input::Wall(wall) => {
                 self.gossip.handle(now, chinwag_gossip::Input::Wall(wall));
                 self.dht.handle(now, chinwag_dht::Input::Wall(wall));
-                if self.waiting.is_none() && self.leave.is_none() && !self.has_sent_leave() {
+                if self.waiting.is_none() && !self.has_sent_leave() {
                     self.pins.run(now, &mut self.membership, &mut self.gossip, &mut self.dht);
                 }
             }

@@ -43,6 +43,7 @@ struct World {
     hosts: Hosts<Node, (NodeId, Lane, Vec<u8>)>,
     root: Keypair,
     links: BTreeSet<(NodeId, NodeId)>,
+    latency: Duration,
     /// The grant that each node shows at admission.
     grants: BTreeMap<NodeId, Grant>,
     replies: BTreeMap<(NodeId, RequestId), Reply>,
@@ -53,6 +54,8 @@ struct World {
     /// Whether snapshots of the members reach the disk.
     stores_members: bool,
     stored_members: BTreeMap<NodeId, Arc<chinwag_membership::StoredMembers>>,
+    /// Each blob that any node has stored.
+    blobs: BTreeMap<chinwag_dht::Id, chinwag_dht::Blob>,
 }
 
 impl World {
@@ -61,6 +64,7 @@ impl World {
             hosts: Hosts::new(1, 0..0),
             root: Keypair::from_secret([99; 32]),
             links: BTreeSet::new(),
+            latency: LATENCY,
             grants: BTreeMap::new(),
             replies: BTreeMap::new(),
             events: Vec::new(),
@@ -68,6 +72,7 @@ impl World {
             cuts_transfers: false,
             stores_members: true,
             stored_members: BTreeMap::new(),
+            blobs: BTreeMap::new(),
         }
     }
 
@@ -256,7 +261,7 @@ impl chinwag_world::World for World {
                 assert_eq!(wire::may_be_signed(&bytes), may_be_signed);
                 if self.links.contains(&(id, to)) {
                     let to = self.hosts.host_of(&to).unwrap();
-                    self.hosts.put(self.now() + LATENCY, to, (id, lane, bytes));
+                    self.hosts.put(self.now() + self.latency, to, (id, lane, bytes));
                 }
             }
             Output::Persist { batch, rows, .. } => {
@@ -270,7 +275,17 @@ impl chinwag_world::World for World {
                 self.stored_members.insert(id, members);
                 self.input(id, Membership::Stored { serial })
             }
-            Output::PersistRecords { batch, .. } => self.input(id, Dht::Persisted { batch }),
+            Output::PersistRecords { batch, changes } => {
+                for (record, change) in changes {
+                    if let chinwag_dht::Change::Write { blob: Some(blob), .. } = change {
+                        self.blobs.insert(record, blob);
+                    }
+                }
+                self.input(id, Dht::Persisted { batch });
+            }
+            Output::LoadBlob { load, id: record } => {
+                self.input(id, Dht::Loaded { load, blob: Ok(self.blobs.get(&record).cloned()) });
+            }
             Output::Dial { peer, .. } if self.hosts.up().iter().any(|host| self.hosts.id(*host) == peer) => {
                 self.dial(id, peer)
             }

@@ -78,6 +78,24 @@ fn a_put_replaces_a_file_and_the_old_version_can_be_restored_until_a_purge() {
     assert_eq!((world.collect(a, 0), world.collect(b, 0)), (0, 0));
 }
 
+/// Members review their pins at different moments. Until the leaving one has, its successor deletes each chunk that it receives.
+#[test]
+fn a_leave_just_after_a_purge_is_not_refused() {
+    let (mut world, a, b) = pair();
+    world.put_file(a, 10, None);
+    world.write_batch(a, files::purge(world.replica_of(a), &name())).unwrap();
+    assert_eq!(world.collect(a, 0), 0);
+    // A round trip is longer than the pause between two steps of collection.
+    world.latency = Duration::from_millis(60);
+    world.input(b, Input::Leave { request: RequestId(2), force: false, until: None });
+    world.run(Duration::from_secs(2));
+    assert_eq!(world.replies.get(&(b, RequestId(2))), None);
+    assert!(world.node(b).dht().leave_refusal().is_some());
+    assert_eq!(world.collect(b, 0), 0);
+    let reply = &world.replies[&(b, RequestId(2))];
+    assert!(matches!(reply, Reply::Left(Ok(_))), "{reply:?}");
+}
+
 #[test]
 fn concurrent_puts_of_one_name_keep_both_files() {
     let mut world = World::new();
