@@ -2,8 +2,8 @@
 //!
 //! The checkpoint's metadata (such as the clock and the pending removals) is small, and is stored twice to survive a bad
 //! sector. A damaged cell is recorded by its key, and peers repair it. A damaged row of the log becomes [`Row::Lost`],
-//! which marks the state as incomplete. A store that has lost other cells is refused: the clock would cover values that the cells lack, and a
-//! state transfer would delete them on the peers.
+//! which marks the state as incomplete. A store that has lost other cells is refused: the clock would cover
+//! values that the cells lack, and a state transfer would delete them on the peers.
 
 use super::cells::{DamagedCellRow, MultiRowTable, ScannedCells, scan};
 use super::database::{ReadError, corrupted};
