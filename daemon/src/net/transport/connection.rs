@@ -58,6 +58,11 @@ impl Connection {
         self.task.wake();
     }
 
+    pub(super) fn close_now(&self, reason: DisconnectReason) {
+        self.set_close_reason(reason);
+        self.close(CloseMode::Now);
+    }
+
     pub(super) fn close_mode(&self) -> CloseMode {
         *lock(&self.close_mode)
     }

@@ -18,7 +18,7 @@ pub(crate) enum DisconnectReason {
     /// No data arrived for too long.
     #[error("timed out")]
     TimedOut,
-    /// The peer's process restarted or moved, and has connected again; or another connection had replaced this one, and was lost first.
+    /// The peer's process restarted or moved, and has connected again; or another connection has replaced this one.
     #[error("superseded")]
     Superseded,
     /// This machine has lost the local IP address that the connection used.

@@ -187,8 +187,7 @@ impl Handler {
 
     fn on_lane_opened(&mut self, lane: Lane, stream: Stream) {
         if self.lanes[lane as usize].is_some() {
-            self.connection.set_close_reason(DisconnectReason::Misbehaved("it opened a lane twice"));
-            self.connection.close(CloseMode::Now);
+            self.connection.close_now(DisconnectReason::Misbehaved("it opened a lane twice"));
             return;
         }
         let reader = Reader::new(lane);
@@ -251,15 +250,13 @@ impl Handler {
     }
 
     fn start_closing(&mut self) {
-        let (reason, stage) = match self.connection.close_mode() {
-            CloseMode::Retired => (DisconnectReason::Superseded, Stage::Draining(timer(DRAIN_MS_MAX))),
-            CloseMode::Now | CloseMode::Open => {
-                (DisconnectReason::ClosedByUs, Stage::Closing(timer(CLOSE_MS_MAX)))
-            }
+        self.stage = if self.connection.close_mode() == CloseMode::Retired {
+            Stage::Draining(timer(DRAIN_MS_MAX))
+        } else {
+            self.connection.set_close_reason(DisconnectReason::ClosedByUs);
+            Stage::Closing(timer(CLOSE_MS_MAX))
         };
-        self.connection.set_close_reason(reason);
         self.lanes.iter_mut().flatten().for_each(|lane| lane.writer.queue_goodbye());
-        self.stage = stage;
     }
 
     /// Writes queued frames until the streams are full. The error is the reason to close the connection.
@@ -368,8 +365,7 @@ impl ConnectionHandler for Handler {
                 }
             },
             ConnectionEvent::DialUpgradeError(failed) if matches!(failed.info, OpeningSubstream::Lane(_)) => {
-                self.connection.set_close_reason(DisconnectReason::Misbehaved("it does not serve the lanes"));
-                self.connection.close(CloseMode::Now);
+                self.connection.close_now(DisconnectReason::Misbehaved("it does not serve the lanes"));
             }
             _ => {}
         }

@@ -137,7 +137,12 @@ impl Links {
     /// Removes a connection. Returns `Disconnected` if it was the last open one.
     pub(super) fn remove(&mut self, id: ConnectionId, reason: DisconnectReason) -> Option<QueuedEvent> {
         self.all.retain(|link| link.id != id);
-        let (peer, _) = self.reported.take_if(|_| !self.all.iter().any(|link| link.ready))?;
+        let mut ready = self.all.iter().filter(|link| link.ready).map(|link| &link.connection);
+        if ready.clone().all(|connection| connection.close_mode() == CloseMode::Retired) {
+            // A retired connection can't be reactivated, so it ends with its replacement, and for the same reason.
+            ready.clone().for_each(|retired| retired.close_now(reason.clone()));
+        }
+        let (peer, _) = self.reported.take_if(|_| ready.next().is_none())?;
         // Breaks the `Arc` cycle between the peer and its connections.
         peer.set_connections(Vec::new());
         Some((NetEvent::Disconnected { peer: peer.id(), reason }, Some(peer)))
@@ -163,10 +168,6 @@ impl Links {
             [best].into_iter().chain(others.clone()).map(|link| link.connection.clone()).collect(),
         );
         others.for_each(|link| link.connection.close(CloseMode::Retired));
-        if best.connection.close_mode() == CloseMode::Retired {
-            // The replacement of `best` has closed, and a retired connection can't be reactivated.
-            peer.close();
-        }
         let has_changed = std::mem::replace(path, best.path) != best.path;
         has_changed.then_some(NetEvent::Rerouted { peer: peer.id(), path: best.path })
     }

@@ -92,6 +92,28 @@ async fn a_killed_tcp_peer_causes_a_reset_and_refused_dials() {
     assert_eq!(event, NetEvent::DialFailed { peer: b_id, why: DialFailure::Refused });
 }
 
+/// A simultaneous dial leaves a retired connection open for a second. Its end must not hide why the other one has ended.
+#[tokio::test]
+async fn the_loss_of_the_connection_in_use_is_the_reason_of_the_disconnect() {
+    for is_draining in [false, true] {
+        let mut node = Node::start(1, &[TCP]).await;
+        let mut retired = RawPeer::connect_and_authenticate(2, node.addresses[0]).await;
+        let mut lanes = retired.lanes().await;
+        let peer = key(2).id();
+        node.until_connected(peer).await;
+        let mut in_use = RawPeer::connect_and_authenticate(2, node.addresses[0]).await;
+        let other_lanes = in_use.lanes().await;
+        assert!(matches!(node.next().await, NetEvent::Rerouted { .. }));
+        if is_draining {
+            assert_eq!(retired.read_frame(&mut lanes[0]).await, [0; 0], "a goodbye");
+        }
+        drop((in_use, other_lanes));
+        let is_disconnect = |event: &NetEvent| matches!(event, NetEvent::Disconnected { .. });
+        let event = node.wait_for_event(|event| is_disconnect(event).then(|| event.clone())).await;
+        assert_eq!(event, NetEvent::Disconnected { peer, reason: DisconnectReason::Reset }, "{is_draining}");
+    }
+}
+
 #[tokio::test]
 async fn a_restarted_peer_replaces_its_old_connection() {
     let mut a = Node::start(1, &[QUIC]).await;
