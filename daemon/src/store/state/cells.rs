@@ -5,7 +5,6 @@
 
 use super::database::corrupted;
 use super::rows::{Checksummed as _, starts_with};
-use super::tables::MISPLACED;
 use chinwag_base::Key;
 use chinwag_crdt::{CellStoreBuilder, Part};
 use redb::{Range, ReadableTable};
@@ -175,7 +174,8 @@ impl Batch {
                     raw_key: raw_key.to_owned(),
                     index,
                     row: row.to_vec(),
-                    why: piece.err().unwrap_or_else(|| MISPLACED.into()),
+                    // An intact row under another key needs no reason, because it fails the whole scan.
+                    why: piece.err().unwrap_or_default(),
                 }),
             }
         }

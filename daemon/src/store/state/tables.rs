@@ -226,7 +226,7 @@ fn read_cells(
     Ok(cells)
 }
 
-pub(super) const MISPLACED: &str = "the row is stored under the wrong key";
+const MISPLACED: &str = "the row is stored under the wrong key";
 
 /// A damaged row of the log: its position, its bytes, and a description of the damage.
 pub(super) type DamagedLogRow = (u64, Vec<u8>, String);
