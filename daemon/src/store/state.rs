@@ -51,7 +51,7 @@ use chinwag_api::Failure;
 use chinwag_base::{Generation, ReplicaId, WallTime};
 use chinwag_crdt::Replica;
 use chinwag_gossip::Recovered;
-use database::{META, ReadError, SafeDatabase, open_database, read_guarded, unusable_database_failure};
+use database::{GuardedDatabase, META, ReadError, open_database, read_guarded, unusable_database_failure};
 use journal::Journal;
 use redb::{ReadableDatabase, ReadableTable, TableDefinition};
 use std::path::Path;
@@ -92,7 +92,7 @@ pub(crate) struct QuarantinedRow {
 /// The database and its journal.
 #[derive(Debug)]
 pub(crate) struct Store {
-    db: SafeDatabase,
+    db: GuardedDatabase,
     journal: Journal,
 }
 

@@ -4,14 +4,14 @@
 //! retries once. Reopening waits for all running calls, and an epoch number ensures that one error causes only one
 //! reopening.
 
-use crate::store::state::database::{SafeDatabase, catch_damage};
+use crate::store::state::database::{GuardedDatabase, catch_damage};
 use redb::{ReadTransaction, ReadableDatabase};
 use std::sync::{Arc, RwLock, RwLockReadGuard};
 
 const UNPOISONED: &str = "unpoisoned, because nothing panics while it holds this lock";
 
 /// A function that opens the database file, called again after each I/O error.
-pub(super) type Opener = Box<dyn Fn() -> Result<SafeDatabase, String> + Send + Sync>;
+pub(super) type Opener = Box<dyn Fn() -> Result<GuardedDatabase, String> + Send + Sync>;
 
 /// A handle on the database. Cheap to clone.
 #[derive(Clone)]
@@ -24,7 +24,7 @@ struct Inner {
 
 struct Slot {
     /// `None` after reopening has failed; the next call retries.
-    db: Option<SafeDatabase>,
+    db: Option<GuardedDatabase>,
     /// The number of times that the database has been opened, so that one error causes only one reopening.
     epoch: u64,
     /// Set when the node stops. The file is never reopened then.
@@ -44,7 +44,7 @@ impl std::fmt::Debug for SharedDatabase {
 }
 
 impl SharedDatabase {
-    pub(super) fn new(db: SafeDatabase, opener: Opener) -> Self {
+    pub(super) fn new(db: GuardedDatabase, opener: Opener) -> Self {
         let slot = RwLock::new(Slot { db: Some(db), epoch: 1, is_closed: false });
         SharedDatabase(Arc::new(Inner { slot, opener }))
     }
@@ -55,7 +55,7 @@ impl SharedDatabase {
     /// If the database is not open and cannot be opened.
     pub(super) fn with<T>(
         &self,
-        work: impl FnOnce(&SafeDatabase) -> Result<T, redb::Error>,
+        work: impl FnOnce(&GuardedDatabase) -> Result<T, redb::Error>,
     ) -> Result<Attempt<T>, String> {
         let mut slot = self.0.slot.read().expect(UNPOISONED);
         if slot.db.is_none() {
@@ -76,7 +76,7 @@ impl SharedDatabase {
         &self,
         read: impl Fn(&ReadTransaction) -> Result<T, redb::Error>,
     ) -> Result<T, String> {
-        let read_once = |db: &SafeDatabase| Ok(read_catching_panic(db, &read));
+        let read_once = |db: &GuardedDatabase| Ok(read_catching_panic(db, &read));
         let first = self.with(read_once)?;
         match first.result.map_err(|e| e.to_string()).and_then(|read| read) {
             Ok(found) => Ok(found),
@@ -130,7 +130,7 @@ impl SharedDatabase {
 }
 
 fn read_catching_panic<T>(
-    db: &SafeDatabase,
+    db: &GuardedDatabase,
     read: impl Fn(&ReadTransaction) -> Result<T, redb::Error>,
 ) -> Result<T, String> {
     // A panic affects only this transaction.

@@ -23,16 +23,16 @@ pub(crate) const META: TableDefinition<&str, u64> = TableDefinition::new("meta")
 /// A database that can be dropped after redb has panicked at damaged pages: closing it panics again, and would end the
 /// process without an error message.
 #[derive(Debug)]
-pub(crate) struct SafeDatabase {
+pub(crate) struct GuardedDatabase {
     db: Option<Database>,
     path: PathBuf,
 }
 
 const OPEN: &str = "an open database, because it is not used after `close`";
 
-impl SafeDatabase {
+impl GuardedDatabase {
     pub(crate) fn new(db: Database, path: &Path) -> Self {
-        SafeDatabase { db: Some(db), path: path.to_owned() }
+        GuardedDatabase { db: Some(db), path: path.to_owned() }
     }
 
     pub(crate) fn path(&self) -> &Path {
@@ -45,20 +45,20 @@ impl SafeDatabase {
     }
 }
 
-impl Deref for SafeDatabase {
+impl Deref for GuardedDatabase {
     type Target = Database;
     fn deref(&self) -> &Database {
         self.db.as_ref().expect(OPEN)
     }
 }
 
-impl DerefMut for SafeDatabase {
+impl DerefMut for GuardedDatabase {
     fn deref_mut(&mut self) -> &mut Database {
         self.db.as_mut().expect(OPEN)
     }
 }
 
-impl Drop for SafeDatabase {
+impl Drop for GuardedDatabase {
     fn drop(&mut self) {
         self.close();
     }
@@ -72,7 +72,7 @@ pub(crate) fn open_database(
     path: &Path,
     cache_bytes: usize,
     format: u64,
-) -> Result<(SafeDatabase, bool), Failure> {
+) -> Result<(GuardedDatabase, bool), Failure> {
     let open = || open_private(path).map_err(|e| unusable_database_failure(path, &e.to_string()));
     let is_new = open()?.metadata().is_ok_and(|m| m.len() == 0);
     if is_new {
@@ -87,7 +87,7 @@ pub(crate) fn open_database(
     let create = || -> Result<Database, redb::DatabaseError> {
         redb::Builder::new().set_cache_size(cache_bytes).create_with_backend(FileBackend::new(file)?)
     };
-    let db = SafeDatabase::new(read_guarded(path, || Ok(create()?))?, path);
+    let db = GuardedDatabase::new(read_guarded(path, || Ok(create()?))?, path);
     check(read_format(&*db, path)?)?;
     read_guarded(path, || read_table_definitions(&db))?;
     Ok((db, is_new))
@@ -111,7 +111,7 @@ pub(crate) fn file_format(path: &Path) -> Result<Option<u64>, Failure> {
         Ok(Ok(db)) => read_format(&db, path),
         // After a crash, redb reads a database only once it has repaired it.
         Ok(Err(redb::DatabaseError::RepairAborted)) => match catch_damage(path, repair_in_memory) {
-            Ok(Ok(db)) => read_format(&*SafeDatabase::new(db, path), path),
+            Ok(Ok(db)) => read_format(&*GuardedDatabase::new(db, path), path),
             _ => Ok(None),
         },
         _ => Ok(None),

@@ -1,6 +1,6 @@
 //! Fault injection for tests: a file that fails on demand, and direct changes to a database.
 
-use super::database::SafeDatabase;
+use super::database::GuardedDatabase;
 use redb::backends::FileBackend;
 use redb::{Database, StorageBackend, WriteTransaction};
 use std::fs::OpenOptions;
@@ -75,7 +75,7 @@ struct FaultyFile {
 
 impl Faults {
     /// Opens the database at `path` on a file that has these faults.
-    pub(crate) fn open(self: &Arc<Self>, path: &Path) -> Result<SafeDatabase, String> {
+    pub(crate) fn open(self: &Arc<Self>, path: &Path) -> Result<GuardedDatabase, String> {
         self.opened.fetch_add(1, SeqCst);
         let file = OpenOptions::new().read(true).write(true).create(true).truncate(false).open(path);
         let file = FileBackend::new(file.map_err(|e| e.to_string())?).map_err(|e| e.to_string())?;
@@ -84,7 +84,7 @@ impl Faults {
         redb::Builder::new()
             .set_cache_size(0)
             .create_with_backend(backend)
-            .map(|db| SafeDatabase::new(db, path))
+            .map(|db| GuardedDatabase::new(db, path))
             .map_err(|e| e.to_string())
     }
 
