@@ -162,13 +162,15 @@ impl Leave {
             Phase::HandingOver { best, since, .. } => {
                 let lost = SoleCopies::of(gossip, dht);
                 let behind = gossip.peers().filter_map(|peer| peer.behind).min().unwrap_or(u64::MAX);
-                for (best, remaining) in best.iter_mut().zip([lost.writes, lost.records, behind]) {
+                // On a full disk, collection and expiry stage the same records again and again.
+                let records = lost.records - dht.store().staged_records() as u64;
+                for (best, remaining) in best.iter_mut().zip([lost.writes, records, behind]) {
                     if remaining < *best {
                         (*best, *since) = (remaining, now);
                     }
                 }
                 // A change of the owners voids all confirmations of records. Collecting them again is progress.
-                best[1] = lost.records;
+                best[1] = records;
                 lost
             }
         };

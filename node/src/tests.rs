@@ -54,6 +54,8 @@ struct World {
     /// Whether snapshots of the members reach the disk.
     stores_members: bool,
     stored_members: BTreeMap<NodeId, Arc<chinwag_membership::StoredMembers>>,
+    /// Whether each commit of DHT records fails.
+    are_disks_full: bool,
     /// Each blob that any node has stored.
     blobs: BTreeMap<chinwag_dht::Id, chinwag_dht::Blob>,
 }
@@ -72,6 +74,7 @@ impl World {
             cuts_transfers: false,
             stores_members: true,
             stored_members: BTreeMap::new(),
+            are_disks_full: false,
             blobs: BTreeMap::new(),
         }
     }
@@ -274,6 +277,9 @@ impl chinwag_world::World for World {
             Output::Store { serial, members } if self.stores_members => {
                 self.stored_members.insert(id, members);
                 self.input(id, Membership::Stored { serial })
+            }
+            Output::PersistRecords { batch, .. } if self.are_disks_full => {
+                self.input(id, Dht::PersistFailed { batch, why: "the disk is full".into() });
             }
             Output::PersistRecords { batch, changes } => {
                 for (record, change) in changes {

@@ -1,6 +1,7 @@
 //! Names of files, and the collection of their chunks.
 
 use super::*;
+use crate::LeaveError;
 use crate::files::{self, FileVersion, Upload};
 use chinwag_base::{Blob, FileName, ReplicaId};
 use chinwag_crdt::{Clock, Replica};
@@ -31,13 +32,19 @@ impl World {
         }
     }
 
-    /// Puts a file of one chunk with `size` bytes.
-    fn put_file(&mut self, id: NodeId, size: u64, ttl_ms: Option<u64>) -> Upload {
+    /// Begins an upload, and puts one chunk of it.
+    fn upload_chunk(&mut self, id: NodeId, bytes: Blob) -> Upload {
         let nonce = self.now().as_millis();
         let upload = Upload::new(name(), nonce, self.write_batch(id, Upload::begin(&name(), nonce)).unwrap());
-        let bytes = Blob::new(vec![0; size as usize]);
-        let put = RecordOp::PutChunk { bytes: bytes.clone(), pin: upload.pin(), quorum: Some(1) };
+        let put = RecordOp::PutChunk { bytes, pin: upload.pin(), quorum: Some(1) };
         assert!(self.request_record_op(id, put).result.is_ok());
+        upload
+    }
+
+    /// Puts a file of one chunk with `size` bytes.
+    fn put_file(&mut self, id: NodeId, size: u64, ttl_ms: Option<u64>) -> Upload {
+        let bytes = Blob::new(vec![0; size as usize]);
+        let upload = self.upload_chunk(id, bytes.clone());
         self.write_batch(
             id,
             upload.finish(self.replica_of(id), bytes.hash(), size, Default::default(), ttl_ms),
@@ -94,6 +101,28 @@ fn a_leave_just_after_a_purge_is_not_refused() {
     assert_eq!(world.collect(b, 0), 0);
     let reply = &world.replies[&(b, RequestId(2))];
     assert!(matches!(reply, Reply::Left(Ok(_))), "{reply:?}");
+}
+
+/// Collection stages the chunk without the aborted upload's pin, again after each failed commit. That is no progress of the handoff.
+#[test]
+fn a_leave_ends_while_collection_fails_on_a_full_disk() {
+    for force in [false, true] {
+        let mut world = World::new();
+        let (a, b) = (world.join(1), world.join(2));
+        world.put_file(b, 10, None);
+        let aborted = world.upload_chunk(b, Blob::new(vec![0; 10]));
+        world.write_batch(b, aborted.abort()).unwrap();
+        world.are_disks_full = true;
+        world.connect(a, b);
+        world.run(Duration::from_secs(1));
+        world.input(b, Input::Leave { request: RequestId(2), force, until: None });
+        (0..10).for_each(|_| assert_eq!(world.collect(b, 0), 10));
+        match world.replies.get(&(b, RequestId(2))) {
+            Some(Reply::Left(Err(LeaveError::Refused { by, .. }))) if !force => assert_eq!(*by, a),
+            Some(Reply::Left(Ok(left))) if force => assert!(left.lost.records > 0),
+            other => panic!("force: {force}, {other:?}"),
+        }
+    }
 }
 
 #[test]
