@@ -172,6 +172,6 @@ impl Peer {
     }
 
     pub(super) fn close(&self) {
-        lock(&self.connections).iter().for_each(|connection| connection.close(CloseMode::Now));
+        lock(&self.connections).iter().for_each(|open| open.close_now(DisconnectReason::ClosedByUs));
     }
 }

@@ -250,11 +250,9 @@ impl Handler {
     }
 
     fn start_closing(&mut self) {
-        self.stage = if self.connection.close_mode() == CloseMode::Retired {
-            Stage::Draining(timer(DRAIN_MS_MAX))
-        } else {
-            self.connection.set_close_reason(DisconnectReason::ClosedByUs);
-            Stage::Closing(timer(CLOSE_MS_MAX))
+        self.stage = match self.connection.close_mode() {
+            CloseMode::Retired => Stage::Draining(timer(DRAIN_MS_MAX)),
+            CloseMode::Now | CloseMode::Open => Stage::Closing(timer(CLOSE_MS_MAX)),
         };
         self.lanes.iter_mut().flatten().for_each(|lane| lane.writer.queue_goodbye());
     }

@@ -95,7 +95,8 @@ async fn a_killed_tcp_peer_causes_a_reset_and_refused_dials() {
 /// A simultaneous dial leaves a retired connection open for a second. Its end must not hide why the other one has ended.
 #[tokio::test]
 async fn the_loss_of_the_connection_in_use_is_the_reason_of_the_disconnect() {
-    for is_draining in [false, true] {
+    use DisconnectReason::{ClosedByUs, Reset};
+    for (is_draining, reason) in [(false, Reset), (true, Reset), (false, ClosedByUs), (true, ClosedByUs)] {
         let mut node = Node::start(1, &[TCP]).await;
         let mut retired = RawPeer::connect_and_authenticate(2, node.addresses[0]).await;
         let mut lanes = retired.lanes().await;
@@ -107,10 +108,17 @@ async fn the_loss_of_the_connection_in_use_is_the_reason_of_the_disconnect() {
         if is_draining {
             assert_eq!(retired.read_frame(&mut lanes[0]).await, [0; 0], "a goodbye");
         }
+        if reason == ClosedByUs {
+            node.network.close(peer);
+        }
         drop((in_use, other_lanes));
+        while node.network.shared.connections() > 1 {
+            tokio::time::sleep(Duration::from_millis(1)).await;
+        }
+        drop((retired, lanes));
         let is_disconnect = |event: &NetEvent| matches!(event, NetEvent::Disconnected { .. });
         let event = node.wait_for_event(|event| is_disconnect(event).then(|| event.clone())).await;
-        assert_eq!(event, NetEvent::Disconnected { peer, reason: DisconnectReason::Reset }, "{is_draining}");
+        assert_eq!(event, NetEvent::Disconnected { peer, reason }, "draining: {is_draining}");
     }
 }
 
