@@ -175,6 +175,29 @@ async fn the_check_command_finds_store_damage_with_and_without_a_daemon() {
     assert!(none.err.contains("there is no data directory /nowhere/at/all"), "{none:?}");
 }
 
+/// The next start refuses this store, so the daemon has the last intact copy.
+#[tokio::test]
+#[ignore = "slow"]
+async fn the_check_command_advises_an_export_if_the_store_of_a_running_daemon_is_unusable() {
+    use std::os::unix::fs::FileExt;
+    let env = TestEnv::new();
+    let alpha = env.start_founder("alpha").await;
+    // Three times the size of the store's cache, which would hide the damage.
+    for n in 0..400 {
+        alpha.write(vec![set(format!("damaged/{n}"), &"v".repeat(60_000))]).await.unwrap();
+    }
+    env.run("-n alpha data compact").await.exits(0);
+    let path = alpha.data.join("store.redb");
+    let (bytes, file) = (std::fs::read(&path).unwrap(), std::fs::File::options().write(true).open(&path));
+    for at in (0..bytes.len()).filter(|at| bytes[*at..].starts_with(b"damaged/")) {
+        file.as_ref().unwrap().write_all_at(b"\0", at as u64).unwrap();
+    }
+    let output = env.run("-n alpha doctor --store").await.exits(4);
+    assert!(output.err.contains("try: before the daemon stops, save its keys"), "{output:?}");
+    let output = env.run("-n alpha data export").await.exits(0);
+    assert_eq!(output.out.lines().count(), 400);
+}
+
 /// `doctor --store` must compare disk and memory at the same commit, or they would differ under load.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "slow"]

@@ -60,7 +60,9 @@ pub(crate) async fn check(state: &State, query: CheckQuery) -> Result<Check, Fai
     let task = tokio::task::spawn_blocking(move || {
         // The check keeps running if the client disconnects, so it must keep the lock too.
         let _guard = guard;
-        let examined = snapshot.examine(&path).map_err(|failure| failure.hint(SAVE_HINT))?;
+        // The failure's own hints are for a start. This daemon may have the only intact copy, in memory.
+        let advise = |e: Failure| Failure::new(e.kind, e.to_string()).hint(SAVE_HINT).hint(RESYNC_HINT);
+        let examined = snapshot.examine(&path).map_err(advise)?;
         Ok(report_running(name, &dir, examined, records.examine(query.blobs), live))
     });
     task.await.map_err(|e| Failure::new(Kind::Internal, "the check task panicked").because(e.to_string()))?
