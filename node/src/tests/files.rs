@@ -88,7 +88,26 @@ fn a_put_replaces_a_file_and_the_old_version_can_be_restored_until_a_purge() {
 /// Members review their pins at different moments. Until the leaving one has, its successor deletes each chunk that it receives.
 #[test]
 fn a_leave_just_after_a_purge_is_not_refused() {
-    let (mut world, a, b) = pair();
+    let (world, a, b) = pair();
+    assert_leaves_after_a_purge(world, a, b);
+}
+
+#[test]
+fn a_leave_just_after_a_purge_is_not_refused_beside_a_reader_or_an_evicted_member() {
+    for role in [Role::Reader, Role::Member] {
+        let (mut world, a, b) = pair();
+        let third = world.join_as(3, role, Recovered::default());
+        [a, b].into_iter().for_each(|id| world.connect(id, third));
+        world.run(Duration::from_secs(1));
+        if role == Role::Member {
+            [a, b].into_iter().for_each(|id| world.evict(id, third));
+        }
+        assert_leaves_after_a_purge(world, a, b);
+    }
+}
+
+/// `a` purges a file, and `b` leaves before it has deleted the file's chunk.
+fn assert_leaves_after_a_purge(mut world: World, a: NodeId, b: NodeId) {
     world.put_file(a, 10, None);
     world.write_batch(a, files::purge(world.replica_of(a), &name())).unwrap();
     assert_eq!(world.collect(a, 0), 0);
