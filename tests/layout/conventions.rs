@@ -116,6 +116,16 @@ fn daemon_events_go_through_the_event_sink() {
     }
 }
 
+/// Any other child process would inherit the signals, the umask and the variables of the tests' caller.
+#[test]
+fn overlay_tests_build_their_commands_in_one_place() {
+    for (path, text) in tree::sources(&repo_root().join("tests/overlay")) {
+        let is_definition = path.ends_with("support/process.rs");
+        let place = repo_relative_path(&path);
+        assert_eq!(text.contains("Command::new("), is_definition, "{place}: use support::process::command");
+    }
+}
+
 /// A skip that only prints its reason would go unnoticed in CI, where `skip` fails the test instead.
 #[test]
 fn every_skip_calls_the_skip_function() {

@@ -1,12 +1,12 @@
 //! Tests that need root: a container's first process, and `sudo`.
 
 use crate::support::settings::{is_root_in_ci, skip};
-use crate::support::{TestEnv, ensure, eventually};
+use crate::support::{TestEnv, ensure, eventually, process};
 use chinwag_api::runtime::Runtime;
 use std::io::Write as _;
 use std::os::unix::fs::{MetadataExt as _, chown};
 use std::os::unix::process::CommandExt as _;
-use std::process::{Child, Command, Stdio};
+use std::process::{Child, Stdio};
 
 /// A user id that is unused on any machine.
 const USER: u32 = 1_000_000_007;
@@ -23,7 +23,7 @@ impl Drop for KillOnDrop {
 
 /// `unshare` makes the daemon process 1 of a new namespace, as a container does.
 fn spawn_as_pid_1(env: &TestEnv, flags: &[&str]) -> KillOnDrop {
-    let mut command = Command::new("unshare");
+    let mut command = process::command("unshare");
     command.args(["--pid", "--fork", "--kill-child", "--mount-proc", env!("CARGO_BIN_EXE_chinwag")]);
     command
         .args(["daemon", "--listen", "127.0.0.1:0", "--name", "first", "--data"])
@@ -99,9 +99,12 @@ async fn sudo_reaches_the_calling_users_daemon() {
     // Another user may be unable to read the build directory.
     let program = env.path().join("chinwag");
     // Another process copies it: a child that a parallel test forks would inherit the open file, which then can't be run.
-    assert!(Command::new("cp").arg(env!("CARGO_BIN_EXE_chinwag")).arg(&program).status().unwrap().success());
-    let mut command = Command::new(program);
-    command.env_clear().env("HOME", &home).args(["daemon", "--name", "theirs"]).uid(USER).gid(USER);
+    let mut install = process::command("install");
+    assert!(
+        install.args(["-m", "755", env!("CARGO_BIN_EXE_chinwag")]).arg(&program).status().unwrap().success()
+    );
+    let mut command = process::command(program);
+    command.env("HOME", &home).args(["daemon", "--name", "theirs"]).uid(USER).gid(USER);
     let daemon =
         KillOnDrop(command.current_dir(&home).stdin(Stdio::null()).stderr(Stdio::null()).spawn().unwrap());
     eventually("it runs", async || {

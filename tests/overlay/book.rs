@@ -8,6 +8,7 @@ mod page;
 mod runner;
 
 use crate::lan::Lan;
+use crate::support::process;
 use crate::support::settings::has_programs;
 use page::{Mode, Page};
 use regex_lite::Regex;
@@ -367,8 +368,8 @@ fn generate_cli_reference() -> String {
 
 /// The output of a command's `--help`.
 fn help_text(words: &[String]) -> String {
-    let mut command = std::process::Command::new(env!("CARGO_BIN_EXE_chinwag"));
-    command.args(&words[1..]).arg("--help").env_clear();
+    let mut command = process::command(env!("CARGO_BIN_EXE_chinwag"));
+    command.args(&words[1..]).arg("--help");
     let output = command.output().unwrap();
     assert!(output.status.success(), "{words:?}: {output:?}");
     let text = String::from_utf8(output.stdout).unwrap();

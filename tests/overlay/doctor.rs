@@ -2,7 +2,7 @@
 
 use crate::full_disk::Disk;
 use crate::support::settings::libfaketime;
-use crate::support::{CmdOutput, TestEnv, ensure, eventually};
+use crate::support::{CmdOutput, TestEnv, ensure, eventually, process};
 use chinwag_api::{CheckStatus, Doctor, Finding};
 use std::os::unix::fs::PermissionsExt as _;
 
@@ -163,7 +163,7 @@ async fn full_and_read_only_disks_are_reported() {
     std::fs::remove_file(data.join("filler")).unwrap();
     assert_eq!(finding_for(&parse_report(env.cli(doctor).await), "disk").status, CheckStatus::Good);
 
-    let remount = |how| std::process::Command::new("mount").args(["-o", how]).arg(&data).status().unwrap();
+    let remount = |how| process::command("mount").args(["-o", how]).arg(&data).status().unwrap();
     assert!(remount("remount,ro").success());
     let found = parse_report(env.cli(doctor).await);
     assert!(remount("remount,rw").success());

@@ -1,7 +1,7 @@
 //! The examples work.
 
-use crate::support::TestEnv;
 use crate::support::settings::{is_ci, skip};
+use crate::support::{TestEnv, process};
 use std::path::Path;
 use std::process::Stdio;
 use std::time::Duration;
@@ -28,7 +28,7 @@ fn command(name: &str) -> Option<Command> {
         skip(&format!("{} is not built", program.display()), is_ci());
         return None;
     }
-    let mut example = Command::new(&program);
+    let mut example = Command::from(process::command(&program));
     example.stdin(Stdio::null()).kill_on_drop(true);
     Some(example)
 }

@@ -1,10 +1,9 @@
 //! A disk that is full for a while.
 
 use crate::support::settings::{is_root_in_ci, skip};
-use crate::support::{TestEnv, ensure, eventually, register, set, wait_converged};
+use crate::support::{TestEnv, ensure, eventually, process, register, set, wait_converged};
 use chinwag_api::{Kind, MemberState};
 use std::path::{Path, PathBuf};
-use std::process::Command;
 
 /// A small separate file system, which is unmounted on drop.
 pub(crate) struct Disk(PathBuf);
@@ -13,7 +12,8 @@ impl Disk {
     pub(crate) fn mount(at: &Path, size: &str) -> Option<Self> {
         std::fs::create_dir(at).unwrap();
         let options = format!("size={size},mode=0700");
-        let mounted = Command::new("mount").args(["-t", "tmpfs", "-o", &options, "tmpfs"]).arg(at).output();
+        let mounted =
+            process::command("mount").args(["-t", "tmpfs", "-o", &options, "tmpfs"]).arg(at).output();
         let why = match mounted {
             Ok(output) if output.status.success() => return Some(Disk(at.to_owned())),
             Ok(output) => String::from_utf8_lossy(&output.stderr).trim().to_owned(),
@@ -27,7 +27,7 @@ impl Disk {
 impl Drop for Disk {
     fn drop(&mut self) {
         // Unmount lazily, because a daemon of a failed test may still have files open on the disk.
-        let _ = Command::new("umount").arg("-l").arg(&self.0).status();
+        let _ = process::command("umount").arg("-l").arg(&self.0).status();
     }
 }
 

@@ -4,7 +4,7 @@
 //! as SKIPPED elsewhere. With `CI=true` a missing node, python3 or registry is a failure.
 
 use crate::support::settings::{is_ci, skip};
-use crate::support::{Daemon, TestEnv, ensure, eventually, wait_converged};
+use crate::support::{Daemon, TestEnv, ensure, eventually, process, wait_converged};
 use chinwag_api::KadGatewayStatus;
 use std::path::Path;
 use tokio::process::Command;
@@ -13,7 +13,7 @@ const FLAGS: [&str; 4] = ["--listen", "127.0.0.1:0", "--open", "127.0.0.1:0"];
 /// Runs the program for `language` against the Kademlia gateway at `address`, where it must find `blob` too.
 async fn run_client(language: &str, address: &str, blob: &str) {
     let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/interop/run.sh");
-    let mut command = Command::new(script);
+    let mut command = Command::from(process::build_tool(script));
     command.args([language, env!("CARGO_TARGET_TMPDIR"), address, blob]).kill_on_drop(true);
     let output = command.output().await.unwrap();
     let (out, err) = (String::from_utf8_lossy(&output.stdout), String::from_utf8_lossy(&output.stderr));

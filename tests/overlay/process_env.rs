@@ -1,14 +1,14 @@
 //! A daemon is independent of the shell that started it: its open files, directory, environment, session and program.
 
 use crate::support::settings::{is_root_in_ci, skip};
-use crate::support::{TestEnv, ensure, eventually};
+use crate::support::{TestEnv, ensure, eventually, process};
 use rustix::process::{Pid, Signal, kill_process};
 use std::ffi::OsStr;
 use std::fs;
 use std::os::unix::ffi::OsStrExt as _;
 use std::os::unix::fs::{PermissionsExt as _, symlink};
 use std::path::{Path, PathBuf};
-use std::process::{Command, Output};
+use std::process::Output;
 
 const CHINWAG: &str = env!("CARGO_BIN_EXE_chinwag");
 const UP: &str = "up --listen 127.0.0.1:0 --mdns off";
@@ -130,7 +130,7 @@ fn the_up_command_finds_the_daemon_of_an_earlier_login_session() {
         return skip("a private /run and /tmp need root", is_root_in_ci());
     }
     let script = r#"
-        mount -t tmpfs -o mode=755 none /run; mkdir /run/bin /run/user; mount --bind "$0" /run/bin
+        mount -t tmpfs -o mode=755 none /run; mkdir /run/bin /run/user; install -m 755 "$0" /run/bin
         mount -t tmpfs none /tmp; cd /; install -d -o 4711 /run/home
         login() { install -d -o 4711 -m 700 /run/user/4711; }
         c() { setpriv --reuid 4711 --regid 4711 --clear-groups env -i HOME=/run/home /run/bin/chinwag "$@"; }
@@ -140,7 +140,7 @@ fn the_up_command_finds_the_daemon_of_an_earlier_login_session() {
         timeout 30 sh -c 'until ls /tmp/chinwag-4711/*.json; do sleep 0.1; done'
         login; c up; c get greeting
     "#;
-    let mut command = Command::new("unshare");
+    let mut command = process::command("unshare");
     command.args([
         "--mount",
         "--net",
@@ -152,7 +152,7 @@ fn the_up_command_finds_the_daemon_of_an_earlier_login_session() {
         "-ec",
         script,
     ]);
-    let output: Output = command.arg(Path::new(CHINWAG).parent().unwrap()).output().unwrap();
+    let output: Output = command.arg(CHINWAG).output().unwrap();
     let out = String::from_utf8_lossy(&output.stdout);
     assert!(
         output.status.success() && out.contains("is already running") && out.ends_with("\nhello"),

@@ -1,12 +1,12 @@
 //! Daemons started by other programs: service managers, and containers that start together. Also shell completion.
 
-use crate::support::{TIMEOUT, TestEnv, ensure, eventually};
+use crate::support::{TIMEOUT, TestEnv, ensure, eventually, process};
 use chinwag_api::runtime::Runtime;
 use chinwag_api::{Client, Status, WriteRequest};
 use rustix::process::{Pid, Signal, kill_process};
 use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _};
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, ExitStatus, Stdio};
+use std::process::{Child, ExitStatus, Stdio};
 use std::time::Duration;
 use tokio::net::UnixDatagram;
 use tokio::time::timeout;
@@ -348,8 +348,8 @@ async fn the_generated_completion_script_works_in_bash() {
         echo "${COMPREPLY[@]}""#;
     let chinwag = env.chinwag();
     eventually("bash offers the key", async || {
-        let mut bash = Command::new("bash");
-        bash.args(["-c", script]).arg(chinwag.get_program()).env_clear();
+        let mut bash = process::command("bash");
+        bash.args(["-c", script]).arg(chinwag.get_program());
         bash.envs(chinwag.get_envs().filter_map(|(name, value)| Some((name, value?))));
         let output = tokio::process::Command::from(bash).output().await.unwrap();
         let out = String::from_utf8_lossy(&output.stdout);

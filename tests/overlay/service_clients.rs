@@ -6,7 +6,9 @@
 use crate::lan::Lan;
 use crate::support::machine::MachineLock;
 use crate::support::settings::{PROGRAM_DIRS, has_programs, is_ci, skip};
-use crate::support::{Daemon, TIMEOUT, TestEnv, ensure, eventually, eventually_with_timeout, wait_converged};
+use crate::support::{
+    Daemon, TIMEOUT, TestEnv, ensure, eventually, eventually_with_timeout, process, wait_converged,
+};
 use chinwag_api::MemberState;
 use serde_json::Value;
 use std::collections::BTreeSet;
@@ -301,8 +303,11 @@ fn the_tests_of_py_consul_pass_within_the_served_subset() {
     let _lock = MachineLock::shared();
     let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/interop/consul");
     let programs = Path::new(env!("CARGO_BIN_EXE_chinwag")).parent().unwrap();
-    let output =
-        Command::new(folder.join("run.sh")).arg(env!("CARGO_TARGET_TMPDIR")).arg(programs).output().unwrap();
+    let output = process::build_tool(folder.join("run.sh"))
+        .arg(env!("CARGO_TARGET_TMPDIR"))
+        .arg(programs)
+        .output()
+        .unwrap();
     let (out, err) = (String::from_utf8_lossy(&output.stdout), String::from_utf8_lossy(&output.stderr));
     assert!(output.status.success(), "{out}{err}");
     // pytest also succeeds if it skips a test.

@@ -4,6 +4,7 @@ pub(crate) mod daemon;
 pub(crate) mod history;
 pub(crate) mod machine;
 pub(crate) mod namespace;
+pub(crate) mod process;
 pub(crate) mod settings;
 pub(crate) mod transcript;
 pub(crate) mod writer;
@@ -106,6 +107,7 @@ impl TestEnv {
 
     /// Creates the environment under the machine-wide test lock that the test already holds.
     pub(crate) fn with_lock(lock: Arc<MachineLock>) -> Self {
+        process::reset_inherited_state();
         // Keep the path short, because it will contain Unix sockets, whose paths have a length limit.
         let dir = tempfile::Builder::new().prefix("cw-").tempdir_in("/tmp").unwrap();
         let runtime = dir.path().join("run");
@@ -133,14 +135,12 @@ impl TestEnv {
 
     /// Builds a command that runs `program` in this test's directory and with its environment variables.
     pub(crate) fn command(&self, program: &str) -> Command {
-        let mut command = Command::new(program);
+        let mut command = process::command(program);
         // Put chinwag in PATH, or the commands that it suggests would contain its full path.
         let programs = Path::new(env!("CARGO_BIN_EXE_chinwag")).parent().unwrap().display();
-        command
-            .env_clear()
-            .env("PATH", format!("{}:{programs}:/usr/local/bin:/usr/bin:/bin", self.stubs().display()));
+        command.env("PATH", format!("{}:{programs}:/usr/local/bin:/usr/bin:/bin", self.stubs().display()));
         command.env("HOME", self.path()).env("CHINWAG_RUNTIME_DIR", &self.runtime);
-        command.env("TZ", "UTC").env("RUST_BACKTRACE", "0").current_dir(self.path());
+        command.current_dir(self.path());
         command
     }
 

@@ -12,6 +12,7 @@ use super::matching::{matches, matches_prefix};
 use super::page::{Block, Mode, Step};
 use crate::support::machine::MachineLock;
 use crate::support::namespace::Namespace;
+use crate::support::process;
 use crate::support::settings::PROGRAM_DIRS;
 use chinwag_api::runtime::Runtime;
 use regex_lite::Regex;
@@ -86,6 +87,7 @@ pub(crate) struct Mismatch {
 
 impl Runner {
     pub(crate) fn new() -> Self {
+        process::reset_inherited_state();
         // Keep the path short, because it will contain Unix sockets, whose paths have a length limit.
         let dir = tempfile::Builder::new().prefix("cwb-").tempdir_in("/tmp").unwrap();
         Runner {
@@ -216,8 +218,8 @@ impl Runner {
         let prefix = self.machine(machine).command_prefix.clone();
         let words: Vec<&str> =
             prefix.iter().map(String::as_str).chain(["sh", "-c", input.as_str()]).collect();
-        let mut command = Command::new(words[0]);
-        command.args(&words[1..]).env_clear().process_group(0);
+        let mut command = process::command(words[0]);
+        command.args(&words[1..]).process_group(0);
         self.machine(machine).set_env(&mut command);
         command.stdin(Stdio::null()).stdout(writer.try_clone().unwrap()).stderr(writer);
         let child = command.spawn().unwrap();
@@ -316,11 +318,7 @@ impl Machine {
             "PATH",
             format!("{}:{}:{}", bin.display(), self.home.join(STUBS).display(), PROGRAM_DIRS.join(":")),
         );
-        command
-            .env("HOME", &self.home)
-            .env("XDG_RUNTIME_DIR", &self.runtime)
-            .env("TZ", "UTC")
-            .env("LC_ALL", "C.UTF-8");
+        command.env("HOME", &self.home).env("XDG_RUNTIME_DIR", &self.runtime);
         if !self.name.is_empty() {
             // `CHINWAG_NAME` stands in for the machine's host name.
             command.env("CHINWAG_NAME", &self.name);

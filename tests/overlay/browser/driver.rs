@@ -2,7 +2,7 @@
 //! from file descriptor 3 and writes to 4.
 
 use crate::support::settings;
-use crate::support::{TIMEOUT, ensure, eventually_with_timeout};
+use crate::support::{TIMEOUT, ensure, eventually_with_timeout, process};
 use serde_json::{Value, json};
 use std::process::Stdio;
 use tempfile::TempDir;
@@ -45,7 +45,8 @@ impl Browser {
             return None;
         };
         let profile = tempfile::tempdir().unwrap();
-        let mut command = Command::new("sh");
+        let mut command = Command::from(process::command("sh"));
+        command.env("HOME", profile.path());
         // A shell can hand over descriptors 3 and 4 without unsafe code.
         command.args(["-c", r#"exec "$0" "$@" 3<&0 4>&1 </dev/null >/dev/null 2>&1"#, program]).args(FLAGS);
         command.arg(format!("--user-data-dir={}", profile.path().display()));

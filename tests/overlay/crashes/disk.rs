@@ -4,6 +4,7 @@
 //! names. After a crash the directory is rebuilt from these copies. POSIX promises no more, so this finds a missing fsync that
 //! ext4 forgives. Torn writes are not modelled.
 
+use crate::support::process;
 use std::collections::BTreeMap;
 use std::ffi::OsString;
 use std::fs::{self, File};
@@ -11,7 +12,6 @@ use std::io::{self, BufRead as _, BufReader, Write as _};
 use std::os::unix::fs::MetadataExt as _;
 use std::os::unix::net::{UnixListener, UnixStream};
 use std::path::{Path, PathBuf};
-use std::process::Command;
 use std::sync::{Arc, Mutex, OnceLock};
 
 /// The line that ends a disk's thread.
@@ -70,7 +70,12 @@ pub(super) fn library() -> &'static Path {
         // Another test process may be loading the library.
         let own = library.with_extension(std::process::id().to_string());
         assert!(
-            Command::new("cc").args(["-shared", "-fPIC", source, "-o"]).arg(&own).status().unwrap().success()
+            process::build_tool("cc")
+                .args(["-shared", "-fPIC", source, "-o"])
+                .arg(&own)
+                .status()
+                .unwrap()
+                .success()
         );
         fs::rename(own, &library).unwrap();
         library

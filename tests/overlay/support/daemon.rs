@@ -1,6 +1,6 @@
 //! A daemon as a process, with functions to query, pause and kill it, and to read its log.
 
-use crate::support::{TIMEOUT, TestEnv, ensure, eventually};
+use crate::support::{TIMEOUT, TestEnv, ensure, eventually, process};
 use chinwag_api::runtime::Runtime;
 use chinwag_api::{
     Cell, CellQuery, Client, Content, Failure, Member, MemberState, Status, Wait, WriteOp, WriteReply,
@@ -261,8 +261,8 @@ impl Drop for Daemon {
 fn spawn(command: &Command, log: &Path, first_start_flags: &[&str]) -> Child {
     let log = File::options().create(true).append(true).open(log).unwrap();
     // Arguments can't be removed from a `Command`, so copy the command before adding the one-time flags.
-    let mut this = Command::new(command.get_program());
-    this.args(command.get_args()).args(first_start_flags).env_clear();
+    let mut this = process::command(command.get_program());
+    this.args(command.get_args()).args(first_start_flags);
     this.envs(command.get_envs().filter_map(|(name, value)| Some((name, value?))));
     this.current_dir(command.get_current_dir().unwrap());
     this.stdin(Stdio::piped()).stdout(log.try_clone().unwrap()).stderr(log).spawn().unwrap()

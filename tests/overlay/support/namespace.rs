@@ -1,7 +1,7 @@
 //! Network namespaces, created and removed with `ip`, which needs root.
 
+use crate::support::process;
 use std::path::Path;
-use std::process::Command;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 /// A network namespace without outside connections. It is removed on drop, also after a panic.
@@ -65,7 +65,7 @@ fn ip_program() -> &'static str {
 
 /// Runs `ip` in the current namespace.
 pub(crate) fn ip(args: &[&str]) -> Result<(), String> {
-    let output = Command::new(ip_program()).args(args).output().map_err(|e| e.to_string())?;
+    let output = process::command(ip_program()).args(args).output().map_err(|e| e.to_string())?;
     match output.status.success() {
         true => Ok(()),
         false => Err(format!("ip {}: {}", args.join(" "), String::from_utf8_lossy(&output.stderr).trim())),
