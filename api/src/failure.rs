@@ -213,13 +213,6 @@ impl Failure {
         Failure { kind, message: message.into(), because: Vec::new(), tries: Vec::new(), op: None, exit }
     }
 
-    /// The error of a program that was built without the cargo feature `feature`.
-    pub fn missing_feature(feature: &str) -> Self {
-        Failure::new(Kind::BadRequest, format!("this build of chinwag lacks the feature {feature}"))
-            .because("`cargo lab` leaves it out, to build faster")
-            .hint("build all features: cargo build")
-    }
-
     /// Builds the failure for a DHT lookup that didn't find `what`, but couldn't ask the members in `unasked`, which may have it.
     pub fn inconclusive(what: &str, unasked: &[String]) -> Self {
         const NAMED_MAX: usize = 5;

@@ -36,9 +36,6 @@
 //! | `run` | dispatch and exit codes |
 //! | `tests` | commands against a fake daemon |
 
-// Only the complete build shows which code is unused.
-#![cfg_attr(not(feature = "top"), allow(dead_code))]
-
 mod args;
 mod commands;
 mod complete;
@@ -64,7 +61,6 @@ mod start;
 mod stopped;
 #[cfg(test)]
 mod tests;
-#[cfg(feature = "top")]
 mod top;
 mod web;
 

@@ -246,12 +246,6 @@ impl Config {
         Ok(config)
     }
 
-    /// Fails if a setting needs a feature that this program was built without.
-    pub(crate) fn check_features(&self) -> Result<(), Failure> {
-        let is_missing = self.rendezvous.is_some() && !cfg!(feature = "rendezvous");
-        if is_missing { Err(Failure::missing_feature("rendezvous")) } else { Ok(()) }
-    }
-
     /// The DNS name in `announce`.
     pub(crate) fn host(&self) -> Option<&HostAddress> {
         self.announce.iter().find_map(Announce::host)

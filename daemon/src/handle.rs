@@ -37,7 +37,6 @@ pub(crate) struct Handle {
 impl Handle {
     /// The checks of [`Handle::start`] that write nothing, and so can run while another daemon uses the data directory.
     pub(crate) fn check(config: &Config) -> Result<(), Failure> {
-        config.check_features()?;
         check_files(config)?;
         unattended::check(&DataDir::read_only(&config.data), config)
     }
@@ -48,7 +47,6 @@ impl Handle {
     /// # Errors
     /// The first step that fails. Nothing is left running.
     pub(crate) async fn start(config: Config) -> Result<Handle, Failure> {
-        config.check_features()?;
         let data_dir = DataDir::open(&config.data)?;
         data_dir.check_not_superseded()?;
         unattended::check(&data_dir, &config)?;

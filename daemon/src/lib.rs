@@ -35,9 +35,6 @@
 //! | a line of the log | `events::reporter::describe`, under load `events::reporter::throttle`, as text `events::log::line` |
 //! | a metric | `events::sink` counts events by name, and `http::metrics` reads the cores' getters |
 
-// Only the complete build shows which code is unused.
-#![cfg_attr(not(all(feature = "port-mapping", feature = "rendezvous")), allow(dead_code))]
-
 pub mod config;
 mod dns;
 pub mod doctor;

@@ -6,7 +6,6 @@ mod engine_exit;
 mod health;
 mod hook;
 mod pending_join;
-#[cfg(feature = "rendezvous")]
 mod rendezvous;
 mod runtime_dir;
 mod services;
@@ -65,7 +64,6 @@ pub(crate) fn spawn_all(
             unattended::follow_invite(state, join, joined).await;
         });
     }
-    #[cfg(feature = "rendezvous")]
     if let Some(place) = config.rendezvous.clone() {
         tasks.spawn("rendezvous", rendezvous::run(state.clone(), place));
     }

@@ -20,12 +20,9 @@ impl TopArgs {
             let failure = Failure::new(Kind::BadRequest, "`chinwag top` has no JSON");
             return Err(failure.hint("chinwag status --json").hint("chinwag members --json").into());
         }
-        #[cfg(feature = "top")]
-        return match self.once {
+        match self.once {
             true => crate::top::once(context).await,
             false => crate::top::run(context).await,
-        };
-        #[cfg(not(feature = "top"))]
-        Err(Failure::missing_feature("top").into())
+        }
     }
 }

@@ -19,10 +19,8 @@
 
 mod announced_host;
 mod external_addresses;
-#[cfg_attr(not(feature = "port-mapping"), path = "nat/no_mapped_port.rs")]
 mod mapped_port;
 mod mapper;
-#[cfg(feature = "rendezvous")]
 pub(crate) mod rendezvous;
 mod report;
 
