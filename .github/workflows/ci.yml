@@ -8,21 +8,33 @@ on:
   workflow_call:
 permissions:
   contents: read
+env:
+  # Each release of Rust brings new lints, and warnings are errors here. Raise this in a commit that fixes them.
+  RUST_VERSION: 1.95.0
 jobs:
   gate:
-    runs-on: ubuntu-latest
+    runs-on: ubuntu-24.04
     timeout-minutes: 90
     steps:
       - uses: actions/checkout@v4
+      - run: rustup toolchain install "$RUST_VERSION" --profile minimal --component clippy,rustfmt --no-self-update
+      - run: rustup default "$RUST_VERSION"
+      - uses: Swatinem/rust-cache@v2
       - name: Run all checks
         # Root: some tests make network namespaces and mount small disks.
         run: sudo --preserve-env=PATH,HOME env CI=true bash .ci/run
+      - name: Let the cache read what root has built
+        run: sudo chown -R "$USER" target ~/.cargo ~/.rustup
 
   bench:
-    runs-on: ubuntu-latest
+    runs-on: ubuntu-24.04
     timeout-minutes: 30
     steps:
       - uses: actions/checkout@v4
+      - run: rustup toolchain install "$RUST_VERSION" --profile minimal --no-self-update
+      - run: rustup default "$RUST_VERSION"
+      - uses: Swatinem/rust-cache@v2
+        with: { workspaces: verify/bench -> ../../target }
       - run: bash .ci/bench
 
   systems:
@@ -39,12 +51,14 @@ jobs:
       run:
         shell: bash
     env:
-      RUSTUP_TOOLCHAIN: stable-${{ matrix.host }}
+      HOST: ${{ matrix.host }}
       # The Windows runner has no assembler for aws-lc.
       AWS_LC_SYS_PREBUILT_NASM: "1"
     steps:
       - uses: actions/checkout@v4
-      - run: rustup toolchain install "$RUSTUP_TOOLCHAIN" --profile minimal --component clippy --no-self-update
+      - run: rustup toolchain install "$RUST_VERSION-$HOST" --profile minimal --component clippy --no-self-update
+      - run: rustup default "$RUST_VERSION-$HOST"
+      - uses: Swatinem/rust-cache@v2
       - run: cargo lints
       - name: Run the tests
         # Without CI, a test that needs root or a program that this runner lacks is skipped. The gate runs those.
