@@ -15,8 +15,8 @@ pub mod tree;
 use crate::write::Wait;
 use chinwag_base::limits::BLOB_BYTES_MAX;
 use chinwag_base::{BlobHash, FileAttributes};
-use icu_normalizer::ComposingNormalizerBorrowed;
 use serde::{Deserialize, Serialize};
+use unicode_normalization::UnicodeNormalization as _;
 
 /// The size of a chunk. It is the maximum blob size, because each blob costs its owners a file and the network a round trip.
 pub const CHUNK_BYTES: usize = BLOB_BYTES_MAX;
@@ -26,7 +26,7 @@ pub const CHUNK_TIMEOUT_MS: u64 = 60_000;
 /// The spelling in which names and patterns of files are stored and compared: Unicode's form NFC, without the slash that may follow
 /// a folder's name. macOS often stores an accent as a character of its own, and keyboards type one character.
 pub fn normalize_name(name: &str) -> String {
-    ComposingNormalizerBorrowed::new_nfc().normalize(name.trim_end_matches('/')).into_owned()
+    name.trim_end_matches('/').nfc().collect()
 }
 
 /// The query of `PUT /v1/files/NAME`, whose body is the file, and of `POST /v1/files/NAME/restore`.
