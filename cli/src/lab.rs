@@ -7,11 +7,13 @@ pub(crate) mod check;
 mod child;
 mod control;
 mod dir;
+mod startup;
 
 use crate::context::Context;
 use crate::daemon;
 use crate::exit::Abort;
 use crate::render::output::Tone;
+use crate::render::time::now_unix_ms;
 use crate::web::{Server, lab_routes};
 use child::{Child, Log};
 use chinwag_api::{Digest, Exit, Failure, InviteRequest, Kind, NodeEvent, Schema, Status, from_json, human};
@@ -22,6 +24,7 @@ use control::{Job, LabHandle};
 pub(crate) use dir::LabDir;
 use futures::future::try_join_all;
 use serde::Serialize;
+use startup::StartupFilter;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 use tokio::sync::mpsc;
@@ -32,6 +35,8 @@ pub(crate) const DAEMONS_MAX: u8 = 64;
 const STEP_TIMEOUT: Duration = Duration::from_secs(30);
 /// The interval at which daemons are polled. A request costs well below a millisecond.
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
+/// The most daemons that get a line at the start. With the instructions below them, they fit 24 rows.
+const LISTED_DAEMONS_MAX: usize = 10;
 /// The names of the first ten daemons. Further daemons are named node11, node12 and so on.
 const NAMES: [&str; 10] =
     ["alpha", "beta", "gamma", "delta", "epsilon", "zeta", "eta", "theta", "iota", "kappa"];
@@ -78,10 +83,11 @@ impl Lab {
         Lab { lab_dir, children: Vec::new(), count, profile, cut: Vec::new(), log: Log::new() }
     }
 
-    /// Starts the daemons, waits until they agree, and prints their logs until all have ended.
+    /// Starts the daemons, waits until they agree, and prints their further logs until all have ended.
     pub(crate) async fn run(&mut self, context: &mut Context, with_page: bool) -> Result<Exit, Abort> {
         self.start(context, true).await?;
         let statuses = self.wait_converged(context.started + STEP_TIMEOUT).await?;
+        let filter = StartupFilter::Hiding { agreed_unix_ms: now_unix_ms() };
         let (handle, jobs) = LabHandle::new();
         if with_page {
             let server = Server::bind(0).await?;
@@ -91,7 +97,7 @@ impl Lab {
             self.print_converged(context, &statuses, None)?;
             drop(handle);
         }
-        self.print_logs_and_run_jobs(context, jobs).await
+        self.print_logs_and_run_jobs(context, filter, jobs).await
     }
 
     /// Starts the first daemon, and then all other daemons concurrently, which join with the first daemon's invite.
@@ -100,13 +106,13 @@ impl Lab {
         self.lab_dir.init_overlay(&first)?;
         let mut alpha = self.spawn(&first, None)?;
         alpha.wait_until_up(&self.lab_dir.runtime, STEP_TIMEOUT).await?;
-        let print = |context: &mut Context, child: &Child, note: &str| -> Result<(), Abort> {
+        let print = |context: &mut Context, line: &str| -> Result<(), Abort> {
             if verbose && !context.out.is_json() {
-                context.out.line(&child.line(note))?;
+                context.out.line(line)?;
             }
             Ok(())
         };
-        print(context, &alpha, "")?;
+        print(context, &alpha.line(""))?;
         let through = alpha.name().to_owned();
         let client = alpha.client()?;
         self.children.push(alpha);
@@ -124,8 +130,12 @@ impl Lab {
             let child = &mut self.children[number];
             child.wait_until_up(&self.lab_dir.runtime, STEP_TIMEOUT.saturating_sub(begun.elapsed())).await?;
             let took = child.wait_until_joined(STEP_TIMEOUT.saturating_sub(begun.elapsed())).await?;
-            let note = format!("joined {through} in {}", human::duration(took));
-            print(context, &self.children[number], &note)?;
+            if number < LISTED_DAEMONS_MAX {
+                print(context, &child.line(&format!("joined {through} in {}", human::duration(took))))?;
+            }
+        }
+        if self.count > LISTED_DAEMONS_MAX {
+            print(context, &format!("  … and {} more", self.count - LISTED_DAEMONS_MAX))?;
         }
         Ok(())
     }
@@ -208,6 +218,7 @@ impl Lab {
     async fn print_logs_and_run_jobs(
         &mut self,
         context: &mut Context,
+        mut filter: StartupFilter,
         mut jobs: mpsc::Receiver<Job>,
     ) -> Result<Exit, Abort> {
         // With a web page, keep running after all daemons have exited, because the page can restart them.
@@ -216,6 +227,9 @@ impl Lab {
         loop {
             tokio::select! {
                 line = self.log.next() => {
+                    if !filter.admit(&line.text) {
+                        continue;
+                    }
                     // Show the daemon's name for `-n`, which may have a numeric suffix that its directory's name lacks.
                     let number = self.children.iter().position(|c| c.label() == line.source).unwrap_or(0);
                     let name = self.children.get(number).map_or(line.source.as_str(), Child::name);

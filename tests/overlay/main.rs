@@ -44,6 +44,7 @@ mod full_disk;
 mod internet;
 mod interop;
 mod kademlia;
+mod lab;
 mod lan;
 mod linearizability;
 mod live_view;

@@ -7,8 +7,8 @@ use std::path::PathBuf;
 
 /// Run a test overlay of several daemons on this machine
 ///
-/// Each daemon is a separate process on loopback. Kill or pause one to see how the others react. Ctrl-C stops all daemons
-/// and deletes their data, unless --dir is given.
+/// Each daemon is a separate process on loopback. Kill or pause one to see how the others react. The lab prints
+/// their log, without that of its own start. Ctrl-C stops all daemons and deletes their data, unless --dir is given.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Examples:
   chinwag lab

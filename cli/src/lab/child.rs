@@ -124,7 +124,7 @@ impl Child {
             Some(entry) => (text::address(&entry.addresses), entry.id.short()),
             None => (text::UNKNOWN.into(), text::UNKNOWN.into()),
         };
-        format!("  {:<6} {address:<16} {id}  pid {}  {note}", self.name(), self.pid).trim_end().to_owned()
+        format!("  {:<7} {address:<16} {id}  pid {}  {note}", self.name(), self.pid).trim_end().to_owned()
     }
 
     /// Waits until the daemon has published its entry in the runtime directory, which it does once its API socket listens.
