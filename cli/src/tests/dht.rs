@@ -83,6 +83,30 @@ async fn find_prints_a_summary_and_with_trace_a_timeline() {
 }
 
 #[tokio::test]
+async fn find_does_not_count_a_stray_copy_as_an_owner() {
+    let env = TestEnv::with_daemon(|request| {
+        let of_owner = if request.path.contains("moved") { DhtResponse::Absent } else { DhtResponse::Holds };
+        let stray =
+            |name, rank| DhtTraceEntry { owner: false, ..dht_trace_entry(name, rank, DhtResponse::Holds) };
+        let asked = vec![dht_trace_entry("alpha", 0, of_owner), stray("beta", 1), stray("gamma", 2)];
+        FakeResponse::ok(&DhtFound {
+            record: "/chinwag/cell/k".into(),
+            owners: 1,
+            offline: vec![],
+            holders: asked.iter().filter(|asked| asked.response.holds()).count() as u64,
+            after_ms: 1.2,
+            asked,
+            unasked: vec![],
+            lookup: None,
+        })
+    });
+    let line = "k is on 1 of 1 owner: alpha · stray on beta and gamma · after 1.2 ms\n";
+    assert_eq!(env.chinwag(&["dht", "find", "k"]).await, output(0, line, ""));
+    let line = "moved is on 0 of 1 owner · stray on beta and gamma · after 1.2 ms\n";
+    assert_eq!(env.chinwag(&["dht", "find", "moved"]).await, output(0, line, ""));
+}
+
+#[tokio::test]
 async fn ls_prints_all_pages_as_one_table() {
     let env = TestEnv::with_daemon(|request| {
         let second = request.path.contains("cursor=");

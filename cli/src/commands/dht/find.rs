@@ -10,6 +10,9 @@ use chinwag_base::key::printable;
 use std::time::Duration;
 
 /// Show which members have a record
+///
+/// A stray is a copy on a member that stood in for an owner, or was one. It is dropped once all owners have the
+/// record.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Examples:
   chinwag dht find motto --trace
@@ -88,20 +91,28 @@ fn print_table(context: &mut Context, lines: &[String]) -> std::io::Result<()> {
 }
 
 /// Formats the holders of a record: `greeting is on 3 of 5 owners: alpha, beta and gamma · after 1.2 ms`.
+///
+/// A find also asks the members ranked after the owners. Their copies are listed apart.
 fn summary(target: &str, found: &DhtFound) -> String {
-    let holds = found.asked.iter().filter(|asked| asked.response.holds());
-    let names: Vec<String> = holds.map(|asked| printable(&asked.name).into_owned()).collect();
+    let holders = |is_owner: bool| -> Vec<String> {
+        let holds = found.asked.iter().filter(|asked| asked.response.holds() && asked.owner == is_owner);
+        holds.map(|asked| printable(&asked.name).into_owned()).collect()
+    };
+    let owners = holders(true);
+    let strays = holders(false);
     let (target, took) = (printable(target), human::duration_ms(found.after_ms));
-    match names.is_empty() {
-        true => format!(
-            "none of {} holds {target} · after {took}",
-            text::count(found.asked.len() as u64, "asked member")
-        ),
-        false => {
-            let (n, owners) = (names.len(), text::count(found.owners, "owner"));
-            format!("{target} is on {n} of {owners}: {} · after {took}", text::list(&names))
-        }
+    if owners.is_empty() && strays.is_empty() {
+        let asked = text::count(found.asked.len() as u64, "asked member");
+        return format!("none of {asked} holds {target} · after {took}");
     }
+    let mut line = format!("{target} is on {} of {}", owners.len(), text::count(found.owners, "owner"));
+    if !owners.is_empty() {
+        line += &format!(": {}", text::list(&owners));
+    }
+    if !strays.is_empty() {
+        line += &format!(" · stray on {}", text::list(&strays));
+    }
+    format!("{line} · after {took}")
 }
 
 #[cfg(test)]
