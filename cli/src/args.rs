@@ -39,15 +39,19 @@ pub(crate) struct Cli {
 /// The commands, in the order of the help.
 #[derive(Debug, Subcommand)]
 pub(crate) enum Command {
-    #[command(alias = "start")]
-    Up(Box<commands::up::UpArgs>),
-    #[command(alias = "stop")]
-    Down(commands::down::DownArgs),
-    Restart(commands::restart::RestartArgs),
-    Daemon(Box<commands::daemon::ForegroundArgs>),
-    Autostart(commands::autostart::AutostartArgs),
-    Config(commands::config::ConfigArgs),
-    Lab(commands::lab::LabArgs),
+    #[command(alias = "put")]
+    Set(commands::set::SetArgs),
+    Get(commands::get::GetArgs),
+    #[command(alias = "rm")]
+    Del(commands::del::DelArgs),
+    #[command(alias = "ls")]
+    Keys(commands::keys::KeysArgs),
+    Watch(commands::watch::WatchArgs),
+    Incr(commands::incr::IncrArgs),
+    Sadd(commands::sadd::SaddArgs),
+    Srem(commands::srem::SremArgs),
+    #[command(alias = "files")]
+    File(commands::file::FileArgs),
     Init(commands::init::InitArgs),
     Invite(commands::invite::InviteArgs),
     Join(commands::join::JoinArgs),
@@ -65,19 +69,15 @@ pub(crate) enum Command {
     Explain(commands::explain::ExplainArgs),
     Trace(commands::trace::TraceArgs),
     Doctor(commands::doctor::DoctorArgs),
-    Get(commands::get::GetArgs),
-    #[command(alias = "put")]
-    Set(commands::set::SetArgs),
-    #[command(alias = "rm")]
-    Del(commands::del::DelArgs),
-    Incr(commands::incr::IncrArgs),
-    Sadd(commands::sadd::SaddArgs),
-    Srem(commands::srem::SremArgs),
-    #[command(alias = "ls")]
-    Keys(commands::keys::KeysArgs),
-    Watch(commands::watch::WatchArgs),
-    #[command(alias = "files")]
-    File(commands::file::FileArgs),
+    #[command(alias = "start")]
+    Up(Box<commands::up::UpArgs>),
+    #[command(alias = "stop")]
+    Down(commands::down::DownArgs),
+    Restart(commands::restart::RestartArgs),
+    Daemon(Box<commands::daemon::ForegroundArgs>),
+    Autostart(commands::autostart::AutostartArgs),
+    Config(commands::config::ConfigArgs),
+    Lab(commands::lab::LabArgs),
     #[command(alias = "service")]
     Services(commands::services::ServicesArgs),
     Dht(commands::dht::DhtArgs),
@@ -90,13 +90,13 @@ pub(crate) enum Command {
     Version,
 }
 
-/// The headings of `--help`, each with its commands. A test checks that they cover [`Command`].
+/// The headings of `--help`, each with its commands, the most used first. A test checks that they cover [`Command`].
 const GROUPS: [(&str, &[&str]); 5] = [
-    ("Daemon", &["up", "down", "restart", "daemon", "autostart", "config", "lab"]),
+    ("Keys and files", &["set", "get", "del", "keys", "watch", "incr", "sadd", "srem", "file"]),
     ("Overlay", &["init", "invite", "join", "leave", "grant", "evict"]),
     ("Observe", &["status", "members", "ip", "logs", "top", "web", "wait", "explain", "trace", "doctor"]),
-    ("Keys", &["get", "set", "del", "incr", "sadd", "srem", "keys", "watch"]),
-    ("More", &["file", "services", "dht", "data", "completions"]),
+    ("Daemon", &["up", "down", "restart", "daemon", "autostart", "config", "lab"]),
+    ("More", &["services", "dht", "data", "completions"]),
 ];
 
 impl Cli {
@@ -181,6 +181,8 @@ mod tests {
             assert!(sub.get_about().is_some(), "{}", sub.get_name());
         }
         let help = Cli::command_with_grouped_help().render_help().to_string();
+        let headings: Vec<&str> = help.lines().filter(|line| line.ends_with(':')).take(3).collect();
+        assert_eq!(headings, ["Keys and files:", "Overlay:", "Observe:"]);
         assert!(help.contains("\nObserve:\n  status   "), "{help}");
         assert!(help.contains("--json"), "{help}");
     }
