@@ -112,7 +112,7 @@ pub struct DhtWritten {
     pub key: String,
     /// False if the key or element to remove was absent, so that nothing was written.
     pub changed: bool,
-    /// The number of members that have confirmed storing the write durably.
+    /// The number of members that have confirmed storing the write durably, at most `owners`.
     pub holders: u64,
     /// The number of owners that the record has while every member is online.
     pub owners: u64,
@@ -191,7 +191,7 @@ pub struct DhtFound {
     /// The names of the offline members, if the record has fewer owners because of them.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub offline: Vec<String>,
-    /// The number of contacted members that store the record.
+    /// The number of contacted members that store the record, including those that are not its owners.
     pub holders: u64,
     /// The duration of the request.
     pub after_ms: f64,
@@ -303,7 +303,7 @@ pub struct DhtTimeQuery {
 pub struct DhtBlob {
     /// The blob's hash, which is its address in the DHT.
     pub hash: BlobHash,
-    /// The number of members that have confirmed storing the blob durably.
+    /// The number of members that have confirmed storing the blob durably, at most `owners`.
     pub holders: u64,
     /// The number of owners that the blob has while every member is online.
     pub owners: u64,

@@ -172,8 +172,9 @@ fn rows_finding(examined: &ExaminedStore) -> Finding {
     if examined.bad.is_empty() {
         return Finding::good("rows", format!("{} readable, with the right checksums", plural(all, "row")));
     }
-    let message =
-        format!("{} of {all} rows are damaged: {}", examined.bad.len(), list_first(&examined.bad, 0));
+    // `all` is no total for these: it lacks the damaged rows of the log, and rows that are lost.
+    let damaged = plural(examined.bad.len() as u64, "damaged row");
+    let message = format!("{damaged}: {}", list_first(&examined.bad, 0));
     Finding::bad("rows", message, RESTART_HINT)
 }
 
@@ -272,6 +273,14 @@ mod tests {
             report_running("ada".into(), Path::new("/d"), examined, Ok(ExaminedRecords::default()), live);
         assert!(check.findings.iter().all(|f| !f.status.needs_action() || !f.tries.is_empty()));
         (check.healthy, check.findings.into_iter().map(|f| (f.check, f.status)).collect())
+    }
+
+    #[test]
+    fn damaged_rows_are_not_counted_out_of_the_readable_ones() {
+        let mut examined = healthy_store();
+        examined.counts.log_rows = 1;
+        examined.bad = vec!["position 1".into(), "position 2".into()];
+        assert_eq!(rows_finding(&examined).message, "2 damaged rows: position 1; position 2");
     }
 
     fn finding(name: &str, status: CheckStatus) -> (String, CheckStatus) {

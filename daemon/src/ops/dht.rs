@@ -60,7 +60,7 @@ pub(crate) async fn write(state: &State, request: DhtWrite) -> Result<DhtWritten
     Ok(DhtWritten {
         key: request.key,
         changed,
-        holders: holders as u64,
+        holders: owners.stored_count(holders),
         owners: owners.full_count(),
         met,
         offline: owners.into_offline(),
@@ -180,6 +180,7 @@ pub(crate) async fn put_blob(state: &State, bytes: &[u8], query: DhtBlobQuery) -
     let replies = ask_routed(&engine, ask, routing).await?;
     let (holders, has_quorum) = replies.stored()?;
     if !has_quorum || !owners.is_met(query.wait, holders) {
+        let holders = owners.stored_count(holders);
         let message = format!("the blob {hash} is saved, but on {holders} of {} owners", owners.full_count());
         return Err(
             Failure::new(Kind::WaitNotMet, message).because("it keeps replicating, so don't repeat the put")
@@ -187,7 +188,7 @@ pub(crate) async fn put_blob(state: &State, bytes: &[u8], query: DhtBlobQuery) -
     }
     Ok(DhtBlob {
         hash,
-        holders: holders as u64,
+        holders: owners.stored_count(holders),
         owners: owners.full_count(),
         silent: replies.silent,
         after_ms: replies.after_ms,

@@ -32,6 +32,12 @@ impl Owners {
         self.full as u64
     }
 
+    /// The number of owners for which `holders` members have stored a put. A stand-in counts in the place of an
+    /// owner, so it adds nothing once that owner has stored the put too.
+    pub(in crate::ops) fn stored_count(&self, holders: usize) -> u64 {
+        holders.min(self.full) as u64
+    }
+
     pub(in crate::ops) fn into_offline(self) -> Vec<String> {
         self.offline
     }
@@ -99,5 +105,11 @@ mod tests {
             assert_eq!((owners.quorum(wait), owners.can_meet(wait)), (Ok(quorum), can_meet), "{wait:?}");
         }
         assert_eq!(owners.quorum(Some(Wait::Members(6))).unwrap_err().kind, Kind::BadRequest);
+    }
+
+    #[test]
+    fn a_put_is_never_on_more_owners_than_the_record_has() {
+        let owners = Owners { online: 2, full: 5, offline: Vec::new() };
+        assert_eq!([3, 5, 7].map(|holders| owners.stored_count(holders)), [3, 5, 5]);
     }
 }

@@ -186,8 +186,9 @@ impl Put {
         let written =
             commit(&self.state, ops, Wait::Online, Some(timeout)).await.map_err(explain_ended_upload)?;
         self.pin.is_named = true;
-        let copies = self.fewest_copies.min(written.writers);
-        if !owners.is_met(self.query.wait, copies)
+        let holders = self.fewest_copies.min(written.writers);
+        let copies = owners.stored_count(holders);
+        if !owners.is_met(self.query.wait, holders)
             || self.query.wait == Some(chinwag_api::Wait::Online) && !written.met
         {
             let message =
@@ -204,7 +205,7 @@ impl Put {
             name: self.name.to_string(),
             hash,
             bytes: len,
-            copies: copies as u64,
+            copies,
             owners: full_count,
             full: self.full_members.into_iter().collect(),
             replaced,
