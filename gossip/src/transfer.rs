@@ -88,6 +88,13 @@ struct Request {
     replaced: Option<Replaced>,
 }
 
+impl Request {
+    fn progress(&self) -> TransferProgress {
+        // More cells than expected arrive if the peer gains keys meanwhile, or another peer takes over.
+        TransferProgress { from: self.peer, cells: self.cells, of: self.of.map(|of| of.max(self.cells)) }
+    }
+}
+
 /// The method of finding the differing cells.
 #[derive(Debug)]
 enum TransferMethod {
@@ -109,7 +116,7 @@ pub struct TransferProgress {
     pub from: NodeId,
     /// Cells received.
     pub cells: usize,
-    /// Expected number of cells, if known. Fewer may arrive, because equal cells needn't be sent.
+    /// Expected number of cells, if known; at least `cells`. Fewer may arrive, because equal cells needn't be sent.
     pub of: Option<usize>,
 }
 
@@ -138,7 +145,7 @@ impl Transfer {
             .request
             .as_ref()
             .filter(|request| !matches!(request.method, TransferMethod::PendingRemovals))?;
-        Some(TransferProgress { from: request.peer, cells: request.cells, of: request.of })
+        Some(request.progress())
     }
 
     pub(crate) fn peer(&self) -> Option<NodeId> {
@@ -641,7 +648,8 @@ impl Transfer {
         let Some(request) = &mut self.request else { return };
         if request.progress_emitted + PROGRESS_SPACING <= cx.now() {
             request.progress_emitted = cx.now();
-            cx.event(Event::TransferProgress { from: request.peer, cells: request.cells, of: request.of });
+            let TransferProgress { from, cells, of } = request.progress();
+            cx.event(Event::TransferProgress { from, cells, of });
         }
     }
 
@@ -650,5 +658,32 @@ impl Transfer {
         let Request { peer, cells, began, .. } = self.request.take()?;
         cx.event(Event::TransferDone { from: peer, cells, after: cx.now().since(began) });
         Some(peer)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn progress_never_exceeds_the_expected_number_of_cells() {
+        let expected = |cells, of| {
+            let request = Request {
+                number: 1,
+                peer: NodeId::from_bytes([1; 32]),
+                sent_at: Moment::ZERO,
+                began: Moment::ZERO,
+                cells,
+                of,
+                progress_emitted: Moment::ZERO,
+                method: TransferMethod::ByRange,
+                pieces: None,
+                replaced: None,
+            };
+            request.progress().of
+        };
+        assert_eq!(expected(3, Some(5)), Some(5));
+        assert_eq!(expected(7, Some(5)), Some(7));
+        assert_eq!(expected(7, None), None);
     }
 }
