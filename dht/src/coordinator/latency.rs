@@ -1,7 +1,7 @@
 //! Timeouts of peers, from their round-trip times (RFC 6298).
 //!
 //! An owner that hasn't answered within its RTO is *late*: the next member by distance from the key is asked as well, and the
-//! late one may still answer. So a hung owner costs an RTO instead of a time-out, and a wrong guess costs one message.
+//! late one may still answer. So a hung owner costs an RTO instead of a time-out, and a wrong guess costs little.
 
 use super::work::RoundKind;
 use chinwag_base::{NodeId, RttEstimator};
@@ -10,8 +10,11 @@ use std::time::Duration;
 
 /// The RTO before the first measurement.
 const RTO_INITIAL: Duration = Duration::from_millis(250);
-/// The shortest RTO: enough for a scheduler's time slice and an fsync on a fast disk.
+/// The shortest RTO of a get: enough for a scheduler's time slice.
 const RTO_MIN: Duration = Duration::from_millis(10);
+/// The shortest RTO of a put: enough for an fsync on a busy disk, which the first sample, a ping, doesn't
+/// include. A wrong guess leaves a stray copy on the stand-in, which must hand it off and delete it.
+const PUT_RTO_MIN: Duration = Duration::from_millis(150);
 const RTO_MAX: Duration = Duration::from_secs(2);
 /// RFC 6298's G: minimum allowance for variance, so that the jitter of a steady peer doesn't count as late.
 const GRANULARITY: Duration = Duration::from_millis(5);
@@ -77,7 +80,8 @@ impl Latencies {
     fn timeout(&self, peer: &NodeId, is_put: bool) -> Option<Duration> {
         let latency = self.peers.get(peer)?;
         let estimator = if is_put { latency.puts } else { latency.gets };
-        Some(estimator.rto(GRANULARITY).unwrap_or(RTO_INITIAL).clamp(RTO_MIN, RTO_MAX))
+        let rto_min = if is_put { PUT_RTO_MIN } else { RTO_MIN };
+        Some(estimator.rto(GRANULARITY).unwrap_or(RTO_INITIAL).clamp(rto_min, RTO_MAX))
     }
 
     /// A sort key for reads: connected peers first, the fastest of them first.

@@ -142,6 +142,19 @@ fn if_most_owners_hang_the_next_nearest_members_are_asked_after_one_rto() {
     assert!(world.owners_agree(&cell("k")));
 }
 
+#[test]
+fn a_slow_fsync_on_all_owners_leaves_no_stray_copies() {
+    let mut world = World::with_nodes(7);
+    // Quick puts bring the timeouts down to the round-trip time.
+    for n in 0..30 {
+        world.put(1, &format!("earlier/{n}"), "hello");
+    }
+    world.disk_latency = ms(80);
+    assert!(world.put(1, "k", "hello").0.result.is_ok());
+    world.run(ms(1_000));
+    assert_eq!(world.holders(&cell("k")), BTreeSet::from_iter(world.owners(&cell("k"))));
+}
+
 /// The late owners have the record, and the stand-ins never received it.
 #[test]
 fn a_get_waits_for_late_owners_when_the_next_nearest_members_lack_the_record() {
