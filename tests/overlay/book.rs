@@ -145,10 +145,10 @@ fn pages() -> Vec<PathBuf> {
     files(&book_source_dir(), "md")
 }
 
-/// The book's pages, and the pages for contributors.
+/// The book's pages, the README, and the pages for contributors.
 fn pages_with_guides() -> Vec<PathBuf> {
     let mut all = pages();
-    all.extend(["ARCHITECTURE.md", "CONTRIBUTING.md"].map(|name| root().join(name)));
+    all.extend(["README.md", "ARCHITECTURE.md", "CONTRIBUTING.md"].map(|name| root().join(name)));
     all
 }
 
@@ -241,12 +241,21 @@ fn link_error(from: &Path, text: &str, link: &str) -> Option<&'static str> {
     let (file, anchor) = link.split_once('#').unwrap_or((link, ""));
     let target = match file {
         "" => text.to_owned(),
-        file => match std::fs::read_to_string(from.parent().unwrap().join(file)) {
-            Ok(text) => text,
+        file => match std::fs::read(from.parent().unwrap().join(file)) {
+            // The target may be a picture.
+            Ok(bytes) => String::from_utf8_lossy(&bytes).into_owned(),
             Err(_) => return Some("no such file"),
         },
     };
     (!anchor.is_empty() && !anchors(&target).contains(&anchor.to_owned())).then_some("no such heading")
+}
+
+#[test]
+fn readme_has_at_most_900_words_outside_code_blocks() {
+    let text = std::fs::read_to_string(root().join("README.md")).unwrap();
+    let prose: String = text.split("```").step_by(2).collect();
+    let words = prose.split_whitespace().filter(|word| word.contains(char::is_alphanumeric)).count();
+    assert!(words <= 900, "the README has {words} words; move details to the book");
 }
 
 #[test]
