@@ -2,9 +2,9 @@
 
 mod hints;
 
-use crate::commands;
 use crate::context::{Global, HEADING};
 use crate::invocation::Invocation;
+use crate::{commands, complete};
 use chinwag_api::{Failure, Kind, to_json};
 use clap::{CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
 use std::ffi::OsString;
@@ -104,7 +104,10 @@ impl Cli {
     pub(crate) fn from_process() -> Self {
         let matches = Cli::command_with_grouped_help()
             .try_get_matches_from(without_list(std::env::args_os().collect()))
-            .unwrap_or_else(|error| exit_with(&hints::with_hint(error)));
+            .unwrap_or_else(|error| {
+                let line: Vec<String> = std::env::args_os().map(|word| word.display().to_string()).collect();
+                exit_with(&hints::with_hint(error, &Invocation::selecting(&complete::typed_selector(&line))))
+            });
         let mut cli = Cli::from_arg_matches(&matches).unwrap_or_else(|error| exit_with(&error));
         cli.global.invocation = Invocation::new(&matches);
         cli

@@ -98,6 +98,14 @@ fn client(runtime: &Runtime, line: &[String]) -> Result<Client, Failure> {
 
 /// Reads the flags that select a daemon. The line is incomplete, so invalid values are ignored.
 fn selector(line: &[String]) -> Selector {
+    let mut selector = typed_selector(line);
+    selector.name = selector.name.or_else(|| std::env::var(NAME_ENV).ok()?.parse().ok());
+    selector.overlay = selector.overlay.or_else(|| std::env::var(OVERLAY_ENV).ok()?.parse().ok());
+    selector
+}
+
+/// The flags that select a daemon, in a line that may be incomplete or invalid.
+pub(crate) fn typed_selector(line: &[String]) -> Selector {
     // Some shells make three words of `--name=ada`.
     let words: Vec<&str> = line.iter().map(String::as_str).filter(|word| *word != "=").collect();
     let value = |flags: &[&str]| {
@@ -109,10 +117,9 @@ fn selector(line: &[String]) -> Selector {
         };
         (0..words.len()).find_map(|index| flags.iter().find_map(|flag| at(index, flag))).map(str::to_owned)
     };
-    let or_env = |value: Option<String>, variable: &str| value.or_else(|| std::env::var(variable).ok());
     Selector {
-        name: or_env(value(&["-n", "--name"]), NAME_ENV).and_then(|name| name.parse().ok()),
-        overlay: or_env(value(&["--overlay"]), OVERLAY_ENV).and_then(|name| name.parse().ok()),
+        name: value(&["-n", "--name"]).and_then(|name| name.parse().ok()),
+        overlay: value(&["--overlay"]).and_then(|name| name.parse().ok()),
         socket: value(&["--socket"]).map(Into::into),
         data: None,
     }

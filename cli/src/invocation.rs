@@ -2,19 +2,28 @@
 //!
 //! Errors of the daemon and of the CLI say `chinwag get greeting`. If the daemon was chosen by a flag, the suggestion needs
 //! that flag too, and a program that is not in `PATH`, as after `cargo run`, is called by its path.
+//!
+//! Only a hint's syntax decides what is rewritten, never its prose. A command is for the selected daemon. A
+//! command for another machine stands in backticks, and a user's text in the quotes of [`quote`]; both stay
+//! as they are.
 
+use crate::args::Command;
+use crate::select::Selector;
+use chinwag_api::runtime::Runtime;
+use chinwag_base::{Name, OverlayName};
 use chinwag_os::fs::real_path;
 use chinwag_os::hints::{quote, quote_program};
-use clap::ArgMatches;
 use clap::parser::ValueSource;
+use clap::{ArgMatches, Subcommand as _};
+use std::ffi::{OsStr, OsString};
 use std::path::{Path, PathBuf};
 
 /// The program name that hints contain before they are rewritten.
 const PROGRAM: &str = "chinwag";
 /// The search path of `sudo`, regardless of the user's `PATH`.
 const SUDO_PATH: [&str; 6] = ["/usr/local/sbin", "/usr/local/bin", "/usr/sbin", "/usr/bin", "/sbin", "/bin"];
-/// Text that can precede a command within a hint.
-const BEFORE_A_COMMAND: [&str; 5] = ["&& ", ": ", "    ", "| ", "sudo "];
+/// The flags with which a hint selects a daemon itself.
+const SELECTOR_FLAGS: [&str; 2] = ["-n", "--overlay"];
 
 /// The program's path, and the flags that selected its daemon.
 #[derive(Debug, Clone)]
@@ -25,19 +34,18 @@ pub(crate) struct Invocation {
     name: String,
     /// The flags `--overlay` and `--socket` as they were typed.
     selector_flags: String,
-    data: String,
+    data: Option<PathBuf>,
 }
 
 impl Default for Invocation {
     /// An invocation as plain `chinwag`, without flags.
     fn default() -> Self {
-        let (program, none) = (PROGRAM.to_owned(), String::new());
         Invocation {
-            program_for_root: program.clone(),
-            program,
-            name: none.clone(),
-            selector_flags: none.clone(),
-            data: none,
+            program: PROGRAM.to_owned(),
+            program_for_root: PROGRAM.to_owned(),
+            name: String::new(),
+            selector_flags: String::new(),
+            data: None,
         }
     }
 }
@@ -45,8 +53,26 @@ impl Default for Invocation {
 impl Invocation {
     /// Reads the invocation of this process.
     pub(crate) fn new(matches: &ArgMatches) -> Self {
-        let flag = |id: &str, flag: &str| explicit_value(matches, id).map(|value| format!(" {flag} {value}"));
-        let flag = |id: &str, name: &str| flag(id, name).unwrap_or_default();
+        let typed = |id: &str| explicit_value(matches, id);
+        Invocation {
+            name: flag("-n", typed("name")),
+            selector_flags: flag("--overlay", typed("in_overlay")) + &flag("--socket", typed("socket")),
+            data: typed("data").map(PathBuf::from),
+            ..Invocation::without_flags()
+        }
+    }
+
+    /// The invocation of this process, if its command line is invalid except for `selector`.
+    pub(crate) fn selecting(selector: &Selector) -> Self {
+        let overlay = flag("--overlay", selector.overlay.as_ref().map(OverlayName::as_str));
+        Invocation {
+            name: flag("-n", selector.name.as_ref().map(Name::as_str)),
+            selector_flags: overlay + &flag("--socket", selector.socket.as_ref()),
+            ..Invocation::without_flags()
+        }
+    }
+
+    fn without_flags() -> Self {
         let argv0 = std::env::args_os().next().map(PathBuf::from).unwrap_or_default();
         let program = std::env::current_exe().unwrap_or_else(|_| argv0.clone());
         let path = std::env::var_os("PATH").unwrap_or_default();
@@ -55,9 +81,7 @@ impl Invocation {
         Invocation {
             program: if in_path { PROGRAM.into() } else { quote_program(&argv0) },
             program_for_root: if for_root { PROGRAM.into() } else { quote_program(&program) },
-            name: flag("name", "-n"),
-            selector_flags: flag("in_overlay", "--overlay") + &flag("socket", "--socket"),
-            data: flag("data", "--data"),
+            ..Invocation::default()
         }
     }
 
@@ -85,53 +109,89 @@ impl Invocation {
 
     /// Inserts the program's path and the daemon's flags into each command of a hint.
     pub(crate) fn localize_hint(&self, text: &str) -> String {
-        // Leave hints for another machine unchanged: this machine's path and flags don't apply there.
-        if text.replace("autostart on", "").contains(" on ") || text.contains(" there") {
-            return text.to_owned();
-        }
-        let mut localized = String::with_capacity(text.len());
-        let mut pieces = text.split("chinwag ");
-        localized += pieces.next().unwrap_or_default();
-        for piece in pieces {
-            let begins =
-                localized.is_empty() || BEFORE_A_COMMAND.iter().any(|text| localized.ends_with(text));
-            let command = piece.split([' ', ',', ';']).next().unwrap_or_default();
-            localized += match begins {
-                true if localized.ends_with("sudo ") => &self.program_for_root,
-                true => &self.program,
-                false => PROGRAM,
-            };
+        let words = split_words(text);
+        let mut localized: Vec<String> = words.iter().map(ToString::to_string).collect();
+        let starts: Vec<usize> = (0..words.len()).filter(|at| starts_command(&words, *at)).collect();
+        for (number, &start) in starts.iter().enumerate() {
+            let is_sudo = words[..start].last() == Some(&"sudo");
+            localized[start].clone_from(if is_sudo { &self.program_for_root } else { &self.program });
             // A hint such as `chinwag -n NAME …` already selects a daemon, and gets no further flags.
-            if begins && command.starts_with(|c: char| c.is_ascii_lowercase()) {
-                let (selector_flags, data) = self.flags(command);
-                // Don't add `--data` to a hint that already names a data directory.
-                let data = if piece.contains("--data ") { "" } else { data };
-                localized += &format!("{selector_flags} {command}{data}{}", &piece[command.len()..]);
-            } else {
-                localized += &format!(" {piece}");
+            let Some(command) = subcommand_in(words[start + 1]) else { continue };
+            let (before, after) = self.flags(command);
+            localized[start] += &before;
+            let end = starts.get(number + 1).copied().unwrap_or(words.len());
+            if !words[start..end].contains(&"--data") {
+                localized[start + 1].insert_str(command.len(), &after);
             }
         }
-        localized
+        localized.join(" ")
     }
 
     /// Returns the flags to insert before the subcommand `command`, and the flags to insert after it.
-    fn flags(&self, command: &str) -> (String, &str) {
-        let Invocation { name, selector_flags, data, .. } = self;
+    fn flags(&self, command: &str) -> (String, String) {
+        let selector = format!("{}{}", self.name, self.selector_flags);
+        let data = flag("--data", self.data.as_ref());
         match command {
-            "lab" | "completions" => (String::new(), ""),
-            "up" => (name.clone(), data),
-            "autostart" | "config" | "init" | "join" | "doctor" => (format!("{name}{selector_flags}"), data),
-            _ => (format!("{name}{selector_flags}"), ""),
+            "lab" | "completions" => (String::new(), String::new()),
+            "up" | "daemon" => (self.name.clone(), data),
+            "autostart" | "config" | "init" | "join" | "doctor" | "logs" => (selector, data),
+            // The other commands have no `--data`, and would reach the default daemon without a name.
+            _ if selector.is_empty() => (flag("-n", self.name_of_daemon_on_data()), String::new()),
+            _ => (selector, String::new()),
         }
+    }
+
+    /// The name of the daemon that runs on the directory of `--data`.
+    fn name_of_daemon_on_data(&self) -> Option<String> {
+        let data = real_path(self.data.as_ref()?).ok()?;
+        let mut running = Runtime::of_user().list_all().ok()?.into_iter().flatten();
+        running.find(|entry| entry.data == data).map(|entry| entry.name.to_string())
     }
 }
 
+/// A flag with its value, after a space. Empty without a value.
+fn flag(name: &str, value: Option<impl AsRef<OsStr>>) -> String {
+    value.map(|value| format!(" {name} {}", quote(value))).unwrap_or_default()
+}
+
+/// Splits `text` at each space outside quotes and backticks.
+fn split_words(text: &str) -> Vec<&str> {
+    let mut open_quote = None;
+    let mut previous = ' ';
+    let is_separator = |c: char| {
+        match open_quote {
+            Some(open) if c == open => open_quote = None,
+            Some(_) => {}
+            // An apostrophe as in `don't`, or the escaped one of `'it'\''s'`.
+            None if c == '\'' && (previous.is_alphanumeric() || previous == '\\') => {}
+            None => open_quote = matches!(c, '\'' | '"' | '`').then_some(c),
+        }
+        previous = c;
+        c == ' ' && open_quote.is_none()
+    };
+    text.split(is_separator).collect()
+}
+
+/// Whether the word at `at` is the program of a command. It may also be prose, or the name of a key or
+/// daemon.
+fn starts_command(words: &[&str], at: usize) -> bool {
+    let is_flag_value = words[..at].last().is_some_and(|before| SELECTOR_FLAGS.contains(before));
+    let continues =
+        |next: &&str| subcommand_in(next).is_some() || SELECTOR_FLAGS.contains(next) || *next == "…";
+    words[at] == PROGRAM && !is_flag_value && words.get(at + 1).is_some_and(continues)
+}
+
+/// The subcommand that `word` names, without the sentence's punctuation after it.
+fn subcommand_in(word: &str) -> Option<&str> {
+    Some(word.trim_end_matches([',', ';', ':', '.'])).filter(|name| Command::has_subcommand(name))
+}
+
 /// An argument's value if it was typed, and not taken from the environment.
-fn explicit_value(matches: &ArgMatches, id: &str) -> Option<String> {
+fn explicit_value(matches: &ArgMatches, id: &str) -> Option<OsString> {
     // clap panics when it is asked for an argument that the command does not have.
     let is_typed =
         matches.ids().any(|known| known == id) && matches.value_source(id) == Some(ValueSource::CommandLine);
-    let value = || matches.get_raw(id).and_then(|mut values| values.next()).map(quote);
+    let value = || matches.get_raw(id).and_then(|mut values| values.next()).map(OsStr::to_owned);
     is_typed.then(value).flatten().or_else(|| explicit_value(matches.subcommand()?.1, id))
 }
 

@@ -60,7 +60,7 @@ async fn launch(context: &mut Context, background: &Background, args: &DaemonArg
         stop(&Client::new(background.spawn()?.socket)).await?;
     }
     if let Some(warning) = ignored_variables_warning() {
-        let _ = context.out.note(&warning);
+        let _ = context.out.note(&context.out.localize_hint(&warning));
     }
     service.start(&context.runtime, None).await
 }

@@ -45,12 +45,12 @@ impl Member {
     }
 }
 
-/// The flag, after a space, that selects the directory `data`. Empty for the directory `default`.
-pub(crate) fn data_flag(default: Option<&Path>, data: &Path) -> String {
+/// The command that starts the daemon of the directory `data`. A name selects no stopped daemon.
+pub(crate) fn up_command(default: Option<&Path>, data: &Path) -> String {
     let data = daemon::canonical(data);
     match default.is_some_and(|default| daemon::canonical(default) == data) {
-        true => String::new(),
-        false => format!(" --data {}", quote(data.as_os_str())),
+        true => "chinwag up".to_owned(),
+        false => format!("chinwag up --data {}", quote(data.as_os_str())),
     }
 }
 
@@ -132,7 +132,7 @@ pub(crate) fn with_start_hints(mut failure: Failure, members: &[Member], selecto
         } else if let Some(invalid) = invalid {
             failure = failure.because(format!("it cannot start: {}", invalid.message));
             failure.because.extend(invalid.because.iter().cloned());
-            failure = failure.hint(format!("correct {}", daemon::config::file_path(data, None).display()));
+            failure = failure.hint(format!("correct {}", quote(daemon::config::file_path(data, None))));
         } else if let Some((why, hints)) = last_failure(data) {
             failure = failure.because(why);
             failure.tries.extend(hints);

@@ -102,7 +102,13 @@ fn is_plain(word: &str, punctuation: &str) -> bool {
 }
 
 fn quote_for_posix(word: &str) -> String {
-    if is_plain(word, "-_./:@%+,=~") { word.to_owned() } else { format!("'{}'", word.replace('\'', r"'\''")) }
+    // A shell expands a leading tilde, and zsh a leading equals sign.
+    let is_expanded = word.starts_with(['~', '=']);
+    if is_plain(word, "-_./:@%+,=~") && !is_expanded {
+        word.to_owned()
+    } else {
+        format!("'{}'", word.replace('\'', r"'\''"))
+    }
 }
 
 /// Prefers double quotes, which cmd understands too.
@@ -132,6 +138,7 @@ mod tests {
         assert_eq!(quote_for_posix("a b"), "'a b'");
         assert_eq!(quote_for_posix("it's"), r"'it'\''s'");
         assert_eq!(quote_for_posix(""), "''");
+        assert_eq!(["~root", "=ls", "pi~q7Vf"].map(quote_for_posix), ["'~root'", "'=ls'", "pi~q7Vf"]);
     }
 
     #[test]

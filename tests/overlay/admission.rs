@@ -72,7 +72,7 @@ async fn each_kind_of_bad_invite_has_its_own_error() {
         .await
         .exits(4)
         .assert_stderr("the invite has expired")
-        .assert_stderr("try: create a new invite on the machine that created this one: chinwag invite");
+        .assert_stderr("try: create a new invite on the machine that created this one: `chinwag invite`");
 
     // An invite with a secret that the inviter never issued.
     let mut unknown: Invite = token.parse().unwrap();

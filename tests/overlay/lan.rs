@@ -179,7 +179,7 @@ async fn new_invite_reconnects_moved_members_without_mdns() {
     let report = beta.client.doctor().await.unwrap();
     let finding = report.findings.iter().find(|finding| finding.check == "members").unwrap();
     assert!(finding.message.contains("alpha at 10.73.0.1:"), "{finding:?}");
-    assert!(finding.tries.iter().any(|hint| hint.contains("chinwag invite on one of them")), "{finding:?}");
+    assert!(finding.tries.iter().any(|hint| hint.contains("`chinwag invite` on one of them")), "{finding:?}");
     there.run(&format!("join {}", alpha.invite().await)).await.exits(0);
     wait_converged(&[&alpha, &beta]).await;
 }

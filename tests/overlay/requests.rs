@@ -68,6 +68,33 @@ async fn commands_require_a_name_when_several_daemons_run() {
 }
 
 #[tokio::test]
+async fn suggested_commands_reach_the_daemon_that_was_selected() {
+    let env = TestEnv::new();
+    let laptop = env.start_founder("laptop").await;
+    let mut work = env.start_founder("work").await;
+
+    let name = "notes on rust.txt";
+    std::fs::write(env.path().join(name), "text").unwrap();
+    env.cli(["-n", "work", "file", "put", name]).await.exits(0);
+    let removed = env.cli(["-n", "work", "file", "rm", name]).await.exits(0);
+    let said = removed.out + &removed.err;
+    let undo = said.lines().find_map(|line| Some(&line[line.find("chinwag ")?..])).expect(&said);
+    assert!(env.command("sh").args(["-c", undo]).output().unwrap().status.success(), "{undo}");
+    assert_eq!(env.cli(["-n", "work", "file", "get", name, "-o", "-"]).await.exits(0).out, "text");
+
+    for line in ["-n work shutdown", "shutdown --name=work"] {
+        env.run(line).await.exits(2).assert_stderr("try: chinwag -n work down");
+    }
+    let invite = laptop.invite().await;
+    for selector in ["-n work".to_owned(), format!("--data {}", work.data.display())] {
+        let refused = env.run(&format!("join {invite} {selector}")).await.exits(4);
+        refused.assert_stderr("join again: chinwag -n work down && mv ");
+    }
+    work.kill_9();
+    env.run_daemon("work", &["--join", &invite]).await.assert_stderr("join again: mv ");
+}
+
+#[tokio::test]
 async fn invalid_writes_are_refused_with_a_reason() {
     let env = TestEnv::new();
     let alpha = env.start_founder("alpha").await;

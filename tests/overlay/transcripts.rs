@@ -192,7 +192,7 @@ async fn three_member_output_matches_its_transcript() {
         $ chinwag -n gamma invite
         ! error: this member's role in home is member
         !   only an admin can invite
-        !   try: run `chinwag invite` on an admin's machine: chinwag members
+        !   try: run `chinwag invite` on an admin's machine: chinwag -n gamma members
         ? 4
         $ chinwag -n gamma leave
         ✓ gamma has left and stopped after [..]

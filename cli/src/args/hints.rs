@@ -1,5 +1,6 @@
 //! Hints for commands and flags that have another name in other tools. The commonest of those names are aliases instead.
 
+use crate::invocation::Invocation;
 use clap::error::{ContextKind, ContextValue, ErrorKind};
 
 /// Words that people guess, each with what to try instead.
@@ -108,8 +109,9 @@ const SETTERS: [(&str, &str, &str); 3] = [
 ];
 
 /// Replaces a usage error by one with a hint, if a hint is known.
-pub(crate) fn with_hint(mut error: clap::Error) -> clap::Error {
+pub(crate) fn with_hint(mut error: clap::Error, invocation: &Invocation) -> clap::Error {
     if let Some((message, hint)) = hint_for_usage_error(&error) {
+        let hint = invocation.localize_hint(hint);
         return clap::Error::raw(error.kind(), format!("{message}\n  try: {hint}\n"));
     }
     if let Some(nearest) = nearest_suggested_commands(&error) {
@@ -185,7 +187,7 @@ mod tests {
     fn error_text(line: &str) -> String {
         let error =
             Cli::command_with_grouped_help().try_get_matches_from(line.split_whitespace()).unwrap_err();
-        let error = with_hint(error);
+        let error = with_hint(error, &Invocation::default());
         assert_eq!(error.exit_code(), 2, "{line}");
         error.to_string()
     }

@@ -202,8 +202,10 @@ async fn check_running_daemons(listing: &Listing) -> Vec<Finding> {
                     entry.name, entry.pid, failure.message
                 ),
                 format!(
-                    "see its log; if it hangs: {}, then chinwag up",
-                    chinwag_os::hints::terminate(entry.pid)
+                    "see its log; if it hangs: {}, then chinwag -n {} up --data {}",
+                    chinwag_os::hints::terminate(entry.pid),
+                    entry.name,
+                    argument(&entry.data)
                 ),
             )),
         }

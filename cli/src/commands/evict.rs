@@ -4,6 +4,7 @@ use super::config::root_code;
 use crate::complete;
 use crate::context::Context;
 use crate::exit::Abort;
+use crate::render::output::Output;
 use crate::render::text;
 use chinwag_api::{EvictRequest, Evicted, Exit, Failure, Kind, Renewed, human};
 use chinwag_base::key::printable;
@@ -86,7 +87,7 @@ impl EvictArgs {
             request.renew = Some(plan.renewed.iter().map(|one| one.id).collect());
             if self.dry_run {
                 if !context.out.json(&plan)? {
-                    context.out.line(&describe_eviction(&plan))?;
+                    context.out.line(&describe_eviction(&plan, &context.out))?;
                 }
                 return Ok(Exit::Yes);
             }
@@ -100,7 +101,7 @@ impl EvictArgs {
             return Ok(Exit::Yes);
         }
         if self.yes && !(evicted.renewed.is_empty() && evicted.offline.is_empty()) {
-            context.out.note(&describe_eviction(&evicted))?;
+            context.out.note(&describe_eviction(&evicted, &context.out))?;
         }
         let Evicted { name, informed, connected, after_ms, .. } = &evicted;
         context.out.done(&format!(
@@ -122,7 +123,7 @@ impl EvictArgs {
     }
 }
 
-fn describe_eviction(plan: &Evicted) -> String {
+fn describe_eviction(plan: &Evicted, out: &Output) -> String {
     let name = printable(&plan.name);
     let mut text =
         format!("{name} ({}) is removed permanently; its copy of the data is not erased.", plan.id.short());
@@ -136,7 +137,7 @@ fn describe_eviction(plan: &Evicted) -> String {
         }
     }
     if let Some(warning) = offline_warning(plan) {
-        text += &format!("\n{warning}");
+        text += &format!("\n{}", out.localize_hint(&warning));
     }
     text
 }
@@ -146,7 +147,7 @@ fn offline_warning(plan: &Evicted) -> Option<String> {
     (!plan.offline.is_empty()).then(|| {
         format!(
             "! Offline members may know of other invites and evictions by {name}, which end too: {offline}\n  \
-             When they are back, run `chinwag status`."
+             When they are back, run: chinwag status"
         )
     })
 }
@@ -160,6 +161,6 @@ fn confirm(context: &mut Context, plan: &Evicted) -> Result<bool, Abort> {
         );
         return Err(Failure::new(Kind::Refused, message).hint("repeat the command with --yes").into());
     }
-    context.out.message(&describe_eviction(plan))?;
+    context.out.message(&describe_eviction(plan, &context.out))?;
     Ok(context.confirm(&format!("Evict {}?", printable(&plan.name)))?)
 }

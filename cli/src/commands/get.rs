@@ -178,6 +178,7 @@ pub(crate) fn print(
                 }
                 _ => format!("delete it and put it again: chinwag dht del {typed}"),
             };
+            let cure = context.out.localize_hint(&cure);
             context.out.note(&format!("{named} was written concurrently as several types; {cure}"))?;
         }
     }

@@ -4,7 +4,7 @@ use crate::duration::{self, to_ms};
 use crate::exit::Abort;
 use crate::render::output::Tone;
 use crate::render::time::now_unix_ms;
-use crate::{daemon, select};
+use crate::{daemon, select, stopped};
 use chinwag_api::client::EventItem;
 use chinwag_api::event::Level;
 use chinwag_api::{Client, EventsQuery, Exit, Failure, Kind, NodeEvent};
@@ -142,17 +142,14 @@ impl LogsArgs {
     /// Prints the events that a stopped daemon has stored in its data directory.
     fn print_stored_log(&self, context: &mut Context, data: &Path, since: u64) -> Result<(), Abort> {
         let not_running = || Failure::new(Kind::Unreachable, format!("no daemon runs on {}", data.display()));
-        let events = daemon::stored_events(data).map_err(|error| {
-            not_running().because(format!("its log can't be read: {error}")).hint("chinwag up")
-        })?;
+        let up = stopped::up_command(context.default_data.as_deref(), data);
+        let events = daemon::stored_events(data)
+            .map_err(|error| not_running().because(format!("its log can't be read: {error}")).hint(&up))?;
         let wanted: Vec<&NodeEvent> =
             events.iter().filter(|event| event.level >= self.level && event.at_unix_ms >= since).collect();
         wanted[self.skipped(wanted.len())..].iter().try_for_each(|event| print_event(context, event))?;
         if self.follow || self.level < Level::Info {
-            return Err(not_running()
-                .because("only past events from info up are kept")
-                .hint("chinwag up")
-                .into());
+            return Err(not_running().because("only past events from info up are kept").hint(&up).into());
         }
         Ok(context.out.note(&not_running().message)?)
     }

@@ -96,8 +96,7 @@ fn not_started_again(context: &Context, before: &Status, why: &Failure) -> Failu
     failure.because.extend(why.because.iter().cloned());
     failure.tries.clone_from(&why.tries);
     // Only its directory selects a stopped daemon.
-    let data = stopped::data_flag(context.default_data.as_deref(), &before.data);
-    let up = format!("chinwag up{data}");
+    let up = stopped::up_command(context.default_data.as_deref(), &before.data);
     if failure.tries.is_empty() {
         return failure.hint(up);
     }

@@ -1,6 +1,6 @@
 use crate::context::Context;
 use crate::exit::Abort;
-use crate::render::output::Tone;
+use crate::render::output::{Output, Tone};
 use crate::render::text;
 use chinwag_api::status::CONFLICTS_COUNTED_MAX;
 use chinwag_api::{Exit, Status, SyncCount, human};
@@ -30,7 +30,7 @@ impl StatusArgs {
             true => (context.out.paint(Tone::Good, "healthy"), Tone::Warning),
             false => (context.out.paint(Tone::Bad, "not healthy"), Tone::Bad),
         };
-        for line in lines(&status, &health) {
+        for line in lines(&status, &health, &context.out) {
             context.out.line(&line)?;
         }
         for problem in status.problems.iter().filter(|problem| problem.kind != REMOVAL_PROBLEM) {
@@ -45,7 +45,7 @@ impl StatusArgs {
     }
 }
 
-fn lines(status: &Status, health: &str) -> Vec<String> {
+fn lines(status: &Status, health: &str, out: &Output) -> Vec<String> {
     let overlay = status.overlay.as_ref().map_or("no overlay".into(), |o| format!("overlay {}", o.name));
     let uptime = human::duration_ms(status.uptime_ms as f64);
     let release = printable(&status.release);
@@ -85,7 +85,8 @@ fn lines(status: &Status, health: &str) -> Vec<String> {
     if status.conflicts > 0 {
         let at_least = if status.conflicts >= CONFLICTS_COUNTED_MAX { "at least " } else { "" };
         let keys = text::count(status.conflicts, "key");
-        lines.push(format!("         {at_least}{keys} in conflict: chinwag keys --conflicts"));
+        let list = out.localize_hint("chinwag keys --conflicts");
+        lines.push(format!("         {at_least}{keys} in conflict: {list}"));
     }
     if let Some(transfer) = &status.transfer {
         let of = transfer.of.map(|of| format!(" of {}", text::thousands(of))).unwrap_or_default();

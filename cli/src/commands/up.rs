@@ -131,12 +131,12 @@ impl UpArgs {
         }
         started.print(context)?;
         if entry.overlay.is_none() && args.join.is_none() {
-            context
-                .out
-                .line("It belongs to no overlay yet. Next: chinwag init NAME, or chinwag join TOKEN")?;
+            let next = context.out.localize_hint("chinwag init NAME, or chinwag join TOKEN");
+            context.out.line(&format!("It belongs to no overlay yet. Next: {next}"))?;
         }
         if let Some(failure) = &started.exclusion {
-            context.out.line(&format!("! It is not a member: {}. See chinwag status", failure.message))?;
+            let status = context.out.localize_hint("chinwag status");
+            context.out.line(&format!("! It is not a member: {}. See {status}", failure.message))?;
         }
         let problems = started.client().status().await.map(|status| status.problems).unwrap_or_default();
         for problem in problems.iter().filter(|problem| problem.kind == "address") {

@@ -3,6 +3,7 @@
 use crate::args::Cli;
 use crate::commands;
 use crate::invocation::Invocation;
+use chinwag_os::hints::quote;
 use clap::CommandFactory as _;
 use std::collections::BTreeSet;
 
@@ -27,7 +28,10 @@ fn a_suggestion_repeats_the_flags_that_chose_the_daemon() {
     );
     assert_eq!(beta.localize_hint("chinwag lab 3"), "chinwag lab 3");
     assert_eq!(beta.localize_hint("chinwag -n alpha …"), "chinwag -n alpha …");
-    assert_eq!(beta.localize_hint("chinwag doctor on another member"), "chinwag doctor on another member");
+    assert_eq!(
+        beta.localize_hint("`chinwag doctor` on another member"),
+        "`chinwag doctor` on another member"
+    );
     assert_eq!(
         beta.localize_hint("copy what `chinwag invite` printed"),
         "copy what `chinwag invite` printed"
@@ -41,6 +45,46 @@ fn a_suggestion_repeats_the_flags_that_chose_the_daemon() {
     assert_eq!(data.localize_hint("chinwag up --data DIR"), "chinwag up --data DIR");
     assert!(home.selects_daemon() && !data.selects_daemon(), "`home` is the overlay to found");
     assert_eq!(invocation("chinwag get x").localize_hint("chinwag get y"), "chinwag get y");
+}
+
+#[test]
+fn a_users_text_is_never_rewritten_and_does_not_decide_the_daemon() {
+    let work = invocation("chinwag init office -n work --data d");
+    let texts = [
+        "notes on rust.txt",
+        "over there",
+        "todo: chinwag down",
+        "it's && chinwag up",
+        "a --data b",
+        "`",
+        "\"",
+        "chinwag",
+    ];
+    for text in texts.map(quote) {
+        assert_eq!(
+            work.localize_hint(&format!("chinwag file restore {text} && chinwag config set {text} --json")),
+            format!(
+                "chinwag -n work file restore {text} && chinwag -n work config --data d set {text} --json"
+            )
+        );
+    }
+    assert_eq!(work.localize_hint("chinwag -n chinwag status"), "chinwag -n chinwag status");
+}
+
+#[test]
+fn prose_does_not_decide_which_commands_are_rewritten() {
+    let work = invocation("chinwag -n work status");
+    // `*` marks the commands that are for this daemon.
+    for hint in [
+        "abandon office on this machine, then join again: chinwag* down && mv a b",
+        "run `chinwag invite` on an admin's machine, then here: chinwag* join TOKEN",
+        "members that you don't know are there: chinwag* members",
+        "chinwag* restart: startup sets damaged rows aside",
+        "chinwag* evict ada, and then chinwag* invite",
+        "upgrade chinwag on ada",
+    ] {
+        assert_eq!(work.localize_hint(&hint.replace('*', "")), hint.replace('*', " -n work"));
+    }
 }
 
 #[test]

@@ -228,7 +228,7 @@ fn settings_finding(dir: &Path) -> Option<Finding> {
     Some(match Config::from_args(&args) {
         Ok(_) => Finding::good("config", "config.toml is valid"),
         Err(failure) if failure.tries.is_empty() => {
-            failure_finding("config", &failure.hint(format!("correct {}", path.display())))
+            failure_finding("config", &failure.hint(format!("correct {}", quote(&path))))
         }
         Err(failure) => failure_finding("config", &failure),
     })

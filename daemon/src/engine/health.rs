@@ -258,7 +258,7 @@ fn sync_stuck_problem(peers: &[(String, Duration)]) -> Option<Problem> {
     let others = if peers.len() > 1 { format!(" and {} more", peers.len() - 1) } else { String::new() };
     let message =
         format!("the sync with {name}{others} has made no progress for {}", human::duration(*lasted));
-    let hint = format!("chinwag explain {name}    and chinwag doctor on that member");
+    let hint = format!("chinwag explain {name}    and `chinwag doctor` on that member");
     Some(Problem::new(ProblemKind::Sync, message, hint))
 }
 

@@ -108,7 +108,7 @@ async fn check_may_invite(engine: &Engine, credentials: &Credentials) -> Result<
         return Err(Failure::new(Kind::Refused, format!("{} can't take more members", credentials.name))
             .because("its list of former members is full")
             .hint(
-                "create a new overlay, and move the keys with chinwag data export and chinwag data import",
+                "create a new overlay, and move the keys with chinwag data export and `chinwag data import`",
             ));
     }
     Ok(())

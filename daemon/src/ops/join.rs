@@ -49,7 +49,7 @@ pub(crate) async fn join(state: &Arc<State>, request: JoinRequest) -> Result<Joi
     let engine = state.engine().await?;
     if let Some(credentials) = engine.valid_credentials() {
         if !join.invite.is_to(credentials.overlay()) {
-            return Err(wrong_overlay_failure(state.data_dir(), credentials, &join.invite));
+            return Err(wrong_overlay_failure(state.data_dir(), credentials, &join.invite, true));
         }
         let reconnected = join.reconnect().await;
         // The reconnect also fails if the inviter reports this node's eviction.
@@ -213,7 +213,7 @@ pub(crate) async fn join_at_startup(
         (InviteSource::Invite(invite), Some(credentials)) if stored_exclusion(data_dir).is_none() => {
             return match invite.is_to(credentials.overlay()) {
                 true => Ok(StartupJoin::WasMember),
-                false => Err(wrong_overlay_failure(data_dir, credentials, invite)),
+                false => Err(wrong_overlay_failure(data_dir, credentials, invite, false)),
             };
         }
         (InviteSource::Invite(invite), _) => invite.clone(),
@@ -264,6 +264,7 @@ pub(crate) fn wrong_overlay_failure(
     data_dir: &DataDir,
     credentials: &Credentials,
     invite: &Invite,
+    is_running: bool,
 ) -> Failure {
     let (own, other) = (&credentials.name, &invite.overlay_name);
     let other = if own == other {
@@ -272,10 +273,12 @@ pub(crate) fn wrong_overlay_failure(
         format!("overlay {other}")
     };
     let (dir, old) = (quote(data_dir.path()), quote(format!("{}-old", data_dir.path().display())));
+    // After a failed start, `down` could only stop another daemon.
+    let down = if is_running { "chinwag down && " } else { "" };
     Failure::new(
         Kind::HasOverlay,
         format!("this daemon already belongs to overlay {own}, and the invite is to {other}"),
     )
     .hint("join with a second daemon and its own data directory: --data DIR")
-    .hint(format!("abandon {own} on this machine, then join again: chinwag down && mv {dir} {old}"))
+    .hint(format!("abandon {own} on this machine, then join again: {down}mv {dir} {old}"))
 }

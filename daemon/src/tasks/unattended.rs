@@ -21,6 +21,7 @@ use chinwag_base::limits::INVITE_USES_MAX;
 use chinwag_base::{Address, Invite, Name, NodeId, OverlayName, Role};
 use chinwag_os::clock;
 use chinwag_os::fs::replace;
+use chinwag_os::hints::quote;
 use std::fs;
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
@@ -69,7 +70,7 @@ fn check_not_left(data_dir: &DataDir, config: &Config) -> Result<(), Failure> {
     let (None, Some(archive)) = (data_dir.credentials()?, data_dir.find_archive()) else { return Ok(()) };
     Err(Failure::new(Kind::BadRequest, "this daemon has left its overlay")
         .because(why)
-        .hint(format!("if you intend that, move {} out of the data directory", archive.display())))
+        .hint(format!("if you intend that, move {} out of the data directory", quote(&archive))))
 }
 
 /// Founds the overlay `name`, unless the node already belongs to it.

@@ -116,7 +116,9 @@ impl Report {
                 Err(failure) => {
                     context.out.note(&format!("! {}", failure.message))?;
                     if !failure.tries.is_empty() {
-                        context.out.note(&format!("  try: {}", human::alternatives(&failure.tries, 2)))?;
+                        let tries: Vec<String> =
+                            failure.tries.iter().map(|hint| context.out.localize_hint(hint)).collect();
+                        context.out.note(&format!("  try: {}", human::alternatives(&tries, 2)))?;
                     }
                     None
                 }

@@ -94,9 +94,9 @@ pub(super) async fn on(context: &mut Context, data: &Path, detail: Detail) -> Re
     let entry = match result {
         Ok(entry) => entry,
         Err(failure) => {
-            return Err(
-                roll_back(failure, &autostart, before, running.is_some().then_some(&background)).into()
-            );
+            let was_running = running.is_some().then_some(&background);
+            let up = stopped::up_command(context.default_data.as_deref(), data);
+            return Err(roll_back(failure, &autostart, before, was_running, &up).into());
         }
     };
     stopped::remember(context.default_data.as_deref(), data);
@@ -117,7 +117,7 @@ pub(super) async fn on(context: &mut Context, data: &Path, detail: Detail) -> Re
         }
     }
     let mut notes = lost.into_iter().chain(start::ignored_variables_warning()).chain(autostart::caveat());
-    Ok(notes.try_for_each(|note| context.out.note(&note))?)
+    Ok(notes.try_for_each(|note| context.out.note(&context.out.localize_hint(&note)))?)
 }
 
 fn leaves_at_logout(data: &Path) -> Failure {
@@ -150,7 +150,7 @@ fn save_flags(context: &mut Context, daemon: &Entry, current: &Settings) -> Resu
         let message = format!("{} does not read its settings from {}", daemon.name, file.display());
         return Err(Failure::new(Kind::Refused, message)
             .because("a daemon that starts at login reads only that file")
-            .hint("move the settings there, run `chinwag down`, and repeat this command")
+            .hint("move the settings there, run chinwag down, and repeat this command")
             .into());
     }
     let flags =
@@ -190,6 +190,7 @@ fn roll_back(
     autostart: &Autostart,
     before: Option<String>,
     was_running: Option<&Background>,
+    up_command: &str,
 ) -> Failure {
     let failure = match before.as_ref().map_or_else(|| autostart.remove(), |text| autostart.install(text)) {
         Ok(()) if before.is_none() => failure.because("autostart stays off"),
@@ -199,7 +200,7 @@ fn roll_back(
     let resume = |background: &Background| background.find_running()?.map_or_else(|| background.spawn(), Ok);
     match was_running.map(resume) {
         Some(Ok(entry)) => failure.because(format!("{} is running (pid {})", entry.name, entry.pid)),
-        Some(Err(_)) => failure.because("the daemon has stopped").hint("chinwag up"),
+        Some(Err(_)) => failure.because("the daemon has stopped").hint(up_command),
         None => failure,
     }
 }
@@ -223,8 +224,9 @@ pub(super) async fn off(context: &mut Context, data: &Path) -> Result<(), Abort>
         summary = format!("autostart is off; removed {}", autostart.location());
         if managed.is_some() && data.exists() {
             let args = DaemonArgs { data: Some(data.clone()), ..DaemonArgs::default() };
+            let up = stopped::up_command(context.default_data.as_deref(), data);
             let started = start::start(context, &args).await.map_err(|failure| {
-                failure.because("autostart is off, but the daemon has stopped").hint("chinwag up")
+                failure.because("autostart is off, but the daemon has stopped").hint(up)
             })?;
             start::wait_for_first_sync(&started.client()).await;
             summary += &format!("\n{} in the background", started.summary());

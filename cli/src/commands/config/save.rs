@@ -108,7 +108,7 @@ impl SavedChanges {
         Err(Failure::new(Kind::Taken, why)
             .because("nothing was changed")
             .hint("choose another address or port")
-            .hint(format!("if it will be usable later, write it into {}", self.file())))
+            .hint(format!("if it will be usable later, write it into {}", text::argument(self.file()))))
     }
 
     pub(super) fn file(&self) -> String {

@@ -76,11 +76,11 @@ fn finish(
             context.out.note("The change is in effect.")?;
         }
         if target.daemon.is_none() {
-            let data = stopped::data_flag(context.default_data.as_deref(), target.data);
+            let up = stopped::up_command(context.default_data.as_deref(), target.data);
             let next = match target.file {
                 // Such a file usually belongs to a system service, which `up` doesn't start.
                 Some(_) => "It reads the file at its next start.".to_owned(),
-                None => format!("To start it: {}", context.out.localize_hint(&format!("chinwag up{data}"))),
+                None => format!("To start it: {}", context.out.localize_hint(&up)),
             };
             context.out.note(&format!("The daemon is not running. {next}"))?;
         }

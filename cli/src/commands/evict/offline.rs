@@ -57,7 +57,7 @@ pub(super) async fn evict(
                     context.out.done(&format!("{} evicted", printable(&evicted.name)))?;
                 }
                 if let Some(warning) = super::offline_warning(&evicted) {
-                    context.out.note(&warning)?;
+                    context.out.note(&context.out.localize_hint(&warning))?;
                 }
             }
             Err(failure) => {

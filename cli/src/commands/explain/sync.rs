@@ -23,7 +23,7 @@ pub(super) async fn compare(client: &Client, member: &Member) -> Result<Option<D
 
 pub(super) fn print(out: &mut Output, diff: &Diff) -> std::io::Result<()> {
     for line in summary(diff) {
-        out.line(&line)?;
+        out.line(&out.localize_hint(&line))?;
     }
     let rows: Vec<Vec<String>> = diff
         .keys

@@ -3,7 +3,7 @@
 use super::canvas::{BOLD, Canvas, FAINT, cut, sentence};
 use super::{lists, overview};
 use crate::render::evidence::{conclusion, describe_evidence};
-use crate::render::text::{count, list, thousands};
+use crate::render::text::{argument, count, list, thousands};
 use crate::render::value::summary;
 use crate::top::fetch::Detail;
 use crate::top::model::{Model, short};
@@ -144,7 +144,9 @@ fn key(canvas: &mut Canvas<'_>, model: &Model, cell: &Cell, first: usize, last: 
     let (name, width) = (short(&cell.key), canvas.width());
     let line = match &cell.content {
         Content::Register { siblings, .. } if siblings.len() > 1 => {
-            format!("{} concurrent values. To replace them: chinwag set {name} VALUE", siblings.len())
+            let set =
+                format!("chinwag -n {} set {} VALUE", argument(&model.status.name), argument(&cell.key));
+            format!("{} concurrent values. To replace them: {set}", siblings.len())
         }
         Content::Conflict { .. } => "Several types were written concurrently. chinwag get says more.".into(),
         content => format!("A {}.", content.kind()),

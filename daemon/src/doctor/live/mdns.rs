@@ -29,7 +29,7 @@ pub(super) fn examine(is_enabled: bool, status: &MdnsStatus) -> Vec<Finding> {
         findings.push(Finding::warning(
             "multicast",
             message,
-            "chinwag doctor on those machines; chinwag daemon --log chinwag=debug logs each attempt here",
+            "`chinwag doctor` on those machines; --log chinwag=debug logs each attempt here",
         ));
     }
     findings

@@ -17,7 +17,7 @@ const EXCHANGE_TIMEOUTS_MIN: u32 = 2;
 pub(super) fn isolation_finding(isolation: Problem) -> Finding {
     let hint = match isolation.kind == OFFLINE_PROBLEM {
         true => format!("check the cable, the Wi-Fi and the VPN: {}", chinwag_os::hints::SHOW_ADDRESSES),
-        false => "ping the other machine; on it: chinwag status".to_owned(),
+        false => "ping the other machine; on it: `chinwag status`".to_owned(),
     };
     Finding::info(&isolation.kind, isolation.message, hint)
 }
@@ -28,7 +28,7 @@ pub(super) fn health_tag_finding(peer: &Peer) -> Option<Finding> {
     Some(Finding::warning(
         "health",
         format!("{} reports: {health}", peer.name),
-        "chinwag doctor, on that machine",
+        "`chinwag doctor`, on that machine",
     ))
 }
 
@@ -68,7 +68,7 @@ pub(super) fn connections_finding(peers: &[Peer], gauges: &Gauges) -> Finding {
     let connections = &gauges.connections;
     if connections.is_empty() && peers.iter().all(|peer| peer.is_stopped) {
         let message = "all other members are shut down, so new writes are only on this machine";
-        return Finding::info("members", message, "start one of them: chinwag up, on its machine");
+        return Finding::info("members", message, "start one of them: `chinwag up`, on its machine");
     }
     if connections.is_empty() {
         let at = |peer: &Peer| {
@@ -82,7 +82,7 @@ pub(super) fn connections_finding(peers: &[Peer], gauges: &Gauges) -> Finding {
         let more = if more == 0 { String::new() } else { format!("; and {more} more") };
         let message = format!("no other member is connected; tried {}{more}", tried.join("; "));
         return Finding::info("members", message, "check that their daemons run, and this machine's network")
-            .hint("if all of their addresses have changed: chinwag invite on one of them, and chinwag join TOKEN here");
+            .hint("if all of their addresses have changed: `chinwag invite` on one of them, and chinwag join TOKEN here");
     }
     let count_of = |transport| {
         connections.values().filter_map(|path| path.address).filter(|at| at.transport == transport).count()
@@ -111,7 +111,7 @@ pub(super) fn stuck_exchanges(gauges: &Gauges, names: &BTreeMap<NodeId, String>)
         .collect();
     (!stuck.is_empty()).then(|| {
         let message = format!("connected, but no state arrives from {}", stuck.join(", "));
-        let hint = "chinwag doctor there: a slow disk, a busy machine or a network that drops packets";
+        let hint = "`chinwag doctor` there: a slow disk, a busy machine or a network that drops packets";
         Finding::warning("state", message, hint)
     })
 }

@@ -90,7 +90,7 @@ pub(super) fn inbound_connection_finding(
     }
     let message = "not checked: no other machine has connected to this one lately";
     Finding::unknown("port", message)
-        .hint("if another member shows this one as down, run chinwag doctor on that member")
+        .hint("if another member shows this one as down, run `chinwag doctor` on that member")
 }
 
 /// Probes the QUIC ports of connected members.

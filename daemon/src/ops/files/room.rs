@@ -11,7 +11,7 @@ use chinwag_node::{Node, files};
 use chinwag_os::hints::quote;
 
 pub(super) const STORAGE_MAX_HINT: &str =
-    "chinwag config set storage_max SIZE    on a member whose disk has room";
+    "`chinwag config set storage_max SIZE`    on a member whose disk has room";
 
 /// The error for a file of `len` bytes that exceeds the room of the online members; `None` if it may fit.
 pub(super) fn refusal(

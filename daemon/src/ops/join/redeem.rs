@@ -62,7 +62,7 @@ fn redeem_failure(error: &RedeemError, tried: &[Address], host: Option<&HostAddr
         Some(host) => format!("{host} or {}", format_sockets(tried)),
         None => format_sockets(tried),
     };
-    let new_invite = "create a new invite on the machine that created this one: chinwag invite";
+    let new_invite = "create a new invite on the machine that created this one: `chinwag invite`";
     match error {
         RedeemError::Failed(DialFailure::Denied(RefusalReason::InviteExpired)) => {
             Failure::new(Kind::InviteExpired, "the invite has expired").hint(new_invite)
@@ -92,7 +92,7 @@ fn redeem_failure(error: &RedeemError, tried: &[Address], host: Option<&HostAddr
             Failure::new(Kind::InviterUnreachable, format!("the inviter could not be reached at {places}"))
                 .because(error.to_string())
                 .hint("check that this machine is online, then join again with the same invite")
-                .hint("check the name there: chinwag doctor")
+                .hint("check the name there: `chinwag doctor`")
         }
         other => {
             Failure::new(Kind::InviterUnreachable, format!("the inviter could not be reached at {places}"))
@@ -102,7 +102,7 @@ fn redeem_failure(error: &RedeemError, tried: &[Address], host: Option<&HostAddr
                     format_ports(tried, host)
                 ))
                 .hint("check that this machine is on a network that reaches it")
-                .hint("if its address has changed, create a new invite there: chinwag invite")
+                .hint("if its address has changed, create a new invite there: `chinwag invite`")
         }
     }
 }
