@@ -10,17 +10,15 @@ use chinwag_api::{BlobHash, Failure, Kind, human};
 use chinwag_base::FileAttributes;
 use chinwag_os::User;
 use chinwag_os::fs::{
-    Access, FileId, copy_access, drop_from_cache, private_options, remove_tree, set_attributes,
+    Access, FileId, copy_access, drop_from_cache, follow_links, private_options, remove_tree, set_attributes,
     starts_private, sync_dir, try_lock,
 };
 use indicatif::ProgressBar;
-use std::fs::{self, File, OpenOptions, TryLockError};
+use std::fs::{self, File, TryLockError};
 use std::io::{self, ErrorKind, Seek as _, SeekFrom, Write as _};
 use std::path::{Path, PathBuf};
 use std::thread::JoinHandle;
 
-/// The most symbolic links in a chain, as on Linux.
-const LINKS_MAX: usize = 40;
 /// After this many bytes a background sync starts, so that the disk works during the transfer and not only after it.
 const SYNC_EVERY_BYTES: u64 = 32 << 20;
 /// Replaces the part file's extension for the directory into which a folder is unpacked.
@@ -42,9 +40,11 @@ impl Destination {
     /// A file that is replaced keeps its permissions, instead of getting the mode in `attributes`.
     ///
     /// # Errors
-    /// If `path` or its directory can't be written, or another process is receiving it.
+    /// If `path` or its directory can't be written, [`follow_links`] refuses it, or another process is
+    /// receiving it.
     pub(crate) fn open(path: &Path, mut attributes: FileAttributes) -> io::Result<Self> {
-        let replaced = match OpenOptions::new().write(true).open(path) {
+        let path = follow_links(path)?;
+        let replaced = match private_options().write(true).open(&path) {
             Ok(file) if !file.metadata()?.is_file() => {
                 return Ok(Destination { file, rename: None, attributes, len: 0, synced_len: 0, sync: None });
             }
@@ -52,7 +52,6 @@ impl Destination {
             Err(error) if error.kind() == ErrorKind::NotFound => None,
             Err(error) => return Err(error),
         };
-        let path = follow_links(path);
         // A hash, because the destination's name may have the maximum length already.
         let name_hash = BlobHash::of(path.file_name().unwrap_or_default().as_encoded_bytes()).to_string();
         let part = path.with_file_name(format!(".chinwag-{}.part", &name_hash[..16]));
@@ -154,26 +153,27 @@ impl Drop for Destination {
 
 /// Replaces the file at `path` atomically, unless it has these bytes already. Returns whether it was written.
 pub(crate) fn update(path: &Path, bytes: &[u8]) -> Result<bool, Failure> {
-    if path.is_file() && fs::read(path).is_ok_and(|old| old == bytes) {
-        return Ok(false);
-    }
     let write = || {
-        let mut destination = Destination::open(path, FileAttributes::default())?;
+        let path = follow_links(path)?;
+        if path.is_file() && fs::read(&path).is_ok_and(|old| old == bytes) {
+            return Ok(false);
+        }
+        let mut destination = Destination::open(&path, FileAttributes::default())?;
         if destination.earlier_bytes().is_some() {
             destination.truncate(0)?;
         }
         destination.write(bytes)?;
-        destination.finish(true)
+        destination.finish(true).map(|()| true)
     };
-    write().map(|()| true).map_err(|error| write_failure(path, &error))
+    write().map_err(|error| write_failure(path, &error))
 }
 
 /// Gives the file at `path` a second name, which it returns, unless the file has one of the `known` contents. The next [`update`]
 /// makes that name durable.
 pub(crate) fn keep_copy(path: &Path, known: &[&[u8]]) -> io::Result<Option<PathBuf>> {
-    let old = path.is_file().then(|| fs::read(path)).transpose()?;
+    let path = follow_links(path)?;
+    let old = path.is_file().then(|| fs::read(&path)).transpose()?;
     let Some(old) = old.filter(|old| !known.contains(&old.as_slice())) else { return Ok(None) };
-    let path = follow_links(path);
     // Programs that read a whole directory of settings skip a name with the dot, or one with the tilde.
     let name = path.file_name().unwrap_or_default().to_string_lossy();
     let copy = path.with_file_name(format!(
@@ -181,9 +181,14 @@ pub(crate) fn keep_copy(path: &Path, known: &[&[u8]]) -> io::Result<Option<PathB
         name.trim_start_matches('.'),
         BlobHash::of(&old).to_string()
     ));
+    // The name is predictable, so another user may have prepared a link.
+    if copy.is_symlink() {
+        fs::remove_file(&copy)?;
+    }
     if !copy.exists() {
         // FAT has no links.
-        fs::hard_link(&path, &copy).or_else(|_| fs::copy(&path, &copy).map(drop))?;
+        fs::hard_link(&path, &copy)
+            .or_else(|_| private_options().write(true).create_new(true).open(&copy)?.write_all(&old))?;
     }
     Ok(Some(copy))
 }
@@ -202,16 +207,6 @@ fn rename(from: &Path, to: &Path, may_replace: bool) -> io::Result<()> {
     Ok(())
 }
 
-/// The path at the end of a chain of symbolic links. It needn't exist.
-fn follow_links(path: &Path) -> PathBuf {
-    let mut path = path.to_owned();
-    for _ in 0..LINKS_MAX {
-        let Ok(target) = fs::read_link(&path) else { break };
-        path = path.parent().unwrap_or(Path::new("")).join(target);
-    }
-    path
-}
-
 /// Opens and locks the part file, which is created if it is missing.
 fn open_part(part: &Path, is_private: bool) -> io::Result<File> {
     // The name is predictable, so another user may have prepared a link or a file of their own.
@@ -219,7 +214,7 @@ fn open_part(part: &Path, is_private: bool) -> io::Result<File> {
         about.is_file() && Access::of(part, about).is_ok_and(|access| access.owner() == User::current())
     };
     let file = match part.symlink_metadata() {
-        Ok(about) if is_own(&about) => OpenOptions::new().read(true).write(true).open(part)?,
+        Ok(about) if is_own(&about) => private_options().read(true).write(true).open(part)?,
         found => {
             if found.is_ok() {
                 fs::remove_file(part)?;
@@ -322,5 +317,18 @@ mod tests {
         symlink(&victim, part).unwrap();
         write(&path, "new");
         assert_eq!([&path, &victim].map(|path| fs::read_to_string(path).unwrap()), ["new", "untouched"]);
+    }
+
+    #[test]
+    fn the_copy_of_an_old_file_is_never_a_planted_link() {
+        let dir = tempfile::tempdir().unwrap();
+        let [path, victim] = ["out", "victim"].map(|name| dir.path().join(name));
+        fs::write(&path, "edited").unwrap();
+        let copy = keep_copy(&path, &[]).unwrap().unwrap();
+        fs::remove_file(&copy).unwrap();
+        symlink(&victim, &copy).unwrap();
+        keep_copy(&path, &[]).unwrap();
+        assert_eq!(fs::read_to_string(&copy).unwrap(), "edited");
+        assert!(!victim.exists());
     }
 }

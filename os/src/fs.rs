@@ -4,12 +4,15 @@
 //! control list without other users. Root and the administrators have access anyway.
 //!
 //! Under `sudo`, a file's directory may belong to the daemon's user. So root writes through no link that another user has made.
+//! [`follow_links`] has the rule.
 
 #[cfg_attr(unix, path = "fs/unix.rs")]
 #[cfg_attr(windows, path = "fs/windows.rs")]
 mod imp;
+mod links;
 mod options;
 
+pub use links::follow_links;
 pub use options::PrivateOptions;
 
 use crate::User;
@@ -154,8 +157,7 @@ pub fn try_lock(file: &File) -> Result<(), TryLockError> {
 ///
 /// If writing fails, the file is unchanged and no temporary file is left.
 pub fn replace_keeping_access(path: &Path, bytes: &[u8]) -> io::Result<()> {
-    let target = is_trusted_link(path)?.then(|| real_path(path).ok()).flatten();
-    let path = target.map_or_else(|| std::path::absolute(path), Ok)?;
+    let path = std::path::absolute(follow_links(path)?)?;
     let dir = path.parent().unwrap_or(&path);
     let old = path.symlink_metadata().ok().filter(|old| !old.is_symlink());
     if old.as_ref().is_some_and(|old| old.permissions().readonly()) {
@@ -177,15 +179,6 @@ pub fn replace_keeping_access(path: &Path, bytes: &[u8]) -> io::Result<()> {
     };
     write().inspect_err(|_| _ = std::fs::remove_file(&temporary))?;
     sync_dir(dir)
-}
-
-/// Whether `path` is a symbolic link. Fails if this process is root's, and the link is another user's.
-fn is_trusted_link(path: &Path) -> io::Result<bool> {
-    let Some(link) = path.symlink_metadata().ok().filter(Metadata::is_symlink) else { return Ok(false) };
-    if User::current().is_superuser() && !Access::of(path, &link)?.owner().is_superuser() {
-        return Err(io::Error::new(io::ErrorKind::PermissionDenied, "root follows no link of another user"));
-    }
-    Ok(true)
 }
 
 /// Gives `file` the permissions of `model` and, on Unix and as far as this user may, its owner and group.
@@ -338,25 +331,6 @@ mod tests {
         assert_eq!(std::fs::read(&file).unwrap(), b"new");
         assert_eq!(file.metadata().unwrap().permissions().mode() & 0o777, 0o644);
         assert_eq!(dir.path().read_dir().unwrap().count(), 2);
-    }
-
-    #[cfg(unix)]
-    #[test]
-    fn root_writes_through_no_link_of_another_user() {
-        if !User::current().is_superuser() {
-            return;
-        }
-        let dir = tempfile::tempdir().unwrap();
-        let (victim, link) = (dir.path().join("victim"), dir.path().join("file.new"));
-        std::fs::write(&victim, "root's").unwrap();
-        std::os::unix::fs::symlink(&victim, &link).unwrap();
-        open_private(&link).expect("root's own link");
-        std::os::unix::fs::lchown(&link, Some(1_000), None).unwrap();
-        let replaced = replace(&dir.path().join("file"), b"new");
-        for result in [replace_keeping_access(&link, b"new"), open_private(&link).map(drop), replaced] {
-            assert_eq!(result.unwrap_err().kind(), io::ErrorKind::PermissionDenied);
-        }
-        assert_eq!(std::fs::read(&victim).unwrap(), b"root's");
     }
 
     #[test]

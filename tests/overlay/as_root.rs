@@ -1,10 +1,10 @@
 //! Tests that need root: a container's first process, and `sudo`.
 
 use crate::support::settings::{is_root_in_ci, skip};
-use crate::support::{TestEnv, ensure, eventually, process};
+use crate::support::{TestEnv, ensure, eventually, process, set};
 use chinwag_api::runtime::Runtime;
 use std::io::Write as _;
-use std::os::unix::fs::{MetadataExt as _, chown};
+use std::os::unix::fs::{MetadataExt as _, chown, lchown, symlink};
 use std::os::unix::process::CommandExt as _;
 use std::process::{Child, Stdio};
 
@@ -133,4 +133,54 @@ async fn sudo_reaches_the_calling_users_daemon() {
     assert!(stopped.status.success(), "{stopped:?}");
     drop(daemon);
     std::fs::remove_dir_all(&runtime).unwrap();
+}
+
+#[tokio::test]
+async fn no_command_writes_through_a_link_of_another_user() {
+    if !rustix::process::geteuid().is_root() {
+        return skip("another user's link needs root", is_root_in_ci());
+    }
+    let env = TestEnv::new();
+    let alpha = env.start_founder("alpha").await;
+    alpha.write(vec![set("app", "value")]).await.unwrap();
+    let at = |name: &str| env.path().join(name);
+    std::fs::write(at("shared"), "bytes").unwrap();
+    env.run("file put shared").await.exits(0);
+    for dir in ["etc", "service"] {
+        std::fs::create_dir(at(dir)).unwrap();
+    }
+    std::fs::write(at("etc/passwd"), "root's").unwrap();
+    let links = [
+        ("service/conf", "etc/passwd"),
+        ("service/chinwag.1", "etc/passwd"),
+        ("service/new", "etc/new"),
+        ("service/dir", "etc"),
+    ];
+    for (link, target) in links {
+        symlink(at(target), at(link)).unwrap();
+        lchown(at(link), Some(USER), None).unwrap();
+    }
+
+    const REFUSAL: &str = "root follows no link of another user";
+    for line in [
+        "get app -o service/conf",
+        "get app -o service/new",
+        "get app -o service/dir/passwd",
+        "file get shared -o service/conf",
+        "file get shared -o service/dir",
+        "man -o service",
+        "man -o service/dir",
+    ] {
+        env.run(line).await.exits(4).assert_stderr(REFUSAL);
+    }
+    let mut watch = env.chinwag();
+    watch.args(["watch", "app", "--to", "service/conf"]).stdout(std::fs::File::create(at("log")).unwrap());
+    let _watch = KillOnDrop(watch.spawn().unwrap());
+    eventually("the watch refuses the link", async || {
+        let log = std::fs::read_to_string(at("log")).unwrap();
+        ensure(log.contains(REFUSAL), || log.clone())
+    })
+    .await;
+    assert_eq!(std::fs::read_to_string(at("etc/passwd")).unwrap(), "root's");
+    assert_eq!(at("etc").read_dir().unwrap().count(), 1);
 }

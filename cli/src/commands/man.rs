@@ -1,6 +1,9 @@
 use crate::context::Context;
 use crate::exit::Abort;
 use chinwag_api::Exit;
+use chinwag_os::fs::follow_links;
+use std::fs::{self, File};
+use std::io;
 use std::path::{Path, PathBuf};
 
 /// Write the manual pages
@@ -30,10 +33,24 @@ impl ManArgs {
     }
 }
 
-pub(crate) fn write(command: clap::Command, out: &Path) -> std::io::Result<()> {
-    std::fs::create_dir_all(out)?;
+pub(crate) fn write(command: clap::Command, out: &Path) -> io::Result<()> {
+    let out = follow_links(out)?;
+    fs::create_dir_all(&out)?;
     // `command` lacks the grouped list of `--help`, because clap_mangen lists the subcommands itself.
-    clap_mangen::generate_to(command, out)
+    let mut command = command.disable_help_subcommand(true);
+    command.build();
+    write_pages(&command, &out)
+}
+
+/// Like `clap_mangen::generate_to`, which would write through any link that has the name of a page.
+fn write_pages(command: &clap::Command, out: &Path) -> io::Result<()> {
+    let page = clap_mangen::Man::new(command.clone());
+    let path = follow_links(&out.join(page.get_filename()))?;
+    if path.is_file() {
+        fs::remove_file(&path)?;
+    }
+    page.render(&mut File::create_new(&path)?)?;
+    command.get_subcommands().filter(|sub| !sub.is_hide_set()).try_for_each(|sub| write_pages(sub, out))
 }
 
 #[cfg(test)]
@@ -44,7 +61,7 @@ mod tests {
     fn writing_manual_pages_fails_if_the_directory_cannot_be_created() {
         let dir = tempfile::tempdir().unwrap();
         let file = dir.path().join("file");
-        std::fs::write(&file, "").unwrap();
+        fs::write(&file, "").unwrap();
         assert!(write(clap::Command::new("chinwag"), &file).is_err());
     }
 }

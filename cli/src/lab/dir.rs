@@ -3,7 +3,7 @@
 use crate::daemon;
 use chinwag_api::runtime::Runtime;
 use chinwag_api::{Failure, InitRequest, Kind};
-use chinwag_os::fs::{create_private_dir, create_private_dir_all, real_path};
+use chinwag_os::fs::{create_private_dir, create_private_dir_all, real_path, replace};
 use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
@@ -67,7 +67,9 @@ impl LabDir {
             create_private_dir_all(&data)?;
             match path.exists() {
                 true => Ok(()),
-                false => fs::write(&path, format!("name = \"{name}\"\nlisten = [\"127.0.0.1:0\"]\n")),
+                false => {
+                    replace(&path, format!("name = \"{name}\"\nlisten = [\"127.0.0.1:0\"]\n").as_bytes())
+                }
             }
         };
         write().map_err(|e| io_failure("write", &path, &e))

@@ -11,7 +11,7 @@ use chinwag_base::WallTime;
 use chinwag_base::limits::{BACKLOG_BYTES_MAX, BACKLOG_DEBUG_BYTES_MAX};
 use chinwag_os::fs::private_options;
 use std::collections::VecDeque;
-use std::fs::{self, File, OpenOptions};
+use std::fs::{self, File};
 use std::io::{self, Read as _, Write as _};
 use std::path::{Path, PathBuf};
 
@@ -108,7 +108,7 @@ impl BacklogFile {
         }
         let text = to_json_lines(&new);
         let grown = self.bytes.map(|bytes| bytes + text.len()).filter(|bytes| *bytes <= FILE_BYTES_MAX);
-        let append = || OpenOptions::new().append(true).open(&self.path)?.write_all(text.as_bytes());
+        let append = || private_options().append(true).open(&self.path)?.write_all(text.as_bytes());
         let (written, bytes) = match grown {
             Some(bytes) if append().is_ok() => (new, Some(bytes)),
             _ => {

@@ -14,9 +14,10 @@ use crate::store::data_dir::DataDir;
 use chinwag_api::event::Level;
 use chinwag_api::{Failure, Kind, NodeEvent};
 use chinwag_os::clock;
+use chinwag_os::fs::private_options;
 use serde_json::{Map, Value, json};
 use std::fmt;
-use std::fs::{self, File, OpenOptions};
+use std::fs::{self, File};
 use std::io::{self, IsTerminal as _, Write};
 use std::path::{Path, PathBuf};
 use std::sync::OnceLock;
@@ -117,7 +118,7 @@ impl Write for Stderr {
 
 /// Opens the log file to append `more` bytes. Rotates it first if it would reach `max` bytes.
 fn open_for(path: &Path, more: u64, max: u64) -> io::Result<File> {
-    let file = chinwag_os::fs::private_options().read(true).append(true).create(true).open(path)?;
+    let file = private_options().read(true).append(true).create(true).open(path)?;
     // A failed rotation is retried after another `max` bytes, not for each line.
     if file.metadata()?.len() % max + more >= max {
         let _ = rotate(path);
@@ -135,11 +136,13 @@ fn rotate(path: &Path) -> io::Result<()> {
     for number in (1..OLD_FILES_MAX).rev() {
         let _ = chinwag_os::fs::rename(old(number), old(number + 1));
     }
-    if fs::copy(path, old(1)).is_err() {
+    let mut log = private_options().read(true).write(true).open(path)?;
+    let copy = private_options().write(true).create(true).truncate(true).open(old(1));
+    if copy.and_then(|mut copy| io::copy(&mut log, &mut copy)).is_err() {
         // Most likely the disk is full, and a log matters less than the store.
         let _ = fs::remove_file(old(1));
     }
-    OpenOptions::new().write(true).open(path)?.set_len(0)
+    log.set_len(0)
 }
 
 enum Formatter {

@@ -16,7 +16,10 @@ const PRIVATE_DIR: u32 = 0o700;
 
 pub(super) fn open_private(path: &Path, mut options: OpenOptions, creation: CreateMode) -> io::Result<File> {
     // `NOFOLLOW` refuses a link that appears after the check.
-    let flags = if super::is_trusted_link(path)? { OFlags::empty() } else { OFlags::NOFOLLOW };
+    let flags = match path.is_symlink() {
+        true => super::follow_links(path).map(|_| OFlags::empty())?,
+        false => OFlags::NOFOLLOW,
+    };
     options
         .custom_flags(flags.bits().cast_signed())
         .mode(PRIVATE_FILE)

@@ -10,7 +10,7 @@ use chinwag_base::NodeId;
 use chinwag_base::limits::HISTORY_ROWS_MAX;
 use chinwag_os::fs::private_options;
 use std::collections::BTreeMap;
-use std::fs::{self, File, OpenOptions};
+use std::fs::{self, File};
 use std::io::{ErrorKind, Read as _, Write as _};
 use std::ops::Range;
 use std::path::Path;
@@ -73,7 +73,7 @@ impl Update {
     /// Writes the update to `path`, without an fsync. The ring must not be locked meanwhile, because a disk may hang.
     pub(crate) fn write(&self, path: &Path) -> std::io::Result<()> {
         match self {
-            Update::Append(bytes) => OpenOptions::new().append(true).open(path)?.write_all(bytes),
+            Update::Append(bytes) => private_options().append(true).open(path)?.write_all(bytes),
             Update::Rewrite(bytes) => {
                 let new = path.with_extension("new");
                 let write = || {
