@@ -31,6 +31,9 @@ pub const MAP_FIELDS_MAX: usize = BATCH_OPS_MAX;
 /// Values, elements and fields that the driver reads for a page of a listing before it does other work: about half a
 /// millisecond. A single key is never split.
 pub const QUERY_STEP_VALUES_MAX: usize = 512;
+/// Total length of the keys that a missing key is compared with, for a suggestion. A comparison costs the
+/// product of both lengths, and a poller misses all the time. This is about 200 short keys.
+pub const SUGGESTION_KEY_BYTES_MAX: usize = 4 * KEY_BYTES_MAX;
 /// Encoded size of one log entry. The entry must fit a bulk frame together with the frame's header.
 pub const ENTRY_BYTES_MAX: usize = 512 * 1024;
 /// Dots of one replica that an encoded removal may name: bounded by the largest set and its concurrent copies.

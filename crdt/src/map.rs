@@ -106,6 +106,16 @@ impl Replica {
         rest.into_iter().flatten().chain(all.into_iter().flatten()).filter(move |key| key.as_str() > after)
     }
 
+    /// The keys with visible content that sort before the root of `key`, the nearest first, without fields.
+    pub fn keys_before(&self, key: &Key) -> impl Iterator<Item = Key> + use<'_> {
+        let previous = move |key: &Key| {
+            // A new search for each key skips the other fields of a map.
+            let found = self.store().range(..key.root()).rfind(|(key, cell)| self.shows(key, cell));
+            found.map(|(key, _)| key.root())
+        };
+        std::iter::successors(previous(key), previous)
+    }
+
     /// The keys with visible content that start with `prefix`, sorted, without fields.
     pub fn keys_with_prefix<'a>(&'a self, prefix: &'a str) -> impl Iterator<Item = Key> + 'a {
         // An empty prefix matches all keys. Any other prefix that isn't a valid key matches no key.

@@ -577,6 +577,7 @@ fn listing_keys_returns_every_root_key_but_no_map_fields() {
     replica.commit();
     assert_eq!(replica.keys().collect::<Vec<_>>(), ["m", "m ", "m!", "n"].map(key));
     assert_eq!(replica.keys_after("m", "m").collect::<Vec<_>>(), ["m ", "m!"].map(key));
+    assert_eq!(replica.keys_before(&key("n.a")).collect::<Vec<_>>(), ["m!", "m ", "m"].map(key));
 }
 
 #[test]

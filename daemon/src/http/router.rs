@@ -249,7 +249,9 @@ pub(super) async fn budget_and_log(State(api): State<Api>, request: Request, nex
 async fn unknown_path(uri: Uri) -> ApiError {
     let path = uri.path();
     let failure = Failure::new(Kind::NotFound, format!("the API has no path {}", printable(path)));
+    // A path of twice the length can't be similar enough, and a comparison costs the product of both lengths.
     let endpoints = Index::all().endpoints.into_iter();
+    let endpoints = endpoints.filter(|endpoint| path.len() <= 2 * endpoint.path.len());
     let similar = endpoints
         .map(|endpoint| (strsim::jaro_winkler(&endpoint.path, path.trim_end_matches('/')), endpoint))
         .filter(|(similarity, _)| *similarity > 0.9);

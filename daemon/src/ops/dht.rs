@@ -121,7 +121,7 @@ async fn no_such_cell(engine: &Engine, key: &Key) -> Result<Failure, Failure> {
         })
         .await?;
     let failure = no_such_record(&RecordKey::Cell(key.clone()));
-    Ok(match most_similar(key.as_str(), &candidates) {
+    Ok(match most_similar(key.as_str(), candidates.into_iter()) {
         Some(similar) => failure.hint(format!("chinwag dht get {}", quote(similar))),
         None => failure,
     })

@@ -1,6 +1,6 @@
 //! Reads from the local replica: one cell (the value of a key or field), and pages of cells or keys.
 
-use super::key::{is_listed, most_similar, parse_field, parse_key, parse_pattern, suggestion_candidates};
+use super::key::{is_listed, most_similar, neighbours, parse_field, parse_key, parse_pattern};
 use super::token::wait_until_visible;
 use crate::engine::{Engine, State};
 use crate::events::Reporter;
@@ -11,9 +11,9 @@ use chinwag_api::{
     Bytes, Cell, CellKind, CellQuery, Cells, CellsQuery, Content, Failure, KeyQuery, KeyRow, Keys, KeysQuery,
     Kind, Pattern, paths,
 };
-use chinwag_base::Key;
 use chinwag_base::limits::QUERY_STEP_VALUES_MAX;
-use chinwag_crdt::KeyContent;
+use chinwag_base::{Key, ReservedPrefix};
+use chinwag_crdt::{KeyContent, Replica};
 use chinwag_node::{Node, files};
 use chinwag_os::hints::quote;
 use tokio::task::yield_now;
@@ -95,44 +95,53 @@ pub(crate) async fn cell(state: &State, request: CellRequest) -> Result<Cell, Fa
     let engine = state.member_engine().await?;
     let key = parse_field(&key, &field)?;
     wait_until_visible(&engine, query.token.as_ref(), query.timeout_ms).await?;
-    let wanted = key.clone();
-    let found = engine.query(move |node, reporter, _| match node.gossip().replica().get(&wanted) {
-        Some(read) => Ok(to_cell(node, reporter, &wanted, &read, query.siblings)),
-        None => Err((suggestion_candidates(node), is_file(node, &wanted))),
-    });
-    found.await?.map_err(|(candidates, is_file)| {
-        let failure = no_such_key(&key, &candidates, may_be_unescaped);
-        if is_file { failure.hint("chinwag file --help    a shared file has this name") } else { failure }
-    })
+    let read = move |node: &Node, reporter: &Reporter, _| {
+        let replica = node.gossip().replica();
+        if let Some(read) = replica.get(&key) {
+            return Ok(to_cell(node, reporter, &key, &read, query.siblings));
+        }
+        let failure = no_such_key(replica, &key, may_be_unescaped);
+        match is_file(replica, &key) {
+            true => Err(failure.hint("chinwag file --help    a shared file has this name")),
+            false => Err(failure),
+        }
+    };
+    engine.query(read).await?
 }
 
-fn is_file(node: &Node, key: &Key) -> bool {
+fn is_file(replica: &Replica, key: &Key) -> bool {
     let name = normalize_name(key.as_str()).parse();
-    name.is_ok_and(|name| !files::versions(node.gossip().replica(), &name).is_empty())
+    name.is_ok_and(|name| !files::versions(replica, &name).is_empty())
 }
 
-fn no_such_key(key: &Key, candidates: &[Key], may_be_unescaped: bool) -> Failure {
+/// The error for a missing key. A miss is an ordinary answer, so its cost must not grow with the number of
+/// keys.
+fn no_such_key(replica: &Replica, key: &Key, may_be_unescaped: bool) -> Failure {
+    let is_suggested = |key: &str| ReservedPrefix::of(key).is_none();
+    let exists =
+        |key: &str| is_suggested(key) && key.parse().is_ok_and(|key| !replica.kinds(&key).is_empty());
+    let get = |key: &str| format!("chinwag get {}", quote(key));
+    let root = key.root_str();
     let mut failure = Failure::new(Kind::NoSuchKey, format!("no such key: {key}"));
     if key.has_fields() {
         // The client may have meant a key that contains a slash.
-        let joined = std::iter::once(key.root_str()).chain(key.fields()).collect::<Vec<_>>().join("/");
-        let exists = candidates.iter().any(|key| key.as_str() == joined);
-        if exists || may_be_unescaped {
+        let joined = std::iter::once(root).chain(key.fields()).collect::<Vec<_>>().join("/");
+        if exists(&joined) || may_be_unescaped {
             let path = paths::cell(&joined, &[]);
             failure = failure.because(format!("a slash within a key is %2F in a path: {path}"));
         }
-        if exists {
-            return failure.hint(format!("chinwag get {}", quote(joined)));
+        if let Some(found) = [&joined, root].into_iter().find(|key| exists(key)) {
+            return failure.hint(get(found));
         }
     }
     // `cfg`, `cfg/` and `cfg/*` probably mean all keys below `cfg/`.
-    let prefix = format!("{}/", key.root_str().trim_end_matches(['*', '/']));
-    if !key.has_fields() && candidates.iter().any(|other| other.as_str().starts_with(&prefix)) {
+    let prefix = format!("{}/", root.trim_end_matches(['*', '/']));
+    if !key.has_fields() && is_suggested(&prefix) && replica.keys_with_prefix(&prefix).next().is_some() {
         return failure.hint(format!("chinwag keys -l {}", quote(prefix)));
     }
-    match most_similar(key.root_str(), candidates).filter(|similar| similar != key.root_str()) {
-        Some(similar) => failure.hint(format!("chinwag get {}", quote(similar))),
-        None if key.has_fields() => failure.hint(format!("chinwag get {}", quote(key.root_str()))),
+    match most_similar(root, neighbours(replica, key)) {
+        Some(similar) => failure.hint(get(&similar)),
+        None if key.has_fields() => failure.hint(get(root)),
         None => failure,
     }
 }

@@ -64,13 +64,14 @@ pub(crate) async fn wait_until_visible(
 ) -> Result<(), Failure> {
     let Some(token) = token else { return Ok(()) };
     let writes = decode_ranges(token)?;
-    let dots: Vec<Dot> = writes.iter().flat_map(dots_of).collect();
-    if dots.len() > AWAITED_DOTS_MAX {
+    // Counted before they are listed, because the tokens of one request can name a million dots.
+    let count: u64 = writes.iter().map(|(_, first, last)| last - first + 1).sum();
+    if count > AWAITED_DOTS_MAX as u64 {
         return Err(Failure::new(Kind::TooLarge, "the tokens name too many writes").because(format!(
-            "a read can wait for at most {AWAITED_DOTS_MAX} operations, and these tokens name {}",
-            dots.len()
+            "a read can wait for at most {AWAITED_DOTS_MAX} operations, and these tokens name {count}"
         )));
     }
+    let dots: Vec<Dot> = writes.iter().flat_map(dots_of).collect();
     let timeout = timeout_ms.map_or(DEFAULT_TIMEOUT, Duration::from_millis);
     let until = clock::now() + timeout;
     match engine.call(move |request| Input::Await { request, token: dots, until }).await? {
