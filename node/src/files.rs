@@ -41,6 +41,15 @@ pub fn list(replica: &Replica) -> Vec<FileVersion> {
     shown(replica, PREFIX, false).into_iter().map(StoredVersion::into_file).collect()
 }
 
+/// Like [`list`] or [`list_removed`], but reads only the names that start with `prefix`.
+pub fn list_with_prefix(replica: &Replica, prefix: &str, is_removed: bool) -> Vec<FileVersion> {
+    let prefix = format!("{PREFIX}{prefix}");
+    match is_removed {
+        true => removed(replica, &prefix),
+        false => shown(replica, &prefix, false).into_iter().map(StoredVersion::into_file).collect(),
+    }
+}
+
 /// The named or the removed versions, including those that the wall clock hides.
 pub fn list_stored(replica: &Replica, is_removed: bool) -> Vec<FileVersion> {
     let versions = StoredVersion::all(replica, PREFIX).filter(|version| version.is_removed() == is_removed);

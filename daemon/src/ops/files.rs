@@ -19,6 +19,7 @@ use super::key::parse_pattern;
 use super::write::commit;
 use crate::engine::{Engine, State};
 use crate::events::Reporter;
+use blobs::FileLabel;
 use chinwag_api::file::normalize_name;
 use chinwag_api::{
     BlobHash, Failure, FileGetQuery, FileInfo, FilePutQuery, FileRemoveQuery, FileRemoved, FileStored, Files,
@@ -43,8 +44,7 @@ pub(crate) async fn list(state: &State, query: FilesQuery) -> Result<Files, Fail
     let (pattern, removed) =
         (parse_pattern(query.pattern.as_deref().map(normalize_name).as_deref())?, query.removed);
     let listed = engine.query(move |node, reporter, _| {
-        let replica = node.gossip().replica();
-        let mut found = if removed { files::list_removed(replica) } else { files::list(replica) };
+        let mut found = files::list_with_prefix(node.gossip().replica(), pattern.prefix(), removed);
         found.retain(|file| pattern.matches(file.name.as_str()));
         describe(found, node, reporter)
     });
@@ -77,10 +77,10 @@ pub(crate) async fn get(
     query: FileGetQuery,
 ) -> Result<Download, Failure> {
     if let Ok(hash) = name_or_hash.parse::<BlobHash>() {
-        return Download::by_hash(state, hash, query).await;
+        return Download::begin(state, hash, FileLabel::LookUp, query).await;
     }
     let hash = versions(state, name_or_hash).await?.files[0].hash;
-    Download::begin(state, hash, Some(name_or_hash.to_owned()), query).await
+    Download::begin(state, hash, FileLabel::Name(name_or_hash.to_owned()), query).await
 }
 
 /// Removes the files of one name.
@@ -124,11 +124,16 @@ pub(crate) async fn restore(
     query: FilePutQuery,
 ) -> Result<FileStored, Failure> {
     let engine = state.member_engine().await?;
-    let removed = engine.query(|node, _, _| files::list_removed(node.gossip().replica())).await?;
     let hash: Option<BlobHash> = name_or_hash.parse().ok();
-    let name = normalize_name(name_or_hash);
-    let is_wanted = |file: &FileVersion| hash.map_or(file.name.as_str() == name, |hash| file.hash == hash);
-    let Some(file) = removed.into_iter().find(is_wanted) else {
+    let name: Option<FileName> = normalize_name(name_or_hash).parse().ok();
+    let removed = engine.query(move |node, _, _| {
+        let replica = node.gossip().replica();
+        match hash {
+            Some(hash) => files::list_removed(replica).into_iter().find(|file| file.hash == hash),
+            None => files::last_removed(replica, &name?),
+        }
+    });
+    let Some(file) = removed.await? else {
         return Err(Failure::new(Kind::NoSuchKey, format!("no removed file to restore: {name_or_hash}"))
             .because("a removed file is kept for a week, unless it is purged")
             .hint("chinwag file ls --removed"));
@@ -137,7 +142,8 @@ pub(crate) async fn restore(
     let query = FilePutQuery { folder, mode, modified_unix_s, ..query };
     let mut put = Put::begin(state, file.name.as_str(), query).await?;
     let from_start = FileGetQuery { offset: None, timeout_ms: query.timeout_ms };
-    let mut download = Download::by_hash(state, file.hash, from_start).await.map_err(explain_reclaimed)?;
+    let mut download =
+        Download::begin(state, file.hash, FileLabel::LookUp, from_start).await.map_err(explain_reclaimed)?;
     while let Some(chunk) = download.next_chunk().await.map_err(explain_reclaimed)? {
         put.add_chunk(chunk).await?;
     }

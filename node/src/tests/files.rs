@@ -72,6 +72,10 @@ fn a_put_replaces_a_file_and_the_old_version_can_be_restored_until_a_purge() {
         "{listed:?}"
     );
     assert_eq!(sizes(files::list_removed(world.replica_of(a))), [10]);
+    let with_prefix =
+        |prefix, is_removed| sizes(files::list_with_prefix(world.replica_of(a), prefix, is_removed));
+    assert_eq!([with_prefix("film", false), with_prefix("film", true)], [[20], [10]]);
+    assert!(with_prefix("films", false).is_empty() && with_prefix("films", true).is_empty());
 
     world.write_batch(a, files::remove(world.replica_of(a), &name())).unwrap();
     assert!(files::remove(world.replica_of(b), &name()).is_empty());

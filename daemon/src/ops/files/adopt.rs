@@ -3,7 +3,7 @@
 //! A blob is named by its hash, so its origin doesn't matter. Each file's manifests are read, and each of its blobs that this disk
 //! has is stored again with the file's pin. That includes indexed blobs, which may have been adopted for another file.
 
-use super::blobs::{FileSource, read_local};
+use super::blobs::{FileLabel, FileSource, read_local};
 use crate::engine::{Command, Engine, State};
 use crate::events::LogEvent;
 use chinwag_api::event::Level;
@@ -58,7 +58,7 @@ pub(crate) async fn adopt(state: &State) -> Result<(), Failure> {
 }
 
 async fn adopt_file(state: &State, engine: &Engine, file: &FileVersion) -> Result<(), Failure> {
-    let (source, pin) = (FileSource::new(file.hash, Some(file.name.to_string()), None), file.pin);
+    let (source, pin) = (FileSource::new(file.hash, FileLabel::Name(file.name.to_string()), None), file.pin);
     let (mut manifests, mut seen, mut count) = (vec![file.hash], BTreeSet::new(), 0);
     while let Some(hash) = manifests.pop() {
         let blob = match read_local(engine, hash).await? {

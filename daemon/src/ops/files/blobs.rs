@@ -10,6 +10,7 @@ use chinwag_api::{BlobHash, Failure, FilePutQuery, Kind};
 use chinwag_base::Blob;
 use chinwag_crdt::Dot;
 use chinwag_dht::{Content, DhtError, Outcome, Record, RecordKey, RecordOp, Refusal};
+use chinwag_node::{Node, files};
 use std::collections::BTreeSet;
 use std::time::Duration;
 
@@ -130,17 +131,26 @@ pub(super) struct Tree {
     source: FileSource,
 }
 
+/// How errors name a file.
+#[derive(Clone)]
+pub(super) enum FileLabel {
+    Name(String),
+    Hash,
+    /// By its name, if it has one. That takes a search of all files, so it waits until a blob is missing.
+    LookUp,
+}
+
 /// Fetches the blobs of one file, and names that file in errors.
 #[derive(Clone)]
 pub(super) struct FileSource {
     root: BlobHash,
-    name: Option<String>,
+    label: FileLabel,
     timeout_ms: Option<u64>,
 }
 
 impl FileSource {
-    pub(super) fn new(root: BlobHash, name: Option<String>, timeout_ms: Option<u64>) -> Self {
-        FileSource { root, name, timeout_ms }
+    pub(super) fn new(root: BlobHash, label: FileLabel, timeout_ms: Option<u64>) -> Self {
+        FileSource { root, label, timeout_ms }
     }
 
     /// # Errors
@@ -150,7 +160,8 @@ impl FileSource {
             FetchResult::Found(blob) => return Ok(blob),
             FetchResult::Missing { unasked } => unasked,
         };
-        let label = self.label();
+        let name = self.name(state).await?;
+        let label = name.clone().unwrap_or_else(|| self.root.to_string());
         Err(if !unasked.is_empty() {
             Failure::new(
                 Kind::Inconclusive,
@@ -158,7 +169,7 @@ impl FileSource {
             )
             .because(format!("{} could not be asked", unasked.join(", ")))
             .hint("chinwag members")
-        } else if hash == self.root && self.name.is_none() {
+        } else if hash == self.root && name.is_none() {
             Failure::new(Kind::NoSuchKey, format!("no such file: {label}")).hint("chinwag file ls")
         } else {
             Failure::new(Kind::NoSuchKey, format!("{label} is incomplete: no member has all of it"))
@@ -177,12 +188,24 @@ impl FileSource {
     }
 
     pub(super) fn invalid(&self, why: &ManifestError) -> Failure {
-        Failure::new(Kind::Incompatible, format!("{} has an invalid manifest", self.label()))
-            .because(why.to_string())
+        let label = match &self.label {
+            FileLabel::Name(name) => name.clone(),
+            FileLabel::Hash | FileLabel::LookUp => self.root.to_string(),
+        };
+        Failure::new(Kind::Incompatible, format!("{label} has an invalid manifest")).because(why.to_string())
     }
 
-    fn label(&self) -> String {
-        self.name.clone().unwrap_or_else(|| self.root.to_string())
+    async fn name(&self, state: &State) -> Result<Option<String>, Failure> {
+        let root = self.root;
+        let look_up = move |node: &Node, _: &_, _| {
+            let named = files::list(node.gossip().replica()).into_iter().find(|file| file.hash == root);
+            named.map(|file| String::from(file.name))
+        };
+        Ok(match &self.label {
+            FileLabel::Name(name) => Some(name.clone()),
+            FileLabel::Hash => None,
+            FileLabel::LookUp => state.member_engine().await?.query(look_up).await?,
+        })
     }
 }
 

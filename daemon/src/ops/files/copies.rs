@@ -4,7 +4,7 @@
 //! sample of chunks stand for all. The sample shows an absent owner for certain if all members own all chunks, and a running handoff or a
 //! full member almost certainly. It can miss a single lost chunk.
 
-use super::blobs::{FileSource, Tree, holders};
+use super::blobs::{FileLabel, FileSource, Tree, holders};
 use crate::engine::State;
 use chinwag_api::file::CHUNK_BYTES;
 use chinwag_api::{BlobHash, Failure, FileInfo, Kind};
@@ -40,7 +40,7 @@ async fn set_copies(state: &State, file: &mut FileInfo) {
 /// The holders of each blob in the sample.
 async fn sample_holders(state: &State, root: BlobHash) -> Result<Vec<Vec<String>>, Failure> {
     let engine = state.member_engine().await?;
-    let mut tree = Tree::open(state, FileSource::new(root, None, None)).await?;
+    let mut tree = Tree::open(state, FileSource::new(root, FileLabel::Hash, None)).await?;
     let last_chunk = tree.file_bytes().saturating_sub(1) / CHUNK_BYTES as u64;
     let mut sample = vec![root];
     for step in 0..SAMPLE_CHUNKS {

@@ -1,13 +1,12 @@
 //! Reads a file.
 
-use super::blobs::{FileSource, Tree};
+use super::blobs::{FileLabel, FileSource, Tree};
 use super::pipeline::Pipeline;
 use crate::engine::State;
 use bytes::Bytes;
 use chinwag_api::file::CHUNK_BYTES;
 use chinwag_api::{BlobHash, Failure, FileGetQuery, Kind};
 use chinwag_base::Blob;
-use chinwag_node::files;
 use std::sync::Arc;
 
 /// The verified bytes of a file, in order. Chunks are fetched ahead of the reader.
@@ -23,29 +22,15 @@ pub(crate) struct Download {
 }
 
 impl Download {
-    /// Starts to read the file with this hash. Errors call it by its name, which takes a search of all files.
-    pub(super) async fn by_hash(
-        state: &Arc<State>,
-        hash: BlobHash,
-        query: FileGetQuery,
-    ) -> Result<Self, Failure> {
-        let engine = state.member_engine().await?;
-        let name = engine.query(move |node, _, _| {
-            let named = files::list(node.gossip().replica()).into_iter().find(|file| file.hash == hash);
-            named.map(|file| String::from(file.name))
-        });
-        Download::begin(state, hash, name.await?, query).await
-    }
-
-    /// Starts to read the file with this hash. Errors call it `name`.
+    /// Starts to read the file with this hash.
     pub(super) async fn begin(
         state: &Arc<State>,
         hash: BlobHash,
-        name: Option<String>,
+        label: FileLabel,
         query: FileGetQuery,
     ) -> Result<Self, Failure> {
         let fetches = Pipeline::new(state)?;
-        let tree = Tree::open(state, FileSource::new(hash, name, query.timeout_ms)).await?;
+        let tree = Tree::open(state, FileSource::new(hash, label, query.timeout_ms)).await?;
         let offset = query.offset.unwrap_or(0);
         let len = tree.file_bytes().checked_sub(offset).ok_or_else(|| {
             Failure::new(

@@ -22,12 +22,13 @@ pub(super) fn refusal(
     len: u64,
 ) -> Option<Failure> {
     let free = free_bytes_of_online_members(node, now)?;
+    let room: Vec<u64> = free.iter().map(|(_, bytes)| *bytes).collect();
+    // Most files fit, and need no search of the others.
+    let excess = len.checked_sub(largest_file_bytes(&room))?;
     // An earlier version or a copy of the file may have most of its chunks, and those need no room.
     let named = files::list(node.gossip().replica());
     let similar = named.iter().filter(|file| file.name == *name || file.size == len);
-    let shared = similar.map(|file| file.size).max().unwrap_or(0);
-    let room: Vec<u64> = free.iter().map(|(_, bytes)| *bytes).collect();
-    if len.saturating_sub(shared) <= largest_file_bytes(&room) {
+    if excess <= similar.map(|file| file.size).max().unwrap_or(0) {
         return None;
     }
     let mut members: Vec<String> =
