@@ -97,6 +97,7 @@ pub mod lines;
 pub mod member;
 pub mod overlay;
 pub mod paths;
+pub mod precondition;
 pub mod reach;
 pub mod runtime;
 pub mod schema;

@@ -99,6 +99,7 @@ fn guarded_router(token: Arc<Token>, routes: Router) -> Router {
         .method_not_allowed_fallback(async || {
             ErrorResponse::from(Failure::new(Kind::WrongMethod, "this path does not accept this method"))
         })
+        .layer(middleware::from_fn(guard::preconditions))
         .layer(middleware::from_fn_with_state(token, guard::token));
     // Browsers ask for an icon without the page's token, and log each refusal.
     let mut files = Router::new().route("/favicon.ico", get(async || StatusCode::NO_CONTENT));

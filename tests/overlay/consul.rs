@@ -217,6 +217,14 @@ async fn keys_are_read_written_and_listed_and_bad_requests_change_nothing() {
         let response = client.send(line, body).await;
         assert_eq!(response.status, status, "{line}: {response:?}");
     }
+    for header in ["If-Match: \"1\"", "If-None-Match: *"] {
+        for line in
+            ["PUT /v1/kv/app/new", "DELETE /v1/kv/app/?recurse", "PUT /v1/agent/service/deregister/web"]
+        {
+            let refused = client.with_header(header).send(line, "").await;
+            assert!(refused.status == 501 && refused.body.starts_with("If-"), "{line}: {refused:?}");
+        }
+    }
     assert_eq!(client.get("/v1/kv/app?recurse&dc=home").await.body, before.body);
     let lock = client.send("PUT /v1/session/create", "").await;
     assert!(lock.status == 501 && lock.body.contains("no sessions or locks"), "{lock:?}");

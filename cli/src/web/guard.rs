@@ -9,7 +9,7 @@ use axum::extract::{Request, State};
 use axum::http::{HeaderMap, HeaderName, Method, StatusCode, header};
 use axum::middleware::Next;
 use axum::response::{IntoResponse as _, Response};
-use chinwag_api::{Failure, Kind};
+use chinwag_api::{Failure, Kind, precondition};
 use std::fmt;
 use std::sync::Arc;
 
@@ -60,6 +60,15 @@ pub(super) async fn token(State(token): State<Arc<Token>>, request: Request, nex
         return ErrorResponse { status: StatusCode::UNAUTHORIZED, failure }.into_response();
     }
     next.run(request).await
+}
+
+/// Refuses a write with `If-Match` or a similar header, which no route would honour.
+pub(super) async fn preconditions(request: Request, next: Next) -> Response {
+    match precondition::refused_header(request.method().as_str(), |name| request.headers().contains_key(name))
+    {
+        Some(header) => ErrorResponse::from(precondition::failure(header)).into_response(),
+        None => next.run(request).await,
+    }
 }
 
 /// Returns a header's value if the header occurs exactly once.

@@ -153,6 +153,20 @@ async fn foreign_hosts_origins_and_tokens_are_refused() {
     assert_eq!(asked, ["/v1/status"], "nothing else reached the daemon");
 }
 
+#[tokio::test]
+async fn a_write_with_a_precondition_is_refused_before_any_route() {
+    let server = TestServer::open(echo).await;
+    let host = format!("host: {}", server.address);
+    let origin = format!("origin: http://{}", server.address);
+    let token = format!("authorization: Bearer {}", server.token);
+    for header in ["if-match: \"1\"", "if-none-match: *"] {
+        let headers = [&host, &origin, &token, header];
+        let answer = server.send("POST /lab/heal", &headers, "").await;
+        assert!(answer.status == 400 && answer.body.contains("cannot have the header"), "{}", answer.body);
+        assert_eq!(server.send("GET /v1/status", &headers, "").await.status, 200);
+    }
+}
+
 /// Lists whether each endpoint of the daemon is forwarded, so a new endpoint fails this test until it is added.
 #[tokio::test]
 async fn the_proxy_forwards_only_allowed_read_endpoints() {

@@ -24,7 +24,7 @@ use crate::ops::{self, services};
 use axum::extract::Request;
 use axum::http::{Method, Uri};
 use axum::response::{IntoResponse, Response};
-use chinwag_api::{Catalog, Kind};
+use chinwag_api::{Catalog, Kind, precondition};
 use request::{Call, ConsulRequest};
 use std::sync::Arc;
 
@@ -48,6 +48,11 @@ async fn execute(api: &Api, request: Request) -> Result<Response, ConsulError> {
         _ => budget::receive(body, &api.requests).await?,
     };
     let ConsulRequest { call, datacenter, block } = ConsulRequest::parse(&head.method, &head.uri, &body)?;
+    if let Some(header) =
+        precondition::refused_header(head.method.as_str(), |name| head.headers.contains_key(name))
+    {
+        return Err(ConsulError::refused(error::NO_TRANSACTIONS, header));
+    }
     let current = current_catalog(state).await?;
     if let Some(other) = datacenter.filter(|name| !name.eq_ignore_ascii_case(&current.overlay_name)) {
         return Err(ConsulError::refused(error::ONE_DATACENTER, &format!("dc={other}")));

@@ -23,6 +23,7 @@ use chinwag_api::json::parse;
 use chinwag_api::{
     Catalog, CellQuery, CellsQuery, Deregistered, DhtBlobQuery, DhtCellQuery, DhtTimeQuery, DhtWrite,
     Failure, ImportQuery, Index, KeyQuery, KeyWriteQuery, Kind, LeaveRequest, WriteOp, WriteRequest, paths,
+    precondition,
 };
 use chinwag_base::key::printable;
 use futures::TryStreamExt as _;
@@ -35,6 +36,7 @@ pub(super) fn router(api: Api) -> Router {
         .merge(service_routes())
         .merge(super::files::routes())
         .merge(dht_routes())
+        .route_layer(middleware::from_fn(refuse_preconditions))
         .fallback(unknown_path)
         .method_not_allowed_fallback(wrong_method)
         .layer(middleware::from_fn_with_state(api.clone(), budget_and_log))
@@ -244,6 +246,18 @@ pub(super) async fn budget_and_log(State(api): State<Api>, request: Request, nex
         events.emit(event.with("status", response.status().as_u16()));
     }
     response
+}
+
+/// Middleware that refuses a write with `If-Match` or a similar header, before its route changes anything.
+async fn refuse_preconditions(request: Request, next: Next) -> Response {
+    match precondition::refused_header(request.method().as_str(), |name| request.headers().contains_key(name))
+    {
+        Some(header) => {
+            budget::discard(request.into_body().into_data_stream());
+            ApiError::from(precondition::failure(header)).into_response()
+        }
+        None => next.run(request).await,
+    }
 }
 
 async fn unknown_path(uri: Uri) -> ApiError {

@@ -56,10 +56,14 @@ async fn wait_until(condition: impl AsyncFn() -> bool) {
 
 /// Sends one request to the node's socket, and returns the status and the body of the response.
 async fn http(node: &Node, method: &str, path: &str, body: &str) -> (u16, String) {
+    http_with_header(node, method, path, "accept: */*", body).await
+}
+
+async fn http_with_header(node: &Node, method: &str, path: &str, header: &str, body: &str) -> (u16, String) {
     let mut stream = LocalStream::connect(&node.state().registration().socket()).await.unwrap();
     let head =
         format!("{method} {path} HTTP/1.1\r\nhost: x\r\nconnection: close\r\ncontent-length: {}", body.len());
-    stream.write_all(format!("{head}\r\n\r\n{body}").as_bytes()).await.unwrap();
+    stream.write_all(format!("{head}\r\n{header}\r\n\r\n{body}").as_bytes()).await.unwrap();
     let mut response = String::new();
     timeout(MINUTE, stream.read_to_string(&mut response)).await.expect(path).unwrap();
     let (head, body) = response.split_once("\r\n\r\n").unwrap();
@@ -385,4 +389,24 @@ async fn the_library_and_http_refuse_an_evicted_node() {
     assert!(!bob.problems().await.is_empty());
     assert!(bob.handle().service_status().await.is_ok(), "the watchdog still gets its keep-alive");
     tokio::join!(ada.stop(), bob.stop());
+}
+
+#[tokio::test]
+async fn every_endpoint_that_writes_refuses_a_precondition_header() {
+    let dir = tempfile::tempdir().unwrap();
+    let ada = start(&dir, "ada", None).await;
+    ada.set("KEY", "old").await.unwrap();
+    let date = "Sat, 29 Oct 1994 19:43:31 GMT";
+    for (name, value) in [("If-Match", "\"1\""), ("If-None-Match", "*"), ("If-Unmodified-Since", date)] {
+        let header = format!("{name}: {value}");
+        for endpoint in Index::all().endpoints.iter().filter(|endpoint| endpoint.method != "GET") {
+            let (status, body) =
+                http_with_header(&ada, &endpoint.method, &endpoint.path, &header, "{}").await;
+            assert!(status == 400 && body.contains(name), "{endpoint:?}: {status} {body}");
+        }
+        assert_eq!(http_with_header(&ada, "GET", "/v1/keys/KEY", &header, "").await, (200, "old".into()));
+    }
+    // The client gets the refusal although it is still sending.
+    let large = "x".repeat(4 << 20);
+    assert_eq!(http_with_header(&ada, "PUT", "/v1/files/large", "If-None-Match: *", &large).await.0, 400);
 }
