@@ -209,6 +209,7 @@ async fn daemon_page_escapes_values_and_reports_disconnects() {
     .await;
     check_escaping(&mut browser, &env, &alpha).await;
     check_summaries(&mut browser).await;
+    check_first_minute(&mut browser).await;
     check_disconnect(&mut browser, &env, &mut alpha).await;
     assert_eq!(browser.close().await, [""; 0], "errors in the browser");
 }
@@ -293,6 +294,30 @@ async fn check_summaries(browser: &mut Browser) {
             case["case"]
         );
     }
+}
+
+/// Checks the page's history of a daemon that has started in second 20 of a minute that is over.
+async fn check_first_minute(browser: &mut Browser) {
+    let script = r#"import('/history.js').then(({ History, outages, stateOf }) => {
+        const [SYNC, DOWN] = [0x30, 0x60];
+        const series = (...rows) => {
+            const [writes, ...encoded] = [rows[0].map(() => 0), ...rows].map((row) => btoa(String.fromCharCode(...row)));
+            return { from_unix_s: 6000, rows: encoded, writes, others: writes };
+        };
+        const seconds = (during) =>
+            Array.from({ length: 70 }, (_, s) => (s < 20 ? 0 : s >= 30 && s < 40 ? during : SYNC));
+        const history = new History({
+            members: ['own', 'down since the start', 'down before the start'].map((id) => ({ id, name: id })),
+            seconds: series(seconds(SYNC), seconds(DOWN), seconds(SYNC)),
+            minutes: series([SYNC], [DOWN], [DOWN]),
+        }, 'own');
+        return {
+            before: history.members.map(({ id }) => stateOf(history.at(id, 6010)).kind),
+            outages: outages(history, history.seconds, 5900, 6070).map(({ t, end }) => [t, end]),
+        };
+    })"#;
+    let expected = json!({"before": ["sync", "blank", "down"], "outages": [[6030, 6040]]});
+    assert_eq!(browser.evaluate(script).await, expected);
 }
 
 async fn check_disconnect(browser: &mut Browser, env: &TestEnv, alpha: &mut Daemon) {

@@ -338,3 +338,42 @@ fn an_outage_from_before_a_restart_has_only_an_upper_bound_in_minutes() {
         "{frame}"
     );
 }
+
+/// The outages in the list of `chinwag top`, if bob has these seconds and each minute that is over has the
+/// worst health of its seconds. Only the last `kept` seconds are in the reply.
+fn listed_outages(bob: &[(MemberHealth, std::ops::Range<usize>)], kept: usize) -> Vec<String> {
+    const FIRST_MINUTE: u64 = (NOW - 899) / 60;
+    let minutes_of = |seconds: &[u8]| {
+        let mut minutes = vec![0; (NOW / 60 - FIRST_MINUTE) as usize];
+        for (second, health) in (NOW - 899..NOW / 60 * 60).zip(seconds) {
+            let minute = &mut minutes[(second / 60 - FIRST_MINUTE) as usize];
+            *minute = (*minute).max(*health);
+        }
+        chinwag_api::Base64(minutes)
+    };
+    let mut rows = [samples(&[]), samples(bob)];
+    let minutes = rows.iter().map(|row| minutes_of(row)).collect();
+    rows.iter_mut().for_each(|row| row[..900 - kept].fill(MemberHealth::BLANK.byte()));
+    let [ada, bob] = rows;
+    let mut replies = replies(&[("ada", json!({}), ada), ("bob", json!({}), bob)]);
+    let chinwag_api::History::Whole(history) = &mut replies.history else { unreachable!() };
+    history.minutes.from_unix_s = FIRST_MINUTE * 60;
+    history.minutes.rows = minutes;
+    let frame = frame(&model(replies), 80, 24);
+    let outages = frame.lines().filter_map(|line| line.split_once("bob was "));
+    outages.map(|(_, outage)| outage.split_whitespace().collect::<Vec<_>>().join(" ")).collect()
+}
+
+#[test]
+fn an_outage_in_the_minute_in_which_the_seconds_begin_is_listed_once() {
+    let down = |ago| (MemberHealth::DOWN, ago);
+    // The daemon has started 100 seconds ago, in the minute that lasted from 110 to 51 seconds ago.
+    assert_eq!(listed_outages(&[down(70..80)], 100), ["down 10 s"]);
+    assert_eq!(listed_outages(&[down(102..108)], 100), ["down up to 1 min"], "seen before the restart");
+    assert_eq!(
+        listed_outages(&[down(102..108), (MemberHealth::suspect(2.0), 70..73)], 100),
+        ["suspected 3 s", "down up to 1 min"],
+    );
+    // The daemon has run for long, and the first seconds of the outage's minute have expired.
+    assert_eq!(listed_outages(&[down(892..896)], 899), ["down 4 s"]);
+}

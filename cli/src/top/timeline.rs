@@ -102,14 +102,17 @@ impl Timeline {
             };
             bytes.get(usize::try_from(at).ok()?).copied().map(MemberHealth::from_byte)
         };
-        let found = match second.checked_sub(self.seconds.from_unix_s) {
-            Some(at) => of(&self.seconds, at),
-            None => {
-                let minute = second.checked_sub(self.minutes.from_unix_s).map(|since| since / 60);
-                minute.and_then(|at| of(&self.minutes, at))
-            }
-        };
-        found.unwrap_or_default()
+        if let Some(at) = second.checked_sub(self.seconds.from_unix_s) {
+            return of(&self.seconds, at).unwrap_or_default();
+        }
+        let minute = second.checked_sub(self.minutes.from_unix_s).map(|since| since / 60);
+        let health = minute.and_then(|at| of(&self.minutes, at)).unwrap_or_default();
+        // The per-second samples begin within a minute, whose health includes theirs. A fault that they
+        // have is no evidence about the earlier seconds, and would appear twice.
+        let minute_end = (second / 60 + 1) * 60;
+        let is_repeated =
+            health > MemberHealth::IN_SYNC && health <= self.worst(row, self.seconds.from_unix_s, minute_end);
+        if is_repeated { MemberHealth::BLANK } else { health }
     }
 
     /// Whether only the worst health of its minute is known about `second`, as before the daemon's start.

@@ -124,8 +124,16 @@ export class History {
 
   /** The byte of a member at a time, from the seconds where they reach. */
   at(id, t) {
-    const series = t >= this.seconds.since ? this.seconds : this.minutes;
-    return this.row(series, id)[series.index(t)] ?? 0;
+    const { seconds, minutes } = this;
+    const byteOf = (series, t) => this.row(series, id)[series.index(t)] ?? 0;
+    if (t >= seconds.since) return byteOf(seconds, t);
+    const byte = byteOf(minutes, t);
+    // The seconds begin within a minute, whose byte includes theirs. A fault that they have is no evidence
+    // about the earlier seconds.
+    const minuteEnd = t - (t % 60) + 60;
+    for (let later = seconds.since; later < minuteEnd; later++)
+      if (byte > state("sync").from && byteOf(seconds, later) >= byte) return 0;
+    return byte;
   }
 }
 
