@@ -140,6 +140,7 @@ pub fn draw(seed: u64, overrides: &Overrides) -> Plan {
     }
     let is_experiment = overrides.quiet || overrides.partition_ms.is_some() || overrides.hosts.is_some();
     laptops::draw(&mut plan, overrides.laptops.or(is_experiment.then_some(false)));
+    keep_an_inviter(&mut plan);
     if plan
         .has(|it| matches!(it, Action::Kill { host } | Action::PowerCut { host } if plan.never_restarted.contains(host)))
     {
@@ -148,6 +149,30 @@ pub fn draw(seed: u64, overrides: &Overrides) -> Plan {
     }
     plan.steps.sort_by_key(|step| step.at_ms);
     plan
+}
+
+/// Restarts the founder when the faults end, if the plan could otherwise leave several hosts that know no
+/// running member. Such hosts can't find each other, and no member is left to invite them, so the checkers
+/// would demand the impossible. Draws nothing, so that all other plans stay the same.
+pub(crate) fn keep_an_inviter(plan: &mut Plan) {
+    // A newcomer's inviter may be unreachable until it is gone, and a wiped disk has no member list.
+    let may_know_no_member = |host: Host| {
+        plan.laptops.is_newcomer(host)
+            || plan.has(|it| *it == Action::Start { host, damage: Some(Damage::Wiped) })
+    };
+    let may_be_removed = |host: Host| {
+        plan.has(|it| {
+            matches!(it, Action::Leave { .. } | Action::Evict { .. } | Action::EvictByDeputy { .. })
+                && it.hosts().contains(&host)
+        })
+    };
+    let (joiners, members): (Vec<Host>, Vec<Host>) = (0..plan.hosts)
+        .map(Host)
+        .filter(|host| !plan.is_hostile(*host) && !plan.never_restarted.contains(host))
+        .partition(|host| may_know_no_member(*host));
+    if joiners.len() >= 2 && members.into_iter().all(may_be_removed) {
+        plan.never_restarted.retain(|host| *host != Host(0));
+    }
 }
 
 /// Draws how much of the replication log is kept. Two in three plans keep so little that logs are truncated and state

@@ -50,6 +50,7 @@ pub(super) fn draw(seed: u64, overrides: &Overrides) -> Plan {
         builder.add_faults_for_files();
     }
     builder.add_file_ops(overrides.writes.unwrap_or(30));
+    super::keep_an_inviter(&mut plan);
     plan.steps.sort_by_key(|step| step.at_ms);
     plan
 }

@@ -1,8 +1,10 @@
 //! The seeds that the tests run; `chinwag-sim --seeds 2000` is the long form. A seed that failed once stays in this list.
 
-use crate::plan::Action;
+use super::mutants::fault_free_plan;
+use crate::observation::{Damage, Host};
+use crate::plan::{Action, Newcomer, Plan, Step};
 use crate::run::run;
-use crate::swarm::{Overrides, draw};
+use crate::swarm::{Overrides, draw, keep_an_inviter};
 
 /// Seeds that have failed in the past, each with the cause.
 const REGRESSIONS: [(u64, &str); 19] = [
@@ -40,7 +42,7 @@ const REGRESSIONS: [(u64, &str); 19] = [
 ];
 
 /// Seeds with laptop behaviour that have failed in the past, each with the cause.
-const LAPTOP_REGRESSIONS: [(u64, &str); 14] = [
+const LAPTOP_REGRESSIONS: [(u64, &str); 15] = [
     (55, "the replay of an old slice, from a peer that was behind, counted as the repair of a damaged cell"),
     (409, "a hostile writer sent a value without its lease, so it never expired"),
     (1416, "the last skip was longer than a tombstone's longest retention, and a stray copy was left"),
@@ -70,6 +72,7 @@ const LAPTOP_REGRESSIONS: [(u64, &str); 14] = [
         "all owners of a record were late, and former owners answered a read with their outdated copies",
     ),
     (38100352, "a hostile transfer covered dots of a reader, which no other member ever requested"),
+    (58100474, "the plan took away the only member that two newcomers knew, and left none to invite them"),
 ];
 
 #[test]
@@ -84,6 +87,31 @@ fn a_small_overlay_with_faults_passes_all_checkers() {
     let outcome = run(&draw(1, &small));
     assert!(outcome.failed.is_empty(), "{:#?}", outcome.failed);
     assert!(outcome.is_meaningful());
+}
+
+#[test]
+fn the_founder_returns_only_if_several_hosts_would_be_left_without_an_inviter() {
+    const FOUNDER: Host = Host(0);
+    const MEMBER: Host = Host(1);
+    let founder_returns = |newcomers: u32, action: Action| {
+        let mut plan = Plan {
+            hosts: 2 + newcomers,
+            never_restarted: vec![FOUNDER],
+            steps: vec![Step { at_ms: 6_000, action }],
+            ..fault_free_plan(1, 0.0)
+        };
+        plan.laptops.newcomers = (2..plan.hosts).map(|n| Newcomer { host: Host(n), name_of: None }).collect();
+        keep_an_inviter(&mut plan);
+        plan.never_restarted.is_empty()
+    };
+    let leave = Action::Leave { host: MEMBER, force: false };
+    let wipe = Action::Start { host: MEMBER, damage: Some(Damage::Wiped) };
+    assert!(founder_returns(2, leave.clone()));
+    assert!(founder_returns(2, Action::Evict { host: MEMBER }));
+    assert!(founder_returns(2, Action::EvictByDeputy { host: MEMBER }));
+    assert!(founder_returns(1, wipe.clone()));
+    assert!(!founder_returns(2, Action::Stop { host: MEMBER }), "the member returns, and invites them");
+    assert!(!founder_returns(1, leave) && !founder_returns(0, wipe), "a single host has no peer to find");
 }
 
 #[test]
