@@ -44,13 +44,12 @@ pub(crate) struct AntiEntropy {
 impl AntiEntropy {
     pub(crate) fn new(cx: &mut Context, replica: &Replica) -> Self {
         let (exchanges, transfer) = (Exchanges::new(cx), Transfer::new(replica, cx.now()));
-        let (summaries, server) = Default::default();
         AntiEntropy {
-            summaries,
+            summaries: Summaries::default(),
             exchanges,
             pull: Pull::new(),
             transfer,
-            server,
+            server: CellServer::default(),
             requests: 0,
             lacked_of_reader: None,
         }

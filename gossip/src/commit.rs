@@ -47,12 +47,21 @@ pub(crate) struct Commits {
 
 impl Commits {
     pub(crate) fn new(replica: &Replica, now: Moment) -> Self {
-        let (queue, pending, refused, expired, in_flight, delay, waits) = Default::default();
         let node = replica.me().node;
         let generations = replica.clock().replicas().filter(|writer| writer.node == node).count();
         let writes_from =
             if generations < UNTHROTTLED_GENERATIONS_MAX { now } else { now + CRASH_LOOP_DELAY };
-        Commits { queue, pending, refused, expired, in_flight, next_batch: 1, delay, waits, writes_from }
+        Commits {
+            queue: Queue::default(),
+            pending: Spans::default(),
+            refused: Vec::new(),
+            expired: Vec::new(),
+            in_flight: None,
+            next_batch: 1,
+            delay: None,
+            waits: Waits::default(),
+            writes_from,
+        }
     }
 
     pub(crate) fn next_deadline(&self) -> Option<Moment> {

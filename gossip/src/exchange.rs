@@ -66,9 +66,16 @@ pub(crate) struct Exchanges {
 impl Exchanges {
     pub(crate) fn new(cx: &mut Context) -> Self {
         let next_round = cx.now() + cx.jittered(cx.config().round);
-        let (open, planned, history) = Default::default();
         let (now, idle_from) = (cx.now(), cx.now() + cx.config().round * ACTIVE_ROUNDS);
-        Exchanges { open, planned, history, next_round, idle_from, spaced_until: now, postponed_until: now }
+        Exchanges {
+            open: BTreeMap::new(),
+            planned: BTreeMap::new(),
+            history: BTreeMap::new(),
+            next_round,
+            idle_from,
+            spaced_until: now,
+            postponed_until: now,
+        }
     }
 
     pub(crate) fn next_deadline(&self, cx: &Context) -> Moment {

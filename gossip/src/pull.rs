@@ -94,17 +94,16 @@ fn dots(spans: &Spans) -> impl Iterator<Item = Dot> + '_ {
 
 impl Pull {
     pub(crate) fn new() -> Self {
-        let (ahead, exhausted, open, cut, transferred_at, refused, early, paused_until) = Default::default();
         Pull {
-            ahead,
-            exhausted,
-            open,
+            ahead: BTreeSet::new(),
+            exhausted: BTreeSet::new(),
+            open: BTreeMap::new(),
             next_chunk: 1,
-            cut,
-            transferred_at,
-            refused,
-            early,
-            paused_until,
+            cut: BTreeMap::new(),
+            transferred_at: None,
+            refused: Backoff::default(),
+            early: Backoff::default(),
+            paused_until: None,
             is_due: false,
         }
     }

@@ -193,7 +193,15 @@ pub(crate) struct Batch {
 
 impl Batch {
     pub(crate) fn new(id: BatchId, submitted: Moment) -> Self {
-        let (writes, refusals, cancelled, bundles, paths, transferred) = Default::default();
-        Batch { id, submitted, writes, refusals, cancelled, bundles, paths, transferred }
+        Batch {
+            id,
+            submitted,
+            writes: Vec::new(),
+            refusals: Vec::new(),
+            cancelled: BTreeSet::new(),
+            bundles: Vec::new(),
+            paths: BTreeMap::new(),
+            transferred: None,
+        }
     }
 }

@@ -33,16 +33,15 @@ pub(crate) struct State {
 impl State {
     pub(crate) fn new(replica: Replica, acknowledged: AcknowledgedClocks) -> Self {
         let (versions, members) = (Versions::new(replica.clock_digest()), Members::new(replica.me().node));
-        let (peers, indirectly_agreeing, backoffs, updated) = Default::default();
         State {
             replica,
             versions,
             members,
-            peers,
+            peers: BTreeMap::new(),
             acknowledged,
-            indirectly_agreeing,
-            backoffs,
-            updated,
+            indirectly_agreeing: BTreeSet::new(),
+            backoffs: BTreeMap::new(),
+            updated: BTreeSet::new(),
             claimed: 0,
         }
     }

@@ -122,19 +122,18 @@ pub struct TransferProgress {
 
 impl Transfer {
     pub(crate) fn new(replica: &Replica, now: Moment) -> Self {
-        let (request, rows, differing, waits_since, without_peer_since) = Default::default();
         let session_is_old = replica.session().is_some();
         Transfer {
-            request,
+            request: None,
             next_number: 1,
-            rows,
+            rows: Vec::new(),
             is_writing: false,
-            differing,
+            differing: BTreeSet::new(),
             corrupt: BTreeSet::new(),
             repair: Repair::new(now),
             session_is_old,
-            waits_since,
-            without_peer_since,
+            waits_since: None,
+            without_peer_since: None,
             claimed: None,
             may_skip_from: now,
         }

@@ -8,6 +8,7 @@ use chinwag_api::{
 };
 use chinwag_base::key::printable;
 use clap::builder::NonEmptyStringValueParser;
+use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 use tokio::net::TcpStream;
@@ -166,10 +167,14 @@ impl AddArgs {
         let interval_ms = duration::to_ms(self.every);
         let probe = |check: String| match check.as_str() {
             "tcp" => Probe::Tcp { address: String::new(), interval_ms, timeout_ms: None },
-            _ => {
-                let (headers, body) = Default::default();
-                Probe::Http { url: check, method: None, headers, body, interval_ms, timeout_ms: None }
-            }
+            _ => Probe::Http {
+                url: check,
+                method: None,
+                headers: BTreeMap::new(),
+                body: String::new(),
+                interval_ms,
+                timeout_ms: None,
+            },
         };
         let id = self.id.unwrap_or_else(|| self.service.clone());
         let registration = Registration {

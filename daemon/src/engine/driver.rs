@@ -66,7 +66,6 @@ pub(super) struct DriverResources {
 
 /// Drives the node until it is asked to stop or fails. Then closes the network and the stores.
 pub(super) async fn run(parts: DriverResources) -> StopReason {
-    let (clients, last_request, frames_ended, exit) = Default::default();
     let mut driver = Driver {
         node: parts.node,
         connections: parts.connections,
@@ -78,11 +77,11 @@ pub(super) async fn run(parts: DriverResources) -> StopReason {
         recorder: parts.recorder,
         gauges: parts.gauges,
         services: parts.services,
-        clients,
-        last_request,
+        clients: BTreeMap::new(),
+        last_request: 0,
         clocks: (clock::now(), Instant::now()),
-        frames_ended,
-        exit,
+        frames_ended: Moment::ZERO,
+        exit: PendingStopReasons::default(),
     };
     let reason = driver.run(&parts.progress).await;
     driver.close().await;

@@ -48,9 +48,17 @@ impl Reporter {
     pub(crate) fn new(me: NodeId, name: Name, events: EventSink, is_private: bool) -> Self {
         let mut names = Names::default();
         names.insert(me, &name);
-        let (latest, changes, absences, records) = Default::default();
         let writes = WriteLog::new(events.clone());
-        Reporter { names, events, latest, changes, absences, writes, records, is_private }
+        Reporter {
+            names,
+            events,
+            latest: LatestWrites::default(),
+            changes: ChangeFeed::default(),
+            absences: Absences::default(),
+            writes,
+            records: RecordLog::default(),
+            is_private,
+        }
     }
 
     /// Records the members that a starting node has stored, so that they aren't logged as new.

@@ -25,8 +25,15 @@ pub struct Builder {
 
 impl Builder {
     pub(super) fn new(data: PathBuf) -> Self {
-        let (name, overlay, invite, listen, tags, serves_api) = Default::default();
-        Builder { data, name, overlay, invite, listen, tags, serves_api }
+        Builder {
+            data,
+            name: None,
+            overlay: None,
+            invite: None,
+            listen: Vec::new(),
+            tags: Vec::new(),
+            serves_api: false,
+        }
     }
 
     /// The member's name. The default is the name under which it joined, and at first the host name.

@@ -44,16 +44,15 @@ impl Disks {
         ages: AgesFile,
         gauges: Arc<Mutex<Gauges>>,
     ) -> Self {
-        let (acknowledged, snapshots, compactions) = Default::default();
         Disks {
             state,
             state_results,
             records,
             record_results,
             ages,
-            acknowledged,
-            snapshots,
-            compactions,
+            acknowledged: None,
+            snapshots: VecDeque::new(),
+            compactions: Vec::new(),
             gauges,
         }
     }

@@ -41,9 +41,14 @@ struct World {
 impl World {
     /// Creates a converged overlay that ada has founded, and that bob and cleo have joined.
     fn new() -> Self {
-        let (reporters, flushes, links) = Default::default();
-        let mut world =
-            World { hosts: Hosts::new(1, 0..0), reporters, flushes, links, is_cut: false, requests: 0 };
+        let mut world = World {
+            hosts: Hosts::new(1, 0..0),
+            reporters: Vec::new(),
+            flushes: [None; 3],
+            links: BTreeSet::new(),
+            is_cut: false,
+            requests: 0,
+        };
         let [root, ada] = [99, 1].map(|n| Keypair::from_secret([n; 32]));
         let admin = Grant::by_root(&root, ada.id(), Role::Admin);
         for (host, name) in NAMES.into_iter().enumerate() {

@@ -35,8 +35,13 @@ pub(super) struct WriteLog {
 
 impl WriteLog {
     pub(super) fn new(events: EventSink) -> Self {
-        let (throttle, conflicts) = Default::default();
-        WriteLog { events, throttle, is_catching_up: false, conflicts, more_conflicts: 0 }
+        WriteLog {
+            events,
+            throttle: Throttle::default(),
+            is_catching_up: false,
+            conflicts: BTreeSet::new(),
+            more_conflicts: 0,
+        }
     }
 
     /// Logs a write that this node has applied, `age_ms` after it was made.

@@ -32,9 +32,13 @@ impl Report {
         reporter: &Reporter,
         now: Moment,
     ) -> Self {
-        let (relayed, unreachable, has_down_member, has_open_member) = Default::default();
-        let mut report =
-            Report { external_addresses, relayed, unreachable, has_down_member, has_open_member };
+        let mut report = Report {
+            external_addresses,
+            relayed: BTreeMap::new(),
+            unreachable: Vec::new(),
+            has_down_member: false,
+            has_open_member: false,
+        };
         let membership = node.membership();
         for member in membership.members(now).filter(|member| member.id != membership.me()) {
             let name = reporter.name(&member.id);

@@ -66,20 +66,19 @@ impl ConnectionManager {
         inbox: FrameSender,
         relay: Relay,
     ) -> Self {
-        let (own, peers, dials, last_ips, relay_dials, actions, waker) = Default::default();
         ConnectionManager {
             me,
             shared,
             connected_peers,
             inbox,
             relay,
-            own,
-            peers,
-            dials,
-            last_ips,
-            relay_dials,
-            actions,
-            waker,
+            own: Vec::new(),
+            peers: BTreeMap::new(),
+            dials: BTreeMap::new(),
+            last_ips: BTreeMap::new(),
+            relay_dials: BTreeMap::new(),
+            actions: VecDeque::new(),
+            waker: None,
         }
     }
 

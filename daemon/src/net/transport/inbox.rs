@@ -202,9 +202,14 @@ pub(crate) struct Inbox {
 
 pub(super) fn inbox(verifier: Verifier, overlay: OverlayId) -> (EventSender, FrameSender, Inbox) {
     let (sender, events) = tokio::sync::mpsc::channel(INBOX_EVENTS_MAX);
-    let (queues, driver) = Default::default();
     let verifying = Arc::new(Semaphore::new(VERIFYING_THREADS_MAX));
-    let frames = Arc::new(Shared { queues, driver, verifier, overlay, verifying });
+    let frames = Arc::new(Shared {
+        queues: Mutex::default(),
+        driver: AtomicWaker::default(),
+        verifier,
+        overlay,
+        verifying,
+    });
     (
         sender,
         FrameSender(frames.clone()),
@@ -257,8 +262,14 @@ impl Inbox {
                 }
                 Poll::Ready(Some((event, peer))) => {
                     if let Some(peer) = peer {
-                        let (lanes, bytes, is_waiting, cost, is_paused) = Default::default();
-                        let queue = Queue { peer: peer.clone(), lanes, bytes, is_waiting, cost, is_paused };
+                        let queue = Queue {
+                            peer: peer.clone(),
+                            lanes: Default::default(),
+                            bytes: 0,
+                            is_waiting: false,
+                            cost: Duration::ZERO,
+                            is_paused: [false; 3],
+                        };
                         lock(&self.frames.queues).peers.insert(peer.id(), queue);
                         peer.activate();
                     }

@@ -44,8 +44,7 @@ impl Writer {
         metrics: CommitMetrics,
         progress: Progress,
     ) -> Self {
-        let (deferred, readers) = Default::default();
-        Writer { store, events, deferred, readers, metrics, progress }
+        Writer { store, events, deferred: None, readers: Arc::default(), metrics, progress }
     }
 
     pub(super) fn run(mut self, queue: &Receiver<Job>) {

@@ -41,8 +41,14 @@ impl HostileMembers {
         let hostile = |plan: &Plan| {
             let mut rng = ChaCha8Rng::seed_from_u64(seed);
             rng.set_stream(100 + u64::from(plan.host.0));
-            let (dots, clock) = Default::default();
-            Hostile { host: plan.host, attacks: plan.attacks.clone(), rng, dots, clock, last: 0 }
+            Hostile {
+                host: plan.host,
+                attacks: plan.attacks.clone(),
+                rng,
+                dots: BTreeMap::new(),
+                clock: Clock::default(),
+                last: 0,
+            }
         };
         let hostiles: Vec<Hostile> = plans.iter().map(hostile).collect();
         (!hostiles.is_empty()).then(|| Box::new(HostileMembers(hostiles)) as Box<dyn Interceptor>)
