@@ -202,7 +202,8 @@ mod tests {
     fn a_query_omits_absent_fields() {
         let mut fields = CellQuery::default();
         assert_eq!(query(&fields), "");
-        (fields.siblings, fields.token) = (true, Some(Token("a&b".into())));
+        fields.siblings = true;
+        fields.token = Some(Token("a&b".into()));
         assert_eq!(query(&fields), "?siblings&token=a%26b");
     }
 

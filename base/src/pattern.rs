@@ -95,7 +95,8 @@ impl Pattern {
                     let mut left = text.chars();
                     if left.next().is_some_and(|found| [Part::AnyChar, Part::Literal(found)].contains(wanted))
                     {
-                        (pattern, text) = (rest, left.as_str());
+                        pattern = rest;
+                        text = left.as_str();
                         continue;
                     }
                 }
@@ -108,7 +109,8 @@ impl Pattern {
             if untaken.next().is_none() {
                 return false;
             }
-            (pattern, text) = (after_star, untaken.as_str());
+            pattern = after_star;
+            text = untaken.as_str();
             retry = Some((pattern, text));
         }
     }

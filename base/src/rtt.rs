@@ -12,12 +12,16 @@ pub struct RttEstimator {
 impl RttEstimator {
     /// Adds a measured round trip (RFC 6298, 2.2 and 2.3).
     pub fn sample(&mut self, rtt: Duration) {
-        (self.smoothed, self.variation) = match self.smoothed {
-            None => (Some(rtt), rtt / 2),
-            Some(smoothed) => {
-                (Some((smoothed * 7 + rtt) / 8), (self.variation * 3 + smoothed.abs_diff(rtt)) / 4)
+        match self.smoothed {
+            None => {
+                self.smoothed = Some(rtt);
+                self.variation = rtt / 2;
             }
-        };
+            Some(smoothed) => {
+                self.smoothed = Some((smoothed * 7 + rtt) / 8);
+                self.variation = (self.variation * 3 + smoothed.abs_diff(rtt)) / 4;
+            }
+        }
     }
 
     /// SRTT; `None` before the first sample.

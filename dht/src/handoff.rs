@@ -518,8 +518,9 @@ impl Handoff {
                 let first =
                     Transferred { records: 0, bytes: 0, began: session.began(), after: Duration::ZERO };
                 let sum = self.transferred.entry(from).or_insert(first);
-                (sum.records, sum.bytes, sum.after) =
-                    (sum.records + 1, sum.bytes + bytes, cx.now().since(sum.began));
+                sum.records += 1;
+                sum.bytes += bytes;
+                sum.after = cx.now().since(sum.began);
                 self.count_copy(cx, members, store, from, copy);
             }
             Some(PutOutcome::Expired(id, digest)) => {

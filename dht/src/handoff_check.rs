@@ -94,7 +94,8 @@ struct Answers {
 impl Answers {
     /// Records the member's own progress for the wait that began at `since`.
     fn record(&mut self, members: &Members, since: Moment, progress: HandoffProgress, has_same_view: bool) {
-        (self.ask_at, self.records) = (Moment::ZERO, progress.records);
+        self.ask_at = Moment::ZERO;
+        self.records = progress.records;
         if progress.unfinished.is_empty() && has_same_view {
             self.finished = self.finished.max(Some(since));
             self.refusing = progress.full.into_iter().filter(|id| members.can_own(id)).collect();

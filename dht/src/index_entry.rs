@@ -120,7 +120,8 @@ impl IndexEntry {
                 } else {
                     other.retention
                 };
-                (self.expires, self.publisher) = (mine.expires(), mine.publisher());
+                self.expires = mine.expires();
+                self.publisher = mine.publisher();
             }
             // For a blob, the later expiry wins, and "never" is later than any time.
             _ => {

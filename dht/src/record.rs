@@ -188,7 +188,8 @@ impl Record {
     /// Sets the expiry of a blob. Has no effect on a cell, whose expiry follows from its items.
     pub fn until(mut self, expires: Option<WallTime>, now: WallTime) -> Self {
         if let Content::Blob(_) = self.content {
-            (self.expires, self.ttl_ms) = (expires, ms_until(expires, now));
+            self.expires = expires;
+            self.ttl_ms = ms_until(expires, now);
         }
         self
     }

@@ -164,7 +164,8 @@ impl Agreement {
                 let after = lacked.max(now.since(since));
                 cx.event(Event::Converged { digest: state.replica().digest(), members: agreeing, after });
                 self.converged_at = Some(now);
-                (self.has_unreported_change, self.fewest_agreeing) = (false, agreeing);
+                self.has_unreported_change = false;
+                self.fewest_agreeing = agreeing;
             }
             // A member that merely goes offline lacks no write yet, so that alone emits no event.
             Status::Partial
@@ -174,11 +175,13 @@ impl Agreement {
                 let (digest, missing) = (state.replica().digest(), members.offline().collect());
                 cx.event(Event::Partial { digest, members: agreeing, missing });
                 self.partial_from = now + PARTIAL_EVENT_SPACING;
-                (self.has_unreported_change, self.fewest_agreeing) = (false, agreeing);
+                self.has_unreported_change = false;
+                self.fewest_agreeing = agreeing;
             }
             // Before the first member list arrives, this node can't know that it is the only member.
             Status::Alone if members.get(cx.me().node).is_some() => {
-                (self.oldest_write, self.converged_at) = (None, Some(now));
+                self.oldest_write = None;
+                self.converged_at = Some(now);
             }
             _ => {}
         }

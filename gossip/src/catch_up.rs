@@ -145,7 +145,8 @@ impl CatchUp {
         let Some(mut open) = self.open.take_if(|open| open.is_over(cx, state)) else { return };
         self.indirect = state.members().online().filter(|id| !open.has_synced(state, *id)).collect();
         if open.done.is_empty() {
-            (open.done, open.done_at) = (open.sources, cx.now());
+            open.done = open.sources;
+            open.done_at = cx.now();
         }
         cx.event(Event::CaughtUp {
             peers: open.done.into_iter().collect(),

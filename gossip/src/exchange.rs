@@ -208,13 +208,15 @@ impl Exchanges {
     /// Records that the peer has sent a part of its clock. `all` means that the clock is now complete.
     pub(crate) fn on_clock_report(&mut self, peer: NodeId, all: bool, now: Moment) {
         if let Some(exchange) = self.open.get_mut(&peer) {
-            (exchange.has_reported, exchange.answered) = (exchange.has_reported || all, now);
+            exchange.has_reported = exchange.has_reported || all;
+            exchange.answered = now;
         }
     }
 
     pub(crate) fn count_received_entries(&mut self, peer: NodeId, entries: usize, now: Moment) {
         if let Some(exchange) = self.open.get_mut(&peer) {
-            (exchange.received, exchange.answered) = (exchange.received + entries, now);
+            exchange.received += entries;
+            exchange.answered = now;
         }
     }
 
@@ -237,7 +239,8 @@ impl Exchanges {
     fn finish(&mut self, peer: NodeId, equal: bool, cx: &mut Context) -> Option<Exchange> {
         let exchange = self.open.remove(&peer)?;
         let history = self.history.entry(peer).or_default();
-        (history.last_exchange, history.began) = (Some(cx.now()), Some(exchange.began));
+        history.last_exchange = Some(cx.now());
+        history.began = Some(exchange.began);
         let is_worth_it = equal || exchange.received > 0;
         history.empty_in_a_row = if is_worth_it { 0 } else { history.empty_in_a_row.saturating_add(1) };
         let Exchange { sent, received, began, .. } = exchange;

@@ -347,11 +347,13 @@ pub(crate) fn frames(bundles: impl IntoIterator<Item = Arc<Bundle>>, lane: Lane)
     let (mut bytes, mut entries) = (0, 0);
     for bundle in bundles.into_iter().filter(|bundle| fits(bundle, lane)) {
         let (weight, len) = (packed::bundles::weight(&bundle), bundle.entries().len());
-        (bytes, entries) = (bytes + weight, entries + len);
+        bytes += weight;
+        entries += len;
         match frames.last_mut() {
             Some(frame) if bytes <= chunk_max && entries <= CHUNK_ENTRIES_MAX => frame.push(bundle),
             _ => {
-                (bytes, entries) = (weight, len);
+                bytes = weight;
+                entries = len;
                 frames.push(vec![bundle]);
             }
         }

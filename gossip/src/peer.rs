@@ -182,13 +182,16 @@ impl Peer {
 
     /// Discards the peer's known clock, because the peer didn't deliver the entries that the clock covers.
     pub(crate) fn forget_clock(&mut self) {
-        (self.known, self.covered_all_at, self.reported) = (Clock::default(), None, None);
+        self.known = Clock::default();
+        self.covered_all_at = None;
+        self.reported = None;
         self.in_sync_at = Clock::default();
     }
 
     /// Records that the peer has exactly the local state, whose clock is `ours`.
     pub(crate) fn mark_in_sync(&mut self, ours: &Clock) {
-        (self.in_sync_at, self.has_other_state) = (ours.clone(), false);
+        self.in_sync_at = ours.clone();
+        self.has_other_state = false;
     }
 
     /// Returns the number of writes in `ours` that the peer lacks; `None` if it lacks none or was already reported as behind.

@@ -462,7 +462,8 @@ impl Pull {
         }
         let omitted: Vec<Dot> = dots(&chunk.spans).filter(|dot| !given.contains(*dot)).collect();
         if !given.is_empty() {
-            (chunk.spans, chunk.state) = (given, ChunkState::Arrived);
+            chunk.spans = given;
+            chunk.state = ChunkState::Arrived;
         } else if cut {
             self.remove(from, number);
             self.cut.insert(from, cx.now());

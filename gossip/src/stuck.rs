@@ -63,7 +63,8 @@ impl StuckSyncDetector {
         // Count at most two rounds: a longer gap between checks means that this process was paused or the machine slept.
         let elapsed = cx.now().since(self.checked).min(cx.config().round * 2);
         let has_new_cells = cells > self.cells && cells > Some(0);
-        (self.checked, self.cells) = (cx.now(), cells);
+        self.checked = cx.now();
+        self.cells = cells;
         self.open.retain(|id, _| state.is_alive(*id) && !state.agrees(*id));
         for (id, peer) in state.live_peers().filter(|(_, peer)| !state.is_in_sync(peer)) {
             let Some(difference) = self.open.get_mut(&id) else {

@@ -44,7 +44,8 @@ impl Summaries {
     /// Sends the planned summary to all peers, if it is due.
     pub(crate) fn send_due(&mut self, cx: &mut Context, state: &State) {
         if self.due.is_some_and(|at| at <= cx.now()) {
-            (self.due, self.sent) = (None, Some(cx.now()));
+            self.due = None;
+            self.sent = Some(cx.now());
             self.send(cx, state, state.peers().keys().copied(), false);
         }
     }

@@ -284,7 +284,10 @@ impl Transfer {
             pieces: None,
             replaced: None,
         });
-        (request.number, request.peer, request.sent_at, request.method) = (number, peer, now, method);
+        request.number = number;
+        request.peer = peer;
+        request.sent_at = now;
+        request.method = method;
         cx.send(peer, message(number));
     }
 
@@ -632,7 +635,8 @@ impl Transfer {
         if !covered.is_empty() {
             state.bump_version(covered);
         }
-        (self.waits_since, self.without_peer_since) = (None, None);
+        self.waits_since = None;
+        self.without_peer_since = None;
         if is_over {
             self.session_is_old = false;
             self.differing.clear();

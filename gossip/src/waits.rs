@@ -213,7 +213,8 @@ impl OpenWait {
             members_at_start.append(&mut self.skipped);
             members_at_start.retain(|id| members.get(*id).is_some() && !self.confirmed.contains(id));
             let (required, skipped) = members_at_start.into_iter().partition(|id| members.is_awaited(*id));
-            (self.required, self.skipped) = (Some(required), skipped);
+            self.required = Some(required);
+            self.skipped = skipped;
         }
         let is_reachable = self.holder_count + self.expected.len() >= self.needed_holder_count(members);
         self.ends_early = !is_reachable && !self.has_timeout;

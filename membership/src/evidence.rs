@@ -131,7 +131,8 @@ impl EvidenceLog {
         let same_round = entries.iter_mut().rev().take_while(|entry| !entry.evidence.ends_round());
         for entry in same_round {
             if entry.evidence.merge_repeat(&evidence) {
-                (entry.last, entry.times) = (now, entry.times.saturating_add(1));
+                entry.last = now;
+                entry.times = entry.times.saturating_add(1);
                 return;
             }
         }

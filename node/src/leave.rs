@@ -166,7 +166,8 @@ impl Leave {
                 let records = lost.records - dht.store().staged_records() as u64;
                 for (best, remaining) in best.iter_mut().zip([lost.writes, records, behind]) {
                     if remaining < *best {
-                        (*best, *since) = (remaining, now);
+                        *best = remaining;
+                        *since = now;
                     }
                 }
                 // A change of the owners voids all confirmations of records. Collecting them again is progress.

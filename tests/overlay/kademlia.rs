@@ -269,7 +269,8 @@ async fn look_up_random_keys(machines: &[Machine]) {
             };
             // Only a machine so busy that a live member seems dead excuses a wrong result.
             let before = std::mem::replace(&mut verdicts, false_verdicts(machines));
-            (attempts, repeated) = (attempts + 1, repeated + 1);
+            attempts += 1;
+            repeated += 1;
             let is_excused = (is_slow || verdicts > before) && attempts < ATTEMPTS_MAX;
             assert!(is_excused, "{} finds {result:#?} instead of {expected:?}", asker.name);
             if verdicts > before {

@@ -180,7 +180,8 @@ async fn slow_watcher_gets_a_reset_for_missed_changes() {
                 changes += 1;
                 let AppliedOp::Incr { count: now, .. } = change.what else { panic!("{change:?}") };
                 assert!(now > last, "in order: {} after {}", now.0, last.0);
-                (last, count) = (now, count.max(now));
+                last = now;
+                count = count.max(now);
             }
             WatchItem::Reset(_) => resets += 1,
             // A watch's reset (its notice of missed changes) is followed by the current cells: all keys with their

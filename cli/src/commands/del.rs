@@ -267,7 +267,10 @@ impl DelArgs {
 fn merge(earlier: Option<WriteReply>, reply: WriteReply) -> WriteReply {
     let Some(mut all) = earlier else { return reply };
     if all.met && (!reply.met || reply.holders < all.holders) {
-        (all.met, all.holders, all.of, all.lacking) = (reply.met, reply.holders, reply.of, reply.lacking);
+        all.met = reply.met;
+        all.holders = reply.holders;
+        all.of = reply.of;
+        all.lacking = reply.lacking;
     }
     all.token.0 += &format!(",{}", reply.token);
     all.after_ms += reply.after_ms;

@@ -119,7 +119,8 @@ async fn join(context: &Context, client: &Client, token: String) -> Result<Joine
     let before = client.status().await?;
     let request = JoinRequest { token, timeout_ms: Some(JOIN_TIMEOUT.as_millis() as u64) };
     let (mut reply, after) = join_and_catch_up(context, client, &request).await?;
-    (reply.members, reply.keys) = (after.in_sync.of, after.keys);
+    reply.members = after.in_sync.of;
+    reply.keys = after.keys;
     // An evicted node has joined anew, with another identity key.
     Ok(Joined { reply, was_member: before.overlay.is_some() && after.id == before.id })
 }

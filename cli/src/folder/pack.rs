@@ -54,7 +54,8 @@ impl Packer {
         } else if about.is_file() {
             let file = File::open(&path)?;
             about = file.metadata()?;
-            (content, size) = (Box::new(Source::new(&path, file, about.clone())), about.len());
+            content = Box::new(Source::new(&path, file, about.clone()));
+            size = about.len();
         }
         header.set_size(size);
         if about.is_symlink() {

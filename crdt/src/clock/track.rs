@@ -81,7 +81,8 @@ impl Track {
         if let Some((before, its_end)) = self.island_before(start)
             && its_end >= start - 1
         {
-            (start, end) = (before, end.max(its_end));
+            start = before;
+            end = end.max(its_end);
         }
         let islands = self.islands.get_or_insert_default();
         while let Some((&next, &its_end)) = islands.range(start..=end.saturating_add(1)).next() {

@@ -174,7 +174,8 @@ impl Decoder {
         // The groups are counted first, so that no more memory is allocated than needed.
         let (mut groups, mut rest) = (0, wire);
         while let Some((_, after)) = split_first_group(rest)? {
-            (groups, rest) = (groups + 1, after);
+            groups += 1;
+            rest = after;
         }
         let mut removed = Vec::with_capacity(groups);
         while let Some(((index, steps), after)) = split_first_group(wire)? {

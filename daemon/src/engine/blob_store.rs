@@ -56,7 +56,8 @@ impl Cache {
     fn allow_read(&mut self, now: Instant) -> bool {
         let (since, count) = &mut self.reads;
         if now.duration_since(*since) >= Duration::from_secs(1) {
-            (*since, *count) = (now, 0);
+            *since = now;
+            *count = 0;
         }
         *count += 1;
         *count <= KAD_READS_PER_SECOND_MAX

@@ -101,7 +101,8 @@ pub(super) fn build_node(
         .storage_max
         .unwrap_or_else(|| default_storage_max(&DataDir::read_only(&config.data).records_path()));
     if let Some(rings) = config.sparse_rings {
-        (membership.mesh_max, membership.rings) = (0, rings.get());
+        membership.mesh_max = 0;
+        membership.rings = rings.get();
     }
     membership.ignores_unknown_members = config.ignore_unknown_members;
     let me = chinwag_node::Identity {

@@ -115,7 +115,8 @@ impl Builder {
             }
             (Some(overlay), None) => config.init = Some(parse("overlay name", overlay)?),
             (None, Some(invite)) => {
-                (config.init, config.join) = (None, Some(InviteSource::Invite(parse_invite(invite)?)));
+                config.init = None;
+                config.join = Some(InviteSource::Invite(parse_invite(invite)?));
             }
             (None, None) => {}
         }

@@ -73,7 +73,8 @@ fn compare(state: &State, active: &Config, next: &Config) -> Settings {
     let mut own_ports: Vec<u16> = state.addresses().iter().map(|address| address.socket.port()).collect();
     own_ports.extend(active.addresses().map(|(_, listen)| listen.first().socket.port()));
     let next = next.checked_settings(&own_ports);
-    (listing.invalid, listing.unusable) = (next.invalid, next.unusable);
+    listing.invalid = next.invalid;
+    listing.unusable = next.unusable;
     for (setting, next) in listing.settings.iter_mut().zip(next.settings) {
         // A member that has joined under a name with a suffix keeps the suffix.
         if setting.value == next.value || next.name == "name" && next.value == state.name().as_str() {

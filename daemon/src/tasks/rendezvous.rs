@@ -94,8 +94,10 @@ impl Rendezvous {
                 searches.iter_mut().filter(|(_, search)| search.next_lookup_at() <= now).collect();
             due.sort_by_key(|(_, search)| search.next_lookup_at());
             due.truncate(MEMBERS_PER_ROUND_MAX);
-            due.iter_mut()
-                .for_each(|(_, search)| (search.lookups, search.last_lookup) = (search.lookups + 1, now));
+            for (_, search) in &mut due {
+                search.lookups += 1;
+                search.last_lookup = now;
+            }
             if !due.is_empty() {
                 let result = timeout(ROUND_TIMEOUT, self.run_round(due)).await;
                 if let Err(why) =

@@ -168,7 +168,8 @@ pub(crate) async fn follow_invite(state: Arc<State>, join: InviteSource, joined:
     if let StartupJoin::Joined(invite, inviter, address) = joined {
         // Identifying the inviter again would cost it one more handshake, just when many may be joining.
         follower.text = format!("{invite}\n");
-        (follower.invite, follower.inviter) = (Some(*invite), Some((inviter, address)));
+        follower.invite = Some(*invite);
+        follower.inviter = Some((inviter, address));
     }
     loop {
         if let Ok(engine) = state.engine().await {
@@ -199,7 +200,9 @@ impl InviteFollower {
     async fn poll(&mut self, engine: &Engine, problems: &Problems, events: &EventSink) {
         let Some(credentials) = engine.credentials() else { return };
         if let Some(text) = self.read_if_changed() {
-            (self.next_attempt, self.backoff, self.inviter) = (Instant::now(), POLL_INTERVAL, None);
+            self.next_attempt = Instant::now();
+            self.backoff = POLL_INTERVAL;
+            self.inviter = None;
             let usable = parse_usable(&text, credentials);
             match &usable {
                 Ok(_) => problems.clear(ProblemKind::Join),
@@ -215,13 +218,14 @@ impl InviteFollower {
                     problems.report(Problem::new(ProblemKind::Join, message, hint));
                 }
             }
-            (self.text, self.invite) = (text, usable.ok());
+            self.text = text;
+            self.invite = usable.ok();
         }
         let Some(invite) = &self.invite else { return };
         if self.inviter.is_none() && Instant::now() >= self.next_attempt {
             self.inviter = identify(engine.keypair(), invite, IDENTIFY_TIMEOUT).await.ok();
-            (self.next_attempt, self.backoff) =
-                (Instant::now() + self.backoff, (2 * self.backoff).min(BACKOFF_MAX));
+            self.next_attempt = Instant::now() + self.backoff;
+            self.backoff = (2 * self.backoff).min(BACKOFF_MAX);
         }
         if let Some((inviter, address)) = self.inviter.filter(|(inviter, _)| *inviter != engine.id()) {
             // The membership protocol dials the inviter, unless the inviter is already connected.

@@ -56,8 +56,11 @@ impl Attempts {
     /// Records that the request of attempt `index` was sent. Returns the member that it was sent to.
     pub(super) fn mark_sent(&mut self, index: usize, now: Moment, rpc: RpcId, late_at: Moment) -> NodeId {
         let entry = &mut self.entries[index];
-        (entry.trace.status, entry.trace.after) = (AttemptStatus::Waiting, now.since(self.started_at));
-        (entry.sent_at, entry.late_at, entry.rpc) = (now, late_at, Some(rpc));
+        entry.trace.status = AttemptStatus::Waiting;
+        entry.trace.after = now.since(self.started_at);
+        entry.sent_at = now;
+        entry.late_at = late_at;
+        entry.rpc = Some(rpc);
         entry.trace.node
     }
 
@@ -69,8 +72,10 @@ impl Attempts {
         reported_copy: Option<ReportedCopy>,
     ) {
         let entry = &mut self.entries[index];
-        (entry.trace.status, entry.trace.took) = (status, Some(now.since(entry.sent_at)));
-        (entry.rpc, entry.reported_copy) = (None, reported_copy);
+        entry.trace.status = status;
+        entry.trace.took = Some(now.since(entry.sent_at));
+        entry.rpc = None;
+        entry.reported_copy = reported_copy;
     }
 
     /// Marks the member of attempt `index` as unreachable. Returns the lost request's id and whether the member was

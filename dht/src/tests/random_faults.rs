@@ -29,7 +29,8 @@ fn run_random_scenario(seed: u64) -> (usize, usize) {
                 let n = 1 + world.random_below(u64::from(NODES)) as u8;
                 if hung != Some(n) {
                     world.kill(n);
-                    (dead, crashes) = (Some(n), crashes + 1);
+                    dead = Some(n);
+                    crashes += 1;
                 }
             }
             1 | 2 => {

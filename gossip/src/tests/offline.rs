@@ -131,7 +131,8 @@ fn only_a_wait_for_the_online_members_ends_when_a_suspect_has_fallen_silent() {
         world.run(S);
         assert_eq!(world.open_requests(), 2);
         let mut members = world.members();
-        (members[1].state, members[1].is_silent) = (state, is_silent);
+        members[1].state = state;
+        members[1].is_silent = is_silent;
         world.handle(0, Input::Members { members });
     }
     let online = world.written(requests[0]);

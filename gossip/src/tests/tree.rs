@@ -28,7 +28,8 @@ fn connect_some(world: &mut World, links: usize, seed: u64) {
 /// Builds `nodes` nodes on links of 5 to 25 ms, and writes until a broadcast tree has formed. `links == 0` means a full mesh.
 fn world_with_formed_tree(nodes: usize, links: usize, seed: u64) -> World {
     let mut world = World::unconnected(nodes, seed);
-    (world.conditions.link_us, world.conditions.latency_us) = (5_000..=25_000, 0..=500);
+    world.conditions.link_us = 5_000..=25_000;
+    world.conditions.latency_us = 0..=500;
     if links == 0 {
         world.connect_all();
     } else {
@@ -99,7 +100,8 @@ fn forwarding_does_not_wait_for_the_disk() {
         world.connect(node - 1, node);
     }
     world.run(2_000 * MS);
-    (world.conditions.latency_us, world.conditions.fsync_us) = (1_000..=1_000, 40_000..=40_000);
+    world.conditions.latency_us = 1_000..=1_000;
+    world.conditions.fsync_us = 40_000..=40_000;
     world.write(0, vec![set("k", "v")]);
     let took = world.run_until(500 * MS, "the far end has it", |w| w.is_settled());
     // The total is the writer's fsync, seven hops, and the last node's fsync.

@@ -168,7 +168,8 @@ impl NatTraversal {
         }
         let traversal = self.traversal(peer);
         if traversal.new_address_dials.allow(cx.now(), NEW_ADDRESS_DIALS_MAX) {
-            (traversal.punches, traversal.next_punch) = (0, cx.now());
+            traversal.punches = 0;
+            traversal.next_punch = cx.now();
             cx.effect(Effect::RestartDial(peer));
         }
     }

@@ -127,7 +127,8 @@ impl Links {
     pub(super) fn on_connected(&mut self, peer: NodeId) {
         let link = self.links.entry(peer).or_default();
         link.unanswered.clear();
-        (link.is_refused, link.last_belief_sent) = (false, None);
+        link.is_refused = false;
+        link.last_belief_sent = None;
     }
 
     pub(super) fn set_refused(&mut self, peer: NodeId, is_refused: bool) {
@@ -154,7 +155,8 @@ impl Links {
 
     /// Forgets all unanswered pings, after a local stall or outage.
     pub(super) fn reset_pings(&mut self, cx: &mut Context) {
-        (self.last_reset, self.silent_since) = (Some(cx.now()), None);
+        self.last_reset = Some(cx.now());
+        self.silent_since = None;
         for (id, link) in &mut self.links {
             link.unanswered.clear();
             cx.cancel_timer(Timer::PingTimeout(*id));

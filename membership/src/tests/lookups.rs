@@ -15,7 +15,8 @@ fn dial_for_lookup(network: &mut Network, n: usize, peer: usize) -> bool {
 
 fn sparse_network() -> Network {
     let mut network = Network::new(Profile::Lan, 1);
-    (network.config.mesh_max, network.config.rings) = (0, 2);
+    network.config.mesh_max = 0;
+    network.config.rings = 2;
     network.grow(12, s(30))
 }
 

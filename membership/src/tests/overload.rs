@@ -9,7 +9,9 @@ const RINGS: usize = 4;
 
 fn partial_mesh(seed: u64) -> Network {
     let mut network = Network::new(Profile::Lan, seed);
-    (network.config.rings, network.config.mesh_max, network.latency_us) = (RINGS, 5, 100..1_000);
+    network.config.rings = RINGS;
+    network.config.mesh_max = 5;
+    network.latency_us = 100..1_000;
     let mut network = network.grow(MEMBERS, s(20));
     network.handshakes = 0;
     network

@@ -90,7 +90,8 @@ fn in_a_partial_mesh_members_without_a_live_observer_are_declared_down() {
     for seed in 0..10 {
         for end in [Network::kill, Network::unplug] {
             let mut network = Network::new(Profile::Lan, seed);
-            (network.config.rings, network.config.mesh_max) = (1, 2);
+            network.config.rings = 1;
+            network.config.mesh_max = 2;
             let mut network = network.grow(10, s(90));
             (1..8).for_each(|n| end(&mut network, n));
             let sees_all = |n: &Network, by| (1..8).all(|of| n.state(by, of) == Some(MemberState::Down));

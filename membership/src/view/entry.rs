@@ -81,7 +81,8 @@ impl Entry {
     /// `silent` is the time for which the member counts as offline already.
     pub(super) fn set_unverified(&mut self, unverified: Option<Unverified>, silent: Duration, now: Moment) {
         if self.is_online() {
-            (self.since, self.offline_before) = (now, silent);
+            self.since = now;
+            self.offline_before = silent;
         }
         self.unverified = unverified;
     }
@@ -96,7 +97,8 @@ impl Entry {
 
     fn restart_offline_time(&mut self, now: Moment) {
         if self.is_online() {
-            (self.since, self.offline_before) = (now, Duration::ZERO);
+            self.since = now;
+            self.offline_before = Duration::ZERO;
         }
     }
 }

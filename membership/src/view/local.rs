@@ -206,7 +206,8 @@ impl LocalMember {
         if let Some(earliest) = earliest.filter(|earliest| cx.now() < *earliest) {
             return cx.set_timer(Timer::Refute, earliest);
         }
-        (self.last_refutation, self.accused) = (Some(cx.now()), None);
+        self.last_refutation = Some(cx.now());
+        self.accused = None;
         self.incarnation = next;
         self.publish(cx, view);
         cx.event(Event::SelfRefuted { incarnation: next });

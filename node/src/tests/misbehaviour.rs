@@ -182,7 +182,8 @@ fn a_grant_signed_by_an_evicted_admin_gives_no_right_to_write() {
 
     let void = Grant::by_admin(&stolen, &of_stolen, reader, Role::Member).unwrap();
     let mut statement = world.record_of(b).statement().clone();
-    (statement.id, statement.name) = (reader, "reader".parse().unwrap());
+    statement.id = reader;
+    statement.name = "reader".parse().unwrap();
     world.send_member_record(a, reader, Record::sign_statement(&keypair(9), void, statement));
     world.relay_entry(a, reader, entry(dot(reader, 3, 1), "cfg", None, [dot(a, 2, 1)]));
     world.run(3 * S);

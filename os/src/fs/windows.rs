@@ -129,7 +129,10 @@ pub(super) fn write_all_at(file: &File, mut bytes: &[u8], mut offset: u64) -> io
     while !bytes.is_empty() {
         match file.seek_write(bytes, offset)? {
             0 => return Err(io::ErrorKind::WriteZero.into()),
-            written => (bytes, offset) = (&bytes[written..], offset + written as u64),
+            written => {
+                bytes = &bytes[written..];
+                offset = offset + written as u64;
+            }
         }
     }
     Ok(())

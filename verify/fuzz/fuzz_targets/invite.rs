@@ -26,7 +26,8 @@ fn token(name: &str, payload: &[u8]) -> String {
     let mut digits = String::new();
     let (mut buffer, mut bits) = (0_u32, 0);
     for byte in payload {
-        (buffer, bits) = (buffer << 8 | u32::from(*byte), bits + 8);
+        buffer = buffer << 8 | u32::from(*byte);
+        bits += 8;
         while bits >= 5 {
             bits -= 5;
             digits.push(ALPHABET[(buffer >> bits & 31) as usize] as char);

@@ -116,7 +116,8 @@ impl PropagationRecorder {
         if local {
             self.propagations.insert(name, Propagation { began: at, last: at, hosts: 1 });
         } else if let Some(way) = self.propagations.get_mut(&name) {
-            (way.last, way.hosts) = (at, way.hosts + 1);
+            way.last = at;
+            way.hosts += 1;
         }
     }
 

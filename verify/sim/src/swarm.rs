@@ -257,8 +257,11 @@ fn draw_network(rng: &mut ChaCha8Rng, overrides: &Overrides) -> NetworkPlan {
         bytes_per_second: rng.random_bool(0.2).then(|| rng.random_range(50_000..2_000_000)),
     };
     if overrides.quiet {
-        (network.loss, network.duplicates, network.reorder) = (0.0, 0.0, 0.0);
-        (network.bytes_per_second, network.latency_us) = (None, (1_000, 50_000));
+        network.loss = 0.0;
+        network.duplicates = 0.0;
+        network.reorder = 0.0;
+        network.bytes_per_second = None;
+        network.latency_us = (1_000, 50_000);
     }
     network.loss = overrides.loss.unwrap_or(network.loss);
     network.transport = overrides.transport.unwrap_or(network.transport);

@@ -42,7 +42,8 @@ impl LsArgs {
             all.records.extend(page.records.into_iter().take(left));
             // A daemon that returns the same `next` cursor again would make this loop endless.
             let is_stuck = page.next == query.cursor;
-            (all.next, all.unasked) = (page.next, page.unasked);
+            all.next = page.next;
+            all.unasked = page.unasked;
             if all.next.is_none() || is_stuck || all.records.len() >= self.limit as usize {
                 break;
             }

@@ -105,14 +105,17 @@ fn open(path: &Path, name: &FileName, query: &mut FilePutQuery) -> io::Result<Bo
     if path.is_dir() {
         let (archive, len) = folder::pack(path, name.as_str())?;
         // The archive is private, because some of its files may be.
-        (query.folder, query.mode, query.expected_bytes) = (true, Some(0o600), Some(len));
+        query.folder = true;
+        query.mode = Some(0o600);
+        query.expected_bytes = Some(len);
         return Ok(Box::new(archive));
     }
     let file = File::open(path)?;
     let about = file.metadata()?;
     if about.is_file() {
         let FileAttributes { mode, modified_unix_s, .. } = source::attributes(path, &about)?;
-        (query.mode, query.modified_unix_s) = (mode, modified_unix_s);
+        query.mode = mode;
+        query.modified_unix_s = modified_unix_s;
     }
     // Files that the kernel generates report a length of zero, so zero counts as unknown.
     query.expected_bytes = Some(about.len()).filter(|len| about.is_file() && *len > 0);

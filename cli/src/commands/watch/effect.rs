@@ -163,7 +163,8 @@ impl WatchedFile {
         }
         let (line, is_new) = (write_to(context, &cell, path)?, old != Some(new));
         self.has_written = line.is_some() || self.has_written && !is_new;
-        (self.version, self.value) = (cell.version, Some(new.to_vec()));
+        self.version = cell.version;
+        self.value = Some(new.to_vec());
         Ok(line.or_else(|| is_new.then(|| format!("{} is up to date", path.display()))))
     }
 }

@@ -296,7 +296,8 @@ fn requesting_symbols_in_rounds_fetches_few_more_than_needed() {
                 }
                 let enough = ours.estimate_symbols_needed(&symbols[..len]);
                 assert!(enough > len && enough <= 3 * len + 8, "{enough} after {len}");
-                (len, pieces) = (enough, pieces + 1);
+                len = enough;
+                pieces += 1;
             }
             sent += len;
             assert!(pieces <= 9, "{pieces} for {d} from {first}");

@@ -60,7 +60,8 @@ mod tests {
     fn a_flooding_lane_is_limited_to_the_token_bucket_burst_and_then_to_the_refill_rate() {
         let (mut budgets, mut now, mut answers) = (Budgets::default(), Moment::ZERO, 0u64);
         while now < Moment::from_millis(100_000) {
-            (now, answers) = (now + MS, answers + 1);
+            now += MS;
+            answers += 1;
             if budgets.charge(PEER, now, MS) {
                 assert!(answers >= ANSWER_BURST_MS_MAX);
                 now = budgets.next_deadline().unwrap();

@@ -111,7 +111,8 @@ impl<'a> LeasedParts<'a> {
         for read in reads {
             match read {
                 KeyContent::Register { value, siblings } => {
-                    (parts.value, parts.has_siblings) = (Some(value), siblings.len() > 1)
+                    parts.value = Some(value);
+                    parts.has_siblings = siblings.len() > 1;
                 }
                 KeyContent::Set(elements) => parts.elements = elements.iter().collect(),
                 KeyContent::Flag => parts.is_on = true,

@@ -59,7 +59,8 @@ impl LatestWrites {
         self.changes.push_back(TrackedWrite { dot, shown, age_ms, members: None });
         if self.changes.len() > LATEST_WRITES_MAX {
             self.changes.pop_front();
-            (self.complete, self.lacking) = (self.complete.saturating_sub(1), None);
+            self.complete = self.complete.saturating_sub(1);
+            self.lacking = None;
         }
     }
 

@@ -80,9 +80,9 @@ impl RecordLog {
         }
         let has_settled = |changed: Moment| now.is_none_or(|now| now.since(changed) >= SETTLE_TIME);
         let line = |(key, _)| Some(conflict_line(&key, &conflict(&key, at, node)?, true, names));
-        let settled: BTreeMap<Key, Moment>;
-        (settled, self.records) =
+        let (settled, unsettled): (BTreeMap<Key, Moment>, _) =
             std::mem::take(&mut self.records).into_iter().partition(|(_, at)| has_settled(*at));
+        self.records = unsettled;
         let mut lines: Vec<_> = settled.into_iter().filter_map(line).collect();
         self.has_changed = !self.records.is_empty() || self.chunks.values().any(|(_, at)| !has_settled(*at));
         let changed = std::mem::take(&mut self.files);

@@ -76,7 +76,8 @@ impl DialBackoff {
         }
         if status == PeerStatus::Unknown {
             if now.since(self.window_start) >= MINUTE {
-                (self.window_start, self.unknown_dials) = (now, 0);
+                self.window_start = now;
+                self.unknown_dials = 0;
             }
             if self.unknown_dials >= LAN_UNKNOWN_DIALS_PER_MINUTE_MAX {
                 return None;

@@ -139,7 +139,8 @@ impl<'a> Discovery<'a> {
                 Ok(link) => {
                     self.links.push(link);
                     lock(self.status).link(ip).fault = None;
-                    (self.next_query, self.query_interval) = (now, QUERY_INTERVAL_MIN);
+                    self.next_query = now;
+                    self.query_interval = QUERY_INTERVAL_MIN;
                     let event = LogEvent::new(Level::Debug, "lan.opened").with("ip", ip.to_string());
                     self.events.emit(event.with("service", self.service.name()));
                 }

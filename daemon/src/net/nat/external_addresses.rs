@@ -119,7 +119,8 @@ impl ExternalAddresses {
         let observed: Vec<Address> =
             [true, false].into_iter().flat_map(|is_v4| self.choose_observed_addresses(is_v4)).collect();
         if observed != self.observed && (now >= self.next_change || self.observed.is_empty()) {
-            (self.observed, self.next_change) = (observed, now + CHANGE_INTERVAL_MIN);
+            self.observed = observed;
+            self.next_change = now + CHANGE_INTERVAL_MIN;
         }
     }
 

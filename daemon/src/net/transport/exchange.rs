@@ -206,7 +206,8 @@ pub(super) async fn dial(
 ) -> Result<Handshake, DialFailure> {
     let mut hello = Hello::new(admission.overlay(), instance, Proof::Grant(admission.grant()));
     let sent = admission.now();
-    (hello.version_min, hello.wall) = (admission.protocol_min(), Some(sent));
+    hello.version_min = admission.protocol_min();
+    hello.wall = Some(sent);
     let own_instance = instance;
     let Welcome { version, instance, grant, wall, .. } = send_hello(muxer, &hello).await?;
     let clock = Some(ClockReading::round_trip(sent, wall, admission.now()));

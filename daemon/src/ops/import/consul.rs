@@ -40,7 +40,8 @@ pub(super) fn read(first: Line, mut rest: Lines<impl BufRead>) -> Result<Vec<Rec
             let message = format!("an export of Consul has at most {CELL_JSON_BYTES_MAX} bytes");
             return Err(Failure::new(Kind::TooLarge, message));
         }
-        (number, next) = (line.number, rest.next_line()?);
+        number = line.number;
+        next = rest.next_line()?;
     }
     parse(&text).map_err(|error| {
         Failure::new(Kind::BadRequest, "the input is a JSON array, but not the output of `consul kv export`")

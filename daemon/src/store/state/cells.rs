@@ -158,7 +158,8 @@ impl Batch {
         let (mut key_start, mut row_start) = (0, 0);
         for &(key_end, index, row_end) in &self.pieces {
             let (raw_key, row) = (&self.keys[key_start..key_end], &self.rows[row_start..row_end]);
-            (key_start, row_start) = (key_end, row_end);
+            key_start = key_end;
+            row_start = row_end;
             match <(Key, u32, Vec<Part>)>::from_row(row) {
                 Ok((key, ..)) if excluded.contains(&key) => {}
                 Ok((key, at, parts)) if key.as_str() == raw_key && at == index => match &mut last {

@@ -153,8 +153,9 @@ fn recover_and_audit(examined: &mut ExaminedStore, Recovered { checkpoint, rows,
     let replica = Replica::recovered(ReplicaId::ZERO, checkpoint, rows);
     let (counts, audit) = (&mut examined.counts, replica.audit());
     counts.damaged_rows = examined.bad.len() as u64;
-    [counts.cells, counts.keys, counts.notes] =
-        [audit.cells, audit.keys, audit.pending_removals].map(|n| n as u64);
+    counts.cells = audit.cells as u64;
+    counts.keys = audit.keys as u64;
+    counts.notes = audit.pending_removals as u64;
     counts.position = replica.position();
     counts.digest = replica.digest();
     counts.clock_digest = replica.clock_digest();

@@ -210,7 +210,8 @@ impl Content {
                 "the checksum is wrong",
             );
             content.rows.extend((batch.first..=u64::MAX).zip(batch.rows.into_owned()));
-            (content.id, content.end) = (batch.id, offset + len);
+            content.id = batch.id;
+            content.end = offset + len;
         }
         content
     }

@@ -144,7 +144,8 @@ pub(super) fn read(
     let digest = checkpoint.content_digest();
     if !bad_rows.is_empty() {
         // The digest included the lost cells.
-        (head.digest, checkpoint.digest) = (Some(digest), Some(digest));
+        head.digest = Some(digest);
+        checkpoint.digest = Some(digest);
         // The damaged keys are recorded in the transaction that removes their rows, or a crash would forget them.
         write(txn, &head, 0)?;
     } else if head.digest.is_some_and(|stored| stored != digest) {

@@ -14,7 +14,8 @@ impl Store {
 
     pub(in crate::owner) fn set_unindexed(&mut self, mut blobs: BTreeMap<Id, usize>) {
         blobs.retain(|id, _| !self.rows.contains_key(id));
-        (self.unindexed_bytes, self.unindexed) = (blobs.values().sum(), blobs);
+        self.unindexed_bytes = blobs.values().sum();
+        self.unindexed = blobs;
     }
 
     /// See [`Input::Unindexed`](crate::Input::Unindexed).

@@ -137,7 +137,9 @@ pub fn measure(options: &Options) -> Result<Figures> {
     for number in 0..WARM_UP_BROADCASTS + options.writes {
         let key: Key = format!("app/node-0000/key-{number:06}").parse()?;
         let ops = vec![Op::Set { key, value: Value::new(&[b'v'; VALUE_BYTES][..])? }];
-        (world.entries, world.bytes, world.applied) = (0, 0, HashMap::new());
+        world.entries = 0;
+        world.bytes = 0;
+        world.applied = HashMap::new();
         let (begun, request) = (world.hosts.now(), RequestId(number as u64));
         let write = Input::Write { request, ops, wait: Wait::Local, wait_until: None };
         world.handle(rng.random_range(0..options.nodes), write);

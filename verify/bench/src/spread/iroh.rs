@@ -181,7 +181,8 @@ pub fn measure(options: &Options) -> Result<Figures> {
         let mut content = vec![b'v'; VALUE_BYTES];
         // Each payload is different, because iroh identifies messages by their hash.
         content[..8].copy_from_slice(&(round as u64).to_be_bytes());
-        (world.data, world.bytes) = (0, 0);
+        world.data = 0;
+        world.bytes = 0;
         let begun = world.now;
         world.broadcast(writer, content)?;
         let is_everywhere =

@@ -122,7 +122,10 @@ impl Checker for Convergence {
                 }
             }
             Fact::Applied { local: true, .. } => self.written = Some(now),
-            Fact::Healed => (self.healed, self.meshed) = (Some(now), None),
+            Fact::Healed => {
+                self.healed = Some(now);
+                self.meshed = None;
+            }
             // Hosts also connect to each other at the start of the run; only `Meshed` after the end of the faults counts.
             Fact::Meshed if self.healed.is_some() => self.meshed = self.meshed.or(Some(now)),
             Fact::Ended => self.compare_reads(violations),

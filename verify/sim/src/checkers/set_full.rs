@@ -102,7 +102,8 @@ impl SetFull {
                 check_read(key, read, &hosts, &elements, &required, violations);
             }
         }
-        (self.known, self.compared) = (known, compared);
+        self.known = known;
+        self.compared = compared;
     }
 
     /// Returns every element that clients tried to add to or remove from `key`, with the outcome.

@@ -107,7 +107,8 @@ impl PlanBuilder<'_> {
             for _ in 0..*[1, 1, 2].choose(self.rng).expect(NOT_EMPTY) {
                 let op = self.draw_file_op(contents);
                 self.push(at, Action::File { host, name, op });
-                (at, host) = (at + self.rng.random_range(0..100), self.any_host());
+                at += self.rng.random_range(0..100);
+                host = self.any_host();
             }
         }
         for n in 0..count / 3 {

@@ -260,7 +260,8 @@ fn a_wait_that_ends_during_a_handoff_is_detected() {
         (20_000, Action::Start { host: BOB, damage: None }),
         (35_000, Action::Snapshot { host: ADA }),
     ]);
-    (plan.seed, plan.disk.fsync_us) = (3, (1_500_000, 1_500_000));
+    plan.seed = 3;
+    plan.disk.fsync_us = (1_500_000, 1_500_000);
     assert_mutant_detected("counts", &[plan], || ReportsHandoffsEarly);
 }
 

@@ -364,7 +364,8 @@ struct DeclaresDownEarly;
 
 impl Interceptor for DeclaresDownEarly {
     fn start(&mut self, _: Host, config: &mut Config, _: &mut Generation, _: &mut Recovered) {
-        (config.membership.phi_suspect, config.membership.phi_down) = (0.2, 0.5);
+        config.membership.phi_suspect = 0.2;
+        config.membership.phi_down = 0.5;
     }
 
     fn output(&mut self, _: Host, output: Output) -> Vec<Output> {
@@ -412,7 +413,8 @@ impl Interceptor for NeverDeclaresDown {
 fn crash_plan(seed: u64) -> Plan {
     let mut plan = fault_free_plan(seed, 0.0);
     plan.steps.push(Step { at_ms: 30_000, action: Action::PowerCut { host: Host(3) } });
-    (plan.heal_ms, plan.never_restarted) = (90_000, vec![Host(3)]);
+    plan.heal_ms = 90_000;
+    plan.never_restarted = vec![Host(3)];
     plan
 }
 
@@ -589,7 +591,8 @@ fn plans_with_attack(role: HostileRole, attack: Attack) -> [Plan; 2] {
             seed,
             &[(33_000, Action::Kill { host }), (33_500, Action::Start { host, damage: None })],
         );
-        (plan.state.log_bytes, plan.heal_ms) = (500, 48_000);
+        plan.state.log_bytes = 500;
+        plan.heal_ms = 48_000;
         plan.hostile = vec![Hostile { host: Host(5), role, attacks: vec![attack] }];
         plan.steps.retain(|step| !step.action.hosts().contains(&Host(5)));
         plan

@@ -137,7 +137,9 @@ impl Disk {
             }
             Damage::Corrupt => self.corrupt(rng),
         }
-        (self.full, self.slow_us, self.covered) = (full, slow_us, covered);
+        self.full = full;
+        self.slow_us = slow_us;
+        self.covered = covered;
     }
 
     /// Makes about one row in eight of each table fail its checksum.

@@ -59,7 +59,8 @@ impl World {
             }
             Action::GoodDisk { host } => {
                 let disk = &mut self.machines[host.index()].disk;
-                (disk.full, disk.slow_us) = (false, None);
+                disk.full = false;
+                disk.slow_us = None;
             }
         }
     }
@@ -394,7 +395,8 @@ impl World {
         for host in self.hosts() {
             self.resume(host);
             let disk = &mut self.machines[host.index()].disk;
-            (disk.full, disk.slow_us) = (false, None);
+            disk.full = false;
+            disk.slow_us = None;
         }
         let retired: Vec<Host> = self.hosts().filter(|host| self.must_stop_at_healing(*host)).collect();
         retired.iter().for_each(|host| self.stop(*host, Stop::Killed));

@@ -102,7 +102,8 @@ impl World {
                 });
                 let is_read = !open || in_stage > READ_TIMEOUT;
                 if is_read && self.has_expiries() && !self.progress.is_a_year_later {
-                    (self.progress.is_a_year_later, self.progress.agreed_since) = (true, None);
+                    self.progress.is_a_year_later = true;
+                    self.progress.agreed_since = None;
                     self.skip(YEAR);
                     self.observe(Fact::Healed);
                     self.enter(Stage::Mesh);

@@ -218,7 +218,10 @@ async fn an_unread_inbox_applies_backpressure_but_passes_probes() {
     let mut waited = 0;
     while waited < 100 {
         match a.network.send(b.id, Lane::Bulk, 0, [sent.to_be_bytes().to_vec(), vec![0; 900_000]].concat()) {
-            Ok(()) => (sent, waited) = (sent + 1, 0),
+            Ok(()) => {
+                sent += 1;
+                waited = 0;
+            }
             Err(_) => waited += 1,
         }
         tokio::time::sleep(Duration::from_millis(2)).await;

@@ -105,7 +105,8 @@ async fn a_version_mismatch_is_reported_on_both_sides() {
     let mut raw = RawPeer::connect(2, node.addresses[0]).await;
     let grant = grant_for(key(2).id());
     let mut hello = Hello::new(grant.overlay(), 1, Proof::Grant(grant));
-    (hello.version_min, hello.version_max) = (40, 42);
+    hello.version_min = 40;
+    hello.version_max = 42;
     let reported = exchange::send_hello(&mut raw.muxer, &hello).await;
     let ours = RefusalReason::Version {
         min: chinwag_base::PROTOCOL_VERSION_MIN,
