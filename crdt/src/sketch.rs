@@ -123,7 +123,8 @@ impl Sketch {
             let (item, count) = (same[0].0, same.iter().map(|(_, count)| count).sum::<i64>());
             if count != 0 {
                 let hash = self.keyed.hash(item);
-                let [sum, check] = [item, hash].map(|n| n.wrapping_mul(count as u64));
+                let sum = item.wrapping_mul(count as u64);
+                let check = hash.wrapping_mul(count as u64);
                 cursors.push((Symbol { sum, check, count }, indices(hash, self.symbols.len())));
             }
         }

@@ -208,7 +208,7 @@ impl Exchanges {
     /// Records that the peer has sent a part of its clock. `all` means that the clock is now complete.
     pub(crate) fn on_clock_report(&mut self, peer: NodeId, all: bool, now: Moment) {
         if let Some(exchange) = self.open.get_mut(&peer) {
-            exchange.has_reported = exchange.has_reported || all;
+            exchange.has_reported |= all;
             exchange.answered = now;
         }
     }

@@ -192,8 +192,11 @@ struct MembersByHealth<'a> {
 impl<'a> MembersByHealth<'a> {
     fn new(view: &'a View) -> Self {
         let of = |kind| view.members.iter().filter(|member| member.kind() == kind).collect::<Vec<_>>();
-        let [down, suspect] = [HealthKind::Down, HealthKind::Suspect].map(of);
-        let [silent, behind, stopped] = [HealthKind::Silent, HealthKind::Behind, HealthKind::Stopped].map(of);
+        let down = of(HealthKind::Down);
+        let suspect = of(HealthKind::Suspect);
+        let silent = of(HealthKind::Silent);
+        let behind = of(HealthKind::Behind);
+        let stopped = of(HealthKind::Stopped);
         let agreed = of(HealthKind::InSync).len() + of(HealthKind::Indirect).len();
         let all = agreed + down.len() + stopped.len() + suspect.len() + silent.len() + behind.len();
         MembersByHealth { view, down, suspect, silent, behind, stopped, agreed, all }

@@ -111,8 +111,8 @@ impl LeaseIndex {
     /// Sets the wall-clock time to `now`, and records the keys whose leases thereby end or become valid again.
     pub(crate) fn pass_time(&mut self, now: u64) {
         if now > self.now || self.now - now > CLOCK_JITTER_MS {
-            let [from, to] =
-                [self.now.min(now), self.now.max(now)].map(|at| (at.saturating_add(1), LOWEST_DOT));
+            let from = (self.now.min(now).saturating_add(1), LOWEST_DOT);
+            let to = (self.now.max(now).saturating_add(1), LOWEST_DOT);
             for (_, dot) in self.until.range(from..to) {
                 if let Some(key) = self.ends.get(dot).and_then(|end| self.due.get(&(end.due(), *dot))) {
                     self.hidden_or_shown.entry(key.clone()).or_default();

@@ -23,8 +23,8 @@ pub(crate) struct Gauges {
     pub(crate) has_exchanged_views: bool,
     /// The error of the last write of the member list, until one succeeds.
     pub(crate) members_fault: Option<String>,
-    /// Per second over the last few seconds: rounds, bytes in, bytes out.
-    pub(crate) rates: Option<[f64; 3]>,
+    /// `None` before the second sample.
+    pub(crate) rates: Option<Rates>,
     /// The route and address of each peer's connection.
     pub(crate) connections: BTreeMap<NodeId, Path>,
     /// Anti-entropy exchanges that timed out since the last complete one, by peer. Bounded by the number of members.
@@ -35,7 +35,23 @@ pub(crate) struct Gauges {
     pub(crate) refused_versions: BTreeMap<NodeId, (u16, u16)>,
     /// Members that have signed two versions of one write.
     pub(crate) forked: BTreeSet<NodeId>,
-    samples: Vec<(Moment, [u64; 3])>,
+    samples: Vec<Sample>,
+}
+
+/// Averages over the last few seconds.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Rates {
+    pub(crate) rounds_per_s: f64,
+    pub(crate) in_bytes_per_s: f64,
+    pub(crate) out_bytes_per_s: f64,
+}
+
+#[derive(Debug, Clone, Copy)]
+struct Sample {
+    at: Moment,
+    rounds: u64,
+    in_bytes: u64,
+    out_bytes: u64,
 }
 
 /// The number of samples over which rates are computed.
@@ -44,13 +60,18 @@ const RATE_SAMPLES: usize = 6;
 impl Gauges {
     /// Takes a sample for the rates; call it about once a second.
     pub(crate) fn sample(&mut self, now: Moment) {
-        self.samples.push((now, [self.rounds, self.in_bytes, self.out_bytes]));
-        if self.samples.len() > RATE_SAMPLES {
+        let new = Sample { at: now, rounds: self.rounds, in_bytes: self.in_bytes, out_bytes: self.out_bytes };
+        if self.samples.len() == RATE_SAMPLES {
             self.samples.remove(0);
         }
-        if let [(then, old), .., (_, new)] = self.samples.as_slice() {
-            let seconds = now.since(*then).as_secs_f64().max(0.001);
-            self.rates = Some(std::array::from_fn(|i| (new[i] - old[i]) as f64 / seconds));
+        if let Some(old) = self.samples.first() {
+            let seconds = now.since(old.at).as_secs_f64().max(0.001);
+            self.rates = Some(Rates {
+                rounds_per_s: (new.rounds - old.rounds) as f64 / seconds,
+                in_bytes_per_s: (new.in_bytes - old.in_bytes) as f64 / seconds,
+                out_bytes_per_s: (new.out_bytes - old.out_bytes) as f64 / seconds,
+            });
         }
+        self.samples.push(new);
     }
 }

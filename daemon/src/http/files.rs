@@ -14,8 +14,9 @@ use chinwag_api::{Failure, FileGetQuery, FilePutQuery, FileStored, paths};
 use futures::{StreamExt as _, stream};
 
 pub(super) fn routes() -> Router<Api> {
-    let [file, versions, restore] =
-        ["", "/versions", "/restore"].map(|end| format!("{}/{{name}}{end}", paths::FILES));
+    let file = format!("{}/{{name}}", paths::FILES);
+    let versions = format!("{file}/versions");
+    let restore = format!("{file}/restore");
     let remove = async |d: Daemon, Segment(name): Segment, Query(q)| json(files::remove(&d, &name, q).await);
     Router::new()
         .route(paths::FILES, get(async |d: Daemon, Query(q)| json(files::list(&d, q).await)))

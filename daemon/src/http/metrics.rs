@@ -88,7 +88,14 @@ fn register_health(registry: &mut Registry, problems: &[ProblemKind]) {
 
 fn register_members(registry: &mut Registry, node: &Node, reporter: &Reporter, now: Moment) {
     let membership = node.membership();
-    let [states, up, silence, phi, rtt, rto, stall, behind] = std::array::from_fn(|_| GaugeFamily::default());
+    let states = GaugeFamily::default();
+    let up = GaugeFamily::default();
+    let silence = GaugeFamily::default();
+    let phi = GaugeFamily::default();
+    let rtt = GaugeFamily::default();
+    let rto = GaugeFamily::default();
+    let stall = GaugeFamily::default();
+    let behind = GaugeFamily::default();
     for state in ["alive", "suspect", "down", "stopped"] {
         drop(states.get_or_create(&[("state", state.to_owned())]));
     }

@@ -82,9 +82,9 @@ pub(crate) async fn status(state: &State) -> Result<Status, Failure> {
         gossip: Gossip {
             queue: stats.queued_entries,
             queue_max: STAGED_ENTRIES_MAX as u64,
-            rounds_per_s: gauges.rates.map(|r| r[0]),
-            in_bytes_per_s: gauges.rates.map(|r| r[1]),
-            out_bytes_per_s: gauges.rates.map(|r| r[2]),
+            rounds_per_s: gauges.rates.map(|rates| rates.rounds_per_s),
+            in_bytes_per_s: gauges.rates.map(|rates| rates.in_bytes_per_s),
+            out_bytes_per_s: gauges.rates.map(|rates| rates.out_bytes_per_s),
         },
         dht: Some(stats.dht),
         addresses: state.addresses(),

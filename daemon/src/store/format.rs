@@ -104,7 +104,8 @@ fn convert(file: &Path, from: u64, copies: &Path, steps: &[MigrationStep]) -> Re
 
 /// Discards an uncommitted migration, and moves the files of a committed one into place.
 fn finish(dir: &Path) -> io::Result<()> {
-    let [uncommitted, committed] = [UNCOMMITTED_DIR, COMMITTED_DIR].map(|name| dir.join(name));
+    let uncommitted = dir.join(UNCOMMITTED_DIR);
+    let committed = dir.join(COMMITTED_DIR);
     if uncommitted.exists() {
         remove_tree(&uncommitted)?;
     }

@@ -131,7 +131,7 @@ pub(super) fn write_all_at(file: &File, mut bytes: &[u8], mut offset: u64) -> io
             0 => return Err(io::ErrorKind::WriteZero.into()),
             written => {
                 bytes = &bytes[written..];
-                offset = offset + written as u64;
+                offset += written as u64;
             }
         }
     }

@@ -145,7 +145,9 @@ fn catalog_read(section: &str, rest: &str, parameters: &mut Parameters) -> Resul
 
 fn agent_write(rest: &str, parameters: &mut Parameters, body: &[u8]) -> Result<Option<Call>, ConsulError> {
     let mut parts = rest.splitn(3, '/');
-    let [noun, verb, id] = std::array::from_fn(|_| parts.next().unwrap_or_default());
+    let noun = parts.next().unwrap_or_default();
+    let verb = parts.next().unwrap_or_default();
+    let id = parts.next().unwrap_or_default();
     let (status, output) = match (noun, verb) {
         ("service", "register") if id.is_empty() => {
             let (id, registration) = registration::parse(body)?;

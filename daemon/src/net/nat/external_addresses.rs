@@ -136,7 +136,8 @@ impl ExternalAddresses {
                 .translated_addresses()
                 .filter(|at| at.transport == Transport::Quic && at.socket.ip() == ip);
             let port = match by_frequency(quic.map(|at| at.socket.port()))[..] {
-                [(port, _)] | [(port, 2..), ..] => port,
+                [(only, _)] => only,
+                [(most_seen, peers), ..] if peers > 1 => most_seen,
                 _ => own_port,
             };
             Address::new(Transport::Quic, SocketAddr::new(ip, port))

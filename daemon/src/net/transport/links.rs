@@ -137,12 +137,17 @@ impl Links {
     /// Removes a connection. Returns `Disconnected` if it was the last open one.
     pub(super) fn remove(&mut self, id: ConnectionId, reason: DisconnectReason) -> Option<QueuedEvent> {
         self.all.retain(|link| link.id != id);
-        let mut ready = self.all.iter().filter(|link| link.ready).map(|link| &link.connection);
-        if ready.clone().all(|connection| connection.close_mode() == CloseMode::Retired) {
+        let ready: Vec<&Link> = self.all.iter().filter(|link| link.ready).collect();
+        if ready.iter().all(|link| link.connection.close_mode() == CloseMode::Retired) {
             // A retired connection can't be reactivated, so it ends with its replacement, and for the same reason.
-            ready.clone().for_each(|retired| retired.close_now(reason.clone()));
+            for link in &ready {
+                link.connection.close_now(reason.clone());
+            }
         }
-        let (peer, _) = self.reported.take_if(|_| ready.next().is_none())?;
+        if !ready.is_empty() {
+            return None;
+        }
+        let (peer, _) = self.reported.take()?;
         // Breaks the `Arc` cycle between the peer and its connections.
         peer.set_connections(Vec::new());
         Some((NetEvent::Disconnected { peer: peer.id(), reason }, Some(peer)))
@@ -161,14 +166,17 @@ impl Links {
             };
             rank(a).cmp(&rank(b))
         };
-        let ready = self.all.iter().filter(|link| link.ready);
-        let best = ready.clone().max_by(better)?;
-        let others = ready.filter(|link| link.id != best.id);
-        peer.set_connections(
-            [best].into_iter().chain(others.clone()).map(|link| link.connection.clone()).collect(),
-        );
-        others.for_each(|link| link.connection.close(CloseMode::Retired));
-        let has_changed = std::mem::replace(path, best.path) != best.path;
+        let best = self.all.iter().filter(|link| link.ready).max_by(better)?;
+        let others: Vec<&Link> = self.all.iter().filter(|link| link.ready && link.id != best.id).collect();
+        // Frames are written to the first connection of the list.
+        let mut connections = vec![best.connection.clone()];
+        connections.extend(others.iter().map(|link| link.connection.clone()));
+        peer.set_connections(connections);
+        for link in others {
+            link.connection.close(CloseMode::Retired);
+        }
+        let has_changed = *path != best.path;
+        *path = best.path;
         has_changed.then_some(NetEvent::Rerouted { peer: peer.id(), path: best.path })
     }
 }

@@ -5,6 +5,7 @@
 
 use super::database::corrupted;
 use super::rows::{Checksummed as _, starts_with};
+use super::tables::MISPLACED;
 use chinwag_base::Key;
 use chinwag_crdt::{CellStoreBuilder, Part};
 use redb::{Range, ReadableTable};
@@ -160,25 +161,32 @@ impl Batch {
             let (raw_key, row) = (&self.keys[key_start..key_end], &self.rows[row_start..row_end]);
             key_start = key_end;
             row_start = row_end;
-            match <(Key, u32, Vec<Part>)>::from_row(row) {
-                Ok((key, ..)) if excluded.contains(&key) => {}
-                Ok((key, at, parts)) if key.as_str() == raw_key && at == index => match &mut last {
-                    // The rows of a cell are adjacent.
-                    Some((same, cell)) if *same == key => cell.extend(parts),
-                    _ => {
-                        if let Some((key, parts)) = last.replace((key, parts)) {
-                            cells.put(key, parts);
-                        }
-                    }
-                },
-                piece => bad.push(DamagedCellRow {
-                    raw_key: raw_key.to_owned(),
-                    index,
-                    row: row.to_vec(),
-                    // An intact row under another key needs no reason, because it fails the whole scan.
-                    why: piece.err().unwrap_or_default(),
-                }),
+            let damaged = |why| DamagedCellRow { raw_key: raw_key.to_owned(), index, row: row.to_vec(), why };
+            let (key, own_index, parts) = match <(Key, u32, Vec<Part>)>::from_row(row) {
+                Ok(decoded) => decoded,
+                Err(why) => {
+                    bad.push(damaged(why));
+                    continue;
+                }
+            };
+            if excluded.contains(&key) {
+                continue;
             }
+            if key.as_str() != raw_key || own_index != index {
+                bad.push(damaged(MISPLACED.to_owned()));
+                continue;
+            }
+            // The rows of a cell are adjacent, so another key ends the last cell.
+            if let Some((last_key, last_parts)) = &mut last
+                && *last_key == key
+            {
+                last_parts.extend(parts);
+                continue;
+            }
+            if let Some((last_key, last_parts)) = last {
+                cells.put(last_key, last_parts);
+            }
+            last = Some((key, parts));
         }
         if let Some((key, parts)) = last {
             cells.put(key, parts);

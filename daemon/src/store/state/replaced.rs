@@ -53,8 +53,8 @@ fn save_within(
         .filter_map(|path| Some(fs::metadata(path).ok()?.len()))
         .sum();
     let mut file = ExportFile::open(&path).map_err(failed)?;
-    let [deleted_max, overwritten_max] =
-        [bytes_max, bytes_max / 2].map(|max| file.bytes() + max.saturating_sub(used_bytes));
+    let deleted_max = file.bytes() + bytes_max.saturating_sub(used_bytes);
+    let overwritten_max = file.bytes() + (bytes_max / 2).saturating_sub(used_bytes);
     let mut append = || {
         for replaced in replaced {
             // Each line is an export of its own, so the file is valid wherever a crash ends it.

@@ -160,11 +160,17 @@ pub(super) fn read_head(table: &impl MultiRowTable) -> Result<Checkpoint, ReadEr
     if table.first()?.is_none() {
         return Ok(Checkpoint::default());
     }
-    match COPIES.map(|copy| read_copy(table, copy)) {
-        // One of them lacks a row.
-        [Ok(one), Ok(other)] if one != other => Err(corrupted("the copies of the checkpoint differ").into()),
-        [Err(ReadError::Damaged(_)), copy] | [copy, _] => copy,
+    let first = read_copy(table, COPIES[0]);
+    let second = read_copy(table, COPIES[1]);
+    if matches!(first, Err(ReadError::Damaged(_))) {
+        return second;
     }
+    let first = first?;
+    // A copy that has lost a whole row reads without an error, and nothing shows which copy that is.
+    if second.is_ok_and(|second| second != first) {
+        return Err(corrupted("the copies of the checkpoint differ").into());
+    }
+    Ok(first)
 }
 
 pub(super) fn read_copy(table: &impl MultiRowTable, copy: &str) -> Result<Checkpoint, ReadError> {
@@ -227,7 +233,7 @@ fn read_cells(
     Ok(cells)
 }
 
-const MISPLACED: &str = "the row is stored under the wrong key";
+pub(super) const MISPLACED: &str = "the row is stored under the wrong key";
 
 /// A damaged row of the log: its position, its bytes, and a description of the damage.
 pub(super) type DamagedLogRow = (u64, Vec<u8>, String);
