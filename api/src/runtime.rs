@@ -131,9 +131,13 @@ impl Runtime {
         }
         let own = dirs::runtime();
         let mut seen = BTreeSet::from([own.clone()]);
-        let others =
-            dirs::runtime_candidates().into_iter().filter(|path| path.is_dir() && seen.insert(path.clone()));
-        Runtime { elsewhere: others.map(shared).collect(), ..Runtime::at(own) }
+        let mut elsewhere = Vec::new();
+        for path in dirs::runtime_candidates() {
+            if path.is_dir() && seen.insert(path.clone()) {
+                elsewhere.push(shared(path));
+            }
+        }
+        Runtime { elsewhere, ..Runtime::at(own) }
     }
 
     /// The directory at this path.

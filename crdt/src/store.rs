@@ -334,6 +334,7 @@ impl CellStore {
         debug_assert!(self.cells.is_empty(), "it has just been made");
         let (cells, derived, newest) = builder.finish();
         let mut live = 0;
+        // Counted on the way, which saves a second pass over all cells at each start.
         let cells = cells.inspect(|(_, cell)| live += usize::from(cell.is_live()));
         // Building a map from a sorted list needs no search per element.
         self.cells = cells.collect();

@@ -551,7 +551,12 @@ impl Engine {
         self.storage.close();
         self.records.close();
         let threads = std::mem::take(&mut *lock(&self.threads));
-        let _ = tokio::task::spawn_blocking(move || threads.into_iter().for_each(|t| drop(t.join()))).await;
+        let join_all = move || {
+            for thread in threads {
+                let _ = thread.join();
+            }
+        };
+        let _ = tokio::task::spawn_blocking(join_all).await;
         reason
     }
 

@@ -84,7 +84,9 @@ impl AntiEntropy {
         }
         let picked = if is_round { self.exchanges.pick_peer(cx) } else { None };
         picked.into_iter().for_each(|peer| self.begin_exchange(cx, state, peer));
-        self.exchanges.next_planned(cx).into_iter().for_each(|peer| self.begin_exchange(cx, state, peer));
+        if let Some(peer) = self.exchanges.next_planned(cx) {
+            self.begin_exchange(cx, state, peer);
+        }
         is_round
     }
 
@@ -342,7 +344,9 @@ impl AntiEntropy {
                     ChunkOutcome::Ignored => {}
                     ChunkOutcome::Undelivered => {
                         self.abandon(cx, state, from, AbandonReason::Undelivered);
-                        state.peer_mut(from).into_iter().for_each(|peer| peer.forget_clock());
+                        if let Some(peer) = state.peer_mut(from) {
+                            peer.forget_clock();
+                        }
                     }
                     ChunkOutcome::Entries(fetched) => {
                         self.exchanges.count_received_entries(from, received, cx.now());
@@ -478,7 +482,9 @@ impl AntiEntropy {
 
     /// Abandons the exchange with `peer` and all open requests for its entries.
     fn abandon(&mut self, cx: &mut Context, state: &mut State, peer: NodeId, why: AbandonReason) {
-        state.peer_mut(peer).into_iter().for_each(|peer| peer.force_full_report());
+        if let Some(peer) = state.peer_mut(peer) {
+            peer.force_full_report();
+        }
         if matches!(why, AbandonReason::LaneFull | AbandonReason::Undelivered) {
             state.back_off(peer, cx.now() + cx.config().peer_backoff);
         }

@@ -135,7 +135,9 @@ impl CatchUp {
                 open.by_cells |= matches!(path, Path::Transferred { .. });
             }
             Path::Local | Path::Pushed { .. } | Path::Relayed { .. } => {
-                dot.into_iter().for_each(|dot| _ = open.baseline.insert(dot));
+                if let Some(dot) = dot {
+                    open.baseline.insert(dot);
+                }
             }
         }
     }
@@ -203,7 +205,9 @@ impl ActiveCatchUp {
         };
         let lacking = self.waiting.iter().map(lacks).fold(0, u64::saturating_add);
         let progress = Some((state.replica().clock().count_minus(&self.baseline), lacking));
-        std::mem::replace(&mut self.progress, progress) == progress
+        let is_unchanged = self.progress == progress;
+        self.progress = progress;
+        is_unchanged
     }
 }
 

@@ -123,7 +123,9 @@ impl Core for Gossip {
                 }
             }
             Input::PeerRole { peer, role } => {
-                state.peer_mut(peer).into_iter().for_each(|peer| peer.set_role(role));
+                if let Some(peer) = state.peer_mut(peer) {
+                    peer.set_role(role);
+                }
                 self.anti_entropy.members_changed();
             }
             Input::Writers(writers) => {
@@ -165,7 +167,9 @@ impl Core for Gossip {
             Input::CompareAll { since } => self.anti_entropy.compare_all(cx, state, since),
             Input::Cancel { request } => self.commits.cancel(request),
             Input::Persisted { batch } => {
-                self.commits.take_in_flight_batch(batch).into_iter().for_each(|batch| self.on_durable(batch));
+                if let Some(batch) = self.commits.take_in_flight_batch(batch) {
+                    self.on_durable(batch);
+                }
             }
             Input::PersistFailed { batch, why } => self.on_persist_failed(batch, &why),
             Input::RequestCheckpoint => {
@@ -216,7 +220,8 @@ impl Gossip {
         self.commit();
         let Gossip { cx, state, .. } = self;
         let ours = (state.replica().clock_digest(), state.replica().digest());
-        let has_changed = std::mem::replace(&mut self.compared, ours) != ours;
+        let has_changed = self.compared != ours;
+        self.compared = ours;
         if has_changed {
             let mut members = state.take_indirectly_agreeing();
             members.extend(state.peers().keys());
@@ -513,8 +518,12 @@ impl Gossip {
                 if is_graft && !bundles.iter().all(is_pending) {
                     self.broadcast.graft_after_fetch(&mut self.cx, &self.state, from);
                 }
-                let dropped = bundles.iter().filter(|bundle| !self.receive(bundle, Path::Synced { from }));
-                let dropped = dropped.map(|bundle| bundle.entries().len()).sum();
+                let mut dropped = 0;
+                for bundle in &bundles {
+                    if !self.receive(bundle, Path::Synced { from }) {
+                        dropped += bundle.entries().len();
+                    }
+                }
                 self.anti_entropy.on_queue_overflow(&mut self.cx, from, dropped);
             }
         }

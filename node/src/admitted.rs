@@ -45,7 +45,8 @@ impl AdmittedPeers {
         let mut changed = Vec::new();
         for (id, peer) in self.0.iter_mut().filter(|(_, peer)| peer.role.is_some()) {
             let role = role_of(&peer.grant, peer.version);
-            if std::mem::replace(&mut peer.role, role) != role {
+            if peer.role != role {
+                peer.role = role;
                 changed.push((*id, role));
             }
         }

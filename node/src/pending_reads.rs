@@ -46,9 +46,10 @@ impl PendingReads {
     /// Answers the reads whose writes have become visible.
     pub(crate) fn resolve(&mut self, replica: &Replica) -> Vec<Output> {
         let clock = replica.clock_digest();
-        if std::mem::replace(&mut self.clock, clock) == clock {
+        if self.clock == clock {
             return Vec::new();
         }
+        self.clock = clock;
         self.answer(true, |read| is_visible(replica, &read.token))
     }
 

@@ -164,7 +164,9 @@ impl DelArgs {
             request.undo = !self.no_undo;
             request.undo_file = done.as_ref().and_then(|done| done.undo_file.clone());
             // One unmet wait decides the exit code, so the remaining batches needn't time out too.
-            request.wait.take_if(|_| done.as_ref().is_some_and(|done| !done.met));
+            if done.as_ref().is_some_and(|done| !done.met) {
+                request.wait = None;
+            }
             match write::send(client, &request).await {
                 Ok(reply) => {
                     *done = Some(merge(done.take(), reply));

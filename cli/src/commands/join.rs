@@ -173,7 +173,9 @@ impl TransferBar {
         let bar = self.bar.get_or_insert_with(|| progress::cells_bar(context, &transfer.from));
         bar.set_length(transfer.of.unwrap_or(0).max(transfer.cells));
         bar.set_position(transfer.cells);
-        std::mem::replace(&mut self.cells, transfer.cells) != transfer.cells
+        let has_advanced = self.cells != transfer.cells;
+        self.cells = transfer.cells;
+        has_advanced
     }
 }
 

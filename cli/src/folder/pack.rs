@@ -83,9 +83,11 @@ impl Read for Packer {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         loop {
             let count = self.entry.read(buffer)?;
-            let Some(inner) = self.paths.pop_if(|_| count == 0 && !buffer.is_empty()) else {
+            let is_entry_over = count == 0 && !buffer.is_empty();
+            if !is_entry_over {
                 return Ok(count);
-            };
+            }
+            let Some(inner) = self.paths.pop() else { return Ok(0) };
             self.entry = self.open(&inner).map_err(at(&self.root.join(&inner)))?.0;
         }
     }

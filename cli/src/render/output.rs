@@ -127,9 +127,13 @@ impl Output {
     pub(crate) fn closed(&self) -> impl Future<Output = ()> + use<> {
         let (sender, closed) = tokio::sync::oneshot::channel();
         if self.is_standard {
+            let report_close = move || {
+                if wait_for_stdout_close().is_ok() {
+                    let _ = sender.send(());
+                }
+            };
             // If the thread can't be spawned, the command still ends at its next write to the closed pipe.
-            let _ =
-                std::thread::Builder::new().spawn(move || wait_for_stdout_close().map(|()| sender.send(())));
+            let _ = std::thread::Builder::new().spawn(report_close);
         }
         async {
             if closed.await.is_err() {

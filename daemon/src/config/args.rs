@@ -123,7 +123,8 @@ impl FromArgMatches for Overrides {
     }
 
     fn update_from_arg_matches(&mut self, matches: &ArgMatches) -> Result<(), clap::Error> {
-        Self::from_arg_matches(matches).map(|overrides| *self = overrides)
+        *self = Self::from_arg_matches(matches)?;
+        Ok(())
     }
 }
 

@@ -65,7 +65,9 @@ fn remove_tag(document: &mut DocumentMut, name: &str) -> String {
     match document.get_mut(TAGS) {
         Some(Item::Table(tags)) => remove(tags, name),
         Some(tags) => {
-            if tags.as_inline_table_mut().and_then(|tags| tags.remove(name)).is_some() {
+            if let Some(table) = tags.as_inline_table_mut()
+                && table.remove(name).is_some()
+            {
                 tidy(tags);
             }
             String::new()

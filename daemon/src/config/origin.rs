@@ -55,7 +55,9 @@ impl Config {
     }
 
     pub(crate) fn set_launch(&mut self, launch: &Launch) {
-        self.origin.iter_mut().for_each(|origin| origin.launch = Some(launch.clone()));
+        if let Some(origin) = &mut self.origin {
+            origin.launch = Some(launch.clone());
+        }
     }
 
     /// Lists each setting with its value and source.

@@ -335,12 +335,9 @@ impl Driver {
             for input in self.connections.on_event(now, event, &self.reporter) {
                 self.handle(now, input);
             }
-            return self.connections.charge(
-                peer,
-                lane,
-                now,
-                self.node.gossip().unproductive_messages() > before,
-            );
+            let was_unproductive = self.node.gossip().unproductive_messages() > before;
+            self.connections.charge(peer, lane, now, was_unproductive);
+            return;
         }
         if matches!(&event, NetEvent::Refused { peer: Some(peer), .. } if has_left(&self.node, peer)) {
             return;

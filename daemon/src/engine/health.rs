@@ -185,7 +185,8 @@ impl Problems {
         let mut inner = lock(&self.inner);
         // A task may have panicked since `all` was read.
         let is_unhealthy = !all.is_empty() || !inner.panics.is_empty();
-        if std::mem::replace(&mut inner.is_logged_unhealthy, is_unhealthy) != is_unhealthy {
+        if inner.is_logged_unhealthy != is_unhealthy {
+            inner.is_logged_unhealthy = is_unhealthy;
             events.emit(if is_unhealthy {
                 unhealthy_event(all)
             } else {

@@ -31,7 +31,9 @@ impl Registration {
 
     /// Removes the runtime entry, but keeps the claim on the name.
     pub(crate) fn withdraw(&self) {
-        lock(&self.0).iter().for_each(|claimed| claimed.claim.withdraw());
+        if let Some(claimed) = lock(&self.0).as_ref() {
+            claimed.claim.withdraw();
+        }
     }
 
     /// Frees the name for other daemons.

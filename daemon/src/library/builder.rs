@@ -87,7 +87,9 @@ impl Builder {
         let mut config = self.config()?;
         // A first join runs after the start, as `chinwag join` does, because it then waits for the inviter's keys.
         let first_invite = self.invite.filter(|_| overlay_of(&self.data).is_none());
-        config.join.take_if(|_| first_invite.is_some());
+        if first_invite.is_some() {
+            config.join = None;
+        }
         let node = Node::new(Handle::start(config).await?);
         let opened = match first_invite {
             Some(invite) => node.join(invite).await,
@@ -128,7 +130,9 @@ impl Builder {
         config.tags.extend(self.tags.iter().cloned());
         chinwag_base::tag::check(&config.tags)
             .map_err(|why| Error::new(ErrorKind::BadRequest, why.to_string()))?;
-        config.runtime_dir.take_if(|_| !self.serves_api);
+        if !self.serves_api {
+            config.runtime_dir = None;
+        }
         // A reload of the file would drop the settings of this builder.
         config.origin = None;
         Ok(config)

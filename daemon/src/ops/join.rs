@@ -171,7 +171,9 @@ fn overlay_clock(node: &Node, _: &Reporter, _: Moment) -> Clock {
     let replica = node.gossip().replica();
     let mut clock = replica.clock().clone();
     // A state transfer may still be running, but it sends its clock first.
-    replica.session().into_iter().for_each(|session| clock.merge(&session.clock));
+    if let Some(session) = replica.session() {
+        clock.merge(&session.clock);
+    }
     clock
 }
 

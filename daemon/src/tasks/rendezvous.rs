@@ -100,11 +100,12 @@ impl Rendezvous {
             }
             if !due.is_empty() {
                 let result = timeout(ROUND_TIMEOUT, self.run_round(due)).await;
-                if let Err(why) =
-                    result.unwrap_or_else(|_| Err("the BitTorrent DHT answers too slowly".into()))
-                    // Warn only once: a member may be missing for a year, with a lookup every few minutes.
-                    && !std::mem::replace(&mut has_warned, true)
+                let result = result.unwrap_or_else(|_| Err("the BitTorrent DHT answers too slowly".into()));
+                // Warn only once: a member may be missing for a year, with a lookup every few minutes.
+                if let Err(why) = result
+                    && !has_warned
                 {
+                    has_warned = true;
                     self.events.emit(LogEvent::new(Level::Warn, "rendezvous.failed").with("why", why));
                 }
             }

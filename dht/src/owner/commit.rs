@@ -137,7 +137,12 @@ impl Commits {
         if changes.is_empty() {
             return;
         }
-        let waiters = changes.keys().filter_map(|id| Some((*id, self.waiters.remove(id)?))).collect();
+        let mut waiters = BTreeMap::new();
+        for id in changes.keys() {
+            if let Some(puts) = self.waiters.remove(id) {
+                waiters.insert(*id, puts);
+            }
+        }
         self.last_batch += 1;
         let batch = BatchId(self.last_batch);
         cx.output(Output::Persist { batch, changes: changes.clone().into_iter().collect() });

@@ -182,7 +182,12 @@ impl ReachQueries {
         let mut silent: BTreeSet<NodeId> =
             view.online_peers().filter(|id| expects_frames_from(cx, view, id)).collect();
         // The peer that forwarded the query counts as heard.
-        let heard = u32::from(via.is_some_and(|via| silent.remove(&via)));
+        let mut heard = 0;
+        if let Some(via) = via
+            && silent.remove(&via)
+        {
+            heard = 1;
+        }
         // Unconnected peers are dialled only now, because each failure postpones the next planned dial.
         silent.iter().for_each(|peer| cx.effect(Effect::Probe(*peer, Purpose::Check)));
         self.0.push(TrackedQuery {

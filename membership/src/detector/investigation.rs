@@ -199,9 +199,10 @@ impl Investigations {
         let longest = cx.period().max(shortest);
         investigation.interval = investigation.interval.mul_f64(ROUND_GROWTH).clamp(shortest, longest);
         // A dial that is still running has had a whole round.
-        if std::mem::replace(&mut investigation.is_own_probe_open, true) {
+        if investigation.is_own_probe_open {
             investigation.failures = investigation.failures.saturating_add(1);
         }
+        investigation.is_own_probe_open = true;
         cx.set_timer(Timer::InvestigationRound(subject), cx.now() + investigation.interval);
         if cx.is_connected(&subject) {
             cx.set_timer(Timer::PingTimeout(subject), cx.now() + rto);
@@ -309,8 +310,11 @@ impl Investigations {
         let PingReqReply { subject, nonce, result } = reply;
         let Some(investigation) = self.open.get_mut(&subject) else { return false };
         let round = investigation.rounds.iter_mut().find(|(n, _)| *n == nonce);
-        if !round.is_some_and(|(_, pending)| pending.remove(&from)) {
-            return false; // From an older investigation, a duplicate, or not requested.
+        let Some((_, pending)) = round else {
+            return false; // From an older investigation.
+        };
+        if !pending.remove(&from) {
+            return false; // A duplicate, or not requested.
         }
         cx.log_evidence(subject, Evidence::IndirectProbeResult { by: from, result });
         if result == ProbeResult::Alive {

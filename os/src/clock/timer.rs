@@ -32,7 +32,8 @@ impl Timer {
 
     /// Waits until `deadline`. Cancel safe.
     pub async fn until(&mut self, deadline: Moment) {
-        if std::mem::replace(&mut self.deadline, deadline) != deadline {
+        if self.deadline != deadline {
+            self.deadline = deadline;
             // Reading `now()` before `Instant::now()` ensures that a pause between the two readings can't make the timer fire
             // early.
             let remaining = deadline.since(now());

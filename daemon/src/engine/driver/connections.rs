@@ -105,7 +105,9 @@ impl Connections {
             }
             NetEvent::Moved => {
                 reporter.emit(LogEvent::new(Level::Info, "network.changed"));
-                self.mapper.iter().for_each(Mapper::on_moved);
+                if let Some(mapper) = &self.mapper {
+                    mapper.on_moved();
+                }
                 return vec![Membership::NetworkChanged.into()];
             }
             NetEvent::Disconnected { peer, reason } => {

@@ -145,8 +145,10 @@ impl Registry {
         let mut taken: BTreeSet<&str> =
             others.flat_map(|(_, other)| other.registration.checks.iter().map(check_id)).collect();
         taken.extend(["", "serfHealth", "chinwagRoute"]);
-        if let Some(check) = registration.checks.iter().find(|check| !taken.insert(check_id(check))) {
-            return Err(refused(Kind::BadRequest, format!("the check id `{}` is taken", check_id(check))));
+        for check in registration.checks.iter().map(check_id) {
+            if !taken.insert(check) {
+                return Err(refused(Kind::BadRequest, format!("the check id `{check}` is taken")));
+            }
         }
         let old = self.0.remove(id);
         let state_of = |check: &CheckDefinition| {

@@ -98,7 +98,7 @@ fn convert(
     let mut budget = CHANGE_OLD_VALUES_BYTES_MAX;
     was.retain(|value| {
         let fits = value.as_bytes().len() <= budget;
-        budget = if fits { budget - value.as_bytes().len() } else { 0 };
+        budget = budget.saturating_sub(value.as_bytes().len());
         fits
     });
     let origin = match (change.dot, path) {

@@ -88,15 +88,17 @@ impl RecordLog {
         let changed = std::mem::take(&mut self.files);
         for versions in files::list(node.gossip().replica()).chunk_by(|one, next| one.name == next.name) {
             let (name, shown, others) = (&versions[0].name, &versions[0], &versions[1..]);
-            // The blobs of a file include its manifests, which its size doesn't count.
-            let received = versions.iter().filter_map(|file| {
-                let (bytes, _) = *self.chunks.get(&file.pin).filter(|(_, at)| has_settled(*at))?;
-                self.chunks.remove(&file.pin);
-                Some(bytes.min(file.size))
-            });
-            lines.extend(
-                received.map(|bytes| file_line(Level::Info, "file.received", name).with("bytes", bytes)),
-            );
+            for file in versions {
+                if let Some(&(bytes, changed_at)) = self.chunks.get(&file.pin)
+                    && has_settled(changed_at)
+                {
+                    self.chunks.remove(&file.pin);
+                    // The blobs of a file include its manifests, which its size doesn't count.
+                    lines.push(
+                        file_line(Level::Info, "file.received", name).with("bytes", bytes.min(file.size)),
+                    );
+                }
+            }
             if changed.contains(name) && others.iter().any(|other| other.hash != shown.hash) {
                 let line =
                     file_line(Level::Warn, "file.conflict", name).with("shown", names.label(&shown.by));

@@ -102,7 +102,9 @@ impl Throttle {
 
     /// Drops the deferred convergence line, because it is out of date.
     pub(super) fn drop_convergence_line(&mut self) {
-        self.deferred.iter_mut().for_each(|deferred| deferred.convergence = None);
+        if let Some(deferred) = &mut self.deferred {
+            deferred.convergence = None;
+        }
     }
 
     /// Returns the batch of deferred lines to which a new line must be added; `None` if the line may be logged now.
@@ -138,7 +140,9 @@ impl Throttle {
 
     /// Makes the deferred lines due now, so that an urgent line isn't logged before them.
     pub(super) fn expire_now(&mut self, now: Moment) {
-        self.deferred.iter_mut().for_each(|deferred| deferred.until = now);
+        if let Some(deferred) = &mut self.deferred {
+            deferred.until = now;
+        }
     }
 
     /// Returns the deferred lines if their second has ended.

@@ -123,7 +123,9 @@ impl WriteLog {
         self.events.count(line.name());
         let line =
             if line.level() < Level::Info { Some(line) } else { self.throttle.line(now, priority, line) };
-        line.into_iter().for_each(|line| self.events.publish(at, line));
+        if let Some(line) = line {
+            self.events.publish(at, line);
+        }
     }
 
     pub(super) fn next_deadline(&self) -> Option<Moment> {

@@ -96,8 +96,10 @@ impl Fields {
 
     /// Removes the field `name`, and returns its value unless that is absent or empty.
     fn take<T: DeserializeOwned>(&mut self, name: &str) -> Result<Option<T>, ConsulError> {
-        let given = self.0.keys().find(|given| normalize(given) == normalize(name)).cloned();
-        let value = given.and_then(|given| self.0.remove(&given)).filter(|value| !is_empty(value));
+        let Some(given) = self.0.keys().find(|given| normalize(given) == normalize(name)).cloned() else {
+            return Ok(None);
+        };
+        let value = self.0.remove(&given).filter(|value| !is_empty(value));
         let value = value.map(serde_json::from_value).transpose();
         value.map_err(|error| ConsulError::invalid(format!("invalid `{name}`: {}", explain(&error))))
     }

@@ -192,9 +192,12 @@ impl ExternalAddresses {
 
     /// The addresses to publish in this node's member record. Public ones come first, because a long list is truncated.
     pub(crate) fn addresses(&self) -> Vec<Address> {
-        let mut known = BTreeSet::new();
-        let all = self.forwarded_addresses().chain(&self.observed).chain(&self.listening);
-        let mut addresses = all.copied().filter(|at| known.insert(*at)).collect();
+        let mut addresses = Vec::new();
+        for at in self.forwarded_addresses().chain(&self.observed).chain(&self.listening) {
+            if !addresses.contains(at) {
+                addresses.push(*at);
+            }
+        }
         address::cut(&mut addresses, |ip| self.used.contains(&ip));
         addresses
     }

@@ -69,7 +69,11 @@ impl Mapper {
             && remote_member_lacks_direct_connection(membership, external_addresses);
         self.missing_since = is_missing.then(|| self.missing_since.unwrap_or(now));
         let is_wanted = self.missing_since.is_some_and(|since| now.since(since) >= REQUEST_DELAY);
-        self.wanted.send_if_modified(|was| std::mem::replace(was, is_wanted) != is_wanted);
+        self.wanted.send_if_modified(|wanted| {
+            let has_changed = *wanted != is_wanted;
+            *wanted = is_wanted;
+            has_changed
+        });
     }
 
     /// Renews or requests the mapping now, because a change of network may have changed the router.
@@ -115,7 +119,8 @@ impl Task {
         let mut last_refusal = None;
         while self.is_wanted.wait_for(|is_wanted| *is_wanted).await.is_ok() {
             let refusal = self.request().await.err();
-            let is_new = std::mem::replace(&mut last_refusal, refusal.clone()) != refusal;
+            let is_new = refusal != last_refusal;
+            last_refusal = refusal.clone();
             if let Some(why) = refusal {
                 // The request is repeated while a member lacks a direct connection, so a repeated refusal is logged at
                 // debug level.

@@ -65,7 +65,9 @@ impl PeerClocks {
         let mut all = lock(&self.0);
         if all.len() >= CONNECTIONS_MAX && !all.contains_key(&peer) {
             let oldest = all.iter().min_by_key(|(_, (_, taken_at))| *taken_at).map(|(peer, _)| *peer);
-            oldest.and_then(|peer| all.remove(&peer));
+            if let Some(oldest) = oldest {
+                all.remove(&oldest);
+            }
         }
         // Two simultaneous connections are common. Of their readings the one with a known error is kept.
         let keep = all.get(&peer).is_some_and(|(old, then)| {

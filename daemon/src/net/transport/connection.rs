@@ -43,7 +43,10 @@ impl Connection {
     pub(super) fn pop(&self, lane: Lane) -> Option<Vec<u8>> {
         let peer = self.peer.get()?;
         let is_used = lock(&peer.connections).first().is_some_and(|used| std::ptr::eq(&**used, self));
-        is_used.then(|| lock(&peer.queues).pop(lane))?
+        if !is_used {
+            return None;
+        }
+        lock(&peer.queues).pop(lane)
     }
 
     /// The next relay stream to open.

@@ -316,7 +316,8 @@ impl Handler {
         let (Stage::Draining(_), Some(probe)) = (&self.stage, &mut self.lanes[Lane::Probe as usize]) else {
             return Err(DisconnectReason::ClosedByPeer);
         };
-        if !std::mem::replace(&mut self.has_confirmed, true) {
+        if !self.has_confirmed {
+            self.has_confirmed = true;
             probe.writer.queue_goodbye();
             cx.waker().wake_by_ref();
         }

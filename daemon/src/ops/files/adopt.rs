@@ -68,7 +68,11 @@ async fn adopt_file(state: &State, engine: &Engine, file: &FileVersion) -> Resul
         let manifest = Manifest::from_blob(&blob).map_err(|why| source.invalid(&why))?;
         let mut hashes: Vec<BlobHash> = manifest.children().iter().map(|child| child.hash).collect();
         if manifest.height() > 0 {
-            manifests.extend(hashes.drain(..).filter(|child| seen.insert(*child)));
+            for child in hashes.drain(..) {
+                if seen.insert(child) {
+                    manifests.push(child);
+                }
+            }
         }
         // The manifest comes last. While it is unindexed, a restart repeats the adoption.
         hashes.push(hash);

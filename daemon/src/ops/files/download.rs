@@ -59,8 +59,9 @@ impl Download {
     /// # Errors
     /// `inconclusive` if only offline members may have a chunk, and `no_such_key` if no member has it. The download is over then.
     pub(crate) async fn next(&mut self) -> Result<Option<Bytes>, Failure> {
-        let chunk = self.next_chunk().await?;
-        Ok(chunk.map(|chunk| Bytes::from_owner(chunk).slice(std::mem::take(&mut self.skip)..)))
+        let Some(chunk) = self.next_chunk().await? else { return Ok(None) };
+        let skip = std::mem::take(&mut self.skip);
+        Ok(Some(Bytes::from_owner(chunk).slice(skip..)))
     }
 
     pub(super) async fn next_chunk(&mut self) -> Result<Option<Blob>, Failure> {

@@ -106,10 +106,15 @@ fn read(mut file: &File, is_partial: bool, take: &mut dyn FnMut(Record) -> bool)
     let mut lines = Lines::new(BufReader::new(file), "the input", CELL_JSON_BYTES_MAX)?;
     let (mut verifier, mut is_first, mut has_checksums) = (Verifier::default(), true, false);
     while let Some(line) = lines.next_line()? {
-        if std::mem::take(&mut is_first) && line.bytes.starts_with(b"[") {
-            consul::read(line, lines)?.into_iter().all(take);
+        if is_first && line.bytes.starts_with(b"[") {
+            for record in consul::read(line, lines)? {
+                if !take(record) {
+                    break;
+                }
+            }
             return Ok(());
         }
+        is_first = false;
         let is_intact =
             verifier.line(&line.bytes).or_else(|damage| judge(damage, line.number).map(|()| true))?;
         has_checksums |= is_intact;

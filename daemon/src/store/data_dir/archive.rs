@@ -141,8 +141,14 @@ impl DataDir {
         let exists = |file: &&str| self.path().join(file).exists();
         // The key is removed last: a grant without its key can't start, and the key shows that the work is unfinished.
         let identity = ["port", "overlay.toml", "members", "name", "identity.key"];
-        let results: Vec<_> = identity.into_iter().filter(exists).map(|file| self.remove(file)).collect();
-        results.into_iter().collect()
+        let mut first_failure = None;
+        for file in identity.into_iter().filter(exists) {
+            // A file that can't be removed must not keep the key on the disk.
+            if let Err(failure) = self.remove(file) {
+                first_failure.get_or_insert(failure);
+            }
+        }
+        first_failure.map_or(Ok(()), Err)
     }
 
     /// The directory to which [`DataDir::archive`] moves the data of the member `id`.

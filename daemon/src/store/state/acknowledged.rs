@@ -43,7 +43,8 @@ impl SaveSchedule {
 
     /// Whether to store the clocks now. `are_confirmed` returns whether another member has each own write.
     fn is_due(&mut self, now: Moment, own_writes: u64, are_confirmed: impl FnOnce() -> bool) -> bool {
-        let has_paused = std::mem::replace(&mut self.own_writes, own_writes) == own_writes;
+        let has_paused = self.own_writes == own_writes;
+        self.own_writes = own_writes;
         let has_settled = has_paused && self.is_unconfirmed && are_confirmed();
         self.is_unconfirmed = (self.is_unconfirmed || !has_paused) && !has_settled;
         let interval = Duration::from_millis(ACKNOWLEDGED_CLOCKS_SAVE_INTERVAL_MS);
