@@ -117,7 +117,12 @@ impl Dht {
     /// Number of records on this node that no other member has confirmed storing since [`Input::Leaving`]; before that
     /// input, all records. The node may leave at 0, but the number rises again when the owners change.
     pub fn sole_copies(&self) -> usize {
-        self.handoff.sole_copies(&self.members, self.owner.store())
+        self.durable_sole_copies() + self.owner.store().staged_records()
+    }
+
+    /// Like [`Dht::sole_copies`], without the records that wait for the disk.
+    pub fn durable_sole_copies(&self) -> usize {
+        self.handoff.durable_sole_copies(&self.members, self.owner.store())
     }
 
     /// Why [`Dht::sole_copies`] has stopped falling, once every online owner has answered: a member, and the reason for which

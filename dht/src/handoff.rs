@@ -114,12 +114,10 @@ impl Handoff {
             + self.strays.count_not_confirmed_by_all_owners()
     }
 
-    /// See [`Dht::sole_copies`](crate::Dht::sole_copies).
-    pub(crate) fn sole_copies(&self, members: &Members, store: &Store) -> usize {
+    /// See [`Dht::durable_sole_copies`](crate::Dht::durable_sole_copies).
+    pub(crate) fn durable_sole_copies(&self, members: &Members, store: &Store) -> usize {
         let are_all_strays = members.is_leaving() && self.sums.is_ready();
-        let durable =
-            if are_all_strays { self.strays.count_confirmed_by_no_owner() } else { store.usage().records };
-        durable + store.staged_records()
+        if are_all_strays { self.strays.count_confirmed_by_no_owner() } else { store.usage().records }
     }
 
     /// See [`Dht::leave_refusal`](crate::Dht::leave_refusal).

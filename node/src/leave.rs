@@ -81,8 +81,36 @@ enum Phase {
     Unconfirmed,
 }
 
-/// Progress counts of a handoff: writes only on this node, records only on this node, and the fewest entries that a peer lacks.
-type RemainingCounts = [u64; 3];
+/// The work that a handoff has left. A fall of any count is progress.
+#[derive(Debug)]
+struct RemainingCounts {
+    /// Writes that only this node has.
+    writes: u64,
+    /// Durable records that only this node has.
+    records: u64,
+    /// The fewest entries that a peer lacks.
+    behind: u64,
+}
+
+impl RemainingCounts {
+    const UNKNOWN: Self = RemainingCounts { writes: u64::MAX, records: u64::MAX, behind: u64::MAX };
+
+    /// Reads the current counts, and keeps the new lows. Returns whether there was progress.
+    fn update(&mut self, gossip: &Gossip, dht: &Dht) -> bool {
+        let writes = gossip.writes_only_here();
+        // Staged records don't count: on a full disk, collection and expiry stage the same records again and
+        // again, and each failed commit would look like progress.
+        let records = dht.durable_sole_copies() as u64;
+        let behind = gossip.peers().filter_map(|peer| peer.behind).min().unwrap_or(u64::MAX);
+        let has_fallen = writes < self.writes || records < self.records || behind < self.behind;
+        self.writes = self.writes.min(writes);
+        self.behind = self.behind.min(behind);
+        // This count may rise, because a change of the owners voids all confirmations of records. Collecting
+        // them again is progress.
+        self.records = records;
+        has_fallen
+    }
+}
 
 /// The next step of a leave.
 pub(crate) enum Step {
@@ -98,7 +126,8 @@ pub(crate) enum Step {
 impl Leave {
     /// Starts a leave by handing the data over to other members, at the latest until `until`.
     pub(crate) fn new(request: RequestId, is_forced: bool, until: Option<Moment>, now: Moment) -> Self {
-        Leave { request, is_forced, phase: Phase::HandingOver { best: [u64::MAX; 3], since: now, until } }
+        let phase = Phase::HandingOver { best: RemainingCounts::UNKNOWN, since: now, until };
+        Leave { request, is_forced, phase }
     }
 
     /// The leave of an earlier process, which has handed over all data. No request is waiting for it.
@@ -141,83 +170,111 @@ impl Leave {
         gossip: &Gossip,
         dht: &Dht,
     ) -> Step {
-        let has_left = membership.access_list().leave(&membership.me()).is_some();
-        let lost = match &mut self.phase {
-            Phase::Unconfirmed => return Step::Wait,
-            Phase::Storing { until } if now < *until && !membership.is_stored() => return Step::Wait,
-            Phase::Storing { .. } => {
-                self.phase = Phase::Confirming { lost: SoleCopies::default(), until: now + CONFIRM_TIMEOUT };
-                return Step::Send;
+        match &mut self.phase {
+            Phase::HandingOver { best, since, .. } => {
+                if best.update(gossip, dht) {
+                    *since = now;
+                }
+                let stalled_for = now.since(*since);
+                self.advance_handoff(now, stalled_for, membership, gossip, dht)
+            }
+            Phase::Storing { until } => {
+                if now < *until && !membership.is_stored() {
+                    return Step::Wait;
+                }
+                self.send(now, SoleCopies::default())
             }
             &mut Phase::Confirming { lost, until } => {
-                return match (has_left, now < until) {
-                    (false, true) => Step::Wait,
-                    (false, false) if !self.is_forced => {
-                        self.phase = Phase::Unconfirmed;
-                        Step::Finish(Err(LeaveError::Unconfirmed))
-                    }
-                    (is_confirmed, _) => Step::Finish(Ok(Left { is_confirmed, lost })),
-                };
-            }
-            Phase::HandingOver { best, since, .. } => {
-                let lost = SoleCopies::of(gossip, dht);
-                let behind = gossip.peers().filter_map(|peer| peer.behind).min().unwrap_or(u64::MAX);
-                // On a full disk, collection and expiry stage the same records again and again.
-                let records = lost.records - dht.store().staged_records() as u64;
-                for (best, remaining) in best.iter_mut().zip([lost.writes, records, behind]) {
-                    if remaining < *best {
-                        *best = remaining;
-                        *since = now;
-                    }
+                if is_confirmed(membership) {
+                    Step::Finish(Ok(Left { is_confirmed: true, lost }))
+                } else if now < until {
+                    Step::Wait
+                } else if self.is_forced {
+                    Step::Finish(Ok(Left { is_confirmed: false, lost }))
+                } else {
+                    self.phase = Phase::Unconfirmed;
+                    Step::Finish(Err(LeaveError::Unconfirmed))
                 }
-                // A change of the owners voids all confirmations of records. Collecting them again is progress.
-                best[1] = records;
-                lost
             }
-        };
-        if has_left && (self.is_forced || lost == SoleCopies::default()) {
+            Phase::Unconfirmed => Step::Wait,
+        }
+    }
+
+    /// Decides whether the handoff is complete, has failed, or continues.
+    fn advance_handoff(
+        &mut self,
+        now: Moment,
+        stalled_for: Duration,
+        membership: &Membership,
+        gossip: &Gossip,
+        dht: &Dht,
+    ) -> Step {
+        let lost = SoleCopies::of(gossip, dht);
+        if is_confirmed(membership) && (self.is_forced || lost == SoleCopies::default()) {
             // An earlier process has left without storing its leave first, or this node runs on a backup.
             return Step::Finish(Ok(Left { is_confirmed: true, lost }));
         }
-        let can_take_over = |peer: &NodeId| {
-            let role = membership.record_of(peer).and_then(|record| membership.role(record.grant()));
-            membership.is_leaving_too(peer) != Some(true) && role.is_some_and(Role::may_write)
-        };
-        let has_all = |peer: NodeId| {
-            membership.is_leaving_too(&peer).is_some()
-                && gossip.has_acknowledged_all(peer)
-                && can_take_over(&peer)
-        };
-        let are_keys_done = gossip.queued_entries() == 0 && membership.connected().any(has_all);
-        let is_done = are_keys_done && lost.records == 0;
-        let is_refusal_final = (are_keys_done || !self.is_forced)
-            && matches!(self.phase, Phase::HandingOver { since, .. } if since + REFUSAL_DELAY <= now);
-        let error = if is_done {
-            None
-        } else if membership.eviction().is_some()
-            || !membership.is_connecting() && !membership.alive_peers().any(|peer| can_take_over(&peer))
-        {
-            Some(LeaveError::NoSuccessor(lost))
-        } else if let Some((by, why)) = dht.leave_refusal().filter(|_| is_refusal_final) {
-            Some(LeaveError::Refused { lost, by, why })
+        let are_keys_done = are_keys_handed_over(membership, gossip);
+        if are_keys_done && lost.records == 0 {
+            self.phase = Phase::Storing { until: now + STORE_TIMEOUT };
+            return Step::Store;
+        }
+
+        // A forced leave goes ahead after an error, so refused records must not cost it the keys as well.
+        let is_refusal_final = (are_keys_done || !self.is_forced) && stalled_for >= REFUSAL_DELAY;
+        let error = if has_no_successor(membership) {
+            LeaveError::NoSuccessor(lost)
+        } else if is_refusal_final && let Some((by, why)) = dht.leave_refusal() {
+            LeaveError::Refused { lost, by, why }
         } else if self.deadline().is_some_and(|deadline| deadline <= now) {
-            Some(LeaveError::Timeout(lost))
+            LeaveError::Timeout(lost)
         } else {
             return Step::Wait;
         };
-        match error {
-            Some(error) if !self.is_forced => Step::Finish(Err(error)),
-            Some(_) if membership.connected().next().is_none() => {
-                Step::Finish(Ok(Left { is_confirmed: false, lost }))
-            }
-            None => {
-                self.phase = Phase::Storing { until: now + STORE_TIMEOUT };
-                Step::Store
-            }
-            Some(_) => {
-                self.phase = Phase::Confirming { lost, until: now + CONFIRM_TIMEOUT };
-                Step::Send
-            }
+        if !self.is_forced {
+            return Step::Finish(Err(error));
         }
+        // Without a connected peer, there is no confirmation to wait for.
+        if membership.connected().next().is_none() {
+            return Step::Finish(Ok(Left { is_confirmed: false, lost }));
+        }
+        self.send(now, lost)
     }
+
+    fn send(&mut self, now: Moment, lost: SoleCopies) -> Step {
+        self.phase = Phase::Confirming { lost, until: now + CONFIRM_TIMEOUT };
+        Step::Send
+    }
+}
+
+/// Whether another member has stored this node's leave. Only then does the leave enter the local access list.
+fn is_confirmed(membership: &Membership) -> bool {
+    membership.access_list().leave(&membership.me()).is_some()
+}
+
+/// Whether a writer that stays has acknowledged all entries of the replica.
+fn are_keys_handed_over(membership: &Membership, gossip: &Gossip) -> bool {
+    let has_all = |peer: NodeId| {
+        // A peer that hasn't answered yet may be handing its own data over to this node.
+        let stays = membership.is_leaving_too(&peer) == Some(false);
+        stays && gossip.has_acknowledged_all(peer) && is_writer(membership, &peer)
+    };
+    // Acknowledgements are compared with the durable entries, which don't include the queued ones.
+    gossip.queued_entries() == 0 && membership.connected().any(has_all)
+}
+
+fn has_no_successor(membership: &Membership) -> bool {
+    // All members refuse an evicted node.
+    if membership.eviction().is_some() {
+        return true;
+    }
+    let may_take_over =
+        |peer: NodeId| membership.is_leaving_too(&peer) != Some(true) && is_writer(membership, &peer);
+    // After a start or a wake-up, the first dials may still find a successor.
+    !membership.is_connecting() && !membership.alive_peers().any(may_take_over)
+}
+
+fn is_writer(membership: &Membership, peer: &NodeId) -> bool {
+    let role = membership.record_of(peer).and_then(|record| membership.role(record.grant()));
+    role.is_some_and(Role::may_write)
 }
