@@ -25,11 +25,11 @@ pub(crate) use slots::Slots;
 pub(crate) use state::State;
 pub(crate) use supervisor::Supervisor;
 
-use crate::config::{Announce, Config, Listen};
+use crate::config::{Config, Listen};
 use crate::events::history::Recorder;
 use crate::events::{LogEvent, Reporter};
 use crate::net::kad::{self, BlobStore};
-use crate::net::nat::{ExternalAddresses, Mapper, track_announced_host};
+use crate::net::nat::ExternalAddresses;
 use crate::net::transport::{Network, PeerClocks};
 use crate::store::ages::AgesFile;
 use crate::store::data_dir::Credentials;
@@ -42,7 +42,7 @@ use chinwag_api::event::Level;
 use chinwag_api::{Failure, Kind};
 use chinwag_base::auth::invite::Secret;
 use chinwag_base::limits::API_QUEUE_MAX;
-use chinwag_base::{Address, Generation, Grant, Keypair, Moment, NodeId, RequestId, Role, WallTime};
+use chinwag_base::{Address, Generation, Keypair, Moment, NodeId, RequestId, Role, WallTime};
 use chinwag_crdt::{Dot, Verifier};
 use chinwag_gossip::Gossip;
 use chinwag_membership::{Membership, StoredMembers};
@@ -101,64 +101,52 @@ impl Engine {
         seed: Option<Seed>,
         addresses: watch::Sender<Vec<Address>>,
     ) -> Result<Self, Failure> {
-        let (data_dir, name, events, tasks) =
-            (state.data_dir(), state.name(), state.events().clone(), state.new_supervisor());
+        let data_dir = state.data_dir();
+        let events = state.events();
+        let tasks = state.new_supervisor();
+
         let keypair = data_dir.keypair(clock::entropy)?;
         let credentials = data_dir.credentials()?;
-        if let Some(credentials) = &credentials {
-            recovery::check_grant(credentials, keypair.id())?;
-        }
-        let missing = crate::store::missing::lost_files_at_start(data_dir, credentials.is_some());
-        let opened = storage::open(&data_dir.store_path(), clock::wall(), rand::random())?;
-        let Opened { store, generation } = opened;
-        let record_store = records::open(&data_dir.records_path())?;
+        let grant = recovery::own_grant(credentials.as_ref(), &keypair)?;
 
-        let mut reporter = Reporter::new(keypair.id(), name.clone(), events.clone(), config.log_private);
+        // Opening a store creates its missing files, so they are listed first.
+        let missing = crate::store::missing::lost_files_at_start(data_dir, credentials.is_some());
+        let Opened { store, generation } =
+            storage::open(&data_dir.store_path(), clock::wall(), rand::random())?;
+        let record_store = records::open(&data_dir.records_path())?;
+        let mut reporter =
+            Reporter::new(keypair.id(), state.name().clone(), events.clone(), config.log_private);
         let members = match &credentials {
             Some(credentials) => recovery::stored_members(data_dir, credentials, &reporter)?,
             None => StoredMembers::default(),
         };
-        for (path, why) in missing {
-            let event = LogEvent::new(Level::Warn, "store.missing").with("path", path.display().to_string());
-            reporter.emit(event.with("why", why));
-        }
-        if record_store.lost_blobs > 0 {
-            let why = format!(
-                "the files of {} blobs are gone; their other owners send them again",
-                record_store.lost_blobs
-            );
-            let path = data_dir.path().join("blobs").display().to_string();
-            reporter.emit(LogEvent::new(Level::Warn, "store.missing").with("path", path).with("why", why));
-        }
-        for event in quarantine_events(&record_store.bad_rows) {
-            reporter.emit(event);
-        }
+        recovery::log_losses(data_dir, missing, &record_store, &reporter);
 
-        let (report, stored) = mpsc::unbounded_channel();
-        let (storage, jobs) = Storage::new(report);
-        let (report, records_stored) = mpsc::unbounded_channel();
-        let (records, record_threads) =
-            RecordStorage::start(record_store.store, keypair.id(), report).map_err(thread_start_failure)?;
-        let grant = credentials.as_ref().map(|credentials| credentials.grant.clone());
-        // Without an overlay, a node is its own root and the only member. It is a reader, so that it doesn't even delete expired
-        // values: if its credentials are restored, the members would refuse entries that are signed for no overlay.
-        let grant = grant.unwrap_or_else(|| Grant::by_root(&keypair, keypair.id(), Role::Reader));
+        // The state's writer thread starts only after the load, which needs the store. Its jobs wait.
+        let (state_sender, state_results) = mpsc::unbounded_channel();
+        let (storage, jobs) = Storage::new(state_sender);
+        let (record_sender, record_results) = mpsc::unbounded_channel();
+        let (records, record_threads) = RecordStorage::start(record_store.store, keypair.id(), record_sender)
+            .map_err(thread_start_failure)?;
+
         let (commands, queue) = mpsc::channel(API_QUEUE_MAX);
-        let adopted_pins = (!record_store.unindexed.is_empty()).then(Default::default);
-        let _ =
-            commands.try_send(Command::Input(chinwag_dht::Input::Unindexed(record_store.unindexed).into()));
+        // Blobs without an index entry may be the only copy of a file's chunks, so a task adopts them later.
+        let adopted_pins = (!record_store.unindexed.is_empty()).then(tokio::sync::Mutex::default);
+        let unindexed = chinwag_dht::Input::Unindexed(record_store.unindexed);
+        // The queue is new, so this can't fail, and the DHT counts these blobs before any client's request.
+        let _ = commands.try_send(Command::Input(unindexed.into()));
+
         let blobs: Arc<dyn BlobStore> = Arc::new(OverlayBlobStore::new(records.reader(), &commands));
         let kad_gateway = match &credentials {
             Some(_) => listen::start_gateway(state, blobs, &tasks).await?,
             None => {
-                if !config.open.is_empty() {
-                    let why = "this daemon belongs to no overlay yet; the gateway opens when it does";
-                    reporter.emit(LogEvent::new(Level::Info, "gateway.deferred").with("why", why));
-                }
+                listen::log_deferred_gateway(config, &reporter);
                 None
             }
         };
+        // Its clones share a cache, so the node needn't repeat the signature checks of the transport.
         let verifier = Verifier::default();
+        // The stored evictions must apply from the first connection on, before the node has any output.
         let authorizer = Authorizer::new(
             keypair.clone(),
             grant.clone(),
@@ -166,7 +154,7 @@ impl Engine {
             storage.clone(),
             events.clone(),
         );
-        let (network, udp_fault) = match &credentials {
+        let (transport, udp_fault) = match &credentials {
             Some(_) => {
                 let started = listen::start_transport(state, &keypair, &authorizer, &verifier).await?;
                 (Some(started.network), started.udp_fault)
@@ -179,49 +167,44 @@ impl Engine {
         }
 
         let (ages_file, ages) = AgesFile::open(data_dir.ages_path(), clock::now());
-        let (node, build) = {
-            let state = chinwag_gossip::Recovered::default();
-            let recovered = chinwag_node::Recovered { state, members, records: record_store.records, ages };
-            recovery::build_node(config, &keypair, grant, name, generation, recovered, verifier)
+        // The node begins without its keys, so that it answers pings while a large state is read.
+        let recovered = chinwag_node::Recovered {
+            state: chinwag_gossip::Recovered::default(),
+            members,
+            records: record_store.records,
+            ages,
         };
+        let (node, build) =
+            recovery::build_node(config, &keypair, grant, state.name(), generation, recovered, verifier);
         reporter.start(clock::now(), node.membership());
-        let gauges = Arc::new(Mutex::new(Gauges::default()));
-        let announced = config.announce.iter().flat_map(|at| match at {
-            Announce::Ip(at) => listen::addresses_to_bind(*at),
-            Announce::Host(_) => Vec::new(),
-        });
-        let external_addresses = Arc::new(Mutex::new(ExternalAddresses::new(announced.collect())));
-        if let Some(host) = config.host().filter(|_| network.is_some()) {
-            let task = track_announced_host(host.clone(), external_addresses.clone(), events.clone());
-            tasks.spawn("announced-host", task);
-        }
-        let maps_ports = network.is_some() && config.port_mapping && !config.lab;
-        let mapper = maps_ports.then(|| {
-            let (mapper, task) = Mapper::new(external_addresses.clone(), events);
-            tasks.spawn("port-mapper", task);
-            mapper
-        });
-        let (network, inbox) = network.unzip();
+
+        let external_addresses = Arc::new(Mutex::new(listen::announced_addresses(config)));
+        let network = transport.as_ref().map(|(network, _)| network.clone());
+        let mapper = match network {
+            Some(_) => listen::start_address_tasks(config, &external_addresses, events, &tasks),
+            None => None,
+        };
         let clocks = network.as_ref().map(Network::clocks).unwrap_or_default();
+
+        // The engine shares these two with the driver, so it can report a stuck driver without asking it.
+        let gauges = Arc::new(Mutex::new(Gauges::default()));
         let driver_progress = Progress::default();
+        let connections =
+            Connections::new(transport, mapper, addresses, external_addresses.clone(), gauges.clone());
+        let disks = Disks::new(
+            (storage.clone(), state_results),
+            (records.clone(), record_results),
+            ages_file,
+            gauges.clone(),
+        );
+        let members_writer = credentials
+            .as_ref()
+            .map(|credentials| MembersWriter::start(data_dir.members_path(), credentials.overlay()));
         let parts = DriverResources {
             node,
-            connections: Connections::new(
-                network.clone().zip(inbox),
-                mapper,
-                addresses,
-                external_addresses.clone(),
-                gauges.clone(),
-            ),
-            disks: Disks::new(
-                (storage.clone(), stored),
-                (records.clone(), records_stored),
-                ages_file,
-                gauges.clone(),
-            ),
-            members: credentials
-                .as_ref()
-                .map(|credentials| MembersWriter::start(data_dir.members_path(), credentials.overlay())),
+            connections,
+            disks,
+            members: members_writer,
             authorizer: authorizer.clone(),
             commands: queue,
             reporter,
@@ -235,8 +218,10 @@ impl Engine {
             let reason = driver::run(parts).await;
             let _ = report_stop.send(Some(reason));
         });
+
         let engine = Engine {
             keypair,
+            // Only a member has the members file.
             has_lost_credentials: credentials.is_none() && data_dir.members_path().exists(),
             credentials,
             authorizer,
@@ -256,10 +241,12 @@ impl Engine {
             threads: Mutex::new(record_threads.into_iter().collect()),
             kad_gateway,
         };
+        // The seed is dialled before the load, so that both proceed at the same time.
         if let Some((peer, addresses)) = seed {
             engine.seed(peer, addresses);
         }
         if let Err(failure) = engine.recover(store, jobs, build).await {
+            // Dropping the engine would stop the driver too, but would not wait until the stores are closed.
             engine.stop(StopMode::Stop).await;
             return Err(failure);
         }

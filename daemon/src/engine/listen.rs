@@ -2,9 +2,12 @@
 
 use super::authorizer::Authorizer;
 use super::{State, Supervisor};
-use crate::config::{Config, Listen, PORT};
+use crate::config::{Announce, Config, Listen, PORT};
+use crate::events::{EventSink, LogEvent, Reporter};
 use crate::net::kad::{self, BlobStore};
+use crate::net::nat::{ExternalAddresses, Mapper, track_announced_host};
 use crate::net::transport::{self, Network, NetworkConfig, NetworkError};
+use chinwag_api::event::Level;
 use chinwag_api::{Failure, Kind};
 use chinwag_base::address::Transport;
 use chinwag_base::{Address, Keypair};
@@ -13,10 +16,47 @@ use chinwag_os::clock;
 use chinwag_os::net::is_port_taken;
 use std::collections::VecDeque;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 
 /// The number of free ports that are tried for port 0.
 const FREE_PORT_CANDIDATES: usize = 3;
+
+/// The external addresses at the start: those that `--announce` gives by IP. A task resolves a host name.
+pub(super) fn announced_addresses(config: &Config) -> ExternalAddresses {
+    let announced = config.announce.iter().flat_map(|at| match at {
+        Announce::Ip(at) => addresses_to_bind(*at),
+        Announce::Host(_) => Vec::new(),
+    });
+    ExternalAddresses::new(announced.collect())
+}
+
+/// Starts the tasks that add to the external addresses. Returns the port mapper, if one runs.
+pub(super) fn start_address_tasks(
+    config: &Config,
+    external_addresses: &Arc<Mutex<ExternalAddresses>>,
+    events: &EventSink,
+    tasks: &Supervisor,
+) -> Option<Mapper> {
+    if let Some(host) = config.host() {
+        let task = track_announced_host(host.clone(), external_addresses.clone(), events.clone());
+        tasks.spawn("announced-host", task);
+    }
+    // The members of a lab run on one machine, and need no port on the router.
+    if !config.port_mapping || config.lab {
+        return None;
+    }
+    let (mapper, task) = Mapper::new(external_addresses.clone(), events.clone());
+    tasks.spawn("port-mapper", task);
+    Some(mapper)
+}
+
+/// Logs why `--open` has no effect outside an overlay.
+pub(super) fn log_deferred_gateway(config: &Config, reporter: &Reporter) {
+    if !config.open.is_empty() {
+        let why = "this daemon belongs to no overlay yet; the gateway opens when it does";
+        reporter.emit(LogEvent::new(Level::Info, "gateway.deferred").with("why", why));
+    }
+}
 
 /// Opens the Kademlia gateway, if `--open` is set.
 pub(super) async fn start_gateway(

@@ -4,17 +4,18 @@ use super::services::Services;
 use crate::config::{Config, ProfileName};
 use crate::events::{LogEvent, Reporter};
 use crate::store::data_dir::{Credentials, DataDir};
-use crate::store::dht::default_storage_max;
+use crate::store::dht::{self, default_storage_max};
 use crate::store::state::QuarantinedRow;
 use crate::store::{format, members};
 use chinwag_api::event::Level;
 use chinwag_api::{Failure, Kind};
-use chinwag_base::{Generation, Grant, Keypair, Name, NodeId};
+use chinwag_base::{Generation, Grant, Keypair, Name, NodeId, Role};
 use chinwag_crdt::Verifier;
 use chinwag_gossip::Gossip;
 use chinwag_membership::StoredMembers;
 use chinwag_node::Node;
 use chinwag_os::clock;
+use std::path::PathBuf;
 
 /// Reads the files whose damage would stop a start, while another daemon may be using the directory. Nothing is written. Of the
 /// databases, and of files that a start would convert first, only the format is checked.
@@ -59,6 +60,30 @@ pub(super) fn stored_members(
     Ok(members)
 }
 
+/// Logs the `missing` files, and the blobs and rows that the store of records has lost.
+pub(super) fn log_losses(
+    data_dir: &DataDir,
+    missing: Vec<(PathBuf, &str)>,
+    records: &dht::Opened,
+    reporter: &Reporter,
+) {
+    let log_missing = |path: PathBuf, why: &str| {
+        let event = LogEvent::new(Level::Warn, "store.missing").with("path", path.display().to_string());
+        reporter.emit(event.with("why", why));
+    };
+    for (path, why) in missing {
+        log_missing(path, why);
+    }
+    if records.lost_blobs > 0 {
+        let why =
+            format!("the files of {} blobs are gone; their other owners send them again", records.lost_blobs);
+        log_missing(data_dir.path().join("blobs"), &why);
+    }
+    for event in quarantine_events(&records.bad_rows) {
+        reporter.emit(event);
+    }
+}
+
 pub(super) fn thread_start_failure(error: std::io::Error) -> Failure {
     Failure::new(Kind::Storage, "cannot start the storage thread").because(error.to_string())
 }
@@ -71,7 +96,19 @@ pub(super) fn quarantine_events(bad_rows: &[QuarantinedRow]) -> impl Iterator<It
     })
 }
 
-pub(super) fn check_grant(credentials: &Credentials, id: NodeId) -> Result<(), Failure> {
+/// The grant with which the node runs.
+pub(super) fn own_grant(credentials: Option<&Credentials>, keypair: &Keypair) -> Result<Grant, Failure> {
+    let Some(credentials) = credentials else {
+        // Without an overlay, a node is its own root and the only member. It is a reader, so that it doesn't
+        // even delete expired values: if its credentials are restored, the members would refuse entries that
+        // are signed for no overlay.
+        return Ok(Grant::by_root(keypair, keypair.id(), Role::Reader));
+    };
+    check_grant(credentials, keypair.id())?;
+    Ok(credentials.grant.clone())
+}
+
+fn check_grant(credentials: &Credentials, id: NodeId) -> Result<(), Failure> {
     credentials.grant.verify(credentials.overlay(), id).map(|_| ()).map_err(|e| {
         let failure =
             Failure::new(Kind::NotAdmin, format!("this machine is not allowed in {}", credentials.name));
