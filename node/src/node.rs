@@ -10,8 +10,8 @@ use crate::pending_reads::PendingReads;
 use crate::wire::{self, DHT_SLOT, Frame};
 use chinwag_base::limits::BAD_FRAMES_MAX;
 use chinwag_base::{
-    Core, Grant, Lane, Moment, NodeId, OverlayId, PROTOCOL_VERSION, PROTOCOL_VERSION_MIN, ReplicaId, Role,
-    WallTime,
+    Core, Grant, Lane, Moment, NodeId, OverlayId, PROTOCOL_VERSION, PROTOCOL_VERSION_MIN, ReplicaId,
+    RequestId, Role, WallTime,
 };
 use chinwag_crdt::{Signer, Verifier};
 use chinwag_dht::Dht;
@@ -142,6 +142,7 @@ impl Core for Node {
 
     fn handle(&mut self, now: Moment, input: Input) {
         match input {
+            // The node has one deadline for all its parts, and each part checks its own.
             Input::Tick => {
                 self.membership.handle(now, chinwag_membership::Input::Tick);
                 self.gossip.handle(now, chinwag_gossip::Input::Tick);
@@ -155,6 +156,7 @@ impl Core for Node {
             Input::DecodedFrame { from, lane, frame } => self.on_frame(now, from, lane, Ok(*frame)),
             Input::Connected { peer, grant, version } => {
                 self.bad_frames.remove(&peer);
+                // Membership learns of every connection. Gossip and the DHT get only peers that have a role.
                 let role = self.membership.role(&grant).filter(|_| version >= self.protocol_min);
                 self.admitted.insert(peer, grant, version, role);
                 self.membership.handle(now, chinwag_membership::Input::Connected { peer });
@@ -170,6 +172,7 @@ impl Core for Node {
                 self.membership.handle(now, chinwag_membership::Input::Disconnected { peer, reason });
                 self.peer_down(now, peer);
             }
+            // Gossip and the DHT share the bulk lane, so only the slot shows that the frame was the DHT's.
             Input::SendRefused { to, lane: Lane::Bulk, slot: DHT_SLOT } => {
                 self.dht.handle(now, chinwag_dht::Input::SendRefused { to });
             }
@@ -179,6 +182,8 @@ impl Core for Node {
             Input::Wall(wall) => {
                 self.gossip.handle(now, chinwag_gossip::Input::Wall(wall));
                 self.dht.handle(now, chinwag_dht::Input::Wall(wall));
+                // Before the recovery the replica is empty, so it shows no pins. The review continues during
+                // the handoff of a leave, or this node would offer the chunks of a purged file.
                 if self.waiting.is_none() && !self.has_sent_leave() {
                     self.pins.run(now, &mut self.membership, &mut self.gossip, &mut self.dht);
                 }
@@ -186,19 +191,9 @@ impl Core for Node {
             Input::Await { request, token, until } => {
                 self.outputs.extend(self.pending_reads.add(self.gossip.replica(), request, token, until));
             }
-            Input::Leave { request, force, until } => {
-                match self.leave.as_mut().map(|leave| leave.retry(request, force, now)) {
-                    None => self.set_leave(now, Some(Leave::new(request, force, until, now))),
-                    Some(true) => {
-                        let leave = self.membership.sign_leave(self.gossip.wall());
-                        self.membership.handle(now, chinwag_membership::Input::Leave(leave));
-                    }
-                    Some(false) => {
-                        let reply = Reply::Left(Err(LeaveError::InProgress));
-                        self.outputs.push_back(Output::Reply { request, reply });
-                    }
-                }
-            }
+            Input::Leave { request, force, until } => self.on_leave_request(now, request, force, until),
+            // A write during the handoff would be one more to hand over, and a later one would reach no other
+            // member.
             Input::Gossip(chinwag_gossip::Input::Write { request, .. })
                 if self.leave.is_some() || self.has_sent_leave() =>
             {
@@ -206,15 +201,19 @@ impl Core for Node {
                 self.outputs.push_back(Output::Reply { request, reply: Reply::Gossip(refusal) });
             }
             Input::Cancel { request } => {
+                // Once the data is handed over, a peer may store the leave, so it goes on without its client.
                 if self.leave.as_ref().is_some_and(|leave| leave.request() == request && !leave.is_sent()) {
                     self.set_leave(now, None);
                 }
+                // The id doesn't show which part has the request. The others ignore it.
                 self.pending_reads.cancel(request);
                 self.gossip.handle(now, chinwag_gossip::Input::Cancel { request });
                 self.dht.handle(now, chinwag_dht::Input::Cancel { request });
             }
             Input::Membership(input) => self.membership.handle(now, input),
             Input::Gossip(input) => {
+                // A member that has just failed would keep this write waiting until it is declared down, so
+                // the members that are slow to confirm get an early probe.
                 if matches!(input, chinwag_gossip::Input::Write { wait: Wait::Online, .. }) {
                     self.awaited_since.get_or_insert(now);
                 }
@@ -223,6 +222,7 @@ impl Core for Node {
             Input::Dht(input) => self.dht.handle(now, input),
         }
         self.drain(now);
+        // Almost any input can complete a step of a leave, so the leave checks the cores after each one.
         self.advance_leave(now);
     }
 
@@ -275,6 +275,21 @@ impl Node {
         for peer in self.gossip.awaited_members() {
             self.membership.handle(now, chinwag_membership::Input::Awaited { peer, since });
             self.awaited_since = Some(now);
+        }
+    }
+
+    fn on_leave_request(&mut self, now: Moment, request: RequestId, force: bool, until: Option<Moment>) {
+        let Some(leave) = &mut self.leave else {
+            self.set_leave(now, Some(Leave::new(request, force, until, now)));
+            return;
+        };
+        if leave.retry(request, force, now) {
+            // The earlier attempt has handed over the data, so only the signed leave is sent again.
+            let signed = self.membership.sign_leave(self.gossip.wall());
+            self.membership.handle(now, chinwag_membership::Input::Leave(signed));
+        } else {
+            let reply = Reply::Left(Err(LeaveError::InProgress));
+            self.outputs.push_back(Output::Reply { request, reply });
         }
     }
 

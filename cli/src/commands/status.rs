@@ -3,7 +3,7 @@ use crate::exit::Abort;
 use crate::render::output::{Output, Tone};
 use crate::render::text;
 use chinwag_api::status::CONFLICTS_COUNTED_MAX;
-use chinwag_api::{Exit, Status, SyncCount, human};
+use chinwag_api::{DhtStatus, Exit, Gossip, Status, SyncCount, human};
 use chinwag_base::Address;
 use chinwag_base::key::printable;
 
@@ -62,6 +62,19 @@ fn lines(status: &Status, health: &str, out: &Output) -> Vec<String> {
         return lines;
     }
 
+    lines.push(members_line(status));
+    lines.extend(state_lines(status, out));
+    lines.extend(status.dht.as_ref().map(dht_line));
+    lines.push(gossip_line(&status.gossip));
+    lines.extend(network_lines(status));
+    lines
+}
+
+fn members_line(status: &Status) -> String {
+    // An offline daemon hears no member, so its counts and φ say nothing about the others.
+    if status.problems.iter().any(|problem| problem.kind == "offline") {
+        return format!("members  {} · state unknown while this machine is offline", status.in_sync.of);
+    }
     let counts = &status.members;
     let mut members =
         format!("members  {} alive · {} suspect · {} down", counts.alive, counts.suspect, counts.down);
@@ -74,15 +87,14 @@ fn lines(status: &Status, health: &str, out: &Output) -> Vec<String> {
         members +=
             &format!("     highest φ {:.1} ({}, down at {})", phi.phi, printable(&phi.name), phi.down_at);
     }
-    // An offline daemon hears no member, so its counts and φ say nothing about the others.
-    if status.problems.iter().any(|problem| problem.kind == "offline") {
-        members = format!("members  {} · state unknown while this machine is offline", status.in_sync.of);
-    }
-    lines.push(members);
+    members
+}
 
+fn state_lines(status: &Status, out: &Output) -> Vec<String> {
     let keys = text::count(status.keys, "key");
-    lines.push(format!("state    {keys} · digest {:#} · {}", status.digest, sync_state(status)));
+    let mut lines = vec![format!("state    {keys} · digest {:#} · {}", status.digest, sync_state(status))];
     if status.conflicts > 0 {
+        // The daemon stops counting at this limit, because counting blocks it.
         let at_least = if status.conflicts >= CONFLICTS_COUNTED_MAX { "at least " } else { "" };
         let keys = text::count(status.conflicts, "key");
         let list = out.localize_hint("chinwag keys --conflicts");
@@ -93,33 +105,38 @@ fn lines(status: &Status, health: &str, out: &Output) -> Vec<String> {
         let (cells, from) = (text::thousands(transfer.cells), printable(&transfer.from));
         lines.push(format!("         received {cells}{of} cells from {from}"));
     }
+    lines
+}
 
-    if let Some(dht) = &status.dht {
-        let owners = match dht.owners {
-            1 => "1 member can own records".to_owned(),
-            n => format!("{} members can own records", text::thousands(n)),
-        };
-        let size = human::size(dht.bytes);
-        let mut line = format!("dht      {owners} · {} here · {size}", text::count(dht.records, "record"));
-        if dht.pending_handoffs > 0 {
-            line += &format!(" · {} to compare or hand off", text::thousands(dht.pending_handoffs));
-        }
-        lines.push(line);
+fn dht_line(dht: &DhtStatus) -> String {
+    let owners = match dht.owners {
+        1 => "1 member can own records".to_owned(),
+        n => format!("{} members can own records", text::thousands(n)),
+    };
+    let size = human::size(dht.bytes);
+    let mut line = format!("dht      {owners} · {} here · {size}", text::count(dht.records, "record"));
+    if dht.pending_handoffs > 0 {
+        line += &format!(" · {} to compare or hand off", text::thousands(dht.pending_handoffs));
     }
+    line
+}
 
-    let gossip = &status.gossip;
+fn gossip_line(gossip: &Gossip) -> String {
     let mut parts = Vec::new();
+    // A rate needs two samples, so a daemon that has just started has none.
     parts.extend(gossip.rounds_per_s.map(|n| format!("{n:.1} rounds/s")));
     parts.extend(gossip.in_bytes_per_s.map(|n| format!("in {}/s", human::size(n as u64))));
     parts.extend(gossip.out_bytes_per_s.map(|n| format!("out {}/s", human::size(n as u64))));
     parts.push(format!("queue {}/{}", gossip.queue, gossip.queue_max));
-    lines.push(format!("gossip   {}", parts.join(" · ")));
+    format!("gossip   {}", parts.join(" · "))
+}
 
+fn network_lines(status: &Status) -> Vec<String> {
     let addresses = shown_addresses(&status.addresses);
-    lines.push(match addresses.is_empty() {
+    let mut lines = vec![match addresses.is_empty() {
         true => "address  none, so no member can connect to it".to_owned(),
         false => format!("address  {}", addresses.join("  ")),
-    });
+    }];
     lines.extend(status.reach.iter().map(|reach| format!("reach    {}", printable(&reach.message))));
     if let Some(address) = status.http {
         let warning = if address.ip().is_loopback() { "" } else { " · open to the network, without TLS" };

@@ -37,32 +37,16 @@ impl CellBeforeMerge {
         let mut emit = |what, dot: Option<Dot>, hlc: Option<Hlc>| {
             changes.push(Change { key: key.clone(), dot, hlc, what, local: false });
         };
-        let mut was: Vec<Value> = removed
-            .iter()
-            .filter_map(|part| match part {
-                Part::Sibling { value, .. } => Some(value.clone()),
-                _ => None,
-            })
-            .collect();
-        let winner = after.register.winner().map(|winner| winner.dot());
-        let mut has_new = false;
-        for part in new {
-            if let Part::Sibling { dot, hlc, value } = part {
-                has_new = true;
-                let what = ChangeKind::Set {
-                    value: value.clone(),
-                    was: std::mem::take(&mut was),
-                    concurrent: after.register.has_siblings(),
-                    shown: winner == Some(*dot),
-                };
-                emit(what, Some(*dot), Some(*hlc));
-            }
-        }
-        if !was.is_empty() && !has_new {
-            emit(ChangeKind::Deleted { kind: Kind::Register, was, survives: winner.is_some() }, None, None);
-        }
+        register_changes(removed, new, after, &mut emit);
+        self.set_changes(new, after, &mut emit);
+        self.flag_change(new, after, &mut emit);
+        self.counter_change(after, &mut emit);
+    }
+
+    fn set_changes(&self, new: &[&Part], after: &Cell, emit: &mut impl Emit) {
         let is_in = |element: &Value| after.set().is_some_and(|set| set.contains(element));
         for part in new {
+            // Another dot for an element that the set had already is no change for a reader.
             if let Part::Element { dot, element } = part
                 && !self.elements.contains(element)
                 && is_in(element)
@@ -70,45 +54,74 @@ impl CellBeforeMerge {
                 emit(ChangeKind::Added { element: element.clone() }, Some(*dot), None);
             }
         }
+        // An element that has lost one dot is still in the set if it has another.
         let mut lost: Vec<Value> = self.elements.iter().filter(|element| !is_in(element)).cloned().collect();
-        match lost.len() {
-            0 => {}
-            1 => {
-                if let Some(element) = lost.pop() {
-                    emit(ChangeKind::Removed { element }, None, None);
-                }
-            }
-            _ => {
-                let survives = after.set().is_some();
-                emit(ChangeKind::Deleted { kind: Kind::Set, was: lost, survives }, None, None);
-            }
+        if lost.len() > 1 {
+            let survives = after.set().is_some();
+            emit(ChangeKind::Deleted { kind: Kind::Set, was: lost, survives }, None, None);
+        } else if let Some(element) = lost.pop() {
+            emit(ChangeKind::Removed { element }, None, None);
         }
-        if self.was_on != after.is_on() {
-            let new =
+    }
+
+    fn flag_change(&self, new: &[&Part], after: &Cell, emit: &mut impl Emit) {
+        if self.was_on == after.is_on() {
+            return;
+        }
+        if after.is_on() {
+            let dot =
                 new.iter().find_map(|part| if let Part::Flag { dot } = part { Some(*dot) } else { None });
-            match after.is_on() {
-                true => emit(ChangeKind::Enabled, new, None),
-                false => {
-                    emit(
-                        ChangeKind::Deleted { kind: Kind::Flag, was: Vec::new(), survives: false },
-                        None,
-                        None,
-                    );
-                }
-            }
+            emit(ChangeKind::Enabled, dot, None);
+        } else {
+            emit(ChangeKind::Deleted { kind: Kind::Flag, was: Vec::new(), survives: false }, None, None);
         }
+    }
+
+    fn counter_change(&self, after: &Cell, emit: &mut impl Emit) {
         let total = after.counter().map_or(0, |counter| counter.total());
         let is_live = after.counter().is_some_and(|counter| counter.is_live());
-        if (self.had_counter, self.total) != (is_live, total) {
-            emit(
-                if is_live || !self.had_counter {
-                    ChangeKind::Incremented { by: total.saturating_sub(self.total), total }
-                } else {
-                    ChangeKind::Reset { taken: self.total.saturating_sub(total), total }
-                },
-                None,
-                None,
-            );
+        // A counter can appear or disappear while its total stays zero.
+        if is_live == self.had_counter && total == self.total {
+            return;
         }
+        // A transfer brings sums, and not the writes. So a reset is recognised only if it ends the counter.
+        let what = if self.had_counter && !is_live {
+            ChangeKind::Reset { taken: self.total.saturating_sub(total), total }
+        } else {
+            ChangeKind::Incremented { by: total.saturating_sub(self.total), total }
+        };
+        emit(what, None, None);
+    }
+}
+
+/// Takes a change, with the dot and the time of its write. A removal has neither: a transfer shows only that
+/// a part is gone.
+trait Emit: FnMut(ChangeKind, Option<Dot>, Option<Hlc>) {}
+impl<T: FnMut(ChangeKind, Option<Dot>, Option<Hlc>)> Emit for T {}
+
+fn register_changes(removed: &[Part], new: &[&Part], after: &Cell, emit: &mut impl Emit) {
+    let mut was: Vec<Value> = removed
+        .iter()
+        .filter_map(|part| match part {
+            Part::Sibling { value, .. } => Some(value.clone()),
+            _ => None,
+        })
+        .collect();
+    let winner = after.register.winner().map(|winner| winner.dot());
+    for part in new {
+        if let Part::Sibling { dot, hlc, value } = part {
+            let what = ChangeKind::Set {
+                value: value.clone(),
+                // It is unknown which write has replaced which value, so the first new value lists them all.
+                was: std::mem::take(&mut was),
+                concurrent: after.register.has_siblings(),
+                shown: winner == Some(*dot),
+            };
+            emit(what, Some(*dot), Some(*hlc));
+        }
+    }
+    // Removed values that no new value has taken were deleted.
+    if !was.is_empty() {
+        emit(ChangeKind::Deleted { kind: Kind::Register, was, survives: winner.is_some() }, None, None);
     }
 }

@@ -40,6 +40,7 @@ pub fn examine_data_dir(dir: &Path) -> Vec<Finding> {
             return vec![Finding::bad("data", message, "use another directory: --data DIR")];
         }
         Err(error) if error.kind() == std::io::ErrorKind::NotFound => {
+            // This is no fault: the first start creates the directory.
             let message = format!("{} does not exist yet: no daemon has run on it", dir.display());
             return vec![Finding::unknown("data", message)];
         }
@@ -48,6 +49,7 @@ pub fn examine_data_dir(dir: &Path) -> Vec<Finding> {
             return vec![Finding::bad("data", message, "run chinwag doctor as the user of the daemon")];
         }
     };
+    // A running daemon has the lock of the directory, so the checks must work without it.
     let data_dir = DataDir::read_only(dir);
     let mut findings = vec![directory_finding(dir, &access)];
     findings.extend(disk_findings(dir));
@@ -70,6 +72,7 @@ pub fn examine_data_dir(dir: &Path) -> Vec<Finding> {
             None
         }
     };
+    // This check reads the key too, and would report an unreadable one a second time.
     if id.is_some()
         && let Err(failure) = data_dir.check_not_superseded()
     {
@@ -78,15 +81,25 @@ pub fn examine_data_dir(dir: &Path) -> Vec<Finding> {
     if let Err(failure) = data_dir.gateway_identity() {
         findings.push(failure_finding("gateway", &failure));
     }
+    findings.extend(overlay_findings(&data_dir, id));
+    findings.extend(unsent::list(dir).iter().map(unsent_finding));
+    findings
+}
+
+/// Checks the files that make the node `id` a member. `id` is `None` if its key is missing or unreadable.
+fn overlay_findings(data_dir: &DataDir, id: Option<NodeId>) -> Vec<Finding> {
+    let mut findings = Vec::new();
     match data_dir.credentials() {
         Ok(Some(credentials)) => {
-            let excluded = crate::engine::authorizer::stored_exclusion(&data_dir)
+            // A former member's grant still has a valid signature. Only the members file shows the removal.
+            let excluded = crate::engine::authorizer::stored_exclusion(data_dir)
                 .map(|why| failure_finding("grant", &why));
             findings.extend(excluded.or_else(|| id.map(|id| examine_grant(&credentials, id))));
-            findings.push(root_key_finding(&data_dir, credentials.overlay()));
+            findings.push(root_key_finding(data_dir, credentials.overlay()));
             let members = crate::store::members::read(&data_dir.members_path(), credentials.overlay());
             findings.extend(members.err().map(|failure| failure_finding("members", &failure)));
         }
+        // Only a member has the members file.
         Ok(None) if data_dir.members_path().exists() => findings.push(
             Finding::bad("grant", "this machine was a member, but overlay.toml is missing", "restore it from a backup")
                 .hint("chinwag join TOKEN    with an admin's invite; keys that the overlay lacks are saved to a file"),
@@ -98,7 +111,6 @@ pub fn examine_data_dir(dir: &Path) -> Vec<Finding> {
         ),
         Err(failure) => findings.push(failure_finding("grant", &failure)),
     }
-    findings.extend(unsent::list(dir).iter().map(unsent_finding));
     findings
 }
 

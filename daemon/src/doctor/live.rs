@@ -6,14 +6,17 @@ mod members;
 mod ports;
 
 use super::clocks;
-use crate::engine::{State, health};
+use crate::engine::{Engine, Gauges, State, health};
+use crate::events::Reporter;
+use crate::net::mdns::MdnsStatus;
 use crate::net::nat::Report;
 use crate::ops::grants::eviction_problems;
 use crate::ops::members::{OFFLINE_PROBLEM, isolation_problem, version_problem};
 use crate::ops::status::NodeStats;
 use chinwag_api::status::CONFLICTS_COUNTED_MAX;
 use chinwag_api::{Failure, Finding};
-use chinwag_base::{Address, MemberState, NodeId, tag};
+use chinwag_base::{Address, MemberState, Moment, NodeId, tag};
+use chinwag_node::Node;
 use chinwag_os::{clock, lock};
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -85,6 +88,8 @@ fn conflicts_finding(keys: u64) -> Option<Finding> {
 async fn examine_node(state: &State) -> Result<Vec<Finding>, Failure> {
     let engine = state.engine().await?;
     let mut findings = health::findings(state).await;
+    // A query to a stuck driver would never return. The members refuse a former member, so advice on its
+    // network would mislead.
     if engine.check_responsive().is_err() || findings.iter().any(is_removal) {
         return Ok(findings);
     }
@@ -94,37 +99,21 @@ async fn examine_node(state: &State) -> Result<Vec<Finding>, Failure> {
             .push(Finding::unknown("listen", "it belongs to no overlay, so it does not listen for members"));
         return Ok(findings);
     }
+    // Just after a start or a wake-up, it is not known yet which members can be reached.
     crate::ops::members::wait_for_first_dials(&engine).await?;
     let external_addresses = engine.external_addresses();
     let query = engine.query(|node, reporter, now| {
-        let me = node.membership().me();
-        let peers = node.membership().members(now).filter(|member| member.id != me);
-        let peers = peers.map(|mut m| Peer {
-            id: m.id,
-            name: reporter.name(&m.id),
-            is_down: m.state == MemberState::Down,
-            is_stopped: m.state == MemberState::Stopped,
-            health: m.tags.remove(tag::HEALTH).filter(|_| m.state.is_online()),
-            addresses: m.addresses,
-        });
-        (
-            peers.collect::<Vec<_>>(),
-            isolation_problem(node, reporter, now),
-            Report::new(external_addresses, node, reporter, now),
-        )
+        let peers = other_members(node, reporter, now);
+        let isolation = isolation_problem(node, reporter, now);
+        let nat = Report::new(external_addresses, node, reporter, now);
+        (peers, isolation, nat)
     });
     let (peers, isolation, nat) = query.await?;
     let addresses = state.addresses();
     let names: BTreeMap<NodeId, String> = peers.iter().map(|peer| (peer.id, peer.name.clone())).collect();
     findings.extend(members::fork_findings(&gauges, &names));
-    let (ids, copy) = (Vec::from_iter(names.keys().copied()), gauges.clone());
-    let problems = engine.query(move |node, reporter, now| {
-        let versions = ids.iter().filter_map(|id| version_problem(node, reporter, &copy, id));
-        Vec::from_iter(versions.chain(eviction_problems(node, reporter, now)))
-    });
-    findings.extend(
-        problems.await?.into_iter().map(|it| Finding::bad(&it.kind, it.message, it.hint.unwrap_or_default())),
-    );
+    let ids = names.keys().copied().collect();
+    findings.extend(version_and_eviction_findings(&engine, gauges.clone(), ids).await?);
     let stats = NodeStats::query(&engine).await?;
     findings.extend(members::online_count_finding(
         stats.members.online(),
@@ -134,9 +123,11 @@ async fn examine_node(state: &State) -> Result<Vec<Finding>, Failure> {
     findings.extend(conflicts_finding(stats.conflicts));
     findings.extend(engine.udp_fault().map(ports::udp_fault_finding));
     if gauges.connections.is_empty() {
+        // A denied permission looks like unreachable hosts, so it is named whenever no member is connected.
         findings.extend(ports::local_network_finding());
     }
     let is_alone = isolation.is_some() || stats.members.online() == 1;
+    // If no member answers, one finding says so, in place of findings about single members.
     if let Some(isolation) = isolation {
         let is_offline = isolation.kind == OFFLINE_PROBLEM;
         findings.push(members::isolation_finding(isolation));
@@ -160,18 +151,56 @@ async fn examine_node(state: &State) -> Result<Vec<Finding>, Failure> {
         findings.extend(udp);
     }
     findings.extend(nat.finding().map(|finding| super::as_info_if(is_alone, finding)));
+    findings.extend(mdns::examine(state.config().mdns, &mdns_status(state, &gauges)));
+    findings.push(clock_finding(&engine, &names));
+    Ok(findings)
+}
+
+fn other_members(node: &Node, reporter: &Reporter, now: Moment) -> Vec<Peer> {
+    let me = node.membership().me();
+    let members = node.membership().members(now).filter(|member| member.id != me);
+    let peers = members.map(|member| Peer {
+        id: member.id,
+        name: reporter.name(&member.id),
+        is_down: member.state == MemberState::Down,
+        is_stopped: member.state == MemberState::Stopped,
+        // The tag of an offline member may be long out of date.
+        health: member.tags.get(tag::HEALTH).filter(|_| member.state.is_online()).cloned(),
+        addresses: member.addresses,
+    });
+    peers.collect()
+}
+
+/// Reports the `members` whose protocol version doesn't fit, and the problems of evictions.
+async fn version_and_eviction_findings(
+    engine: &Engine,
+    gauges: Gauges,
+    members: Vec<NodeId>,
+) -> Result<Vec<Finding>, Failure> {
+    let problems = engine.query(move |node, reporter, now| {
+        let versions = members.iter().filter_map(|id| version_problem(node, reporter, &gauges, id));
+        Vec::from_iter(versions.chain(eviction_problems(node, reporter, now)))
+    });
+    let problems = problems.await?.into_iter();
+    Ok(problems.map(|it| Finding::bad(&it.kind, it.message, it.hint.unwrap_or_default())).collect())
+}
+
+/// The status of mDNS. A member stops counting as unreachable once it is connected, or its last announcement
+/// is stale.
+fn mdns_status(state: &State, gauges: &Gauges) -> MdnsStatus {
     let mut lan = lock(state.mdns_status()).clone();
     let now = clock::now();
     lan.retain_unreachable(|(peer, heard)| {
         !gauges.connections.contains_key(peer) && now.since(*heard) < ANNOUNCEMENT_TTL
     });
-    findings.extend(mdns::examine(state.config().mdns, &lan));
-    let clocks = engine.clocks().offsets(clock::now(), clock::wall());
-    let named = clocks
-        .into_iter()
-        .map(|(id, difference)| (names.get(&id).cloned().unwrap_or_else(|| id.short()), difference));
-    findings.push(clocks::compare(&named.collect::<Vec<_>>()));
-    Ok(findings)
+    lan
+}
+
+fn clock_finding(engine: &Engine, names: &BTreeMap<NodeId, String>) -> Finding {
+    let name = |id: NodeId| names.get(&id).cloned().unwrap_or_else(|| id.short());
+    let offsets = engine.clocks().offsets(clock::now(), clock::wall());
+    let named: Vec<_> = offsets.into_iter().map(|(id, difference)| (name(id), difference)).collect();
+    clocks::compare(&named)
 }
 
 #[cfg(test)]

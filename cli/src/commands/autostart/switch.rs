@@ -56,6 +56,7 @@ pub(super) async fn on(context: &mut Context, data: &Path, detail: Detail) -> Re
     let background = Background::new(DaemonArgs { data: Some(data.to_owned()), ..DaemonArgs::default() })?;
     let running = background.find_running()?;
     let data = &daemon::canonical(data);
+    // The entry would run the daemon as the user of this command.
     if !start::is_own(data) {
         let message = format!("{} belongs to another user", data.display());
         return Err(Failure::new(Kind::Refused, message).hint("run this command as that user").into());
@@ -65,8 +66,10 @@ pub(super) async fn on(context: &mut Context, data: &Path, detail: Detail) -> Re
     let text = autostart.render(&job(context, data)?).map_err(|error| {
         failed(format!("cannot write {location}"))(error).hint("move the program or the data directory")
     })?;
+    // The old entry is read first, so that a failure can restore it.
     let before = read(&autostart)?;
     let is_unchanged = before.as_ref() == Some(&text);
+    // A running daemon is restarted only if a manager must take it over, or must apply a changed entry.
     let is_kept = |entry: &&Entry| MANAGER.is_none() || (is_unchanged && autostart.pid() == Some(entry.pid));
     let kept = running.as_ref().filter(is_kept).cloned();
 
@@ -76,6 +79,7 @@ pub(super) async fn on(context: &mut Context, data: &Path, detail: Detail) -> Re
     }
     let mut lost = None;
     if let Some(entry) = &running {
+        // The running daemon may have settings from flags or variables, which its file lacks.
         let current = Client::new(&entry.socket).config().await?;
         let leaves = |setting: &Setting| setting.name == LEAVE_ON_TERMINATE && setting.value == "on";
         if MANAGER.is_none() && current.settings.iter().any(leaves) {
@@ -94,12 +98,14 @@ pub(super) async fn on(context: &mut Context, data: &Path, detail: Detail) -> Re
     let entry = match result {
         Ok(entry) => entry,
         Err(failure) => {
-            let was_running = running.is_some().then_some(&background);
+            let to_restart = running.is_some().then_some(&background);
             let up = stopped::up_command(context.default_data.as_deref(), data);
-            return Err(roll_back(failure, &autostart, before, was_running, &up).into());
+            return Err(roll_back(failure, &autostart, before, to_restart, &up).into());
         }
     };
+    // Once the daemon has stopped, hints find its directory by this list.
     stopped::remember(context.default_data.as_deref(), data);
+    // The daemon has just started, and the next command should not read old values.
     if kept.is_none() && entry.overlay.is_some() {
         start::wait_for_first_sync(&Client::new(&entry.socket)).await;
     }
@@ -107,17 +113,26 @@ pub(super) async fn on(context: &mut Context, data: &Path, detail: Detail) -> Re
         let under = MANAGER.map(|manager| format!(" under {manager}")).unwrap_or_default();
         let (name, pid) = (&entry.name, entry.pid);
         context.out.done(&format!("{name} starts at each login, and is running{under} (pid {pid})"))?;
-        match (is_unchanged, detail) {
-            (true, _) => context.out.line(&format!("{location} is unchanged"))?,
-            (false, Detail::Location) => context.out.line(&format!("Wrote {location}"))?,
-            (false, Detail::Text) => {
-                context.out.line(&format!("Wrote {location}:"))?;
-                text.lines().try_for_each(|line| context.out.line(format!("  {line}").trim_end()))?;
-            }
+        if is_unchanged {
+            context.out.line(&format!("{location} is unchanged"))?;
+        } else {
+            print_written(context, &location, &text, detail)?;
         }
     }
-    let mut notes = lost.into_iter().chain(start::ignored_variables_warning()).chain(autostart::caveat());
-    Ok(notes.try_for_each(|note| context.out.note(&context.out.localize_hint(&note)))?)
+    for note in lost.into_iter().chain(start::ignored_variables_warning()).chain(autostart::caveat()) {
+        context.out.note(&context.out.localize_hint(&note))?;
+    }
+    Ok(())
+}
+
+fn print_written(context: &mut Context, location: &str, text: &str, detail: Detail) -> std::io::Result<()> {
+    match detail {
+        Detail::Location => context.out.line(&format!("Wrote {location}")),
+        Detail::Text => {
+            context.out.line(&format!("Wrote {location}:"))?;
+            text.lines().try_for_each(|line| context.out.line(format!("  {line}").trim_end()))
+        }
+    }
 }
 
 fn leaves_at_logout(data: &Path) -> Failure {

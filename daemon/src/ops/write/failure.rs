@@ -7,6 +7,7 @@ use chinwag_gossip::WriteError;
 
 /// Converts a write error to an API error, with its kind, the index of the failed operation, and hints.
 pub(super) fn write_failure(error: WriteError) -> Failure {
+    // The error of a batch wraps that of its operation, which the matches below need.
     let (op, error) = match error {
         WriteError::Op(error) => {
             let (index, error) = error.parts();
@@ -15,32 +16,11 @@ pub(super) fn write_failure(error: WriteError) -> Failure {
         error => (None, error),
     };
     let message = match &error {
+        // The content that the key has instead becomes a cause, below.
         WriteError::Op(OpError::Unmet { key, .. }) => format!("the condition on {key} is not met"),
         other => other.to_string(),
     };
-    let kind = match &error {
-        WriteError::Op(op) => match op {
-            OpError::WrongKind { .. } => Kind::WrongKind,
-            OpError::Conflict { .. } => Kind::Conflict,
-            OpError::NotLeasable { .. } => Kind::BadRequest,
-            // Every removal is an `Op::IfPresent`.
-            OpError::NoSuchKey { .. } | OpError::KindNotLive { .. } | OpError::NoSuchElement { .. } => {
-                Kind::Internal
-            }
-            OpError::Overflow { .. } => Kind::Overflow,
-            OpError::NeedsUpgrade => Kind::Incompatible,
-            OpError::Unmet { .. } => Kind::ConditionFailed,
-            _ => Kind::TooLarge,
-        },
-        WriteError::Leaving => Kind::Leaving,
-        WriteError::Busy { .. } | WriteError::TooManyWaits { .. } | WriteError::RestartedTooOften => {
-            Kind::Busy
-        }
-        WriteError::TooManyOps { .. } => Kind::TooLarge,
-        WriteError::NoOps => Kind::BadRequest,
-        WriteError::ReadOnly => Kind::ReadOnly,
-        WriteError::Storage(_) => Kind::Storage,
-    };
+    let kind = failure_kind(&error);
     let mut failure = Failure::new(kind, message);
     failure.op = op;
     match (kind, error) {
@@ -68,6 +48,32 @@ pub(super) fn write_failure(error: WriteError) -> Failure {
             ))
             .hint(format!("use another key for the {wanted}")),
         _ => failure,
+    }
+}
+
+fn failure_kind(error: &WriteError) -> Kind {
+    match error {
+        WriteError::Op(op) => match op {
+            OpError::WrongKind { .. } => Kind::WrongKind,
+            OpError::Conflict { .. } => Kind::Conflict,
+            OpError::NotLeasable { .. } => Kind::BadRequest,
+            // Every removal is an `Op::IfPresent`.
+            OpError::NoSuchKey { .. } | OpError::KindNotLive { .. } | OpError::NoSuchElement { .. } => {
+                Kind::Internal
+            }
+            OpError::Overflow { .. } => Kind::Overflow,
+            OpError::NeedsUpgrade => Kind::Incompatible,
+            OpError::Unmet { .. } => Kind::ConditionFailed,
+            _ => Kind::TooLarge,
+        },
+        WriteError::Leaving => Kind::Leaving,
+        WriteError::Busy { .. } | WriteError::TooManyWaits { .. } | WriteError::RestartedTooOften => {
+            Kind::Busy
+        }
+        WriteError::TooManyOps { .. } => Kind::TooLarge,
+        WriteError::NoOps => Kind::BadRequest,
+        WriteError::ReadOnly => Kind::ReadOnly,
+        WriteError::Storage(_) => Kind::Storage,
     }
 }
 
