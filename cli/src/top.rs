@@ -102,7 +102,10 @@ async fn watch(
     });
     let mut stop = StopSignals::new()?;
     let mut tick = interval(REFRESH_INTERVAL);
+    // After a pause of the process, the missed ticks would otherwise all fire at once.
     tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    // Requests run in tasks, so that a slow daemon never delays a key. Only one of each kind runs at a time,
+    // so that they do not pile up.
     let (mut is_fetching, mut is_fetching_detail) = (false, false);
     loop {
         terminal.draw(|frame| {
@@ -112,6 +115,7 @@ async fn watch(
         let mut action = Action::Draw;
         tokio::select! {
             event = events.recv() => match event {
+                // Windows reports the release of a key too, which would act twice.
                 Some(LoopEvent::Key(Event::Key(key))) if key.kind != KeyEventKind::Release => action = model.press(key),
                 Some(LoopEvent::Replies(replies)) => {
                     is_fetching = false;
@@ -119,8 +123,10 @@ async fn watch(
                 }
                 Some(LoopEvent::Detail(request, detail)) => {
                     is_fetching_detail = false;
+                    // If the user has changed the screen meanwhile, this asks for another fetch.
                     action = model.set_detail(&request, *detail);
                 }
+                // Any other event, such as a new size of the terminal, needs only the next draw.
                 _ => {}
             },
             _ = tick.tick() => {

@@ -47,11 +47,13 @@ impl Handle {
     /// # Errors
     /// The first step that fails. Nothing is left running.
     pub(crate) async fn start(config: Config) -> Result<Handle, Failure> {
+        // The checks come first, so that a start that they refuse has claimed no name and used no invite.
         let data_dir = DataDir::open(&config.data)?;
         data_dir.check_not_superseded()?;
         unattended::check(&data_dir, &config)?;
         let claim =
             config.runtime_dir.as_ref().map(|dir| Runtime::at(dir).claim(&config.name)).transpose()?;
+        // The random number tells a watch's position in this process from a position in an earlier one.
         let events = EventSink::open(EventBus::new(rand::random()), data_dir.events_path());
         let deferred = DeferredAddresses::new(events.clone());
         // Bound before the join, so that a port that is in use doesn't use up the invite.
@@ -67,10 +69,13 @@ impl Handle {
         };
         // Subscribed before the engine starts, so that the hook misses no event.
         let hook = config.on_member.clone().map(|command| (command, events.bus().events(Level::Info)));
+        // The invite of an earlier run may have old addresses, and another machine may read it at any time.
         if let Some(path) = &config.invite_to {
             unattended::clear_invite_file(path)?;
         }
+        // The claimed name differs from the configured one if another daemon has that.
         let name = claim.as_ref().map_or(&config.name, Claim::name);
+        // An engine runs for one overlay, so the overlay is created or joined before the engine starts.
         if let Some(overlay) = &config.init {
             unattended::init_overlay(&data_dir, name, overlay)?;
         }
@@ -80,9 +85,11 @@ impl Handle {
         };
         let socket = claim.as_ref().map(|claim| claim.socket().to_owned());
         let state = State::start(config, data_dir, claim, events, deferred, joined.seed()).await?;
+        // The socket appears only now, when the state is loaded, so that no client sees an empty state.
         let mut listener = match socket.as_deref().map(http::bind).transpose() {
             Ok(listener) => listener,
             Err(failure) => {
+                // Nothing may be left running, and the stores must be closed when the error is returned.
                 state.engine().await?.stop(StopMode::Stop).await;
                 return Err(failure);
             }

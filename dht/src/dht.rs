@@ -159,6 +159,8 @@ impl Core for Dht {
             Input::Message { from, message } => self.on_message(from, message),
             Input::PeerUp { peer, role } => {
                 members.add_peer(peer, role);
+                // The owners of a blob depend on which members have room, and the peer has missed the earlier
+                // announcements.
                 send_space(cx, owner.store(), [peer]);
                 handoff.on_peer_up(cx, members, peer);
                 coordinator.on_peer_up(cx, members, peer);
@@ -166,6 +168,8 @@ impl Core for Dht {
             Input::PeerRole { peer, role } => members.set_peer_role(peer, role),
             Input::Writers(writers) => members.set_writers(writers),
             Input::PeerDown { peer } => {
+                // That a peer is leaving is stored with its connection. It is cleared first, so that the
+                // owners are updated.
                 self.on_peer_leaving(peer, false);
                 self.members.remove_peer(peer);
                 self.handoff.on_peer_down(peer);
@@ -177,6 +181,7 @@ impl Core for Dht {
                 _ => handoff.on_send_refused(cx, to),
             },
             Input::Members { members: all } => {
+                // The whole list is reduced to a change, so that both inputs take the same path.
                 let listed: BTreeSet<NodeId> = all.iter().map(|member| member.node).collect();
                 let removed: Vec<NodeId> = members.ids().filter(|id| !listed.contains(id)).collect();
                 self.on_members_changed(all, &removed);
@@ -190,6 +195,7 @@ impl Core for Dht {
                 }
             }
             Input::CheckHandoffs { since } => {
+                // A handoff from before the last change of the owners shows nothing about the new ones.
                 let since = handoff.valid_since(since);
                 self.check.ask(cx, members, since, handoff.check(members, since));
             }
@@ -205,6 +211,7 @@ impl Core for Dht {
             Input::Adopt { request, blob, pin } => {
                 let record = Record::blob(blob, pin.replica.node, cx.wall()).pinned(pin).validate(cx.wall());
                 match record {
+                    // The owner replies to the client itself. Only a put of the coordinator returns a result.
                     Ok(record) => drop(owner.put(cx, members, record, PutSource::Adoption(request))),
                     Err(why) => cx.reply(request, Err(why.into())),
                 }
@@ -219,7 +226,9 @@ impl Core for Dht {
             Input::Cancel { request } => coordinator.cancel(request),
             Input::Persisted { batch } => {
                 let (changes, completions) = owner.on_persisted(cx, batch);
+                // A read of a blob that this batch has deleted finds no file, which must not count as damage.
                 cx.outdate_loads(|id| owner.store().row(id).is_none());
+                // Peers compare the sums of durable records, so the sums change only now.
                 changes.into_iter().for_each(|change| handoff.on_digest_changed(members, change));
                 handoff.on_persisted(cx, members, owner.store());
                 self.acknowledge(completions);
@@ -232,6 +241,7 @@ impl Core for Dht {
         }
         self.handoff.report_ended_sessions(&mut self.cx);
         self.run_coordinator();
+        // After the coordinator, so that its puts to this node's own copy get into the same batch.
         self.owner.commit(&mut self.cx);
         self.announce_space();
     }

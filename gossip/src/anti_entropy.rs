@@ -313,6 +313,7 @@ impl AntiEntropy {
             Message::Summary { summary, ask } => {
                 self.on_summary(cx, state, from, summary);
                 if ask {
+                    // The answer doesn't ask in turn, or the two nodes would answer each other forever.
                     self.summaries.send(cx, state, [from], false);
                 }
             }
@@ -330,10 +331,13 @@ impl AntiEntropy {
             }
             Message::Report(report) => self.on_report(cx, state, from, &report),
             Message::WantClock => {
+                // The request is tiny and the whole clock may be large, so the answers are spaced out.
                 if state.peer_mut(from).is_some_and(|peer| peer.requests_full_report(cx.now())) {
                     self.send_clock_report(cx, state, from, false);
                 }
             }
+            // Requests are counted, here and in the last arm, because the driver limits the time that a peer
+            // can make this node spend on them.
             Message::Want { chunk, spans } => {
                 self.requests += 1;
                 self.exchanges.count_sent_entries(from, on_want(cx, state, from, chunk, &spans));
@@ -343,6 +347,8 @@ impl AntiEntropy {
                 match self.pull.on_chunk(cx, state, from, chunk, bundles, cut) {
                     ChunkOutcome::Ignored => {}
                     ChunkOutcome::Undelivered => {
+                        // The peer's clock covers entries that it doesn't send. With that clock, this node
+                        // would ask it again and again.
                         self.abandon(cx, state, from, AbandonReason::Undelivered);
                         if let Some(peer) = state.peer_mut(from) {
                             peer.forget_clock();
@@ -350,6 +356,7 @@ impl AntiEntropy {
                     }
                     ChunkOutcome::Entries(fetched) => {
                         self.exchanges.count_received_entries(from, received, cx.now());
+                        // The caller queues them for the disk, as it does with pushed bundles.
                         return fetched;
                     }
                 }
@@ -375,6 +382,8 @@ impl AntiEntropy {
                     self.abandon_transfer(cx, state, why);
                 }
             }
+            // `Gossip::on_message` has taken the messages of the other components, so this is a request of a
+            // peer's state transfer.
             request => {
                 self.requests += 1;
                 match self.server.answer(cx, replica, from, request) {

@@ -99,7 +99,9 @@ impl Core for Gossip {
     fn handle(&mut self, now: Moment, input: Input) {
         self.cx.pass_time(now);
         self.state.expire_backoffs(self.cx.now());
+        // The clocks are set before the input is handled, so that no step sees a value whose lease has ended.
         if let Input::Wall(wall) = input {
+            // The age of a recovered write is unknown until the first reading.
             if !self.cx.has_wall() {
                 self.record_recovered_write_age(wall);
             }
@@ -115,6 +117,8 @@ impl Core for Gossip {
             Input::Message { from, message } => self.on_message(from, message),
             Input::PeerUp { peer, role } => {
                 if peer != cx.me().node {
+                    // Nothing is kept from an earlier connection, because the peer may have returned with
+                    // another disk.
                     state.connect(peer, Peer::new(role));
                     self.indirect_agreement.on_peer_disconnected(peer);
                     self.catch_up.on_peer_connected(cx, state, peer);
@@ -122,6 +126,8 @@ impl Core for Gossip {
                     self.anti_entropy.on_peer_connected(cx, state, peer);
                 }
             }
+            // Roles decide which entries are accepted from which peer, so after this input and the next, a
+            // peer may have become worth asking.
             Input::PeerRole { peer, role } => {
                 if let Some(peer) = state.peer_mut(peer) {
                     peer.set_role(role);
@@ -141,6 +147,7 @@ impl Core for Gossip {
                 }
             }
             Input::Members { members } => {
+                // The whole list is reduced to a change, so that both inputs take the same path.
                 let named: BTreeSet<NodeId> = members.iter().map(|member| member.node).collect();
                 let gone = state.members().iter().map(|member| member.node);
                 let gone = gone.filter(|id| !named.contains(id)).collect();
@@ -149,6 +156,8 @@ impl Core for Gossip {
             Input::MembersChanged { members, gone } => self.on_members(members, gone),
             Input::MembersKnown(are_known) => {
                 state.members_mut().set_known(are_known);
+                // No wait for other members succeeds while the list is incomplete, so the open waits are
+                // checked again.
                 self.commits.members_changed(cx, state);
             }
             Input::PartialMesh(is_partial) => {
@@ -156,6 +165,7 @@ impl Core for Gossip {
                 self.indirect_agreement.plan(cx, state);
             }
             Input::CommonProtocol(version) => state.replica_mut().set_common_protocol(version),
+            // Handled above.
             Input::Wall(_) => {}
             Input::Write { request, ops, wait, wait_until: until } => {
                 let write = Write { request, ops, wait, until, asked: cx.now() };
@@ -179,6 +189,7 @@ impl Core for Gossip {
             Input::Checkpointed => self.checkpoints.on_written(),
             Input::CheckpointFailed { why } => self.checkpoints.on_write_failed(cx, state.replica_mut(), why),
             Input::SendRefused { to, lane: Lane::Bulk } => self.anti_entropy.lane_full(cx, state, to),
+            // Anti-entropy repairs the loss of a frame on the gossip lane.
             Input::SendRefused { .. } => {}
         }
         self.run_follow_up_work();
@@ -514,6 +525,7 @@ impl Gossip {
                 let FetchedBundles { bundles, is_graft } =
                     self.anti_entropy.on_message(cx, state, from, message);
                 bundles.iter().for_each(|bundle| self.catch_up.expect_return(cx, state, bundle.author()));
+                // If the tree has delivered the entries since the request, it works without a graft.
                 let is_pending = |bundle: &Arc<Bundle>| self.missing_dots(bundle).next().is_none();
                 if is_graft && !bundles.iter().all(is_pending) {
                     self.broadcast.graft_after_fetch(&mut self.cx, &self.state, from);
@@ -532,8 +544,12 @@ impl Gossip {
     /// Handles bundles that a peer has pushed directly or forwarded along the tree.
     fn on_bundles(&mut self, from: NodeId, bundles: Vec<Arc<Bundle>>, path: Path) {
         let is_relayed = matches!(path, Path::Relayed { .. });
-        let (mut durable, mut copies, mut new) = (BTreeSet::new(), Vec::new(), Vec::new());
-        let (mut dropped, mut forbidden, mut has_new) = (0, None, false);
+        let mut to_acknowledge = BTreeSet::new();
+        let mut duplicates = Vec::new();
+        let mut to_forward = Vec::new();
+        let mut dropped = 0;
+        let mut forbidden = None;
+        let mut has_new = false;
         for bundle in bundles {
             let (first, author) = (bundle.first(), bundle.author());
             if let Err(why) = self.check_bundle(from, &bundle, is_relayed) {
@@ -542,21 +558,27 @@ impl Gossip {
             }
             let missing: Vec<Dot> = self.missing_dots(&bundle).collect();
             if missing.is_empty() {
+                // The dots are known, but a malicious author may have signed other content for them.
                 self.cx.report_fork(&self.state, &bundle);
-                copies.push(first);
+                duplicates.push(first);
+                // No commit follows that would acknowledge these entries, and their writer may be waiting for
+                // that.
                 if author == from && self.is_durable(&bundle) {
-                    durable.insert(first.replica);
+                    to_acknowledge.insert(first.replica);
                 }
             } else if missing
                 .iter()
                 .any(|dot| self.state.is_in_transfer(*dot) || self.anti_entropy.is_refused(*dot))
             {
+                // The running transfer brings the entry's effect, or the entry is in its back-off.
                 continue;
             } else {
+                // A valid signature shows the author, but not its right to write.
                 match self.state.accepts(bundle.author(), from) {
                     Acceptance::Accepted => {}
                     Acceptance::NotFromThisPeer => continue,
                     Acceptance::ByReader => {
+                        // Only the first is reported, so that one message causes one event.
                         forbidden.get_or_insert(first);
                         continue;
                     }
@@ -569,26 +591,30 @@ impl Gossip {
                 if !self.receive(&bundle, path) {
                     dropped += bundle.entries().len();
                 } else if is_forwarded {
-                    new.push(bundle);
+                    to_forward.push(bundle);
                 }
             }
         }
         let Gossip { cx, state, broadcast, .. } = self;
         if !has_new {
+            // A peer can repeat known bundles for free, so the driver limits the time for such messages.
             broadcast.count_unproductive();
         }
         if let Some(dot) = forbidden {
             cx.refuse_readers_entry(from, dot);
         }
         self.anti_entropy.on_queue_overflow(cx, from, dropped);
-        if !durable.is_empty() {
-            acknowledge(cx, state, from, durable);
+        if !to_acknowledge.is_empty() {
+            acknowledge(cx, state, from, to_acknowledge);
         }
-        if is_relayed && !new.is_empty() {
+        // Plumtree: a connection that delivers first joins the tree, and one that only repeats is pruned. The
+        // entries are forwarded before they are durable here, because their writer has stored them.
+        if is_relayed && !to_forward.is_empty() {
             broadcast.on_first_delivery(cx, state, from);
-            broadcast.forward(cx, state, new, Some(from));
+            broadcast.forward(cx, state, to_forward, Some(from));
         } else if is_relayed && dropped == 0 {
-            broadcast.on_duplicate_relay(cx, from, &copies);
+            // Not after a full queue: then the relay had new entries, and its connection is still needed.
+            broadcast.on_duplicate_relay(cx, from, &duplicates);
         }
     }
 

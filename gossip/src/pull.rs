@@ -444,15 +444,18 @@ impl Pull {
                 break;
             }
             given.extend(bundle.dots());
+            // The entries have arrived by another path since the request, or a transfer brings their effects.
             if bundle.dots().all(|dot| state.replica().clock().covers(dot) || state.is_in_transfer(dot)) {
                 cx.report_fork(state, &bundle);
                 continue;
             }
             match state.accepts(bundle.author(), from) {
                 Acceptance::Accepted => taken.push(bundle),
+                // Another peer can deliver these entries.
                 Acceptance::NotFromThisPeer => {}
                 Acceptance::ByReader => {
                     forbidden.get_or_insert(bundle.first());
+                    // The author's promotion may still be on its way, so the back-off is short.
                     bundle.dots().for_each(|dot| self.early.insert(dot, cx.now(), EARLY_ENTRY_BACKOFF));
                 }
             }
@@ -462,15 +465,21 @@ impl Pull {
         }
         let omitted: Vec<Dot> = dots(&chunk.spans).filter(|dot| !given.contains(*dot)).collect();
         if !given.is_empty() {
+            // The chunk stays open until its entries are durable, so that they are not requested again
+            // meanwhile.
             chunk.spans = given;
             chunk.state = ChunkState::Arrived;
         } else if cut {
+            // The peer's log no longer has these entries. Another peer's log or a state transfer must supply
+            // them.
             self.remove(from, number);
             self.cut.insert(from, cx.now());
         } else {
             return ChunkOutcome::Undelivered;
         }
         if !omitted.is_empty() {
+            // An answer has only as many bundles as fit a frame. The rest must be requested again, from any
+            // peer.
             self.exhausted.clear();
             self.move_to_adjacent_chunks(omitted);
         }

@@ -599,6 +599,7 @@ impl Transfer {
         for (from, row) in rows.rows {
             let replica = state.replica_mut();
             let changed = match row {
+                // These are rows of the ordinary log, which no transfer writes.
                 Row::Bundle(_) | Row::Lost => Vec::new(),
                 Row::TransferBegun(context) => {
                     // The result can be ignored, because the clock was validated when the context arrived.
@@ -612,12 +613,17 @@ impl Transfer {
                 Row::Slice(slice) => replica.join(&slice),
                 Row::TransferCompleted => {
                     is_over = true;
+                    // Only now may the clock cover the session's writes, because all their effects are in the
+                    // cells.
                     covered.extend(replica.complete_transfer());
                     Vec::new()
                 }
+                // A repair of damaged cells also ends with this row, because it must not extend the clock.
                 Row::TransferAborted => {
                     is_over = true;
                     replica.abort_transfer();
+                    // This peer could not repair all cells, so another is tried. A row from this node itself
+                    // is an abort of its own, which says nothing about a peer.
                     if !replica.is_intact() && from != cx.me().node {
                         self.repair.mark_peer_failed(from);
                     }
@@ -635,12 +641,16 @@ impl Transfer {
         if !covered.is_empty() {
             state.bump_version(covered);
         }
+        // The session has advanced or ended, so its wait for a peer begins anew.
         self.waits_since = None;
         self.without_peer_since = None;
         if is_over {
             self.session_is_old = false;
+            // These peers differed from the state before the transfer.
             self.differing.clear();
         } else {
+            // The next request follows only after the disk has stored the last answer, which limits the cells
+            // in memory.
             self.emit_progress(cx);
             self.send_next_request(cx, state.replica());
         }

@@ -104,6 +104,7 @@ impl Core for Membership {
         if !matches!(input, Input::Stalled { .. } | Input::Suspended { .. }) {
             self.detector.check_timer_lag(&mut self.cx, &self.view);
         }
+        // A stall must void the evidence against other members before the input can lead to a verdict.
         self.apply_effects();
         let Membership { cx, view, .. } = self;
         match input {
@@ -119,6 +120,8 @@ impl Core for Membership {
             Input::DialFailed { peer, why } => self.on_dial_failed(peer, why),
             Input::Route { peer, route } => self.nat.on_route(cx, view, peer, route, self.dialer.running()),
             Input::NetworkChanged => {
+                // Pings may have been lost on this machine's old network, which is no evidence against their
+                // receivers.
                 self.detector.discard_evidence(cx, &Evidence::LocalOutage);
                 self.nat.reset();
                 self.dialer.on_network_changed(cx, view, self.detector.links());
@@ -126,9 +129,12 @@ impl Core for Membership {
             Input::Seed { peer, addresses } => self.dialer.add_seed(cx, view, peer, addresses),
             Input::Rendezvous { peer, addresses } => {
                 self.dialer.add_seed(cx, view, peer, addresses);
+                // Both sides must dial at the same time to pass their NATs, so a running dial is replaced.
                 self.dialer.restart(cx, view, self.detector.links(), peer);
             }
             Input::ConnectionNeeded { peer } => {
+                // In a partial mesh the member may have no planned dial. In a full mesh it has one, which may
+                // be waiting for its turn.
                 self.mesh.keep_connected(cx, view, peer);
                 self.dialer.skip_pace(cx, view, self.detector.links(), peer);
             }
@@ -136,6 +142,7 @@ impl Core for Membership {
                 self.dialer.dial_for_lookup(cx, view, self.detector.links(), peer, addresses);
             }
             Input::Addresses(addresses) => {
+                // With a new public address, a NAT traversal that has failed may succeed.
                 if self.local.set_addresses(cx, view, addresses) {
                     self.nat.reset();
                 }
@@ -152,6 +159,8 @@ impl Core for Membership {
             Input::AccessChanges(changes) => self.access_sync.merge(cx, view, cx.me(), changes),
             Input::Stored { serial } => {
                 self.snapshots.on_stored(serial);
+                // A peer's leave enters the access list only now, because the peer erases its key when it
+                // sees it there.
                 if let Some(leaves) = self.leaves.take_stored_leaves(serial) {
                     self.access_sync.merge(cx, view, cx.me(), leaves);
                 }
@@ -171,6 +180,7 @@ impl Core for Membership {
                 }
             }
             Input::Stop => {
+                // The observers get the announcement directly, or they would suspect this node.
                 if self.local.stop(cx, view, self.detector.observers()) {
                     self.detector.stop(cx);
                 }
@@ -255,6 +265,8 @@ impl Membership {
             Effect::Probe(peer, _) | Effect::Dial(peer) => dialer.dial_now(cx, view, detector.links(), peer),
             Effect::Ping(peer) => self.ping(peer, Purpose::Check, None),
             Effect::SendBelief(peer, state) => {
+                // Each frame of an accused peer can cause this effect, so the pings are limited to one per
+                // RTO.
                 if detector.may_prompt_refutation(cx, peer) {
                     self.ping(peer, Purpose::Check, state);
                 }
@@ -278,16 +290,21 @@ impl Membership {
             Effect::RecordAccepted { id, is_new } => {
                 self.broadcasts.enqueue(id);
                 self.view_sync.on_record(&id);
+                // A new member counts in every majority, so it is stored sooner than a changed record.
                 match is_new {
                     true => self.snapshots.on_added(cx, id),
                     false => self.snapshots.on_changed(cx, false),
                 }
+                // Only the member itself can sign a newer record, which makes the evidence against it
+                // obsolete.
                 detector.on_record(cx, view, id);
+                // The record may have other addresses, so an offline member is dialled again soon.
                 if !view.is_online(&id) {
                     dialer.plan_redial(cx, view, id);
                 }
             }
             Effect::OfflineRecordAccepted(id) => {
+                // The record of an offline member is not broadcast. Peers get it when they compare views.
                 self.broadcasts.remove(&id);
                 self.view_sync.on_record(&id);
                 self.snapshots.on_added(cx, id);
@@ -301,6 +318,7 @@ impl Membership {
             Effect::DownClaimed(id, claim) => detector.on_down_claimed(cx, view, id, claim),
             Effect::Down { id, was_down } => {
                 detector.on_down(cx, id);
+                // A member that was down already keeps its back-off.
                 if !was_down {
                     dialer.plan_redial(cx, view, id);
                 }
@@ -310,6 +328,7 @@ impl Membership {
                 dialer.drop_plan(&id);
             }
             Effect::OwnAccessChanged => self.local.update_grant(cx, view),
+            // The stored list is still marked as partial, which would block all waits again after a restart.
             Effect::ViewCompleted => self.snapshots.on_changed(cx, true),
 
             Effect::Output(output) => cx.output(output),

@@ -204,18 +204,21 @@ impl DelArgs {
         undo_file: Option<&Path>,
     ) -> Result<(), Abort> {
         let out = &mut context.out;
-        let mut deleted: Vec<&str> = (reply.results.iter())
-            .filter_map(|result| {
-                if let Outcome::Del { key, changed: true } = result { Some(key.as_str()) } else { None }
-            })
-            .collect();
+        let mut deleted: Vec<&str> = Vec::new();
+        let mut absent: Vec<&str> = Vec::new();
+        for result in &reply.results {
+            match result {
+                Outcome::Del { key, changed: true } => deleted.push(key),
+                // A pattern deletes every type of a key in conflict, also the types that it lacks. So only a
+                // named key counts as absent.
+                Outcome::Del { key, changed: false } if selection.is_named(key) => absent.push(key),
+                _ => {}
+            }
+        }
+        // A key in conflict has one result for each type.
         deleted.dedup();
-        let absent = reply.results.iter().filter_map(|result| match result {
-            Outcome::Del { key, changed: false } if selection.is_named(key) => Some(key.as_str()),
-            _ => None,
-        });
-        let absent: Vec<&str> = absent.collect();
         let is_terminal = out.is_terminal();
+        // The reply lacks the deleted values, so they are read from the undo file.
         let shown_file = undo_file.filter(|_| is_terminal && self.kind.is_none());
         let saved = shown_file.map(|file| undo::first_cells(file, LISTED_KEYS_MAX)).unwrap_or_default();
         let describe = |key: &str| {
@@ -226,6 +229,7 @@ impl DelArgs {
         let summary = if self.is_one_key() {
             let key = self.keys[0].prefix();
             match (deleted.is_empty(), self.kind) {
+                // Only one type of the key is deleted, and the key still exists.
                 (false, Some(kind)) if undo_file.is_some_and(is_one_type) => {
                     format!("{}: {} deleted", key_path(key, &self.field.field), CellKind::from(kind))
                 }

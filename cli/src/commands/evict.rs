@@ -71,8 +71,10 @@ impl EvictArgs {
         let root = if self.root { Some(root_code::read_code(context)?) } else { None };
         let client = context.client()?;
         let mut request = EvictRequest { member, root, renew: None, readmit: Vec::new(), dry_run: true };
+        // A dry run comes first if its plan is to be shown, or if --drop selects from it.
         if self.dry_run || !self.yes || !self.drop.is_empty() {
             let mut plan = client.evict(&request).await?;
+            // A mistyped name would otherwise renew the very decision that was to be dropped.
             if let Some(other) =
                 self.drop.iter().find(|name| plan.renewed.iter().all(|one| one.name != **name))
             {
@@ -80,6 +82,8 @@ impl EvictArgs {
                     format!("{} has neither invited nor evicted {}", printable(&plan.name), printable(other));
                 return Err(Failure::new(Kind::BadRequest, message).into());
             }
+            // Dropping an invite needs only its omission. Dropping an eviction needs a pardon, and perhaps a
+            // new grant.
             let is_readmitted = |one: &&Renewed| one.evicted && self.drop.contains(&one.name);
             request.readmit = plan.renewed.iter().filter(is_readmitted).map(|one| one.id).collect();
             plan.renewed.retain(|one| !self.drop.contains(&one.name));
@@ -100,6 +104,7 @@ impl EvictArgs {
         if context.out.json(&evicted)? {
             return Ok(Exit::Yes);
         }
+        // With --yes, no question has shown the side effects.
         if self.yes && !(evicted.renewed.is_empty() && evicted.offline.is_empty()) {
             context.out.note(&describe_eviction(&evicted, &context.out))?;
         }

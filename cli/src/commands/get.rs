@@ -143,13 +143,16 @@ pub(crate) fn print(
                 context.out.note(&replace_hint)?;
             }
         }
+        // A pipe or a file gets the exact bytes, without escapes or an added newline.
         Content::Register { value, .. } if raw || !context.out.is_terminal() => {
             context.out.raw(value.as_bytes())?;
         }
+        // Any member can write a value, so its control characters must not reach the terminal.
         Content::Register { value, .. } => match value.as_text() {
             Some(text) => context.out.line(&text::lines(text.strip_suffix('\n').unwrap_or(text)))?,
             None => return Err(binary_value_failure(verb, &typed, value.as_bytes().len()).into()),
         },
+        // Of all types, only a register has bytes of its own.
         _ if raw => return Err(no_bytes_failure(verb, key, field, content).into()),
         Content::Counter { count } => context.out.line(&count.to_string())?,
         Content::Set { elements } => {
@@ -159,6 +162,7 @@ pub(crate) fn print(
                 context.out.line(&line)?;
             }
         }
+        // A flag that is off is deleted, and has no content.
         Content::Flag { .. } => context.out.line("on")?,
         Content::Map { fields } => {
             let mut rows = Vec::new();
@@ -173,9 +177,11 @@ pub(crate) fn print(
             let kind = contents.first().map_or("TYPE".into(), |c| c.kind().to_string());
             let cure = match verb {
                 "get" => {
+                    // `del` takes a pattern, so a wildcard in the key would select other keys too.
                     let escaped = key_arguments(&Pattern::escape(key), field);
                     format!("delete all but one: chinwag del {escaped} --kind {kind}")
                 }
+                // `dht del` has no --kind.
                 _ => format!("delete it and put it again: chinwag dht del {typed}"),
             };
             let cure = context.out.localize_hint(&cure);

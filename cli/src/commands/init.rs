@@ -36,6 +36,7 @@ pub(crate) struct InitArgs {
 
 impl InitArgs {
     pub(crate) async fn run(self, context: &mut Context) -> Result<Exit, Abort> {
+        // Checked first, because a later refusal would leave a new overlay behind.
         self.autostart.check(self.data.as_deref())?;
         let mut running =
             select::find_for_init_or_join(&context.selector(), self.data.as_deref(), &context.runtime)?;
@@ -44,10 +45,12 @@ impl InitArgs {
             DaemonArgs { data: self.data, ..DaemonArgs::from_env(context.global.name.as_ref(), None)? };
         let saved = config::save(&self.settings, &args, running.as_ref()).await?;
         let request = InitRequest { name: self.overlay, keep_root: self.keep_root };
+        // A running daemon has the lock of its directory, so it must create the overlay itself.
         let reply = match &running {
             Some(client) => client.init(&request).await,
             None => daemon::init_overlay(&args, request),
         };
+        // A refused command leaves the settings as they were.
         if reply.is_err() {
             saved.undo().await;
         }

@@ -26,6 +26,7 @@ impl RestartArgs {
     pub(crate) async fn run(self, context: &mut Context) -> Result<Exit, Abort> {
         let client = match context.client() {
             Ok(client) => client,
+            // A restart of a stopped daemon is a start, if it is clear which daemon is meant.
             Err(failure) if failure.kind == Kind::Unreachable => {
                 let data = only_stopped_member(context).ok_or(failure)?;
                 return UpArgs::start_at(context, data).await;
@@ -34,6 +35,8 @@ impl RestartArgs {
         };
         let before = client.status().await?;
         let (reply, status) = match Service::of_process(&before.data, before.pid) {
+            // A service manager restarts its own daemon. But it stops the old process without asking whether
+            // the new one would start, so that is checked first.
             Some(service) => {
                 service.check()?;
                 // A daemon that can't answer this may need the restart most.
@@ -46,6 +49,8 @@ impl RestartArgs {
                 let entry = match service.start(&context.runtime, Some(before.pid)).await {
                     Ok(entry) => entry,
                     Err(why) => {
+                        // The error must say so if no daemon is left running. After a timeout it may still be
+                        // starting.
                         let is_gone = matches!(select::find_at(&before.data, &context.runtime), Ok(None));
                         return Err(Abort::Failure(match is_gone && why.kind != Kind::Timeout {
                             true => not_started_again(context, &before, &why),
@@ -59,6 +64,7 @@ impl RestartArgs {
                 )
             }
             None => {
+                // If the new start fails, its reason is in the log after this point.
                 let log = daemon::log_len(&before.data);
                 let reply = client.stop(StopRequest { restart: true, dry_run: false }).await?;
                 let status = wait_until_restarted(context, &client, &before, &reply, log).await?;

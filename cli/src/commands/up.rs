@@ -103,6 +103,7 @@ impl UpArgs {
             runtime_dir: self.runtime_dir,
             ..environment
         };
+        // The daemon reads its settings from the file, so they are saved before it starts.
         let saved = config::save(&self.settings, &args, None).await?;
         let started = start::start(context, &args).await;
         match &started {
@@ -111,10 +112,14 @@ impl UpArgs {
             _ => saved.report(&mut context.out)?,
         }
         let started = started?;
+        // A former member starts, so that its keys can be exported. But with --join, the command was meant to
+        // make it a member.
         if let Some(failure) = started.exclusion.clone().filter(|_| args.join.is_some()) {
             let why = format!("{}, but --join does not admit it again", started.summary());
             return Err(failure.because(why).into());
         }
+        // A daemon that can't reach its inviter runs and keeps trying. It may have succeeded since it wrote
+        // its runtime entry.
         if args.join.is_some() && started.entry.overlay.is_none() {
             let status = started.client().status().await?;
             if status.overlay.is_none() {
@@ -122,6 +127,8 @@ impl UpArgs {
             }
         }
         let (entry, was_running) = (&started.entry, started.was_running);
+        // The next command should not read old values. A daemon without an overlay, or a former member, has
+        // no peers to wait for.
         let synced = match !was_running && entry.overlay.is_some() && started.exclusion.is_none() {
             true => Some(start::wait_for_first_sync(&started.client()).await),
             false => None,
@@ -138,6 +145,8 @@ impl UpArgs {
             let status = context.out.localize_hint("chinwag status");
             context.out.line(&format!("! It is not a member: {}. See {status}", failure.message))?;
         }
+        // A saved address that can't be bound doesn't stop the start, so it would go unnoticed. The start has
+        // succeeded, even if this request fails.
         let problems = started.client().status().await.map(|status| status.problems).unwrap_or_default();
         for problem in problems.iter().filter(|problem| problem.kind == "address") {
             context.out.note(&format!("! {}", printable(&problem.message)))?;

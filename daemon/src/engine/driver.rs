@@ -155,6 +155,7 @@ impl Driver {
         loop {
             let now = clock::now();
             if now >= next_housekeeping {
+                // A sign of life: if this line is not reached again in time, the driver is reported as stuck.
                 progress.begin(TASK_STUCK_MS);
                 self.housekeeping(now).await;
                 next_housekeeping = clock::next_tick(now, HOUSEKEEPING_INTERVAL);
@@ -166,6 +167,8 @@ impl Driver {
                 self.reporter.next_deadline(),
             ];
             let turn_ended = clock::now();
+            // A stall is measured twice: as a turn that took too long, and below as a wake-up that came too
+            // late.
             self.report_stall(turn_ended.since(turn_began));
             // A deadline that has already passed is a backlog of work, not a stall.
             let deadline =
@@ -175,6 +178,8 @@ impl Driver {
             turn_began = clock::now();
             self.report_stall(turn_began.since(deadline));
             self.on_wakeup(wakeup);
+            // Frames come before the timers. After a stall, the answers to pings are in the queue, and the
+            // timers would otherwise suspect their senders.
             let is_busy = self.handle_frames(turn_began);
             self.frames_ended = clock::now();
             self.handle_results_and_commands();
@@ -187,9 +192,11 @@ impl Driver {
                     self.services.invalidate_catalog();
                 }
             }
+            // These run once per turn, because a turn may have handled hundreds of inputs.
             self.connections.update_routing(self.node.membership());
             self.reporter.track_replication(clock::wall, self.node.gossip());
             self.reporter.flush(now, clock::wall, &self.node);
+            // All members refuse a node that has left, so it stops without being asked.
             if self.exit.has_left {
                 self.begin_stop(StopMode::Leave);
             }
@@ -464,6 +471,7 @@ impl Driver {
                 self.services.invalidate_catalog();
                 match &self.members {
                     Some(writer) => writer.store(serial, members),
+                    // Without an overlay there is no members file, and the node must not wait for one.
                     None => return Some(Membership::Stored { serial }.into()),
                 }
             }
@@ -472,6 +480,7 @@ impl Driver {
                 self.authorizer
                     .update(self.node.membership().access_list().clone(), self.node.protocol_min());
                 self.services.invalidate_keys();
+                // An eviction voids all open invites, including the one in the file of --invite-to.
                 if self.authorizer.evictions() != evictions {
                     self.connections.renew_invite_file();
                 }

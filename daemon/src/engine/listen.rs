@@ -126,12 +126,14 @@ pub(super) async fn start_transport(
                 if is_optional(config, address) && (candidates.is_empty() || !is_port_taken(&source)) =>
             {
                 udp_fault.get_or_insert_with(|| format!("cannot listen on UDP {}: {source}", address.socket));
+                // The same candidate is tried again, without the address that has failed.
                 listen.retain(|other| *other != address);
                 candidates.push_front(listen);
             }
             Err(NetworkError::Listen { source, .. })
                 if (config.listen.is_empty() || !candidates.is_empty()) && is_port_taken(&source) =>
             {
+                // The fault was that of the candidate that is given up now.
                 udp_fault = None;
                 failure =
                     Some(Failure::new(Kind::Taken, "no free port was found").because(source.to_string()));

@@ -102,6 +102,7 @@ impl Reporter {
         match event {
             Event::Gossip(Gossip::Applied { change, path, age_ms }) => {
                 let changes = self.changes.on_applied(at, change, *path, *age_ms, replica, &self.names);
+                // The latest writes are those of users, so the daemon's own keys are left out.
                 if let Some(dot) = change.dot.filter(|_| ReservedPrefix::of(change.key.as_str()).is_none()) {
                     changes.iter().for_each(|seen| self.latest.push(dot, seen, &change.what, *age_ms));
                 }
@@ -112,6 +113,7 @@ impl Reporter {
                 } else {
                     self.events.count(WRITE_APPLIED);
                 }
+                // A write that names a file is logged as a line about that file, and not about its key.
                 if ReservedPrefix::of(change.key.as_str()) != Some(ReservedPrefix::Files) {
                     self.writes.on_applied((now, at), change, (*path, *age_ms), replica, &self.names);
                 } else if let Some(line) = self.records.on_applied(change, replica) {
@@ -125,6 +127,7 @@ impl Reporter {
                 self.events.emit_at(at, self.describe(event));
             }
             Event::Gossip(gossip) => {
+                // These two lines have a field that the event doesn't supply.
                 let line = match gossip {
                     Gossip::Replaced { .. } => self.describe(event).with("file", file_name(at)),
                     Gossip::Converged { .. } => {
@@ -134,9 +137,11 @@ impl Reporter {
                 };
                 self.writes.event((now, at), gossip, line, replica, &self.names);
             }
+            // The last dials of a member that has left are refused, which deserves no warning on either side.
             Event::Membership(Membership::Denied { peer, .. })
                 if has_left(node, peer) || has_left(node, &node.membership().me()) => {}
             Event::Membership(membership) => {
+                // The line is built from the known names, so a new member is recorded first.
                 if let Membership::Alive { id, name, .. } = membership {
                     self.learn_name(*id, name);
                 }
@@ -146,6 +151,7 @@ impl Reporter {
             }
             Event::Dht(record) => {
                 self.records.on_event((now, at), record, node);
+                // Lines about records share the rate limit of the writes.
                 self.writes.log((now, at), self.describe(event));
             }
             Event::FrameRefused { .. } => self.events.emit_at(at, self.describe(event)),

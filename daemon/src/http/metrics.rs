@@ -96,6 +96,8 @@ fn register_members(registry: &mut Registry, node: &Node, reporter: &Reporter, n
     let rto = GaugeFamily::default();
     let stall = GaugeFamily::default();
     let behind = GaugeFamily::default();
+    // A state without members is reported as 0. Otherwise its series would be missing, and an alert could not
+    // compare it.
     for state in ["alive", "suspect", "down", "stopped"] {
         drop(states.get_or_create(&[("state", state.to_owned())]));
     }
@@ -103,9 +105,12 @@ fn register_members(registry: &mut Registry, node: &Node, reporter: &Reporter, n
     for member in membership.members(now) {
         states.get_or_create(&[("state", member.state.to_string())]).inc();
         let label = [("member", reporter.name(&member.id))];
+        // Unknown for an unconnected member and before a peer's first report. The series is left out then,
+        // because 0 means in sync.
         if let Some(operations) = peers.get(&member.id).and_then(|peer| peer.behind) {
             behind.get_or_create(&label).set(operations as f64);
         }
+        // The remaining metrics are the failure detector's view of other members.
         if member.id == membership.me() {
             continue;
         }

@@ -103,6 +103,8 @@ fn sign_changes(
 ) -> Result<(Vec<Arc<AccessChange>>, Vec<Renewed>), Failure> {
     let (me, own) = (engine.keypair(), engine.authorizer().grant());
     let before = engine.authorizer().access_list();
+    // The eviction is tried on a copy of the access list. The difference shows which grants and evictions it
+    // voids.
     let mut after = before.clone();
     let eviction = sign_eviction(engine, overlay, members, (id, name), root, &mut after)?;
 
@@ -124,6 +126,7 @@ fn sign_changes(
     let mut renewed = Vec::new();
     for (name, announced) in members.iter().filter(|(_, grant)| grant.node() != id && grant.node() != me.id())
     {
+        // Only a member that loses its grant by this eviction, and is not evicted itself, gets a new one.
         if let Ok(old) = before.grant(announced)
             && !after.admits(announced)
             && after.eviction(&announced.node()).is_none()
@@ -142,6 +145,7 @@ fn sign_changes(
             // The readmitted node was evicted before this node joined, so its role is unknown.
             None => changes.push(grant(*node, Role::Reader)?),
         }
+        // Without a pardon, each admin would be warned that an evicted node is a member.
         changes.extend(after.sign_pardon(me, own.clone(), *node));
     }
     // The root code vouches for this machine, which the evicted admin may have evicted.
@@ -159,6 +163,7 @@ fn sign_changes(
         changes.push(AccessChange::Removal(eviction.map_err(|why| not_admin_failure(engine, overlay, why))?));
     }
     let mut changes: Vec<Arc<AccessChange>> = changes.into_iter().map(Arc::new).collect();
+    // The eviction comes last, so that a member has the renewals before the originals become void.
     changes.push(eviction);
     Ok((changes, renewed))
 }

@@ -130,9 +130,12 @@ pub(super) fn describe(
 ) -> Member {
     let connections = &gauges.connections;
     let is_self = m.id == node.membership().me();
+    // Phi and the timeout have a meaning only for an online member that this node pings.
     let observed = !is_self && m.observed && m.state.is_online();
     let peer = peers.get(&m.id);
+    // In a partial mesh, a member can be known to agree although it is no peer.
     let has_our_state = is_self || node.gossip().agrees_with(m.id);
+    // Addresses on this machine's own networks come first, because they are the likeliest to work from here.
     if !is_self {
         address::sort(&mut m.addresses, &node.membership().record().statement().addresses);
     }
@@ -140,6 +143,7 @@ pub(super) fn describe(
         // List public addresses first: the member is on another private network, even if both networks use the same addresses.
         m.addresses.sort_by_key(|address| !address.is_public());
     }
+    // The daemon's own tag becomes a field. That of an offline member may be long out of date.
     let health = m.tags.remove(tag::HEALTH).filter(|_| m.state.is_online());
     // A member that is known only from the members file doesn't count as unverified once a peer is connected, because that peer
     // would have reported the member alive.

@@ -39,6 +39,7 @@ pub(crate) async fn health(state: &State) -> Health {
 /// Returns everything that `chinwag status` prints.
 pub(crate) async fn status(state: &State) -> Result<Status, Failure> {
     let engine = state.engine().await?;
+    // The queries below would wait forever for a stuck driver.
     engine.check_responsive()?;
     let gauges = engine.gauges();
     let stats = NodeStats::query(&engine).await?;
@@ -46,6 +47,8 @@ pub(crate) async fn status(state: &State) -> Result<Status, Failure> {
     let nat =
         engine.query(|node, reporter, now| Report::new(external_addresses, node, reporter, now)).await?;
     let Health { ok: healthy, mut problems } = health(state).await;
+    // The problems from here on are shown, but leave `healthy` as it is: a daemon that has them still serves
+    // its clients.
     problems.extend(engine.query(eviction_problems).await?);
     match problems.iter_mut().find(|problem| problem.kind == ProblemKind::Evicted.as_str()) {
         // The members refuse a former member, so their silence is no problem of its own.
@@ -64,6 +67,7 @@ pub(crate) async fn status(state: &State) -> Result<Status, Failure> {
         id: engine.id(),
         generation: engine.generation(),
         overlay: engine.credentials().map(overlay::describe),
+        // Without an overlay, the node runs with a reader's grant from itself, which is no role to show.
         role: engine.credentials().map(|_| engine.authorizer().grant().role()),
         pid: std::process::id(),
         release: env!("CARGO_PKG_VERSION").to_owned(),

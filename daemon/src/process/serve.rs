@@ -23,8 +23,10 @@ pub(super) async fn serve(
     log_file: Option<PathBuf>,
 ) -> Result<StopMode, Failure> {
     let _log = log::install(&config.log, config.log_format, log_file)?;
+    // The handlers are installed before the start, or a signal during it would kill the process.
     let mut stop = stop_requests(args.stop_on_stdin_close)?;
     let mut hangup = listen_for_signals(&[ProcessSignal::Hangup])?;
+    // On a terminal, a hangup means that it was closed. Elsewhere it asks for a reload, by convention.
     let is_on_terminal = io::stdin().is_terminal();
     notify(Notification::Starting(&startup_status(&config)));
     let daemon = tokio::select! {
@@ -68,6 +70,7 @@ pub(super) async fn serve(
     });
     tokio::select! {
         ended = daemon.shut_down(mode) => ended.and(stopped),
+        // A further signal ends a shutdown that takes too long, and cancels a restart.
         _ = stop.recv() => stopped.map(|_| StopMode::Stop),
     }
 }

@@ -53,17 +53,20 @@ impl SnapshotsArgs {
             }
             return Ok(Exit::Yes);
         }
+        // The daemon only names its directory. This command reads the files itself.
         let data = client.status().await?.data;
         let snapshots = list_snapshots(&data)?;
         let (deletes, older_deletes) = recent_deletes(&data, &context.out);
         let row = |one: &Snapshot| {
             vec![one.name.clone(), time::timestamp(one.at.unix_ms()), human::size(one.bytes)]
         };
+        // Built now, because the listing takes the snapshots.
         let rows: Vec<Vec<String>> = snapshots.iter().map(row).collect();
         let listing = Snapshots { snapshots, deletes, older_deletes };
         if context.out.json(&listing)? {
             return Ok(Exit::Yes);
         }
+        // The deletes are notes, so that standard output has only the table of snapshots.
         if listing.deletes.is_empty() {
             context.out.note("no deletes are saved on this machine")?;
         } else {
@@ -78,6 +81,7 @@ impl SnapshotsArgs {
             let files = data.join(format!("{DELETE_PREFIX}*.jsonl"));
             context.out.note(&format!("  {older}: see the files {}", files.display()))?;
         }
+        // Undo files are not replicated, so a delete that is missing here may be listed elsewhere.
         context.out.note("the undo of a delete is on the machine that made it")?;
         if !listing.deletes.is_empty() {
             context.out.note("")?;

@@ -22,6 +22,7 @@ pub(super) async fn evict(
         context.out.note(&format!("no member has been offline for {}", human::duration(offline_for)))?;
         return Ok(Exit::Yes);
     }
+    // A machine that is cut off sees all others as offline, and would evict them all.
     if !members.iter().any(|member| !member.is_self && member.offline_ms.is_none()) {
         let failure = Failure::new(Kind::Refused, "nothing was done: no other member is online")
             .because("this machine may be the one that is cut off")
@@ -33,6 +34,7 @@ pub(super) async fn evict(
         context.out.note(&format!("{} has been offline for {time}", printable(&member.name)))?;
     }
     if !yes && !dry_run {
+        // An eviction can't be undone, so a script must say --yes.
         if !context.is_interactive() {
             let failure =
                 Failure::new(Kind::Refused, "nothing was done: evicted machines need a new invite to return");
@@ -45,6 +47,7 @@ pub(super) async fn evict(
     let mut exit = Exit::Yes;
     for member in due {
         let request = EvictRequest {
+            // By id, because two members may have one name.
             member: member.id.to_string(),
             root: None,
             renew: None,
@@ -61,6 +64,7 @@ pub(super) async fn evict(
                 }
             }
             Err(failure) => {
+                // One refusal, as for an admin of a higher rank, doesn't stop the other evictions.
                 context.out.failure(&failure)?;
                 exit = failure.exit();
             }

@@ -182,6 +182,7 @@ pub(super) fn reach(canvas: &mut Canvas<'_>, model: &Model, first: usize, last: 
     };
     let mut pairs = Vec::new();
     for (n, answer) in answers.iter().enumerate() {
+        // A member that hasn't answered has no row, and is reported as missing instead of in pairs.
         for unreachable in answer.unreachable.iter().filter(|unreachable| has_answered(unreachable.id)) {
             let other = answers.iter().position(|a| a.id == unreachable.id).unwrap_or_default();
             // If both members report each other as unreachable, list the pair only once.
@@ -193,6 +194,7 @@ pub(super) fn reach(canvas: &mut Canvas<'_>, model: &Model, first: usize, last: 
     let names = |members: &[chinwag_api::ReachMember]| {
         list(&members.iter().map(|m| short(&m.name)).take(8).collect::<Vec<_>>())
     };
+    // The heading names one finding. Broken pairs come first, then members that do not answer.
     let heading = match (&pairs[..], missing.len()) {
         ([], 0) if answers.len() < 2 => "There is no other member to ask.".into(),
         ([], 0) if !down.is_empty() => {
@@ -216,6 +218,7 @@ pub(super) fn reach(canvas: &mut Canvas<'_>, model: &Model, first: usize, last: 
     let y = sentence(canvas, first, &heading, &line) + 1;
     let name =
         answers.iter().map(|a| Span::raw(short(&a.name)).width()).max().unwrap_or_default().clamp(6, 16);
+    // A column takes six cells and a gap of two. Those that do not fit are left out.
     let columns = canvas.width().saturating_sub(name) / 8;
     for (n, to) in answers.iter().enumerate().take(columns) {
         canvas.put(name + 2 + 8 * n, y, 6, Span::styled(cut(&short(&to.name), 6), FAINT));
@@ -227,6 +230,7 @@ pub(super) fn reach(canvas: &mut Canvas<'_>, model: &Model, first: usize, last: 
             match cannot_reach(by, to) {
                 true => canvas.put(x + 2, y, 4, Span::styled("no", canvas.palette.word(HealthKind::Down))),
                 false => {
+                    // A working pair looks like a healthy stretch of the overview's timeline.
                     let strip = canvas.palette.strip([HealthKind::InSync; 6]);
                     canvas.put(x, y, 6, strip);
                 }

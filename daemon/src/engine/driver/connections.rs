@@ -97,10 +97,12 @@ impl Connections {
             }
             NetEvent::Connected { peer, path, grant, version } => {
                 reporter.emit(path_event("connection.opened", peer, path, reporter));
+                // The order matters: membership takes a route only for a connected peer.
                 return vec![Input::Connected { peer, grant, version }, self.on_path(peer, path)];
             }
             NetEvent::Rerouted { peer, path } => {
                 reporter.emit(path_event("connection.replaced", peer, path, reporter));
+                // The peer has stayed connected, so the node learns only the new route.
                 return vec![self.on_path(peer, path)];
             }
             NetEvent::Moved => {
@@ -125,6 +127,8 @@ impl Connections {
             }
             NetEvent::DialFailed { peer, why } => {
                 let mut inputs = Vec::new();
+                // All members refuse an evicted node, so it can learn of its eviction only from a refusal.
+                // Membership verifies the signature.
                 if let DialFailure::Evicted(eviction) = &why {
                     let eviction = AccessChange::Removal((**eviction).clone());
                     inputs.push(Membership::AccessChanges(vec![Arc::new(eviction)]).into());
@@ -135,6 +139,7 @@ impl Connections {
             NetEvent::LookupDial { peer, addresses } => {
                 return vec![Membership::LookupDial { peer, addresses }.into()];
             }
+            // After this event and the next, the driver passes the resulting addresses to the node.
             NetEvent::AddressObserved { by, at } => lock(&self.external_addresses).observe(now, by, at),
             NetEvent::Listening(addresses) => {
                 self.listen_addresses.send_replace(addresses.clone());

@@ -66,14 +66,17 @@ fn convert(
             was = replaced.iter().map(Bytes::from).collect();
             vec![AppliedOp::Set { value: value.into() }]
         }
+        // The written value may have lost to a concurrent one, and a watch must show what a read returns.
         From::Set { value, was: replaced, .. } => {
             is_concurrent = true;
             vec![winning_value(replica, &change.key, replaced.iter().chain([value]), &mut was)]
         }
+        // A concurrent value has survived the delete, so the key still exists.
         From::Deleted { kind: Kind::Register, was: removed, survives: true } => {
             is_concurrent = true;
             vec![winning_value(replica, &change.key, removed, &mut was)]
         }
+        // Concurrently added elements remain. After a `del`, a client would drop those too.
         From::Deleted { kind: Kind::Set, was: removed, survives: true } => {
             removed.iter().map(|element| AppliedOp::Rm { value: element.into() }).collect()
         }
@@ -95,6 +98,7 @@ fn convert(
         From::Enabled => vec![AppliedOp::Enable {}],
         From::NoEffect => return Vec::new(),
     };
+    // A deleted set may have had megabytes of elements, and changes are kept in memory for the watchers.
     let mut budget = CHANGE_OLD_VALUES_BYTES_MAX;
     was.retain(|value| {
         let fits = value.as_bytes().len() <= budget;
@@ -103,6 +107,7 @@ fn convert(
     });
     let origin = match (change.dot, path) {
         (Some(dot), _) => names.label(&dot.replica.node),
+        // A state transfer doesn't show which write has removed a value, so its sender is named.
         (None, Path::Transferred { from }) => names.label(&from),
         (None, _) => String::new(),
     };

@@ -105,11 +105,14 @@ impl<'a> Describer<'a> {
                 self.member_event(Level::Info, "member.alive", id, generation, incarnation)
             }
             Membership::Tagged { id, tags, .. } => {
+                // The event's own name is not used: `self.name` adds the end of the id if two members share a
+                // name.
                 let tags: Vec<String> = tags.iter().map(|(name, value)| format!("{name}={value}")).collect();
                 LogEvent::new(Level::Info, "member.tagged")
                     .with("name", self.name(id))
                     .with("tags", tags.join(" "))
             }
+            // `unverified` appears only when it is true, which keeps the usual line short.
             Membership::Suspect { id, generation, incarnation, by, phi, unverified, .. } => self
                 .member_event(Level::Warn, "member.suspect", id, generation, incarnation)
                 .with("phi", round_to_tenths(*phi))
@@ -145,6 +148,7 @@ impl<'a> Describer<'a> {
             Membership::NameConflict { name, first, second } => {
                 LogEvent::new(Level::Warn, "member.name_conflict")
                     .with("name", name.as_str())
+                    // Both members have the same name, so only their ids tell them apart.
                     .with("first", first.short())
                     .with("second", second.short())
             }
@@ -175,6 +179,7 @@ impl<'a> Describer<'a> {
         match event {
             Gossip::Applied { change, path, age_ms } => {
                 let (path, from) = arrival_path(*path);
+                // The default log has its own lines for writes, which are summarised under load (`WriteLog`).
                 let line = LogEvent::new(Level::Debug, WRITE_APPLIED).with("key", change.key.to_string());
                 // A state transfer doesn't show which write removed a value.
                 let line = match change.dot {
@@ -185,6 +190,8 @@ impl<'a> Describer<'a> {
                 };
                 let line =
                     line.with("age_ms", *age_ms).with("path", json!(path)).with("op", op(&change.what));
+                // A log has more readers than the store, so it has values only for the history checkers of
+                // tests.
                 let line = if self.is_private { line.with_effect(&change.what) } else { line };
                 match from {
                     Some(peer) => line.with("from", self.name(&peer)),
@@ -195,6 +202,7 @@ impl<'a> Describer<'a> {
                 LogEvent::new(Level::Trace, "lease.toggled").with("key", key.to_string())
             }
             Gossip::ExchangeDone { peer, equal, sent, received, after } => {
+                // Most exchanges find no difference, and they go on while the overlay is idle.
                 let level = if *equal { Level::Trace } else { Level::Debug };
                 LogEvent::new(level, "sync.round")
                     .with("peer", self.name(peer))
@@ -218,6 +226,7 @@ impl<'a> Describer<'a> {
                 .with("lasted_ms", millis(after)),
             Gossip::CatchUpBegan => LogEvent::new(Level::Debug, "sync.began"),
             Gossip::CaughtUp { peers, received, sent, by_cells, after } => {
+                // Every new connection leads to a catch-up. It is news only if writes were missing.
                 let level = if (*received, *sent) == (0, 0) { Level::Debug } else { Level::Info };
                 LogEvent::new(level, "sync.done")
                     .with_names("peer", peers, self.names)
@@ -228,6 +237,7 @@ impl<'a> Describer<'a> {
             }
             Gossip::Converged { digest, members, after } => LogEvent::new(Level::Info, "converged")
                 .with("members", *members)
+                // Always equal to `members`. The line has the same counts as `sync.partial`.
                 .with("of", *members)
                 .with("digest", short_digest(digest))
                 .with("after_ms", millis(after)),
@@ -261,6 +271,7 @@ impl<'a> Describer<'a> {
                 .with("cells", *cells)
                 .with("after_ms", millis(after)),
             Gossip::CellsLost { keys } => {
+                // A damaged disk may lose any number of cells, and the line must stay short.
                 let some: Vec<String> = keys.iter().take(16).map(|key| key.to_string()).collect();
                 LogEvent::new(Level::Error, "cells.lost")
                     .with("count", keys.len())

@@ -106,6 +106,8 @@ impl CatalogView<'_> {
                 "Meta": self.me.tags,
             }),
             CatalogRead::AgentMembers => self.members().map(|member| self.agent_member(member)).collect(),
+            // As in Consul, the agent's endpoints show this member's own registrations, with their address as
+            // it was given. The catalog's endpoints show the address that a client should use.
             CatalogRead::AgentServices => object(
                 self.local
                     .iter()
@@ -121,8 +123,10 @@ impl CatalogView<'_> {
             CatalogRead::AgentChecks => object(self.local.iter().flat_map(|service| {
                 service.checks.iter().map(move |one| (&one.id, check(self.me, Some(service), one)))
             })),
+            // The overlay is the only datacenter.
             CatalogRead::Datacenters => json!([self.catalog.overlay_name]),
             CatalogRead::Nodes => self.members().map(|member| self.node(member)).collect(),
+            // Consul answers an unknown node with `null`, and not with an error.
             CatalogRead::Node(name) => self.member(name).map_or(Value::Null, |member| {
                 let services =
                     self.instances_on(member).map(|instance| (&instance.service.id, self.instance(instance)));
@@ -146,6 +150,7 @@ impl CatalogView<'_> {
             }
             CatalogRead::ChecksInState(status) => {
                 let checks = self.members().flat_map(|member| self.node_checks(member));
+                // `any` is Consul's word for all states.
                 checks.filter(|check| status == "any" || check["Status"] == status.as_str()).collect()
             }
             CatalogRead::Leader => json!(leader),

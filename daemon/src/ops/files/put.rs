@@ -168,6 +168,7 @@ impl Put {
         for manifest in manifests {
             self.store(manifest).await?;
         }
+        // A member that sees the name may read the file at once, so all blobs must be stored first.
         while self.await_oldest().await? {}
 
         let engine = self.state.member_engine().await?;
@@ -175,6 +176,8 @@ impl Put {
         let (upload, name, ttl_ms) = (self.pin.upload.clone(), self.name.clone(), self.query.ttl_ms);
         let FilePutQuery { folder, mode, modified_unix_s, .. } = self.query;
         let attributes = FileAttributes { folder, mode, modified_unix_s };
+        // The write removes the name's present versions, so it is planned on the driver's task, which has the
+        // replica.
         let planned = engine.query(move |node, _, _| {
             let replica = node.gossip().replica();
             let replaced = files::versions(replica, &name).iter().any(|old| old.hash != hash);
@@ -183,9 +186,14 @@ impl Put {
         let (ops, replaced) = planned.await?;
         let expires = ttl_ms.map(|ms| clock::wall().plus_ms(ms).unix_ms());
         let timeout = self.query.timeout_ms.map_or(NAME_TIMEOUT, Duration::from_millis);
+        // The name waits for the online members even without --wait, so that a command that follows on one of
+        // them finds the file.
         let written =
             commit(&self.state, ops, Wait::Online, Some(timeout)).await.map_err(explain_ended_upload)?;
+        // From here on an error must not release the chunks.
         self.pin.is_named = true;
+        // A file is only as safe as its least copied part, and that includes its name. A reader can't pass
+        // the name on, so it doesn't count.
         let holders = self.fewest_copies.min(written.writers);
         let copies = owners.stored_count(holders);
         if !owners.is_met(self.query.wait, holders)
@@ -209,6 +217,7 @@ impl Put {
             owners: full_count,
             full: self.full_members.into_iter().collect(),
             replaced,
+            // An offline owner is silent too, and is listed only once.
             silent: self.silent_members.into_iter().filter(|name| !offline.contains(name)).collect(),
             offline,
             after_ms: self.started.elapsed().as_secs_f64() * 1_000.0,
