@@ -31,5 +31,9 @@
 //! | end | [`Node::stop`], [`Node::leave`] |
 //!
 //! Every failure is an [`Error`]; match on its `kind`. The repository's `examples/` has five complete programs.
+//!
+//! **The Rust API may change before 1.0**, in any release. The promise of compatibility covers the data, the
+//! protocol, the commands and the HTTP API. An enum that a release may extend is `#[non_exhaustive]`, so a
+//! `match` on it needs a wildcard arm.
 
 pub use chinwag_daemon::library::*;

@@ -89,6 +89,7 @@ pub struct Expiry {
 /// The type of a cell.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
+#[non_exhaustive]
 pub enum Kind {
     /// One value.
     Register,
@@ -114,6 +115,7 @@ impl fmt::Display for Kind {
 /// The content of a cell, tagged by `"kind"`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "kind", rename_all = "snake_case")]
+#[non_exhaustive]
 pub enum Content {
     /// A register. Of concurrent values, `value` is the winner.
     Register {

@@ -57,6 +57,7 @@ pub const EVENT: &str = "event";
 
 /// An item of the stream `GET /v1/watch`.
 #[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
 pub enum WatchItem {
     /// The subscription is active, and every later change will be sent.
     Ready(Ready),
@@ -121,6 +122,7 @@ pub struct Change {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, derive_more::Display)]
 #[serde(tag = "what", rename_all = "snake_case")]
 #[display("{}", self.name())]
+#[non_exhaustive]
 pub enum AppliedOp {
     /// A register was set, replacing all its earlier values.
     Set {

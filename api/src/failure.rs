@@ -45,6 +45,7 @@ impl Exit {
 /// The kind of an error. [`Kind::TABLE`] maps each kind to an exit code and an HTTP status.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
+#[non_exhaustive]
 pub enum Kind {
     /// The key has no cell.
     NoSuchKey,

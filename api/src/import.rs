@@ -35,6 +35,7 @@ pub struct ImportQuery {
 /// What an import does with a key that the daemon already has.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
+#[non_exhaustive]
 pub enum Existing {
     /// End with the error `condition_failed`.
     #[default]
@@ -108,6 +109,7 @@ impl KeyList {
 /// The reason why an import skips a value.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
+#[non_exhaustive]
 pub enum SkipReason {
     /// The value was ephemeral: it was bound to the lifetime of the daemon that wrote it.
     Ephemeral,

@@ -65,6 +65,7 @@ impl fmt::Display for RemovalReason {
 /// The route of the connection to a member.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
+#[non_exhaustive]
 pub enum Via {
     /// The connection is direct, without a relay.
     Direct,

@@ -301,6 +301,7 @@ impl From<WriteOp> for Operation {
 /// `{"value_base64":"…"}` or `{"version":"…"}`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(try_from = "ConditionForm", into = "ConditionForm")]
+#[non_exhaustive]
 pub enum Condition {
     /// The key or field doesn't exist.
     Absent,
@@ -363,6 +364,7 @@ impl FromStr for Condition {
 /// The members that must store a write. As JSON it is `"all"`, `"majority"`, `"online"` or a number.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, derive_more::Display)]
 #[display(rename_all = "lowercase")]
+#[non_exhaustive]
 pub enum Wait {
     /// More than half of all members, online or not.
     Majority,
@@ -465,6 +467,7 @@ impl WriteReply {
 /// The outcome of one operation: the state of the cell directly after that operation, before any later operation.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "op", rename_all = "snake_case")]
+#[non_exhaustive]
 pub enum Outcome {
     /// A register was set.
     Set {

@@ -15,6 +15,7 @@ use std::str::FromStr;
 #[error("not an address: expected /ip4/A/tcp/PORT or /ip4/A/udp/PORT/quic-v1 (or /ip6/…)")]
 pub struct AddressError;
 
+/// The protocol of an address. No release adds one, because the format of a member record never changes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum Transport {
     /// TCP with Noise and Yamux.

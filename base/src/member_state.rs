@@ -6,6 +6,7 @@ use std::fmt;
 /// A member's state.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
+#[non_exhaustive]
 pub enum MemberState {
     /// This node has just started or woken up, and its first dial of the member hasn't ended. That takes three seconds at most.
     Connecting,

@@ -8,6 +8,7 @@ mod conventions;
 mod cores;
 mod dependencies;
 mod layers;
+mod library;
 mod purity;
 mod scan;
 mod tracked;

@@ -190,6 +190,7 @@ async fn slow_watcher_gets_a_reset_for_missed_changes() {
                 let Content::Counter { count: now } = cell.content else { panic!("{cell:?}") };
                 count = count.max(now);
             }
+            other => panic!("{other:?}"),
         }
     }
     eprintln!("{changes} of 24,000 changes were received, with {resets} gaps");

@@ -109,6 +109,7 @@ fn format_expiry(cell: &Cell) -> Option<String> {
 }
 
 /// Prints the content of a key or field. `verb` is the command, for hints.
+#[warn(clippy::wildcard_enum_match_arm)]
 pub(crate) fn print(
     context: &mut Context,
     verb: &str,
@@ -187,6 +188,7 @@ pub(crate) fn print(
             let cure = context.out.localize_hint(&cure);
             context.out.note(&format!("{named} was written concurrently as several types; {cure}"))?;
         }
+        other => context.out.line(&summary(other))?,
     }
     Ok(())
 }

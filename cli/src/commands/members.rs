@@ -60,14 +60,14 @@ enum StateName {
     Stopped,
 }
 
-impl From<MemberState> for StateName {
-    fn from(state: MemberState) -> Self {
+impl From<StateName> for MemberState {
+    fn from(state: StateName) -> Self {
         match state {
-            MemberState::Connecting => StateName::Connecting,
-            MemberState::Alive => StateName::Alive,
-            MemberState::Suspect => StateName::Suspect,
-            MemberState::Down => StateName::Down,
-            MemberState::Stopped => StateName::Stopped,
+            StateName::Connecting => MemberState::Connecting,
+            StateName::Alive => MemberState::Alive,
+            StateName::Suspect => MemberState::Suspect,
+            StateName::Down => MemberState::Down,
+            StateName::Stopped => MemberState::Stopped,
         }
     }
 }
@@ -153,7 +153,7 @@ impl MembersArgs {
     }
 
     fn is_selected(&self, member: &Member) -> bool {
-        (self.state.is_empty() || self.state.contains(&member.state.into()))
+        (self.state.is_empty() || self.state.iter().any(|state| member.state == MemberState::from(*state)))
             && self.tag.iter().all(|tag| tag.is_in(&member.tags))
     }
 }

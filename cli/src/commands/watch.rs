@@ -118,6 +118,7 @@ struct WatchPrinter {
 impl WatchPrinter {
     fn show(&mut self, context: &mut Context, item: WatchItem) -> Result<(), Abort> {
         let out = &mut context.out;
+        #[warn(clippy::wildcard_enum_match_arm)]
         match &item {
             WatchItem::Ready(ready) => {
                 self.has_begun = true;
@@ -147,6 +148,8 @@ impl WatchPrinter {
                 let text = out.paint_message(Tone::Warning, &text);
                 out.note(&text)?;
             }
+            // Skipped, like an event whose name the client doesn't know.
+            _ => {}
         }
         Ok(())
     }

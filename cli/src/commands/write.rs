@@ -299,10 +299,11 @@ pub(crate) fn format_outcome(outcome: &Outcome, operation: &Operation) -> String
         WriteOp::Add { elements, .. } | WriteOp::Rm { elements, .. } => text::values(elements),
         _ => String::new(),
     };
+    #[warn(clippy::wildcard_enum_match_arm)]
     let text = match outcome {
         Outcome::Set { value, .. } => format!("{key} = {}", quoted_value(value)),
         Outcome::Del { changed: true, .. } => format!("{key} deleted"),
-        Outcome::Del { changed: false, .. } => format!("{key} does not exist"),
+        Outcome::Del { .. } => format!("{key} does not exist"),
         Outcome::Incr { count, .. } => format!("{key} = {count}"),
         Outcome::Add { added, size, .. } => {
             format!("{key} + {} · {added} added, {}", elements(op), text::count(*size, "element"))
@@ -312,7 +313,8 @@ pub(crate) fn format_outcome(outcome: &Outcome, operation: &Operation) -> String
         }
         Outcome::Enable { .. } => format!("{key} on"),
         Outcome::Disable { changed: true, .. } => format!("{key} off"),
-        Outcome::Disable { changed: false, .. } => format!("{key} is off already"),
+        Outcome::Disable { .. } => format!("{key} is off already"),
+        _ => format!("{key} written"),
     };
     match (operation.ttl_ms, operation.ephemeral) {
         (Some(ms), _) => format!("{text} for {}", human::duration_ms(ms as f64)),

@@ -5,6 +5,7 @@ use chinwag_api::{EvidenceEntry, EvidenceKind, Explanation, Member, MemberState,
 use chinwag_base::key::printable;
 
 /// Returns a sentence with the member's state, and with its cause as far as the evidence shows it.
+#[warn(clippy::wildcard_enum_match_arm)]
 pub(crate) fn conclusion(explained: &Explanation) -> String {
     let Explanation { member, phi_down, problems, evidence } = explained;
     let (name, heard) = (printable(&member.name), format_last_heard(member));
@@ -43,6 +44,7 @@ pub(crate) fn conclusion(explained: &Explanation) -> String {
             ),
             SilenceCause::Unknown => suspicion(member).unwrap_or_else(|| format!("{name} is down{heard}.")),
         },
+        state => format!("{name} is {state}{heard}."),
     }
 }
 

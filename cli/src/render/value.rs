@@ -21,6 +21,7 @@ pub(crate) fn quoted_value(value: &Bytes) -> String {
 }
 
 /// A cell's content on one line.
+#[warn(clippy::wildcard_enum_match_arm)]
 pub(crate) fn summary(content: &Content) -> String {
     match content {
         Content::Register { value, siblings } if siblings.len() > 1 => {
@@ -32,6 +33,7 @@ pub(crate) fn summary(content: &Content) -> String {
         Content::Flag { .. } => "on".into(),
         Content::Map { fields } => text::count(fields.len() as u64, "field"),
         Content::Conflict { .. } => "…".into(),
+        other => other.kind().to_string(),
     }
 }
 
@@ -54,6 +56,7 @@ pub(crate) fn brief(content: &Content) -> String {
 /// Formats the value of a key after a change.
 pub(crate) fn change_value(what: &AppliedOp) -> String {
     let value = |value: &Bytes| quoted_value(value);
+    #[warn(clippy::wildcard_enum_match_arm)]
     match what {
         AppliedOp::Set { value: v }
         | AppliedOp::Merge { value: v }
@@ -63,5 +66,6 @@ pub(crate) fn change_value(what: &AppliedOp) -> String {
         AppliedOp::Enable {} => "on".into(),
         AppliedOp::Disable {} => "off".into(),
         AppliedOp::Incr { by, count } => format!("{count} ({:+})", by.0),
+        other => other.to_string(),
     }
 }

@@ -226,6 +226,7 @@ impl Model {
         }
         let phi = member.phi.unwrap_or_default();
         let recorded = row.map(|row| self.timeline.health(Some(row), self.end()));
+        #[warn(clippy::wildcard_enum_match_arm)]
         match member.state {
             MemberState::Connecting => MemberHealth::BLANK,
             MemberState::Suspect => MemberHealth::suspect(phi),
@@ -238,6 +239,7 @@ impl Model {
                 _ if member.is_self || member.heard_ms.is_some() => MemberHealth::IN_SYNC,
                 _ => MemberHealth::INDIRECT,
             },
+            _ => MemberHealth::BLANK,
         }
     }
 

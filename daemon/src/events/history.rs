@@ -180,6 +180,7 @@ fn health_mark(member: &Liveness, missing: Option<u64>, is_new: bool) -> MemberH
         let is_long = member.heard.is_some_and(|heard| heard > SILENT_AFTER);
         !is_new && member.observed && (member.phi >= SILENT_PHI || is_long && member.phi >= UNUSUAL_PHI)
     };
+    #[warn(clippy::wildcard_enum_match_arm)]
     match member.state {
         MemberState::Connecting => MemberHealth::BLANK,
         MemberState::Stopped => MemberHealth::STOPPED,
@@ -187,6 +188,7 @@ fn health_mark(member: &Liveness, missing: Option<u64>, is_new: bool) -> MemberH
         MemberState::Suspect => MemberHealth::suspect(member.phi),
         MemberState::Alive if is_silent() => MemberHealth::silent(member.phi),
         MemberState::Alive => missing.map_or(MemberHealth::INDIRECT, MemberHealth::behind),
+        _ => MemberHealth::BLANK,
     }
 }
 

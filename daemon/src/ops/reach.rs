@@ -25,12 +25,15 @@ pub(crate) async fn reach(state: &State) -> Result<Reach, Failure> {
         let (mut missing, mut down) = (Vec::new(), Vec::new());
         for member in node.membership().members(now).filter(|m| !answered.contains(&m.id)) {
             let summary = summarize(reporter, &member);
+            #[warn(clippy::wildcard_enum_match_arm)]
             match member.state {
                 _ if reached.asked.contains(&member.id) => missing.push(summary),
                 MemberState::Connecting => missing.push(summary),
                 MemberState::Down | MemberState::Stopped => down.push(summary),
                 // The member came online after the request was sent.
                 MemberState::Alive | MemberState::Suspect => {}
+                state if state.is_online() => {}
+                _ => down.push(summary),
             }
         }
         for members in [&mut missing, &mut down] {

@@ -129,12 +129,15 @@ impl NodeStats {
         let mut in_sync = SyncCount { members: 1, of: 0 };
         let mut phi_highest: Option<Phi> = None;
         for member in node.membership().members(now) {
+            #[warn(clippy::wildcard_enum_match_arm)]
             match member.state {
                 MemberState::Connecting => members.connecting += 1,
                 MemberState::Alive => members.alive += 1,
                 MemberState::Suspect => members.suspect += 1,
                 MemberState::Down => members.down += 1,
                 MemberState::Stopped => members.stopped += 1,
+                state if state.is_online() => members.alive += 1,
+                _ => members.down += 1,
             }
             in_sync.of += 1;
             if member.id == me || !member.state.is_online() {

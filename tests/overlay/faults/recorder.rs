@@ -169,6 +169,7 @@ impl Recorder {
                 MemberState::Suspect => State::Suspect,
                 MemberState::Down => State::Down,
                 MemberState::Stopped => State::Stopped,
+                other => panic!("the checkers don't know the state {other}"),
             });
             self.record(Fact::MemberSnapshot { host: at, about: Host(about as u32), state });
         }
@@ -209,6 +210,7 @@ fn read_of(content: &Content) -> KeyContent {
             KeyContent::Map(fields.iter().map(|(name, content)| (name.clone(), read_of(content))).collect())
         }
         Content::Conflict { contents } => KeyContent::Conflict(contents.iter().map(read_of).collect()),
+        other => panic!("the checkers don't know {other:?}"),
     }
 }
 

@@ -151,6 +151,7 @@ fn names(list: &KeyList) -> String {
 }
 
 fn describe(reason: SkipReason) -> &'static str {
+    #[warn(clippy::wildcard_enum_match_arm)]
     match reason {
         SkipReason::Ephemeral => "values written with --ephemeral",
         SkipReason::TooLarge => "values beyond what one daemon can write to a key",
@@ -158,5 +159,6 @@ fn describe(reason: SkipReason) -> &'static str {
         SkipReason::InvalidKey => "keys that are too long or have control characters",
         SkipReason::Reserved => "keys that only the daemon writes",
         SkipReason::ConsulFlags => "Consul's flags, but not the values",
+        _ => "other values",
     }
 }

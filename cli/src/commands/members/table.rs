@@ -70,13 +70,21 @@ pub(super) fn print_members(
         shown.iter().map(|(_, _, format)| cell(format(member, grant))).collect()
     };
     let rows: Vec<Vec<String>> = members.iter().map(row).collect();
-    out.table(&columns, &rows, |row| match &members[row] {
-        Member { incompatible: true, .. } => Some(Tone::Bad),
-        Member { state: MemberState::Alive, health: None, .. } => None,
-        Member { state: MemberState::Alive | MemberState::Suspect, .. } => Some(Tone::Warning),
-        Member { state: MemberState::Down, .. } => Some(Tone::Bad),
-        Member { state: MemberState::Connecting | MemberState::Stopped, .. } => Some(Tone::Faint),
-    })
+    out.table(&columns, &rows, |row| tone(&members[row]))
+}
+
+fn tone(member: &Member) -> Option<Tone> {
+    if member.incompatible {
+        return Some(Tone::Bad);
+    }
+    #[warn(clippy::wildcard_enum_match_arm)]
+    match member.state {
+        MemberState::Alive if member.health.is_none() => None,
+        MemberState::Alive | MemberState::Suspect => Some(Tone::Warning),
+        MemberState::Down => Some(Tone::Bad),
+        MemberState::Connecting | MemberState::Stopped => Some(Tone::Faint),
+        _ => None,
+    }
 }
 
 pub(super) fn print_former_members(

@@ -40,12 +40,14 @@ pub(super) fn evidence(canvas: &mut Canvas<'_>, model: &Model, first: usize, las
     };
     let Explanation { member, evidence, .. } = &**explained;
     let name = short(&member.name);
+    #[warn(clippy::wildcard_enum_match_arm)]
     let heading = match member.state {
         MemberState::Connecting => format!("This daemon is dialling {name}."),
         MemberState::Alive => format!("{name} is alive."),
         MemberState::Suspect => format!("{name} is suspected."),
         MemberState::Down => format!("{name} is down."),
         MemberState::Stopped => format!("{name} has stopped."),
+        state => format!("{name} is {state}."),
     };
     let rest = conclusion(explained);
     // Strip the heading from the conclusion, which begins with the same words.

@@ -184,6 +184,7 @@ fn describe_removal(member: &FormerMember) -> String {
 /// Formats a write and its writer: `visits + 4 by pi`.
 fn format_write(write: &LatestWrite) -> Vec<Span<'static>> {
     let key = short(&key_path(&write.key, &write.field));
+    #[warn(clippy::wildcard_enum_match_arm)]
     let value = match &write.what {
         AppliedOp::Set { .. } => format!(" = {}", change_value(&write.what)),
         AppliedOp::Merge { .. } => format!(" = {} concurrently", change_value(&write.what)),
@@ -194,6 +195,7 @@ fn format_write(write: &LatestWrite) -> Vec<Span<'static>> {
         AppliedOp::Enable {} => " on".into(),
         AppliedOp::Disable {} => " off".into(),
         AppliedOp::Del {} => " deleted".into(),
+        other => format!(" {other}"),
     };
     let value = cut(&value, 200);
     vec![Span::raw(key), Span::styled(format!("{value} by {}", short(&write.origin)), FAINT)]

@@ -207,6 +207,7 @@ fn value_of(cell: &Cell) -> Result<Option<Vec<u8>>, ConsulError> {
     Ok(plain_json(&cell.content).map(|json| json.to_string().into_bytes()))
 }
 
+#[warn(clippy::wildcard_enum_match_arm)]
 fn plain_json(content: &Content) -> Option<Value> {
     Some(match content {
         Content::Register { value, .. } => json!(value),
@@ -218,6 +219,7 @@ fn plain_json(content: &Content) -> Option<Value> {
             fields.collect::<Option<Map<String, Value>>>()?.into()
         }
         Content::Conflict { .. } => return None,
+        other => json!(other),
     })
 }
 

@@ -79,11 +79,14 @@ impl Owners {
     }
 
     fn needed(&self, wait: Wait) -> usize {
+        #[warn(clippy::wildcard_enum_match_arm)]
         match wait {
             Wait::All => self.full,
             Wait::Majority => self.full / 2 + 1,
             Wait::Online => self.online,
             Wait::Members(n) => n as usize,
+            // The strictest rule, so that no wait is reported as met too early.
+            _ => self.full,
         }
     }
 }

@@ -220,6 +220,7 @@ fn flatten_cell(cell: &Cell) -> Values {
     values
 }
 
+#[warn(clippy::wildcard_enum_match_arm)]
 fn flatten(content: &Content, field: &[String], lifetime: Lifetime, values: &mut Values) {
     let mut insert = |element, value, lifetime| {
         values.entry((field.to_vec(), content.kind())).or_default().insert(element, (value, lifetime));
@@ -236,7 +237,7 @@ fn flatten(content: &Content, field: &[String], lifetime: Lifetime, values: &mut
                 .for_each(|element| insert(Some(element.clone()), Value::Element(element.clone()), lifetime));
         }
         Content::Flag { on: true } => insert(None, Value::Flag, lifetime),
-        Content::Flag { on: false } => {}
+        Content::Flag { .. } => {}
         Content::Map { fields } => {
             for (name, content) in fields {
                 flatten(content, &[field, std::slice::from_ref(name)].concat(), lifetime, values);
@@ -244,6 +245,10 @@ fn flatten(content: &Content, field: &[String], lifetime: Lifetime, values: &mut
         }
         Content::Conflict { contents } => {
             contents.iter().for_each(|content| flatten(content, field, lifetime, values))
+        }
+        // Skipping it would plan the deletion of the present value.
+        other => {
+            unreachable!("the lint demands an arm for each type, and there is none for a {}", other.kind())
         }
     }
 }

@@ -32,13 +32,7 @@ impl Batch {
             ops.extend(convert(&operation).map_err(|failure| failure.at(index))?);
             requested.push((operation.op, ops.len()));
         }
-        let wait = match request.wait {
-            None => Wait::Local,
-            Some(chinwag_api::Wait::Members(n)) => Wait::Count(n as usize),
-            Some(chinwag_api::Wait::Majority) => Wait::Majority,
-            Some(chinwag_api::Wait::All) => Wait::All,
-            Some(chinwag_api::Wait::Online) => Wait::Online,
-        };
+        let wait = request.wait.map_or(Ok(Wait::Local), wait_of)?;
         let timeout = request.timeout_ms.map(Duration::from_millis);
         let (has_undo, undo_file) = (request.undo || request.undo_file.is_some(), request.undo_file);
         Ok(Batch { ops, wait, timeout, has_undo, undo_file, requested: RequestedOps(requested) })
@@ -119,11 +113,24 @@ fn if_present(removal: Op) -> Op {
     Op::IfPresent { op: Box::new(removal) }
 }
 
+fn wait_of(wait: chinwag_api::Wait) -> Result<Wait, Failure> {
+    #[warn(clippy::wildcard_enum_match_arm)]
+    match wait {
+        chinwag_api::Wait::Members(n) => Ok(Wait::Count(n as usize)),
+        chinwag_api::Wait::Majority => Ok(Wait::Majority),
+        chinwag_api::Wait::All => Ok(Wait::All),
+        chinwag_api::Wait::Online => Ok(Wait::Online),
+        other => Err(Failure::new(Kind::BadRequest, format!("a write can't wait for `{other}`"))),
+    }
+}
+
+#[warn(clippy::wildcard_enum_match_arm)]
 fn condition_of(condition: &Condition) -> Result<chinwag_crdt::Condition, Failure> {
     Ok(match condition {
         Condition::Absent => chinwag_crdt::Condition::Absent,
         Condition::Value(bytes) => chinwag_crdt::Condition::Value(value_of(bytes)?),
         Condition::Version(version) => chinwag_crdt::Condition::Version(*version),
+        _ => return Err(Failure::new(Kind::BadRequest, "this daemon can't check such a condition")),
     })
 }
 

@@ -272,6 +272,7 @@ mod tests {
                     Some(MemberState::Connecting | MemberState::Alive) => Belief::Alive,
                     Some(MemberState::Suspect) => Belief::Suspect,
                     Some(MemberState::Down | MemberState::Stopped) => Belief::Down,
+                    Some(other) => panic!("the ledger doesn't know the state {other}"),
                 };
                 assert_eq!(overlay.ledger.belief(by, of), shown, "{by} of {of}");
             }

@@ -251,6 +251,7 @@ impl World {
                         MemberState::Suspect => State::Suspect,
                         MemberState::Down => State::Down,
                         MemberState::Stopped => State::Stopped,
+                        other => panic!("the checkers don't know the state {other}"),
                     });
                 self.observe(Fact::MemberSnapshot { host: *host, about, state });
             }

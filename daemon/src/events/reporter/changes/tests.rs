@@ -34,6 +34,7 @@ fn apply_to_mirror(mirror: &mut Leaves, change: &Change) {
         AppliedOp::Add { value } => drop(leaf.insert(value.as_bytes().to_vec())),
         AppliedOp::Rm { value } => drop(leaf.remove(value.as_bytes())),
         AppliedOp::Disable {} | AppliedOp::Del {} => leaf.clear(),
+        other => panic!("{other:?}"),
     }
     if leaf.is_empty() {
         mirror.remove(&place);
