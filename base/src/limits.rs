@@ -427,9 +427,11 @@ pub const KAD_FETCHED_BLOBS_MAX: usize = 16;
 /// Records in flight to one owner that lacks them (a handoff), so that they don't fill its bulk lane.
 pub const HANDOFF_RECORDS_MAX: usize = 4;
 
-/// Peers up to which a writer pushes its entries to all of them directly. In a larger overlay entries travel along a broadcast
-/// tree, in which no node forwards to more peers than this.
-pub const PUSH_PEERS_MAX: usize = 32;
+/// Peers up to which a writer pushes its entries to all of them directly: those of the largest full mesh,
+/// which has 72 members. In a larger overlay entries travel along a broadcast tree.
+pub const PUSH_PEERS_MAX: usize = 71;
+/// Peers to which a node forwards an entry in the broadcast tree, however many of them send grafts.
+pub const EAGER_PEERS_MAX: usize = 32;
 /// Peers that start as eager (push) peers in the broadcast tree. Fewer make the tree deep; more cause more duplicates of the
 /// first entry.
 pub const INITIAL_EAGER_PEERS: usize = 12;

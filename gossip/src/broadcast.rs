@@ -21,14 +21,15 @@
 //! - **Two paths after a loss**: a node that had to fetch an entry keeps two paths for some minutes, and a peer that
 //!   received its graft keeps forwarding for as long, despite duplicates. While packets are lost, a stalled stream would
 //!   interrupt a single tree at every write.
-//! - **A writer that is connected to all members, if they are few, pushes to all of them** ([`Message::Push`]), and
-//!   receivers don't forward: one hop is faster than any tree.
+//! - **A writer that is connected to all members, as in a full mesh, pushes to all of them**
+//!   ([`Message::Push`]), and receivers don't forward: one hop is faster than any tree, and concurrent writers
+//!   would prune each other's branches.
 
 use crate::context::Context;
 use crate::message::{fits, frames, parts};
 use crate::state::State;
 use crate::{Message, Path};
-use chinwag_base::limits::{ACK_BYTES_MAX, INITIAL_EAGER_PEERS, PUSH_PEERS_MAX, TREE_FIRST_SENDERS_MAX};
+use chinwag_base::limits::{ACK_BYTES_MAX, EAGER_PEERS_MAX, INITIAL_EAGER_PEERS, TREE_FIRST_SENDERS_MAX};
 use chinwag_base::{Lane, Moment, NodeId, ReplicaId};
 use chinwag_crdt::{Bundle, Dot};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -187,7 +188,7 @@ impl Broadcast {
                 self.eager.remove(&unproved[cx.random(unproved.len())]);
             }
         }
-        if self.eager.len() < PUSH_PEERS_MAX {
+        if self.eager.len() < EAGER_PEERS_MAX {
             self.eager.insert(peer);
         }
     }
@@ -203,7 +204,7 @@ impl Broadcast {
     /// connection.
     fn make_eager(&mut self, cx: &mut Context, state: &State, id: NodeId) {
         self.eager.insert(id);
-        if self.eager.len() > PUSH_PEERS_MAX {
+        if self.eager.len() > EAGER_PEERS_MAX {
             let others = self.eager.iter().copied().filter(|other| *other != id);
             let usefulness = |other: &NodeId| (state.is_alive(*other), self.useful.get(other).copied());
             if let Some(out) = others.min_by_key(usefulness) {

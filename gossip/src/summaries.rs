@@ -3,8 +3,10 @@
 use crate::context::Context;
 use crate::state::State;
 use crate::{Message, Summary};
-use chinwag_base::limits::PUSH_PEERS_MAX;
 use chinwag_base::{Moment, NodeId};
+
+/// Summaries are one `summary_spacing` further apart for each so many peers, which bounds their rate.
+const PEERS_PER_SPACING: u32 = 32;
 
 #[derive(Debug, Default)]
 pub(crate) struct Summaries {
@@ -36,7 +38,7 @@ impl Summaries {
             self.changed.replace(now).map(|at| now.since(at)).filter(|gap| *gap < config.summary_spacing);
         let quiet = (gap.unwrap_or_default() * 2).min(config.summary_spacing).max(config.settle);
         // The spacing grows with the size of the overlay.
-        let factor = 1 + peers as u32 / PUSH_PEERS_MAX as u32;
+        let factor = 1 + peers as u32 / PEERS_PER_SPACING;
         let spaced = self.sent.map_or(now, |sent| sent + config.summary_spacing * factor);
         self.due = (peers > 0).then(|| spaced.max(now + quiet));
     }

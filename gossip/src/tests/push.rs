@@ -1,8 +1,8 @@
 //! Eager push, acknowledgements, summaries, and the cost of an idle overlay.
 
 use super::world::*;
-use crate::{Event, Input, Message, Path, Wait};
-use chinwag_base::limits::PUSH_PEERS_MAX;
+use crate::{Config, Event, Input, Message, Path, Wait};
+use chinwag_base::limits::{EAGER_PEERS_MAX, PUSH_PEERS_MAX, VALUE_BYTES_MAX};
 use chinwag_base::{Digest, Lane};
 use chinwag_crdt::KeyContent;
 use std::collections::BTreeMap;
@@ -281,14 +281,99 @@ fn steady_writes_cause_few_duplicates() {
 
 #[test]
 fn with_too_many_peers_for_direct_pushes_a_write_travels_along_a_tree() {
-    let mut world = World::new(PUSH_PEERS_MAX + 9, 14);
+    const NODES: usize = 16;
+    let mut world = World::with(NODES, 14, Config { push_peers_max: NODES - 2, ..Config::default() });
+    world.connect_all();
     world.run(2_000 * MS);
     world.traffic = Traffic::default();
     world.write(0, vec![set("k", "v")]);
     world.run_until(50 * MS, "all have it", |w| w.is_settled());
     assert_eq!((world.traffic.by_name.get("push"), world.traffic.pulled), (None, 0));
     world.run(3_000 * MS);
-    assert!((0..PUSH_PEERS_MAX + 9).all(|n| world.gossip(n).is_converged()));
+    assert!((0..NODES).all(|n| world.gossip(n).is_converged()));
+}
+
+/// Release 0.1.0 pushes to at most 32 peers, so its writes travel along the tree where ours don't.
+#[test]
+fn members_that_push_also_forward_the_writes_of_members_that_use_the_tree() {
+    const NODES: usize = 16;
+    let mut world = World::unconnected(NODES, 16);
+    world.config.push_peers_max = 0;
+    world.crash_with(0, true);
+    world.start(0);
+    world.conditions.link_us = 5_000..=25_000;
+    world.conditions.latency_us = 0..=500;
+    world.connect_all();
+    world.run(2_000 * MS);
+    // The first round forms the tree.
+    for round in 0..2 {
+        world.traffic = Traffic::default();
+        world.write(0, vec![set("relayed", &format!("{round}"))]);
+        world.write(1, vec![set("pushed", &format!("{round}"))]);
+        world.run_until(100 * MS, "all have both", |w| w.is_settled());
+        world.run(1_000 * MS);
+    }
+    let traffic = &world.traffic;
+    assert_eq!([traffic.by_name["relay"], traffic.by_name["push"]], [NODES - 1; 2], "{traffic:?}");
+    assert!(
+        world.count(|e| matches!(e, Event::Applied { path: Path::Relayed { by }, .. } if *by != id(0))) > 0
+    );
+    assert!((0..NODES).all(|n| world.gossip(n).is_converged()));
+}
+
+/// A full mesh on links of 5 to 25 ms, after its first exchanges.
+fn wide_area_mesh(nodes: usize) -> World {
+    let mut world = World::unconnected(nodes, 1);
+    world.conditions.link_us = 5_000..=25_000;
+    world.conditions.latency_us = 0..=500;
+    world.connect_all();
+    world.run(2_000 * MS);
+    world.traffic = Traffic::default();
+    world
+}
+
+#[test]
+fn a_writer_pushes_to_more_peers_than_a_node_of_the_tree_forwards_to() {
+    const NODES: usize = EAGER_PEERS_MAX + 2;
+    let mut world = World::new(NODES, 17);
+    world.write(0, vec![set("k", "v")]);
+    world.run(5 * MS);
+    assert_eq!(world.traffic.by_name.get("push"), Some(&(NODES - 1)));
+}
+
+#[test]
+#[ignore = "slow"]
+fn five_concurrent_writes_from_each_of_40_members_send_at_most_8_mb() {
+    const NODES: usize = 40;
+    const ROUNDS: usize = 5;
+    let mut world = wide_area_mesh(NODES);
+    for round in 0..ROUNDS {
+        for node in 0..NODES {
+            world.write(node, vec![set(&format!("k/{node}/{round}"), &"v".repeat(100))]);
+        }
+        world.run(20 * MS);
+    }
+    world.run(2_000 * MS);
+    assert!((0..NODES).all(|n| world.gossip(n).is_converged()));
+    let traffic = &world.traffic;
+    assert!(traffic.bytes.values().sum::<usize>() <= 8_000_000, "{traffic:?}");
+    let deliveries = ROUNDS * NODES * (NODES - 1);
+    assert!(traffic.entries <= deliveries * 11 / 10, "{traffic:?}");
+}
+
+#[test]
+#[ignore = "slow"]
+fn peers_relieve_a_slow_uplink_that_pushes_a_large_value_to_the_largest_full_mesh() {
+    const NODES: usize = PUSH_PEERS_MAX + 1;
+    let mut world = wide_area_mesh(NODES);
+    // 20 Mbit/s: the last push leaves the writer after 1.9 s.
+    world.conditions.uplink = Some(2_500_000);
+    world.write(0, vec![set("k", &"v".repeat(VALUE_BYTES_MAX))]);
+    world.run(1_200 * MS);
+    assert!((0..NODES).all(|n| world.read(n, "k").is_some()));
+    world.run(2_000 * MS);
+    assert_eq!(world.traffic.by_name["push"], NODES - 1);
+    assert!(world.traffic.entries <= 2 * (NODES - 1), "{:?}", world.traffic);
 }
 
 #[test]

@@ -1,8 +1,8 @@
 //! The broadcast tree: reach, cost, repair, and malicious peers.
 
 use super::world::*;
-use crate::{Event, Input, Message, Path, Refusal};
-use chinwag_base::limits::PUSH_PEERS_MAX;
+use crate::{Config, Event, Input, Message, Path, Refusal};
+use chinwag_base::limits::EAGER_PEERS_MAX;
 use chinwag_crdt::Clock;
 use rand::SeedableRng;
 use rand::seq::SliceRandom;
@@ -27,7 +27,7 @@ fn connect_some(world: &mut World, links: usize, seed: u64) {
 
 /// Builds `nodes` nodes on links of 5 to 25 ms, and writes until a broadcast tree has formed. `links == 0` means a full mesh.
 fn world_with_formed_tree(nodes: usize, links: usize, seed: u64) -> World {
-    let mut world = World::unconnected(nodes, seed);
+    let mut world = World::with(nodes, seed, Config { push_peers_max: 0, ..Config::default() });
     world.conditions.link_us = 5_000..=25_000;
     world.conditions.latency_us = 0..=500;
     if links == 0 {
@@ -61,8 +61,8 @@ fn count_relayed_entries(world: &World) -> usize {
 #[test]
 #[ignore = "slow"]
 fn eager_connections_form_a_tree_without_duplicates() {
-    // Two topologies: a few connections per node, and a full mesh that is too large for direct pushes.
-    for (nodes, links) in [(60, 8), (PUSH_PEERS_MAX + 28, 0)] {
+    // Two topologies: a few connections per node, and a full mesh without direct pushes.
+    for (nodes, links) in [(60, 8), (60, 0)] {
         let mut world = world_with_formed_tree(nodes, links, 1);
         assert_eq!(count_tree_edges(&world), nodes - 1, "{nodes} nodes");
         world.traffic = Traffic::default();
@@ -89,7 +89,7 @@ fn eager_connections_form_a_tree_without_duplicates() {
 fn in_a_full_mesh_the_number_of_eager_peers_per_node_stays_bounded() {
     let world = world_with_formed_tree(100, 0, 2);
     let widest = (0..100).map(|n| world.gossip(n).eager_peer_count()).max();
-    assert!(widest.unwrap() <= PUSH_PEERS_MAX, "{widest:?}");
+    assert!(widest.unwrap() <= EAGER_PEERS_MAX, "{widest:?}");
 }
 
 #[test]
@@ -283,7 +283,7 @@ fn malicious_grafts_prunes_and_announcements_cost_little() {
         }
     }
     let eager = world.gossip(0).eager_peer_count();
-    assert!(eager <= PUSH_PEERS_MAX, "{eager}");
+    assert!(eager <= EAGER_PEERS_MAX, "{eager}");
     // All peers prune node 0, whose writes are then announced and fetched.
     for from in 1..40 {
         world.handle(0, Input::Message { from: id(from), message: Message::Prune });

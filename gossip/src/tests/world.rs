@@ -35,11 +35,20 @@ pub(super) struct Conditions {
     pub(super) fsync_us: RangeInclusive<u64>,
     /// Probability that the bulk lane refuses a frame.
     pub(super) full: f64,
+    /// Bytes per second that a node sends to all peers together, one frame after the other.
+    pub(super) uplink: Option<u64>,
 }
 
 impl Default for Conditions {
     fn default() -> Self {
-        Conditions { latency_us: 500..=5_000, link_us: 0..=0, loss: 0.0, fsync_us: 1_000..=4_000, full: 0.0 }
+        Conditions {
+            latency_us: 500..=5_000,
+            link_us: 0..=0,
+            loss: 0.0,
+            fsync_us: 1_000..=4_000,
+            full: 0.0,
+            uplink: None,
+        }
     }
 }
 
@@ -80,6 +89,8 @@ pub(super) struct Node {
     pub(super) cannot_save: bool,
     pub(super) generation: u64,
     pub(super) skew_ms: u64,
+    /// When the last queued frame has left through the uplink.
+    uplink_free_at: Moment,
 }
 
 /// Frames and bytes per lane, and number of entries in chunks.
@@ -90,6 +101,8 @@ pub(super) struct Traffic {
     pub(super) by_name: BTreeMap<&'static str, usize>,
     pub(super) longest: BTreeMap<&'static str, usize>,
     pub(super) pulled: usize,
+    /// Entries in all frames: pushed, relayed or pulled.
+    pub(super) entries: usize,
     pub(super) lost: usize,
 }
 
@@ -367,8 +380,10 @@ impl World {
         *traffic.by_name.entry(message.name()).or_default() += 1;
         let longest = traffic.longest.entry(message.name()).or_default();
         *longest = bytes.len().max(*longest);
-        if let Message::Chunk { bundles, .. } = &message {
-            traffic.pulled += bundles.iter().map(|bundle| bundle.entries().len()).sum::<usize>();
+        let entries: usize = message.bundles().iter().map(|bundle| bundle.entries().len()).sum();
+        traffic.entries += entries;
+        if matches!(message, Message::Chunk { .. }) {
+            traffic.pulled += entries;
         }
         let to = self.hosts.host_of(&to).expect("cores send to members only");
         let connection = self.connections.get(&ordered_pair(from, to)).copied();
@@ -385,13 +400,22 @@ impl World {
         }
         let latency =
             Duration::from_micros(self.hosts.rng().random_range(self.conditions.latency_us.clone()));
-        let mut at = self.hosts.now() + self.link_latency(from, to) + latency;
+        let mut at = self.pass_uplink(from, bytes.len()) + self.link_latency(from, to) + latency;
         if lane == Lane::Bulk {
             let last = self.bulk_arrives.entry((from, to)).or_default();
             at = at.max(*last);
             *last = at;
         }
         self.hosts.put(at, to, SimEvent::Arrive { from, connection, message: message.into() });
+    }
+
+    /// Queues a frame in the sender's uplink, and returns when its last byte has left.
+    fn pass_uplink(&mut self, from: usize, bytes: usize) -> Moment {
+        let now = self.hosts.now();
+        let Some(rate) = self.conditions.uplink else { return now };
+        let free_at = &mut self.nodes[from].uplink_free_at;
+        *free_at = now.max(*free_at) + Duration::from_micros(bytes as u64 * 1_000_000 / rate);
+        *free_at
     }
 
     /// Checks that the message claims and contains only what is on the sender's disk.

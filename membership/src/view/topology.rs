@@ -28,10 +28,9 @@ impl Topology {
     /// Follows a change of the rings, and returns the new neighbours. The thresholds for leaving and returning to a
     /// full mesh differ, so that a single member that joins and leaves doesn't cause mass dialling.
     pub(super) fn update(&mut self, rings: &Rings, config: &Config) -> Vec<NodeId> {
-        let mesh_max = config.mesh_max;
         let (threshold, before) = match std::mem::take(self) {
-            Topology::FullMesh => (mesh_max + mesh_max / 8, BTreeSet::new()),
-            Topology::PartialMesh { neighbours, .. } => (mesh_max, neighbours),
+            Topology::FullMesh => (largest_full_mesh(config), BTreeSet::new()),
+            Topology::PartialMesh { neighbours, .. } => (config.mesh_max, neighbours),
         };
         if rings.len() <= threshold {
             return Vec::new();
@@ -55,5 +54,23 @@ impl Topology {
                 subjects.contains(id) || neighbours.contains(id)
             }
         }
+    }
+}
+
+/// The number of online members up to which a growing overlay stays a full mesh.
+fn largest_full_mesh(config: &Config) -> usize {
+    config.mesh_max + config.mesh_max / 8
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use chinwag_base::OverlayId;
+    use chinwag_base::limits::PUSH_PEERS_MAX;
+
+    #[test]
+    fn a_writer_pushes_directly_in_every_full_mesh() {
+        let config = Config::new(OverlayId::from_bytes([1; 16]));
+        assert_eq!(largest_full_mesh(&config), PUSH_PEERS_MAX + 1);
     }
 }
