@@ -73,7 +73,8 @@ impl Destination {
 
     /// Keeps the first `len` bytes, and continues behind them.
     pub(crate) fn truncate(&mut self, len: u64) -> io::Result<()> {
-        (self.len, self.synced_len) = (len, len);
+        self.len = len;
+        self.synced_len = len;
         self.file.set_len(len)?;
         self.file.seek(SeekFrom::Start(len)).map(drop)
     }
@@ -85,10 +86,9 @@ impl Destination {
         if is_due && self.sync.as_ref().is_none_or(JoinHandle::is_finished) {
             self.join_sync()?;
             let file = self.file.try_clone()?;
-            (self.sync, self.synced_len) = (
-                Some(std::thread::spawn(move || file.sync_data().inspect(|()| drop_from_cache(&file)))),
-                self.len,
-            );
+            self.sync =
+                Some(std::thread::spawn(move || file.sync_data().inspect(|()| drop_from_cache(&file))));
+            self.synced_len = self.len;
         }
         Ok(())
     }

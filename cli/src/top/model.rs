@@ -126,7 +126,9 @@ impl Model {
         match replies {
             Ok(replies) => {
                 self.timeline.update(replies.history);
-                (self.status, self.members, self.writes) = (replies.status, replies.members, replies.writes);
+                self.status = replies.status;
+                self.members = replies.members;
+                self.writes = replies.writes;
                 self.lost = None;
             }
             Err(_) => self.lost = self.lost.or(Some(self.now)),
@@ -148,7 +150,8 @@ impl Model {
         if self.request().as_ref() != Some(request) {
             return Action::Fetch;
         }
-        (self.detail, self.detail_of) = (Some(answer), Some(self.status.digest));
+        self.detail = Some(answer);
+        self.detail_of = Some(self.status.digest);
         Action::Draw
     }
 
@@ -291,7 +294,10 @@ impl Model {
                 KeyCode::Char(letter) => self.filter.push(letter),
                 KeyCode::Backspace => drop(self.filter.pop()),
                 KeyCode::Enter => self.is_typing = false,
-                KeyCode::Esc => (self.is_typing, self.filter) = (false, String::new()),
+                KeyCode::Esc => {
+                    self.is_typing = false;
+                    self.filter = String::new();
+                }
                 _ => {}
             }
             return Action::Draw;
@@ -317,7 +323,8 @@ impl Model {
     }
 
     fn open(&mut self, screen: Screen) -> Action {
-        (self.screen, self.detail) = (screen, None);
+        self.screen = screen;
+        self.detail = None;
         Action::Fetch
     }
 
@@ -346,7 +353,10 @@ impl Model {
         match &mut self.screen {
             Screen::Keys { is_open, .. } if *is_open => *is_open = false,
             Screen::Overview if self.at.is_some() => self.at = None,
-            Screen::Overview => (self.selected, self.filter) = (None, String::new()),
+            Screen::Overview => {
+                self.selected = None;
+                self.filter = String::new();
+            }
             _ => self.screen = Screen::Overview,
         }
     }

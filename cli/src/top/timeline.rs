@@ -40,7 +40,9 @@ impl Timeline {
                 self.row_of =
                     whole.members.iter().enumerate().map(|(row, member)| (member.id, row)).collect();
                 self.names = whole.members.into_iter().map(|member| member.name).collect();
-                (self.rows_rev, self.seconds, self.minutes) = (whole.rows_rev, whole.seconds, whole.minutes);
+                self.rows_rev = whole.rows_rev;
+                self.seconds = whole.seconds;
+                self.minutes = whole.minutes;
                 // Each row has a sample for each second, so that a row can be found by its index.
                 self.seconds.rows.resize_with(self.names.len(), Default::default);
             }
@@ -199,7 +201,8 @@ impl Timeline {
                     }
                 }
             }
-            (last, until) = (class(kind), second + 1);
+            last = class(kind);
+            until = second + 1;
         }
         found
     }

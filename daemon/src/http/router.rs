@@ -64,7 +64,8 @@ fn daemon_routes() -> Router<Api> {
 }
 
 fn member_routes() -> Router<Api> {
-    let [explain, diff] = [paths::EXPLAIN, paths::DIFF].map(|path| format!("{path}/{{*name}}"));
+    let explain = format!("{}/{{*name}}", paths::EXPLAIN);
+    let diff = format!("{}/{{*name}}", paths::DIFF);
     Router::new()
         .route(paths::INIT, post(async |d: Daemon, b: Body| json(overlay::init(&d, parse(&b)?).await)))
         .route(paths::INVITE, post(async |d: Daemon, b: Body| json(invite::invite(&d, parse(&b)?).await)))
