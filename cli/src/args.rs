@@ -160,11 +160,14 @@ fn without_list(mut words: Vec<OsString>) -> Vec<OsString> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::fixtures::without_variables;
     use std::collections::BTreeSet;
 
     fn parse(line: &str) -> Result<Cli, clap::Error> {
         let words = without_list(line.split_whitespace().map(OsString::from).collect());
-        Cli::command_with_grouped_help().try_get_matches_from(words).and_then(|m| Cli::from_arg_matches(&m))
+        without_variables(Cli::command_with_grouped_help())
+            .try_get_matches_from(words)
+            .and_then(|m| Cli::from_arg_matches(&m))
     }
 
     #[test]

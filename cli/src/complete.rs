@@ -196,7 +196,7 @@ mod tests {
 
     #[test]
     fn completion_selects_the_daemon_from_an_incomplete_command_line() {
-        let name = |text: &str| selector(&line(text)).name.map(|name| name.to_string());
+        let name = |text: &str| typed_selector(&line(text)).name.map(|name| name.to_string());
         for text in [
             "chinwag -n ada get",
             "chinwag -nada get",
@@ -208,10 +208,10 @@ mod tests {
         }
         assert_eq!(name("chinwag -n"), None);
         assert_eq!(name("chinwag -n bad/name get"), None);
-        let overlay = |text: &str| selector(&line(text)).overlay.map(|overlay| overlay.to_string());
+        let overlay = |text: &str| typed_selector(&line(text)).overlay.map(|overlay| overlay.to_string());
         assert_eq!(overlay("chinwag --overlay home get").as_deref(), Some("home"));
         assert_eq!(overlay("chinwag get --overlay=home").as_deref(), Some("home"));
-        let socket = |text: &str| selector(&line(text)).socket;
+        let socket = |text: &str| typed_selector(&line(text)).socket;
         assert_eq!(socket("chinwag --socket /x get"), Some("/x".into()));
         assert_eq!(socket("chinwag --socket=/x get"), Some("/x".into()));
     }

@@ -1,7 +1,12 @@
-//! API values for the tests of several modules.
+//! Values for the tests of several modules.
 
 use chinwag_api::{AppliedOp, Change, DhtResponse, DhtTraceEntry};
 use chinwag_base::NodeId;
+
+/// Makes a command line parse alike in every shell, whatever `CHINWAG_*` variables it has.
+pub(crate) fn without_variables(command: clap::Command) -> clap::Command {
+    command.mut_args(|arg| arg.env(None)).mut_subcommands(without_variables)
+}
 
 pub(crate) fn id() -> NodeId {
     NodeId::from_bytes([7; 32])

@@ -10,7 +10,7 @@
 //!
 //! | module | contents |
 //! |---|---|
-//! | `fixtures` | API values for tests |
+//! | `fixtures` | values for tests |
 //! | `exit` | the ways in which a command ends early |
 //! | `duration` | parsers for flags that take a duration |
 //! | `nearest` | suggestions for mistyped names |

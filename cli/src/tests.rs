@@ -3,7 +3,7 @@
 use crate::args::Cli;
 use crate::context::{Context, Global};
 use crate::exit::Abort;
-use crate::fixtures::{change, dht_trace_entry, id};
+use crate::fixtures::{change, dht_trace_entry, id, without_variables};
 use crate::render::output::Output;
 use crate::run::{dispatch, finish};
 use chinwag_api::runtime::{Entry, Runtime};
@@ -69,7 +69,10 @@ fn context(cli: &Cli, runtime: &Path, data: impl Write + Send + 'static, prose: 
 
 fn parse(line: &[&str]) -> Cli {
     let words = std::iter::once("chinwag").chain(line.iter().copied());
-    Cli::from_arg_matches(&Cli::command_with_grouped_help().try_get_matches_from(words).unwrap()).unwrap()
+    Cli::from_arg_matches(
+        &without_variables(Cli::command_with_grouped_help()).try_get_matches_from(words).unwrap(),
+    )
+    .unwrap()
 }
 
 async fn chinwag(runtime: &Path, line: &[&str]) -> CmdOutput {

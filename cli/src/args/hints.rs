@@ -183,10 +183,12 @@ fn command_of(usage: &str) -> String {
 mod tests {
     use super::*;
     use crate::args::Cli;
+    use crate::fixtures::without_variables;
 
     fn error_text(line: &str) -> String {
-        let error =
-            Cli::command_with_grouped_help().try_get_matches_from(line.split_whitespace()).unwrap_err();
+        let error = without_variables(Cli::command_with_grouped_help())
+            .try_get_matches_from(line.split_whitespace())
+            .unwrap_err();
         let error = with_hint(error, &Invocation::default());
         assert_eq!(error.exit_code(), 2, "{line}");
         error.to_string()

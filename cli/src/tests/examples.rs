@@ -1,6 +1,7 @@
 //! Checks that the commands in help texts, hints and the book exist as they are written.
 
 use crate::args::Cli;
+use crate::fixtures::without_variables;
 use clap::CommandFactory as _;
 use clap::error::ErrorKind;
 use std::path::{Path, PathBuf};
@@ -43,7 +44,7 @@ fn every_command_has_an_example_that_parses() {
         assert!(help.starts_with("Examples:\n") && help.contains(&name), "`{name}` has no example");
         for (at, _) in help.match_indices(" chinwag ") {
             let words = words(&help[at + 1..]);
-            if let Err(error) = Cli::command().try_get_matches_from(&words) {
+            if let Err(error) = without_variables(Cli::command()).try_get_matches_from(&words) {
                 panic!("the example {words:?} of `{name}`: {error}");
             }
         }

@@ -2,13 +2,16 @@
 
 use crate::args::Cli;
 use crate::commands;
+use crate::fixtures::without_variables;
 use crate::invocation::Invocation;
 use chinwag_os::hints::quote;
 use clap::CommandFactory as _;
 use std::collections::BTreeSet;
 
 fn invocation(line: &str) -> Invocation {
-    let matches = Cli::command_with_grouped_help().try_get_matches_from(line.split_whitespace()).unwrap();
+    let matches = without_variables(Cli::command_with_grouped_help())
+        .try_get_matches_from(line.split_whitespace())
+        .unwrap();
     Invocation::new(&matches).installed_at("chinwag", "/opt/chinwag")
 }
 
