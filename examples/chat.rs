@@ -35,7 +35,8 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
 
     // The watch begins with the history, so no message falls between reading and watching.
     let mut room = node.watch(ROOM).current().await?;
-    let (mut lines, mut shown) = (typed_lines(), BTreeSet::new());
+    let mut lines = typed_lines();
+    let mut shown = BTreeSet::new();
     loop {
         tokio::select! {
             line = lines.recv() => {

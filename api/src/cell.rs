@@ -51,7 +51,10 @@ pub struct Cell {
 impl Cell {
     /// A cell without a version and without an expiry.
     pub fn new(key: impl Into<String>, content: Content) -> Self {
-        let (field, version, expires_unix_ms, ephemeral) = (Vec::new(), None, None, false);
+        let field = Vec::new();
+        let version = None;
+        let expires_unix_ms = None;
+        let ephemeral = false;
         Cell { key: key.into(), field, content, version, expires_unix_ms, ephemeral, expiries: Vec::new() }
     }
 

@@ -139,7 +139,8 @@ mod tests {
     }
 
     fn read(file: &[u8]) -> Result<Vec<Cell>, String> {
-        let (mut verifier, mut cells) = (Verifier::default(), Vec::new());
+        let mut verifier = Verifier::default();
+        let mut cells = Vec::new();
         for line in file.split(|byte| *byte == b'\n').filter(|line| !line.is_empty()) {
             verifier.line(line).map_err(|damage| damage.to_string())?;
             cells.push(from_json(line)?);
@@ -150,7 +151,8 @@ mod tests {
 
     #[test]
     fn concatenated_exports_and_lines_without_checksum_are_accepted() {
-        let (file, plain) = (encode(&cells()), crate::to_json(&cells()[0]));
+        let file = encode(&cells());
+        let plain = crate::to_json(&cells()[0]);
         assert!(!file.contains('\u{9b}'), "it controls a terminal");
         let all = read(format!("{file}{plain}\n{file}").as_bytes()).unwrap();
         assert_eq!(all, [cells(), cells()[..1].to_vec(), cells()].concat());

@@ -331,7 +331,8 @@ mod tests {
             ("", "192.168.1.7 2001:db8::1 fd00::1 172.17.0.1 169.254.1.1 127.0.0.1 fe80::1"),
         ] {
             let parse = |text: &str| text.split_whitespace().map(address_with_ip).collect::<Vec<_>>();
-            let (own, wanted) = (parse(own), parse(theirs));
+            let own = parse(own);
+            let wanted = parse(theirs);
             let mut sorted = wanted.clone();
             sorted.sort();
             sort(&mut sorted, &own);

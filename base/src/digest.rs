@@ -108,7 +108,8 @@ mod tests {
 
     #[test]
     fn a_digest_ignores_item_order_and_duplicate_items_do_not_cancel() {
-        let (a, b) = (Digest::of("t", b"a"), Digest::of("t", b"b"));
+        let a = Digest::of("t", b"a");
+        let b = Digest::of("t", b"b");
         assert_eq!(a + b, b + a);
         assert_eq!(a + b - a, b);
         assert_ne!(a + a, Digest::EMPTY);

@@ -95,7 +95,8 @@ mod tests {
             assert_eq!(name.as_str(), good.to_ascii_lowercase());
             assert_eq!(decode(good), Some(name));
         }
-        let (long_label, long_name) = ("a".repeat(64), "a.".repeat(127) + "a");
+        let long_label = "a".repeat(64);
+        let long_name = "a.".repeat(127) + "a";
         let numbers = ["127.1", "10.0.0.1.", "10.0.0.256", "2130706433", "0X7f000001", "::1"];
         let malformed =
             ["", ".", "a..b", "-a", "a b", "a\0b", "\u{1b}[2J", "bücher.example", "a:1", "a%eth0"];

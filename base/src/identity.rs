@@ -337,7 +337,8 @@ mod tests {
 
     #[test]
     fn a_signature_verifies_only_under_its_key() {
-        let (a, b) = (Keypair::from_secret([1; 32]), Keypair::from_secret([2; 32]));
+        let a = Keypair::from_secret([1; 32]);
+        let b = Keypair::from_secret([2; 32]);
         let signature = a.sign(b"hello");
         assert!(a.id().verify(b"hello", &signature));
         assert!(!a.id().verify(b"hellp", &signature));

@@ -48,7 +48,8 @@ impl Pattern {
     }
 
     fn compile(text: &str) -> Self {
-        let (mut chars, mut parts) = (text.chars().peekable(), Vec::new());
+        let mut chars = text.chars().peekable();
+        let mut parts = Vec::new();
         while let Some(c) = chars.next() {
             parts.push(match c {
                 '*' => Part::AnyText,
@@ -81,7 +82,8 @@ impl Pattern {
     }
 
     pub fn matches(&self, key: &str) -> bool {
-        let (mut pattern, mut text) = (self.parts.as_slice(), key);
+        let mut pattern = self.parts.as_slice();
+        let mut text = key;
         // The backtracking point: the pattern after the last star, and the text that this star has not consumed yet.
         let mut retry: Option<(&[Part], &str)> = None;
         loop {
@@ -214,7 +216,8 @@ mod tests {
 
         #[test]
         fn pattern_matching_agrees_with_a_naive_implementation(pattern in "[ab*?]{0,8}", key in "[ab]{0,8}") {
-            let (p, k): (Vec<char>, Vec<char>) = (pattern.chars().collect(), key.chars().collect());
+            let p: Vec<char> = pattern.chars().collect();
+            let k: Vec<char> = key.chars().collect();
             prop_assert_eq!(matches(&pattern, &key), matches_naively(&p, &k));
         }
     }

@@ -40,7 +40,8 @@ fn ids_and_grants_encode_as_in_wincode() {
     let written = codec::encode(&admin);
     let terms = (*overlay.as_bytes(), *ada.id().as_bytes(), Err::<(), ()>(()));
     let theirs = wincode::config::serialize(&terms, Configuration::default().with_varint_encoding()).unwrap();
-    let (head, tail) = (&written[..theirs.len()], &written[theirs.len()..]);
+    let head = &written[..theirs.len()];
+    let tail = &written[theirs.len()..];
     assert_eq!(head[..48], theirs[..48]);
     assert_eq!((head[48], theirs[48]), (2, 1), "the third role, and the second variant");
     assert_eq!(head.len(), 49);

@@ -55,8 +55,8 @@ mod tests {
 
     #[test]
     fn the_error_for_an_unreadable_file_has_its_path() {
-        let (mut out, dir) =
-            (Output::from_writers(io::sink(), io::sink(), false), tempfile::tempdir().unwrap());
+        let mut out = Output::from_writers(io::sink(), io::sink(), false);
+        let dir = tempfile::tempdir().unwrap();
         let mut open = |path: &Path| lines(Some(path), 9, &mut out).map(drop);
         let missing = open(Path::new("/nowhere/x")).unwrap_err();
         assert_eq!((missing.kind, missing.message.as_str()), (Kind::BadRequest, "cannot read /nowhere/x"));

@@ -174,7 +174,8 @@ impl Lab {
         let after = context.started.elapsed();
         let digest = statuses.first().map(|s| s.digest).unwrap_or_default();
         let members = statuses.iter().map(member).collect();
-        let (after_ms, dir) = (after.as_millis() as u64, self.lab_dir.dir().to_owned());
+        let after_ms = after.as_millis() as u64;
+        let dir = self.lab_dir.dir().to_owned();
         let reply = LabReply { members, digest, after_ms, dir, url };
         if context.out.json(&reply)? {
             return Ok(());
@@ -192,7 +193,8 @@ impl Lab {
             "{agree} (digest {digest:#}) after {}. Ctrl-C stops {all}.",
             human::duration(after)
         ))?;
-        let (first, last) = (self.children[0].name(), self.children[self.count - 1].name());
+        let first = self.children[0].name();
+        let last = self.children[self.count - 1].name();
         match reply.url {
             Some(url) => {
                 context.out.line("Next, in a browser on this machine:")?;

@@ -24,13 +24,15 @@ impl Source {
     }
 
     fn is_intact(&self) -> io::Result<bool> {
-        let (mut file, len) = (self.file.get_ref(), self.before.len());
+        let mut file = self.file.get_ref();
+        let len = self.before.len();
         let now = file.metadata()?;
         if now.len() <= len {
             return Ok(now.len() == len && now.modified()? == self.before.modified()?);
         }
         file.rewind()?;
-        let (mut again, mut sum) = (io::BufReader::new(file.take(len)), crc32fast::Hasher::new());
+        let mut again = io::BufReader::new(file.take(len));
+        let mut sum = crc32fast::Hasher::new();
         while let bytes @ [_, ..] = again.fill_buf()? {
             sum.update(bytes);
             again.consume(again.buffer().len());
@@ -77,7 +79,8 @@ mod tests {
         let file = File::options().read(true).write(true).open(&path).unwrap();
         file.set_modified(UNIX_EPOCH + std::time::Duration::from_secs(1_000_000_000)).unwrap();
         let before = file.metadata().unwrap();
-        let (mut source, mut text) = (Source::new(&path, file, before), String::new());
+        let mut source = Source::new(&path, file, before);
+        let mut text = String::new();
         source.by_ref().take(2).read_to_string(&mut text).unwrap();
         fs::write(&path, later).unwrap();
         source.take(2).read_to_string(&mut text).map(|_| text)

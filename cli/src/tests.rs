@@ -77,7 +77,8 @@ fn parse(line: &[&str]) -> Cli {
 
 async fn chinwag(runtime: &Path, line: &[&str]) -> CmdOutput {
     let cli = parse(line);
-    let (out, err) = (Sink::default(), Sink::default());
+    let out = Sink::default();
+    let err = Sink::default();
     let mut context = context(&cli, runtime, out.clone(), err.clone());
     let result = dispatch(cli.command, &mut context).await;
     let exit = format!("{:?}", finish(result, &mut context.out));

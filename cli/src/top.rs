@@ -106,7 +106,8 @@ async fn watch(
     tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
     // Requests run in tasks, so that a slow daemon never delays a key. Only one of each kind runs at a time,
     // so that they do not pile up.
-    let (mut is_fetching, mut is_fetching_detail) = (false, false);
+    let mut is_fetching = false;
+    let mut is_fetching_detail = false;
     loop {
         terminal.draw(|frame| {
             let area = frame.area();
@@ -132,7 +133,9 @@ async fn watch(
             _ = tick.tick() => {
                 if !is_fetching && !model.is_paused {
                     is_fetching = true;
-                    let (client, after, sender) = (client.clone(), model.timeline.history_cursor(), sender.clone());
+                    let client = client.clone();
+                    let after = model.timeline.history_cursor();
+                    let sender = sender.clone();
                     tokio::spawn(async move {
                         let replies = Box::new(replies(&client, after).await);
                         let _ = sender.send(LoopEvent::Replies(replies)).await;
@@ -148,7 +151,8 @@ async fn watch(
             (Action::Quit, _) => return Ok(Exit::Yes),
             (Action::Fetch, Some(request)) if !is_fetching_detail => {
                 is_fetching_detail = true;
-                let (client, sender) = (client.clone(), sender.clone());
+                let client = client.clone();
+                let sender = sender.clone();
                 tokio::spawn(async move {
                     let detail = Box::new(detail(&client, &request).await);
                     let _ = sender.send(LoopEvent::Detail(request, detail)).await;
@@ -163,7 +167,8 @@ async fn watch(
 fn print(out: &mut Output, buffer: &Buffer) -> std::io::Result<()> {
     let mut text = String::new();
     for row in buffer.content.chunks(usize::from(buffer.area.width.max(1))) {
-        let (mut line, mut style) = (String::new(), anstyle::Style::new());
+        let mut line = String::new();
+        let mut style = anstyle::Style::new();
         let end = row.iter().rposition(|cell| cell.symbol() != " ").map_or(0, |last| last + 1);
         // A wide character covers the cells that follow it.
         let mut covered = 0;

@@ -122,7 +122,8 @@ impl Audit {
     }
 
     fn compare_clock(&mut self, replica: &Replica) {
-        let (cells, clock) = (replica.store(), replica.clock());
+        let cells = replica.store();
+        let clock = replica.clock();
         for (dot, key) in cells.pending_removals().iter() {
             if cells.has_seen(clock, key, dot) {
                 self.fault(Fault::StalePendingRemoval { key: key.clone(), dot });

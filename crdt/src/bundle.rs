@@ -265,7 +265,8 @@ mod tests {
     #[test]
     fn a_modified_bundle_fails_signature_verification() {
         let bundle = signer(1).sign(&writes(1, 3)).remove(0);
-        let (entries, signature) = (bundle.entries.clone(), bundle.signature);
+        let entries = bundle.entries.clone();
+        let signature = bundle.signature;
         assert!(is_valid(entries.clone(), signature));
         let changes: [fn(&mut Entry); 5] = [
             |entry| entry.key = key("other"),
@@ -293,7 +294,8 @@ mod tests {
 
     #[test]
     fn a_bundle_is_valid_in_its_overlay_only() {
-        let (verifier, bundle) = (Verifier::default(), signer(1).sign(&writes(1, 1)).remove(0));
+        let verifier = Verifier::default();
+        let bundle = signer(1).sign(&writes(1, 1)).remove(0);
         assert!(verifier.verify(&bundle, TEST_OVERLAY));
         assert!(!verifier.verify(&bundle, OverlayId::from_bytes([2; 16])));
     }
@@ -301,7 +303,8 @@ mod tests {
     /// The cache key includes the signature, so the same entries with another signature are checked again.
     #[test]
     fn a_cached_bundle_is_not_valid_with_another_signature() {
-        let (verifier, bundle) = (Verifier::default(), signer(1).sign(&writes(1, 1)).remove(0));
+        let verifier = Verifier::default();
+        let bundle = signer(1).sign(&writes(1, 1)).remove(0);
         assert!(verifier.verify(&bundle, TEST_OVERLAY) && verifier.verify(&bundle, TEST_OVERLAY));
         let other = Bundle::new(bundle.entries.clone(), Signature::from_bytes([7; 64])).unwrap();
         assert!(!verifier.verify(&other, TEST_OVERLAY));
@@ -316,7 +319,8 @@ mod tests {
 
     #[test]
     fn a_cached_signature_is_not_valid_for_another_author() {
-        let (verifier, signer) = (Verifier::default(), signer(1));
+        let verifier = Verifier::default();
+        let signer = signer(1);
         let signature = signer.sign_content("test", &7);
         assert!(verifier.verify_content(signer.id(), ("test", &7), &signature, TEST_OVERLAY));
         let other = Keypair::from_secret([2; 32]).id();

@@ -222,7 +222,8 @@ impl Cell {
 
     fn count(&mut self, entry: &Entry, delta: &mut CellDelta<'_>) -> ChangeKind {
         let counter = &mut self.other_kinds_mut().counter;
-        let (was_live, before) = (counter.is_live(), counter.total());
+        let was_live = counter.is_live();
+        let before = counter.total();
         let is_reset = match &entry.effect {
             Effect::Count { run } => {
                 counter.join_run(entry.dot.replica, *run, delta);
@@ -236,7 +237,8 @@ impl Cell {
             }
             _ => false,
         };
-        let (is_live, total) = (counter.is_live(), counter.total());
+        let is_live = counter.is_live();
+        let total = counter.total();
         self.shrink();
         if (was_live, before) == (is_live, total) {
             ChangeKind::NoEffect

@@ -159,7 +159,8 @@ mod tests {
     #[test]
     fn a_value_condition_fails_on_concurrent_values() {
         let mut world = World::new(2);
-        let (a, b) = (world.write(0, set("k", "a")).unwrap(), world.write(1, set("k", "b")).unwrap());
+        let a = world.write(0, set("k", "a")).unwrap();
+        let b = world.write(1, set("k", "b")).unwrap();
         assert!(world.deliver(&a, 1) && world.deliver(&b, 0));
         let Some(KeyContent::Register { value: shown, siblings }) = world.replicas[0].get(&key("k")) else {
             panic!()

@@ -234,7 +234,8 @@ mod tests {
 
     #[test]
     fn a_set_of_dots_has_one_canonical_encoding() {
-        let (a, b) = (replica_id(1), replica_id(2));
+        let a = replica_id(1);
+        let b = replica_id(2);
         assert_eq!(
             decode(&encode(vec![(a, vec![3_u64, 1])])).unwrap().iter().map(|d| d.counter).sum::<u64>(),
             7

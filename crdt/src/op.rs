@@ -93,7 +93,9 @@ impl Op {
 
     /// Splits the operation into its conditions, its lease duration and the innermost operation.
     pub(crate) fn split_conditions_and_lease(&self) -> (Vec<&Condition>, Option<LeaseDuration>, &Op) {
-        let (mut conditions, mut term, mut op) = (Vec::new(), None, self);
+        let mut conditions = Vec::new();
+        let mut term = None;
+        let mut op = self;
         loop {
             op = match op {
                 Op::If { condition, op } => {
@@ -127,7 +129,8 @@ impl Op {
     /// The effect of this operation on `cell` when written as `dot`, and the dots that it removes. Not for deletes
     /// ([`plan_delete`]).
     pub(crate) fn plan(&self, cell: &Cell, dot: Dot) -> Result<Plan, OpError> {
-        let (op, is_concurrent) = (self.bare(), self.is_concurrent());
+        let op = self.bare();
+        let is_concurrent = self.is_concurrent();
         if let Some(wanted) = op.kind().filter(|_| !is_concurrent) {
             expect_kind(op.key(), cell, wanted)?;
         }

@@ -189,7 +189,8 @@ impl<'a> Preview<'a> {
         };
         let mut plans = Vec::new();
         for target in if kind == Kind::Map { beneath } else { BTreeSet::from([key.clone()]) } {
-            let (cell, lease_index) = (self.staging.view(&target, self.cells), self.cells.lease_index());
+            let cell = self.staging.view(&target, self.cells);
+            let lease_index = self.cells.lease_index();
             let shown = lease_index.shown(&target, cell);
             for live in shown.kinds().filter(|live| kind == Kind::Map || kind == *live) {
                 let (effect, mut removed) = plan_delete(live, &shown);

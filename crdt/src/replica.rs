@@ -156,8 +156,9 @@ impl Replica {
         if self.staging.entries().len() + ops.len() > STAGED_ENTRIES_MAX {
             return Err(OpError::Busy);
         }
-        let (staged_before, bytes_before, next_before) =
-            (self.staging.entries().len(), self.staging.bytes(), self.next);
+        let staged_before = self.staging.entries().len();
+        let bytes_before = self.staging.bytes();
+        let next_before = self.next;
         let mut dots = Vec::with_capacity(ops.len());
         let mut outcomes = Vec::with_capacity(ops.len());
         for (index, op) in ops.iter().enumerate() {
@@ -180,7 +181,8 @@ impl Replica {
         wall: WallTime,
         dots: &mut Vec<Dot>,
     ) -> Result<Outcome, OpError> {
-        let (dot, now) = (Dot::new(self.me, self.next), self.hlc.now(wall));
+        let dot = Dot::new(self.me, self.next);
+        let now = self.hlc.now(wall);
         let (plans, outcome) = self.preview().plan(op, dot, now)?;
         let len = dots.len() + plans.len();
         if len > BATCH_OPS_MAX {
@@ -313,7 +315,9 @@ impl Replica {
         let me = self.me;
         let mut changes = Vec::with_capacity(entries.len());
         for entry in entries {
-            let (key, dot, hlc) = (entry.key.clone(), entry.dot, entry.hlc);
+            let key = entry.key.clone();
+            let dot = entry.dot;
+            let hlc = entry.hlc;
             self.record_removal_of_other_kinds(&entry);
             let what = self.apply(&entry);
             let local = dot.replica == me;

@@ -120,7 +120,8 @@ impl Sketch {
         items.sort_unstable_by_key(|(item, _)| *item);
         let mut cursors = Vec::with_capacity(items.len());
         for same in items.chunk_by(|one, next| one.0 == next.0) {
-            let (item, count) = (same[0].0, same.iter().map(|(_, count)| count).sum::<i64>());
+            let item = same[0].0;
+            let count = same.iter().map(|(_, count)| count).sum::<i64>();
             if count != 0 {
                 let hash = self.keyed.hash(item);
                 let sum = item.wrapping_mul(count as u64);
@@ -171,7 +172,8 @@ impl Sketch {
         let half = theirs.len() / 2;
         let later = theirs.iter().zip(&self.symbols).skip(half);
         let equal = later.filter(|(theirs, ours)| theirs.truncated() == ours.truncated()).count();
-        let (least, most) = (theirs.len() + theirs.len() / 8 + 4, 3 * theirs.len() + 8);
+        let least = theirs.len() + theirs.len() / 8 + 4;
+        let most = 3 * theirs.len() + 8;
         if equal == 0 {
             return most;
         }
@@ -207,7 +209,8 @@ mod tests {
             assert_eq!(sketch.symbols()[index], symbol, "symbol {index}");
         }
         // Summing the running totals pins every symbol and its position.
-        let (mut total, mut of_totals) = (Symbol::EMPTY, Symbol::EMPTY);
+        let mut total = Symbol::EMPTY;
+        let mut of_totals = Symbol::EMPTY;
         for &symbol in sketch.symbols() {
             total += symbol;
             of_totals += total;
@@ -249,7 +252,8 @@ mod tests {
             present.iter().for_each(|&item| afresh.insert(item));
             prop_assert_eq!(&sketch, &afresh);
             // One update replaces an item, and adds and removes another item.
-            let (old, new) = (present.pop_first(), 50);
+            let old = present.pop_first();
+            let new = 50;
             if let Some(old) = old {
                 sketch.update(vec![(old, -1), (51, 1), (51, -1), (new, 1)]);
                 present.insert(new);

@@ -223,7 +223,8 @@ mod tests {
                         let dot = Dot::new(replica_id(replica), counter);
                         if !staging.contains(dot) {
                             let removed: Dots = [Dot::new(replica_id(9), counter)].into_iter().collect();
-                            let (key, effect) = (key(&format!("k.{k}")), Effect::Enable);
+                            let key = key(&format!("k.{k}"));
+                            let effect = Effect::Enable;
                             staging.push(Arc::new(Entry { dot, hlc: Hlc::ZERO, key, effect, removed }));
                         }
                     }

@@ -70,8 +70,9 @@ impl DerivedCellData {
         cell: &mut Cell,
         change: impl FnOnce(&mut Cell, &mut CellDelta<'_>) -> T,
     ) -> T {
-        let (before, was_empty, had_baselines) =
-            (cell.sum, cell.is_empty(), cell.has_baselines_without_run());
+        let before = cell.sum;
+        let was_empty = cell.is_empty();
+        let had_baselines = cell.has_baselines_without_run();
         let mut delta = CellDelta::new(key, before, &mut self.writers);
         let result = change(cell, &mut delta);
         let CellDelta { digest, bytes_more, bytes_less, leases, .. } = delta;
@@ -228,9 +229,12 @@ impl CellStore {
             }
             Entry::Occupied(found) => found.get_mut(),
         };
-        let (was_live, had_conflict) = (cell.is_live(), cell.has_conflict());
+        let was_live = cell.is_live();
+        let had_conflict = cell.has_conflict();
         let result = self.derived.alter(key, cell, change);
-        let (is_live, is_empty, has_conflict) = (cell.is_live(), cell.is_empty(), cell.has_conflict());
+        let is_live = cell.is_live();
+        let is_empty = cell.is_empty();
+        let has_conflict = cell.has_conflict();
         self.dirty.mark_changed(key, std::mem::replace(&mut cell.is_dirty, true));
         match slot {
             Entry::Vacant(vacant) if !is_empty => {
@@ -448,7 +452,8 @@ mod tests {
                 let mut again = Replica::new(replica_id(9));
                 again.recover_checkpoint(checkpoint.with(builder));
                 prop_assert_eq!(state(&again), state(replica));
-                let (new, old) = (again.store(), replica.store());
+                let new = again.store();
+                let old = replica.store();
                 prop_assert_eq!(&new.derived.baselines, &old.derived.baselines);
                 prop_assert_eq!((new.derived.fields, new.changed()), (old.derived.fields, 0));
                 let parts = old.range(..).flat_map(|(_, cell)| cell.parts());

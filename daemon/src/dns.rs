@@ -61,7 +61,8 @@ impl DnsServer {
     pub(crate) async fn serve(mut self, state: &Arc<State>, tasks: &Supervisor) {
         self.starting.shutdown().await;
         let _ = state.dns_address().set(self.sockets.address);
-        let (sockets, state) = (self.sockets, state.clone());
+        let sockets = self.sockets;
+        let state = state.clone();
         tasks.spawn_restarting("dns", move || sockets.clone().serve(Some(state.clone())));
     }
 }
@@ -130,7 +131,8 @@ async fn exchange(stream: &mut (impl AsyncRead + AsyncWrite + Unpin), state: Opt
 async fn reply_from_state(bytes: &[u8], transport: Transport, state: Option<&State>) -> Option<Vec<u8>> {
     let Some(state) = state else { return reply(bytes, transport, None) };
     let prepare = async {
-        let (query, catalog) = (bytes.to_vec(), ops::catalog::settled(state).await.ok());
+        let query = bytes.to_vec();
+        let catalog = ops::catalog::settled(state).await.ok();
         Ok(move || reply(&query, transport, catalog.as_deref()))
     };
     state.locks().dns_reply.run(prepare).await.ok()?

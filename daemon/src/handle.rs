@@ -235,7 +235,8 @@ async fn bind_deferred(state: Arc<State>, tasks: Arc<Supervisor>) {
         clock::tick(BIND_INTERVAL).await;
         let Ok(engine) = state.engine().await else { return };
         for (setting, listen) in state.config().addresses().filter(|at| state.deferred().contains(*at)) {
-            let (socket, events) = (listen.first().socket, state.events());
+            let socket = listen.first().socket;
+            let events = state.events();
             let bound = match setting {
                 "http" => TcpServer::bind(socket, events).and_then(|s| s.serve(&state, &tasks).map(Ok)).await,
                 "dns" => DnsServer::bind(socket).and_then(|s| s.serve(&state, &tasks).map(Ok)).await,

@@ -28,7 +28,8 @@ pub(crate) fn spawn_all(
     joined: StartupJoin,
     refusal: watch::Sender<Option<Failure>>,
 ) -> Supervisor {
-    let (config, tasks) = (state.config(), state.new_supervisor());
+    let config = state.config();
+    let tasks = state.new_supervisor();
     tasks.spawn("engine-exit", engine_exit::watch(state.clone()));
     tasks.spawn("mdns", discovery::run(state.clone()));
     tasks.spawn("health", health::check(state.clone()));

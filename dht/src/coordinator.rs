@@ -87,7 +87,8 @@ impl Coordinator {
         let key = damaged.key.clone();
         let origin =
             Origin::BlobRepair { key: key.clone(), expires: damaged.expires, pins: damaged.pins.clone() };
-        let (get, until) = (RecordOp::Get { key: key.clone(), quorum: None }, cx.now() + BLOB_REPAIR_TIMEOUT);
+        let get = RecordOp::Get { key: key.clone(), quorum: None };
+        let until = cx.now() + BLOB_REPAIR_TIMEOUT;
         if self.start(cx, members, store, origin, get, until).is_err() {
             cx.event(Event::Irreparable { key });
         }
@@ -295,7 +296,9 @@ impl Coordinator {
     fn ask_next(&mut self, cx: &mut Context, members: &Members, number: u64) {
         let Some(operation) = self.open.get_mut(&number) else { return };
         let Some(node) = operation.next_member() else { return };
-        let (rpc, is_local, is_find) = (cx.next_rpc(), node == cx.me(), operation.round_kind().is_find());
+        let rpc = cx.next_rpc();
+        let is_local = node == cx.me();
+        let is_find = operation.round_kind().is_find();
         if !is_local && operation.round_kind().put_blob_len().is_some_and(|len| !members.has_room(&node, len))
         {
             let index = operation.add_attempt(cx, members, node, cx.now(), true);
@@ -303,11 +306,11 @@ impl Coordinator {
             return self.on_answer(cx, AttemptId { operation: number, index }, full);
         }
         let timeout = self.latencies.request_timeout(&node, operation.round_kind());
-        let (is_reachable, late_at) =
-            (is_local || timeout.is_some(), cx.now() + timeout.unwrap_or(LATE_ANSWER_TIMEOUT));
+        let is_reachable = is_local || timeout.is_some();
+        let late_at = cx.now() + timeout.unwrap_or(LATE_ANSWER_TIMEOUT);
         let index = operation.add_attempt(cx, members, node, late_at, is_reachable);
-        let (attempt, request) =
-            (AttemptId { operation: number, index }, operation.round_kind().request(rpc));
+        let attempt = AttemptId { operation: number, index };
+        let request = operation.round_kind().request(rpc);
         if is_local {
             self.ask_locally(cx, attempt, request);
         } else if is_reachable {
@@ -351,7 +354,8 @@ impl Coordinator {
         let Some(operation) = self.open.get(&attempt.operation) else { return };
         let node = operation.attempts().node(attempt.index);
         if let Some(timeout) = self.latencies.request_timeout(&node, operation.round_kind()) {
-            let (rpc, late_at) = (cx.next_rpc(), cx.now() + timeout);
+            let rpc = cx.next_rpc();
+            let late_at = cx.now() + timeout;
             let request = operation.round_kind().request(rpc);
             self.send(cx, attempt, rpc, late_at, request);
         }

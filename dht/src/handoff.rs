@@ -146,8 +146,10 @@ impl Handoff {
 
     /// Queues a session for each online owner that has had none since `since`, also during its back-off. Returns this node's progress.
     pub(crate) fn check(&mut self, members: &Members, since: Moment) -> HandoffProgress {
-        let (me, since) = (members.me(), self.valid_since(since));
-        let (mut progress, mut is_finished) = (HandoffProgress::default(), self.sums.is_ready());
+        let me = members.me();
+        let since = self.valid_since(since);
+        let mut progress = HandoffProgress::default();
+        let mut is_finished = self.sums.is_ready();
         for owner in self.owners.iter().filter(|owner| **owner != me && members.can_own(owner)) {
             let finished = self.finished.get(owner).filter(|it| it.began > since && it.read_error.is_none());
             is_finished &= finished.is_some();
@@ -243,7 +245,8 @@ impl Handoff {
     }
 
     fn apply_to_sums_and_strays(&mut self, members: &Members, change: DigestChange) {
-        let (me, owners) = (members.me(), members.owners(&change.id, change.kind));
+        let me = members.me();
+        let owners = members.owners(&change.id, change.kind);
         self.owners.extend(&owners);
         if owners.contains(&me) {
             owners.into_iter().filter(|owner| *owner != me).for_each(|owner| self.sums.update(owner, change));
@@ -307,7 +310,8 @@ impl Handoff {
 
     fn send_sum(&self, cx: &mut Context, members: &Members, to: NodeId, urgent: bool, answer: bool) {
         let (records, digest) = self.sums.shared_with(&to);
-        let (strays, leaving) = (!self.sums.is_ready() || !self.strays.is_empty(), members.is_leaving());
+        let strays = !self.sums.is_ready() || !self.strays.is_empty();
+        let leaving = members.is_leaving();
         cx.send(to, Message::Compare { strays, records, digest, urgent, answer, leaving });
     }
 

@@ -43,7 +43,8 @@ impl HandoffQuery {
     /// The report for the query's sender.
     pub(crate) fn answer(mut self, members: &Members, progress: HandoffProgress) -> HandoffReport {
         self.path.pop();
-        let (member, view) = (members.me(), view_digest(members));
+        let member = members.me();
+        let view = view_digest(members);
         HandoffReport { member, since_ns: self.since_ns, view, progress, path: self.path }
     }
 }
@@ -106,7 +107,8 @@ impl Answers {
 impl HandoffCheck {
     /// Records this node's own progress, and asks the other members that haven't finished.
     pub(crate) fn ask(&mut self, cx: &mut Context, members: &Members, since: Moment, own: HandoffProgress) {
-        let (me, now) = (members.me(), cx.now());
+        let me = members.me();
+        let now = cx.now();
         self.members.retain(|member, _| members.get(member).is_some());
         self.members.entry(me).or_default().record(members, since, own, true);
         let query = HandoffQuery {
@@ -133,7 +135,8 @@ impl HandoffCheck {
         query: &HandoffQuery,
         spacing: Duration,
     ) -> bool {
-        let (origin, now) = (query.path.first().copied().unwrap_or(members.me()), cx.now());
+        let origin = query.path.first().copied().unwrap_or(members.me());
+        let now = cx.now();
         self.flooded.retain(|_, until| *until > now);
         if self.flooded.contains_key(&origin) || members.get(&origin).is_none() {
             return false;

@@ -82,7 +82,9 @@ impl IndexEntry {
             IndexedContent::Cell(cell) => Content::Cell(cell.clone()),
             IndexedContent::Blob { .. } => Content::Blob(blob?),
         };
-        let (publisher, expires, ttl_ms) = (self.publisher, self.expires, self.retention.ttl_ms);
+        let publisher = self.publisher;
+        let expires = self.expires;
+        let ttl_ms = self.retention.ttl_ms;
         Some(Record { key: self.key.clone(), content, publisher, expires, ttl_ms, pins: self.pins.clone() })
     }
 
@@ -172,7 +174,8 @@ impl IndexEntry {
     /// The tombstone of an expired cell, if the cell has removals. All owners compute the same cell.
     pub(crate) fn to_tombstone(&self, since: Uptime) -> Option<IndexEntry> {
         let cell = self.cell().filter(|cell| !cell.is_deleted())?.to_tombstone()?;
-        let (publisher, retention) = (cell.publisher(), Retention { since, ttl_ms: TOMBSTONE_TTL_MS_MAX });
+        let publisher = cell.publisher();
+        let retention = Retention { since, ttl_ms: TOMBSTONE_TTL_MS_MAX };
         Some(IndexEntry {
             key: self.key.clone(),
             publisher,

@@ -61,7 +61,8 @@ impl Members {
     pub(crate) fn update(&mut self, members: Vec<Member>, removed: &[NodeId]) -> bool {
         let mut has_changed = false;
         for member in members {
-            let (node, could_own) = (member.node, self.can_own(&member.node));
+            let node = member.node;
+            let could_own = self.can_own(&member.node);
             self.members.insert(node, member);
             has_changed |= self.update_placement(node, could_own);
         }

@@ -138,7 +138,8 @@ impl Owner {
         record: ValidRecord,
         source: PutSource,
     ) -> Option<(AttemptId, PutResult)> {
-        let (id, delta) = (record.key.id(), record.content.cell().cloned());
+        let id = record.key.id();
+        let delta = record.content.cell().cloned();
         // Counted twice, because the waiting put and the store each keep a copy of the change.
         let bytes = 2 * record.content.len();
         // A leaving node accepts only blob repairs, which restore a copy that it must still hand off.

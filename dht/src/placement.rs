@@ -193,7 +193,8 @@ mod tests {
 
     #[test]
     fn duplicates_count_once_and_unknown_members_have_no_rank() {
-        let (ada, bob) = (NodeId::from_bytes([1; 32]), NodeId::from_bytes([2; 32]));
+        let ada = NodeId::from_bytes([1; 32]);
+        let bob = NodeId::from_bytes([2; 32]);
         let mut placement: Placement = [ada, bob, ada].into_iter().collect();
         assert_eq!(placement.len(), 2);
         assert!(!placement.insert(ada));

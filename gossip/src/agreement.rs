@@ -143,8 +143,10 @@ impl Agreement {
     /// Updates the convergence status and emits `Converged`, `Partial` or `Diverged`. `has_changed` means that the local
     /// state has changed since the last check.
     pub(crate) fn update_status(&mut self, cx: &mut Context, state: &State, has_changed: bool) {
-        let (now, members) = (cx.now(), state.members());
-        let (before, agreeing) = (self.status, self.in_sync.len() + 1);
+        let now = cx.now();
+        let members = state.members();
+        let before = self.status;
+        let agreeing = self.in_sync.len() + 1;
         let since = if let Status::Differing { since } = before { since } else { now };
         // An online member whose state is unknown counts as different.
         self.status = match members.count() {
@@ -172,7 +174,8 @@ impl Agreement {
                 if (self.has_unreported_change || agreeing > self.fewest_agreeing)
                     && self.partial_from <= now =>
             {
-                let (digest, missing) = (state.replica().digest(), members.offline().collect());
+                let digest = state.replica().digest();
+                let missing = members.offline().collect();
                 cx.event(Event::Partial { digest, members: agreeing, missing });
                 self.partial_from = now + PARTIAL_EVENT_SPACING;
                 self.has_unreported_change = false;

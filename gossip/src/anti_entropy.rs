@@ -43,7 +43,8 @@ pub(crate) struct AntiEntropy {
 /// Construction and timers.
 impl AntiEntropy {
     pub(crate) fn new(cx: &mut Context, replica: &Replica) -> Self {
-        let (exchanges, transfer) = (Exchanges::new(cx), Transfer::new(replica, cx.now()));
+        let exchanges = Exchanges::new(cx);
+        let transfer = Transfer::new(replica, cx.now());
         AntiEntropy {
             summaries: Summaries::default(),
             exchanges,
@@ -416,7 +417,8 @@ impl AntiEntropy {
             return self.send_clock_report(cx, state, from, true);
         }
         self.on_summary(cx, state, from, ours);
-        let (clock, version) = (state.replica().clock().clone(), state.versions().now());
+        let clock = state.replica().clock().clone();
+        let version = state.versions().now();
         state.record_equal_clock(from, &clock, version);
         cx.send(from, Message::Same { exchange: number, unsettled: state.is_unsettled() });
     }
@@ -472,7 +474,8 @@ impl AntiEntropy {
 
     fn begin_exchange(&mut self, cx: &mut Context, state: &State, with: NodeId) {
         let summary = self.summaries.next(state);
-        let (clock, version) = (state.replica().clock().clone(), state.versions().now());
+        let clock = state.replica().clock().clone();
+        let version = state.versions().now();
         self.exchanges.begin(with, summary.number, clock, version, cx.now());
         let Summary { number, unsettled, .. } = summary;
         cx.send(with, Message::Compare { number, both: summary.both(), unsettled });

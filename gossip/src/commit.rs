@@ -88,7 +88,8 @@ impl Commits {
 /// Write requests of clients.
 impl Commits {
     pub(crate) fn write(&mut self, cx: &Context, state: &State, write: Write) -> Result<(), WriteError> {
-        let (ops, waiting) = (write.ops.len(), self.waits.len());
+        let ops = write.ops.len();
+        let waiting = self.waits.len();
         if state.role_of(cx.me().node) == Some(Role::Reader) {
             return Err(WriteError::ReadOnly);
         }
@@ -140,7 +141,9 @@ impl Commits {
         if batch.writes.is_empty() {
             return;
         }
-        let (mut answered, mut has_wait_without_dots, open_before) = (0, false, self.waits.len());
+        let mut answered = 0;
+        let mut has_wait_without_dots = false;
+        let open_before = self.waits.len();
         for (write, staged) in batch.writes {
             if batch.cancelled.contains(&write.request) {
                 continue;
@@ -221,7 +224,9 @@ impl Commits {
     pub(crate) fn write_rows(&mut self, cx: &mut Context, replica: &Replica, transferred: TransferRows) {
         let rows = transferred.rows.iter().map(|(_, row)| row.clone()).collect();
         let mut batch = self.new_batch(cx);
-        let (id, first, replaced) = (batch.id, replica.position() + 1, transferred.replaced.clone());
+        let id = batch.id;
+        let first = replica.position() + 1;
+        let replaced = transferred.replaced.clone();
         batch.transferred = Some(transferred);
         cx.output(Output::Persist { batch: id, first, rows, replaced });
         self.in_flight = Some(batch);

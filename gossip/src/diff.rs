@@ -28,7 +28,8 @@ pub struct Diff {
 /// Computes the difference to `peer`. Returns `None` for an unconnected peer, whose clock is unknown.
 pub(crate) fn diff(state: &State, peer: NodeId) -> Option<Diff> {
     let peer = state.peers().get(&peer)?;
-    let (replica, ours) = (state.replica(), state.replica().clock());
+    let replica = state.replica();
+    let ours = state.replica().clock();
     let mut diff = Diff {
         in_sync: state.is_in_sync(peer),
         has_reported: peer.has_reported(),

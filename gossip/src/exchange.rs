@@ -66,7 +66,8 @@ pub(crate) struct Exchanges {
 impl Exchanges {
     pub(crate) fn new(cx: &mut Context) -> Self {
         let next_round = cx.now() + cx.jittered(cx.config().round);
-        let (now, idle_from) = (cx.now(), cx.now() + cx.config().round * ACTIVE_ROUNDS);
+        let now = cx.now();
+        let idle_from = cx.now() + cx.config().round * ACTIVE_ROUNDS;
         Exchanges {
             open: BTreeMap::new(),
             planned: BTreeMap::new(),
@@ -187,7 +188,11 @@ impl Exchanges {
 impl Exchanges {
     pub(crate) fn begin(&mut self, with: NodeId, number: u32, clock: Clock, version: Version, now: Moment) {
         self.planned.remove(&with);
-        let (began, answered, has_reported, received, sent) = (now, now, false, 0, 0);
+        let began = now;
+        let answered = now;
+        let has_reported = false;
+        let received = 0;
+        let sent = 0;
         self.open
             .insert(with, Exchange { number, clock, version, began, answered, has_reported, received, sent });
     }

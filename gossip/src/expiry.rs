@@ -32,7 +32,8 @@ pub(crate) fn next_deadline(cx: &Context, state: &State) -> Option<Moment> {
 
 /// Expired values that this node should delete, at most as many as fit one commit. `began` is the start of this process.
 pub(crate) fn values_to_delete(cx: &Context, state: &State, began: Moment) -> Vec<(Key, Dot)> {
-    let (me, members) = (cx.me(), state.members());
+    let me = cx.me();
+    let members = state.members();
     // A writer that is down, or may no longer write, can't delete its own values.
     let can_delete = |writer| {
         members.get(writer).is_some_and(|member| member.state.is_online() && member.role.may_write())

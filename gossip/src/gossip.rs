@@ -384,7 +384,8 @@ impl Gossip {
     /// its last summary may predate a write or a partition. [`Input::CompareAll`] starts these exchanges. In an overlay that
     /// is too large for connections to all members, the reports of peers count for the unconnected ones.
     pub fn convergence_since(&self, since: Moment) -> Convergence {
-        let (members, known) = (self.state.members(), self.convergence());
+        let members = self.state.members();
+        let known = self.convergence();
         let is_exempt = |id: NodeId| !members.can_connect_to_all() && !self.state.peers().contains_key(&id);
         let agrees = |id: NodeId| {
             self.state.agrees(id) && (is_exempt(id) || self.anti_entropy.has_exchanged_since(id, since))
@@ -551,7 +552,8 @@ impl Gossip {
         let mut forbidden = None;
         let mut has_new = false;
         for bundle in bundles {
-            let (first, author) = (bundle.first(), bundle.author());
+            let first = bundle.first();
+            let author = bundle.author();
             if let Err(why) = self.check_bundle(from, &bundle, is_relayed) {
                 self.cx.refuse(from, why);
                 break;

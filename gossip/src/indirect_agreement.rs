@@ -177,7 +177,8 @@ mod tests {
 
     #[test]
     fn the_bitmap_is_that_of_the_first_release() {
-        let (id, generation) = (|n| NodeId::from_bytes([n; 32]), Generation::new(7));
+        let id = |n| NodeId::from_bytes([n; 32]);
+        let generation = Generation::new(7);
         let replica = Replica::new(ReplicaId { node: id(3), generation });
         let mut ours = State::new(replica, AcknowledgedClocks::new(BTreeMap::new()));
         for (n, state) in [(1, Alive), (2, Down), (3, Alive)] {

@@ -344,9 +344,11 @@ pub(crate) fn frames(bundles: impl IntoIterator<Item = Arc<Bundle>>, lane: Lane)
     let frame_max = lane.frame_bytes_max() - FRAME_OVERHEAD_BYTES;
     let chunk_max = frame_max.min(CHUNK_BYTES_MAX);
     let mut frames: Vec<Vec<Arc<Bundle>>> = Vec::new();
-    let (mut bytes, mut entries) = (0, 0);
+    let mut bytes = 0;
+    let mut entries = 0;
     for bundle in bundles.into_iter().filter(|bundle| fits(bundle, lane)) {
-        let (weight, len) = (packed::bundles::weight(&bundle), bundle.entries().len());
+        let weight = packed::bundles::weight(&bundle);
+        let len = bundle.entries().len();
         bytes += weight;
         entries += len;
         match frames.last_mut() {

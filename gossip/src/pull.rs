@@ -327,7 +327,8 @@ impl Pull {
     /// The dots that must not be requested from a second peer: those of [`Pull::awaited_dots`], except graft requests below
     /// `GRAFTS_AT_ONCE_MAX`. A graft may go to several peers, since a frame or a peer was already lost.
     fn requested_exclusively(&self) -> Spans {
-        let (mut asked, mut times) = (Spans::default(), BTreeMap::<Dot, usize>::new());
+        let mut asked = Spans::default();
+        let mut times = BTreeMap::<Dot, usize>::new();
         let chunks = self.open.values().flat_map(BTreeMap::values);
         for chunk in chunks.filter(|chunk| chunk.state == ChunkState::Asked) {
             for dot in dots(&chunk.spans) {
@@ -526,7 +527,8 @@ impl Pull {
 
     /// Marks overdue requests as late, so that other peers may be asked too. Returns the peers whose request has timed out.
     pub(crate) fn expire(&mut self, cx: &Context) -> Vec<NodeId> {
-        let (now, config) = (cx.now(), cx.config());
+        let now = cx.now();
+        let config = cx.config();
         let mut over = Vec::new();
         for (id, chunks) in &mut self.open {
             for chunk in chunks.values_mut() {

@@ -74,7 +74,8 @@ impl Queue {
 
     /// Queues a received bundle, unless the queue is full.
     pub(crate) fn push_received(&mut self, received: ReceivedBundle) -> bool {
-        let (entries, bytes) = (received.bundle.entries().len(), received.bundle.weight());
+        let entries = received.bundle.entries().len();
+        let bytes = received.bundle.weight();
         let fits = self.has_capacity(entries, bytes);
         if fits {
             self.grow(entries, bytes);

@@ -143,7 +143,8 @@ mod tests {
     proptest! {
         #[test]
         fn spans_are_a_set_of_dots(steps in prop::collection::vec((any::<bool>(), 0..2_u8, 1..24_u64), 0..80)) {
-            let (mut spans, mut model) = (Spans::default(), BTreeSet::new());
+            let mut spans = Spans::default();
+            let mut model = BTreeSet::new();
             for (add, r, counter) in steps {
                 let dot = Dot { replica: replica(r), counter };
                 if add {
@@ -197,7 +198,8 @@ mod tests {
             base in prop_oneof![Just(1), Just(u64::MAX - 50)],
             runs in prop::collection::vec((0..=40_u64, 0..=10_u64), 0..8),
         ) {
-            let (mut spans, mut counters) = (Spans::default(), Vec::new());
+            let mut spans = Spans::default();
+            let mut counters = Vec::new();
             for (from, more) in runs {
                 spans.insert_run(ReplicaId::ZERO, base + from, base + from + more);
                 counters.extend(base + from..=base + from + more);

@@ -32,7 +32,8 @@ pub(crate) struct State {
 
 impl State {
     pub(crate) fn new(replica: Replica, acknowledged: AcknowledgedClocks) -> Self {
-        let (versions, members) = (Versions::new(replica.clock_digest()), Members::new(replica.me().node));
+        let versions = Versions::new(replica.clock_digest());
+        let members = Members::new(replica.me().node);
         State {
             replica,
             versions,
@@ -305,13 +306,15 @@ impl State {
 impl State {
     /// A summary of the durable local state, with `number` left at zero.
     pub(crate) fn summary(&self) -> Summary {
-        let (clock, state) = (self.replica.clock_digest(), self.replica.digest());
+        let clock = self.replica.clock_digest();
+        let state = self.replica.digest();
         Summary { number: 0, clock, state, unsettled: self.is_unsettled() }
     }
 
     /// Whether `peer` is known to have exactly the local state.
     pub(crate) fn is_in_sync(&self, peer: &Peer) -> bool {
-        let (clock, state) = (self.replica.clock_digest(), self.replica.digest());
+        let clock = self.replica.clock_digest();
+        let state = self.replica.digest();
         peer.summary().is_some_and(|theirs| theirs.clock == clock && theirs.state == state)
     }
 

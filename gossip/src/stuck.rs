@@ -89,7 +89,8 @@ impl StuckSyncDetector {
 
 impl Difference {
     fn new(state: &State, peer: &Peer) -> Self {
-        let (ours, theirs) = (state.replica().clock().clone(), peer.known_clock().clone());
+        let ours = state.replica().clock().clone();
+        let theirs = peer.known_clock().clone();
         let remaining = ours.count_minus(&theirs).saturating_add(theirs.count_minus(&ours));
         let digests = peer.summary().map(|summary| (summary.clock, summary.state));
         Difference { ours, theirs, remaining, digests, idle: Duration::ZERO }
@@ -97,7 +98,8 @@ impl Difference {
 
     /// Returns whether sync with `peer` has advanced since the last call.
     fn update(&mut self, state: &State, peer: &Peer) -> bool {
-        let (mut is_following, mut receives_cells) = (false, false);
+        let mut is_following = false;
+        let mut receives_cells = false;
         if let Some(summary) = peer.summary()
             && let Some((clock, cells)) = self.digests.replace((summary.clock, summary.state))
         {

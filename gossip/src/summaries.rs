@@ -33,7 +33,8 @@ impl Summaries {
     /// Schedules a summary after a change of the local state, for the moment at which the changes seem to have ended. Each
     /// member would send it to every other, and it would be outdated on arrival. While changes go on, the rounds send summaries.
     pub(crate) fn plan(&mut self, cx: &Context, peers: usize) {
-        let (now, config) = (cx.now(), cx.config());
+        let now = cx.now();
+        let config = cx.config();
         let gap =
             self.changed.replace(now).map(|at| now.since(at)).filter(|gap| *gap < config.summary_spacing);
         let quiet = (gap.unwrap_or_default() * 2).min(config.summary_spacing).max(config.settle);

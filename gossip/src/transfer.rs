@@ -270,7 +270,8 @@ impl Transfer {
         method: TransferMethod,
         message: impl FnOnce(u32) -> Message,
     ) {
-        let (number, now) = (self.next_number, cx.now());
+        let number = self.next_number;
+        let now = cx.now();
         self.next_number = self.next_number.wrapping_add(1);
         let request = self.request.get_or_insert(Request {
             number,
@@ -313,7 +314,8 @@ impl Transfer {
     /// Sends the next request, after the last answer has become durable.
     fn send_next_request(&mut self, cx: &mut Context, replica: &Replica) {
         let Some(request) = &mut self.request else { return };
-        let (peer, cells) = (request.peer, request.of.unwrap_or(0));
+        let peer = request.peer;
+        let cells = request.of.unwrap_or(0);
         match std::mem::replace(&mut request.method, TransferMethod::ByRange) {
             method if request.pieces.is_some() => {
                 self.send_request(cx, peer, method, |number| Message::NextPiece { number });
@@ -338,7 +340,8 @@ impl Transfer {
                     let len = enough.min(differing::symbols_max(replica.cells(), cells));
                     match symbols.first().copied() {
                         Some(first) if symbols.len() == requested && len > requested => {
-                            let (have, symbols_len) = (requested as u32, len as u32);
+                            let have = requested as u32;
+                            let symbols_len = len as u32;
                             let method = TransferMethod::BySketch { symbols, requested: len };
                             self.send_request(cx, peer, method, |number| Message::MoreSymbols {
                                 number,
@@ -595,7 +598,9 @@ impl Transfer {
         if let Some(event) = rows.event() {
             cx.event(event);
         }
-        let (mut changes, mut covered, mut is_over) = (Vec::new(), Vec::<ReplicaId>::new(), false);
+        let mut changes = Vec::new();
+        let mut covered = Vec::<ReplicaId>::new();
+        let mut is_over = false;
         for (from, row) in rows.rows {
             let replica = state.replica_mut();
             let changed = match row {

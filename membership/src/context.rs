@@ -201,7 +201,8 @@ impl Context {
 
     /// A random time that is between `min` and `max` from now.
     pub(crate) fn random_deadline(&mut self, min: Duration, max: Duration) -> Moment {
-        let (min, max) = (min.as_micros() as u64, max.as_micros() as u64);
+        let min = min.as_micros() as u64;
+        let max = max.as_micros() as u64;
         self.now + Duration::from_micros(if min < max { self.rng.random_range(min..max) } else { min })
     }
 

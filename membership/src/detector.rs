@@ -484,7 +484,8 @@ mod tests {
     #[test]
     fn an_old_unanswered_ping_is_forgotten_when_a_member_becomes_a_subject() {
         let (mut cx, view) = context_and_view(6);
-        let (sent, id) = (cx.now(), keypair(1).id());
+        let sent = cx.now();
+        let id = keypair(1).id();
         let mut detector = Detector::new(sent);
         detector.on_ping_sent(&mut cx, id);
         let mut unanswered_as_new_subject = |now| {

@@ -394,7 +394,8 @@ impl Membership {
     fn on_connected(&mut self, peer: NodeId) {
         let Membership { cx, view, .. } = self;
         let is_outbound = self.dialer.on_connected(&peer);
-        let (now, was_down) = (cx.now(), view.is_down(&peer));
+        let now = cx.now();
+        let was_down = view.is_down(&peer);
         cx.connections_mut().insert(peer, now, is_outbound);
         self.detector.on_connected(cx, peer);
         self.view_sync.send_hello(cx, view, peer);
@@ -528,7 +529,8 @@ impl Membership {
         }
         let budget = PIGGYBACK_BYTES_MAX - updates.iter().map(Update::weight).sum::<usize>();
         updates.extend(self.piggyback(from, budget));
-        let (belief, digest) = (self.view.version(&from), self.view.digest());
+        let belief = self.view.version(&from);
+        let digest = self.view.digest();
         let ack = Ack { sequence: ping.sequence, next_ms, belief, digest, updates };
         self.cx.send(from, Lane::Probe, Message::Ack(ack));
         self.view_sync.on_digest(&mut self.cx, &self.view, from, ping.digest);

@@ -81,7 +81,9 @@ impl MemberFeed {
         if changed.is_empty() {
             return;
         }
-        let (mut members, mut owners, mut gone) = (Vec::new(), Vec::new(), Vec::new());
+        let mut members = Vec::new();
+        let mut owners = Vec::new();
+        let mut gone = Vec::new();
         for id in changed {
             match membership.member(now, &id).map(convert) {
                 Some((member, owner)) => {

@@ -110,7 +110,8 @@ impl Node {
         seed: u64,
         now: Moment,
     ) -> (Self, impl FnOnce(chinwag_gossip::Recovered) -> Gossip) {
-        let (settings, signer) = (config.gossip.clone(), Signer::new(me.keypair.clone(), me.grant.overlay()));
+        let settings = config.gossip.clone();
+        let signer = Signer::new(me.keypair.clone(), me.grant.overlay());
         let ages = recovered.ages.leases.clone();
         let node = Node { waiting: Some(BTreeMap::new()), ..Node::new(config, me, recovered, seed, now) };
         let replica = node.gossip.replica().me();

@@ -208,7 +208,8 @@ impl World {
     /// Delivers a bundle from `from` to `to`: as a `Push` if `from` is the author, and otherwise as a `Relay`.
     fn send(&mut self, to: NodeId, from: NodeId, bundle: Arc<Bundle>) {
         use chinwag_gossip::Message::{Push, Relay};
-        let (author, bundles) = (bundle.author(), vec![bundle]);
+        let author = bundle.author();
+        let bundles = vec![bundle];
         let message = if author == from { Push { bundles } } else { Relay { bundles } };
         let bytes = wire::encode(&wire::Frame::Gossip(message));
         self.input(to, Input::Frame { from, lane: Lane::Gossip, bytes });
@@ -320,7 +321,8 @@ fn set(key: &str, value: &str) -> Op {
 
 fn pair() -> (World, NodeId, NodeId) {
     let mut world = World::new();
-    let (a, b) = (world.join(1), world.join(2));
+    let a = world.join(1);
+    let b = world.join(2);
     world.connect(a, b);
     world.run(Duration::from_secs(1));
     (world, a, b)
@@ -364,10 +366,13 @@ fn entry_by(node: NodeId) -> chinwag_crdt::Entry {
 #[test]
 fn a_readers_write_is_refused_before_its_member_record_arrives() {
     let mut world = World::new();
-    let (a, b) = (world.join(1), world.join(2));
+    let a = world.join(1);
+    let b = world.join(2);
     world.connect(a, b);
     let silent = |n: u8| Keypair::from_secret([n; 32]).id();
-    let (reader, member, former) = (silent(7), silent(8), silent(9));
+    let reader = silent(7);
+    let member = silent(8);
+    let former = silent(9);
     for (peer, role) in [(reader, Role::Reader), (member, Role::Member)] {
         world.admit(a, peer, role);
     }
@@ -383,7 +388,8 @@ fn a_readers_write_is_refused_before_its_member_record_arrives() {
 #[test]
 fn an_unknown_nodes_write_is_accepted_only_from_a_peer_that_may_write() {
     let mut world = World::new();
-    let (a, b) = (world.join(1), world.join_as(2, Role::Reader, Recovered::default()));
+    let a = world.join(1);
+    let b = world.join_as(2, Role::Reader, Recovered::default());
     let member = Keypair::from_secret([3; 32]).id();
     world.connect(a, b);
     world.admit(a, member, Role::Member);
@@ -432,7 +438,8 @@ fn forged_bundles_are_refused_and_close_the_senders_connection() {
 #[test]
 fn a_readers_writes_are_refused() {
     let mut world = World::new();
-    let (a, b) = (world.join(1), world.join_as(2, Role::Reader, Recovered::default()));
+    let a = world.join(1);
+    let b = world.join_as(2, Role::Reader, Recovered::default());
     world.connect(a, b);
     world.run(Duration::from_secs(1));
     world.write(b, 1, set("k", "v"), Wait::Local);
@@ -463,7 +470,8 @@ fn the_longest_probe_frames_fit_their_lane() {
     let mut longest = 0;
     for count in 0..30 {
         let updates = vec![Update::Version(MemberVersion { id, version }); count];
-        let (sequence, belief) = (u64::MAX, Some(version));
+        let sequence = u64::MAX;
+        let belief = Some(version);
         let ping = Ping { sequence, purpose: Purpose::Check, belief, digest, updates: updates.clone() };
         let ack = Ack { sequence, next_ms: Some(u32::MAX), belief, digest, updates };
         for message in [Message::Ping(ping), Message::Ack(ack)] {

@@ -322,7 +322,8 @@ mod tests {
     fn replace_keeping_access_follows_a_link_and_keeps_the_mode() {
         use std::os::unix::fs::{PermissionsExt as _, symlink};
         let dir = tempfile::tempdir().unwrap();
-        let (file, link) = (dir.path().join("file"), dir.path().join("link"));
+        let file = dir.path().join("file");
+        let link = dir.path().join("link");
         replace_keeping_access(&file, b"old").unwrap();
         std::fs::set_permissions(&file, std::fs::Permissions::from_mode(0o644)).unwrap();
         symlink(&file, &link).unwrap();

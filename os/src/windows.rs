@@ -115,7 +115,9 @@ pub(crate) struct Security {
 impl Security {
     /// Reads the security descriptor of a handle that was opened with `READ_CONTROL`.
     pub(crate) fn of(handle: &impl AsRawHandle) -> io::Result<Self> {
-        let (mut owner, mut dacl, mut descriptor) = (null_mut(), null_mut(), LocalMemory(null_mut()));
+        let mut owner = null_mut();
+        let mut dacl = null_mut();
+        let mut descriptor = LocalMemory(null_mut());
         // SAFETY: The handle is open, and each pointer is writable or optional.
         let code = unsafe {
             GetSecurityInfo(

@@ -10,7 +10,9 @@ pub(crate) fn inherits_lints(manifest: &toml::Table) -> bool {
 
 /// Returns the constants in `source` that lack a doc comment (attributes may be in between), and the total number of constants.
 fn undocumented_constants(source: &str) -> (Vec<&str>, usize) {
-    let (mut missing, mut count, mut is_documented) = (Vec::new(), 0, false);
+    let mut missing = Vec::new();
+    let mut count = 0;
+    let mut is_documented = false;
     for line in source.lines().map(str::trim) {
         if let Some(constant) = line.strip_prefix("pub const ") {
             count += 1;

@@ -69,7 +69,8 @@ impl Source {
                     let start = at;
                     at = source.read_use(&tokens, at + 1, &[], is_public);
                     for import in &source.imports[first..] {
-                        let (path, line) = (import.path.clone(), import.line);
+                        let path = import.path.clone();
+                        let line = import.line;
                         source.usages.push(Usage {
                             path,
                             line,
@@ -150,7 +151,8 @@ impl Source {
                     }
                     at += 1;
                     if !matches!(tokens.get(at), Some((Token::Mark("::"), _))) {
-                        let (path, name) = (path.clone(), path.last().cloned());
+                        let name = path.last().cloned();
+                        let path = path.clone();
                         self.imports.push(Import { path, name, line: *line, is_glob: false, is_public });
                         if !matches!(tokens.get(at), Some((Token::Word(word), _)) if word == "as") {
                             return at;

@@ -7,7 +7,8 @@ use chinwag_base::address::Transport;
 
 /// Checks that two daemons listening on `listen` connect and reconnect. Separate runtime directories rule out local discovery.
 async fn check_pair(listen: &str) {
-    let (here, there) = (TestEnv::new(), TestEnv::new());
+    let here = TestEnv::new();
+    let there = TestEnv::new();
     let [alpha] = here.overlay_with(["alpha"], &["--listen", listen]).await;
     let token = alpha.invite().await;
     let mut beta = there.start_with("beta", &["--listen", listen], &["--join", &token]).await;

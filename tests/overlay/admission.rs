@@ -11,7 +11,8 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 #[tokio::test]
 async fn invite_joins_daemons_without_a_shared_directory() {
-    let (here, there) = (TestEnv::new(), TestEnv::new());
+    let here = TestEnv::new();
+    let there = TestEnv::new();
     let [alpha] = here.overlay(["alpha"]).await;
     alpha.write(vec![set("greeting", "hello")]).await.unwrap();
     let output = here.run("invite --json").await.exits(0).json();
@@ -106,7 +107,8 @@ async fn each_kind_of_bad_invite_has_its_own_error() {
 
 #[tokio::test]
 async fn invite_for_another_overlay_is_refused() {
-    let (x, y) = (TestEnv::new(), TestEnv::new());
+    let x = TestEnv::new();
+    let y = TestEnv::new();
     let [alpha] = x.overlay(["alpha"]).await;
     y.init("yankee", "other").await;
     let yankee = y.start("yankee").await;

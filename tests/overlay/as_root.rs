@@ -55,7 +55,8 @@ async fn daemon_as_pid_1_reaps_orphans_and_forwards_signals() {
     let env = TestEnv::new();
     // Two existing members trigger the new member's hook twice.
     let [alpha, _beta] = env.overlay(["alpha", "beta"]).await;
-    let (invite, hook_log) = (env.path().join("invite"), env.path().join("told"));
+    let invite = env.path().join("invite");
+    let hook_log = env.path().join("told");
     std::fs::File::create(&invite).unwrap().write_all((alpha.invite().await + "\n").as_bytes()).unwrap();
     // Each hook command leaves an orphan process, which exits after the command.
     let command = format!("(sleep 0.1; echo >> {}) & exit 0", hook_log.display());

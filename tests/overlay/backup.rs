@@ -25,7 +25,8 @@ fn with_ttl(ms: u64, op: impl Into<Operation>) -> Operation {
 async fn comparable_cells(daemon: &Daemon) -> Vec<Cell> {
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_millis() as u64;
     let in_hours = |at: &mut Option<u64>| *at = at.map(|at| (at + HOUR_MS / 2 - now) / HOUR_MS);
-    let (mut all, mut query) = (Vec::new(), CellsQuery::default());
+    let mut all = Vec::new();
+    let mut query = CellsQuery::default();
     loop {
         let page = daemon.client.cells(&query).await.unwrap();
         for mut cell in page.cells {
@@ -77,7 +78,8 @@ async fn write_at_random(daemon: &Daemon, rng: &mut Rng) {
 #[ignore = "slow"]
 async fn every_state_survives_export_and_import_and_snapshot_and_restore() {
     let env = TestEnv::new();
-    let (alpha, beta) = (env.start_founder("alpha").await, env.start_founder("beta").await);
+    let alpha = env.start_founder("alpha").await;
+    let beta = env.start_founder("beta").await;
     let mut rng = Rng::new(1);
     for round in 0..25 {
         write_at_random(&alpha, &mut rng).await;
@@ -101,7 +103,8 @@ async fn every_state_survives_export_and_import_and_snapshot_and_restore() {
 #[ignore = "slow"]
 async fn largest_set_and_map_survive_import_and_restore() {
     let env = TestEnv::new();
-    let (alpha, beta) = (env.start_founder("alpha").await, env.start_founder("beta").await);
+    let alpha = env.start_founder("alpha").await;
+    let beta = env.start_founder("beta").await;
     for first in (0..SET_ELEMENTS_MAX).step_by(1_000) {
         let elements = (first..first + 1_000).map(|n| n.to_string().as_str().into()).collect();
         alpha.write(vec![WriteOp::Add { key: "hosts".into(), elements }]).await.unwrap();
@@ -136,7 +139,8 @@ async fn largest_set_and_map_survive_import_and_restore() {
 #[tokio::test]
 async fn import_does_not_make_expiring_elements_permanent() {
     let env = TestEnv::new();
-    let (alpha, beta) = (env.start_founder("alpha").await, env.start_founder("beta").await);
+    let alpha = env.start_founder("alpha").await;
+    let beta = env.start_founder("beta").await;
     let ephemeral = Operation { ephemeral: true, ..add("web", &["with-its-daemon"]).into() };
     write(&alpha, vec![add("web", &["lasting"]).into(), with_ttl(3_000, add("web", &["for-3s"])), ephemeral])
         .await;

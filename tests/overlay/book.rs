@@ -276,7 +276,8 @@ fn every_file_and_every_limit_that_the_book_names_exists() {
     let limit = Regex::new(r"`([A-Z][A-Z0-9]+(?:_[A-Z0-9]+)+)`").unwrap();
     let sources = ["base/src/limits.rs", "base/src/version.rs", "node/src/wire.rs"];
     let limits = sources.map(|path| std::fs::read_to_string(root().join(path)).unwrap()).concat();
-    let (mut files, mut named) = (0, 0);
+    let mut files = 0;
+    let mut named = 0;
     for path in pages_with_guides() {
         let text = std::fs::read_to_string(&path).unwrap();
         for found in file.captures_iter(&text) {

@@ -11,7 +11,8 @@ use tokio::net::TcpListener;
 /// Starts an HTTP server, and returns its port and the status code with which it answers.
 async fn serve_status() -> (u16, Arc<AtomicU16>) {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let (port, code) = (listener.local_addr().unwrap().port(), Arc::new(AtomicU16::new(200)));
+    let port = listener.local_addr().unwrap().port();
+    let code = Arc::new(AtomicU16::new(200));
     let current = code.clone();
     tokio::spawn(async move {
         while let Ok((mut stream, _)) = listener.accept().await {

@@ -7,7 +7,8 @@ use crate::support::{Daemon, TestEnv, ensure, eventually, register, set, wait_co
 /// Starts a daemon whose wall clock is off by `offset`, such as `+365d`. `None` without libfaketime.
 async fn start_with_clock(env: &TestEnv, name: &str, offset: &str) -> Option<Daemon> {
     let library = libfaketime()?;
-    let (preload, offset) = (format!("LD_PRELOAD={}", library.display()), format!("FAKETIME={offset}"));
+    let preload = format!("LD_PRELOAD={}", library.display());
+    let offset = format!("FAKETIME={offset}");
     let program = ["/usr/bin/env", &preload, &offset, "FAKETIME_DONT_FAKE_MONOTONIC=1"];
     Some(env.start_under(&program, name, &["--listen", "127.0.0.1:0"], &[]).await)
 }

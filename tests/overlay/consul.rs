@@ -43,7 +43,8 @@ impl HttpClient {
     /// Sends `METHOD TARGET`, without waiting for the response.
     async fn start(&self, line: &str, body: &str) -> TcpStream {
         let mut stream = TcpStream::connect(self.address).await.unwrap();
-        let (headers, length) = (&self.headers, body.len());
+        let headers = &self.headers;
+        let length = body.len();
         let request = format!(
             "{line} HTTP/1.1\r\n{headers}Connection: close\r\nContent-Length: {length}\r\n\r\n{body}"
         );
@@ -247,9 +248,10 @@ async fn keys_are_read_written_and_listed_and_bad_requests_change_nothing() {
 async fn a_watch_ends_only_for_its_own_keys_and_continues_after_a_restart_and_at_another_daemon() {
     let env = TestEnv::new();
     let [mut alpha, beta] = env.overlay_with(["alpha", "beta"], &FLAGS).await;
-    let (at_alpha, at_beta) =
-        (HttpClient::with_write_token(&env, &alpha).await, HttpClient::with_write_token(&env, &beta).await);
-    let (key, prefix) = ("/v1/kv/app/colour?raw", "/v1/kv/app/?recurse");
+    let at_alpha = HttpClient::with_write_token(&env, &alpha).await;
+    let at_beta = HttpClient::with_write_token(&env, &beta).await;
+    let key = "/v1/kv/app/colour?raw";
+    let prefix = "/v1/kv/app/?recurse";
     let missing = at_alpha.get(key).await;
     assert_eq!((missing.status, missing.body.as_str()), (404, ""));
     let of_key = at_alpha.watch(key, missing.index()).await;
@@ -290,8 +292,8 @@ async fn a_service_is_found_at_another_member_until_its_member_dies() {
     let env = TestEnv::new();
     let [alpha, mut beta] =
         env.overlay_with(["alpha", "beta"], &[&FLAGS[..], &["--tags", "zone=a"]].concat()).await;
-    let (at_alpha, at_beta) =
-        (HttpClient::without_token(&alpha).await, HttpClient::with_write_token(&env, &beta).await);
+    let at_alpha = HttpClient::without_token(&alpha).await;
+    let at_beta = HttpClient::with_write_token(&env, &beta).await;
     let passing = "/v1/health/service/web?passing";
     let none = at_alpha.get(passing).await;
     assert_eq!(none.json(), json!([]));
@@ -390,7 +392,8 @@ async fn a_daemon_answers_503_while_it_starts_and_after_its_eviction() {
 async fn a_port_that_is_in_use_stops_the_start_before_the_invite_is_used() {
     let env = TestEnv::new();
     let [alpha] = env.overlay_with(["alpha"], &FLAGS).await;
-    let (taken, invite) = (alpha.status().await.http.unwrap().to_string(), alpha.invite().await);
+    let taken = alpha.status().await.http.unwrap().to_string();
+    let invite = alpha.invite().await;
     let failed =
         env.run_daemon("beta", &["--listen", "127.0.0.1:0", "--http", &taken, "--join", &invite]).await;
     failed
@@ -463,11 +466,13 @@ async fn the_sockets_clients_do_not_queue_behind_a_flood_of_the_open_endpoints()
     }
 
     let stranger = HttpClient::without_token(&alpha).await;
-    let (answers, is_over) = (Arc::new(AtomicUsize::new(0)), Arc::new(AtomicBool::new(false)));
+    let answers = Arc::new(AtomicUsize::new(0));
+    let is_over = Arc::new(AtomicBool::new(false));
     let mut flood = JoinSet::new();
     for _ in 0..READERS {
         let mut stream = BufReader::new(TcpStream::connect(stranger.address).await.unwrap());
-        let (answers, is_over) = (answers.clone(), is_over.clone());
+        let answers = answers.clone();
+        let is_over = is_over.clone();
         flood.spawn(async move {
             // With pipelined requests, the connection's task always has work.
             stream.write_all(&READ.repeat(20)).await.unwrap();
@@ -482,7 +487,8 @@ async fn the_sockets_clients_do_not_queue_behind_a_flood_of_the_open_endpoints()
         });
     }
     for target in ["/metrics", "/sd/prometheus", "/healthz"].repeat(10) {
-        let (stranger, is_over) = (stranger.clone(), is_over.clone());
+        let stranger = stranger.clone();
+        let is_over = is_over.clone();
         flood.spawn(async move {
             while !is_over.load(Ordering::Relaxed) {
                 assert_eq!(stranger.send(&format!("HEAD {target}"), "").await.status, 200, "{target}");
@@ -490,7 +496,8 @@ async fn the_sockets_clients_do_not_queue_behind_a_flood_of_the_open_endpoints()
         });
     }
     for _ in 0..10 {
-        let (socket, is_over) = (UdpSocket::bind("127.0.0.1:0").await.unwrap(), is_over.clone());
+        let socket = UdpSocket::bind("127.0.0.1:0").await.unwrap();
+        let is_over = is_over.clone();
         socket.connect(alpha.status().await.dns.unwrap()).await.unwrap();
         flood.spawn(async move {
             while !is_over.load(Ordering::Relaxed) {

@@ -214,7 +214,8 @@ impl Drop for Machines<'_> {
 
 #[test]
 fn every_command_has_a_scene_or_stores_nothing() {
-    let (scenes, reference) = (Scenes::read(), read_repository_file("docs/src/reference/cli.md"));
+    let scenes = Scenes::read();
+    let reference = read_repository_file("docs/src/reference/cli.md");
     assert_eq!(scenes.uncovered(&reference), [""; 0], "add a scene to tests/overlay/crashes/scenes.toml");
     assert_eq!(scenes.uncovered("## chinwag set\n## chinwag get\n## chinwag file move"), ["file move"]);
     for command in &scenes.exempt {
@@ -239,7 +240,8 @@ fn every_command_survives_a_cut_at_each_fsync() {
     if !has_programs(&["cc", "bash"]) {
         return;
     }
-    let (scenes, only) = (Scenes::read(), std::env::var("CHINWAG_SCENE").ok());
+    let scenes = Scenes::read();
+    let only = std::env::var("CHINWAG_SCENE").ok();
     let names = scenes
         .scenes
         .keys()
@@ -247,7 +249,8 @@ fn every_command_survives_a_cut_at_each_fsync() {
     let losses = [Loss::Everything, Loss::Nothing].into_iter().chain(is_long_run().then_some(Loss::Bytes));
     let plays: Vec<_> = losses.flat_map(|loss| names.clone().map(move |name| (name, loss))).collect();
     assert!(!plays.is_empty(), "no scene is named {only:?}");
-    let (plays, violations) = (Mutex::new(plays.into_iter()), Mutex::new(Vec::new()));
+    let plays = Mutex::new(plays.into_iter());
+    let violations = Mutex::new(Vec::new());
     let next = || plays.lock().unwrap().next();
     thread::scope(|scope| {
         for _ in 0..THREADS {

@@ -67,7 +67,8 @@ async fn an_undo_has_every_write_that_the_delete_has_removed() {
     let env = TestEnv::new();
     let alpha = env.start_founder("alpha").await;
     alpha.write(vec![incr("n", 1)]).await.unwrap();
-    let (is_deleted, increments) = (Cell::new(false), Cell::new(1));
+    let is_deleted = Cell::new(false);
+    let increments = Cell::new(1);
     let write = async {
         while !is_deleted.get() {
             alpha.write(vec![incr("n", 1)]).await.unwrap();
@@ -101,7 +102,9 @@ async fn an_undo_keeps_and_names_newer_values() {
     let many = (0..11).map(|n| set(format!("many/{n}"), "old"));
     alpha.write(many.chain([set("few/0", "old"), set("few/1", "old")]).collect()).await.unwrap();
     for prefix in ["many", "few"] {
-        let (pattern, newer, other) = (format!("{prefix}/*"), format!("{prefix}/0"), format!("{prefix}/1"));
+        let pattern = format!("{prefix}/*");
+        let newer = format!("{prefix}/0");
+        let other = format!("{prefix}/1");
         let deleted = env.cli(["del", "--json", pattern.as_str()]).await.exits(0).json();
         alpha.write(vec![set(newer.clone(), "new")]).await.unwrap();
         let undo = words(deleted["undo"].as_str().unwrap());

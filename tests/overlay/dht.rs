@@ -162,7 +162,8 @@ async fn every_request_of_a_burst_succeeds() {
     for reads in [false, true] {
         let mut burst = tokio::task::JoinSet::new();
         for n in 0..BURST {
-            let (client, key) = (client.clone(), format!("burst/{n}"));
+            let client = client.clone();
+            let key = format!("burst/{n}");
             burst.spawn(async move {
                 if reads {
                     client.dht_cell(&key, &DhtCellQuery::default()).await.err()
@@ -261,8 +262,8 @@ async fn corrupt_blob_is_detected_logged_and_repaired() {
     wait_converged(&[&alpha, &beta, &gamma]).await;
     assert_eq!(gamma.client.dht_blob(hash, None).await.unwrap(), bytes, "a read never returns corrupt bytes");
     eventually("gamma logs the damage and the repair", async || {
-        let (damaged, repaired) =
-            (gamma.events("record.damaged").len(), gamma.events("record.repaired").len());
+        let damaged = gamma.events("record.damaged").len();
+        let repaired = gamma.events("record.repaired").len();
         // A read detects the damage. If another owner answers first, the background check of stored blobs detects it.
         let _ = gamma.client.dht_blob(hash, None).await;
         ensure(damaged > 0 && repaired > 0, || format!("damaged {damaged}, repaired {repaired}"))
@@ -320,7 +321,8 @@ async fn records_survive_two_kills_and_reach_a_new_owner() {
     for reader in readers {
         let started = Instant::now();
         for_each_concurrently(count, |n| {
-            let (client, name) = (reader.client.clone(), reader.name.clone());
+            let client = reader.client.clone();
+            let name = reader.name.clone();
             async move {
                 let query = DhtCellQuery { timeout_ms: Some(20_000), ..DhtCellQuery::default() };
                 let cell = client.dht_cell(&format!("k{n}"), &query).await;

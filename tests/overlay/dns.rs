@@ -72,7 +72,9 @@ async fn wait_for_finding(daemon: &Daemon, status: CheckStatus, text: &str) {
 
 #[tokio::test]
 async fn a_member_joins_and_reconnects_by_a_dns_name() {
-    let (here, there, router) = (TestEnv::new(), TestEnv::new(), Router::start().await);
+    let here = TestEnv::new();
+    let there = TestEnv::new();
+    let router = Router::start().await;
     let host = format!("localhost:{}", router.port);
     let mut alpha = start_announcing(&here, &host).await;
     router.forward_to(&alpha).await;
@@ -88,7 +90,8 @@ async fn a_member_joins_and_reconnects_by_a_dns_name() {
 
 #[tokio::test]
 async fn a_name_that_does_not_resolve_is_reported_and_blocks_no_ip_address() {
-    let (here, there) = (TestEnv::new(), TestEnv::new());
+    let here = TestEnv::new();
+    let there = TestEnv::new();
     let alpha = start_announcing(&here, "nowhere.invalid").await;
     let beta = there.start("beta").await;
     let invite = invite_by_name_only(&alpha).await;
@@ -114,7 +117,9 @@ async fn a_name_that_does_not_resolve_is_reported_and_blocks_no_ip_address() {
 #[ignore = "slow"]
 async fn each_dial_uses_the_current_address_of_a_name() {
     use crate::support::settings::{is_root_in_ci, skip};
-    let (here, there, router) = (TestEnv::new(), TestEnv::new(), Router::start().await);
+    let here = TestEnv::new();
+    let there = TestEnv::new();
+    let router = Router::start().await;
     let hosts = there.path().join("hosts");
     std::fs::write(&hosts, "").unwrap();
     let script = r#"mount --bind "$0" /etc/hosts && exec "$@""#;

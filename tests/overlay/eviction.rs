@@ -156,7 +156,9 @@ async fn root_code_evicts_the_only_admin() {
     let code = output["root"].as_str().unwrap().to_owned();
     let alpha = env.start("alpha").await;
     let join = async |name| env.start_with(name, &[], &["--join", &alpha.invite().await]).await;
-    let (beta, gamma, delta) = (join("beta").await, join("gamma").await, join("delta").await);
+    let beta = join("beta").await;
+    let gamma = join("gamma").await;
+    let delta = join("delta").await;
     wait_converged(&[&alpha, &beta, &gamma, &delta]).await;
     alpha.client.evict(&evict_request("delta")).await.unwrap();
     wait_for_grant(&beta, "gamma", false).await;
@@ -197,7 +199,8 @@ async fn former_member_reports_its_removal_with_and_without_a_daemon() {
     let env = TestEnv::new();
     let [alpha, mut daemon] = env.overlay(["alpha", "beta"]).await;
     alpha.client.evict(&evict_request("beta")).await.unwrap();
-    let (why, hint) = ("was evicted from home", "join again with a new key");
+    let why = "was evicted from home";
+    let hint = "join again with a new key";
     eventually("its files show it", async || {
         let output = env.run("up --data beta").await.exits(0);
         ensure(output.out.contains(why), || format!("{output:?}"))
@@ -420,7 +423,8 @@ async fn an_eviction_that_misses_after_a_promotion_is_reported_until_another_adm
 async fn an_admin_that_leaves_is_told_that_only_an_eviction_from_above_ends_its_key() {
     let env = TestEnv::new();
     let [ada] = env.overlay(["ada"]).await;
-    let (mut bob, cleo) = (start_admin(&env, "ada", "bob").await, start_admin(&env, "ada", "cleo").await);
+    let mut bob = start_admin(&env, "ada", "bob").await;
+    let cleo = start_admin(&env, "ada", "cleo").await;
     wait_for_grant(&cleo, "bob", false).await;
     wait_converged(&[&ada, &bob, &cleo]).await;
     let evict_bob = format!("evict {}", bob.status().await.id);

@@ -39,7 +39,8 @@ fn size_of(path: &Path) -> u64 {
 async fn wait_for_blobs(daemons: &[&Daemon], count: usize) {
     for daemon in daemons {
         eventually(&format!("{} stores {count} blobs", daemon.name), async || {
-            let (files, records) = (blobs(daemon).len(), daemon.status().await.dht.unwrap().records);
+            let files = blobs(daemon).len();
+            let records = daemon.status().await.dht.unwrap().records;
             ensure(files == count && records == count as u64, || format!("{files} files, {records} records"))
         })
         .await;
@@ -148,7 +149,8 @@ async fn a_file_is_put_replaced_removed_and_restored_by_name() {
 async fn concurrent_puts_keep_both_files_and_an_offline_holder_is_named() {
     let env = TestEnv::new();
     let [mut ada, mut bob] = env.overlay(["ada", "bob"]).await;
-    let (adas, bobs) = (local_file(&env, "adas", 1, 1), local_file(&env, "bobs", 1, 2));
+    let adas = local_file(&env, "adas", 1, 1);
+    let bobs = local_file(&env, "bobs", 1, 2);
     shut_down(&mut bob).await;
     ada.wait_for_state("bob", MemberState::Stopped).await;
     let first = env.run("-n ada file put adas --as plan --json").await.exits(0).json();
@@ -269,7 +271,8 @@ async fn a_file_that_does_not_fit_is_refused_with_the_full_members() {
     wait_for_output(&env, "-n ada file put film", "too full for").await;
     let refused = env.run("-n ada file put film").await.exits(4);
     refused.assert_stderr("film does not fit").assert_stderr("ada (").assert_stderr("bob (");
-    let (stream, query) = (std::io::Cursor::new(film), FilePutQuery::default());
+    let stream = std::io::Cursor::new(film);
+    let query = FilePutQuery::default();
     let refused = ada.client.put_file("film", stream, &query, |_| {}).await.unwrap_err();
     assert!(format!("{refused:?}").contains("full: ada, bob"), "{refused:?}");
     for daemon in [&ada, &bob] {
@@ -361,13 +364,14 @@ async fn an_acknowledged_file_survives_kills_during_and_after_its_put() {
 
 /// Forwards connections to a daemon's socket, but only `limit` bytes of each reply until the returned sender is dropped.
 fn stalling_proxy(path: &Path, daemon: &Daemon, limit: u64) -> watch::Sender<()> {
-    let (listener, socket) = (UnixListener::bind(path).unwrap(), daemon.client.socket().to_owned());
+    let listener = UnixListener::bind(path).unwrap();
+    let socket = daemon.client.socket().to_owned();
     let (stall, released) = watch::channel(());
     tokio::spawn(async move {
         while let Ok((client, _)) = listener.accept().await {
             let Ok(server) = UnixStream::connect(&socket).await else { continue };
-            let ((mut requests, mut to_client), (mut replies, mut to_server)) =
-                (client.into_split(), server.into_split());
+            let (mut requests, mut to_client) = client.into_split();
+            let (mut replies, mut to_server) = server.into_split();
             let mut released = released.clone();
             tokio::spawn(async move { tokio::io::copy(&mut requests, &mut to_server).await });
             tokio::spawn(async move {
@@ -386,7 +390,8 @@ async fn a_get_that_is_killed_on_either_side_leaves_the_target_alone_and_continu
     let [mut ada] = env.overlay(["ada"]).await;
     let film = local_file(&env, "film", 9, 1);
     env.run("file put film").await.exits(0);
-    let (dir, target) = (env.path().join("out"), env.path().join("out/film"));
+    let dir = env.path().join("out");
+    let target = env.path().join("out/film");
     fs::create_dir(&dir).unwrap();
     fs::write(&target, "as it was").unwrap();
     let stall = stalling_proxy(&env.path().join("proxy"), &ada, 5 * CHUNK_BYTES as u64 / 2);
@@ -458,7 +463,8 @@ async fn a_machine_that_joins_again_brings_its_chunks_and_names_what_it_leaves_b
     let mut ada =
         env.start_with("ada", &["--listen", "127.0.0.1:0", "--storage-max", "0"], &["--init", "home"]).await;
     let mut bob = env.start_with("bob", &["--listen", "127.0.0.1:0"], &["--join", &ada.invite().await]).await;
-    let (thesis, draft) = (local_file(&env, "thesis", 3, 1), local_file(&env, "draft", 2, 2));
+    let thesis = local_file(&env, "thesis", 3, 1);
+    let draft = local_file(&env, "draft", 2, 2);
     env.run("-n bob file put thesis").await.exits(0);
     env.run("-n bob dht put shared 1 --wait all").await.exits(0);
     wait_for_names(&ada, &["thesis"]).await;
@@ -494,7 +500,8 @@ async fn chunks_outlive_their_index_and_get_the_pins_of_all_their_files() {
     let [mut ada] = env.overlay(["ada"]).await;
     let film = local_file(&env, "film", 3, 1);
     fs::write(env.path().join("trailer"), &film[..CHUNK_BYTES]).unwrap();
-    let (photo, damaged) = (local_file(&env, "photo", 1, 2), local_file(&env, "damaged", 1, 3));
+    let photo = local_file(&env, "photo", 1, 2);
+    let damaged = local_file(&env, "damaged", 1, 3);
     for line in ["put film", "put trailer", "put photo", "rm photo", "put damaged"] {
         env.run(&format!("file {line}")).await.exits(0);
     }
@@ -543,7 +550,8 @@ async fn a_member_leaves_although_its_blobs_are_a_link_or_a_mount() {
     for is_mount in [false, true] {
         let env = TestEnv::new();
         let [ada, mut bob] = env.overlay(["ada", "bob"]).await;
-        let (dir, other) = (bob.data.join("blobs"), env.path().join("other disk"));
+        let dir = bob.data.join("blobs");
+        let other = env.path().join("other disk");
         let disk = is_mount.then(|| Disk::mount(&dir, "8m"));
         match disk {
             Some(None) => return,

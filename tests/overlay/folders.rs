@@ -42,7 +42,8 @@ fn create_tree(root: &Path, dirs: usize) {
 
 /// The mode, the time and the content or target of everything at and below `root`.
 fn describe(root: &Path) -> BTreeMap<PathBuf, String> {
-    let (mut found, mut waiting) = (BTreeMap::new(), vec![root.to_owned()]);
+    let mut found = BTreeMap::new();
+    let mut waiting = vec![root.to_owned()];
     while let Some(path) = waiting.pop() {
         let about = path.symlink_metadata().unwrap();
         if about.is_dir() {
@@ -214,7 +215,8 @@ async fn several_files_keep_their_modes_and_times() {
 async fn both_spellings_of_an_accent_name_one_file() {
     let env = TestEnv::new();
     let [ada] = env.overlay(["ada"]).await;
-    let (composed, decomposed) = ("résumé", "re\u{301}sume\u{301}");
+    let composed = "résumé";
+    let decomposed = "re\u{301}sume\u{301}";
     ada.client.put_file(decomposed, &b"first"[..], &FilePutQuery::default(), drop).await.unwrap();
     for name in [composed, decomposed] {
         assert_eq!(env.run(&format!("file get {name} -o -")).await.exits(0).out, "first");

@@ -16,7 +16,8 @@ async fn run_client(language: &str, address: &str, blob: &str) {
     let mut command = Command::from(process::build_tool(script));
     command.args([language, env!("CARGO_TARGET_TMPDIR"), address, blob]).kill_on_drop(true);
     let output = command.output().await.unwrap();
-    let (out, err) = (String::from_utf8_lossy(&output.stdout), String::from_utf8_lossy(&output.stderr));
+    let out = String::from_utf8_lossy(&output.stdout);
+    let err = String::from_utf8_lossy(&output.stderr);
     eprint!("{out}");
     assert!(output.status.success() && out.contains(&format!("got a member's blob: {blob}")), "{out}{err}");
 }

@@ -148,7 +148,8 @@ async fn start_sparse_overlay(lock: &Arc<MachineLock>) -> Vec<Machine> {
     while machines.len() < MEMBERS {
         let mut wave = Vec::new();
         for n in machines.len()..MEMBERS.min(machines.len() + WAVE) {
-            let (env, token) = (TestEnv::with_lock(lock.clone()), machines[0].daemon.invite().await);
+            let env = TestEnv::with_lock(lock.clone());
+            let token = machines[0].daemon.invite().await;
             wave.push((env.spawn(&format!("n{n:02}"), &SPARSE, &["--join", &token]), env));
         }
         for (daemon, env) in wave {
@@ -245,14 +246,17 @@ fn false_verdicts(machines: &[Machine]) -> usize {
 
 /// Looks up random keys, each at another member, and compares the results with the full list.
 async fn look_up_random_keys(machines: &[Machine]) {
-    let (started, random) =
-        (Instant::now(), u64::from_le_bytes(machines[0].id.as_bytes()[..8].try_into().unwrap()));
-    let (mut far_owners, mut asked, mut dialled, mut repeated) = (0, 0, 0, 0);
+    let started = Instant::now();
+    let random = u64::from_le_bytes(machines[0].id.as_bytes()[..8].try_into().unwrap());
+    let mut far_owners = 0;
+    let mut asked = 0;
+    let mut dialled = 0;
+    let mut repeated = 0;
     let mut verdicts = false_verdicts(machines);
     settle(machines).await;
     for n in 0..KEYS {
-        let (key, asker) =
-            (format!("{random:x}/{}/{n}", machines.len()), &machines[n % machines.len()].daemon);
+        let key = format!("{random:x}/{}/{n}", machines.len());
+        let asker = &machines[n % machines.len()].daemon;
         let expected = true_owners(machines, &key);
         let mut attempts = 0;
         let (lookup, mut near) = loop {
@@ -293,7 +297,8 @@ async fn look_up_random_keys(machines: &[Machine]) {
 
 /// A newcomer that is told of no member reads a record whose owners it has never heard of.
 async fn get_with_an_incomplete_list(machines: &[Machine], lock: &Arc<MachineLock>) {
-    let (env, token) = (TestEnv::with_lock(lock.clone()), machines[0].daemon.invite().await);
+    let env = TestEnv::with_lock(lock.clone());
+    let token = machines[0].daemon.invite().await;
     let flags = [&SPARSE[..], &["--ignore-unknown-members"]].concat();
     let newcomer = env.start_with("newcomer", &flags, &["--join", &token]).await;
     eventually_with_timeout(SETTLE_TIMEOUT, "the newcomer has a contact", async || {
@@ -345,7 +350,8 @@ async fn get_with_an_incomplete_list(machines: &[Machine], lock: &Arc<MachineLoc
 #[tokio::test]
 #[ignore = "slow"]
 async fn lookups_among_forty_sparsely_connected_daemons_find_the_owners_of_the_full_list() {
-    let (lock, started) = (Arc::new(MachineLock::exclusive()), Instant::now());
+    let lock = Arc::new(MachineLock::exclusive());
+    let started = Instant::now();
     let mut machines = start_sparse_overlay(&lock).await;
     eprintln!("{MEMBERS} daemons started in {:?}", started.elapsed());
     eprintln!("their connections: {:?}", wait_for_few_connections(&machines).await);

@@ -93,7 +93,9 @@ fn discovered_peers(daemon: &Daemon) -> Vec<String> {
 #[tokio::test]
 async fn mdns_finds_moved_members_and_ignores_other_overlays() {
     let Some(lan) = Lan::new(3) else { return };
-    let (here, there, elsewhere) = (TestEnv::new(), TestEnv::new(), TestEnv::new());
+    let here = TestEnv::new();
+    let there = TestEnv::new();
+    let elsewhere = TestEnv::new();
     for (machine, address) in ["10.73.0.1/24", "10.73.0.2/24", "10.73.0.3/24"].into_iter().enumerate() {
         lan.address(machine, address);
     }
@@ -164,7 +166,8 @@ async fn mdns_finds_moved_members_and_ignores_other_overlays() {
 #[tokio::test]
 async fn new_invite_reconnects_moved_members_without_mdns() {
     let Some(lan) = Lan::new(2) else { return };
-    let (here, there) = (TestEnv::new(), TestEnv::new());
+    let here = TestEnv::new();
+    let there = TestEnv::new();
     lan.address(0, "10.73.0.1/24");
     lan.address(1, "10.73.0.2/24");
     let [mut alpha, mut beta] = start_pair(&lan, [&here, &there]).await;
@@ -201,7 +204,8 @@ async fn mdns_finds_members_on_link_local_addresses() {
 
 async fn find_each_other_after_moving(before: [&str; 2], after: [&str; 2]) {
     let Some(lan) = Lan::new(2) else { return };
-    let (here, there) = (TestEnv::new(), TestEnv::new());
+    let here = TestEnv::new();
+    let there = TestEnv::new();
     lan.address(0, before[0]);
     lan.address(1, before[1]);
     let [mut alpha, mut beta] = start_pair(&lan, [&here, &there]).await;
@@ -241,7 +245,8 @@ async fn state_arrives_over_a_path_that_drops_large_packets() {
     lan.drop_larger_than(1_300);
     let large = "0123456789abcdef".repeat(2_500);
     for listen in ["/ip4/0.0.0.0/tcp/7171", "/ip4/0.0.0.0/udp/7171/quic-v1"] {
-        let (here, there) = (TestEnv::new(), TestEnv::new());
+        let here = TestEnv::new();
+        let there = TestEnv::new();
         let flags = ["--mdns=off", "--listen", listen];
         here.init("alpha", "home").await;
         let alpha = here.start_under(&lan.command_prefix(0), "alpha", &flags, &[]).await;
@@ -264,7 +269,8 @@ async fn state_arrives_over_a_path_that_drops_large_packets() {
 #[tokio::test]
 async fn bridge_interface_addresses_do_not_displace_a_servers_reachable_address() {
     let Some(lan) = Lan::new(2) else { return };
-    let (here, there) = (TestEnv::new(), TestEnv::new());
+    let here = TestEnv::new();
+    let there = TestEnv::new();
     lan.address(0, "192.168.1.10/24");
     lan.address(1, "192.168.1.20/24");
     for n in 1..=8 {

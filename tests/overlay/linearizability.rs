@@ -109,7 +109,8 @@ async fn six_clients_that_get_set_and_compare_have_a_linearizable_history() {
         let other = daemon.client.clone();
         clients.spawn(async move { drop(send(&other, "other", Request::Set("v".into())).await) });
         for id in 0..CLIENTS {
-            let (client, is_conditional) = (daemon.client.clone(), rng.number_below(6) > 0);
+            let client = daemon.client.clone();
+            let is_conditional = rng.number_below(6) > 0;
             clients.spawn(run_client(
                 client,
                 id,

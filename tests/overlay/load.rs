@@ -20,7 +20,8 @@ struct Scale {
 impl Scale {
     fn from_env() -> Self {
         if is_long_run() {
-            let (pause, convergence_timeout) = (Duration::from_secs(20), Duration::from_secs(5));
+            let pause = Duration::from_secs(20);
+            let convergence_timeout = Duration::from_secs(5);
             Scale { writes: 20_000, writers_per_daemon: 16, pause, convergence_timeout }
         } else {
             let pause = Duration::from_secs(3);

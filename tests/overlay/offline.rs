@@ -73,7 +73,8 @@ async fn the_members_command_shows_lan_addresses_and_an_unplugged_machine_report
 #[tokio::test]
 async fn saved_addresses_are_bound_when_they_become_usable_and_the_member_runs_meanwhile() {
     let Some(lan) = Lan::new(2) else { return };
-    let (desk, away) = (TestEnv::new(), TestEnv::new());
+    let desk = TestEnv::new();
+    let away = TestEnv::new();
     lan.address(0, "192.168.50.1/24");
     lan.address(1, "192.168.50.2/24");
     let laptop = &lan.machines[1];
@@ -93,7 +94,8 @@ async fn saved_addresses_are_bound_when_they_become_usable_and_the_member_runs_m
     beta.write(vec![set("k", "from away")]).await.unwrap();
     wait_converged(&[&alpha, &beta]).await;
 
-    let (status, doctor) = (away.run("status").await.exits(0).out, away.run("doctor").await.out);
+    let status = away.run("status").await.exits(0).out;
+    let doctor = away.run("doctor").await.out;
     let log = beta.wait_for_events("address.deferred", 4).await;
     for setting in ["(`listen`)", "(`open`)", "(`dns`)", "(`http`): port 8500 is taken"] {
         assert!(status.contains(setting) && doctor.contains(setting), "{status}{doctor}");

@@ -188,7 +188,8 @@ async fn the_check_command_advises_an_export_if_the_store_of_a_running_daemon_is
     }
     env.run("-n alpha data compact").await.exits(0);
     let path = alpha.data.join("store.redb");
-    let (bytes, file) = (std::fs::read(&path).unwrap(), std::fs::File::options().write(true).open(&path));
+    let bytes = std::fs::read(&path).unwrap();
+    let file = std::fs::File::options().write(true).open(&path);
     for at in (0..bytes.len()).filter(|at| bytes[*at..].starts_with(b"damaged/")) {
         file.as_ref().unwrap().write_all_at(b"\0", at as u64).unwrap();
     }
@@ -206,14 +207,16 @@ async fn the_check_command_sees_one_consistent_commit_during_writes() {
     let alpha = env
         .start_with("alpha", &["--listen", "127.0.0.1:0", "--checkpoint-every", "64"], &["--init", "home"])
         .await;
-    let (client, checker) = (alpha.client.clone(), alpha.client.clone());
+    let client = alpha.client.clone();
+    let checker = alpha.client.clone();
     let writing = tokio::spawn(async move {
         for n in 0..600 {
             let ops = vec![set(format!("k{}", n % 40), &n.to_string()).into()];
             client.write(&chinwag_api::WriteRequest { ops, ..Default::default() }).await.unwrap();
         }
     });
-    let (mut checks, mut positions) = (0, std::collections::BTreeSet::new());
+    let mut checks = 0;
+    let mut positions = std::collections::BTreeSet::new();
     while !writing.is_finished() {
         let check = checker.check(&Default::default()).await.unwrap();
         assert!(check.healthy, "{check:#?}");

@@ -88,7 +88,8 @@ async fn restart_runs_the_new_target_of_a_symlink() {
     let env = TestEnv::new();
     let daemon = DetachedDaemon(env.data_dir("ada"));
     sh(&env, "mkdir bin");
-    let (link, upgrade) = (env.path().join("bin/chinwag"), env.path().join("upgrade"));
+    let link = env.path().join("bin/chinwag");
+    let upgrade = env.path().join("upgrade");
     symlink(CHINWAG, &link).unwrap();
     sh(&env, &format!("PATH=$PWD/bin chinwag {UP} --name ada --data ada"));
 

@@ -54,7 +54,8 @@ async fn concurrent_register_writes_are_siblings_until_overwritten() {
             alpha.write(vec![set(&key, "from alpha")]), //
             beta.write(vec![set(&key, "from beta")])
         );
-        let (a, b) = (a.unwrap(), b.unwrap());
+        let a = a.unwrap();
+        let b = b.unwrap();
         let mut seen = Vec::new();
         for daemon in [&alpha, &beta, &gamma] {
             for token in [&a.token, &b.token] {

@@ -168,7 +168,10 @@ async fn slow_watcher_gets_a_reset_for_missed_changes() {
     for _ in 0..24 {
         alpha.write((0..1_000).map(|_| incr("n", 1)).collect()).await.unwrap();
     }
-    let (mut changes, mut resets, mut last, mut count) = (0, 0, Count(0), Count(0));
+    let mut changes = 0;
+    let mut resets = 0;
+    let mut last = Count(0);
+    let mut count = Count(0);
     while count < Count(24_000) {
         match tokio::time::timeout(TIMEOUT, watch.next())
             .await
@@ -212,7 +215,9 @@ async fn watch_reset_completes_under_concurrent_writes() {
     let elsewhere = Position("0000000000000001.0".into());
     let query = chinwag_api::WatchQuery { position: Some(elsewhere), ..Default::default() };
     let mut watch = alpha.client.watch_with_query(&query).await.unwrap();
-    let (mut cells, mut resets, mut last) = (0, 0, Count(0));
+    let mut cells = 0;
+    let mut resets = 0;
+    let mut last = Count(0);
     let position = loop {
         match tokio::time::timeout(TIMEOUT, watch.next())
             .await

@@ -210,7 +210,8 @@ async fn tags_reach_other_members_and_reload_on_sighup() {
 #[tokio::test]
 async fn on_member_hook_runs_for_each_member_event() {
     let env = TestEnv::new();
-    let (invite, hook_log) = (env.path().join("invite"), env.path().join("told"));
+    let invite = env.path().join("invite");
+    let hook_log = env.path().join("told");
     let any = ["--listen", "127.0.0.1:0"];
     let line = format!(
         "echo $CHINWAG_NAME $CHINWAG_MEMBER $CHINWAG_EVENT >> {}; test $CHINWAG_EVENT != member.stopped",
@@ -247,7 +248,8 @@ async fn on_member_hook_runs_for_each_member_event() {
 async fn daemons_started_together_form_an_overlay_and_reconnect() {
     let env = TestEnv::new();
     let invite = env.path().join("invite");
-    let (to, from) = (invite.to_str().unwrap(), format!("@{}", invite.display()));
+    let to = invite.to_str().unwrap();
+    let from = format!("@{}", invite.display());
     let wait_converged = async |services: [&Service; 3]| {
         eventually("all three agree", async || {
             let mut digests = Vec::new();
@@ -270,7 +272,8 @@ async fn daemons_started_together_form_an_overlay_and_reconnect() {
         let alpha = Service::start(&env, "alpha", &init_flags, &[("CHINWAG_INVITE_TO", to)]);
         wait_converged([&alpha, &beta, &gamma]).await;
         assert_eq!(std::fs::metadata(&invite).unwrap().permissions().mode() & 0o777, 0o600);
-        let (client, key) = (beta.client().unwrap(), round.to_owned());
+        let client = beta.client().unwrap();
+        let key = round.to_owned();
         let op = chinwag_api::WriteOp::Set { key, value: "here".into() };
         client.write(&WriteRequest { ops: vec![op.into()], ..WriteRequest::default() }).await.unwrap();
         wait_converged([&alpha, &beta, &gamma]).await;

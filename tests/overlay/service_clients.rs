@@ -308,7 +308,8 @@ fn the_tests_of_py_consul_pass_within_the_served_subset() {
         .arg(programs)
         .output()
         .unwrap();
-    let (out, err) = (String::from_utf8_lossy(&output.stdout), String::from_utf8_lossy(&output.stderr));
+    let out = String::from_utf8_lossy(&output.stdout);
+    let err = String::from_utf8_lossy(&output.stderr);
     assert!(output.status.success(), "{out}{err}");
     // pytest also succeeds if it skips a test.
     for name in fs::read_to_string(folder.join("tests.txt")).unwrap().lines() {

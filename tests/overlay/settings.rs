@@ -73,7 +73,8 @@ async fn an_address_that_cannot_be_bound_is_refused_unless_it_is_saved_already()
     let file = env.data_dir("ada").join("config.toml");
     let valid = fs::read_to_string(&file).unwrap();
     // RFC 5737 reserves this address for documentation.
-    let (bad, why) = ("203.0.113.9:7171", "does not have the address 203.0.113.9");
+    let bad = "203.0.113.9:7171";
+    let why = "does not have the address 203.0.113.9";
     for command in ["config set listen", "up --data ada --listen"] {
         env.run(&format!("{command} {bad}")).await.exits(4).assert_stderr(why);
         assert_eq!(fs::read_to_string(&file).unwrap(), valid);
@@ -185,7 +186,8 @@ async fn a_member_keeps_the_name_under_which_it_joined() {
     let flags = ["--listen", "127.0.0.1:0"];
     let ada = env.start_with("ada", &flags, &["--init", "home"]).await;
     let bob = env.start_with("bob", &flags, &["--join", &ada.invite().await]).await;
-    let (cy, dee) = (env.start("cy").await, env.start("dee").await);
+    let cy = env.start("cy").await;
+    let dee = env.start("dee").await;
     env.run(&format!("-n cy join {}", ada.invite().await)).await.exits(0);
     env.run("-n dee init work").await.exits(0);
     env.run("-n eve init work --data eve --no-start").await.exits(0);

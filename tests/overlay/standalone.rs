@@ -223,7 +223,8 @@ async fn a_daemon_that_has_run_without_its_credentials_syncs_once_they_are_resto
     // The next process of beta deletes this value.
     env.run("-n beta set here yes --ephemeral --wait all").await.exits(0);
     beta.kill_9();
-    let (file, backup) = (beta.data.join("overlay.toml"), env.path().join("backup"));
+    let file = beta.data.join("overlay.toml");
+    let backup = env.path().join("backup");
     fs::rename(&file, &backup).unwrap();
     beta.restart().await;
     tokio::time::sleep(std::time::Duration::from_secs(2)).await;

@@ -128,7 +128,8 @@ async fn conditional_write_applies_only_if_its_condition_holds() {
         let read = env.cli(["get", key, "--json"]).await.exits(0).json();
         format!("version={}", read["version"].as_str().unwrap())
     };
-    let (lock, set) = (version("lock").await, version("s").await);
+    let lock = version("lock").await;
+    let set = version("s").await;
     env.cli(["set", "lock", "eve", "--if", &lock]).await.exits(0);
     env.cli(["set", "lock", "ada", "--if", &lock]).await.exits(6).assert_stderr("it is \"eve\"");
     alpha.write(vec![add("s", &["b"])]).await.unwrap();
@@ -436,8 +437,10 @@ async fn a_client_with_a_token_reads_its_own_writes_through_any_daemon() {
     let daemons = env.overlay(["alpha", "beta", "gamma"]).await;
     let mut tokens: Vec<String> = Vec::new();
     for n in 0..60 {
-        let (here, there) = (&daemons[n % 3], &daemons[(n + 1) % 3]);
-        let (key, value) = (format!("session/{n:02}"), n.to_string());
+        let here = &daemons[n % 3];
+        let there = &daemons[(n + 1) % 3];
+        let key = format!("session/{n:02}");
+        let value = n.to_string();
         let token = here.write(vec![set(&key, &value)]).await.unwrap().token;
         let query = CellQuery { token: Some(token.clone()), ..CellQuery::default() };
         assert_eq!(there.client.cell(&key, &query).await.unwrap().content, register(&value));

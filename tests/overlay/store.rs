@@ -72,7 +72,8 @@ async fn a_store_with_flipped_bytes_never_returns_a_wrong_value() {
     let env = TestEnv::new();
     let store = create_store(&env).await;
     let whole = fs::read(&store).unwrap();
-    let (mut refused, mut started) = (0, 0);
+    let mut refused = 0;
+    let mut started = 0;
     for place in 0..OFFSETS {
         let mut bytes = whole.clone();
         // Flips a few bits in a range of bytes, everywhere in the file.
@@ -306,9 +307,11 @@ async fn no_command_changes_the_data_directory_of_an_earlier_build() {
     let [beta, mut alpha] = env.overlay(["beta", "alpha"]).await;
     alpha.write(vec![set("k", "v")]).await.unwrap();
     alpha.kill_9();
-    let (data, invite) = (&alpha.data, beta.invite().await);
+    let data = &alpha.data;
+    let invite = beta.invite().await;
     let assert_refused = async |file: &str| {
-        let (before, why) = (files_in(data), format!("{file} was written by an older"));
+        let before = files_in(data);
+        let why = format!("{file} was written by an older");
         for flags in [&[][..], &["--init", "home"], &["--join", &invite]] {
             env.run_daemon("alpha", flags).await.exits(4).assert_stderr(&why);
         }

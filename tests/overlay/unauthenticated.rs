@@ -117,7 +117,8 @@ async fn garbage_on_the_quic_port_does_not_affect_members() {
 /// The peer completes the transport handshake, but has no grant for this overlay.
 #[tokio::test]
 async fn peer_without_a_valid_grant_is_refused() {
-    let (here, there) = (TestEnv::new(), TestEnv::new());
+    let here = TestEnv::new();
+    let there = TestEnv::new();
     let [alpha] = here.overlay(["alpha"]).await;
     there.init("mallory", "home").await;
     // Mallory's overlay has the same name but another root. A forged runtime entry lists alpha as its member.

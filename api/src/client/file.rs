@@ -53,7 +53,8 @@ impl Client {
         query: &FilePutQuery,
         progress: impl FnMut(u64),
     ) -> Result<FileStored, Failure> {
-        let (path, stall) = (paths::file(name) + &paths::query(query), self.stall_timeout(query.timeout_ms));
+        let path = paths::file(name) + &paths::query(query);
+        let stall = self.stall_timeout(query.timeout_ms);
         self.upload(Method::PUT, &path, reader, stall, progress).await
     }
 
@@ -72,7 +73,8 @@ impl Client {
             parse::<T>(&read_body(body, REPLY_BYTES_MAX).await?)
         });
         let send = async move {
-            let (mut read, mut sent) = (read_in_background(reader), 0);
+            let mut read = read_in_background(reader);
+            let mut sent = 0;
             while let Some(piece) = read.recv().await {
                 let piece = piece.map_err(|error| read_failure(&error))?;
                 sent += piece.len() as u64;
@@ -126,7 +128,8 @@ impl Client {
             Failure::new(Kind::Incompatible, format!("{hash} is not a valid file: {error}"))
         };
         let mut cursor = TreeCursor::new(hash, &self.dht_blob(hash, timeout_ms).await?).map_err(invalid)?;
-        let (mut offset, mut bytes) = (0, Vec::new());
+        let mut offset = 0;
+        let mut bytes = Vec::new();
         loop {
             match cursor.seek(offset) {
                 Seek::End => return Ok(offset),

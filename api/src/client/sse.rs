@@ -64,7 +64,8 @@ impl Parser {
         let line = String::from_utf8_lossy(&bytes[..bytes.len() - 1]);
         if line.is_empty() {
             self.size = 0;
-            let (name, data) = (std::mem::take(&mut self.name), std::mem::take(&mut self.data));
+            let name = std::mem::take(&mut self.name);
+            let data = std::mem::take(&mut self.data);
             return (!data.is_empty()).then(|| Event { name, data: data.join("\n") });
         }
         let (field, text) = line.split_once(':').unwrap_or((&line, ""));

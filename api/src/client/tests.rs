@@ -165,7 +165,8 @@ async fn a_cells_request_encodes_its_paging_query() {
     let response = page.clone();
     let fake = Fake::listen(&socket, move |_| FakeResponse::ok(&response));
     let cursor = Some("a/b".into());
-    let (token, timeout_ms) = (Some(Token("t,u".into())), Some(9));
+    let token = Some(Token("t,u".into()));
+    let timeout_ms = Some(9);
     let pattern = Some("a/".into());
     let query =
         CellsQuery { pattern, conflicts: false, siblings: true, limit: Some(1), cursor, token, timeout_ms };

@@ -26,7 +26,8 @@ impl TreeBuilder {
     /// # Errors
     /// As for [`push`](Self::push).
     pub fn finish(mut self) -> Result<(Vec<Blob>, Child), ManifestError> {
-        let (mut manifests, mut height) = (Vec::new(), 0);
+        let mut manifests = Vec::new();
+        let mut height = 0;
         loop {
             let closed = self.close(height, &mut manifests)?;
             height += 1;

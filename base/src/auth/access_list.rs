@@ -251,7 +251,8 @@ impl AccessList {
     /// An eviction of `presented`'s node that has no effect and no pardon. A leave settles it, unless the node is an admin,
     /// whose key can still sign.
     pub fn unsettled_eviction(&self, presented: &Grant) -> Option<&Removal> {
-        let (node, role) = (presented.node(), self.unevicted_grant(presented)?.role());
+        let node = presented.node();
+        let role = self.unevicted_grant(presented)?.role();
         let eviction = self.evictions_of(node).next()?;
         let all = self.pardon_digest(node);
         let is_pardoned = self.changes_of(node).any(|change| {
@@ -515,7 +516,8 @@ mod tests {
 
     #[test]
     fn an_admin_cannot_evict_admins_of_equal_or_higher_rank() {
-        let (beta, gamma) = (grant(1, &founder(), 2, Role::Admin), grant(1, &founder(), 3, Role::Admin));
+        let beta = grant(1, &founder(), 2, Role::Admin);
+        let gamma = grant(1, &founder(), 3, Role::Admin);
         let list = list(&[&evict(2, &beta, 3), &evict(3, &gamma, 2), &evict(2, &beta, 1)]);
         for grant in [&founder(), &beta, &gamma] {
             assert_eq!(list.grant(grant), Ok(grant));
@@ -540,7 +542,8 @@ mod tests {
         let [beta, gamma] = [2, 3].map(|node| grant(1, &founder(), node, Role::Admin));
         let member = grant(1, &founder(), 4, Role::Member);
         let is_unsettled = |list: &AccessList| list.unsettled_eviction(&member).is_some();
-        let (void, out) = (evict(2, &beta, 4), evict(1, &founder(), 2));
+        let void = evict(2, &beta, 4);
+        let out = evict(1, &founder(), 2);
         let before = list(&[&void, &out]);
         let pardoned = pardon(&before, 3, &gamma, 4);
         assert!(is_unsettled(&before));
@@ -553,7 +556,8 @@ mod tests {
     #[test]
     fn a_leave_settles_an_eviction_unless_the_node_is_an_admin() {
         let beta = grant(1, &founder(), 2, Role::Admin);
-        let (void, out) = (evict(2, &beta, 3), evict(1, &founder(), 2));
+        let void = evict(2, &beta, 3);
+        let out = evict(1, &founder(), 2);
         for (role, stays_unsettled) in [(Role::Member, false), (Role::Admin, true)] {
             let own = grant(1, &founder(), 3, role);
             let left = leave(3, &own, NOW);

@@ -191,7 +191,10 @@ mod tests {
 
     #[test]
     fn grants_signed_by_the_root_or_an_admin_verify() {
-        let (root, ada, bob, eve) = (key(1), key(2), key(3), key(4));
+        let root = key(1);
+        let ada = key(2);
+        let bob = key(3);
+        let eve = key(4);
         let overlay = OverlayId::of_root(&root.id());
         let admin = Grant::by_root(&root, ada.id(), Role::Admin);
         assert_eq!(admin.verify(overlay, ada.id()), Ok(Role::Admin));
@@ -205,7 +208,10 @@ mod tests {
 
     #[test]
     fn only_admins_can_sign_grants() {
-        let (root, ada, bob, eve) = (key(1), key(2), key(3), key(4));
+        let root = key(1);
+        let ada = key(2);
+        let bob = key(3);
+        let eve = key(4);
         let overlay = OverlayId::of_root(&root.id());
         let admin = Grant::by_root(&root, ada.id(), Role::Admin);
         let second = Grant::by_admin(&ada, &admin, bob.id(), Role::Admin).unwrap();
@@ -252,7 +258,8 @@ mod tests {
         let [root, admin, member, other] = [1, 2, 3, 4].map(|n| Keypair::from_secret([n; 32]));
         let admins = Grant::by_root(&root, admin.id(), Role::Admin);
         let issue = |node: &Keypair| Grant::by_admin(&admin, &admins, node.id(), Role::Member).unwrap();
-        let (verified, overlay) = (issue(&member), admins.overlay());
+        let verified = issue(&member);
+        let overlay = admins.overlay();
         let check = |grant: &Grant| grant.verify_given(Some(&verified), overlay, other.id());
         assert_eq!(check(&issue(&other)), Ok(Role::Member));
         assert_eq!(check(&verified), Err(GrantError::Borrowed));

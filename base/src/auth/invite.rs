@@ -163,7 +163,8 @@ impl Endpoints {
     fn of(addresses: &[Address]) -> Self {
         let mut endpoints: Vec<Endpoint> = Vec::new();
         for address in addresses.iter().take(ADDRESSES_MAX) {
-            let (tcp, quic) = (address.transport == Transport::Tcp, address.transport == Transport::Quic);
+            let tcp = address.transport == Transport::Tcp;
+            let quic = address.transport == Transport::Quic;
             match endpoints.iter_mut().find(|endpoint| endpoint.socket == address.socket) {
                 Some(endpoint) => {
                     endpoint.tcp |= tcp;
@@ -425,7 +426,9 @@ mod tests {
     #[test]
     fn an_invite_proof_is_valid_between_two_nodes_in_one_direction() {
         let key = Secret::from_bytes([5; 10]).key();
-        let (joiner, inviter, other) = (id(1), id(2), id(3));
+        let joiner = id(1);
+        let inviter = id(2);
+        let other = id(3);
         let shown = key.joiner_proof(&joiner, &inviter);
         assert_eq!(shown, Secret::from_bytes([5; 10]).key().joiner_proof(&joiner, &inviter));
         for wrong in [

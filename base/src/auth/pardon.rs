@@ -72,7 +72,8 @@ mod tests {
     #[test]
     fn an_admin_below_rank_1_is_pardoned_only_by_an_admin_that_it_has_not_appointed() {
         let [root, ada, bob, cleo] = [1, 2, 3, 4].map(|n| Keypair::from_secret([n; 32]));
-        let (overlay, evictions) = (OverlayId::of_root(&root.id()), Digest::of("test", b"evictions"));
+        let overlay = OverlayId::of_root(&root.id());
+        let evictions = Digest::of("test", b"evictions");
         let first = Grant::by_root(&root, ada.id(), Role::Admin);
         let second = Grant::by_admin(&ada, &first, bob.id(), Role::Admin).unwrap();
         let [member, third] =

@@ -122,8 +122,12 @@ mod tests {
 
     #[test]
     fn only_an_admin_or_the_root_evicts() {
-        let (root, ada, bob, eve) = (key(1), key(2), key(3), key(4));
-        let (overlay, at) = (OverlayId::of_root(&root.id()), WallTime::from_unix_ms(7));
+        let root = key(1);
+        let ada = key(2);
+        let bob = key(3);
+        let eve = key(4);
+        let overlay = OverlayId::of_root(&root.id());
+        let at = WallTime::from_unix_ms(7);
         let name = || "bob".parse::<Name>().unwrap();
         let admin = Grant::by_root(&root, ada.id(), Role::Admin);
         let member = Grant::by_admin(&ada, &admin, bob.id(), Role::Member).unwrap();

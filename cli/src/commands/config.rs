@@ -123,7 +123,8 @@ impl Target<'_> {
 
     /// Combines the file with this process's environment.
     fn read_file(self) -> Result<config::Config, Failure> {
-        let (data, config) = (Some(self.data.to_owned()), self.file.map(Path::to_owned));
+        let data = Some(self.data.to_owned());
+        let config = self.file.map(Path::to_owned);
         config::Config::from_args(&DaemonArgs { data, config, ..DaemonArgs::from_env(None, None)? })
     }
 }

@@ -157,7 +157,8 @@ impl DelArgs {
         done: &mut Option<WriteReply>,
     ) -> Result<(), Failure> {
         let keys: Vec<(&str, Option<CellKind>)> = selection.keys().collect();
-        let (mut left, mut size) = (&keys[..], BATCH_KEYS);
+        let mut left = &keys[..];
+        let mut size = BATCH_KEYS;
         let failure = loop {
             let (batch, rest) = left.split_at(size.min(left.len()));
             let mut request = self.wait.request(self.operations(batch));

@@ -148,7 +148,8 @@ fn describe_eviction(plan: &Evicted, out: &Output) -> String {
 }
 
 fn offline_warning(plan: &Evicted) -> Option<String> {
-    let (name, offline) = (printable(&plan.name), text::names(&plan.offline));
+    let name = printable(&plan.name);
+    let offline = text::names(&plan.offline);
     (!plan.offline.is_empty()).then(|| {
         format!(
             "! Offline members may know of other invites and evictions by {name}, which end too: {offline}\n  \

@@ -74,7 +74,8 @@ impl ExplainArgs {
 
 /// Formats the age of an evidence entry, as a range from first to last occurrence if the entry was repeated.
 fn format_entry_age(entry: &EvidenceEntry) -> String {
-    let (first, last) = (human::duration_ms(entry.first_ms as f64), human::duration_ms(entry.last_ms as f64));
+    let first = human::duration_ms(entry.first_ms as f64);
+    let last = human::duration_ms(entry.last_ms as f64);
     if entry.times < 2 || first == last { last } else { format!("{first} to {last}") }
 }
 

@@ -119,7 +119,8 @@ pub(crate) fn print(
     with_siblings: bool,
     raw: bool,
 ) -> Result<(), Abort> {
-    let (named, typed) = (key_path(key, field), key_arguments(key, field));
+    let named = key_path(key, field);
+    let typed = key_arguments(key, field);
     let write = if verb == "get" { "set" } else { "dht put" };
     let one = context.out.localize_hint(&format!("chinwag {write} {typed} VALUE"));
     let replace_hint = format!("To replace them with one value: {one}");

@@ -57,7 +57,8 @@ impl InitArgs {
         let reply = reply?;
         // The root code is printed before the start, which may fail.
         if !context.out.json(&reply)? {
-            let (overlay, name) = (&reply.overlay.name, &reply.name);
+            let overlay = &reply.overlay.name;
+            let name = &reply.name;
             context.out.done(&format!("overlay {overlay} created, {name} is its first member"))?;
             context.out.note(
                 "Write down its root code. It lets you evict a stolen machine, and is not shown again:",

@@ -35,7 +35,8 @@ impl KeysArgs {
     pub(crate) async fn run(self, context: &mut Context) -> Result<Exit, Abort> {
         let client = context.client()?;
         let (token, timeout_ms) = self.after.query();
-        let (pattern, conflicts) = (self.pattern.pattern.clone(), self.conflicts);
+        let pattern = self.pattern.pattern.clone();
+        let conflicts = self.conflicts;
         if self.long {
             let query = CellsQuery { pattern, conflicts, token, timeout_ms, ..CellsQuery::default() };
             let fetch = async |cursor, limit| {
@@ -64,7 +65,9 @@ impl KeysArgs {
         fetch: impl AsyncFn(Option<String>, Option<u32>) -> Result<(Vec<T>, Option<String>), Failure>,
         lines: impl Fn(&[T]) -> Vec<String>,
     ) -> Result<(Vec<T>, Option<String>), Abort> {
-        let (mut all, mut cursor, mut left) = (Vec::new(), None, self.limit);
+        let mut all = Vec::new();
+        let mut cursor = None;
+        let mut left = self.limit;
         loop {
             let (mut rows, next) = fetch(cursor, left).await?;
             if let Some(left) = &mut left {

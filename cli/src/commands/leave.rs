@@ -85,7 +85,8 @@ fn format_handoff_counts(writes: u64, records: u64) -> String {
 }
 
 fn report(context: &mut Context, reply: &LeaveReply) -> std::io::Result<()> {
-    let (name, took) = (printable(&reply.name), human::duration(context.started.elapsed()));
+    let name = printable(&reply.name);
+    let took = human::duration(context.started.elapsed());
     context.out.done(&format!("{name} has left and stopped after {took}"))?;
     if reply.lost_writes + reply.lost_records > 0 {
         context.out.note(&format!(

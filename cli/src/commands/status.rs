@@ -102,7 +102,8 @@ fn state_lines(status: &Status, out: &Output) -> Vec<String> {
     }
     if let Some(transfer) = &status.transfer {
         let of = transfer.of.map(|of| format!(" of {}", text::thousands(of))).unwrap_or_default();
-        let (cells, from) = (text::thousands(transfer.cells), printable(&transfer.from));
+        let cells = text::thousands(transfer.cells);
+        let from = printable(&transfer.from);
         lines.push(format!("         received {cells}{of} cells from {from}"));
     }
     lines
@@ -166,7 +167,8 @@ fn shown_addresses(addresses: &[Address]) -> Vec<String> {
 
 /// Formats the sync state: `3 of 3 members in sync`, or `1 of 3 online · 2 writes may be only on this machine`.
 fn sync_state(status: &Status) -> String {
-    let (SyncCount { members: in_sync, of }, online) = (status.in_sync, status.members.online());
+    let SyncCount { members: in_sync, of } = status.in_sync;
+    let online = status.members.online();
     if of <= 1 {
         return "no other members to sync with".to_owned();
     }
@@ -190,7 +192,8 @@ mod tests {
 
     #[test]
     fn loopback_addresses_are_shown_only_if_there_are_no_others() {
-        let (local, lan) = ("/ip4/127.0.0.1/tcp/7171", "/ip4/192.168.1.5/tcp/7171");
+        let local = "/ip4/127.0.0.1/tcp/7171";
+        let lan = "/ip4/192.168.1.5/tcp/7171";
         assert_eq!(shown_addresses(&[local.parse().unwrap(), lan.parse().unwrap()]), [lan]);
         assert_eq!(shown_addresses(&[local.parse().unwrap()]), [local]);
     }

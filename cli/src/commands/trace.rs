@@ -40,7 +40,8 @@ impl TraceArgs {
         }
         let columns = [("MEMBER", Align::Left), ("AFTER", Align::Right), ("HOW", Align::Left)];
         context.out.table(&columns, &delivery_tree_rows(&trace), |_| None)?;
-        let (at, writer) = (timestamp_ms(trace.written_unix_ms), printable(&trace.writer));
+        let at = timestamp_ms(trace.written_unix_ms);
+        let writer = printable(&trace.writer);
         context.out.note(&format!("Written {at} by {writer}. Each time is by that member's own clock."))?;
         Ok(exit)
     }

@@ -126,7 +126,8 @@ impl UpArgs {
                 return Err(not_joined_failure(&status).into());
             }
         }
-        let (entry, was_running) = (&started.entry, started.was_running);
+        let entry = &started.entry;
+        let was_running = started.was_running;
         // The next command should not read old values. A daemon without an overlay, or a former member, has
         // no peers to wait for.
         let synced = match !was_running && entry.overlay.is_some() && started.exclusion.is_none() {

@@ -33,7 +33,8 @@ pub(crate) struct WaitArgs {
 
 impl WaitArgs {
     pub(crate) async fn run(self, context: &mut Context) -> Result<Exit, Abort> {
-        let (client, bar) = (context.client()?, progress::spinner_with_message(context));
+        let client = context.client()?;
+        let bar = progress::spinner_with_message(context);
         let timeout_ms = self.timeout.map_or(CONVERGENCE_WAIT_MS, to_ms);
         let mut query = ConvergenceQuery { online: self.online, keys: self.keys, ..Default::default() };
         let reply = loop {

@@ -79,7 +79,8 @@ impl WatchArgs {
     /// Prints changes until `--count` changes are printed or the daemon stops.
     async fn watch(&self, context: &mut Context, printer: &mut WatchPrinter) -> Result<(), Abort> {
         let client = context.client()?;
-        let (pattern, position) = (self.pattern.pattern.clone(), printer.position.clone());
+        let pattern = self.pattern.pattern.clone();
+        let position = printer.position.clone();
         let mut watch =
             client.watch_with_query(&WatchQuery { pattern, position, current: self.current }).await?;
         while printer.left != Some(0) {
@@ -137,7 +138,8 @@ impl WatchPrinter {
             WatchItem::Cell(cell) => {
                 self.has_begun = true;
                 if !out.json(cell)? {
-                    let (key, value) = (printable(&cell.key), summary(&cell.content));
+                    let key = printable(&cell.key);
+                    let value = summary(&cell.content);
                     out.line(&format!("{:12}  now    {key}  {value}", ""))?;
                 }
             }
@@ -174,7 +176,9 @@ impl ColumnWidths {
         grow(&mut self.key, &key);
         grow(&mut self.value, &value);
         grow(&mut self.origin, &origin);
-        let (k, v, o) = (self.key, self.value, self.origin);
+        let k = self.key;
+        let v = self.value;
+        let o = self.origin;
         let name = change.what.name();
         let mut line =
             format!("{at}  {name:<5}  {key:<k$}  {value:<v$}  {origin:<o$}  +{} ms", change.age_ms);

@@ -122,7 +122,8 @@ mod tests {
             std::fs::write(runtime.path().join(format!("{name}.json")), to_json(&entry)).unwrap();
             (LocalListener::bind(&entry.socket).unwrap(), entry.socket)
         };
-        let (selector, found) = (Selector::default(), Arc::default());
+        let selector = Selector::default();
+        let found = Arc::default();
         let page = SelectedDaemon { selector, runtime: runtime.clone(), found };
         assert_eq!(page.find(None).await.unwrap_err().kind, Kind::Unreachable);
 

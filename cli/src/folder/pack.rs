@@ -15,7 +15,8 @@ pub(crate) fn pack(root: &Path, name: &str) -> io::Result<(impl Read + Send + us
     // The final separator follows a link to the folder.
     let mut packer =
         Packer { root: root.join(""), name: name.into(), paths: Vec::new(), entry: Box::new(io::empty()) };
-    let (mut waiting, mut len) = (vec![PathBuf::new()], 0);
+    let mut waiting = vec![PathBuf::new()];
+    let mut len = 0;
     while let Some(inner) = waiting.pop() {
         let path = packer.root.join(&inner);
         len += packer.open(&inner).map_err(at(&path))?.1;
@@ -43,11 +44,14 @@ struct Packer {
 impl Packer {
     /// Returns the bytes of an entry, and their number.
     fn open(&self, inner: &Path) -> io::Result<(Box<dyn Read + Send>, u64)> {
-        let (path, name) = (self.root.join(inner), self.name.join(inner));
+        let path = self.root.join(inner);
+        let name = self.name.join(inner);
         check_depth(inner)?;
         let mut about = path.symlink_metadata()?;
-        let (mut header, mut builder) = (Header::new_gnu(), Builder::new(Vec::new()));
-        let (mut content, mut size): (Box<dyn Read + Send>, u64) = (Box::new(io::empty()), 0);
+        let mut header = Header::new_gnu();
+        let mut builder = Builder::new(Vec::new());
+        let mut content: Box<dyn Read + Send> = Box::new(io::empty());
+        let mut size: u64 = 0;
         if path.ends_with("identity.key") && path.with_file_name("store.redb").exists() {
             let why = "it is a daemon's secret key, with which any member could act as that daemon";
             return Err(io::Error::new(io::ErrorKind::PermissionDenied, why));
@@ -73,7 +77,8 @@ impl Packer {
         } else {
             return Err(io::Error::other(UNSUPPORTED_TYPE));
         }
-        let (headers, padded) = (std::mem::take(builder.get_mut()), size.next_multiple_of(BLOCK_BYTES));
+        let headers = std::mem::take(builder.get_mut());
+        let padded = size.next_multiple_of(BLOCK_BYTES);
         let len = headers.len() as u64 + padded;
         Ok((Box::new(Cursor::new(headers).chain(content).chain(io::repeat(0).take(padded - size))), len))
     }

@@ -33,7 +33,8 @@ async fn unpack_at(archive: &[u8], root: &Path) -> io::Result<()> {
 }
 
 fn packed(root: &Path) -> Vec<u8> {
-    let ((mut reader, len), mut bytes) = (pack(root, "top").unwrap(), Vec::new());
+    let (mut reader, len) = pack(root, "top").unwrap();
+    let mut bytes = Vec::new();
     assert_eq!(reader.read_to_end(&mut bytes).unwrap() as u64, len);
     bytes
 }
@@ -80,7 +81,8 @@ async fn a_tree_that_is_too_deep_to_remove_is_refused() {
 
 #[tokio::test]
 async fn a_second_entry_of_one_name_is_refused() {
-    let (file, dir) = ((Regular, "top/x", "x"), (Directory, "top/x", ""));
+    let file = (Regular, "top/x", "x");
+    let dir = (Directory, "top/x", "");
     for (first, second) in [(file, file), (dir, dir), (dir, file), (file, (Directory, "other/", ""))] {
         assert_refused(&forge(&[TOP, first, second]), "another name in the folder").await;
     }
@@ -103,7 +105,8 @@ async fn other_types_huge_headers_and_damage_are_refused() {
 #[tokio::test]
 async fn an_unpacked_folder_packs_to_the_same_bytes() {
     let dir = tempfile::tempdir().unwrap();
-    let (from, to) = (dir.path().join("from"), dir.path().join("to"));
+    let from = dir.path().join("from");
+    let to = dir.path().join("to");
     let deep = from.join("é".repeat(60)).join("empty");
     fs::create_dir_all(&deep).unwrap();
     for (name, len) in [("b", 0), ("a", 512), ("c", 70_001)] {

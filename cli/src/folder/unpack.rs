@@ -60,7 +60,8 @@ struct Unpacker<'a> {
 
 impl Unpacker<'_> {
     fn add(&mut self, entry: &mut Entry<'_, impl Read>) -> io::Result<()> {
-        let (inner, kind) = (inner_path(&entry.path_bytes())?, entry.header().entry_type());
+        let inner = inner_path(&entry.path_bytes())?;
+        let kind = entry.header().entry_type();
         check_depth(&inner)?;
         if !inner.parent().map_or(kind.is_dir(), |parent| self.dirs.contains_key(parent)) {
             return Err(io::Error::other("it is not in a folder of the archive"));
@@ -71,7 +72,9 @@ impl Unpacker<'_> {
             self.links.push((inner, target));
             return Ok(());
         }
-        let (path, mode, time) = (self.root.join(&inner), entry.header().mode()?, entry.header().mtime()?);
+        let path = self.root.join(&inner);
+        let mode = entry.header().mode()?;
+        let time = entry.header().mtime()?;
         if kind.is_dir() {
             self.dirs.insert(inner, (mode, time));
             return if starts_private(mode) { os::create_private_dir(&path) } else { fs::create_dir(&path) };

@@ -166,8 +166,10 @@ impl Check<'_> {
     ) -> Result<(), Abort> {
         let out = &mut self.context.out;
         let ms = |d: Duration| (d.as_secs_f64() * 1e6).round() / 1e3;
-        let (ok, over_budget) = (because.is_none(), budget.is_some_and(|budget| took > budget));
-        let (after_ms, budget_ms) = (ms(took), budget.map(ms));
+        let ok = because.is_none();
+        let over_budget = budget.is_some_and(|budget| took > budget);
+        let after_ms = ms(took);
+        let budget_ms = budget.map(ms);
         let because = because.unwrap_or_default();
         if !out.is_json() {
             let mark = match (ok, over_budget) {
@@ -206,7 +208,8 @@ impl Check<'_> {
 
     /// Returns the label and client of the first daemon, which writes, and of the last daemon, which reads.
     fn writer_and_reader(&self) -> Result<[(String, Client); 2], Failure> {
-        let (first, last) = (&self.lab.children[0], &self.lab.children[self.lab.count - 1]);
+        let first = &self.lab.children[0];
+        let last = &self.lab.children[self.lab.count - 1];
         Ok([(first.label().to_owned(), first.client()?), (last.label().to_owned(), last.client()?)])
     }
 

@@ -8,7 +8,8 @@ use chinwag_base::key::printable;
 #[warn(clippy::wildcard_enum_match_arm)]
 pub(crate) fn conclusion(explained: &Explanation) -> String {
     let Explanation { member, phi_down, problems, evidence } = explained;
-    let (name, heard) = (printable(&member.name), format_last_heard(member));
+    let name = printable(&member.name);
+    let heard = format_last_heard(member);
     let phi = member.phi.map_or_else(String::new, |phi| format!(" φ is {phi:.1}; at {phi_down} it is down."));
     let is_offline = problems.iter().any(|problem| problem.kind == "offline");
     if let Some(version) = problems.iter().find(|problem| problem.kind == "version") {

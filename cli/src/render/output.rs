@@ -77,7 +77,8 @@ impl Output {
             Color::Never => false,
             Color::Auto => is_terminal && choice != anstream::ColorChoice::Never,
         };
-        let (data, message) = (io::stdout(), io::stderr());
+        let data = io::stdout();
+        let message = io::stderr();
         Output {
             color_data: colored(data.is_terminal(), anstream::AutoStream::choice(&data)),
             color_message: colored(message.is_terminal(), anstream::AutoStream::choice(&message)),
@@ -224,8 +225,8 @@ impl Output {
         if self.json {
             return self.message(&to_printable_json(&failure));
         }
-        let (error, hint) =
-            (self.paint_message(Tone::Bad, "error:"), self.paint_message(Tone::Heading, "try:"));
+        let error = self.paint_message(Tone::Bad, "error:");
+        let hint = self.paint_message(Tone::Heading, "try:");
         self.message(&failure.report_with_labels(&error, &hint))
     }
 }

@@ -234,7 +234,8 @@ impl<'a> MembersByHealth<'a> {
             parts.push(format!("{names} {} {state}", self.verb_to_be(members)));
         }
         let heading = parts.join(", and ");
-        let (mut line, offline) = (Vec::new(), down.len() + stopped.len());
+        let mut line = Vec::new();
+        let offline = down.len() + stopped.len();
         if *agreed > 1 {
             let is_rest = agreed + offline + suspect.len() == *all;
             let of =
@@ -296,7 +297,8 @@ impl<'a> MembersByHealth<'a> {
 
     /// Returns a sentence for each member that is behind or about to be declared down, or one sentence if there are many.
     fn details(&self) -> Vec<String> {
-        let (MembersByHealth { suspect, behind, .. }, is) = (self, self.tense("is", "was"));
+        let MembersByHealth { suspect, behind, .. } = self;
+        let is = self.tense("is", "was");
         if suspect.len() + behind.len() > NAMES_MAX {
             let all = (!behind.is_empty())
                 .then(|| format!("{} {} behind.", self.names(behind), self.verb_to_be(behind)));

@@ -23,7 +23,8 @@ pub(crate) struct Service {
 impl Service {
     /// The service of the canonical directory `data`; `None` if autostart is off, or the system has no manager for it.
     pub(crate) fn of(data: &Path) -> Option<Self> {
-        let (manager, autostart) = (MANAGER?, Autostart::of(data));
+        let manager = MANAGER?;
+        let autostart = Autostart::of(data);
         let program = Autostart::program(&autostart.read().ok()??);
         Some(Service { autostart, manager, program, data: data.to_owned() })
     }

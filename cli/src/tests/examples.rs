@@ -18,7 +18,8 @@ const ENDS_IN_CODE: [&str; 6] = ["\")", "\",", "\\`", "${", "{", " on another "]
 /// Splits the command at the start of `text` into words, as a shell would.
 fn words(text: &str) -> Vec<String> {
     let end = ENDS.iter().filter_map(|end| text.find(end)).min().unwrap_or(text.len());
-    let (mut words, mut quote) = (vec![String::new()], None);
+    let mut words = vec![String::new()];
+    let mut quote = None;
     for c in text[..end].chars() {
         match c {
             '\'' | '"' if quote.is_none() => quote = Some(c),
@@ -84,7 +85,8 @@ fn every_command_that_the_book_or_a_hint_quotes_exists() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
     let places =
         ["README.md", "ARCHITECTURE.md", "SECURITY.md", "docs/src", "api/src", "cli/src", "daemon/src"];
-    let (mut parser, mut unknown) = (with_any_values(Cli::command()), Vec::new());
+    let mut parser = with_any_values(Cli::command());
+    let mut unknown = Vec::new();
     for path in places.iter().flat_map(|place| files(&root.join(place))) {
         let is_test = path.iter().any(|part| part == "tests" || part == "tests.rs");
         let read = || std::fs::read_to_string(&path).unwrap();

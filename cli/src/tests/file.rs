@@ -38,7 +38,8 @@ async fn get_escapes_control_characters_on_a_terminal() {
 
 #[tokio::test]
 async fn a_name_never_chooses_a_path_outside_the_target_directory() {
-    let (env, outer) = (serving(b"text"), tempfile::tempdir().unwrap());
+    let env = serving(b"text");
+    let outer = tempfile::tempdir().unwrap();
     let inner = outer.path().join("inner");
     std::fs::create_dir(&inner).unwrap();
     for (name, exit) in [("../up", "2"), ("a/../../up", "2"), ("..", "2"), ("note", "0"), ("note", "4")] {

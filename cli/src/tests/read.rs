@@ -49,7 +49,8 @@ async fn a_pipe_gets_exactly_the_bytes_of_a_value() {
     for value in [&b"abc"[..], b"line\n", b"", b"\xff\0\x1b[2J"] {
         let env = TestEnv::with_daemon(move |_| FakeResponse::ok(&register(value.to_vec())));
         let cli = parse(&["get", "k"]);
-        let (out, err) = (Sink::default(), Sink::default());
+        let out = Sink::default();
+        let err = Sink::default();
         let mut context = context(&cli, &env.runtime(), out.clone(), err.clone());
         context.out = context.out.piped();
         dispatch(cli.command, &mut context).await.unwrap();

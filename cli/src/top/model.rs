@@ -273,7 +273,8 @@ impl Model {
         if !is_folded {
             return (rows, Vec::new());
         }
-        let (from, until) = (self.end().saturating_sub(SPAN_S - 1), self.end() + 1);
+        let from = self.end().saturating_sub(SPAN_S - 1);
+        let until = self.end() + 1;
         let is_healthy_throughout = |row: &Row<'_>| {
             let is_well = |health: MemberHealth| {
                 health.kind() != HealthKind::Stopped && health <= MemberHealth::IN_SYNC
@@ -382,7 +383,8 @@ impl Model {
 
     /// Moves the displayed time by one column of `step` seconds, to the second with the worst health in that column.
     fn seek(&mut self, step: u64, is_forward: bool) {
-        let (now, end) = (self.at.unwrap_or(self.end()), self.end());
+        let now = self.at.unwrap_or(self.end());
+        let end = self.end();
         let first = end.saturating_sub(SPAN_S - 1);
         let column = now / step;
         let column = if is_forward { column + 1 } else { column.saturating_sub(1) };

@@ -183,7 +183,8 @@ impl Timeline {
         };
         let mut found: Vec<Incident> = Vec::new();
         // The kind of outage in the last non-blank sample (`None` if healthy), and the second after that sample.
-        let (mut last, mut until) = (None, 0);
+        let mut last = None;
+        let mut until = 0;
         for second in now.saturating_sub(SPAN_S - 1)..=now {
             let kind = self.health(Some(row), second).kind();
             if kind == HealthKind::Blank {

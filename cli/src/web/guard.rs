@@ -117,7 +117,8 @@ mod tests {
 
     #[test]
     fn a_web_token_is_long_and_random_and_only_an_exact_guess_matches() {
-        let (token, other) = (Token::random(), Token::random());
+        let token = Token::random();
+        let other = Token::random();
         let text = token.to_string();
         assert_eq!(text.len(), 32);
         assert!(token.matches(&text) && !other.matches(&text));

@@ -64,7 +64,8 @@ async fn read<D: Daemons>(
 
 /// Splits a query into the daemon name from `as=NAME`, and the remaining query to forward, including its `?`.
 fn split_daemon_name(query: &str) -> Result<(Option<String>, String), Failure> {
-    let (mut name, mut rest) = (None, String::new());
+    let mut name = None;
+    let mut rest = String::new();
     for pair in query.split('&').filter(|pair| !pair.is_empty()) {
         match pair.strip_prefix("as=") {
             Some(escaped) => {

@@ -37,7 +37,8 @@ impl TestServer {
         let daemon = Fake::listen(&dir.path().join("s"), respond);
         let server = Server::bind(0).await.unwrap();
         let url = server.url();
-        let (address, token) = (server.address, url.split_once("/#").unwrap().1.to_owned());
+        let address = server.address;
+        let token = url.split_once("/#").unwrap().1.to_owned();
         tokio::spawn(server.serve(proxy(SingleDaemon(daemon.socket().to_owned()))));
         TestServer { address, token, daemon, _dir: dir }
     }
@@ -118,7 +119,8 @@ fn every_file_of_the_page_is_served() {
 async fn foreign_hosts_origins_and_tokens_are_refused() {
     let server = TestServer::open(echo).await;
     let at = server.address;
-    let (host, token) = (format!("host: {at}"), format!("authorization: Bearer {}", server.token));
+    let host = format!("host: {at}");
+    let token = format!("authorization: Bearer {}", server.token);
     let tunnel = ["host: localhost:9", "origin: http://localhost:9", &token];
     let cases: &[(u16, &str, &[&str])] = &[
         // DNS rebinding: another website's name resolves to this address.

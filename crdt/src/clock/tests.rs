@@ -51,7 +51,8 @@ fn all(clock: &Clock) -> BTreeSet<(ReplicaId, u64)> {
 
 #[test]
 fn a_clock_tracks_gaps_until_the_missing_dots_arrive() {
-    let (me, mut clock) = (replica_id(1), Clock::new());
+    let me = replica_id(1);
+    let mut clock = Clock::new();
     for counter in [1, 2, 5, 7] {
         assert!(clock.insert(Dot::new(me, counter)));
     }
@@ -109,7 +110,8 @@ fn minus_returns_the_missing_dots_as_ranges() {
     let ours = clock_of(&[(1, 1), (1, 2), (1, 3), (1, 4), (1, 8), (1, 9), (2, 3)]);
     let theirs = clock_of(&[(1, 2), (1, 9), (1, 10), (3, 1)]);
     let lacking: Vec<_> = ours.minus(&theirs).collect();
-    let (one, two) = (replica_id(1), replica_id(2));
+    let one = replica_id(1);
+    let two = replica_id(2);
     assert_eq!(lacking, [(one, 1..=1), (one, 3..=4), (one, 8..=8), (two, 3..=3)]);
     assert_eq!(ours.count_minus(&theirs), 5);
     assert_eq!(ours.only([two, replica_id(9)]), clock_of(&[(2, 3)]));
@@ -144,8 +146,10 @@ fn decoding_normalises_and_bounds_a_clock() {
 proptest! {
     #[test]
     fn a_clock_is_a_set_of_dots(dots in counters(), others in counters()) {
-        let (clock, other) = (clock_of(&dots), clock_of(&others));
-        let (here, there) = (all(&clock), all(&other));
+        let clock = clock_of(&dots);
+        let other = clock_of(&others);
+        let here = all(&clock);
+        let there = all(&other);
         let named = |dots: &[(u8, u64)]| dots.iter().map(|&(r, c)| (replica_id(r), c)).collect::<BTreeSet<_>>();
         prop_assert_eq!(&here, &named(&dots));
 
@@ -156,7 +160,8 @@ proptest! {
         prop_assert_eq!(clock == other, here == there);
         prop_assert_eq!(clock.digest() == other.digest(), here == there);
 
-        let (mut ours, mut theirs) = (clock.clone(), other.clone());
+        let mut ours = clock.clone();
+        let mut theirs = other.clone();
         ours.merge(&other);
         theirs.merge(&clock);
         prop_assert_eq!(all(&ours), here.union(&there).copied().collect::<BTreeSet<_>>());
@@ -234,8 +239,10 @@ proptest! {
         picks in btree_set(0_u8..12, 0..12),
         gaps_max in 0_usize..4,
     ) {
-        let (clock, other) = (clock_of_generations(&dots), clock_of_generations(&others));
-        let (here, there) = (all(&clock), all(&other));
+        let clock = clock_of_generations(&dots);
+        let other = clock_of_generations(&others);
+        let here = all(&clock);
+        let there = all(&other);
         prop_assert!(is_canonical(&clock));
         let mut merged = clock.clone();
         merged.merge(&other);
@@ -246,14 +253,17 @@ proptest! {
 
         let picked: BTreeSet<ReplicaId> = picks.iter().map(|&pick| nth_replica(pick)).collect();
         let others = clock.replicas().filter(|replica| !picked.contains(replica));
-        let (only, rest) = (clock.only(picked.iter().copied()), clock.only(others));
+        let only = clock.only(picked.iter().copied());
+        let rest = clock.only(others);
         prop_assert!(is_canonical(&only) && is_canonical(&rest));
         let (in_only, in_rest): (BTreeSet<_>, BTreeSet<_>) = here.iter().partition(|(r, _)| picked.contains(r));
         prop_assert_eq!((all(&only), all(&rest)), (in_only, in_rest));
         prop_assert_eq!(only.digest() + rest.digest(), clock.digest());
 
         // Merging replicas after one `reserve` gives the same clock as merging them one by one.
-        let (mut expected, mut one_by_one, mut is_complete) = (clock.clone(), clock, true);
+        let mut expected = clock.clone();
+        let mut one_by_one = clock;
+        let mut is_complete = true;
         expected.reserve(&picked.iter().copied().collect::<Vec<_>>());
         for replica in &picked {
             is_complete &= expected.merge_replica(&other, *replica, gaps_max);

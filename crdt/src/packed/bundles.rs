@@ -172,7 +172,8 @@ impl Decoder {
 
     fn removed(&mut self, mut wire: &[i64]) -> Result<Dots, &'static str> {
         // The groups are counted first, so that no more memory is allocated than needed.
-        let (mut groups, mut rest) = (0, wire);
+        let mut groups = 0;
+        let mut rest = wire;
         while let Some((_, after)) = split_first_group(rest)? {
             groups += 1;
             rest = after;

@@ -169,7 +169,8 @@ proptest! {
 
     #[test]
     fn cells_survive_encoding(slice in any_slice(), at: prop::sample::Index, to: u8) {
-        let (weight, slice) = (slice::weight(&slice), Cells(slice));
+        let weight = slice::weight(&slice);
+        let slice = Cells(slice);
         let bytes = codec::encode(&slice);
         prop_assert!(bytes.len() <= weight, "{} {weight}", bytes.len());
         prop_assert_eq!(decode::<Cells>(&bytes), Ok(slice.clone()));

@@ -84,7 +84,8 @@ fn at_the_generation_limit_only_known_generations_and_live_members_can_write() {
         ReplicaId { generation, ..replica_id(node) }
     };
     let offer = |replica: &mut Replica, writer, counter| {
-        let (dot, removed) = (Dot::new(writer, counter), Dots::new());
+        let dot = Dot::new(writer, counter);
+        let removed = Dots::new();
         let entry = Entry { dot, hlc: Hlc::ZERO, key: key("k"), effect: Effect::Delete, removed };
         let staged = replica.stage_remote(entry, NOON);
         replica.commit();

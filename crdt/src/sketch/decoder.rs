@@ -74,7 +74,8 @@ impl Decoder {
         if self.is_decoded() {
             return Ok(());
         }
-        let (index, len) = (self.received, self.symbols.len());
+        let index = self.received;
+        let len = self.symbols.len();
         let symbol = self.symbols.get_mut(index).ok_or(SketchError::Beyond { len })?;
         *symbol += *theirs;
         self.received += 1;

@@ -142,7 +142,8 @@ fn stage_and_commit(
     replica: &mut Replica,
     entries: impl IntoIterator<Item = Entry>,
 ) -> (usize, Option<Refusal>) {
-    let (mut taken, mut why) = (0, None);
+    let mut taken = 0;
+    let mut why = None;
     for entry in entries {
         match replica.stage_remote(entry, NOON) {
             Staged::Refused(refusal) => why = Some(refusal),

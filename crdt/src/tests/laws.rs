@@ -149,11 +149,13 @@ fn delivery_order_does_not_affect_the_state(
     let first: Vec<Arc<Entry>> = first.iter().map(|i| i.get(&world.entries).clone()).collect();
     let mut then = first.clone();
     for (i, j) in second.iter().enumerate() {
-        let (i, j) = (i % then.len(), j.index(then.len()));
+        let i = i % then.len();
+        let j = j.index(then.len());
         then.swap(i, j);
         then.push(then[i].clone());
     }
-    let (a, b) = (replica_receiving(&first, 1), replica_receiving(&then, batch));
+    let a = replica_receiving(&first, 1);
+    let b = replica_receiving(&then, batch);
     prop_assert_eq!(state(&a), state(&b));
     prop_assert_eq!(a.clock(), b.clock());
     Ok(())
@@ -186,7 +188,8 @@ fn batches_are_all_or_nothing(steps: Vec<Step>, ops: Vec<Op>, cut: usize) -> Res
     };
     world.converge();
     let (one_by_one, rest) = world.replicas.split_at_mut(1);
-    let (one_by_one, at_once) = (&mut one_by_one[0], &mut rest[0]);
+    let one_by_one = &mut one_by_one[0];
+    let at_once = &mut rest[0];
     // Both replicas have one id, so that they write equal dots.
     let mut again = Replica::new(one_by_one.me());
     world.entries.iter().for_each(|e| assert!(again.recover((**e).clone())));
@@ -195,7 +198,8 @@ fn batches_are_all_or_nothing(steps: Vec<Step>, ops: Vec<Op>, cut: usize) -> Res
 
     let cut = cut.min(possible.len());
     at_once.stage_local(&possible[..cut], NOON).unwrap();
-    let (staged, bytes) = (at_once.staged().to_vec(), at_once.staged_bytes());
+    let staged = at_once.staged().to_vec();
+    let bytes = at_once.staged_bytes();
     let mut spoiled = possible[cut..].to_vec();
     spoiled.push(remove("nowhere", "x"));
     prop_assert!(at_once.stage_local(&spoiled, NOON).is_err());

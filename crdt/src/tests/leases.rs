@@ -136,7 +136,8 @@ proptest! {
     fn restored_leases_expire_neither_early_nor_much_too_late(gaps in proptest::collection::vec(1_u64..50_000, 1..200)) {
         const TTL_MS: u64 = 1_000_000;
         let mut replica = Replica::new(replica_id(1));
-        let (mut now, mut written) = (0, Vec::new());
+        let mut now = 0;
+        let mut written = Vec::new();
         for (n, gap) in gaps.into_iter().enumerate() {
             replica.stage_local(&[with_lease(LeaseDuration::Ms(TTL_MS), set(&format!("k{n}"), "x"))], NOON).unwrap();
             replica.commit();

@@ -188,7 +188,8 @@ fn an_enable_wins_over_a_concurrent_disable() {
     assert_eq!(deliver_and_get_change(&mut world, &off, 1), ChangeKind::NoEffect);
     world.replicas.iter().for_each(|replica| assert_eq!(replica.get(&key("f")), Some(KeyContent::Flag)));
     // Both replicas disable the flag: nothing is left of the key, not even its kind.
-    let (one, other) = (world.write(0, disable("f")).unwrap(), world.write(1, disable("f")).unwrap());
+    let one = world.write(0, disable("f")).unwrap();
+    let other = world.write(1, disable("f")).unwrap();
     assert_eq!(deliver_and_get_change(&mut world, &one, 1), ChangeKind::NoEffect);
     assert_eq!(deliver_and_get_change(&mut world, &other, 0), ChangeKind::NoEffect);
     assert!(world.replicas.iter().all(|replica| replica.is_empty() && replica.state_bytes() == 0));
@@ -215,7 +216,8 @@ fn a_map_merges_field_by_field() {
     );
     assert_eq!(world.replicas[1].kinds(&key("m")), [Kind::Map]);
     assert_eq!(world.replicas[1].len(), 1, "one key");
-    let (one, other) = (world.replicas[0].version(&key("m")), world.replicas[1].version(&key("m")));
+    let one = world.replicas[0].version(&key("m"));
+    let other = world.replicas[1].version(&key("m"));
     assert!(one.is_some() && one == other);
 
     // A map has one kind at every level.

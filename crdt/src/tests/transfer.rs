@@ -304,7 +304,8 @@ fn session(to: &mut Replica, from: &Replica) {
 /// This scenario is why entries that a running transfer covers must be refused.
 #[test]
 fn a_late_entry_does_not_restore_a_removed_value() {
-    let (mut a, mut b) = (Replica::new(replica_id(1)), Replica::new(replica_id(2)));
+    let mut a = Replica::new(replica_id(1));
+    let mut b = Replica::new(replica_id(2));
     let added = write(&mut a, set("k", "old"));
     let deleted = write(&mut a, delete("k", None));
     b.begin_transfer(a.transfer_context());
@@ -317,14 +318,16 @@ fn a_late_entry_does_not_restore_a_removed_value() {
 
 #[test]
 fn a_transfer_slice_deletes_absent_keys_only_within_its_key_range() {
-    let (mut a, mut b) = (Replica::new(replica_id(1)), Replica::new(replica_id(2)));
+    let mut a = Replica::new(replica_id(1));
+    let mut b = Replica::new(replica_id(2));
     let entries: Vec<_> = ["a", "b", "c", "d"].map(|k| write(&mut a, set(k, "x"))).into();
     for entry in &entries {
         assert_eq!(take(&mut b, entry), Staged::New);
     }
     ["a", "b", "c", "d"].iter().for_each(|k| drop(write(&mut a, delete(k, None))));
     b.begin_transfer(a.transfer_context());
-    let (after, until) = (Some(Cursor::end_of(key("a"))), Some(Cursor::end_of(key("c"))));
+    let after = Some(Cursor::end_of(key("a")));
+    let until = Some(Cursor::end_of(key("c")));
     let gone = b.join(&Slice { extent: Extent::Range { after, until }, cells: Vec::new() });
     assert_eq!(gone.len(), 2);
     assert_eq!(b.keys().map(|key| key.to_string()).collect::<Vec<_>>(), ["a", "d"]);
@@ -348,7 +351,9 @@ fn transfer_slices_of_any_size_contain_each_cell_part_exactly_once() {
         .collect();
     assert_eq!(all.len(), 80);
     for bytes in [1, 100, 333, 1_000, 5_000] {
-        let (mut after, mut received, mut slices) = (None, BTreeSet::new(), 0);
+        let mut after = None;
+        let mut received = BTreeSet::new();
+        let mut slices = 0;
         loop {
             let slice = a.slice_after(after.as_ref(), bytes);
             assert_eq!(slice.check(), Ok(()));
@@ -426,7 +431,8 @@ fn a_value_that_an_abandoned_transfer_has_removed_does_not_return() {
 
 #[test]
 fn a_transfer_repairs_a_damaged_cell_without_restoring_an_overwritten_value() {
-    let (mut a, mut b) = (Replica::new(replica_id(1)), Replica::new(replica_id(2)));
+    let mut a = Replica::new(replica_id(1));
+    let mut b = Replica::new(replica_id(2));
     for (k, v) in [("lost", "x"), ("kept", "y")] {
         take(&mut b, &write(&mut a, set(k, v)));
     }
@@ -450,7 +456,8 @@ fn a_transfer_repairs_a_damaged_cell_without_restoring_an_overwritten_value() {
 
 #[test]
 fn log_rows_from_before_the_damage_of_a_cell_do_not_repair_it() {
-    let (mut a, mut behind) = (Replica::new(replica_id(1)), Replica::new(replica_id(2)));
+    let mut a = Replica::new(replica_id(1));
+    let mut behind = Replica::new(replica_id(2));
     write(&mut a, add("s", "only here"));
     write(&mut behind, add("s", "theirs"));
     let mut checkpoint = a.checkpoint();
@@ -471,7 +478,8 @@ fn log_rows_from_before_the_damage_of_a_cell_do_not_repair_it() {
 /// A reset counter leaves nothing behind once its reset baselines are dropped.
 #[test]
 fn a_reset_counter_stays_reset_after_its_reset_baselines_are_dropped() {
-    let (mut a, mut b) = (Replica::new(replica_id(1)), Replica::new(replica_id(2)));
+    let mut a = Replica::new(replica_id(1));
+    let mut b = Replica::new(replica_id(2));
     for _ in 0..3 {
         take(&mut b, &write(&mut a, increment("n", 5)));
     }
@@ -525,7 +533,8 @@ fn invalid_slices_are_refused() {
 #[test]
 fn sketches_find_exactly_the_differing_cells() {
     use crate::Decoder;
-    let (mut a, mut b) = (Replica::new(replica_id(1)), Replica::new(replica_id(2)));
+    let mut a = Replica::new(replica_id(1));
+    let mut b = Replica::new(replica_id(2));
     for i in 0..500 {
         take(&mut b, &write(&mut a, set(&format!("k{i:03}"), "x")));
     }
@@ -564,8 +573,9 @@ fn sketches_find_exactly_the_differing_cells() {
 /// A reset baseline in the transfer's context resets increments that the receiver has already applied.
 #[test]
 fn a_reset_baseline_in_a_transfer_context_resets_applied_increments() {
-    let (mut a, mut b, mut c) =
-        (Replica::new(replica_id(1)), Replica::new(replica_id(2)), Replica::new(replica_id(3)));
+    let mut a = Replica::new(replica_id(1));
+    let mut b = Replica::new(replica_id(2));
+    let mut c = Replica::new(replica_id(3));
     let counted = write(&mut a, increment("n", 5));
     let reset = write(&mut a, delete("n", None));
     assert_eq!(a.drop_reset_baselines(|_| true), 1, "a covers all that it ever wrote");
@@ -582,8 +592,9 @@ fn a_reset_baseline_in_a_transfer_context_resets_applied_increments() {
 /// A context must include a reset baseline if its sender covers the end of the reset run of increments but not the beginning.
 #[test]
 fn a_transfer_context_includes_the_reset_baseline_of_partly_covered_increments() {
-    let (mut a, mut b, mut c) =
-        (Replica::new(replica_id(1)), Replica::new(replica_id(2)), Replica::new(replica_id(3)));
+    let mut a = Replica::new(replica_id(1));
+    let mut b = Replica::new(replica_id(2));
+    let mut c = Replica::new(replica_id(3));
     let first = write(&mut a, increment("n", 5));
     let second = write(&mut a, increment("n", 5));
     take(&mut b, &second);

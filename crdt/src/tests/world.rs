@@ -184,7 +184,8 @@ impl World {
     fn known(&self, at: usize) -> BTreeSet<Dot> {
         let seen = self.seen(at);
         let is_later = |dot: &Dot, than: &Dot| {
-            let (a, b) = (&self.reference_writes[dot], &self.reference_writes[than]);
+            let a = &self.reference_writes[dot];
+            let b = &self.reference_writes[than];
             let both_count =
                 a.content.kind() == Some(Kind::Counter) && b.content.kind() == Some(Kind::Counter);
             both_count && a.key == b.key && dot.replica == than.replica && dot.counter > than.counter
@@ -215,7 +216,8 @@ impl World {
     /// Delivers the entries that `from` has and `to` lacks, if `choose` returns true.
     pub(crate) fn send(&mut self, from: usize, to: usize, mut choose: impl FnMut(usize) -> bool) {
         let lacking: Vec<Arc<Entry>> = {
-            let (there, here) = (&self.replicas[from], &self.replicas[to]);
+            let there = &self.replicas[from];
+            let here = &self.replicas[to];
             let ranges = there.clock().minus(here.clock());
             ranges.flat_map(|(replica, counters)| there.entries(replica, counters).cloned()).collect()
         };
@@ -260,7 +262,9 @@ impl World {
     }
 
     fn read(&self, kind: Kind, dots: &[Dot]) -> KeyContent {
-        let (mut siblings, mut elements, mut total) = (Vec::new(), BTreeSet::new(), 0);
+        let mut siblings = Vec::new();
+        let mut elements = BTreeSet::new();
+        let mut total = 0;
         for &dot in dots {
             match &self.reference_writes[&dot].content {
                 WrittenContent::Value(value, hlc) => {
@@ -306,8 +310,10 @@ pub(crate) fn state(replica: &Replica) -> (BTreeMap<Key, KeyContent>, Digest, Di
 
 /// The earliest deadline among the visible leases under a key, and whether one of them is ephemeral.
 pub(crate) fn leases_of(replica: &Replica, key: &Key) -> (Option<WallTime>, bool) {
-    let (store, lease_index) = (replica.store(), replica.store().lease_index());
-    let (mut ends, mut has_ephemeral) = (BTreeSet::new(), false);
+    let store = replica.store();
+    let lease_index = replica.store().lease_index();
+    let mut ends = BTreeSet::new();
+    let mut has_ephemeral = false;
     for (key, cell) in std::iter::once((key, store.cell(key))).chain(store.beneath(key)) {
         for (dot, lease) in lease_index.shown(key, cell).leases() {
             match lease_index.by_local_clock(dot, lease) {

@@ -57,7 +57,8 @@ impl Replica {
     pub fn slice_after(&self, after: Option<&Cursor>, bytes_max: usize) -> Slice {
         let extent = |until| Extent::Range { after: after.cloned(), until };
         let mut cells: Vec<(Key, Vec<Part>)> = Vec::new();
-        let (mut remaining, mut is_all) = (bytes_max, true);
+        let mut remaining = bytes_max;
+        let mut is_all = true;
         for (key, cell) in self.store().range(keys_after(after)) {
             let head = CELL_HEAD_BYTES + key.as_str().len();
             if cells.len() >= SLICE_CELLS_MAX || !cells.is_empty() && head > remaining {
@@ -99,7 +100,9 @@ impl Replica {
         bytes_max: usize,
     ) -> (Slice, Vec<Key>) {
         let keys: BTreeSet<&Key> = keys.into_iter().collect();
-        let (mut cells, mut left, mut remaining) = (Vec::new(), Vec::new(), bytes_max);
+        let mut cells = Vec::new();
+        let mut left = Vec::new();
+        let mut remaining = bytes_max;
         for key in keys {
             let parts: Vec<Part> = self.store().parts_of(key).collect();
             let weight = CELL_HEAD_BYTES + key.as_str().len() + parts.iter().map(Part::weight).sum::<usize>();

@@ -38,7 +38,9 @@ impl Config {
 
     /// The error for an address of `setting` that can't be bound. Names the daemon that has the port, if there is one.
     pub(crate) fn bind_failure(&self, setting: &str, address: Address, error: &io::Error) -> Failure {
-        let (socket, ip, port) = (address.socket, address.socket.ip(), address.socket.port());
+        let socket = address.socket;
+        let ip = address.socket.ip();
+        let port = address.socket.port();
         let is_same_port = |at: &Address| at.socket.port() == port && at.transport == address.transport;
         let entries = self.runtime_dir.iter().flat_map(|dir| Runtime::at(dir).entries()).flatten();
         let mut holders = entries.filter(|entry| entry.addresses.iter().any(is_same_port));

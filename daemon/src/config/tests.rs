@@ -51,7 +51,8 @@ fn each_setting_has_a_key_a_flag_and_a_variable_of_the_same_name() {
 fn the_docs_and_the_packaged_config_file_list_each_setting() {
     let read =
         |path: &str| std::fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join(path)).unwrap();
-    let (book, packaged) = (read("../docs/src/operating/running.md"), read("../packaging/config.toml"));
+    let book = read("../docs/src/operating/running.md");
+    let packaged = read("../packaging/config.toml");
     for key in keys() {
         assert!(book.contains(&format!("| `{key}` |")), "{key} is not in the book");
         assert!(packaged.contains(&format!("# {key} = ")), "{key} is not in packaging/config.toml");
@@ -60,7 +61,8 @@ fn the_docs_and_the_packaged_config_file_list_each_setting() {
 
 #[test]
 fn default_history_and_checkpoint_settings_equal_those_of_the_gossip_core() {
-    let (config, gossip) = (args::defaults(), chinwag_gossip::Config::default());
+    let config = args::defaults();
+    let gossip = chinwag_gossip::Config::default();
     assert_eq!((config.history_max, config.checkpoint_every), (gossip.log_bytes_max, gossip.checkpoint_rows));
     assert_eq!(parse_file(""), Ok(config));
 }

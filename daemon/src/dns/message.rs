@@ -164,7 +164,8 @@ impl Query {
 /// The question's name, and the position after it. `None` if it is cut off, too long, or compressed: no earlier name exists to
 /// point to.
 fn decode_name(bytes: &[u8]) -> Option<(Name<'static>, usize)> {
-    let (mut labels, mut at) = (Vec::new(), HEADER_BYTES);
+    let mut labels = Vec::new();
+    let mut at = HEADER_BYTES;
     while at < HEADER_BYTES + NAME_BYTES_MAX {
         let length = usize::from(*bytes.get(at).filter(|length| **length <= 63)?);
         if length == 0 {

@@ -8,7 +8,8 @@ use std::net::IpAddr;
 
 /// The overlay `home`: the service `web` with instances of each status and IP version, and `down`, which is critical.
 pub fn catalog() -> Catalog {
-    let (name, id) = ("ada.lan~7f3a", Keypair::from_secret([1; 32]).id());
+    let name = "ada.lan~7f3a";
+    let id = Keypair::from_secret([1; 32]).id();
     let lan = |host| IpAddr::from([192, 168, 1, host]);
     let instance = |service: &str, address, port, status, tags: &[&str]| Instance {
         member: name.into(),

@@ -139,7 +139,8 @@ fn without_a_catalog_the_zone_fails_and_is_never_empty() {
 
 #[test]
 fn instances_are_shuffled() {
-    let (query, catalog) = (query("web.service.consul", A), catalog());
+    let query = query("web.service.consul", A);
+    let catalog = catalog();
     let replies: BTreeSet<_> = (0..100).map(|_| reply(&query, Transport::Udp, Some(&catalog))).collect();
     assert_eq!(replies.len(), 2);
 }

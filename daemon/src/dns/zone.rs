@@ -95,7 +95,8 @@ fn find_service<'a>(catalog: &'a Catalog, name: &str, tag: Option<&str>) -> Opti
 /// Adds the records of instances, each record once, and in random order: many clients use only the first.
 fn add_instances(answer: &mut Answer, query: &Query, mut instances: Vec<&Instance>) {
     instances.shuffle(&mut rand::rng());
-    let (mut ips, mut sockets) = (BTreeSet::new(), BTreeSet::new());
+    let mut ips = BTreeSet::new();
+    let mut sockets = BTreeSet::new();
     for Instance { address, status, service, .. } in instances {
         let is_new_ip = ips.insert(*address);
         if is_new_ip {
@@ -138,7 +139,8 @@ fn address_record(name: Name<'static>, ip: IpAddr) -> ResourceRecord<'static> {
 /// Its `minimum` of 0 keeps resolvers from caching that a name doesn't exist. The other numbers are for secondary servers,
 /// of which there are none.
 fn start_of_authority() -> ResourceRecord<'static> {
-    let (mname, rname) = (Name::new_unchecked("ns.consul"), Name::new_unchecked("hostmaster.consul"));
+    let mname = Name::new_unchecked("ns.consul");
+    let rname = Name::new_unchecked("hostmaster.consul");
     let soa = SOA { mname, rname, serial: 1, refresh: 3_600, retry: 600, expire: 86_400, minimum: 0 };
     record(Name::new_unchecked(ZONE), RData::SOA(soa))
 }

@@ -55,7 +55,8 @@ pub(crate) async fn check(state: &State, query: CheckQuery) -> Result<Check, Fai
     let engine = state.engine().await?;
     let (snapshot, live) = engine.request(Command::Snapshot).await?.map_err(unreadable)?;
     let records = engine.records().reader();
-    let (name, dir) = (state.name().to_string(), state.data_dir().path().to_owned());
+    let name = state.name().to_string();
+    let dir = state.data_dir().path().to_owned();
     let path = state.data_dir().store_path();
     let task = tokio::task::spawn_blocking(move || {
         // The check keeps running if the client disconnects, so it must keep the lock too.
@@ -231,7 +232,8 @@ fn unrepaired_finding(examined: &ExaminedStore) -> Option<Finding> {
 /// Compares the store with the replica in memory, at the same commit.
 fn compare_with_replica(examined: &ExaminedStore, live: ReplicaSummary) -> Finding {
     let CheckedStore { position, keys, digest, clock_digest, .. } = examined.counts;
-    let (live_digest, live_clock) = (live.state, live.clock);
+    let live_digest = live.state;
+    let live_clock = live.clock;
     let live_keys = live.keys as u64;
     if (position, keys, digest, clock_digest) == (live.position, live_keys, live_digest, live_clock) {
         return Finding::good("live", format!("the daemon has the same state: digest {digest:#}"));

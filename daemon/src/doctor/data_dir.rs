@@ -369,7 +369,8 @@ mod tests {
 
     #[test]
     fn a_grant_for_another_key_is_a_problem() {
-        let (root, node) = (Keypair::from_secret([1; 32]), Keypair::from_secret([2; 32]).id());
+        let root = Keypair::from_secret([1; 32]);
+        let node = Keypair::from_secret([2; 32]).id();
         let credentials =
             Credentials { name: "home".parse().unwrap(), grant: Grant::by_root(&root, node, Role::Member) };
         let good = examine_grant(&credentials, node);

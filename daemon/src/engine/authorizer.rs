@@ -80,7 +80,8 @@ impl Authorizer {
 /// `not_member`, with the reason. The last hint explains how to rejoin.
 fn check_member(access_list: &AccessList, credentials: &Credentials) -> Result<(), Failure> {
     const JOIN_AGAIN: &str = "ask an admin for an invite, and join again with a new key: chinwag join TOKEN";
-    let (overlay, refused) = (&credentials.name, |message: String| Failure::new(Kind::NotMember, message));
+    let overlay = &credentials.name;
+    let refused = |message: String| Failure::new(Kind::NotMember, message);
     Err(match access_list.grant(&credentials.grant) {
         Ok(_) => return Ok(()),
         Err(removal) if removal.is_leave() => {

@@ -71,7 +71,8 @@ impl Cache {
 
 impl OverlayBlobStore {
     pub(crate) fn new(reader: RecordReader, commands: &mpsc::Sender<Command>) -> Self {
-        let (in_flight, blobs) = (BTreeSet::new(), VecDeque::new());
+        let in_flight = BTreeSet::new();
+        let blobs = VecDeque::new();
         let cache = Arc::new(Mutex::new(Cache { in_flight, blobs, reads: (Instant::now(), 0) }));
         OverlayBlobStore { reader, commands: commands.downgrade(), cache }
     }
@@ -83,7 +84,8 @@ impl OverlayBlobStore {
         if !lock(&self.cache).start_load(hash) {
             return;
         }
-        let (reader, cache) = (self.reader.clone(), self.cache.clone());
+        let reader = self.reader.clone();
+        let cache = self.cache.clone();
         runtime.spawn_blocking(move || {
             let key = RecordKey::Blob(hash);
             let record =

@@ -260,7 +260,8 @@ impl Driver {
     fn report_stall(&mut self, lasted: Duration) {
         if lasted >= STALL_MIN {
             // `Instant` stops during a suspend on Linux and macOS. On Windows only the length of a pause shows a sleep.
-            let (now, awake) = (clock::now(), Instant::now());
+            let now = clock::now();
+            let awake = Instant::now();
             let (then, awake_then) = std::mem::replace(&mut self.clocks, (now, awake));
             let is_suspend = now.since(then).saturating_sub(awake - awake_then) >= SUSPEND_MIN;
             self.handle(

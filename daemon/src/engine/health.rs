@@ -174,7 +174,8 @@ impl Problems {
     pub(super) fn report_panic(&self, task: &'static str, message: &str, events: &EventSink) {
         let problem =
             Problem::new(ProblemKind::Task, format!("the task `{task}` panicked: {message}"), RESTART_HINT);
-        let (event, mut inner) = (unhealthy_event(std::slice::from_ref(&problem)), lock(&self.inner));
+        let event = unhealthy_event(std::slice::from_ref(&problem));
+        let mut inner = lock(&self.inner);
         inner.panics.insert(task, problem);
         inner.is_logged_unhealthy = true;
         events.emit(event);
@@ -215,7 +216,8 @@ fn unhealthy_event(problems: &[Problem]) -> LogEvent {
 
 /// Converts the problems and the deferred addresses to findings of `chinwag doctor`, except for what the doctor checks itself.
 pub(crate) async fn findings(state: &State) -> Vec<Finding> {
-    let (problems, deferred) = (state.problems().await.into_iter(), state.deferred().problems().into_iter());
+    let problems = state.problems().await.into_iter();
+    let deferred = state.deferred().problems().into_iter();
     problems
         .filter(|problem| !matches!(problem.kind, ProblemKind::Space | ProblemKind::Grant))
         .map(|problem| Finding::bad(problem.kind.as_str(), problem.message, problem.hint))

@@ -95,7 +95,8 @@ pub(super) async fn start_transport(
     authorizer: &Authorizer,
     verifier: &Verifier,
 ) -> Result<Started, Failure> {
-    let (config, usable) = (state.config(), usable(state, "listen")?);
+    let config = state.config();
+    let usable = usable(state, "listen")?;
     let mut candidates: VecDeque<Vec<Address>> = if config.listen.is_empty() {
         // Prefer the previous port, so that the addresses which other members have stored stay valid. Fall back to the default
         // port, and then to any free port.
@@ -109,7 +110,8 @@ pub(super) async fn start_transport(
         let candidate = |_| usable.iter().copied().flat_map(addresses_to_bind).collect();
         (0..count).map(candidate).collect()
     };
-    let (mut failure, mut udp_fault) = (None, None);
+    let mut failure = None;
+    let mut udp_fault = None;
     while let Some(mut listen) = candidates.pop_front() {
         let network = NetworkConfig {
             keypair: keypair.clone(),

@@ -335,7 +335,8 @@ impl State {
     /// or deferred.
     pub(crate) async fn publish(&self) {
         let Ok(engine) = self.engine().await else { return };
-        let (credentials, addresses) = (engine.credentials(), self.addresses());
+        let credentials = engine.credentials();
+        let addresses = self.addresses();
         let port = addresses.first().map(|address| address.socket.port());
         let is_deferred = self.config.listen.iter().any(|listen| self.deferred.contains(("listen", *listen)));
         if credentials.is_some() && port.is_none() && !is_deferred {

@@ -292,7 +292,8 @@ impl EventBus {
         let count = Some(count).filter(|count| is_plain(count)).and_then(|count| count.parse::<u64>().ok());
         let (run_id, count) = run_id.zip(count).ok_or_else(bad)?;
         let buffer = lock(&self.changes.buffer);
-        let (now, oldest) = (buffer.count, buffer.oldest_offset());
+        let now = buffer.count;
+        let oldest = buffer.oldest_offset();
         drop(buffer);
         Ok(if run_id != self.run_id || count > now {
             Err("the daemon has restarted, or the position is from another daemon".into())

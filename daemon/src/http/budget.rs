@@ -93,7 +93,8 @@ impl Deref for Body {
 /// Reads a request body, and reserves each chunk as it arrives.
 pub(super) async fn receive(body: axum::body::Body, budget: &ByteBudget) -> Result<Body, Failure> {
     let idle_timeout = Duration::from_millis(API_RECEIVE_MS_MAX);
-    let (mut body, mut received) = (body.into_data_stream(), Body::default());
+    let mut body = body.into_data_stream();
+    let mut received = Body::default();
     loop {
         let chunk = match timeout(idle_timeout, body.next()).await {
             Ok(None) => return Ok(received),

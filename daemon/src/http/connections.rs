@@ -201,8 +201,8 @@ mod tests {
             idle.push(send(&path, "").await);
         }
         let mut waiting = send(&path, NEVER).await;
-        let (silent, answered) =
-            (send(&path, "").await, send(&path, "GET / HTTP/1.1\r\nhost: x\r\n\r\n").await);
+        let silent = send(&path, "").await;
+        let answered = send(&path, "GET / HTTP/1.1\r\nhost: x\r\n\r\n").await;
         assert_eq!(read_to_end(silent).await, "");
         assert!(read_to_end(answered).await.ends_with("hello"));
 

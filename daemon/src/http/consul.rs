@@ -41,7 +41,8 @@ pub(super) async fn handle(
 }
 
 async fn execute(api: &Api, request: Request) -> Result<Response, ConsulError> {
-    let (state, (head, body)) = (&*api.state, request.into_parts());
+    let state = &*api.state;
+    let (head, body) = request.into_parts();
     // Only the write token gets this far with another method, so a stranger can't use up the budget.
     let body = match head.method {
         Method::GET | Method::HEAD => budget::Body::default(),

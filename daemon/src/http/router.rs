@@ -237,7 +237,8 @@ async fn get_blob(daemon: Daemon, Segment(hash): Segment, Query(query): Query<Dh
 
 /// Middleware that charges each response to the byte budget for responses, and logs the call.
 pub(super) async fn budget_and_log(State(api): State<Api>, request: Request, next: Next) -> Response {
-    let (method, uri) = (request.method().clone(), request.uri().clone());
+    let method = request.method().clone();
+    let uri = request.uri().clone();
     let response = budget::charge(&api.responses, next.run(request).await).await;
     let events = api.state.events();
     if events.is_enabled(Level::Debug) {
@@ -279,7 +280,8 @@ async fn unknown_path(uri: Uri) -> ApiError {
 
 /// Builds the error for an unsupported method. The router adds the header `Allow` to this response.
 async fn wrong_method(request: Request) -> ApiError {
-    let (method, path) = (request.method(), request.uri().path());
+    let method = request.method();
+    let path = request.uri().path();
     let failure = Failure::new(Kind::WrongMethod, format!("{} does not take {method}", printable(path)));
     match Index::at(path).first() {
         Some(endpoint) => failure.hint(format!("{} {}", endpoint.method, endpoint.path)).into(),

@@ -55,7 +55,9 @@ impl TcpServer {
     pub(crate) async fn serve(mut self, state: &Arc<State>, tasks: &Supervisor) {
         self.starting.shutdown().await;
         let _ = state.http_address().set(self.address);
-        let (listener, router, events) = (self.listener, routes(state), state.events().clone());
+        let listener = self.listener;
+        let router = routes(state);
+        let events = state.events().clone();
         tasks.spawn_restarting("http", move || {
             connections::serve_tcp(listener.clone(), router.clone(), events.clone())
         });

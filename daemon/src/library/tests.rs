@@ -162,7 +162,8 @@ async fn keys_cells_and_watches_select_the_same_keys() {
         assert_eq!(node.keys(pattern).await.unwrap(), expected);
         let cells = node.cells(pattern).await.unwrap();
         assert_eq!(cells.iter().map(|cell| cell.key.as_str()).collect::<Vec<_>>(), expected);
-        let (mut watch, mut watched) = (node.watch(pattern).current().await.unwrap(), Vec::new());
+        let mut watch = node.watch(pattern).current().await.unwrap();
+        let mut watched = Vec::new();
         while let WatchItem::Cell(cell) = watch.next().await.unwrap() {
             watched.push(cell);
         }
@@ -280,7 +281,8 @@ async fn the_library_and_http_share_files_of_any_length() {
     let files = ada.files();
     // Equal chunks, too.
     for len in [0, 1, CHUNK_BYTES, 3 * CHUNK_BYTES + 1] {
-        let (bytes, mut read) = (vec![b'x'; len], Vec::new());
+        let bytes = vec![b'x'; len];
+        let mut read = Vec::new();
         let stored = files.put("f", &bytes[..]).await.unwrap();
         assert_eq!((stored.bytes, stored.replaced), (len as u64, len > 0));
         assert_eq!(files.get("f", &mut read).await, Ok(len as u64));
@@ -368,7 +370,8 @@ async fn the_library_and_http_refuse_an_evicted_node() {
     assert_eq!(results.map(|result| result.map_err(|error| error.kind)), [Err(ErrorKind::NotMember); 14]);
 
     for endpoint in Index::all().endpoints {
-        let (method, path) = (endpoint.method.as_str(), endpoint.path.as_str());
+        let method = endpoint.method.as_str();
+        let path = endpoint.path.as_str();
         if OPEN_TO_FORMER_MEMBERS.contains(&(method, path)) {
             continue;
         }

@@ -73,7 +73,8 @@ impl Lookups {
             return Err(LookupError::Busy);
         }
         let (sender, answer) = watch::channel(None);
-        let (lookups, key) = (self.0.clone(), name.clone());
+        let lookups = self.0.clone();
+        let key = name.clone();
         let look_up = move || {
             let ips = resolver(&key).map_err(|error| {
                 LookupError::Failed(error.to_string().replace("failed to lookup address information: ", ""))
@@ -101,7 +102,8 @@ mod tests {
 
     #[tokio::test]
     async fn each_lookup_asks_the_resolver_again() {
-        let (lookups, home) = (Lookups::default(), host("home"));
+        let lookups = Lookups::default();
+        let home = host("home");
         let failed = lookups.resolve(&home, FOREVER, |_| Err(io::Error::other("no such name"))).await;
         assert_eq!(failed, Err(LookupError::Failed("no such name".into())));
         let blocked = lookups.resolve(&home, FOREVER, |_| Ok(vec![[0; 4].into()])).await;

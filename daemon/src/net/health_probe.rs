@@ -170,7 +170,8 @@ mod tests {
 
     fn http(url: &str, timeout_ms: u64) -> Probe {
         let headers = BTreeMap::from([("x-token".to_owned(), vec!["secret".to_owned()])]);
-        let (url, body) = (url.to_owned(), String::new());
+        let url = url.to_owned();
+        let body = String::new();
         Probe::Http { url, method: None, headers, body, interval_ms: 1_000, timeout_ms: Some(timeout_ms) }
     }
 
@@ -191,7 +192,8 @@ mod tests {
             let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
             let address = listener.local_addr().unwrap();
             let server = async {
-                let (mut stream, mut request) = (listener.accept().await.unwrap().0, Vec::new());
+                let mut stream = listener.accept().await.unwrap().0;
+                let mut request = Vec::new();
                 while !request.ends_with(b"\r\n\r\n") {
                     request.push(stream.read_u8().await.unwrap());
                 }

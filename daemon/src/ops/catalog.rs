@@ -90,7 +90,8 @@ async fn derive(state: &State) -> Result<Catalog, Failure> {
 /// Returns the catalog, and whether it lacks the overlay's services.
 async fn assemble(state: &State) -> Result<(Catalog, bool), Failure> {
     let engine = state.member_engine().await?;
-    let (gauges, is_newcomer) = (engine.gauges(), state.services().is_newcomer());
+    let gauges = engine.gauges();
+    let is_newcomer = state.services().is_newcomer();
     let read = engine.query(move |node, reporter, now| {
         (publishers(node, reporter, now, &gauges), is_loading(node, is_newcomer))
     });
@@ -113,7 +114,8 @@ async fn assemble(state: &State) -> Result<(Catalog, bool), Failure> {
 /// Whether the members or the keys of the overlay are still arriving.
 fn is_loading(node: &Node, is_newcomer: bool) -> bool {
     let gossip = node.gossip();
-    let (clock, me) = (gossip.replica().clock(), node.membership().me());
+    let clock = gossip.replica().clock();
+    let me = node.membership().me();
     // A newcomer can learn the members a round trip before its state transfer begins.
     let awaits_first_sync = is_newcomer
         && clock.replicas().all(|replica| replica.node == me || clock.last(replica) == 0)
@@ -127,7 +129,9 @@ fn publishers(node: &Node, reporter: &Reporter, now: Moment, gauges: &Gauges) ->
     let membership = node.membership();
     let own = &membership.record().statement().addresses;
     let publisher = |mut member: chinwag_membership::Member| {
-        let (id, name, state) = (member.id, reporter.name(&member.id), member.state);
+        let id = member.id;
+        let name = reporter.name(&member.id);
+        let state = member.state;
         let is_self = id == membership.me();
         let address = if is_self {
             MemberAddress::of_self(own)

@@ -24,7 +24,8 @@ pub(crate) async fn list(state: &State) -> Settings {
 /// If the file is invalid. That changes no setting, and is a health problem until a reload succeeds.
 pub(crate) async fn reload(state: &State) -> Result<Settings, Failure> {
     let mut active = state.active_config().lock().await;
-    let (events, problems) = (state.events(), state.reported_problems());
+    let events = state.events();
+    let problems = state.reported_problems();
     let next = match read_again(&active).await {
         Ok(next) => next,
         Err(failure) if active.origin.is_none() => return Err(failure),

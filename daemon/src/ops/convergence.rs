@@ -65,7 +65,8 @@ fn progress(
         names.sort();
         names
     };
-    let (total, replica) = (node.membership().liveness(now).count(), node.gossip().replica());
+    let total = node.membership().liveness(now).count();
+    let replica = node.gossip().replica();
     Convergence {
         met: met && handoffs.unfinished.is_empty(),
         members: total.saturating_sub(differing.len() + missing.len()) as u64,

@@ -101,7 +101,8 @@ fn sign_changes(
     is_renewed: impl Fn(&NodeId) -> bool,
     readmit: &[NodeId],
 ) -> Result<(Vec<Arc<AccessChange>>, Vec<Renewed>), Failure> {
-    let (me, own) = (engine.keypair(), engine.authorizer().grant());
+    let me = engine.keypair();
+    let own = engine.authorizer().grant();
     let before = engine.authorizer().access_list();
     // The eviction is tried on a copy of the access list. The difference shows which grants and evictions it
     // voids.
@@ -157,7 +158,8 @@ fn sign_changes(
         has_ended && is_renewed(&node) && !readmit.contains(&node) && node != me.id()
     };
     for evicted in before.evicted().filter(must_evict_again) {
-        let (id, name) = (evicted.node(), evicted.name().clone());
+        let id = evicted.node();
+        let name = evicted.name().clone();
         renewed.push(Renewed { name: name.to_string(), id, evicted: true });
         let eviction = Removal::by_admin(me, own.clone(), id, name, evicted.at());
         changes.push(AccessChange::Removal(eviction.map_err(|why| not_admin_failure(engine, overlay, why))?));
@@ -177,7 +179,8 @@ fn sign_eviction(
     root: Option<&RootCode>,
     access_list: &mut AccessList,
 ) -> Result<Arc<AccessChange>, Failure> {
-    let (now, me) = (clock::wall(), engine.keypair());
+    let now = clock::wall();
+    let me = engine.keypair();
     let own = engine.authorizer().grant();
     let known = members.iter().find(|(_, grant)| grant.node() == id);
     let label = known.map_or_else(
@@ -196,7 +199,8 @@ fn sign_eviction(
         .merge(overlay.overlay(), [eviction.clone()])
         .map_err(|e| Failure::new(Kind::Internal, e.to_string()))?;
     if let Some(grant) = unevicted_grant(access_list, members, id) {
-        let (theirs, ours) = (grant.admins().count(), own.admins().count());
+        let theirs = grant.admins().count();
+        let ours = own.admins().count();
         let message = format!(
             "{name} ranks too high in {}: it is admin {theirs}, and you are admin {ours}",
             overlay.name

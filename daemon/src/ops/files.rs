@@ -41,8 +41,8 @@ const NAME_TIMEOUT: Duration = Duration::from_secs(5);
 /// Lists the named files, or the removed ones.
 pub(crate) async fn list(state: &State, query: FilesQuery) -> Result<Files, Failure> {
     let engine = state.member_engine().await?;
-    let (pattern, removed) =
-        (parse_pattern(query.pattern.as_deref().map(normalize_name).as_deref())?, query.removed);
+    let pattern = parse_pattern(query.pattern.as_deref().map(normalize_name).as_deref())?;
+    let removed = query.removed;
     let listed = engine.query(move |node, reporter, _| {
         let mut found = files::list_with_prefix(node.gossip().replica(), pattern.prefix(), removed);
         found.retain(|file| pattern.matches(file.name.as_str()));
@@ -92,7 +92,8 @@ pub(crate) async fn remove(
     let engine = state.member_engine().await?;
     let name = parse_name(name)?;
     let plan = if query.purge { files::purge } else { files::remove };
-    let (mut has_removed, mut lacking) = (false, Vec::new());
+    let mut has_removed = false;
+    let mut lacking = Vec::new();
     loop {
         let wanted = name.clone();
         let planned = engine.query(move |node, reporter, _| {
@@ -166,8 +167,8 @@ fn parse_name(text: &str) -> Result<FileName, Failure> {
 /// The error for a name without a file. It says whether the file was removed, or may be known to offline members only.
 async fn no_such_file(engine: &Engine, name: FileName) -> Result<Failure, Failure> {
     let failure = engine.query(move |node, reporter, _| {
-        let (failure, offline) =
-            (Failure::new(Kind::NoSuchKey, format!("no such file: {name}")), offline_names(node, reporter));
+        let failure = Failure::new(Kind::NoSuchKey, format!("no such file: {name}"));
+        let offline = offline_names(node, reporter);
         if files::last_removed(node.gossip().replica(), &name).is_some() {
             return failure
                 .because("it was removed")

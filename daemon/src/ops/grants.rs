@@ -25,7 +25,8 @@ pub(super) async fn announced_grants(engine: &Engine) -> Result<Vec<(Name, Grant
 pub(crate) async fn list(state: &State) -> Result<Grants, Failure> {
     let engine = state.engine().await?;
     engine.require_overlay()?;
-    let (members, access_list) = (announced_grants(&engine).await?, engine.authorizer().access_list());
+    let members = announced_grants(&engine).await?;
+    let access_list = engine.authorizer().access_list();
     let name = |id: NodeId, root: bool| match members.iter().find(|(_, grant)| grant.node() == id) {
         _ if root => "root".to_owned(),
         Some((name, _)) => name.to_string(),
@@ -73,7 +74,8 @@ pub(crate) async fn grant(state: &State, request: GrantRequest) -> Result<GrantR
     // The refusals below must not depend on a change that a crash would undo.
     engine.persist_members("this machine cannot store its list of members").await?;
     let NamedNode { name, id } = resolve_with_former(&engine, request.member, "grant").await?;
-    let (members, mut access_list) = (announced_grants(&engine).await?, engine.authorizer().access_list());
+    let members = announced_grants(&engine).await?;
+    let mut access_list = engine.authorizer().access_list();
     let announced = members.iter().map(|(_, announced)| announced).find(|announced| announced.node() == id);
     let is_unsettled = announced.is_some_and(|announced| access_list.unsettled_eviction(announced).is_some());
     let Some(announced) = announced.filter(|it| access_list.admits(it) || request.pardon && is_unsettled)
@@ -116,7 +118,8 @@ pub(crate) async fn grant(state: &State, request: GrantRequest) -> Result<GrantR
 /// One problem for each unsettled eviction, and one if the access list may have dropped an eviction. Empty unless this node is
 /// an admin.
 pub(crate) fn eviction_problems(node: &Node, reporter: &Reporter, _: Moment) -> Vec<Problem> {
-    let (membership, mut problems) = (node.membership(), Vec::new());
+    let membership = node.membership();
+    let mut problems = Vec::new();
     if membership.role(membership.record().grant()) != Some(Role::Admin) {
         return problems;
     }
@@ -124,7 +127,8 @@ pub(crate) fn eviction_problems(node: &Node, reporter: &Reporter, _: Moment) -> 
         |message, hint| problems.push(Problem { kind: "eviction".into(), message, hint: Some(hint) });
     for record in membership.records().chain(membership.former_records()) {
         let Some(eviction) = membership.access_list().unsettled_eviction(record.grant()) else { continue };
-        let (id, by) = (record.id(), reporter.name(&eviction.signer()));
+        let id = record.id();
+        let by = reporter.name(&eviction.signer());
         // A member may have the name of an admin that has left.
         let name = if membership.is_member(&id) { reporter.name(&id) } else { id.to_string() };
         add(

@@ -157,7 +157,8 @@ impl<'a> Import<'a> {
     /// Returns the writes for a line. A line without writes is counted instead.
     fn plan_key(&mut self, record: Record, present: Option<Cell>) -> Result<Option<KeyWrite>, Failure> {
         let Record { line, cell: wanted, skipped } = record;
-        let (existing, name) = (self.query.existing, name_of(&wanted));
+        let existing = self.query.existing;
+        let name = name_of(&wanted);
         let has_type = |present: &Cell| {
             wanted.content.types().iter().any(|content| present.content.has_type(content.kind()))
         };
@@ -188,7 +189,8 @@ impl<'a> Import<'a> {
         if existing == Existing::Fail && present.is_some() {
             return Err(write.refusal(Failure::new(Kind::ConditionFailed, "")));
         }
-        let (key, present) = (write.name.clone(), present.map(|cell| cell.content));
+        let key = write.name.clone();
+        let present = present.map(|cell| cell.content);
         let change = PlannedChange { key, present, wanted: wanted.content };
         self.changes_bytes += serde_json::to_vec(&change).map_or(0, |json| json.len());
         self.done.changes.extend((self.changes_bytes <= IMPORT_CHANGES_BYTES_MAX).then_some(change));

@@ -78,7 +78,8 @@ impl Join<'_> {
     async fn join_anew(&self) -> Result<JoinReply, Failure> {
         let RedeemedInvite { key, credentials, inviter, address } =
             redeem(self.state.data_dir(), &self.invite, self.timeout).await?;
-        let (seed, joined) = ((inviter, self.invite.addresses_with(address)), joined_event(&credentials));
+        let seed = (inviter, self.invite.addresses_with(address));
+        let joined = joined_event(&credentials);
         let name = self.state.name().clone();
         let begin = move |data_dir: &DataDir| data_dir.begin_membership(&name, &key, &credentials);
         self.state.restart(Some(seed), begin).await?;
@@ -268,13 +269,15 @@ pub(crate) fn wrong_overlay_failure(
     invite: &Invite,
     is_running: bool,
 ) -> Failure {
-    let (own, other) = (&credentials.name, &invite.overlay_name);
+    let own = &credentials.name;
+    let other = &invite.overlay_name;
     let other = if own == other {
         "a different one with the same name".to_owned()
     } else {
         format!("overlay {other}")
     };
-    let (dir, old) = (quote(data_dir.path()), quote(format!("{}-old", data_dir.path().display())));
+    let dir = quote(data_dir.path());
+    let old = quote(format!("{}-old", data_dir.path().display()));
     // After a failed start, `down` could only stop another daemon.
     let down = if is_running { "chinwag down && " } else { "" };
     Failure::new(

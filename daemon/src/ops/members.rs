@@ -108,7 +108,8 @@ pub(crate) fn version_problem(
 ) -> Option<Problem> {
     let announced = node.membership().record_of(id)?.statement().protocols;
     let (min, max) = gauges.refused_versions.get(id).copied().unwrap_or(announced);
-    let (own_min, own_max) = (node.protocol_min(), PROTOCOL_VERSION);
+    let own_min = node.protocol_min();
+    let own_max = PROTOCOL_VERSION;
     if min <= own_max && own_min <= max {
         return None;
     }

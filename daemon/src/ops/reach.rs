@@ -22,7 +22,8 @@ pub(crate) async fn reach(state: &State) -> Result<Reach, Failure> {
     let with_names = move |node: &Node, reporter: &Reporter, now: Moment| {
         let me = node.membership().me();
         let answered: BTreeSet<NodeId> = reached.reports.iter().map(|(report, _)| report.by).collect();
-        let (mut missing, mut down) = (Vec::new(), Vec::new());
+        let mut missing = Vec::new();
+        let mut down = Vec::new();
         for member in node.membership().members(now).filter(|m| !answered.contains(&m.id)) {
             let summary = summarize(reporter, &member);
             #[warn(clippy::wildcard_enum_match_arm)]

@@ -40,7 +40,8 @@ pub(crate) async fn find(state: &State, key: &str) -> Result<Option<Cell>, Failu
 /// Returns the cell of each key or field; `None` where there is no key, or it doesn't exist.
 pub(super) async fn find_all(state: &State, keys: Vec<Option<Key>>) -> Result<Vec<Option<Cell>>, Failure> {
     let engine = state.member_engine().await?;
-    let (mut keys, mut cells) = (keys.into_iter(), Vec::new());
+    let mut keys = keys.into_iter();
+    let mut cells = Vec::new();
     while keys.len() > 0 {
         let step = move |node: &Node, reporter: &Reporter, _| {
             let mut values = 0;
@@ -171,12 +172,15 @@ pub(crate) async fn cells_of(engine: &Engine, query: CellsQuery) -> Result<Cells
     wait_until_visible(engine, token.as_ref(), timeout_ms).await?;
     let limit = limit.unwrap_or(CELLS_PAGE_MAX).clamp(1, CELLS_PAGE_MAX) as usize;
     let is_full = move |page: &Cells, bytes| page.cells.len() == limit || bytes >= CELLS_PAGE_BYTES_MAX;
-    let (mut page, mut bytes) = (Cells { cells: Vec::new(), next: cursor }, 0);
+    let mut page = Cells { cells: Vec::new(), next: cursor };
+    let mut bytes = 0;
     // A page of large maps or sets, or of few matching keys, takes several queries, so that the driver can serve other requests in between.
     loop {
         let pattern = pattern.clone();
         let fill = move |node: &Node, reporter: &Reporter, _| {
-            let (after, mut values, mut scanned) = (page.next.take().unwrap_or_default(), 0, None::<Key>);
+            let after = page.next.take().unwrap_or_default();
+            let mut values = 0;
+            let mut scanned = None::<Key>;
             for key in candidates(node, &pattern, conflicts, &after) {
                 if is_full(&page, bytes) || values >= QUERY_STEP_VALUES_MAX {
                     page.next = scanned.map(|key| key.to_string());
@@ -210,7 +214,8 @@ pub(crate) async fn keys(state: &State, query: KeysQuery) -> Result<Keys, Failur
     let pattern = parse_pattern(query.pattern.as_deref())?;
     let limit = query.limit.unwrap_or(KEYS_PAGE_MAX).clamp(1, KEYS_PAGE_MAX) as usize;
     wait_until_visible(&engine, query.token.as_ref(), query.timeout_ms).await?;
-    let (mut keys, mut next) = (Vec::new(), Some(query.cursor.unwrap_or_default()));
+    let mut keys = Vec::new();
+    let mut next = Some(query.cursor.unwrap_or_default());
     // A pattern may match few of many keys, so each query scans a bounded number.
     while let Some(after) = next.take().filter(|_| keys.len() <= limit) {
         let pattern = pattern.clone();

@@ -44,7 +44,8 @@ pub(crate) async fn probe_and_register(
         return Err(Failure::new(Kind::BadRequest, format!("cannot register {id}"))
             .because("a service's name is a DNS label: letters, digits, `-` and `_`"));
     }
-    let (address, port) = (registration.address, registration.port);
+    let address = registration.address;
+    let port = registration.port;
     let probes: Vec<_> = registration
         .checks
         .iter()
@@ -52,7 +53,8 @@ pub(crate) async fn probe_and_register(
         .collect();
     let results: Vec<CheckResult> = join_all(probes).await.into_iter().flatten().collect();
     store_registration(state, &id, registration, results).await?;
-    let (me, catalog) = (state.engine().await?.id(), catalog::current_or_partial(state).await?);
+    let me = state.engine().await?.id();
+    let catalog = catalog::current_or_partial(state).await?;
     let instance =
         catalog.instances.iter().find(|instance| instance.member_id == me && instance.service.id == id);
     instance.cloned().ok_or_else(|| {

@@ -177,7 +177,9 @@ async fn take_exclusive(state: Arc<State>) -> Result<SnapshotTaken, Failure> {
     let _ = tokio::fs::remove_file(&temp).await;
     let taken = taken?;
     if !taken.unchanged {
-        let (name, keys, bytes) = (&taken.name, taken.keys, taken.bytes);
+        let name = &taken.name;
+        let keys = taken.keys;
+        let bytes = taken.bytes;
         state.events().emit(
             LogEvent::new(Level::Info, "snapshot.taken")
                 .with("name", name.as_str())
@@ -189,14 +191,17 @@ async fn take_exclusive(state: Arc<State>) -> Result<SnapshotTaken, Failure> {
 }
 
 async fn write(state: &State, dir: &Path, temp: &Path) -> Result<SnapshotTaken, Failure> {
-    let (dir, temp) = (dir.to_owned(), temp.to_owned());
+    let dir = dir.to_owned();
+    let temp = temp.to_owned();
     let paths = (dir.clone(), temp.clone());
     let mut file = on_disk(move || create(&paths.0, &paths.1)).await?;
-    let (mut keys, mut cursor) = (0, None);
+    let mut keys = 0;
+    let mut cursor = None;
     loop {
         let page = read::cells(state, CellsQuery { cursor, ..CellsQuery::default() }).await?;
         keys += page.cells.len() as u64;
-        let (dir, is_last) = (dir.clone(), page.next.is_none());
+        let dir = dir.clone();
+        let is_last = page.next.is_none();
         file = on_disk(move || append(file, &dir, &page.cells, is_last)).await?;
         cursor = page.next;
         if cursor.is_none() {
@@ -274,7 +279,9 @@ fn hash_of(path: &Path) -> io::Result<blake3::Hash> {
 fn select_for_deletion(snapshots: &[Snapshot]) -> Vec<&Snapshot> {
     // The last 24 hours are counted back from the second newest snapshot, because the newest may have a wrong date.
     let end = snapshots.get(1).map(|snapshot| snapshot.at).unwrap_or_default();
-    let (mut days, mut weeks, mut kept) = (BTreeSet::new(), BTreeSet::new(), Vec::new());
+    let mut days = BTreeSet::new();
+    let mut weeks = BTreeSet::new();
+    let mut kept = Vec::new();
     for (index, snapshot) in snapshots.iter().enumerate() {
         let date = timestamp(snapshot.at).to_zoned(TimeZone::UTC).date();
         let week = date.iso_week_date();

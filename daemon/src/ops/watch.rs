@@ -159,10 +159,13 @@ impl Watcher {
     async fn read_page(&self, cursor: Option<String>) -> Result<Phase, Failure> {
         let state = self.state()?;
         let engine = state.engine().await?;
-        let (pattern, reserve, after) = (self.pattern.clone(), self.reserve.clone(), cursor.clone());
+        let pattern = self.pattern.clone();
+        let reserve = self.reserve.clone();
+        let after = cursor.clone();
         let page = engine.query(move |node, reporter, _| {
             let mut page = Page { cursor: after.clone(), ..Page::default() };
-            let (mut bytes, mut values) = (0, 0);
+            let mut bytes = 0;
+            let mut values = 0;
             let replica = node.gossip().replica();
             let keys = replica.keys_after(pattern.prefix(), after.as_deref().unwrap_or(""));
             for (scanned, key) in keys.enumerate() {

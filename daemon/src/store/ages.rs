@@ -56,7 +56,8 @@ impl AgesFile {
         let Some(ages) = ages else { return };
         self.interval = (2 * self.interval).min(SAVE_EVERY_MAX);
         let mut files = self.finish().await;
-        let (path, elapsed) = (self.path.clone(), now.since(std::mem::replace(&mut self.saved, now)));
+        let path = self.path.clone();
+        let elapsed = now.since(std::mem::replace(&mut self.saved, now));
         self.writing = Some(tokio::task::spawn_blocking(move || {
             files.remove_old(path.parent().unwrap_or(Path::new(".")), elapsed);
             // A disk that refuses writes is reported by the store, and the next interval tries again.

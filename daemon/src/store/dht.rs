@@ -83,7 +83,8 @@ pub(crate) fn open(path: &Path) -> Result<Opened, Failure> {
             .because(error.to_string())
             .hint("check its owner and permissions, and that its disk is mounted")
     };
-    let (mut without_row, is_new) = (files.ids().map_err(unusable)?, is_missing_or_empty(path));
+    let mut without_row = files.ids().map_err(unusable)?;
+    let is_new = is_missing_or_empty(path);
     let (db, _) = open_database(path, CACHE_BYTES, FORMAT)?;
     let LoadedIndex { records, bad_rows, lost_blobs, commits } =
         read_guarded(path, || Ok(load_index(&db, &mut without_row)?))?;

@@ -123,7 +123,8 @@ fn finish(dir: &Path) -> io::Result<()> {
 
 /// The files that are older than the format `ours`, with their formats. Damage is left to the code that reads each file.
 fn outdated_files(dir: &Path, ours: u64) -> Result<Vec<(PathBuf, u64)>, Failure> {
-    let (mut outdated, mut bytes) = (Vec::new(), 0);
+    let mut outdated = Vec::new();
+    let mut bytes = 0;
     for file in paths_in(dir).filter(|file| is_database(file) || marker(file).is_some()) {
         bytes +=
             with_journal(&file).filter_map(|file| file.metadata().ok()).map(|about| about.len()).sum::<u64>();
@@ -146,7 +147,8 @@ fn outdated_files(dir: &Path, ours: u64) -> Result<Vec<(PathBuf, u64)>, Failure>
         }
     }
     // A database that a step rewrites has its old and its new pages for a moment.
-    let (needed, free) = (2 * bytes, free_bytes(dir).unwrap_or(u64::MAX));
+    let needed = 2 * bytes;
+    let free = free_bytes(dir).unwrap_or(u64::MAX);
     if !outdated.is_empty() && free < needed {
         return Err(Failure::new(
             Kind::Storage,
@@ -184,7 +186,8 @@ fn marker(file: &Path) -> Option<&'static str> {
 
 /// The number after a file's marker, and the bytes before and after that number.
 fn split_at_number(file: &Path) -> Option<(Vec<u8>, u64, Vec<u8>)> {
-    let (marker, bytes) = (marker(file)?.as_bytes(), fs::read(file).ok()?);
+    let marker = marker(file)?.as_bytes();
+    let bytes = fs::read(file).ok()?;
     let (head, rest) =
         bytes.split_at(bytes.windows(marker.len()).position(|at| at == marker)? + marker.len());
     let (digits, tail) = rest.split_at(rest.iter().take_while(|byte| byte.is_ascii_digit()).count());

@@ -17,7 +17,8 @@ pub(super) fn is_missing_or_empty(path: &Path) -> bool {
 
 /// The files of an earlier start that are now missing or empty, each with the consequence. Call it before they are opened.
 pub(crate) fn lost_files_at_start(data_dir: &DataDir, is_member: bool) -> Vec<(PathBuf, &'static str)> {
-    let (store, records) = (data_dir.store_path(), data_dir.records_path());
+    let store = data_dir.store_path();
+    let records = data_dir.records_path();
     let journal = journal_path(&store);
     let has_store = !is_missing_or_empty(&store);
     let had_store = has_store || journal.exists() || is_member && data_dir.last_port().is_some();

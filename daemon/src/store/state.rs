@@ -154,7 +154,8 @@ impl Store {
     /// If the store cannot be read or written, or is corrupt.
     pub(crate) fn load(&mut self) -> Result<(Recovered, Vec<QuarantinedRow>), Failure> {
         read_guarded(self.db.path(), || {
-            let (mut txn, mut bad_rows) = (self.db.begin_write()?, Vec::new());
+            let mut txn = self.db.begin_write()?;
+            let mut bad_rows = Vec::new();
             txn.set_quick_repair(true);
             let state = tables::read(&txn, self.journal.content(), &mut bad_rows)?;
             if bad_rows.is_empty() {

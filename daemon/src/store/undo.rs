@@ -43,7 +43,8 @@ pub struct UndoFile {
 /// Lists the undo files in the data directory `dir` whose names begin with `prefix`, newest first.
 pub fn list(dir: &Path, prefix: &str) -> Vec<UndoFile> {
     let describe = |entry: fs::DirEntry| {
-        let (name, meta) = (entry.file_name().into_string().ok()?, entry.metadata().ok()?);
+        let name = entry.file_name().into_string().ok()?;
+        let meta = entry.metadata().ok()?;
         let file = UndoFile { modified: meta.modified().ok()?, path: entry.path(), bytes: meta.len() };
         (name.starts_with(prefix) && name.ends_with(SUFFIX) && meta.is_file()).then_some(file)
     };
@@ -112,7 +113,8 @@ fn save_within(
 fn remove_oldest(dir: &Path, newest: &ExportFile, bytes_max: u64) {
     let is_delete =
         |path: &Path| path.file_name().is_some_and(|name| name.to_string_lossy().starts_with(DELETE_PREFIX));
-    let (mut bytes, mut count) = (newest.bytes(), 1);
+    let mut bytes = newest.bytes();
+    let mut count = 1;
     for old in list(dir, PREFIX).iter().filter(|old| old.path != newest.path()) {
         let is_counted = is_delete(&old.path) == is_delete(newest.path());
         if bytes + old.bytes <= bytes_max && !(is_counted && count == UNDO_FILES_MAX) {

@@ -56,7 +56,8 @@ fn is_clock_off(state: &State) -> bool {
 }
 
 async fn check_free_space(state: &State) {
-    let (problems, dir) = (state.reported_problems(), state.data_dir().path().to_owned());
+    let problems = state.reported_problems();
+    let dir = state.data_dir().path().to_owned();
     problems.disk_probe().begin(DISK_QUERY_STUCK_MS);
     // No timeout: on a hung disk each further call would block one more thread.
     let free =

@@ -118,7 +118,8 @@ async fn run_once(command: &str, name: &str, event: &NodeEvent, time_limit: Dura
 
 /// Writes the event to the command's standard input, and collects its standard error until it exits.
 async fn communicate(child: &mut Child, event: &str) -> Result<(), String> {
-    let (stdin, stderr) = (child.stdin.take(), child.stderr.take());
+    let stdin = child.stdin.take();
+    let stderr = child.stderr.take();
     let mut output = Vec::new();
     let receive = async {
         if let Some(stderr) = stderr {
@@ -265,7 +266,8 @@ mod tests {
 
     #[tokio::test]
     async fn a_full_hook_queue_keeps_the_oldest_events_and_counts_the_dropped_events() {
-        let (bus, sink) = (EventBus::new(1), EventSink::in_memory());
+        let bus = EventBus::new(1);
+        let sink = EventSink::in_memory();
         let subscription = bus.events(Level::Info);
         let events = ["a", "b", "c"].map(|name| EncodedEvent::from_event(&event("member.alive", name)));
         events.iter().for_each(|event| bus.publish(Level::Info, event));
@@ -280,7 +282,8 @@ mod tests {
     #[ignore = "slow"]
     async fn events_beyond_the_hook_queue_limit_are_dropped() {
         let dir = tempfile::tempdir().unwrap();
-        let (gate, file) = (dir.path().join("gate"), dir.path().join("output"));
+        let gate = dir.path().join("gate");
+        let file = dir.path().join("output");
         let bus = EventBus::new(1);
         let events = bus.events(Level::Info);
         let command = format!(

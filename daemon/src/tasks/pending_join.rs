@@ -39,7 +39,8 @@ pub(super) async fn retry(state: &Arc<State>, source: &InviteSource, first: Fail
         state.events().emit(LogEvent::new(Level::Warn, "join.retrying").with("why", describe(failure)));
     };
     log(&first);
-    let (mut logged, mut backoff) = (first.message, Backoff::new(DELAY_MIN, DELAY_MAX));
+    let mut logged = first.message;
+    let mut backoff = Backoff::new(DELAY_MIN, DELAY_MAX);
     loop {
         let delay = backoff.next_delay();
         // A client's `join` or `init` changes the addresses, and ends the wait.

@@ -163,7 +163,8 @@ impl Rendezvous {
         peer: &NodeId,
         search: &mut Search,
     ) -> Result<(), String> {
-        let (now, wall) = (clock::now(), clock::wall());
+        let now = clock::now();
+        let wall = clock::wall();
         let today = wall.unix_ms() / DAY_MS;
         let mut put = Ok(());
         if search

@@ -193,7 +193,8 @@ struct InviteFollower {
 
 impl InviteFollower {
     fn new(join: InviteSource) -> Self {
-        let (next_attempt, backoff) = (Instant::now(), POLL_INTERVAL);
+        let next_attempt = Instant::now();
+        let backoff = POLL_INTERVAL;
         InviteFollower { join, text: String::new(), invite: None, inviter: None, next_attempt, backoff }
     }
 
@@ -207,7 +208,8 @@ impl InviteFollower {
             match &usable {
                 Ok(_) => problems.clear(ProblemKind::Join),
                 Err(failure) => {
-                    let (invite, why) = (self.source(), failure.to_string());
+                    let invite = self.source();
+                    let why = failure.to_string();
                     events.emit(
                         LogEvent::new(Level::Warn, "invite.ignored")
                             .with("invite", invite.as_str())
@@ -288,7 +290,8 @@ mod tests {
     fn init_founds_the_overlay_only_on_the_first_start() {
         let dir = tempfile::tempdir().unwrap();
         let data_dir = DataDir::open(dir.path()).unwrap();
-        let (name, other) = ("home".parse().unwrap(), "other".parse().unwrap());
+        let name = "home".parse().unwrap();
+        let other = "other".parse().unwrap();
         init_overlay(&data_dir, &"ada".parse().unwrap(), &name).unwrap();
         let credentials = data_dir.credentials().unwrap().unwrap();
         init_overlay(&data_dir, &"ada".parse().unwrap(), &name).unwrap();

@@ -102,7 +102,8 @@ mod tests {
 
     #[test]
     fn the_timeout_follows_the_round_trip_time_within_its_bounds() {
-        let (far, near) = (node(1), node(2));
+        let far = node(1);
+        let near = node(2);
         let mut latencies = Latencies::default();
         let timeout = |latencies: &Latencies, peer| latencies.timeout(&peer, false).unwrap();
         latencies.add(far, None);

@@ -75,7 +75,8 @@ impl Operation {
         quorum: Option<usize>,
         until: Moment,
     ) -> Result<Self, DhtError> {
-        let (id, kind) = (work.key().id(), work.key().kind());
+        let id = work.key().id();
+        let kind = work.key().kind();
         let ranking = members.ranking(&id, kind, OWNERS_MAX);
         // Members are online, but none of them stores blobs.
         if work.is_put() && ranking.is_empty() && members.placement().len() > 0 {
@@ -261,7 +262,8 @@ impl Operation {
             return self.next_without_quorum();
         }
         let RoundKind::Put { record, retry, siblings } = &mut self.work else { return NextAction::Wait };
-        let (key, siblings) = (record.key.clone(), std::mem::take(siblings));
+        let key = record.key.clone();
+        let siblings = std::mem::take(siblings);
         writer.observe(cx, &siblings);
         // The owners had a value that this put hadn't seen. Repeat the put as a new write with a higher timestamp,
         // which replaces the older values.

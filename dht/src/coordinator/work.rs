@@ -132,7 +132,8 @@ impl RoundKind {
             Answer::Get(GetResult::Absent) => (AttemptStatus::Absent, Some(ReportedCopy::Nothing)),
             Answer::Get(GetResult::Record(record)) => match (record.validate(wall), self) {
                 (Ok(record), RoundKind::Get { found, .. }) if record.key.id() == id => {
-                    let (reported_copy, record) = (ReportedCopy::of(&record), record.into_record());
+                    let reported_copy = ReportedCopy::of(&record);
+                    let record = record.into_record();
                     let status =
                         if record.is_tombstone() { AttemptStatus::Deleted } else { AttemptStatus::HasRecord };
                     *found = Some(match found.take() {

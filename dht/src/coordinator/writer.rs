@@ -86,7 +86,8 @@ impl CellWriter {
         known: &Cell,
         (edit, expires): &TimedEdit,
     ) -> Result<Record, DhtError> {
-        let (id, wall) = (RecordKey::Cell(key.clone()).id(), cx.wall());
+        let id = RecordKey::Cell(key.clone()).id();
+        let wall = cx.wall();
         self.observe(cx, known);
         let dot = Dot::new(cx.replica(), self.cache.next_counter(&id));
         let mut delta = known.plan(edit, dot, self.hlc.tick(wall), *expires)?;

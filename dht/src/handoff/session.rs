@@ -147,7 +147,8 @@ impl Session {
     /// Scans one page of the store, and offers the records in it that the peer owns.
     fn send_offer(&mut self, cx: &mut Context, members: &Members, store: &Store) {
         let page = SCAN_RECORDS_MAX.min(OFFER_RECORDS_MAX);
-        let (mut scanned, mut offered) = (0, Vec::new());
+        let mut scanned = 0;
+        let mut offered = Vec::new();
         for (id, entry, digest) in store.after(self.cursor).take(page) {
             scanned += 1;
             self.cursor = Some(*id);

@@ -85,7 +85,8 @@ impl Expiry {
             return;
         }
         self.synced.retain(|member, _| members.get(member).is_some());
-        let (me, uptime) = (cx.me(), cx.uptime());
+        let me = cx.me();
+        let uptime = cx.uptime();
         let others = || members.ids().filter(|member| *member != me);
         let synced = |member: NodeId| self.synced.get(&member).copied().unwrap_or_default();
         // In a large overlay, members that share no records aren't connected.
@@ -125,7 +126,8 @@ impl Expiry {
         }
         step.toggled = collected.changed;
         step.staged = [collected.rewritten, collected.deleted].concat();
-        let (wall, uptime) = (cx.wall(), cx.uptime());
+        let wall = cx.wall();
+        let uptime = cx.uptime();
         for id in store.deadlines().to_toggle(wall).take(RECORDS_PER_STEP).collect::<Vec<_>>() {
             step.toggled.push(store.track_digest(id, |store| store.toggle_hidden(id)));
         }

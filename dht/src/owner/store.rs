@@ -384,7 +384,8 @@ impl Store {
     /// Runs `change`, and returns its effect on the digest of the row `id`.
     pub(super) fn track_digest(&mut self, id: Id, change: impl FnOnce(&mut Store)) -> DigestChange {
         let kind = |store: &Store| store.rows.get(&id).map(|row| row.entry.key.kind());
-        let (before, kind_before) = (self.digest(&id), kind(self));
+        let before = self.digest(&id);
+        let kind_before = kind(self);
         change(self);
         // Without a row before or after, nothing has changed, and the kind doesn't matter.
         let kind = kind_before.or(kind(self)).unwrap_or(RecordKind::Cell);

@@ -293,7 +293,8 @@ fn a_leaving_member_replaces_the_damaged_copies_of_its_successor() {
 fn a_stray_is_kept_until_its_owner_has_a_good_copy() {
     let mut world = world_without_scrub(1, 1);
     let keys: Vec<RecordKey> = (0..20).map(|n| put_blob(&mut world, 1, &[n], None)).collect();
-    let (index, blobs) = (world.disk(1).index.clone(), world.disk(1).blobs.clone());
+    let index = world.disk(1).index.clone();
+    let blobs = world.disk(1).blobs.clone();
     world.join();
     world.kill(2);
     world.disk(2).index = index;
@@ -369,7 +370,8 @@ fn a_leave_hands_over_the_tombstone_of_an_expired_record() {
     world.put(1, "k", "old");
     world.run(ms(1_000));
     world.stop(2);
-    let (edit, expires) = (Edit::Set(value("new")), Some(NOW.plus_ms(HOUR_MS)));
+    let edit = Edit::Set(value("new"));
+    let expires = Some(NOW.plus_ms(HOUR_MS));
     let put = RecordOp::Put { key: "k".parse().unwrap(), edit, expires, quorum: None };
     assert!(world.execute_op(1, put).0.result.is_ok());
     world.set_clock_offset(1, 2 * HOUR_MS as i64);

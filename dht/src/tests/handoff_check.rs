@@ -52,7 +52,8 @@ fn put_blob(world: &mut World, through: u8, byte: u8) -> RecordKey {
 /// Puts a cell and a blob on node 1 while all messages are lost.
 fn put_unnoticed(world: &mut World) -> [RecordKey; 2] {
     world.loss = 1.0;
-    let (key, edit) = ("k".parse().unwrap(), Edit::Set(value("v")));
+    let key = "k".parse().unwrap();
+    let edit = Edit::Set(value("v"));
     assert!(
         world.execute_op(1, RecordOp::Put { key, edit, expires: None, quorum: Some(1) }).0.result.is_ok()
     );

@@ -68,7 +68,8 @@ fn values(cell: &Cell) -> BTreeSet<String> {
 #[test]
 fn a_readers_change_is_dropped_whichever_peer_forwards_it() {
     let mut dht = owner();
-    let (good, bad) = (put(2, 1, "by a member"), put(3, 1, "by a reader"));
+    let good = put(2, 1, "by a member");
+    let bad = put(3, 1, "by a reader");
     assert_eq!(values_after_put(&mut dht, 2, bad.clone()), BTreeSet::new());
     let mut both = good.clone();
     both.join(&bad).unwrap();
@@ -86,14 +87,16 @@ fn a_readers_change_is_dropped_whichever_peer_forwards_it() {
 
 #[test]
 fn a_former_members_value_is_accepted_from_a_member_only() {
-    let (mut dht, former) = (owner(), put(9, 1, "from before"));
+    let mut dht = owner();
+    let former = put(9, 1, "from before");
     assert_eq!(values_after_put(&mut dht, 3, former.clone()), BTreeSet::new());
     assert_eq!(values_after_put(&mut dht, 2, former), BTreeSet::from(["from before".to_owned()]));
 }
 
 #[test]
 fn a_value_of_a_reader_that_once_could_write_is_accepted_from_a_member_only() {
-    let (mut dht, earlier) = (owner(), put(3, 1, "from before"));
+    let mut dht = owner();
+    let earlier = put(3, 1, "from before");
     outputs(&mut dht, Input::Writers(BTreeSet::from([node(3)])));
     assert_eq!(values_after_put(&mut dht, 3, earlier.clone()), BTreeSet::new());
     assert_eq!(values_after_put(&mut dht, 2, earlier), BTreeSet::from(["from before".to_owned()]));

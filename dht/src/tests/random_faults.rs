@@ -13,7 +13,8 @@ fn run_random_scenario(seed: u64) -> (usize, usize) {
     let mut open: BTreeMap<RequestId, (String, u64)> = BTreeMap::new();
     // Per key, the elements with an acknowledged add.
     let mut acknowledged: BTreeMap<String, BTreeSet<u64>> = BTreeMap::new();
-    let (mut dead, mut hung): (Option<u8>, Option<u8>) = (None, None);
+    let mut dead: Option<u8> = None;
+    let mut hung: Option<u8> = None;
     let mut crashes = 0;
     for turn in 0..150 {
         let key = format!("set/{}", world.random_below(5));
@@ -94,7 +95,8 @@ fn one_run_with_random_faults_loses_no_acknowledged_put() {
 #[ignore = "slow"]
 fn many_runs_with_random_faults_lose_no_acknowledged_put() {
     let seeds = if std::env::var_os("CHINWAG_LONG").is_some() { 10_000 } else { 8 };
-    let (mut puts, mut crashes) = (0, 0);
+    let mut puts = 0;
+    let mut crashes = 0;
     for seed in 0..seeds {
         let (p, c) = run_random_scenario(seed);
         puts += p;

@@ -121,7 +121,8 @@ fn a_disk_read_error_does_not_remove_the_blob_from_the_store() {
 #[test]
 fn a_read_that_races_with_the_deletion_of_its_blob_reports_no_damage() {
     for is_stored_again in [false, true] {
-        let (mut dht, later) = (dht(true), Moment::ZERO + ms(5_000));
+        let mut dht = dht(true);
+        let later = Moment::ZERO + ms(5_000);
         let put = |expires| Record::blob(*b"hello", node(2), NOW).until(expires, NOW);
         let key = put(None).key;
         outputs(&mut dht, put_by(node(2), 1, put(Some(NOW.plus_ms(1_000))), false));
@@ -202,7 +203,8 @@ fn an_acknowledged_add_to_a_nearly_full_set_is_visible_to_all_members() {
     let one = world.submit(1, edit("k", Edit::Add(element(1001))));
     let two = world.submit(2, edit("k", Edit::Add(element(1002))));
     world.run(ms(6_000));
-    let (one, two) = (world.take_reply(one).unwrap(), world.take_reply(two).unwrap());
+    let one = world.take_reply(one).unwrap();
+    let two = world.take_reply(two).unwrap();
     world.run(ms(300_000));
     for n in 1..=5 {
         let all = world.get(n, "k");
@@ -369,7 +371,8 @@ fn a_repeated_put_with_a_quorum_of_one_sends_no_empty_record() {
 fn former_owners_do_not_outvote_owners_that_are_late() {
     let mut world = World::with_nodes(9);
     let ranking = world.ranking(&cell("k"));
-    let (owners, reader) = (&ranking[..5], ranking[8]);
+    let owners = &ranking[..5];
+    let reader = ranking[8];
     owners[..3].iter().for_each(|n| world.stop(*n));
     assert!(world.put(reader, "k", "old").0.result.is_ok());
     owners[..3].iter().for_each(|n| world.restart(*n));

@@ -266,7 +266,8 @@ impl chinwag_world::World for World {
     }
 
     fn perform(&mut self, host: usize, output: Output) {
-        let (now, written) = (self.now(), self.now() + self.disk_latency);
+        let now = self.now();
+        let written = self.now() + self.disk_latency;
         match output {
             Output::Send { to, message } => {
                 let bytes = chinwag_base::codec::encode(&message);

@@ -311,7 +311,9 @@ fn clients_that_write_again_at_once_share_commits() {
     world.conditions.fsync_us = 4_000..=4_000;
     let write = |w: &mut World| w.write(0, vec![increment("n", 1)]);
     let mut waiting: Vec<RequestId> = (0..CLIENTS).map(|_| write(&mut world)).collect();
-    let (begun, mut answered, mut alone) = (world.hosts.now(), 0, 0);
+    let begun = world.hosts.now();
+    let mut answered = 0;
+    let mut alone = 0;
     while answered < 100 * CLIENTS {
         world.run(CLIENT_TURNAROUND);
         let (done, still): (Vec<_>, Vec<_>) = waiting.into_iter().partition(|r| world.reply(*r).is_some());
@@ -330,7 +332,8 @@ fn clients_that_write_again_at_once_share_commits() {
     let one = write(&mut world);
     let took = world.run_until(Duration::from_millis(20), "it is answered", |w| w.reply(one).is_some());
     assert_eq!(took, Duration::from_millis(4));
-    let (first, second) = (write(&mut world), write(&mut world));
+    let first = write(&mut world);
+    let second = write(&mut world);
     world.run_until(Duration::from_millis(20), "both are answered", |w| {
         w.reply(first).is_some() && w.reply(second).is_some()
     });
@@ -348,7 +351,8 @@ fn clients_that_wait_for_a_majority_share_commits_and_delay_no_other_client() {
     world.conditions.latency_us = 500..=500;
     world.run(100 * MS);
     let write = |w: &mut World| w.write_and_wait(0, vec![increment("n", 1)], Wait::Majority, None);
-    let (mut waiting, mut answered) = (Vec::new(), 0);
+    let mut waiting = Vec::new();
+    let mut answered = 0;
     // The clients write one after the other, so that the disk is free for each.
     while answered < 100 * CLIENTS {
         waiting.retain(|request| world.reply(*request).inspect(|_| answered += 1).is_none());

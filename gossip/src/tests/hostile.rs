@@ -352,7 +352,9 @@ fn a_removal_that_arrived_too_early_is_requested_again() {
     world.crash_with(0, false);
     let replica = |n: u8| ReplicaId { node: NodeId::from_bytes([n; 32]), generation: Generation::new(1) };
     // The remover's writes are fetched before the writes that they remove.
-    let (remover, writer, absent) = (replica(50), replica(60), replica(70));
+    let remover = replica(50);
+    let writer = replica(60);
+    let absent = replica(70);
     let delete = |n: u64, removed: Dots| Entry {
         dot: Dot::new(remover, n),
         removed,

@@ -387,7 +387,8 @@ fn only_waits_for_all_and_for_the_online_members_count_readers() {
             (written.met, written.holders, written.of, written.lacking.clone())
         })
     };
-    let (of_writers, of_all) = ((true, 2, 2, vec![]), (true, 4, 4, vec![]));
+    let of_writers = (true, 2, 2, vec![]);
+    let of_all = (true, 4, 4, vec![]);
     assert_eq!(outcomes(&mut world), [of_writers.clone(), of_writers, of_all.clone(), of_all]);
     world.crash(1);
     let unmet = (false, 1, 2, vec![id(1)]);

@@ -44,7 +44,9 @@ fn a_trace_shows_how_and_when_a_write_arrived() {
     world.run(100 * MS);
     let trace = trace(&mut world, 1, "k").unwrap();
     assert_eq!((trace.dot, trace.hlc.millis()), (dot(0, 1, 2), written.unix_ms()));
-    let (own, relayed, synced) = (arrival(&trace, 0), arrival(&trace, 1), arrival(&trace, 2));
+    let own = arrival(&trace, 0);
+    let relayed = arrival(&trace, 1);
+    let synced = arrival(&trace, 2);
     assert_eq!((own.path, own.arrived), (Path::Local, written));
     assert_eq!(relayed.path, Path::Relayed { by: id(0) });
     assert_eq!(synced.path, Path::Synced { from: id(1) });
@@ -279,7 +281,8 @@ fn run_writes_with_skew(
 #[test]
 fn clock_skew_does_not_affect_causally_ordered_writes() {
     for seed in 0..5 {
-        let (straight, ahead) = (run_writes_with_skew(seed, 0), run_writes_with_skew(seed, 3_600_000));
+        let straight = run_writes_with_skew(seed, 0);
+        let ahead = run_writes_with_skew(seed, 3_600_000);
         assert_eq!(straight, ahead);
         assert!(straight.2.iter().all(|met| *met), "every wait is met");
     }

@@ -236,7 +236,8 @@ fn entries_too_large_for_a_gossip_frame_travel_by_anti_entropy() {
     world.write(0, vec![set("a", &value), set("b", &value), set("c", &value)]);
     world.run_until(2_000 * MS, "all is here", |w| w.is_settled());
     world.run(1_000 * MS);
-    let (pushes, pulled) = (world.traffic.by_name["push"], world.traffic.pulled);
+    let pushes = world.traffic.by_name["push"];
+    let pulled = world.traffic.pulled;
     world.write(1, vec![delete("large")]);
     world.run_until(2_000 * MS, "the delete is here", |w| w.is_settled());
     assert_eq!((world.traffic.by_name["push"], world.traffic.pulled), (pushes, pulled + 1));
@@ -409,7 +410,8 @@ fn cost_of_steady_writes(nodes: usize) -> (usize, Duration) {
         world.run(MS * (17 + i * 5 % 7));
         world.write(0, vec![set(&format!("key/{i}"), &"v".repeat(100))]);
     }
-    let (last, seen) = (world.hosts.now(), world.events.len());
+    let last = world.hosts.now();
+    let seen = world.events.len();
     world.run(1_000 * MS);
     let agreed = world.events[seen..].iter().filter(|(.., event)| matches!(event, Event::Converged { .. }));
     let agreed: BTreeMap<usize, _> = agreed.map(|(at, node, _)| (*node, at.since(last))).collect();
@@ -419,7 +421,8 @@ fn cost_of_steady_writes(nodes: usize) -> (usize, Duration) {
 
 #[test]
 fn the_cost_of_a_write_for_each_receiver_hardly_grows_with_the_members() {
-    let ((few, _), (many, agreed_after)) = (cost_of_steady_writes(3), cost_of_steady_writes(25));
+    let (few, _) = cost_of_steady_writes(3);
+    let (many, agreed_after) = cost_of_steady_writes(25);
     assert!(many <= few * 6 / 5, "{few} bytes among 3 members, {many} among 25");
     // Two fsyncs, two hops, and `summary_spacing`.
     assert!(agreed_after <= 70 * MS, "{agreed_after:?}");

@@ -189,7 +189,8 @@ fn assert_final_state_matches_writes(
 
 #[test]
 fn a_seed_determines_the_event_trace() {
-    let (first, second) = (run(7, 60), run(7, 60));
+    let first = run(7, 60);
+    let second = run(7, 60);
     assert!(first.trace.len() > 100);
     assert_eq!(first, second);
     assert_ne!(first.trace, run(8, 60).trace);

@@ -99,7 +99,8 @@ fn values_deleted_by_a_malicious_transfer_are_saved_and_restorable() {
 #[test]
 fn values_deleted_by_a_transfer_context_are_saved() {
     let mut world = overlay(3);
-    let (clock, key) = (world.gossip(0).replica().clock().clone(), "k001".parse().unwrap());
+    let clock = world.gossip(0).replica().clock().clone();
+    let key = "k001".parse().unwrap();
     world.connect_impostor(0, 3);
     let mut more = clock.clone();
     more.insert(dot(3, 1, 1));

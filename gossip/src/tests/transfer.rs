@@ -353,7 +353,8 @@ fn deleted_keys_leave_nothing_in_memory_or_on_disk() {
         }
         world.connect_all();
         for i in 0..10_000 {
-            let (node, key) = (i % nodes.min(2), format!("k{i}"));
+            let node = i % nodes.min(2);
+            let key = format!("k{i}");
             let ops = match i % 3 {
                 0 => vec![set(&key, "v"), delete(&key)],
                 1 => vec![add(&key, "e"), remove(&key, "e")],
@@ -378,7 +379,8 @@ fn deleted_keys_leave_nothing_in_memory_or_on_disk() {
         }
         world.run(5_000 * MS);
         for node in 0..nodes {
-            let (replica, disk) = (world.gossip(node).replica(), &world.nodes[node].disk);
+            let replica = world.gossip(node).replica();
+            let disk = &world.nodes[node].disk;
             assert_eq!(replica.len(), 1);
             assert!(replica.state_bytes() < 500, "{} bytes of {nodes}", replica.state_bytes());
             assert!(replica.log_len() < 20, "{} entries of {nodes}", replica.log_len());

@@ -153,7 +153,8 @@ fn the_tree_repairs_itself_around_dead_nodes() {
 #[test]
 #[ignore = "slow"]
 fn the_tree_delivers_quickly_under_loss_and_recovers_after_it() {
-    let (mut relays, mut edges_left) = (0, 0);
+    let mut relays = 0;
+    let mut edges_left = 0;
     for seed in 5..8 {
         let mut world = world_with_formed_tree(60, 8, seed);
         world.conditions.loss = 0.05;

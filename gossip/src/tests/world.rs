@@ -443,7 +443,8 @@ impl World {
             Message::Summary { summary, .. } => assert_eq!(summary.clock, durable.digest()),
             Message::Compare { number, both, unsettled } => {
                 let state = self.gossip(from).replica().digest();
-                let (number, unsettled) = (*number, *unsettled);
+                let number = *number;
+                let unsettled = *unsettled;
                 let summary = Summary { number, clock: durable.digest(), state, unsettled };
                 assert_eq!(*both, summary.both());
             }

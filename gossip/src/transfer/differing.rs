@@ -75,7 +75,8 @@ pub(crate) enum SketchResult {
 /// Number of sketch symbols to request first; 0 for a replica without cells. Each missing write changes at most one cell; a
 /// differing cell has one id or two, one per side; and each id needs 1.35 to 1.72 symbols.
 pub(crate) fn initial_symbol_count(state: &State, peer: NodeId) -> usize {
-    let (clock, cells) = (state.replica().clock(), state.replica().cells());
+    let clock = state.replica().clock();
+    let cells = state.replica().cells();
     let Some(peer) = state.peers().get(&peer).filter(|_| cells > 0) else { return 0 };
     let writes = peer.known_clock().count_minus(clock).saturating_add(clock.count_minus(peer.known_clock()));
     writes.saturating_mul(3).min(FIRST_SYMBOLS_MAX.min(cells) as u64) as usize + SYMBOLS_MIN

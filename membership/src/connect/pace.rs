@@ -60,7 +60,8 @@ mod tests {
 
     #[test]
     fn constant_growth_delays_dials_for_a_bounded_time() {
-        let (mut pace, start) = (DialPace::default(), Moment::from_millis(5_000));
+        let mut pace = DialPace::default();
+        let start = Moment::from_millis(5_000);
         for step in 0..40 {
             let now = start + GROWTH_TIMEOUT * 3 / 2 * step;
             pace.on_online_count(now, 1 + step as usize);

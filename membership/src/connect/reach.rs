@@ -119,7 +119,8 @@ impl ReachQueries {
 
     /// Collects a report on our own query, and forwards any other towards its origin.
     pub(crate) fn on_reply(&mut self, cx: &mut Context, view: &View, from: NodeId, reply: ReachReply) {
-        let (query, author) = (ReachQuery { origin: reply.origin, number: reply.number }, reply.report.by);
+        let query = ReachQuery { origin: reply.origin, number: reply.number };
+        let author = reply.report.by;
         if author == cx.me() || !view.contains(&author) {
             return;
         }

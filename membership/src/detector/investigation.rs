@@ -348,7 +348,8 @@ impl Investigations {
         let now = cx.now();
         let Some(investigation) = self.open.get(&subject) else { return };
         let phi = self.phi_of(cx, view, links, now, &subject, investigation);
-        let (phi_suspect, phi_down) = (cx.config().phi_suspect, cx.config().phi_down);
+        let phi_suspect = cx.config().phi_suspect;
+        let phi_down = cx.config().phi_down;
         let needed = self.nacks_needed(cx, view, &subject);
         let nacks = if investigation.spans_outage { 0 } else { investigation.nacks.len() };
         let since = investigation.silent_since;

@@ -64,7 +64,8 @@ impl Links {
 
     /// Takes a round-trip sample if the ack was in time, and counts older pings as lost.
     pub(super) fn on_ack(&mut self, cx: &mut Context, from: NodeId, sequence: u64) {
-        let (now, rto) = (cx.now(), self.rto(cx, &from));
+        let now = cx.now();
+        let rto = self.rto(cx, &from);
         let Some(link) = self.links.get_mut(&from) else { return };
         let Some(at) = link.unanswered.iter().position(|(s, _)| *s == sequence) else { return };
         let rtt = now.since(link.unanswered[at].1);

@@ -94,7 +94,8 @@ mod tests {
 
     #[test]
     fn an_observer_that_pings_early_keeps_its_scheduled_ping_time() {
-        let (early, other) = (NodeId::from_bytes([1; 32]), NodeId::from_bytes([2; 32]));
+        let early = NodeId::from_bytes([1; 32]);
+        let other = NodeId::from_bytes([2; 32]);
         let period = Duration::from_secs(1);
         let mut schedule = ObserverSchedule::default();
         let now = Moment::from_millis(10_000);

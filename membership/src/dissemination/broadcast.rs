@@ -80,7 +80,8 @@ impl BroadcastQueue {
 
     /// If a received update is already in the queue, counts it as `SENDS_PER_DUPLICATE` sends.
     pub(crate) fn on_received(&mut self, view: &View, update: &Update) {
-        let (id, version) = (update.id(), update.version());
+        let id = update.id();
+        let version = update.version();
         if version.state == State::Alive
             && view.version(&id) == Some(version)
             && let Some(sends) = self.sends.get(&id)
@@ -103,7 +104,9 @@ impl BroadcastQueue {
         pending_claim: impl Fn(&NodeId) -> Option<Claim>,
     ) -> Vec<Update> {
         let sends_max = sends_max(view);
-        let (mut selected, mut sent, mut finished) = (Vec::new(), Vec::new(), Vec::new());
+        let mut selected = Vec::new();
+        let mut sent = Vec::new();
+        let mut finished = Vec::new();
         let mut skips = 0;
         for (sends, id) in self.sends.iter() {
             if budget < UPDATE_BYTES_MIN

@@ -227,7 +227,8 @@ impl ViewSync {
         view: &View,
         is_broadcasting: bool,
     ) -> Option<NodeId> {
-        let (now, digest) = (cx.now(), view.digest());
+        let now = cx.now();
+        let digest = view.digest();
         while let Some((&peer, &Reconciliation { postponements, own_digest, .. })) =
             self.planned.iter().filter(|(_, plan)| plan.at <= now).min_by_key(|(id, plan)| (plan.at, **id))
         {
@@ -283,7 +284,8 @@ impl ViewSync {
         let mut theirs =
             theirs.chunk_by(|one, next| one.id == next.id).filter_map(|same| same.last()).peekable();
         let named: BTreeSet<u16> = parts.parts.iter().copied().collect();
-        let (mut to_send, mut to_merge) = (Vec::new(), Vec::new());
+        let mut to_send = Vec::new();
+        let mut to_merge = Vec::new();
         // Merge join of two sorted lists: during a large join, large parts differ in a few members only.
         for (id, entry) in view.iter() {
             while let Some(their) = theirs.next_if(|their| their.id < *id) {
@@ -333,7 +335,8 @@ fn send_parts(cx: &mut Context, to: NodeId, bits: u8, parts: BTreeMap<u16, Vec<M
 
 /// Sends the updates that describe these members, in as many frames of `kind` as needed.
 fn send_updates(cx: &mut Context, view: &View, to: NodeId, ids: &[NodeId], kind: fn(Vec<Update>) -> Message) {
-    let (mut frame, mut bytes) = (Vec::new(), 0);
+    let mut frame = Vec::new();
+    let mut bytes = 0;
     for entry in ids.iter().filter_map(|id| view.get(id)) {
         let updates = entry.updates();
         let weight: usize = updates.iter().map(Update::weight).sum();
@@ -358,8 +361,10 @@ mod tests {
     #[test]
     fn a_postponed_reconciliation_does_not_delay_a_due_one() {
         let (mut cx, view) = context_and_view(24);
-        let (now, ids) = (cx.now(), (1..24).map(|n| keypair(n).id()).collect::<Vec<_>>());
-        let (stale, later) = (Digest::of("test", b"stale"), now + Duration::from_nanos(1));
+        let now = cx.now();
+        let ids = (1..24).map(|n| keypair(n).id()).collect::<Vec<_>>();
+        let stale = Digest::of("test", b"stale");
+        let later = now + Duration::from_nanos(1);
         let mut sync = ViewSync::default();
         for (n, id) in ids.iter().enumerate() {
             // All peers' views differ from ours except the first peer's. The last peer is due last, and has been

@@ -261,7 +261,8 @@ fn a_false_down_claim_about_a_connected_member_does_not_mark_it_down() {
             assert_eq!(count_down_verdicts(&network, 2), 0, "{:?}", network.accusations(2));
             assert!(network.is_complete(), "{}", network.describe());
             assert!(network.belief(1, 2).unwrap().incarnation.get() > 1, "it refuted");
-            let (running, accused) = (network.running(), network.id(2));
+            let running = network.running();
+            let accused = network.id(2);
             let mut all = running.iter().map(|n| network.membership(*n));
             assert!(all.all(|this| !this.has_pending_claim(&accused)));
         }
@@ -276,7 +277,8 @@ fn many_false_claims_at_once_mark_no_member_down() {
     network.config.mesh_max = 80;
     let mut network = network.grow(80, s(20));
     let claims: Vec<_> = (2..80).map(|n| claim(&network, n, Verdict::Down)).collect();
-    let (from, message) = (network.id(0), Message::Updates(claims));
+    let from = network.id(0);
+    let message = Message::Updates(claims);
     network.handle(1, Input::Message { from, message });
     network.run(s(20));
     assert!((2..80).all(|n| count_down_verdicts(&network, n) == 0));

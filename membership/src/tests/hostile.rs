@@ -175,7 +175,8 @@ fn a_messages_size_estimate_is_at_least_its_encoded_size() {
         Update::Version(MemberVersion { id, version }),
     ];
     let digest = Digest::of("t", b"t");
-    let (sequence, nonce) = (u64::MAX, u64::MAX);
+    let sequence = u64::MAX;
+    let nonce = u64::MAX;
     for message in [
         Message::Ping(Ping {
             sequence,

@@ -8,7 +8,8 @@ use std::sync::Arc;
 
 /// Asks node `n` to dial node `peer` for a lookup, and returns whether it dials.
 fn dial_for_lookup(network: &mut Network, n: usize, peer: usize) -> bool {
-    let (addresses, peer) = (identity(peer, 1).addresses, keypair(peer).id());
+    let addresses = identity(peer, 1).addresses;
+    let peer = keypair(peer).id();
     network.handle(n, Input::LookupDial { peer, addresses });
     network.membership(n).is_dialling(&peer)
 }
@@ -24,7 +25,8 @@ fn sparse_network() -> Network {
 fn a_lookup_connects_to_a_member_at_its_own_addresses_until_the_connection_is_idle() {
     let mut network = sparse_network();
     let far = (2..12).find(|n| !network.membership(1).is_connected(&network.id(*n))).unwrap();
-    let (peer, now) = (network.id(far), network.now());
+    let peer = network.id(far);
+    let now = network.now();
     let membership = network.membership_mut(1);
     membership.handle(now, Input::LookupDial { peer, addresses: identity(99, 1).addresses });
     assert_eq!(membership.poll_output(), Some(Output::Dial { peer, addresses: identity(far, 1).addresses }));

@@ -25,7 +25,8 @@ fn hole_punches(network: &Network) -> usize {
 /// The outputs of node `n` for one hole-punch request.
 fn request_hole_punch(network: &mut Network, n: usize, sender: usize, from: usize, to: usize) -> Vec<Output> {
     let message = Message::HolePunch(HolePunch { from: network.id(from), to: network.id(to) });
-    let (now, from) = (network.now(), network.id(sender));
+    let now = network.now();
+    let from = network.id(sender);
     let membership = network.membership_mut(n);
     membership.handle(now, Input::Message { from, message });
     std::iter::from_fn(|| membership.poll_output()).collect()
@@ -142,7 +143,8 @@ fn a_peer_behind_the_same_nat_is_not_dialled_at_its_public_address() {
         network.handle(n, Input::Addresses([vec![seen], identity(n, 1).addresses].concat()));
     }
     network.run(s(5));
-    let (now, peer) = (network.now(), network.id(1));
+    let now = network.now();
+    let peer = network.id(1);
     let membership = network.membership_mut(0);
     membership.handle(now, Input::Disconnected { peer, reason: DisconnectCause::Reset });
     assert_eq!(membership.poll_output(), Some(Output::Dial { peer, addresses: identity(1, 1).addresses }));

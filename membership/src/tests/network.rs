@@ -56,13 +56,15 @@ pub(crate) fn identity(n: usize, generation: u64) -> Identity {
 
 /// A record of node `n`, signed by that node.
 pub(crate) fn record(n: usize, generation: u64, incarnation: u64) -> Arc<Record> {
-    let (me, incarnation) = (identity(n, generation), Incarnation::new(incarnation));
+    let me = identity(n, generation);
+    let incarnation = Incarnation::new(incarnation);
     Arc::new(Record::sign(&Config::new(overlay()), &me, incarnation, AnnouncedState::Alive, ms(300)))
 }
 
 /// The context and the view of node 0, connected to `count - 1` live members, for tests of single components.
 pub(crate) fn context_and_view(count: usize) -> (Context, View) {
-    let (me, now) = (keypair(0).id(), Moment::from_millis(10_000));
+    let me = keypair(0).id();
+    let now = Moment::from_millis(10_000);
     let mut cx = Context::new(Config::new(overlay()), me, 1, now);
     let mut view = View::new(me, Access::new(identity(0, 1).grant, &[]), false);
     (0..count).for_each(|n| merge::record(&mut cx, &mut view, me, record(n, 1, 1)));
@@ -221,7 +223,8 @@ impl Network {
     }
 
     pub(crate) fn seed(&mut self, n: usize, at: usize) {
-        let (peer, addresses) = (self.id(at), identity(at, 1).addresses);
+        let peer = self.id(at);
+        let addresses = identity(at, 1).addresses;
         self.handle(n, Input::Seed { peer, addresses });
     }
 
@@ -448,14 +451,16 @@ impl Network {
             return;
         }
         let grant_of = |n| self.membership(n).record().grant().clone();
-        let (shown, answered) = (grant_of(dialler), grant_of(listener));
+        let shown = grant_of(dialler);
+        let answered = grant_of(listener);
         let acceptor = self.membership(listener);
         if acceptor.role(&shown).is_none() || self.membership(dialler).role(&answered).is_none() {
             // Admission refuses the node, and shows an evicted node its eviction.
             let eviction = acceptor.access_list().grant(&shown).err().cloned();
             let access_changes = eviction.map(|eviction| Arc::new(AccessChange::Removal(eviction)));
             self.handle(dialler, Input::AccessChanges(access_changes.into_iter().collect()));
-            let (peer, why) = (self.id(listener), DialFailure::Denied("evicted".into()));
+            let peer = self.id(listener);
+            let why = DialFailure::Denied("evicted".into());
             return self.handle(dialler, Input::DialFailed { peer, why });
         }
         self.open(dialler, listener, None);

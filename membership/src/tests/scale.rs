@@ -173,7 +173,8 @@ fn a_shrinking_overlay_returns_to_a_full_mesh() {
 #[test]
 fn an_idle_member_sends_one_ping_and_one_ack_a_second() {
     let mut network = Network::on_loopback(1, 3, s(30));
-    let (frames, events) = (network.frames, network.events.len());
+    let frames = network.frames;
+    let events = network.events.len();
     network.run(s(60));
     let rate = (network.frames - frames) as f64 / 60.0 / 3.0;
     assert!(rate <= 2.5, "a ping and an ack a second, {rate}");

@@ -81,8 +81,8 @@ pub(super) fn update_role(cx: &mut Context, view: &mut View, id: NodeId, emit_ev
     let Some(record) = view.get(&id).map(|entry| entry.record().clone()) else { return };
     let access = view.access();
     let presented = if id == cx.me() { &access.issued } else { record.grant() };
-    let (role, evictor) =
-        (access.role(presented), access.list.unsettled_eviction(presented).map(Removal::signer));
+    let role = access.role(presented);
+    let evictor = access.list.unsettled_eviction(presented).map(Removal::signer);
     // Only this node stays in the view without rights. As a reader it refuses its own clients' writes.
     if view.set_role(&id, role.unwrap_or(Role::Reader))
         && let Some(role) = role.filter(|_| emit_event)
@@ -128,7 +128,8 @@ fn review_members(cx: &mut Context, view: &mut View) {
 
 /// Emits the event that says why no grant admits a node.
 fn report_removal(cx: &mut Context, access: &Access, record: &Record) {
-    let (id, name) = (record.id(), record.statement().name.clone());
+    let id = record.id();
+    let name = record.statement().name.clone();
     let event = match access.list.grant(record.grant()) {
         Ok(_) => return,
         Err(removal) if removal.is_leave() => Event::Left { id, name },

@@ -105,7 +105,9 @@ impl LocalMember {
 
     /// Reports a stall or a sleep of this process, and records a stall that is long enough to cause a suspicion.
     pub(crate) fn on_stalled(&mut self, cx: &mut Context, view: &mut View, stall: Stall) {
-        let (lasted, is_sleep, floor) = (stall.lasted(), stall.is_sleep(), cx.config().profile.stall_floor());
+        let lasted = stall.lasted();
+        let is_sleep = stall.is_sleep();
+        let floor = cx.config().profile.stall_floor();
         if stall.unreported() >= floor {
             cx.event(Event::SelfStalled {
                 ms: u64::try_from(lasted.as_millis()).unwrap_or(u64::MAX),

@@ -122,7 +122,9 @@ fn refuse(cx: &mut Context, from: NodeId, about: NodeId, why: RecordError) {
 
 /// Stores a verified, newer record, and reports what it changes.
 fn accept(cx: &mut Context, view: &mut View, from: NodeId, record: Arc<Record>) {
-    let (id, version, statement) = (record.id(), record.version(), record.statement());
+    let id = record.id();
+    let version = record.version();
+    let statement = record.statement();
     let known = view.get(&id);
     let is_new = known.is_none();
     let was_alive = known.is_some_and(|entry| {
@@ -186,7 +188,8 @@ fn bare_version(
 /// Handles a peer's claim that a member is suspect or down. Returns whether the record that the claim refers to should be
 /// requested.
 fn claim(cx: &mut Context, view: &mut View, links: &Links, from: NodeId, claim: Claim) -> bool {
-    let (id, state) = (claim.id, claim.version().state);
+    let id = claim.id;
+    let state = claim.version().state;
     match rumour::on_claim(view.version(&id), claim.version()) {
         ClaimDecision::Ignore => return false,
         ClaimDecision::RequestRecord => return true,
@@ -198,7 +201,8 @@ fn claim(cx: &mut Context, view: &mut View, links: &Links, from: NodeId, claim: 
         }
         ClaimDecision::Accept => {}
     }
-    let (by, phi) = (claim.by, f64::from(claim.phi_tenths) / 10.0);
+    let by = claim.by;
+    let phi = f64::from(claim.phi_tenths) / 10.0;
     if state == State::Down && can_check_claim(cx, view, &id) {
         // The member is suspect until our own check ends.
         if view.state(&id) == Some(State::Alive) {
@@ -235,7 +239,9 @@ fn reject_accusation_if_heard(
 /// Applies an accusation: a verdict of our own, or an accepted claim.
 pub(crate) fn accusation(cx: &mut Context, view: &mut View, id: NodeId, state: State, by: NodeId, phi: f64) {
     let Some(entry) = view.get(&id) else { return };
-    let (name, before, was_unverified) = (entry.name().clone(), entry.last_state(), entry.unverified());
+    let name = entry.name().clone();
+    let before = entry.last_state();
+    let was_unverified = entry.unverified();
     let Version { generation, incarnation, .. } = entry.version();
     view.accuse(&id, state, by, phi, cx.now());
     cx.log_evidence(id, Evidence::Accused { state, by, phi });
@@ -264,7 +270,9 @@ pub(crate) fn unverified_verdict(
     phi: f64,
 ) {
     let Some(entry) = view.get(&id) else { return };
-    let (name, before, by) = (entry.name().clone(), entry.last_state(), cx.me());
+    let name = entry.name().clone();
+    let before = entry.last_state();
+    let by = cx.me();
     let Version { generation, incarnation, .. } = entry.version();
     if state == Unverified::Suspect {
         if before == MemberState::Alive {

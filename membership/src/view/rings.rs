@@ -211,7 +211,8 @@ mod tests {
     #[test]
     fn most_observers_are_ring_predecessors_of_their_subject() {
         let (rings, ids) = rings(200);
-        let (mut result, mut all) = (0, 0);
+        let mut result = 0;
+        let mut all = 0;
         for subject in &ids {
             let before = predecessors(subject, ids.iter().copied());
             let observers = ids.iter().filter(|id| rings.subjects(**id).contains(subject));
@@ -242,7 +243,9 @@ mod tests {
     fn successor_lists_give_the_same_subjects_as_full_rings() {
         let mut rng = rand_chacha::ChaCha8Rng::seed_from_u64(1);
         let me = NodeId::from_bytes([77; 32]);
-        let (mut whole, mut rings, mut members) = (FullRings::default(), Rings::new(me), BTreeSet::new());
+        let mut whole = FullRings::default();
+        let mut rings = Rings::new(me);
+        let mut members = BTreeSet::new();
         let mut refills = 0;
         for step in 0..6_000 {
             let mut bytes = [0; 32];

@@ -129,7 +129,8 @@ mod tests {
 
     #[test]
     fn a_record_may_skip_a_bounded_number_of_incarnations() {
-        let (known, step) = (Some(version(1, State::Suspect)), INCARNATION_STEP_MAX);
+        let known = Some(version(1, State::Suspect));
+        let step = INCARNATION_STEP_MAX;
         assert_eq!(on_record(known, version(1 + step, State::Alive)), RecordDecision::Accept);
         assert_eq!(on_record(known, version(2 + step, State::Alive)), RecordDecision::TooFarAhead);
     }

@@ -73,7 +73,8 @@ impl AbandonedUploads {
         }
         // One batch for each upload, so that one that has just turned out to be finished doesn't block the others.
         for key in self.pins.iter().filter_map(|pin| uploads.get(pin)).take(ABORTS_MAX) {
-            let (request, ops) = (PinReview::REQUEST, vec![abort(key.clone())]);
+            let request = PinReview::REQUEST;
+            let ops = vec![abort(key.clone())];
             gossip.handle(
                 now,
                 chinwag_gossip::Input::Write { request, ops, wait: Wait::Local, wait_until: None },

@@ -113,7 +113,8 @@ impl StoredVersion {
                 (pin, hash, size, attributes, added, true)
             }
         };
-        let (name, by) = (name_in(key)?, pin.replica.node);
+        let name = name_in(key)?;
+        let by = pin.replica.node;
         let file = FileVersion { name, hash, size, attributes, by, added, expires: None, pin };
         Some(StoredVersion { key: key.clone(), written: sibling.hlc, is_removed, file })
     }

@@ -57,7 +57,8 @@ fn is_signed(frame: &Frame) -> bool {
 }
 
 fn assert_complete<T: Serialize + DeserializeOwned + Debug>(file: &str) {
-    let (examples, mut variants) = (examples::read::<T>(file), Variants::default());
+    let examples = examples::read::<T>(file);
+    let mut variants = Variants::default();
     examples.iter().for_each(|(_, value)| _ = variants.add(value));
     assert_eq!(
         variants.missing(),
@@ -113,7 +114,8 @@ fn a_message_is_sent_from_the_version_that_brought_it() {
 
 /// The protocol version that a replica demands once it has stored the entries or cells of a frame.
 fn protocol_of_kinds(frame: &Frame) -> u16 {
-    let (Frame::Gossip(message), mut replica) = (frame, Replica::new(ReplicaId::ZERO)) else { return 0 };
+    let Frame::Gossip(message) = frame else { return 0 };
+    let mut replica = Replica::new(ReplicaId::ZERO);
     message.bundles().iter().for_each(|bundle| _ = replica.recover(bundle.clone()));
     if let chinwag_gossip::Message::Slice { slice, .. } = message {
         replica.begin_transfer(replica.transfer_context());

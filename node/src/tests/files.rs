@@ -131,7 +131,8 @@ fn assert_leaves_after_a_purge(mut world: World, a: NodeId, b: NodeId) {
 fn a_leave_ends_while_collection_fails_on_a_full_disk() {
     for force in [false, true] {
         let mut world = World::new();
-        let (a, b) = (world.join(1), world.join(2));
+        let a = world.join(1);
+        let b = world.join(2);
         world.put_file(b, 10, None);
         let aborted = world.upload_chunk(b, Blob::new(vec![0; 10]));
         world.write_batch(b, aborted.abort()).unwrap();
@@ -151,7 +152,8 @@ fn a_leave_ends_while_collection_fails_on_a_full_disk() {
 #[test]
 fn concurrent_puts_of_one_name_keep_both_files() {
     let mut world = World::new();
-    let (a, b) = (world.join(1), world.join(2));
+    let a = world.join(1);
+    let b = world.join(2);
     world.put_file(a, 10, None);
     world.put_file(b, 20, None);
     world.connect(a, b);

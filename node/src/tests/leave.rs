@@ -36,7 +36,8 @@ impl World {
 #[test]
 fn a_leave_hands_over_the_writes_that_a_newcomer_lacks() {
     let mut world = World::new();
-    let (old, new) = (world.join(1), world.join(2));
+    let old = world.join(1);
+    let new = world.join(2);
     world.write(old, 1, set("k", "v"), Wait::Local);
     world.connect(old, new);
     world.run(LATENCY);
@@ -70,7 +71,8 @@ fn a_leave_is_refused_while_all_peers_are_offline_unless_forced() {
 #[test]
 fn a_leave_is_refused_if_only_a_reader_remains() {
     let mut world = World::new();
-    let (writer, reader) = (world.join(1), world.join_as(2, Role::Reader, Recovered::default()));
+    let writer = world.join(1);
+    let reader = world.join_as(2, Role::Reader, Recovered::default());
     world.connect(writer, reader);
     world.run(S);
     world.leave(writer, false);

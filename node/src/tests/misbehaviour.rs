@@ -38,7 +38,8 @@ pub(super) fn overlay() -> (World, NodeId, NodeId) {
 
 impl World {
     pub(super) fn send_message(&mut self, to: NodeId, from: NodeId, message: Message) {
-        let (lane, bytes) = (message.lane(), wire::encode(&wire::Frame::Gossip(message)));
+        let lane = message.lane();
+        let bytes = wire::encode(&wire::Frame::Gossip(message));
         assert!(bytes.len() <= lane.frame_bytes_max());
         self.input(to, Input::Frame { from, lane, bytes });
     }
@@ -158,7 +159,8 @@ fn invented_generations_of_another_node_only_delay_its_writes() {
     let replica = world.node(a).gossip().replica();
     assert!(!replica.clock().covers(dot(b, 1_000, 1)), "entries need the author's signature");
     // The clock of a transfer context needs no signature, so it can claim generations of another node.
-    let (mut clock, cells) = (replica.clock().clone(), replica.slice_after(None, 1 << 16).cells);
+    let mut clock = replica.clock().clone();
+    let cells = replica.slice_after(None, 1 << 16).cells;
     (0..=UNTHROTTLED_GENERATIONS_MAX as u64).for_each(|n| _ = clock.insert(dot(b, 1_000 + n, 1)));
     world.send_false_state(a, attacker, clock, cells);
     assert!(world.node(b).gossip().replica().clock().covers(dot(b, 1_000, 1)));
@@ -172,7 +174,8 @@ fn invented_generations_of_another_node_only_delay_its_writes() {
 fn a_grant_signed_by_an_evicted_admin_gives_no_right_to_write() {
     // An admin whose key was stolen had invited a reader. Evicting the admin has renewed the reader's grant.
     let (mut world, a, b) = overlay();
-    let (stolen, reader) = (keypair(8), keypair(9).id());
+    let stolen = keypair(8);
+    let reader = keypair(9).id();
     let of_stolen = Grant::by_root(&world.root, stolen.id(), Role::Admin);
     world.change_access(a, AccessChange::Grant(Grant::by_root(&world.root, reader, Role::Reader)));
     world.evict(a, stolen.id());
@@ -198,7 +201,8 @@ fn a_grant_signed_by_an_evicted_admin_gives_no_right_to_write() {
 fn a_relay_cannot_swap_the_grant_in_another_members_record() {
     for is_swapped in [false, true] {
         let mut world = World::new();
-        let (a, b) = (world.join(1), world.join_as(2, Role::Reader, Recovered::default()));
+        let a = world.join(1);
+        let b = world.join_as(2, Role::Reader, Recovered::default());
         let old = world.record_of(b).grant().clone();
         world.connect(a, b);
         world.change_access(a, AccessChange::Grant(Grant::by_root(&world.root, b, Role::Member)));
@@ -233,7 +237,8 @@ fn a_state_transfer_can_contain_a_value_in_another_members_name() {
     let attacker = hostile_peer();
     world.admit(a, attacker, Role::Member);
     let replica = world.node(a).gossip().replica();
-    let (mut clock, mut cells) = (replica.clock().clone(), replica.slice_after(None, 1 << 16).cells);
+    let mut clock = replica.clock().clone();
+    let mut cells = replica.slice_after(None, 1 << 16).cells;
     let of_b = dot(b, 77, 1);
     clock.insert(of_b);
     let value = Value::new(b"forged".as_slice()).unwrap();

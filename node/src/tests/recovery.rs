@@ -9,7 +9,9 @@ use chinwag_gossip::Event::ExchangeAbandoned;
 fn a_node_joins_membership_at_once_and_replicates_once_its_state_is_loaded() {
     for has_writes in [false, true] {
         let mut world = World::new();
-        let (a, crashed, mut build) = (world.join(1), world.join(3), None);
+        let a = world.join(1);
+        let crashed = world.join(3);
+        let mut build = None;
         let b = world.join_with(2, Role::Member, |config, me, now| {
             let (node, builder) = Node::without_state(config, me, Recovered::default(), 2, now);
             build = Some(builder);
@@ -20,7 +22,8 @@ fn a_node_joins_membership_at_once_and_replicates_once_its_state_is_loaded() {
         world.run(4 * LATENCY);
         assert_eq!(world.node(a).membership().member(world.now(), &b).unwrap().state, MemberState::Alive);
 
-        let (wall, mut state) = (world.node(a).gossip().wall(), chinwag_gossip::Recovered::default());
+        let wall = world.node(a).gossip().wall();
+        let mut state = chinwag_gossip::Recovered::default();
         if has_writes {
             let mut earlier = Replica::new(ReplicaId { node: b, generation: Generation::new(1) });
             earlier.stage_local(&[set("stored", "v")], wall).unwrap();
@@ -34,7 +37,8 @@ fn a_node_joins_membership_at_once_and_replicates_once_its_state_is_loaded() {
 
         world.hosts.stop(world.hosts.host_of(&crashed).unwrap());
         world.disconnect(crashed, b);
-        let (now, host) = (world.now(), world.hosts.host_of(&b).unwrap());
+        let now = world.now();
+        let host = world.hosts.host_of(&b).unwrap();
         world.hosts.core_mut(host).unwrap().recover(now, wall, build.unwrap()(state));
         assert_eq!(world.node(b).gossip().peers().map(|view| view.peer).collect::<Vec<_>>(), [a]);
         world.input(b, Input::Tick);
@@ -54,7 +58,8 @@ fn a_node_joins_membership_at_once_and_replicates_once_its_state_is_loaded() {
 #[test]
 fn a_node_that_has_stored_a_newer_kind_closes_older_connections() {
     let mut world = World::new();
-    let (a, mut build) = (world.join(1), None);
+    let a = world.join(1);
+    let mut build = None;
     let b = world.join_with(2, Role::Member, |config, me, now| {
         let (node, builder) = Node::without_state(config, me, Recovered::default(), 2, now);
         build = Some(builder);
@@ -63,7 +68,8 @@ fn a_node_that_has_stored_a_newer_kind_closes_older_connections() {
     world.connect(a, b);
     let mut state = chinwag_gossip::Recovered::default();
     state.checkpoint.protocol_min = PROTOCOL_VERSION + 1;
-    let (now, host) = (world.now(), world.hosts.host_of(&b).unwrap());
+    let now = world.now();
+    let host = world.hosts.host_of(&b).unwrap();
     world.hosts.core_mut(host).unwrap().recover(now, WALL, build.unwrap()(state));
     world.input(b, Input::Tick);
     assert_eq!((world.node(b).protocol_min(), &world.closed), (PROTOCOL_VERSION + 1, &vec![(b, a)]));

@@ -25,8 +25,10 @@ pub fn runs_this_process() -> bool {
 pub fn render(id: &str, job: &Job) -> io::Result<String> {
     let words = [text(&job.program)?].into_iter().chain(job.args("daemon")?);
     let words: Vec<String> = words.map(|word| format!("    <string>{}</string>", escape(word))).collect();
-    let (label, words) = (label(id), words.join("\n"));
-    let (data, log) = (escape(text(&job.data)?), escape(text(&job.log)?));
+    let label = label(id);
+    let words = words.join("\n");
+    let data = escape(text(&job.data)?);
+    let log = escape(text(&job.log)?);
     let environment =
         ENVIRONMENT.map(|(name, value)| format!("    <key>{name}</key><string>{value}</string>")).join("\n");
     // Without `Interactive`, macOS throttles the daemon's disk and timers, and other members would suspect it.

@@ -18,7 +18,8 @@ pub fn render(job: &Job) -> io::Result<String> {
     let command = words.join(" ");
     let environment = ENVIRONMENT.map(|(name, value)| format!("{name}={value}")).join(" ");
     // Outside a command line only `%` is special. A final `/` protects a space or a backslash at the end of the line.
-    let (data, log) = (text(&job.data)?.replace('%', "%%"), text(&job.log)?.replace('%', "%%"));
+    let data = text(&job.data)?.replace('%', "%%");
+    let log = text(&job.log)?.replace('%', "%%");
     // Exit code 2 is a wrong setting or a key that a copy has taken over, so another start would fail too. Other failures may
     // pass, such as a listen address that the machine doesn't have yet. After a leave the exit code is 0.
     Ok(format!(
@@ -50,7 +51,8 @@ pub fn program(unit: &str) -> Option<PathBuf> {
     let command = unit.lines().find_map(|line| line.strip_prefix("ExecStart="))?;
     let command = command.strip_prefix(BY_SHELL).unwrap_or(command);
     let (end, rest) = command.strip_prefix('"').map_or((' ', command), |rest| ('"', rest));
-    let (mut program, mut chars) = (String::new(), rest.chars());
+    let mut program = String::new();
+    let mut chars = rest.chars();
     while let Some(c) = chars.next().filter(|c| *c != end) {
         program.push(if matches!(c, '\\' | '%' | '$') { chars.next()? } else { c });
     }

@@ -44,7 +44,8 @@ fn choose_runtime(xdg_runtime_dir: Option<OsString>, is_own: impl Fn(&Path) -> b
 }
 
 pub(super) fn runtime_candidates() -> Vec<PathBuf> {
-    let (user, sessions) = (User::current(), Path::new(SESSIONS_DIR));
+    let user = User::current();
+    let sessions = Path::new(SESSIONS_DIR);
     let mut dirs: Vec<PathBuf> =
         runtime_dirs_of_user(sessions, user.uid()).chain([SERVICE_DIR.into()]).collect();
     if user.is_superuser() {

@@ -73,7 +73,8 @@ fn create_private_file(path: &Path) -> io::Result<()> {
     let path = wide_path(path)?;
     let shared = FILE_SHARE_READ | FILE_SHARE_WRITE | FILE_SHARE_DELETE;
     with_dacl(PRIVATE_FILE, |attributes| {
-        let (path, flags) = (path.as_ptr(), FILE_ATTRIBUTE_NORMAL);
+        let path = path.as_ptr();
+        let flags = FILE_ATTRIBUTE_NORMAL;
         // SAFETY: `path` ends with a zero, the attributes are valid during this closure, and the handle is new.
         unsafe { own(CreateFileW(path, GENERIC_WRITE, shared, attributes, CREATE_NEW, flags, null_mut())) }
     })
@@ -140,7 +141,8 @@ pub(super) fn write_all_at(file: &File, mut bytes: &[u8], mut offset: u64) -> io
 
 pub(super) fn is_deleted(file: &File) -> bool {
     let mut info = FILE_STANDARD_INFO::default();
-    let (start, bytes) = ((&raw mut info).cast(), size_of::<FILE_STANDARD_INFO>() as u32);
+    let start = (&raw mut info).cast();
+    let bytes = size_of::<FILE_STANDARD_INFO>() as u32;
     // SAFETY: The handle is open, and `info` has the type and the size that this class requires.
     let is_known =
         unsafe { GetFileInformationByHandleEx(file.as_raw_handle(), FileStandardInfo, start, bytes) } != 0;
@@ -149,15 +151,17 @@ pub(super) fn is_deleted(file: &File) -> bool {
 
 pub(super) fn disk_space(dir: &Path) -> io::Result<super::DiskSpace> {
     // The path of a network share needs a final separator.
-    let (dir, mut free, mut total) = (wide(std::path::absolute(dir)?.join(""))?, 0, 0);
+    let dir = wide(std::path::absolute(dir)?.join(""))?;
+    let mut free = 0;
+    let mut total = 0;
     // SAFETY: `dir` ends with a zero, `free` and `total` are writable, and the last result is optional.
     check(unsafe { GetDiskFreeSpaceExW(dir.as_ptr(), &mut free, &mut total, null_mut()) })?;
     Ok(super::DiskSpace { free_bytes: free, total_bytes: total })
 }
 
 pub(super) fn file_id(path: &Path, _: &Metadata) -> io::Result<u64> {
-    let (file, mut info) =
-        (open_with_rights(path, FILE_READ_ATTRIBUTES)?, BY_HANDLE_FILE_INFORMATION::default());
+    let file = open_with_rights(path, FILE_READ_ATTRIBUTES)?;
+    let mut info = BY_HANDLE_FILE_INFORMATION::default();
     // SAFETY: The handle is open, and `info` is writable.
     check(unsafe { GetFileInformationByHandle(file.as_raw_handle(), &mut info) })?;
     Ok(u64::from(info.nFileIndexHigh) << 32 | u64::from(info.nFileIndexLow))

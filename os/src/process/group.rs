@@ -46,7 +46,8 @@ mod tests {
         let mut command = Command::from(shell(script));
         let (mut child, group) =
             ProcessGroup::spawn(command.stdin(Stdio::piped()).stdout(Stdio::piped())).unwrap();
-        let (_stdin, mut stdout) = (child.stdin.take(), child.stdout.take().unwrap());
+        let _stdin = child.stdin.take();
+        let mut stdout = child.stdout.take().unwrap();
         assert_eq!(stdout.read_u8().await.unwrap(), b's');
         drop(group);
         // The pipe ends only when both shells have exited.

@@ -116,7 +116,8 @@ fn new_job(pid: u32, limit_flags: u32) -> io::Result<OwnedHandle> {
     let job = unsafe { own(CreateJobObjectW(null(), null())) }?;
     let mut limits = JOBOBJECT_EXTENDED_LIMIT_INFORMATION::default();
     limits.BasicLimitInformation.LimitFlags = JOB_OBJECT_LIMIT_BREAKAWAY_OK | limit_flags;
-    let (class, limits) = (JobObjectExtendedLimitInformation, (&raw const limits).cast());
+    let class = JobObjectExtendedLimitInformation;
+    let limits = (&raw const limits).cast();
     // SAFETY: The job is open, and `limits` has the type and the size that this class requires.
     check(unsafe { SetInformationJobObject(job.as_raw_handle(), class, limits, LIMITS_BYTES) })?;
     let process = open_process(pid, PROCESS_SET_QUOTA | PROCESS_TERMINATE)?;
@@ -193,7 +194,8 @@ pub(super) fn detach(command: &mut Command) {
 
 fn may_leave_job() -> bool {
     let mut limits = JOBOBJECT_EXTENDED_LIMIT_INFORMATION::default();
-    let (class, start) = (JobObjectExtendedLimitInformation, (&raw mut limits).cast());
+    let class = JobObjectExtendedLimitInformation;
+    let start = (&raw mut limits).cast();
     // SAFETY: Null stands for the job of this process, and `limits` has the type and the size that this class requires.
     let is_in_job =
         unsafe { QueryInformationJobObject(null_mut(), class, start, LIMITS_BYTES, null_mut()) } != 0;

@@ -15,7 +15,8 @@ pub(super) async fn supervise(mut command: Command) -> io::Result<u8> {
     let (sender, mut received) = mpsc::channel(FORWARDED_SIGNALS.len());
     // The handlers are installed before the child starts, so that no signal is lost.
     for number in FORWARDED_SIGNALS {
-        let (mut signals, sender) = (signal(SignalKind::from_raw(number.as_raw()))?, sender.clone());
+        let mut signals = signal(SignalKind::from_raw(number.as_raw()))?;
+        let sender = sender.clone();
         tokio::spawn(
             async move { while signals.recv().await.is_some() && sender.send(number).await.is_ok() {} },
         );

@@ -150,8 +150,8 @@ pub(super) mod runtime {
         #[tokio::test]
         async fn a_client_refuses_the_pipe_of_another_owner() {
             let dir = tempfile::tempdir().unwrap();
-            let (path, name) =
-                (dir.path().join("api.sock"), format!("{NAME_PREFIX}{:032x}", rand::random::<u128>()));
+            let path = dir.path().join("api.sock");
+            let name = format!("{NAME_PREFIX}{:032x}", rand::random::<u128>());
             std::fs::write(&path, &name).unwrap();
             // Without attributes, the pipe of an elevated process belongs to a group. A test can't use another account.
             let server = ServerOptions::new().create(&name).unwrap();

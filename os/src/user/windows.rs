@@ -29,8 +29,10 @@ fn read_sid() -> io::Result<String> {
     // SAFETY: The handle is new.
     let token = unsafe { own(token) }?;
     // A `TOKEN_USER` and its SID, which has at most 68 bytes.
-    let (mut buffer, mut written) = ([0_u64; 16], 0);
-    let (start, bytes) = (buffer.as_mut_ptr(), size_of::<[u64; 16]>() as u32);
+    let mut buffer = [0_u64; 16];
+    let mut written = 0;
+    let start = buffer.as_mut_ptr();
+    let bytes = size_of::<[u64; 16]>() as u32;
     // SAFETY: The token is open, and `bytes` bytes are writable at `start`.
     check(unsafe {
         GetTokenInformation(token.as_raw_handle(), TokenUser, start.cast(), bytes, &mut written)

@@ -90,7 +90,8 @@ fn normalize(line: &str) -> String {
 /// Whether a line matches. `…` in `expected` matches any text.
 fn line_matches(expected: &str, actual: &str) -> bool {
     // Normalizing comes first, so that the ellipsis in a shortened id isn't a wildcard.
-    let (expected, actual) = (normalize(expected), normalize(actual));
+    let expected = normalize(expected);
+    let actual = normalize(actual);
     let mut pieces = expected.split('…');
     let Some(mut rest) = actual.strip_prefix(pieces.next().unwrap_or_default()) else { return false };
     let pieces: Vec<&str> = pieces.collect();

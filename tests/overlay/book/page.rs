@@ -112,7 +112,8 @@ fn steps(body: &[(usize, &str)]) -> Result<Vec<Step>, String> {
             let machine = steps.last().map(|s| s.machine.clone()).unwrap_or_default();
             steps.push(Step { machine, input: None, output: Vec::new(), lines: (number + 1, number + 1) });
         } else if let Some((machine, input)) = split_prompt(line) {
-            let (mut input, mut end) = (input.to_owned(), number + 1);
+            let mut input = input.to_owned();
+            let mut end = number + 1;
             while input.ends_with('\\') {
                 let (number, more) = body.next().ok_or("a line continuation at the end of a block")?;
                 input = format!("{input}\n{more}");

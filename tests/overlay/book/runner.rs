@@ -232,7 +232,8 @@ impl Runner {
                 sink.lock().unwrap().push(line);
             }
         });
-        let (machine, expected) = (machine.to_owned(), expected.to_vec());
+        let machine = machine.to_owned();
+        let expected = expected.to_vec();
         Process { machine, child, output, reader: Some(reader), expected, input }
     }
 
@@ -244,7 +245,8 @@ impl Runner {
     /// Rewrites paths as the reader would see them, and remembers the secrets in the output.
     fn normalize_output(&mut self, machine: &str, output: Vec<String>) -> Vec<String> {
         let machine = &self.machines[machine];
-        let (home, runtime) = (machine.home.display().to_string(), machine.runtime.display().to_string());
+        let home = machine.home.display().to_string();
+        let runtime = machine.runtime.display().to_string();
         let shown_home = format!("/home/{}", machine.user());
         let output: Vec<String> = output
             .into_iter()

@@ -55,8 +55,10 @@ impl Browser {
         }
         command.stdin(Stdio::piped()).stdout(Stdio::piped()).kill_on_drop(true);
         let mut process = command.spawn().unwrap();
-        let (stdin, stdout) = (process.stdin.take().unwrap(), BufReader::new(process.stdout.take().unwrap()));
-        let (session, errors) = (None, Vec::new());
+        let stdin = process.stdin.take().unwrap();
+        let stdout = BufReader::new(process.stdout.take().unwrap());
+        let session = None;
+        let errors = Vec::new();
         Some(Browser { process, stdin, stdout, calls: 0, session, errors, _profile: profile })
     }
 

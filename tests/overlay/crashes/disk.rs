@@ -86,10 +86,12 @@ impl Disk {
     /// Creates the directory `root`, and serves the library's calls at `socket`.
     pub(super) fn create(root: &Path, socket: &Path) -> Self {
         fs::create_dir(root).unwrap();
-        let (root, (bytes, names, open)) = (root.canonicalize().unwrap(), Default::default());
+        let root = root.canonicalize().unwrap();
+        let (bytes, names, open) = Default::default();
         let state =
             Arc::new(Mutex::new(State { root, power: Power::On, ignores_fsync: false, bytes, names, open }));
-        let (listener, shared) = (UnixListener::bind(socket).unwrap(), state.clone());
+        let listener = UnixListener::bind(socket).unwrap();
+        let shared = state.clone();
         std::thread::spawn(move || {
             for caller in listener.incoming().flatten() {
                 let mut line = String::new();

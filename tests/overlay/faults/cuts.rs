@@ -24,7 +24,8 @@ fn add_delay_and_loss(net: &Net) {
 async fn five_members_converge_despite_delay_and_loss() {
     let Some(net) = Net::new(1) else { return };
     add_delay_and_loss(&net);
-    let (env, recorder) = (TestEnv::new(), Recorder::default());
+    let env = TestEnv::new();
+    let recorder = Recorder::default();
     let started = Instant::now();
     let daemons = net.overlay(&env, &recorder).await;
     let met = started.elapsed();
@@ -33,7 +34,8 @@ async fn five_members_converge_despite_delay_and_loss() {
     let history = load.stop_and_take_history().await;
     let converged_after = check_converged(&history, &daemons).await;
     recorder.check(&daemons.each_ref(), &[], TIMEOUT).await;
-    let (seen, writes) = (net.stats(), history.count(Answer::Acknowledged));
+    let seen = net.stats();
+    let writes = history.count(Answer::Acknowledged);
     eprintln!("met after {met:?}; {writes} writes, equal {converged_after:?} after the last; {seen:?}");
     assert!(writes > 0 && seen.lost > 0, "{seen:?}");
     assert!(seen.tcp > 0 && seen.udp > 0, "both transports: {seen:?}");
@@ -45,7 +47,8 @@ async fn five_members_converge_despite_delay_and_loss() {
 async fn all_members_detect_a_crash_despite_delay_and_loss() {
     let Some(net) = Net::new(5) else { return };
     add_delay_and_loss(&net);
-    let (env, recorder) = (TestEnv::new(), Recorder::default());
+    let env = TestEnv::new();
+    let recorder = Recorder::default();
     let mut daemons = net.overlay(&env, &recorder).await;
     let (lost, others) = daemons.split_last_mut().unwrap();
     let load = Load::begin("all", others, &recorder);
@@ -93,7 +96,8 @@ async fn exchange_writes(one: &Daemon, other: &Daemon, history: &mut History) {
 async fn no_member_is_declared_down_during_a_one_way_cut() {
     let Some(net) = Net::new(2) else { return };
     net.change_all(|link| link.delay = DELAY);
-    let (env, recorder) = (TestEnv::new(), Recorder::default());
+    let env = TestEnv::new();
+    let recorder = Recorder::default();
     let daemons = net.overlay(&env, &recorder).await;
     let mut history = History::default();
     let duration = Duration::from_secs(if is_long_run() { 20 } else { 8 });
@@ -140,10 +144,12 @@ async fn assert_reach_reports_cut(daemon: &Daemon, ends: [&str; 2]) {
 async fn partition_loses_no_write_of_either_side() {
     let Some(net) = Net::new(3) else { return };
     net.change_all(|link| link.delay = DELAY);
-    let (env, recorder) = (TestEnv::new(), Recorder::default());
+    let env = TestEnv::new();
+    let recorder = Recorder::default();
     let daemons = net.overlay(&env, &recorder).await;
     let load = Load::begin("all", &daemons, &recorder);
-    let (few, many) = ([0, 1], [2, 3, 4]);
+    let few = [0, 1];
+    let many = [2, 3, 4];
     net.cut(&few, &many, &recorder);
     net.cut(&many, &few, &recorder);
     tokio::time::sleep(Duration::from_secs(if is_long_run() { 40 } else { 20 })).await;
@@ -167,7 +173,8 @@ async fn partition_loses_no_write_of_either_side() {
 async fn no_member_is_declared_down_during_delay_spikes() {
     let Some(net) = Net::new(4) else { return };
     net.change_all(|link| link.delay = DELAY);
-    let (env, recorder) = (TestEnv::new(), Recorder::default());
+    let env = TestEnv::new();
+    let recorder = Recorder::default();
     let daemons = net.overlay(&env, &recorder).await;
     let load = Load::begin("all", &daemons, &recorder);
     for spike in 0..if is_long_run() { 10 } else { 4 } {
@@ -192,9 +199,11 @@ async fn no_member_is_declared_down_during_delay_spikes() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn read_with_a_token_waits_until_the_cut_heals() {
     let Some(net) = Net::new(7) else { return };
-    let (env, recorder) = (TestEnv::new(), Recorder::default());
+    let env = TestEnv::new();
+    let recorder = Recorder::default();
     let daemons = net.overlay(&env, &recorder).await;
-    let (here, there) = (&ALL[..1], &ALL[1..]);
+    let here = &ALL[..1];
+    let there = &ALL[1..];
     net.cut(here, there, &recorder);
     net.cut(there, here, &recorder);
     let token = daemons[0].write(vec![set("k", "from beyond")]).await.unwrap().token;

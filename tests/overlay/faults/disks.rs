@@ -144,7 +144,8 @@ async fn bit_flips_in_one_store_lose_no_replicated_write() {
     let env = TestEnv::new();
     let [alpha, beta, mut gamma] = env.overlay(["alpha", "beta", "gamma"]).await;
     let mut written = WrittenValues::default();
-    let (mut refused, mut stopped) = (0, 0);
+    let mut refused = 0;
+    let mut stopped = 0;
     for round in 0..rounds {
         let mut damaged_at = (round > 0).then(|| gamma.log().len());
         if round > 0 {

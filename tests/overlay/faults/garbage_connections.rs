@@ -19,7 +19,8 @@ const GROWTH_KIB_MAX: u64 = 200 * 1_024;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn garbage_connections_do_not_disrupt_writes() {
-    let (env, recorder) = (TestEnv::new(), Recorder::default());
+    let env = TestEnv::new();
+    let recorder = Recorder::default();
     (0..3).for_each(|host| recorder.record_start(Host(host)));
     let daemons = env.overlay(["alpha", "beta", "gamma"]).await;
     let before = resident_kib(&daemons[0]);
@@ -40,7 +41,8 @@ async fn garbage_connections_do_not_disrupt_writes() {
         held
     };
     let held = tokio::task::spawn_blocking(connect_all).await.unwrap();
-    let (took, writes) = (started.elapsed(), load.done());
+    let took = started.elapsed();
+    let writes = load.done();
     // On a fast machine the connections end after a few writes, but the checkers need some writes of each kind.
     let more = async || ensure(load.done() >= WRITES_MIN, || format!("{} writes", load.done()));
     eventually("the writers make progress", more).await;

@@ -73,7 +73,9 @@ async fn kill_and_restart(
 async fn random_kills_of_all_members_lose_no_acknowledged_write() {
     let rounds = if is_long_run() { 102 } else { 4 };
     let mut rng = Rng::from_clock();
-    let (env, recorder, hosts) = (TestEnv::new(), Recorder::default(), [Host(0), Host(1), Host(2)]);
+    let env = TestEnv::new();
+    let recorder = Recorder::default();
+    let hosts = [Host(0), Host(1), Host(2)];
     hosts.iter().for_each(|host| recorder.record_start(*host));
     let mut daemons = env.overlay(["alpha", "beta", "gamma"]).await;
     let mut writers = hosts.map(|host| {
@@ -82,7 +84,8 @@ async fn random_kills_of_all_members_lose_no_acknowledged_write() {
         let writer = |n| Writer::new(format!("{}{n}", daemon.name), daemon.client.clone(), Arc::clone(&done));
         (0..WRITERS_EACH).map(|n| writer(n).with_recorder(host, &recorder)).collect::<Vec<_>>()
     });
-    let (mut kills, mut slowest) = (0, Duration::ZERO);
+    let mut kills = 0;
+    let mut slowest = Duration::ZERO;
     for round in 1..=rounds {
         let plans: [KillPlan; 3] = std::array::from_fn(|_| KillPlan::random(&mut rng));
         kills += plans.iter().map(KillPlan::kills).sum::<usize>();

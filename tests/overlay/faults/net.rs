@@ -39,7 +39,8 @@ impl Net {
     }
 
     fn build(seed: u64) -> Result<Self, String> {
-        let (mut machines, mut devices) = (Vec::new(), Vec::new());
+        let mut machines = Vec::new();
+        let mut devices = Vec::new();
         for (n, name) in NAMES.into_iter().enumerate() {
             let machine = Namespace::new(name)?;
             devices.push(attach_tun(&machine, Self::address(n))?);

@@ -33,7 +33,8 @@ impl LogTail<'_> {
 
     /// Over all `sync.done` lines: the total of writes received, and the most writes sent to one peer.
     fn sync_totals(&self) -> (u64, u64) {
-        let (regex, text) = (Regex::new(r"sync\.done .* received=(\d+) sent=(\d+)").unwrap(), self.text());
+        let regex = Regex::new(r"sync\.done .* received=(\d+) sent=(\d+)").unwrap();
+        let text = self.text();
         let numbers =
             regex.captures_iter(&text).map(|found| [1, 2].map(|n| found[n].parse::<u64>().unwrap()));
         numbers.fold((0, 0), |(received, sent), line| (received + line[0], sent.max(line[1])))
@@ -53,7 +54,8 @@ fn seconds(text: &str) -> f64 {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn every_members_default_log_shows_a_partition_and_its_repair() {
     let Some(net) = Net::new(8) else { return };
-    let (env, recorder) = (TestEnv::new(), Recorder::default());
+    let env = TestEnv::new();
+    let recorder = Recorder::default();
     env.init(NAMES[0], "home").await;
     let mut daemons: Vec<Daemon> = Vec::new();
     for (machine, name) in NAMES.into_iter().enumerate() {

@@ -18,12 +18,14 @@ const RUN_MS_MAX: u64 = 1_000;
 #[ignore = "slow"]
 async fn repeated_pauses_lose_no_write_and_no_running_member_is_declared_down() {
     let mut rng = Rng::from_clock();
-    let (env, recorder) = (TestEnv::new(), Recorder::default());
+    let env = TestEnv::new();
+    let recorder = Recorder::default();
     (0..3).for_each(|host| recorder.record_start(Host(host)));
     let daemons = env.overlay(["alpha", "beta", "gamma"]).await;
     let load = Load::begin("all", &daemons, &recorder);
     let duration = Duration::from_secs(if is_long_run() { 40 } else { 8 });
-    let (started, mut pauses) = (Instant::now(), 0);
+    let started = Instant::now();
+    let mut pauses = 0;
     while started.elapsed() < duration {
         // Never pause the first daemon: it runs throughout, so no member may declare it down.
         let one = 1 + rng.number_below(2) as usize;
@@ -38,7 +40,8 @@ async fn repeated_pauses_lose_no_write_and_no_running_member_is_declared_down() 
     let history = load.stop_and_take_history().await;
     let converged_after = check_converged(&history, &daemons).await;
     recorder.check(&daemons.each_ref(), &[], TIMEOUT).await;
-    let (writes, dead) = (history.count(Answer::Acknowledged), logged_down_declarations(&daemons));
+    let writes = history.count(Answer::Acknowledged);
+    let dead = logged_down_declarations(&daemons);
     eprintln!(
         "{writes} writes in {pauses} pauses, equal {converged_after:?} after the last; declared dead: {dead:?}"
     );

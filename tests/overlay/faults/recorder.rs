@@ -162,7 +162,8 @@ impl Recorder {
     }
 
     async fn record_final_state(&self, daemons: &[&Daemon], host: usize) {
-        let (daemon, at) = (daemons[host], Host(host as u32));
+        let daemon = daemons[host];
+        let at = Host(host as u32);
         for (about, member) in daemons.iter().enumerate() {
             let state = daemon.member(&member.name).await.map(|member| match member.state {
                 MemberState::Connecting | MemberState::Alive => State::Alive,

@@ -150,7 +150,8 @@ impl Router {
         let topology = Arc::new(Mutex::new(Topology::new(devices.len(), seed)));
         let stop = Arc::new(AtomicBool::new(false));
         let thread = std::thread::spawn({
-            let (topology, stop) = (topology.clone(), stop.clone());
+            let topology = topology.clone();
+            let stop = stop.clone();
             move || run(&devices, &topology, &stop)
         });
         Router { topology, stop, thread: Some(thread) }

@@ -30,7 +30,8 @@ async fn members_behind_port_preserving_nats_always_connect_directly() {
 async fn members_behind_nats_reconnect_without_a_public_member() {
     let Some(net) = Internet::new(&[Server, EasyNat, EasyNat]) else { return };
     let mut ada = net.init("ada", 0, &[]).await;
-    let (mut bob, mut cyn) = (net.join("bob", 1, &ada, &[]).await, net.join("cyn", 2, &ada, &[]).await);
+    let mut bob = net.join("bob", 1, &ada, &[]).await;
+    let mut cyn = net.join("cyn", 2, &ada, &[]).await;
     wait_connected(&[&ada, &bob, &cyn], &[DIRECT]).await;
     wait_for_reach_status(&ada, "open: others connect to 203.0.113.1:7171").await;
     wait_for_reach_status(&bob, "behind a NAT that opens when both sides dial").await;
@@ -61,7 +62,8 @@ async fn members_behind_nats_reconnect_without_a_public_member() {
 async fn member_that_changes_networks_is_never_declared_down() {
     let Some(net) = Internet::new(&[Server, EasyNat, EasyNat, UdpBlocked]) else { return };
     let ada = net.init("ada", 0, &[]).await;
-    let (bob, cyn) = (net.join("bob", 1, &ada, &[]).await, net.join("cyn", 2, &ada, &[]).await);
+    let bob = net.join("bob", 1, &ada, &[]).await;
+    let cyn = net.join("cyn", 2, &ada, &[]).await;
     let all = [&ada, &bob, &cyn];
     wait_connected(&all, &[DIRECT]).await;
     let moves = async {
@@ -71,7 +73,8 @@ async fn member_that_changes_networks_is_never_declared_down() {
             (3, "a hotel", "ada"),
             (1, "its home", DIRECT),
         ] {
-            let (started, before) = (Instant::now(), bob.events("network.changed").len());
+            let started = Instant::now();
+            let before = bob.events("network.changed").len();
             net.move_to(&bob, site);
             eventually("bob notices", async || {
                 ensure(bob.events("network.changed").len() > before, String::new)

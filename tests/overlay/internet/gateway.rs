@@ -36,7 +36,8 @@ impl Gateway {
         };
         let this = gateway.clone();
         tokio::spawn(async move {
-            let (udp, mut request) = (UdpSocket::from_std(udp).unwrap(), [0; 1_100]);
+            let udp = UdpSocket::from_std(udp).unwrap();
+            let mut request = [0; 1_100];
             while let Ok((len, from)) = udp.recv_from(&mut request).await {
                 udp.send_to(&answer(&this, from.ip(), &request[..len]), from).await.unwrap();
             }

@@ -38,7 +38,8 @@ async fn members_on_one_lan_request_no_port_mapping() {
     let Some(net) = Internet::new(&[EasyNat]) else { return };
     let gateway = Gateway::start(net.site(0), Internet::address(0), "PCP");
     let ada = net.init("ada", 0, &[]).await;
-    let (bob, mut cyn) = (net.join("bob", 0, &ada, &[]).await, net.join("cyn", 0, &ada, &[]).await);
+    let bob = net.join("bob", 0, &ada, &[]).await;
+    let mut cyn = net.join("cyn", 0, &ada, &[]).await;
     wait_connected(&[&ada, &bob, &cyn], &[DIRECT]).await;
     cyn.kill_9();
     tokio::time::sleep(Duration::from_secs(7)).await;
@@ -56,7 +57,8 @@ async fn a_member_that_announces_a_forwarded_port_invites_and_relays() {
     let forward = "nft add rule router mapped iifname wan meta l4proto { tcp, udp } th dport 443 dnat to 192.168.1.10:7171";
     net.site(0).run(forward).unwrap();
     let ada = net.init("ada", 0, &["--announce", "203.0.113.1:443"]).await;
-    let (bob, dan) = (net.join("bob", 1, &ada, &[]).await, net.join("dan", 2, &ada, &[]).await);
+    let bob = net.join("bob", 1, &ada, &[]).await;
+    let dan = net.join("dan", 2, &ada, &[]).await;
     wait_connected(&[&bob, &dan], &["ada"]).await;
     wait_for_reach_status(&ada, "open: others connect to 203.0.113.1:443").await;
 }

@@ -26,7 +26,8 @@ async fn relay_carries_records_and_files_past_hard_nats_and_udp_blocks() {
     let ada = net.init("ada", 0, &[]).await;
     let bob = net.join("bob", 1, &ada, &[]).await;
     let joins = async {
-        let (cyn, dan) = (net.join("cyn", 2, &ada, &[]).await, net.join("dan", 3, &ada, &[]).await);
+        let cyn = net.join("cyn", 2, &ada, &[]).await;
+        let dan = net.join("dan", 3, &ada, &[]).await;
         wait_connected(&[&bob, &cyn, &dan], &["ada"]).await;
         (cyn, dan)
     };
@@ -50,7 +51,8 @@ async fn relay_carries_records_and_files_past_hard_nats_and_udp_blocks() {
 
     bob.run("dht put colour blue --wait 4").await.exits(0);
     assert_eq!(dan.run("dht get colour").await.exits(0).out.trim(), "blue");
-    let (bytes, started) = (random_bytes(64 << 20, 1), Instant::now());
+    let bytes = random_bytes(64 << 20, 1);
+    let started = Instant::now();
     let reader = Cursor::new(bytes.clone());
     let added = bob.client.put_file("film", reader, &FilePutQuery::default(), |_| {}).await.unwrap();
     let copy = dan.data.with_extension("copy");
@@ -65,7 +67,8 @@ async fn a_relayed_connection_becomes_direct_under_load() {
     let Some(net) = Internet::new(&[Server, EasyNat, EasyNat]) else { return };
     net.cut(1, 2, true);
     let ada = net.init("ada", 0, &[]).await;
-    let (bob, cyn) = (net.join("bob", 1, &ada, &[]).await, net.join("cyn", 2, &ada, &[]).await);
+    let bob = net.join("bob", 1, &ada, &[]).await;
+    let cyn = net.join("cyn", 2, &ada, &[]).await;
     wait_connected(&[&bob, &cyn], &["ada"]).await;
     let upgrade = async {
         // Waits until the first dials have timed out, so that only hole punching can connect bob and cyn.
@@ -140,9 +143,12 @@ async fn saturated_link_causes_no_suspicion() {
     let Some(net) = Internet::new(&[Server, HardNat, HardNat]) else { return };
     net.site(1).run("tc qdisc replace dev wan root tbf rate 10mbit burst 16k latency 200ms").unwrap();
     let ada = net.init("ada", 0, &[]).await;
-    let (bob, cyn) = (net.join("bob", 1, &ada, &[]).await, net.join("cyn", 2, &ada, &[]).await);
+    let bob = net.join("bob", 1, &ada, &[]).await;
+    let cyn = net.join("cyn", 2, &ada, &[]).await;
     wait_connected(&[&bob, &cyn], &["ada"]).await;
-    let (started, mut sent, mut slowest) = (Instant::now(), 0, 0.0_f64);
+    let started = Instant::now();
+    let mut sent = 0;
+    let mut slowest = 0.0_f64;
     let is_running = || started.elapsed() < Duration::from_secs(60);
     let fill = async {
         while is_running() {

@@ -57,7 +57,8 @@ impl Internet {
 
     fn build(kinds: &[Site]) -> Result<Self, String> {
         let lock = Arc::new(MachineLock::exclusive());
-        let (mut sites, mut devices) = (Vec::new(), Vec::new());
+        let mut sites = Vec::new();
+        let mut devices = Vec::new();
         for (n, &kind) in kinds.iter().enumerate() {
             let site = Namespace::new("site")?;
             devices.push(attach_tun(&site, Self::address(n))?);

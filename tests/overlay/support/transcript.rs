@@ -13,7 +13,8 @@ use crate::support::{CmdOutput, TestEnv};
 
 /// Runs all commands of `session` and compares their output.
 pub(crate) async fn assert_transcript(env: &TestEnv, session: &str) {
-    let (mut expected, mut actual) = (Vec::new(), Vec::new());
+    let mut expected = Vec::new();
+    let mut actual = Vec::new();
     for line in session.lines().map(str::trim).filter(|line| !line.is_empty()) {
         expected.push(line.to_owned());
         if let Some(args) = line.strip_prefix("$ chinwag ") {

@@ -89,7 +89,8 @@ impl Writer {
     async fn step(&mut self) {
         let n = self.started;
         self.started += 1;
-        let (name, element) = (self.name.clone(), format!("{}-{n}", self.name));
+        let name = self.name.clone();
+        let element = format!("{name}-{n}");
         // Each writer has few keys, so most writes replace a value. Increments are small and different, so a sum shows
         // which of them it includes. The simulator's checkers know the rules for a key from its namespace: values in
         // `count/` only grow.

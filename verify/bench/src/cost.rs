@@ -123,7 +123,8 @@ mod tests {
 
     #[test]
     fn cpu_time_from_procfs_follows_the_process_clock() {
-        let (inside, outside) = (cpu(), cpu_of(std::process::id()).unwrap());
+        let inside = cpu();
+        let outside = cpu_of(std::process::id()).unwrap();
         let mut x = 1_u64;
         while cpu() - inside < Duration::from_millis(100) {
             x = std::hint::black_box(x.wrapping_mul(31));

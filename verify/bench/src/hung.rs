@@ -101,7 +101,8 @@ impl Member {
         command.arg(MEMBER).args(args).kill_on_drop(true);
         command.stdin(Stdio::piped()).stdout(Stdio::piped());
         let mut child = command.spawn().context("cannot start a member")?;
-        let (stdin, stdout) = (child.stdin.take(), child.stdout.take());
+        let stdin = child.stdin.take();
+        let stdout = child.stdout.take();
         let (Some(stdin), Some(stdout)) = (stdin, stdout) else { bail!("a member has no pipes") };
         Ok(Member { child, stdin, output: BufReader::new(stdout).lines() })
     }

@@ -219,7 +219,8 @@ mod tests {
 
     #[tokio::test]
     async fn a_get_at_another_node_finds_a_put_key_but_not_an_unknown_key() {
-        let (ip, five) = (IpAddr::from([127, 0, 0, 1]), NonZeroUsize::new(5).unwrap());
+        let ip = IpAddr::from([127, 0, 0, 1]);
+        let five = NonZeroUsize::new(5).unwrap();
         let mut nodes = Vec::new();
         for _ in 0..4 {
             nodes.push(Node::start(ip, five).await.unwrap());

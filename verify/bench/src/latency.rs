@@ -77,7 +77,8 @@ mod tests {
 
     #[test]
     fn percentiles_match_the_recorded_latencies() {
-        let (mut low, mut high) = (Latencies::default(), Latencies::default());
+        let mut low = Latencies::default();
+        let mut high = Latencies::default();
         (1..=500).for_each(|ms| low.record(Duration::from_millis(ms)));
         (501..=1_000).for_each(|ms| high.record(Duration::from_millis(ms)));
         low.merge(&high);

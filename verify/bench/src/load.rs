@@ -94,11 +94,15 @@ where
     let operation = Arc::new(operation);
     let next = Arc::new(AtomicU64::new(0));
     let mut workers = JoinSet::new();
-    let (begun, cpu, all) = (Instant::now(), cost::cpu(), cost::cpu_of_all());
+    let begun = Instant::now();
+    let cpu = cost::cpu();
+    let all = cost::cpu_of_all();
     for _ in 0..plan.concurrent.max(1) {
-        let (operation, next) = (operation.clone(), next.clone());
+        let operation = operation.clone();
+        let next = next.clone();
         workers.spawn(async move {
-            let (mut latencies, mut failures) = (Latencies::default(), Vec::new());
+            let mut latencies = Latencies::default();
+            let mut failures = Vec::new();
             while begun.elapsed() < plan.at_most {
                 let number = next.fetch_add(1, Ordering::Relaxed);
                 if number >= plan.count {
@@ -112,7 +116,9 @@ where
             (latencies, failures)
         });
     }
-    let (mut latencies, mut reasons, mut failed) = (Latencies::default(), BTreeMap::new(), 0);
+    let mut latencies = Latencies::default();
+    let mut reasons = BTreeMap::new();
+    let mut failed = 0;
     for (theirs, failures) in workers.join_all().await {
         latencies.merge(&theirs);
         failed += failures.len() as u64;
@@ -121,7 +127,8 @@ where
             *reasons.entry(if known { reason } else { "other".to_owned() }).or_default() += 1;
         }
     }
-    let (elapsed, cpu) = (begun.elapsed(), cost::cpu() - cpu);
+    let elapsed = begun.elapsed();
+    let cpu = cost::cpu() - cpu;
     let all = cost::cpu_of_all().zip(all).map(|(now, then)| now.saturating_sub(then));
     let cpu_elsewhere = all.unwrap_or_default().saturating_sub(cpu);
     Outcome { latencies, failed, reasons, elapsed, cpu, cpu_elsewhere }

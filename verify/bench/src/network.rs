@@ -68,7 +68,8 @@ impl Network {
         if !self.has_links {
             return self.latency();
         }
-        let (a, b) = (from.min(to) as u64, from.max(to) as u64);
+        let a = from.min(to) as u64;
+        let b = from.max(to) as u64;
         let link = ChaCha8Rng::seed_from_u64(a << 32 | b).random_range(self.latency_us.clone());
         Duration::from_micros(link + self.rng.random_range(0..=JITTER_US))
     }
@@ -95,7 +96,8 @@ impl Network {
 
     /// The delay until a retransmission succeeds.
     fn retransmission_delay(&mut self) -> Duration {
-        let (mut waited, mut wait) = (Duration::ZERO, FIRST_RETRANSMISSION_DELAY);
+        let mut waited = Duration::ZERO;
+        let mut wait = FIRST_RETRANSMISSION_DELAY;
         for _ in 0..RETRIES_MAX {
             if !self.draw_packet_loss() {
                 break;
@@ -109,7 +111,8 @@ impl Network {
 
 /// The time from the start of a partition that lasts `cut_for` until a stream's first retransmission after it.
 pub fn first_retry_after(cut_for: Duration) -> Duration {
-    let (mut waited, mut wait) = (FIRST_RETRANSMISSION_DELAY, FIRST_RETRANSMISSION_DELAY);
+    let mut waited = FIRST_RETRANSMISSION_DELAY;
+    let mut wait = FIRST_RETRANSMISSION_DELAY;
     while waited < cut_for {
         wait *= 2;
         waited += wait;

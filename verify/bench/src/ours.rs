@@ -60,14 +60,17 @@ impl Overlay {
         if nodes > 1 {
             let invite = daemons[0].invite().uses(u32::try_from(nodes - 1)?).await?;
             let joining = (1..nodes - hung).map(|number| {
-                let (data, name, invite) = (data(number), daemon_name(number), invite.clone());
+                let data = data(number);
+                let name = daemon_name(number);
+                let invite = invite.clone();
                 async move { join(ip, &data, &name, &invite).await }
             });
             let joining =
                 futures::stream::iter(joining).buffer_unordered(CONCURRENT_JOINS_MAX).map_ok(Arc::new);
             daemons.extend(joining.try_collect::<Vec<_>>().await?);
             for number in nodes - hung..nodes {
-                let (data, name) = (data(number), daemon_name(number));
+                let data = data(number);
+                let name = daemon_name(number);
                 let member = Member::ours(ip, &data, &name, &invite).await;
                 stopped.push(member.context("a member in a process of its own did not join")?);
             }

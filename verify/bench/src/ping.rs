@@ -39,7 +39,9 @@ async fn time_round_trips(address: SocketAddr, count: u64, at_most: Duration) ->
     let connect = timeout(TIMEOUT, TcpStream::connect(address));
     let mut stream = connect.await.context("no connection in time")?.context("cannot connect")?;
     stream.set_nodelay(true).context("cannot set TCP_NODELAY")?;
-    let (begun, mut latencies, mut bytes) = (Instant::now(), Latencies::default(), [7; ECHO_BYTES]);
+    let begun = Instant::now();
+    let mut latencies = Latencies::default();
+    let mut bytes = [7; ECHO_BYTES];
     while latencies.count() < count && begun.elapsed() < at_most {
         let started = Instant::now();
         stream.write_all(&bytes).await.context("cannot send")?;

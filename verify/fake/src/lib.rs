@@ -69,7 +69,8 @@ impl Fake {
         let listener =
             LocalListener::bind(socket).expect("a free socket, because the test made its directory");
         let requests = Arc::new(Mutex::new(Vec::new()));
-        let (log, respond) = (requests.clone(), Arc::new(respond));
+        let log = requests.clone();
+        let respond = Arc::new(respond);
         let task = tokio::spawn(async move {
             while let Ok(stream) = listener.accept().await {
                 tokio::spawn(serve(stream, log.clone(), respond.clone()));
@@ -146,7 +147,8 @@ fn parse(bytes: &[u8]) -> Option<FakeRequest> {
     let head = std::str::from_utf8(&bytes[..at]).ok()?;
     let body = &bytes[at + END_OF_HEAD.len()..];
     let mut words = head.lines().next()?.split(' ');
-    let (method, path) = (words.next()?.to_owned(), words.next()?.to_owned());
+    let method = words.next()?.to_owned();
+    let path = words.next()?.to_owned();
     let length = head
         .lines()
         .find_map(|line| line.to_ascii_lowercase().strip_prefix("content-length: ")?.parse().ok());

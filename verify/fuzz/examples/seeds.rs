@@ -424,7 +424,8 @@ fn write_record_seeds() {
     let cells = sample_cells();
     write_seed_with_selector("records", "context", 1, &codec::encode(&cells[1].context()));
     for (n, (one, other)) in [(0, 1), (0, 2), (1, 1)].into_iter().enumerate() {
-        let (one, other) = (codec::encode(&cells[one]), codec::encode(&cells[other]));
+        let one = codec::encode(&cells[one]);
+        let other = codec::encode(&cells[other]);
         let both = [&(one.len() as u16).to_le_bytes()[..], &one, &other].concat();
         write_seed_with_selector("records", &format!("cells-{n}"), 2, &both);
     }
@@ -575,7 +576,9 @@ mod daemon {
     pub(super) fn seeds() {
         let grant = samples::grant(2);
         // The daemon's `Hello` and `Answer` are private, so these tuples repeat their fields.
-        let (min, max, overlay) = (PROTOCOL_VERSION_MIN, PROTOCOL_VERSION, samples::overlay());
+        let min = PROTOCOL_VERSION_MIN;
+        let max = PROTOCOL_VERSION;
+        let overlay = samples::overlay();
         let proof = samples::invite().secret.key().joiner_proof(&samples::id(2), &samples::id(ME));
         for (name, bytes) in [
             ("hello", codec::encode(&(min, max, overlay, 7_u64, (0_u8, &grant), Some(NOW)))),
@@ -619,14 +622,16 @@ mod daemon {
         let members = StoredMembers { members, ..Default::default() };
         write_row("members", 1, &(overlay, members), fuzzing::members_file);
         // The fields of the daemon's `OpenInvite`.
-        let (bound, evictions) = (vec![samples::id(3)], chinwag_base::Digest::EMPTY);
+        let bound = vec![samples::id(3)];
+        let evictions = chinwag_base::Digest::EMPTY;
         let invite = (chinwag_base::Role::Member, NOW, NOW.plus_ms(600_000), 3_u32, bound, evictions);
         write_row("invite", 2, &invite, fuzzing::invite_row);
         for (n, entry) in sample_records().into_iter().map(index_entry).enumerate() {
             let id = entry.key.id();
             write_row(&format!("record-{n}"), 3, &entry, |row| fuzzing::record_row(id.as_bytes(), row));
         }
-        let (dot, hlc) = (Dot::new(samples::replica(2), 1), Hlc::new(NOW.unix_ms(), 0));
+        let dot = Dot::new(samples::replica(2), 1);
+        let hlc = Hlc::new(NOW.unix_ms(), 0);
         let parts = vec![chinwag_crdt::Part::Sibling { dot, hlc, value: value("hello") }];
         write_row("cell", 4, &("app/greeting", 0_u32, parts), fuzzing::cell_row);
         let credentials = fuzzing::Credentials { name: "home".parse().expect("a name"), grant };

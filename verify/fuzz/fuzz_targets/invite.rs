@@ -24,7 +24,8 @@ fuzz_target!(|bytes: &[u8]| {
 /// The token with this payload, valid or not.
 fn token(name: &str, payload: &[u8]) -> String {
     let mut digits = String::new();
-    let (mut buffer, mut bits) = (0_u32, 0);
+    let mut buffer = 0_u32;
+    let mut bits = 0;
     for byte in payload {
         buffer = buffer << 8 | u32::from(*byte);
         bits += 8;

@@ -13,7 +13,8 @@ fuzz_target!(|bytes: &[u8]| {
         assert_allocation(blob.len(), peak);
         let Ok(manifest) = manifest else { continue };
         assert_eq!(manifest.to_blob(), blob);
-        let (height, len) = (manifest.height(), manifest.len());
+        let height = manifest.height();
+        let len = manifest.len();
         let children = manifest.children();
         assert!(height <= HEIGHT_MAX && children.len() <= CHILDREN_MAX);
         assert_eq!(children.iter().map(|child| child.len).sum::<u64>(), len);

@@ -67,7 +67,8 @@ fn check_cell_merge(bytes: &[u8]) {
     let (Some(one), Some(other)) = (one, other) else { return };
     let _ =
         (one.read(), one.expires(), one.to_tombstone(), one.latest(), one.without_concurrent_values(&other));
-    let (mut a, mut b) = (one.clone(), other.clone());
+    let mut a = one.clone();
+    let mut b = other.clone();
     if a.join(&other).is_ok() && b.join(&one).is_ok() {
         assert_eq!(a, b, "owners agree");
         assert!(a.includes(&one) && a.includes(&other));

@@ -154,7 +154,8 @@ impl<R: Rules> Replicas<R> {
         at: usize,
         actions: &mut Vec<Action>,
     ) {
-        let (bounds, count) = (&self.bounds, &run.count);
+        let bounds = &self.bounds;
+        let count = &run.count;
         let others = [0, 1, 2].into_iter().filter(|from| *from != at);
         let mut sent = BTreeSet::new();
         for from in others {
@@ -191,7 +192,8 @@ impl<R: Rules> Model for Replicas<R> {
 
     fn actions(&self, run: &ModelState, actions: &mut Vec<Action>) {
         let snapshots = self.snapshots(run);
-        let (bounds, count) = (&self.bounds, &run.count);
+        let bounds = &self.bounds;
+        let count = &run.count;
         for (at, snapshot) in snapshots.iter().enumerate() {
             let mut push = |step| actions.push(Action { at, from: None, step });
             if run.made.len() < usize::from(bounds.writes) && bounds.writers.contains(&at) {

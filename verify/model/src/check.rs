@@ -21,7 +21,8 @@ where
     checker.assert_properties();
     let states = checker.unique_state_count();
     assert!(states >= states_min, "only {states} states, expected at least {states_min}");
-    let (depth, steps) = (checker.max_depth(), checker.state_count());
+    let depth = checker.max_depth();
+    let steps = checker.state_count();
     format!("{states} states, {steps} steps, at most {depth} deep, {:.1} s", began.elapsed().as_secs_f64())
 }
 

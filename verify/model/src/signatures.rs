@@ -36,7 +36,8 @@ impl SignatureOracle {
                 .into_iter()
                 .flat_map(|state| [Signer::Subject, Signer::Forger].map(|signer| (state, signer)))
             {
-                let (generation, incarnation) = (Generation::new(generation), Incarnation::new(incarnation));
+                let generation = Generation::new(generation);
+                let incarnation = Incarnation::new(incarnation);
                 let version = Version { generation, incarnation, state };
                 signatures.verified.insert((version, signer), signatures.verify(version, signer));
             }

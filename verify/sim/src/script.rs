@@ -77,7 +77,8 @@ pub fn play(text: &str) -> Result<String, ScriptError> {
 /// Formats the lines in which `played` differs from `expected`.
 pub fn difference(expected: &str, played: &str) -> String {
     let mut text = String::new();
-    let (old, new): (Vec<&str>, Vec<&str>) = (expected.lines().collect(), played.lines().collect());
+    let old: Vec<&str> = expected.lines().collect();
+    let new: Vec<&str> = played.lines().collect();
     let same = old.iter().zip(&new).take_while(|(a, b)| a == b).count();
     let _ = writeln!(text, "from line {}:", same + 1);
     for line in old.iter().skip(same).take(12) {
@@ -176,7 +177,8 @@ impl Player {
                     "all" => WaitFor::All,
                     _ => return Err(format!("unknown wait `{wait}`")),
                 };
-                let (host, op) = (parse_host(world, host)?, op("set", key, Some(value))?);
+                let host = parse_host(world, host)?;
+                let op = op("set", key, Some(value))?;
                 world.write_ops(host, vec![op], wait);
             }
             ("set" | "delete" | "add" | "remove" | "count", [host, key, value @ ..]) => {

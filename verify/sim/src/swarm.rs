@@ -298,7 +298,8 @@ impl PlanBuilder<'_> {
                     }
                 }
                 FaultKind::OneWayCuts => {
-                    let (from, to) = (host, self.any_host());
+                    let from = host;
+                    let to = self.any_host();
                     self.push(at, Action::Cut { from, to });
                     self.push(at + duration_ms, Action::Restore { from, to });
                 }
@@ -355,7 +356,8 @@ impl PlanBuilder<'_> {
     }
 
     fn crash_permanently(&mut self) {
-        let (at, host) = (self.any_time(), self.any_host());
+        let at = self.any_time();
+        let host = self.any_host();
         let how = if self.rng.random_bool(0.5) { Action::Kill { host } } else { Action::PowerCut { host } };
         self.push(at, how);
         self.plan.never_restarted.push(host);
@@ -384,7 +386,8 @@ impl PlanBuilder<'_> {
         let keys = self.rng.random_range(1..=6);
         let puts = if overrides.quiet { 0 } else { self.rng.random_range(0..=40) };
         for _ in 0..writes {
-            let (at, host) = (self.any_time(), self.any_host());
+            let at = self.any_time();
+            let host = self.any_host();
             let len = if self.rng.random_bool(0.8) { 1 } else { self.rng.random_range(2..=5) };
             let ops = (0..len).map(|_| self.draw_op(keys)).collect();
             let wait = *[WaitFor::Local, WaitFor::Local, WaitFor::Majority, WaitFor::All]
@@ -393,7 +396,9 @@ impl PlanBuilder<'_> {
             self.push(at, Action::Write { host, ops, wait });
         }
         for _ in 0..puts {
-            let (at, host, record) = (self.any_time(), self.any_host(), self.rng.random_range(0..4));
+            let at = self.any_time();
+            let host = self.any_host();
+            let record = self.rng.random_range(0..4);
             self.push(at, Action::Put { host, record });
         }
     }

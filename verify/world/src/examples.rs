@@ -32,7 +32,8 @@ pub fn read<T: Serialize + DeserializeOwned + Debug>(file: &str) -> Vec<(u16, T)
     assert!(!text.is_empty(), "the file has no examples");
     let example = |pair: &[&str]| {
         let (version, bytes) = pair[0].split_once(' ').expect("a version and bytes");
-        let (version, bytes) = (version.parse().expect("a number"), hex::decode(bytes).expect("hexadecimal"));
+        let version = version.parse().expect("a number");
+        let bytes = hex::decode(bytes).expect("hexadecimal");
         let value: T = codec::decode::<EXAMPLE_BYTES_MAX, _>(&bytes)
             .unwrap_or_else(|why| panic!("a released encoding no longer decodes ({why}): {pair:#?}"));
         assert_eq!(lines(version, &value), pair.join("\n"), "a released encoding has changed");

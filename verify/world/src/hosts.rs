@@ -187,7 +187,8 @@ impl<C: Core, E> Hosts<C, E> {
     /// come before ticks of the same time, because a process reads its sockets before it runs its timers.
     pub(crate) fn next(&mut self, end: Moment) -> Option<(usize, Due<C::Input, E>)> {
         loop {
-            let (event, tick) = (self.events.next_at(), self.ticks.first().copied());
+            let event = self.events.next_at();
+            let tick = self.ticks.first().copied();
             let at = event.into_iter().chain(tick.map(|(at, _)| at)).min().filter(|at| *at <= end);
             self.now = self.now.max(at.unwrap_or(end));
             at?;

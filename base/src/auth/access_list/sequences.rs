@@ -19,7 +19,8 @@ impl Signed {
         let [root, admin, key] = [0, 1, 2 + n].map(|n| Keypair::from_secret([n; 32]));
         let own = Grant::by_root(&root, admin.id(), Role::Admin);
         let grant = |role| Grant::by_admin(&admin, &own, key.id(), role).unwrap();
-        let (name, at) = (|| "laptop".parse().unwrap(), WallTime::from_unix_ms(0));
+        let name = || "laptop".parse().unwrap();
+        let at = WallTime::from_unix_ms(0);
         let eviction = Removal::by_admin(&admin, own.clone(), key.id(), name(), at).unwrap();
         Signed {
             invited: grant(invited),
@@ -62,7 +63,8 @@ fn explore(keys: &[Signed], list: &AccessList, models: &[Model], steps: usize) -
     let grants = signed.grants.iter().map(|(role, change)| (Some(*role), change));
     let mut states = 1;
     for (granted, change) in grants.chain([(None, &signed.eviction), (None, &signed.leave)]) {
-        let (mut list, mut models) = (list.clone(), models.to_vec());
+        let mut list = list.clone();
+        let mut models = models.to_vec();
         list.merge(signed.invited.overlay(), [change.clone()]).unwrap();
         let model = models.last_mut().unwrap();
         model.grants.extend(granted);

@@ -58,7 +58,8 @@ fn ask(context: &mut Context, data: &Path) -> std::io::Result<bool> {
         return Ok(false);
     }
     if let Err(failure) = switch::check_manager(data) {
-        let (why, tries) = (&failure.message, human::alternatives(&failure.tries, 2));
+        let why = &failure.message;
+        let tries = human::alternatives(&failure.tries, 2);
         context
             .out
             .note(&format!("The daemon won't start by itself after a reboot: {why}.\n  try: {tries}"))?;

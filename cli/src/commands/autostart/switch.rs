@@ -41,7 +41,8 @@ pub(super) fn check_manager(data: &Path) -> Result<(), Failure> {
 pub(super) fn job(context: &Context, data: &Path) -> Result<Job, Failure> {
     let program = daemon::program().map_err(failed("cannot find this program".into()))?;
     let runtime_dir = Some(context.runtime.path()).filter(|dir| !autostart::is_implied_runtime_dir(dir));
-    let (log, runtime_dir) = (daemon::log_file(data), runtime_dir.map(Path::to_owned));
+    let log = daemon::log_file(data);
+    let runtime_dir = runtime_dir.map(Path::to_owned);
     Ok(Job { program, data: data.to_owned(), log, runtime_dir })
 }
 
@@ -111,7 +112,8 @@ pub(super) async fn on(context: &mut Context, data: &Path, detail: Detail) -> Re
     }
     if !context.out.is_json() {
         let under = MANAGER.map(|manager| format!(" under {manager}")).unwrap_or_default();
-        let (name, pid) = (&entry.name, entry.pid);
+        let name = &entry.name;
+        let pid = entry.pid;
         context.out.done(&format!("{name} starts at each login, and is running{under} (pid {pid})"))?;
         if is_unchanged {
             context.out.line(&format!("{location} is unchanged"))?;

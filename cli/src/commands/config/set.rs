@@ -53,7 +53,8 @@ pub(super) struct UnsetArgs {
 impl UnsetArgs {
     pub(super) async fn run(self, context: &mut Context, target: Target<'_>) -> Result<Exit, Abort> {
         let saved = SavedChanges::new(&[Change::unset(&self.setting)], target).await?;
-        let (setting, file) = (printable(&self.setting), saved.file());
+        let setting = printable(&self.setting);
+        let file = saved.file();
         let message = match saved.has_changed() {
             true => format!("removed {setting} from {file}"),
             false => format!("{setting} is not set in {file}; nothing changed"),

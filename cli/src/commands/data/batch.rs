@@ -75,7 +75,9 @@ impl BatchArgs {
     /// Reads the operations from the input. Returns them with their line numbers.
     fn read(&self, out: &mut Output) -> Result<(Vec<Operation>, Vec<u64>), Failure> {
         let mut lines = input::lines(self.file.as_deref(), API_BODY_BYTES_MAX, out)?;
-        let (mut ops, mut numbers, mut bytes_read) = (Vec::new(), Vec::new(), 0);
+        let mut ops = Vec::new();
+        let mut numbers = Vec::new();
+        let mut bytes_read = 0;
         while let Some(line) = lines.next_line()? {
             // Enforce the daemon's limits here too, so that endless input is refused before it fills the memory.
             let Line { number, bytes, .. } = &line;

@@ -28,7 +28,8 @@ impl CompactArgs {
 
 fn summary(compacted: &Compacted) -> String {
     let Compacted { before_bytes, after_bytes, log_entries, log_for, chunk_bytes } = compacted;
-    let (before, after) = (human::size(*before_bytes), human::size(*after_bytes));
+    let before = human::size(*before_bytes);
+    let after = human::size(*after_bytes);
     let size = match before_bytes.saturating_sub(*after_bytes) {
         0 => format!("the store has {after}, and nothing to free"),
         saved => format!("the store had {before}, and has {after}: {} freed", human::size(saved)),

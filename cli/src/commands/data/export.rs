@@ -27,7 +27,8 @@ impl ExportArgs {
         let (token, timeout_ms) = self.after.query();
         let is_chosen = self.pattern.pattern.as_deref().is_some_and(|pattern| pattern != "*");
         let query = CellsQuery { pattern: self.pattern.pattern, token, timeout_ms, ..CellsQuery::default() };
-        let (mut encoder, mut count) = (Encoder::default(), 0);
+        let mut encoder = Encoder::default();
+        let mut count = 0;
         pages(&client, query, |cells| {
             count += cells.len() as u64;
             context.out.raw(encoder.push(&cells).as_bytes())

@@ -114,7 +114,8 @@ pub(super) async fn report(
         }
         out.line(&line)?;
         if let Some(file) = &done.undo_file {
-            let (import, file) = (out.localize_hint("chinwag data import"), text::argument(file));
+            let import = out.localize_hint("chinwag data import");
+            let file = text::argument(file);
             out.line(&format!("the overwritten values: {import} {file} --existing overwrite"))?;
         }
     }

@@ -47,7 +47,8 @@ impl SnapshotsArgs {
         if self.take {
             let taken = client.snapshot().await?;
             if !context.out.json(&taken)? {
-                let (name, keys) = (&taken.name, text::count(taken.keys, "key"));
+                let name = &taken.name;
+                let keys = text::count(taken.keys, "key");
                 let what = if taken.unchanged { "is up to date" } else { "taken" };
                 context.out.done(&format!("snapshot {name} {what}: {keys}"))?;
             }

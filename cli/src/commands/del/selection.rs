@@ -34,7 +34,8 @@ impl Selection {
             };
             key.parse::<Key>().map_err(|why| Failure::new(Kind::BadRequest, why.to_string()))?;
             if key.ends_with('/') && first_match(client, key).await?.is_some_and(|first| first.key != key) {
-                let (pattern, key) = (text::argument(format!("{key}*")), printable(key));
+                let pattern = text::argument(format!("{key}*"));
+                let key = printable(key);
                 return Err(Failure::new(
                     Kind::BadRequest,
                     format!("{key} is not a key, but the beginning of keys"),

@@ -66,7 +66,8 @@ pub(super) fn warn_of_offline_owners(out: &mut Output, offline: &[String]) -> st
     if offline.is_empty() {
         return Ok(());
     }
-    let (sign, are) = (out.paint_message(Tone::Warning, "!"), if offline.len() == 1 { "is" } else { "are" });
+    let sign = out.paint_message(Tone::Warning, "!");
+    let are = if offline.len() == 1 { "is" } else { "are" };
     out.note(&format!(
         "{sign} {} {are} offline, so the record has fewer owners than usual",
         text::names(offline)

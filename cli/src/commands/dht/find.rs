@@ -100,7 +100,8 @@ fn summary(target: &str, found: &DhtFound) -> String {
     };
     let owners = holders(true);
     let strays = holders(false);
-    let (target, took) = (printable(target), human::duration_ms(found.after_ms));
+    let target = printable(target);
+    let took = human::duration_ms(found.after_ms);
     if owners.is_empty() && strays.is_empty() {
         let asked = text::count(found.asked.len() as u64, "asked member");
         return format!("none of {asked} holds {target} · after {took}");

@@ -13,7 +13,8 @@ const DOWN_MEMBERS_NAMED_MAX: usize = 8;
 
 pub(super) async fn run(context: &mut Context, client: &Client) -> Result<Exit, Abort> {
     let reach = client.reach().await?;
-    let (silent, pairs) = (silent_member_rows(&reach), unreachable_pair_rows(&reach));
+    let silent = silent_member_rows(&reach);
+    let pairs = unreachable_pair_rows(&reach);
     let exit = if silent.is_empty() && pairs.is_empty() { Exit::Yes } else { Exit::No };
     if context.out.json(&reach)? {
         return Ok(exit);
@@ -32,7 +33,8 @@ pub(super) async fn run(context: &mut Context, client: &Client) -> Result<Exit, 
 }
 
 fn summary(reach: &Reach, exit: Exit) -> String {
-    let (answers, after) = (reach.answers.len(), human::duration_ms(reach.after_ms));
+    let answers = reach.answers.len();
+    let after = human::duration_ms(reach.after_ms);
     let all = answers + reach.missing.len() + reach.down.len();
     let down: Vec<String> = reach.down.iter().map(|member| printable(&member.name).into_owned()).collect();
     let down = match down.as_slice() {
@@ -58,7 +60,8 @@ fn silent_member_rows(reach: &Reach) -> Vec<Vec<String>> {
     let line = |member: &ReachMember| {
         let failing =
             |id: NodeId| reach.answers.iter().filter(|a| a.unreachable.iter().any(|u| u.id == id)).count();
-        let (failing, all) = (failing(member.id), reach.answers.len());
+        let failing = failing(member.id);
+        let all = reach.answers.len();
         let state = if member.state == MemberState::Suspect { ", suspect" } else { "" };
         // In a large overlay only some members are connected to the silent member.
         let heard = match failing {

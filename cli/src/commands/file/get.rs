@@ -55,7 +55,8 @@ impl GetArgs {
     }
 
     async fn get(&self, context: &mut Context, name: &str) -> Result<Exit, Abort> {
-        let (client, started) = (context.client()?, Instant::now());
+        let client = context.client()?;
+        let started = Instant::now();
         let (hash, attributes, concurrent) = resolve(&client, name).await?;
         for other in &concurrent {
             let sign = context.out.paint_message(Tone::Warning, "!");
@@ -86,7 +87,8 @@ impl GetArgs {
                 0 => String::new(),
                 had => format!(" · continued from {}", human::size(had)),
             };
-            let (size, took) = (human::size(bytes), human::duration_ms(after_ms));
+            let size = human::size(bytes);
+            let took = human::duration_ms(after_ms);
             context.out.note(&format!("{shown}  {size} after {took}{resumed}"))?;
         }
         Ok(Exit::Yes)
@@ -191,7 +193,8 @@ async fn resolve(client: &Client, name: &str) -> Result<(BlobHash, FileAttribute
     let mut versions = client.file_versions(name).await?.files;
     let newest =
         versions.first().ok_or_else(|| Failure::new(Kind::Incompatible, "the reply lists no file"))?;
-    let (hash, attributes) = (newest.hash, newest.attributes);
+    let hash = newest.hash;
+    let attributes = newest.attributes;
     versions.retain(|file| file.hash != hash);
     Ok((hash, attributes, versions))
 }

@@ -35,7 +35,8 @@ impl LsArgs {
     pub(super) async fn run(self, context: &mut Context) -> Result<Exit, Abort> {
         let query = FilesQuery { pattern: self.pattern, removed: self.removed, copies: true };
         let listed = context.client()?.files(&query).await?;
-        let (out, files) = (&mut context.out, &listed.files);
+        let out = &mut context.out;
+        let files = &listed.files;
         if out.json(&listed)? {
             return Ok(Exit::Yes);
         }

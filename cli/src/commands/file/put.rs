@@ -36,7 +36,8 @@ pub(super) struct PutArgs {
 
 impl PutArgs {
     pub(super) async fn run(self, context: &mut Context) -> Result<Exit, Abort> {
-        let (mut files, mut names) = (Vec::new(), BTreeSet::new());
+        let mut files = Vec::new();
+        let mut names = BTreeSet::new();
         for path in self.paths.iter().flat_map(|path| expand(path).unwrap_or_else(|| vec![path.clone()])) {
             let name = self.name(&path)?;
             if !names.insert(name.clone()) {

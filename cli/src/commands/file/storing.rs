@@ -27,7 +27,8 @@ pub(super) struct StoreArgs {
 
 impl StoreArgs {
     pub(super) fn query(&self) -> FilePutQuery {
-        let (ttl_ms, timeout_ms) = (self.ttl.map(duration::to_ms), self.timeout.map(duration::to_ms));
+        let ttl_ms = self.ttl.map(duration::to_ms);
+        let timeout_ms = self.timeout.map(duration::to_ms);
         FilePutQuery { ttl_ms, wait: self.wait, timeout_ms, ..FilePutQuery::default() }
     }
 }

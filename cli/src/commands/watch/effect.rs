@@ -122,7 +122,8 @@ impl WatchAction {
         let Some((program, args)) = self.command.split_first().filter(|_| self.is_command_due) else {
             return Ok((report, true));
         };
-        let (mut command, started) = (Command::new(program), Instant::now());
+        let mut command = Command::new(program);
+        let started = Instant::now();
         // A `chinwag` in the command reaches the same daemon.
         command.envs(context.global.name.as_ref().map(|name| (NAME_ENV, name.to_string())));
         command.envs(context.global.overlay.as_ref().map(|overlay| (OVERLAY_ENV, overlay.to_string())));
@@ -152,7 +153,9 @@ impl WatchedFile {
     /// Writes the key to the file, if the key has changed. Returns a line about that, also if the new value came from the file.
     async fn write(&mut self, context: &mut Context, client: &Client) -> Result<Option<String>, Abort> {
         let cell = client.cell(&self.key, &CellQuery { siblings: true, ..CellQuery::default() }).await?;
-        let (path, old, new) = (&self.path, self.value.as_deref(), register(&cell)?.0);
+        let path = &self.path;
+        let old = self.value.as_deref();
+        let new = register(&cell)?.0;
         if self.version == cell.version && path.exists() {
             return Ok(None);
         }
@@ -161,7 +164,8 @@ impl WatchedFile {
         if let Some(copy) = keep_copy(path, &[b"", new, own]).map_err(|error| write_failure(path, &error))? {
             context.out.note(&format!("! the old {} is kept as {}", path.display(), copy.display()))?;
         }
-        let (line, is_new) = (write_to(context, &cell, path)?, old != Some(new));
+        let line = write_to(context, &cell, path)?;
+        let is_new = old != Some(new);
         self.has_written = line.is_some() || self.has_written && !is_new;
         self.version = cell.version;
         self.value = Some(new.to_vec());

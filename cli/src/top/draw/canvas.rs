@@ -138,7 +138,8 @@ impl<'a> Canvas<'a> {
 
 /// Truncates `text` to `width` columns, and ends it with an ellipsis if it was truncated.
 pub(crate) fn cut(text: &str, width: usize) -> String {
-    let (mut used, mut kept) = (0, String::new());
+    let mut used = 0;
+    let mut kept = String::new();
     // The number of characters is limited too: combining marks have no width, and a letter can have thousands of them.
     for (n, letter) in text.chars().enumerate() {
         used += Span::raw(letter.encode_utf8(&mut [0; 4]) as &str).width();

@@ -124,7 +124,8 @@ pub(super) fn keys(
     let shown = last.saturating_sub(y);
     let from = (selected + 1).saturating_sub(shown);
     let widest = cells.iter().map(|cell| Span::raw(short(&cell.key)).width()).max().unwrap_or_default();
-    let (width, name) = (canvas.width(), widest.min(canvas.width() / 2));
+    let width = canvas.width();
+    let name = widest.min(canvas.width() / 2);
     for ((n, cell), y) in cells.iter().enumerate().skip(from).zip(y..last) {
         let style = if n == selected { Style::new().add_modifier(Modifier::REVERSED) } else { Style::new() };
         canvas.put(0, y, name, Span::styled(cut(&short(&cell.key), name), style));
@@ -143,7 +144,8 @@ fn has_conflict(content: &Content) -> bool {
 }
 
 fn key(canvas: &mut Canvas<'_>, model: &Model, cell: &Cell, first: usize, last: usize) {
-    let (name, width) = (short(&cell.key), canvas.width());
+    let name = short(&cell.key);
+    let width = canvas.width();
     let line = match &cell.content {
         Content::Register { siblings, .. } if siblings.len() > 1 => {
             let set =

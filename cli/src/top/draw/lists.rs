@@ -29,8 +29,10 @@ struct Entry {
 
 /// Draws both lists in the lines `first..last`: side by side in a wide terminal, and else one above the other.
 pub(super) fn draw(canvas: &mut Canvas<'_>, model: &Model, first: usize, last: usize) {
-    let (width, lines) = (canvas.width(), last.saturating_sub(first));
-    let (incidents, writes) = (List::of_incidents(canvas, model), List::of_writes(model));
+    let width = canvas.width();
+    let lines = last.saturating_sub(first);
+    let incidents = List::of_incidents(canvas, model);
+    let writes = List::of_writes(model);
     if width >= WIDE_LAYOUT_COLUMNS {
         let half = (width - 4) / 2;
         incidents.draw(canvas, model, (0, half), first, lines);

@@ -96,7 +96,8 @@ impl TimeScale {
 
     fn samples(self, model: &Model, rows: &[Option<usize>]) -> Vec<HealthKind> {
         let column = |column: u64| {
-            let (from, until) = (column * self.step, ((column + 1) * self.step).min(self.end + 1));
+            let from = column * self.step;
+            let until = ((column + 1) * self.step).min(self.end + 1);
             rows.iter().map(|row| model.timeline.worst(*row, from, until)).max().unwrap_or_default().kind()
         };
         (self.first()..self.first() + self.columns).map(column).collect()

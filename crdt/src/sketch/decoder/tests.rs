@@ -100,7 +100,8 @@ fn symbols_needed_per_differing_item_match_the_rateless_iblt_paper() {
 #[test]
 fn symbols_beyond_our_sketch_are_refused() {
     let (ours, theirs, expected) = difference(3, 10, 20, 20);
-    let (long, short) = (sketch(KEY, 200, &theirs), sketch(KEY, 30, &ours));
+    let long = sketch(KEY, 200, &theirs);
+    let short = sketch(KEY, 30, &ours);
     let mut decoder = Decoder::new(&short);
     assert_eq!(decoder.extend(long.symbols()), Err(SketchError::Beyond { len: 30 }));
     assert_eq!(decoder.received(), 30);
@@ -247,7 +248,8 @@ proptest! {
         key: [u8; 16],
     ) {
         let (ours, theirs, expected) = difference(seed, both, ours, theirs);
-        let (ours, theirs) = (sketch(key, 200, &ours), sketch(key, 200, &theirs));
+        let ours = sketch(key, 200, &ours);
+        let theirs = sketch(key, 200, &theirs);
         let needed = symbols_needed(&ours, &theirs, &expected);
         for len in 0..needed + 5 {
             let mut decoder = Decoder::new(&ours);
@@ -280,12 +282,15 @@ fn requesting_symbols_in_rounds_fetches_few_more_than_needed() {
     let cases =
         [(2, 9, 3.6), (20, 23, 1.5), (200, 158, 1.25), (2_000, 1_508, 1.12), (200, 8, 1.4), (2_000, 8, 1.4)];
     for (d, first, most) in cases {
-        let (mut sent, mut needed) = (0, 0);
+        let mut sent = 0;
+        let mut needed = 0;
         for seed in 0..20 {
             let (ours, theirs, expected) = difference(seed, 1_000, d / 2, d - d / 2);
-            let (ours, theirs) = (sketch(KEY, 8_192, &ours), sketch(KEY, 8_192, &theirs));
+            let ours = sketch(KEY, 8_192, &ours);
+            let theirs = sketch(KEY, 8_192, &theirs);
             let symbols: Vec<Symbol> = theirs.symbols().iter().map(|symbol| symbol.truncated()).collect();
-            let (mut len, mut pieces) = (first, 1);
+            let mut len = first;
+            let mut pieces = 1;
             loop {
                 let mut decoder = Decoder::new(&ours);
                 decoder.extend(&symbols[..len]).unwrap();

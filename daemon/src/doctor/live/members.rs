@@ -87,7 +87,8 @@ pub(super) fn connections_finding(peers: &[Peer], gauges: &Gauges) -> Finding {
     let count_of = |transport| {
         connections.values().filter_map(|path| path.address).filter(|at| at.transport == transport).count()
     };
-    let (tcp, quic) = (count_of(Transport::Tcp), count_of(Transport::Quic));
+    let tcp = count_of(Transport::Tcp);
+    let quic = count_of(Transport::Quic);
     let relayed = match connections.len() - tcp - quic {
         0 => String::new(),
         relayed => format!(", {relayed} through a relay"),

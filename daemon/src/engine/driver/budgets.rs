@@ -58,7 +58,9 @@ mod tests {
 
     #[test]
     fn a_flooding_lane_is_limited_to_the_token_bucket_burst_and_then_to_the_refill_rate() {
-        let (mut budgets, mut now, mut answers) = (Budgets::default(), Moment::ZERO, 0u64);
+        let mut budgets = Budgets::default();
+        let mut now = Moment::ZERO;
+        let mut answers = 0u64;
         while now < Moment::from_millis(100_000) {
             now += MS;
             answers += 1;

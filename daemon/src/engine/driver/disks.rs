@@ -208,6 +208,7 @@ impl Disks {
 
 fn replica_summary(node: &Node) -> ReplicaSummary {
     let replica = node.gossip().replica();
-    let (clock, state) = (replica.clock_digest(), replica.digest());
+    let clock = replica.clock_digest();
+    let state = replica.digest();
     ReplicaSummary { position: replica.position(), clock, state, keys: replica.len() }
 }

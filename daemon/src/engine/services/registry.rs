@@ -223,7 +223,8 @@ impl Registry {
     pub(crate) fn take_due_probes(&mut self, now: Clocks) -> Vec<DueProbe> {
         let mut probes = Vec::new();
         for service in self.0.values_mut() {
-            let (address, port) = (service.registration.address, service.registration.port);
+            let address = service.registration.address;
+            let port = service.registration.port;
             for (check, state) in service.checks_mut() {
                 if !is_ttl(check) && state.due.take_if(|due| now.has_reached(*due)).is_some() {
                     probes.push(DueProbe { check: check.clone(), address, port });
@@ -303,7 +304,8 @@ impl CheckState {
     fn new(now: Clocks, check: &CheckDefinition) -> Self {
         let wait_ms = if let Probe::Ttl { ttl_ms } = check.probe { ttl_ms } else { 0 };
         let due = Some(now + Duration::from_millis(wait_ms));
-        let (status, output) = (HealthStatus::Critical, String::new());
+        let status = HealthStatus::Critical;
+        let output = String::new();
         let mut state = CheckState { status, output, due, deregister_at: None, last_result_at: None };
         state.set(now, check, check.status.unwrap_or(HealthStatus::Critical), NO_RESULT);
         state

@@ -130,7 +130,8 @@ pub(super) fn parse(bytes: &[u8], me: NodeId) -> Result<HistoryFileContent, Stri
         return Err("it belongs to another daemon".into());
     }
     let members = ids.as_chunks().0.iter().map(|id| NodeId::from_bytes(*id)).collect();
-    let (mut minutes, mut damaged) = (BTreeMap::new(), 0);
+    let mut minutes = BTreeMap::new();
+    let mut damaged = 0;
     for column in columns.chunks(column_bytes(count)) {
         let whole = Some(column).filter(|column| column.len() == column_bytes(count));
         match whole.and_then(verify_checksum).and_then(<[u8]>::split_first_chunk) {

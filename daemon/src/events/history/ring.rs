@@ -169,7 +169,8 @@ impl Ring {
     }
 
     fn advance(&mut self, now: WallTime) {
-        let (before, second) = (self.second, now.unix_ms() / 1_000);
+        let before = self.second;
+        let second = now.unix_ms() / 1_000;
         if second > before {
             self.clear(before, second);
             if second / 60 > before / 60 {

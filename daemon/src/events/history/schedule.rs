@@ -20,7 +20,8 @@ pub(super) struct WrittenMinutes {
 impl WrittenMinutes {
     /// Returns the update to write now, if any, and the file's content after it. `file` is `None` if the file must be rewritten.
     pub(super) fn plan(file: Option<Self>, ring: &Ring, me: NodeId) -> (Option<Update>, Self) {
-        let (now, rows_rev) = (ring.minute(), ring.rows_rev());
+        let now = ring.minute();
+        let rows_rev = ring.rows_rev();
         let is_current = |file: &Self| {
             file.rows_rev == rows_rev && (file.next..file.rewritten + MINUTES as u64).contains(&now)
         };
@@ -54,10 +55,13 @@ mod tests {
     #[test]
     fn quiet_minutes_are_written_rarely_and_a_fault_or_write_at_once() {
         const START: u64 = 30_000_000;
-        let (dir, me) = (tempfile::tempdir().unwrap(), NodeId::from_bytes([1; 32]));
-        let (path, at) =
-            (dir.path().join("history"), |minute: u64| WallTime::from_unix_ms((START + minute) * 60_000));
-        let (mut ring, mut written, mut updates) = (Ring::new(me, 0, at(0)), None, Vec::new());
+        let dir = tempfile::tempdir().unwrap();
+        let me = NodeId::from_bytes([1; 32]);
+        let path = dir.path().join("history");
+        let at = |minute: u64| WallTime::from_unix_ms((START + minute) * 60_000);
+        let mut ring = Ring::new(me, 0, at(0));
+        let mut written = None;
+        let mut updates = Vec::new();
         for minute in 0..=1_500 {
             let mark = if minute == 33 { MemberHealth::DOWN } else { MemberHealth::IN_SYNC };
             ring.sample(at(minute), [Sample { id: me, mark, connected: true }]);
@@ -75,7 +79,8 @@ mod tests {
         updates.retain(|(_, is_rewrite)| *is_rewrite);
         assert_eq!(updates, [(0, true), (1_440, true)]);
 
-        let (content, mut restored) = (file::read(&path, me).unwrap(), Ring::new(me, 1, at(1_500)));
+        let content = file::read(&path, me).unwrap();
+        let mut restored = Ring::new(me, 1, at(1_500));
         restored.restore(&content.members, content.minutes);
         assert!(restored.minutes() == ring.minutes(), "no minute is left out");
     }

@@ -60,7 +60,8 @@ fn convert(
 ) -> Vec<Change> {
     use chinwag_crdt::ChangeKind as From;
     let mut was: Vec<Bytes> = Vec::new();
-    let (mut is_concurrent, mut deleted) = (false, None);
+    let mut is_concurrent = false;
+    let mut deleted = None;
     let effects = match &change.what {
         From::Set { value, was: replaced, concurrent: false, .. } => {
             was = replaced.iter().map(Bytes::from).collect();

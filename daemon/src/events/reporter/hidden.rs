@@ -61,7 +61,8 @@ impl HiddenCells {
 
 /// The changes of register, set and flag from one content of a cell to another.
 fn changes_between(before: Option<&KeyContent>, after: Option<&KeyContent>) -> Vec<ChangeKind> {
-    let (before, after) = (LeasedParts::of(before), LeasedParts::of(after));
+    let before = LeasedParts::of(before);
+    let after = LeasedParts::of(after);
     let deleted = |kind, was| ChangeKind::Deleted { kind, was, survives: false };
     let mut effects = Vec::new();
     let was: Vec<Value> = before.value.into_iter().cloned().collect();

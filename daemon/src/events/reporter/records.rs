@@ -87,7 +87,9 @@ impl RecordLog {
         self.has_changed = !self.records.is_empty() || self.chunks.values().any(|(_, at)| !has_settled(*at));
         let changed = std::mem::take(&mut self.files);
         for versions in files::list(node.gossip().replica()).chunk_by(|one, next| one.name == next.name) {
-            let (name, shown, others) = (&versions[0].name, &versions[0], &versions[1..]);
+            let name = &versions[0].name;
+            let shown = &versions[0];
+            let others = &versions[1..];
             for file in versions {
                 if let Some(&(bytes, changed_at)) = self.chunks.get(&file.pin)
                     && has_settled(changed_at)

@@ -53,7 +53,8 @@ impl World {
         let admin = Grant::by_root(&root, ada.id(), Role::Admin);
         for (host, name) in NAMES.into_iter().enumerate() {
             let keypair = Keypair::from_secret([host as u8 + 1; 32]);
-            let (id, name): (_, Name) = (keypair.id(), name.parse().unwrap());
+            let id = keypair.id();
+            let name: Name = name.parse().unwrap();
             let invited = Grant::by_admin(&ada, &admin, id, Role::Member).unwrap();
             let me = chinwag_node::Identity {
                 keypair,
@@ -153,7 +154,8 @@ impl World {
     }
 
     fn flush(&mut self, host: usize) {
-        let (now, wall) = (self.hosts.now(), self.wall());
+        let now = self.hosts.now();
+        let wall = self.wall();
         self.reporters[host].flush(now, || wall, self.hosts.core(host).unwrap());
         let due = self.reporters[host].next_deadline();
         if std::mem::replace(&mut self.flushes[host], due) != due {
@@ -177,7 +179,8 @@ impl chinwag_world::World for World {
     }
 
     fn perform(&mut self, host: usize, output: Output) {
-        let (now, wall) = (self.hosts.now(), self.wall());
+        let now = self.hosts.now();
+        let wall = self.wall();
         match output {
             Output::Send { to, lane, bytes, .. } => {
                 let to = self.hosts.host_of(&to).unwrap();
@@ -210,7 +213,8 @@ impl chinwag_world::World for World {
     }
 
     fn on_event(&mut self, host: usize, due: ScheduledEvent) {
-        let (now, wall) = (self.hosts.now(), self.wall());
+        let now = self.hosts.now();
+        let wall = self.wall();
         match due {
             ScheduledEvent::Frame(from, lane, bytes) => self.handle(host, Input::Frame { from, lane, bytes }),
             ScheduledEvent::Fsynced(batch) => {
@@ -227,7 +231,8 @@ impl chinwag_world::World for World {
 
 #[test]
 fn existing_members_log_a_joiner_as_joined_and_the_joiner_logs_them_as_alive() {
-    let (world, start) = (World::new(), WallTime::default());
+    let world = World::new();
+    let start = WallTime::default();
     world.assert_logs(
         0,
         start,
@@ -244,7 +249,8 @@ fn existing_members_log_a_joiner_as_joined_and_the_joiner_logs_them_as_alive() {
 #[test]
 fn a_write_logs_two_lines_on_each_member_and_never_its_value() {
     let mut world = World::new();
-    let (since, _debug) = (world.wall(), world.reporters[1].events.subscribe(Level::Trace, None));
+    let since = world.wall();
+    let _debug = world.reporters[1].events.subscribe(Level::Trace, None);
     world.set(0, "pin", "secret");
     world.run(5 * SECOND);
     world.assert_logs(0, since, &["write.local key=pin op=set", "converged members=3/3 keys=1 digest="]);

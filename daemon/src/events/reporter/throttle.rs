@@ -205,7 +205,8 @@ mod tests {
 
     #[test]
     fn a_summary_names_each_subject_once_up_to_a_limit() {
-        let (mut throttle, now) = (Throttle::default(), Moment::ZERO);
+        let mut throttle = Throttle::default();
+        let now = Moment::ZERO;
         let line = |event, field, name: &str| LogEvent::new(Level::Info, event).with(field, name);
         (0..BURST_LINES_MAX).for_each(|_| drop(throttle.line(now, Priority::Normal, line("a", "key", "k"))));
         for name in ["one", "two", "three", "two"] {
@@ -231,8 +232,11 @@ mod tests {
         fn the_line_rate_is_bounded_and_only_convergence_lines_are_dropped(
             steps in prop::collection::vec((prop_oneof![9 => 0_u64..20, 1 => 0_u64..1_500], 0_usize..20), 1..400),
         ) {
-            let (mut throttle, names) = (Throttle::default(), Names::default());
-            let (mut now, mut offered, mut logged) = (Moment::ZERO, 0, Vec::new());
+            let mut throttle = Throttle::default();
+            let names = Names::default();
+            let mut now = Moment::ZERO;
+            let mut offered = 0;
+            let mut logged = Vec::new();
             for (pause, which) in steps {
                 now += Duration::from_millis(pause);
                 logged.extend(throttle.flush(now, &names).into_iter().map(|line| (now, line)));

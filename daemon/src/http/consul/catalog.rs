@@ -243,7 +243,8 @@ impl CatalogView<'_> {
 
     /// The fields of the node and of the service in one object.
     fn catalog_entry(&self, member: &CatalogMember, instance: &Instance) -> Value {
-        let (mut entry, mut service) = (self.node(member), self.instance(instance));
+        let mut entry = self.node(member);
+        let mut service = self.instance(instance);
         entry["NodeMeta"] = entry.as_object_mut().and_then(|node| node.remove("Meta")).unwrap_or_default();
         entry["ServiceName"] = service["Service"].take();
         for field in ["ID", "Tags", "Address", "Meta", "Port", "Weights", "EnableTagOverride"] {

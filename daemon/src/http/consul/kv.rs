@@ -82,7 +82,8 @@ async fn read_key(state: &State, key: &str, is_raw: bool) -> Result<Answer, Cons
 
 async fn read_pairs(state: &State, prefix: &str) -> Result<Answer, ConsulError> {
     let _turn = LISTS.acquire().await;
-    let (mut list, mut cursor) = (JsonList::default(), None);
+    let mut list = JsonList::default();
+    let mut cursor = None;
     loop {
         let query = CellsQuery { pattern: Some(pattern_of(prefix)), cursor, ..CellsQuery::default() };
         let page = read::cells(state, query).await?;
@@ -100,7 +101,9 @@ async fn read_pairs(state: &State, prefix: &str) -> Result<Answer, ConsulError> 
 
 async fn read_keys(state: &State, prefix: &str, separator: Option<&str>) -> Result<Answer, ConsulError> {
     let _turn = LISTS.acquire().await;
-    let (mut list, mut cursor, mut last) = (JsonList::default(), None, String::new());
+    let mut list = JsonList::default();
+    let mut cursor = None;
+    let mut last = String::new();
     loop {
         let query = KeysQuery { pattern: Some(pattern_of(prefix)), cursor, ..KeysQuery::default() };
         let page = read::keys(state, query).await?;

@@ -58,11 +58,17 @@ fn parse_weights(mut fields: Fields) -> Result<Weights, ConsulError> {
 }
 
 fn parse_check(mut fields: Fields) -> Result<CheckDefinition, ConsulError> {
-    let (url, address, ttl_ms) =
-        (fields.take::<String>("HTTP")?, fields.take("TCP")?, fields.take_ms("TTL")?);
-    let (interval_ms, timeout_ms) = (fields.take_ms("Interval")?, fields.take_ms("Timeout")?);
-    let (method, headers, body) = (fields.take("Method")?, fields.take("Header")?, fields.take("Body")?);
-    let (id, name, notes) = (fields.take("CheckID")?, fields.take("Name")?, fields.take("Notes")?);
+    let url = fields.take::<String>("HTTP")?;
+    let address = fields.take("TCP")?;
+    let ttl_ms = fields.take_ms("TTL")?;
+    let interval_ms = fields.take_ms("Interval")?;
+    let timeout_ms = fields.take_ms("Timeout")?;
+    let method = fields.take("Method")?;
+    let headers = fields.take("Header")?;
+    let body = fields.take("Body")?;
+    let id = fields.take("CheckID")?;
+    let name = fields.take("Name")?;
+    let notes = fields.take("Notes")?;
     let status = fields.take("Status")?;
     let deregister_after_ms =
         fields.take_ms("DeregisterCriticalServiceAfter")?.map(|ms| ms.max(CONSUL_DEREGISTER_MS_MIN));
@@ -72,7 +78,8 @@ fn parse_check(mut fields: Fields) -> Result<CheckDefinition, ConsulError> {
             return Err(ConsulError::refused(error::OTHER_CHECKS, "an HTTPS check"));
         }
         (Some(url), None, None, Some(interval_ms)) => {
-            let (headers, body) = (headers.unwrap_or_default(), body.unwrap_or_default());
+            let headers = headers.unwrap_or_default();
+            let body = body.unwrap_or_default();
             Probe::Http { url, method, headers, body, interval_ms, timeout_ms }
         }
         (None, Some(address), None, Some(interval_ms)) => Probe::Tcp { address, interval_ms, timeout_ms },

@@ -86,7 +86,8 @@ impl ConsulRequest {
 
 fn kv_call(method: &str, key: String, parameters: &mut Parameters) -> Result<Option<Call>, ConsulError> {
     if let Some(reserved) = ReservedPrefix::of(&key).filter(|_| method != "GET") {
-        let (prefix, command) = (reserved.as_str(), reserved.command());
+        let prefix = reserved.as_str();
+        let command = reserved.command();
         return Err(ConsulError::invalid(format!("the keys under {prefix} belong to `{command}`")));
     }
     let named = |key: String| {
@@ -94,7 +95,8 @@ fn kv_call(method: &str, key: String, parameters: &mut Parameters) -> Result<Opt
     };
     Ok(Some(match method {
         "GET" => {
-            let (recurse, is_raw) = (parameters.take_flag("recurse")?, parameters.take_flag("raw")?);
+            let recurse = parameters.take_flag("recurse")?;
+            let is_raw = parameters.take_flag("raw")?;
             let separator = parameters.take("separator");
             Call::Read(Read::Kv(match (parameters.take_flag("keys")?, recurse) {
                 (true, _) => KvRead::Keys { prefix: key, separator },

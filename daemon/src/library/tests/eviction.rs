@@ -14,7 +14,8 @@ async fn an_admin_is_warned_when_a_stolen_key_has_filled_the_access_list() {
     let [stolen, invented] = [1, 2].map(|n| Keypair::from_secret([n; 32]));
     let grant = engine.authorizer().issue(stolen.id(), Role::Admin).unwrap();
     let flood = (0..ACCESS_CHANGES_MAX as u64).map(|n| {
-        let (name, at) = ("x".parse().unwrap(), WallTime::from_unix_ms(n));
+        let name = "x".parse().unwrap();
+        let at = WallTime::from_unix_ms(n);
         Arc::new(AccessChange::Removal(
             Removal::by_admin(&stolen, grant.clone(), invented.id(), name, at).unwrap(),
         ))

@@ -147,7 +147,8 @@ async fn a_key_that_another_client_writes_during_an_import_keeps_that_value() {
     let dir = tempfile::tempdir().unwrap();
     let ada = start(&dir, "ada", None).await;
     for (existing, key) in [(Existing::Skip, "a"), (Existing::Overwrite, "a"), (Existing::Overwrite, "b")] {
-        let (query, other) = (options(existing), format!("{existing:?}/{key}"));
+        let query = options(existing);
+        let other = format!("{existing:?}/{key}");
         let mut import = Import::new(ada.state(), &query);
         let lines = [map(key, [counter("imported", 1)]), register(&other, "v")];
         import.plan(lines.map(|cell| Record { line: 1, cell, skipped: None }).into()).await.unwrap();
@@ -218,8 +219,8 @@ async fn a_damaged_truncated_or_empty_export_is_refused_before_any_write() {
     let dir = tempfile::tempdir().unwrap();
     let ada = start(&dir, "ada", None).await;
     let whole = export::encode(&registers(600));
-    let (lines, within_line) =
-        (whole.split_inclusive('\n').take(599).collect::<String>(), &whole[..whole.len() - 9]);
+    let lines = whole.split_inclusive('\n').take(599).collect::<String>();
+    let within_line = &whole[..whole.len() - 9];
     let partial = ImportOptions { partial: true, ..options(Existing::Skip) };
     for (file, options, expected) in [
         ("", ImportOptions::default(), "the input has no keys"),
@@ -288,7 +289,8 @@ async fn a_restore_saves_all_overwritten_values_in_one_file() {
     ada.batch(old.iter().map(|cell| ada.set(&cell.key, "new"))).await.unwrap();
     let new = stored(&ada).await;
     let restore = |snapshot: &str| {
-        let (snapshot, pattern) = (Some(snapshot.to_owned()), Some("other\nk*".to_owned()));
+        let snapshot = Some(snapshot.to_owned());
+        let pattern = Some("other\nk*".to_owned());
         ada.import(
             tokio::io::empty(),
             ImportOptions { snapshot, pattern, undo: true, ..options(Existing::Overwrite) },

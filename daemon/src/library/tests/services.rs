@@ -93,7 +93,8 @@ async fn the_owner_repairs_its_keys_and_the_catalog_ignores_foreign_values() {
     let (ada, bob) = start_pair(&dir, Role::Member).await;
     register(&ada, "web", vec![]).await;
     wait_for_catalog(&bob, "ada/web passing").await;
-    let (key, forged) = (key_of(&ada, "web").await, key_of(&ada, "forged").await);
+    let key = key_of(&ada, "web").await;
+    let forged = key_of(&ada, "forged").await;
     let value = text(&bob, &key).await.unwrap();
     assert_eq!(bob.set(&key, "x").await.unwrap_err().kind, ErrorKind::Refused);
     assert!(bob.keys("*").await.unwrap().is_empty());

@@ -141,7 +141,8 @@ mod tests {
         }
         assert_eq!(limits.add_pending(id(99), ip(99)), Err(GatewayRefusal::Pending));
         limits.0.remove(&id(0));
-        let (one, at) = (PeerId::random(), id(100));
+        let one = PeerId::random();
+        let at = id(100);
         assert_eq!(limits.add_pending(at, ip(100)), Ok(()));
         assert_eq!(limits.establish(at, one), Ok(()));
         limits.0.retain(|id, _| *id == at);

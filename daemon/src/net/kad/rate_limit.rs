@@ -35,14 +35,16 @@ impl RateLimiter {
 
     /// Counts a fetch from the overlay for `peer`. Returns false if the peer's or the total limit is reached.
     pub(super) fn allow_fetch(&mut self, peer: PeerId, now: Instant) -> bool {
-        let (peer_max, all_max) = (GATEWAY_PEER_FETCHES_PER_MINUTE_MAX, GATEWAY_FETCHES_PER_MINUTE_MAX);
+        let peer_max = GATEWAY_PEER_FETCHES_PER_MINUTE_MAX;
+        let all_max = GATEWAY_FETCHES_PER_MINUTE_MAX;
         self.allow(peer, now, |used| &mut used.fetches, peer_max, all_max)
     }
 
     /// Counts a get by `peer`. Returns false if a limit is reached; the last allowed response may exceed the limit on
     /// bytes, because its size isn't known yet.
     pub(super) fn allow_get(&mut self, peer: PeerId, now: Instant) -> bool {
-        let (peer_max, all_max) = (GATEWAY_PEER_GETS_PER_MINUTE_MAX, GATEWAY_GETS_PER_MINUTE_MAX);
+        let peer_max = GATEWAY_PEER_GETS_PER_MINUTE_MAX;
+        let all_max = GATEWAY_GETS_PER_MINUTE_MAX;
         let sent_bytes = self.peers.get(&peer).map_or(0, |used| used.sent_bytes);
         let is_full = sent_bytes >= GATEWAY_PEER_SENT_BYTES_PER_MINUTE_MAX
             || self.all.sent_bytes >= GATEWAY_SENT_BYTES_PER_MINUTE_MAX;
@@ -72,7 +74,8 @@ impl RateLimiter {
         if self.peers.len() >= GATEWAY_RATE_LIMITED_PEERS_MAX && !self.peers.contains_key(&peer) {
             return false;
         }
-        let (used, all) = (counter(self.peers.entry(peer).or_default()), counter(&mut self.all));
+        let used = counter(self.peers.entry(peer).or_default());
+        let all = counter(&mut self.all);
         if *used >= peer_max || *all >= all_max {
             return false;
         }
@@ -106,7 +109,8 @@ mod tests {
     fn gets_and_sent_bytes_are_limited() {
         let start = Instant::now();
         let mut limiter = RateLimiter::new(start);
-        let (ada, bob) = (PeerId::random(), PeerId::random());
+        let ada = PeerId::random();
+        let bob = PeerId::random();
         let gets_of = |limiter: &mut RateLimiter, peer, now| {
             std::iter::repeat_with(|| limiter.allow_get(peer, now)).take_while(|allowed| *allowed).count()
                 as u32

@@ -54,7 +54,8 @@ impl ReadOnlyStore {
     /// Reads a blob for an external client, within its rate limit. A miss starts a fetch from the blob's owners, so that
     /// the client's next get succeeds.
     fn blob_for_client(&self, external: &ExternalClients, hash: BlobHash) -> Option<Blob> {
-        let (peer, now) = (self.requester?, Instant::now());
+        let peer = self.requester?;
+        let now = Instant::now();
         let mut limiter = lock(&external.limiter);
         if !limiter.allow_get(peer, now) {
             external.refusals.report(peer, GatewayRefusal::GetRate);

@@ -87,7 +87,8 @@ impl<'a> Discovery<'a> {
         loop {
             let now = Instant::now();
             self.on_timers(now);
-            let (paused_until, deadline) = (self.reads_paused_until(now), self.next_deadline());
+            let paused_until = self.reads_paused_until(now);
+            let deadline = self.next_deadline();
             let read = async {
                 if let Some(until) = paused_until {
                     sleep_until(until).await;
@@ -216,7 +217,8 @@ impl<'a> Discovery<'a> {
     /// least one address.
     fn on_packet(&mut self, index: usize, len: usize, from: SocketAddr) -> Option<Announcement> {
         self.read_window.1 += 1;
-        let (link, now) = (&mut self.links[index], Instant::now());
+        let link = &mut self.links[index];
+        let now = Instant::now();
         match packet::read(&self.buffer[..len], &self.service)? {
             Message::Question => {
                 link.schedule_response(now);

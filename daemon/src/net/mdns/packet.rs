@@ -125,7 +125,8 @@ pub(crate) fn read(bytes: &[u8], service: &Service) -> Option<Message> {
 fn parse_dnsaddr((name, value): (&[u8], Option<&[u8]>)) -> Option<(NodeId, Address)> {
     let text = std::str::from_utf8(value.filter(|_| name == TXT_ATTRIBUTE.as_bytes())?).ok()?;
     let (address, peer) = text.rsplit_once("/p2p/")?;
-    let (address, peer): (Address, NodeId) = (address.parse().ok()?, peer.parse().ok()?);
+    let address: Address = address.parse().ok()?;
+    let peer: NodeId = peer.parse().ok()?;
     (address.is_usable() && !address.is_loopback()).then_some((peer, address))
 }
 
@@ -226,7 +227,8 @@ mod tests {
         let owner = format!("x.{}", service(1).name());
         let packet = |ttl_s| {
             let mut packet = Packet::new_reply(0);
-            let (owner, texts) = (Name::new_unchecked(&owner), RData::TXT(texts.clone()));
+            let owner = Name::new_unchecked(&owner);
+            let texts = RData::TXT(texts.clone());
             packet.answers.push(ResourceRecord::new(owner, CLASS::IN, ttl_s, texts));
             bytes_of(&packet)
         };

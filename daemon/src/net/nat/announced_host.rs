@@ -23,7 +23,8 @@ pub(crate) async fn track_announced_host(
     external: Arc<Mutex<ExternalAddresses>>,
     events: EventSink,
 ) {
-    let (mut logged, mut retry) = (None, RETRY_MIN);
+    let mut logged = None;
+    let mut retry = RETRY_MIN;
     loop {
         let (sockets, event, delay) = match dns::resolve(&host, LOOKUP_TIMEOUT).await {
             Ok(addresses) => {

@@ -266,7 +266,8 @@ mod tests {
     fn an_address_used_by_a_connection_survives_truncation_of_the_address_list() {
         let listening: Vec<Address> =
             (1..=30).map(|n| format!("/ip4/10.{n}.0.1/tcp/7").parse().unwrap()).collect();
-        let (mut external, last) = (ExternalAddresses::default(), listening[29]);
+        let mut external = ExternalAddresses::default();
+        let last = listening[29];
         external.set_listening(listening.clone());
         assert!(!external.addresses().contains(&last));
         external.record_used_address(last.socket.ip());

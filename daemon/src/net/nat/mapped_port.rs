@@ -77,7 +77,8 @@ impl MappedPort {
             return Err(format!("{} has answered, which is not the router", gateway.addr.ip()).into());
         }
         let mut external = SocketAddr::new(gateway.get_external_ip().await?, internal.socket.port());
-        let (protocol, to) = (upnp_protocol(internal), internal.socket);
+        let protocol = upnp_protocol(internal);
+        let to = internal.socket;
         if gateway.add_port(protocol, external.port(), to, LIFETIME_S, DESCRIPTION).await.is_err() {
             external.set_port(gateway.add_any_port(protocol, to, LIFETIME_S, DESCRIPTION).await?);
         }
@@ -92,7 +93,8 @@ impl MappedPort {
                 self.external = external_socket_of(mapping).await?;
             }
             Method::Upnp(gateway) => {
-                let (protocol, to) = (upnp_protocol(self.internal), self.internal.socket);
+                let protocol = upnp_protocol(self.internal);
+                let to = self.internal.socket;
                 gateway.add_port(protocol, self.external.port(), to, LIFETIME_S, DESCRIPTION).await?;
                 self.external.set_ip(gateway.get_external_ip().await?);
             }
@@ -158,7 +160,8 @@ mod tests {
     async fn answer_pcp(router: &UdpSocket) -> u32 {
         let mut request = [0; 1_100];
         let (_, client) = router.recv_from(&mut request).await.unwrap();
-        let (lifetime, ip) = (&request[4..8], Ipv4Addr::new(203, 0, 113, 1).to_ipv6_mapped().octets());
+        let lifetime = &request[4..8];
+        let ip = Ipv4Addr::new(203, 0, 113, 1).to_ipv6_mapped().octets();
         let reply = [&[2, 0x81, 0, 0][..], lifetime, &[0; 16], &request[24..42], &443_u16.to_be_bytes(), &ip];
         router.send_to(&reply.concat(), client).await.unwrap();
         u32::from_be_bytes(lifetime.try_into().unwrap())

@@ -333,7 +333,8 @@ impl Transport for AuthTransport {
         let event = std::task::ready!(Pin::new(&mut *lock(&self.base)).poll(cx));
         Poll::Ready(match event {
             TransportEvent::Incoming { listener_id, upgrade, local_addr, send_back_addr } => {
-                let (shared, from) = (self.shared.clone(), send_back_addr.clone());
+                let shared = self.shared.clone();
+                let from = send_back_addr.clone();
                 let ticket = shared.queue.enter();
                 let upgrade = async move {
                     let Some(mut ticket) = ticket else {

@@ -188,11 +188,13 @@ impl ConnectionManager {
         if self.shared.connections() >= max {
             return Err(ConnectionDenied::new("too many connections"));
         }
-        let (relay, address) = (relay_of(address), from_multiaddr(address));
+        let relay = relay_of(address);
+        let address = from_multiaddr(address);
         let is_far = address.is_some_and(|to| to.is_public() && !address::is_here(&[to], &self.own));
         let route = relay.map_or(if is_far { Route::Internet } else { Route::Local }, Route::Relay);
         let path = Path { route, address, dialled };
-        let (connection, own_instance) = (Arc::new(Connection::default()), handshake.own_instance);
+        let connection = Arc::new(Connection::default());
+        let own_instance = handshake.own_instance;
         let link = Link::new(id, connection.clone(), path, handshake);
         self.peers.entry(peer).or_default().add(link).map_err(ConnectionDenied::new)?;
         self.shared.set_instance(peer, own_instance);

@@ -276,8 +276,9 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn the_next_address_is_dialled_after_a_longer_delay_on_loopback() {
         for (ip, ms) in [("127.0.0.1", LOOPBACK_STAGGER_MS), ("192.168.1.2", DIAL_STAGGER_MS)] {
-            let (dial_plans, peer, start_time) =
-                (DialPlans::default(), PeerId::random(), tokio::time::Instant::now());
+            let dial_plans = DialPlans::default();
+            let peer = PeerId::random();
+            let start_time = tokio::time::Instant::now();
             let order = ["tcp/1", "udp/1/quic-v1"]
                 .map(|rest| format!("/ip4/{ip}/{rest}").parse::<Multiaddr>().unwrap());
             dial_plans.register(peer, &order);

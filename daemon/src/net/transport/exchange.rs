@@ -39,7 +39,8 @@ pub(super) struct Hello {
 
 impl Hello {
     pub(super) fn new(overlay: OverlayId, instance: u64, proof: Proof) -> Self {
-        let (version_min, version_max) = (PROTOCOL_VERSION_MIN, PROTOCOL_VERSION);
+        let version_min = PROTOCOL_VERSION_MIN;
+        let version_max = PROTOCOL_VERSION;
         Hello { version_min, version_max, overlay, instance, proof, wall: None }
     }
 }
@@ -232,7 +233,9 @@ pub(super) async fn listen(
         let Some(hello) = read::<Hello>(&mut stream).await? else {
             return Ok(Outcome::InvalidHello(RefusalReason::Malformed));
         };
-        let (min, max, own_min) = (hello.version_min, hello.version_max, admission.protocol_min());
+        let min = hello.version_min;
+        let max = hello.version_max;
+        let own_min = admission.protocol_min();
         let Some(version) = common_version((min, max), own_min) else {
             let ours = RefusalReason::Version { min: own_min, max: PROTOCOL_VERSION };
             return refuse(&mut stream, ours, RefusalReason::Version { min, max }).await;
@@ -353,7 +356,8 @@ mod tests {
 
     #[test]
     fn the_highest_common_protocol_version_is_chosen() {
-        let (min, max) = (PROTOCOL_VERSION_MIN, PROTOCOL_VERSION);
+        let min = PROTOCOL_VERSION_MIN;
+        let max = PROTOCOL_VERSION;
         assert_eq!(common_version((1, 99), min), Some(max));
         assert_eq!(common_version((1, min), min), Some(min));
         assert_eq!(common_version((max + 1, 99), min), None);

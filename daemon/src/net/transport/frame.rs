@@ -171,7 +171,8 @@ mod tests {
     use std::future::poll_fn;
 
     async fn read_all(lane: Lane, bytes: Vec<u8>) -> Vec<Result<Option<Vec<u8>>, DisconnectReason>> {
-        let (mut reader, mut stream) = (Reader::new(lane), Cursor::new(bytes));
+        let mut reader = Reader::new(lane);
+        let mut stream = Cursor::new(bytes);
         let mut all = Vec::new();
         loop {
             all.push(poll_fn(|cx| reader.poll(&mut stream, cx)).await);

@@ -114,7 +114,8 @@ impl FrameSender {
         if bytes.len() <= SMALL_FRAME_BYTES || !wire::may_be_signed(&bytes) {
             return std::future::ready(Some(NetEvent::Frame { peer, lane, bytes })).boxed();
         }
-        let (shared, slot) = (self.0.clone(), self.0.verifying.clone().acquire_owned());
+        let shared = self.0.clone();
+        let slot = self.0.verifying.clone().acquire_owned();
         let verify = move || match wire::verify_ahead(lane, &bytes, &shared.verifier, shared.overlay) {
             Some(frame) => NetEvent::DecodedFrame { peer, lane, frame: Box::new(frame), len: bytes.len() },
             None => NetEvent::Frame { peer, lane, bytes },

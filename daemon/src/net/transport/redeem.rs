@@ -84,7 +84,8 @@ async fn redeem_at(
     limit: Duration,
 ) -> Result<Redeemed, RedeemError> {
     let request = |inviter, muxer| present_invite(keypair, invite, inviter, muxer).boxed();
-    let (started, mut backoff) = (Instant::now(), Backoff::new(BUSY_DELAY_MIN, BUSY_DELAY_MAX));
+    let started = Instant::now();
+    let mut backoff = Backoff::new(BUSY_DELAY_MIN, BUSY_DELAY_MAX);
     let remaining = || limit.saturating_sub(started.elapsed());
     loop {
         let delay = backoff.next_delay();
@@ -122,7 +123,8 @@ async fn at_addresses_or_host<T, F: Future<Output = Result<T, RedeemError>>>(
         Ok(_) => true,
         Err(error) => matches!(error, RedeemError::Failed(failure) if is_from_inviter(failure)),
     };
-    let (at_addresses, at_host) = (pin!(at_addresses), pin!(at_host));
+    let at_addresses = pin!(at_addresses);
+    let at_host = pin!(at_host);
     let (at_addresses, at_host) = match select(at_addresses, at_host).await {
         Either::Left((answer, _)) | Either::Right((answer, _)) if is_final(&answer) => return answer,
         Either::Left((answer, at_host)) => (answer, at_host.await),
@@ -153,7 +155,8 @@ async fn present_invite(
     inviter: NodeId,
     mut muxer: StreamMuxerBox,
 ) -> Result<(Grant, NodeId), RedeemError> {
-    let (key, joiner) = (invite.secret.key(), keypair.id());
+    let key = invite.secret.key();
+    let joiner = keypair.id();
     let proof = Proof::Invite(key.joiner_proof(&joiner, &inviter));
     // A joiner learns the overlay's id only from the answer, so it sends zeros.
     let hello = Hello::new(OverlayId::from_bytes([0; 16]), 0, proof);
@@ -205,7 +208,8 @@ async fn first_answer_from_addresses<'a, T>(
     let order = dial_order(addresses, &[]);
     for (&address, slot) in order.iter().zip(DialSlot::for_each(&order)) {
         let opts = DialOpts { role: Endpoint::Dialer, port_use: PortUse::New };
-        let (request, transport) = (&request, Arc::downgrade(&transport));
+        let request = &request;
+        let transport = Arc::downgrade(&transport);
         tries.push(async move {
             let dial = async { Ok(connect(&transport, to_multiaddr(&address), opts)?.await?) };
             let answer = async {

@@ -88,7 +88,8 @@ async fn serve(
         send(&mut dialler, &[1]).await.map(|()| target)
     };
     let target = timeout(OPEN_TIMEOUT, opening).await??;
-    let ((from_dialler, to_dialler), (from_target, to_target)) = (dialler.split(), target.split());
+    let (from_dialler, to_dialler) = dialler.split();
+    let (from_target, to_target) = target.split();
     tokio::select! {
         ended = copy(from_dialler, to_target) => ended,
         ended = copy(from_target, to_dialler) => ended,

@@ -88,7 +88,8 @@ impl Task {
         let identify = identify::Config::new("/chinwag/1".to_owned(), keypair.public())
             .with_agent_version(AGENT.to_owned())
             .with_cache_size(0);
-        let (me, cuts) = (keypair.public().to_peer_id(), shared.clone());
+        let me = keypair.public().to_peer_id();
+        let cuts = shared.clone();
         let is_cut = move |peer: &PeerId| to_node(peer).is_some_and(|node| cuts.is_cut(&node));
         let kad = kad::NoDialKad::for_members(me, config.bucket_size, is_cut);
         let behaviour = Behaviour { connections, identify: identify::Behaviour::new(identify), kad };
@@ -136,7 +137,8 @@ impl Task {
     /// Runs until shutdown, or until all handles or the inbox are dropped.
     pub(super) async fn run(mut self, mut commands: mpsc::Receiver<Command>, progress: Progress) {
         let events = self.events.clone();
-        let (mut heartbeat, mut next_heartbeat) = (Timer::new(), clock::now());
+        let mut heartbeat = Timer::new();
+        let mut next_heartbeat = clock::now();
         let stopped = loop {
             let step_deadline = self.lookups.next_deadline();
             tokio::select! {

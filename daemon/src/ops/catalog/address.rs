@@ -194,7 +194,8 @@ mod tests {
 
     #[test]
     fn loopback_is_the_last_choice_and_leads_only_to_this_machine() {
-        let (here, loopback) = (tcp_at(&["127.0.0.1", "192.168.1.10"]), Some(Ipv4Addr::LOCALHOST.into()));
+        let here = tcp_at(&["127.0.0.1", "192.168.1.10"]);
+        let loopback = Some(Ipv4Addr::LOCALHOST.into());
         assert_choice(MemberAddress::of_self(&here), "192.168.1.10", true);
         assert_choice(MemberAddress::of_self(&[]), "127.0.0.1", true);
         let neighbour = seen_from_home(&here, direct("127.0.0.1"));

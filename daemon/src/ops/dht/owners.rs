@@ -19,7 +19,8 @@ impl Owners {
     pub(in crate::ops) async fn of(engine: &Engine, key: RecordKey) -> Result<Self, Failure> {
         let owners = engine.query(move |node, reporter, _| {
             let dht = node.dht();
-            let (online, full) = (dht.owners_of(&key).len(), dht.full_owner_count(&key));
+            let online = dht.owners_of(&key).len();
+            let full = dht.full_owner_count(&key);
             let missing = dht.unavailable_members().filter(|_| online < full);
             let mut offline: Vec<String> = missing.map(|member| reporter.name(&member)).collect();
             offline.sort();

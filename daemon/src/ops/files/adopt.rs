@@ -31,7 +31,8 @@ pub(crate) async fn adopt(state: &State) -> Result<(), Failure> {
     let Some(adopted) = engine.adopted_pins() else { return Ok(()) };
     engine.check_member()?;
     let mut adopted = adopted.lock().await;
-    let (earlier, mut failure) = (std::mem::take(&mut *adopted), None);
+    let earlier = std::mem::take(&mut *adopted);
+    let mut failure = None;
     // Removed files come last: a full member deletes a blob that has only their pins.
     for is_removed in [false, true] {
         for file in
@@ -58,8 +59,11 @@ pub(crate) async fn adopt(state: &State) -> Result<(), Failure> {
 }
 
 async fn adopt_file(state: &State, engine: &Engine, file: &FileVersion) -> Result<(), Failure> {
-    let (source, pin) = (FileSource::new(file.hash, FileLabel::Name(file.name.to_string()), None), file.pin);
-    let (mut manifests, mut seen, mut count) = (vec![file.hash], BTreeSet::new(), 0);
+    let source = FileSource::new(file.hash, FileLabel::Name(file.name.to_string()), None);
+    let pin = file.pin;
+    let mut manifests = vec![file.hash];
+    let mut seen = BTreeSet::new();
+    let mut count = 0;
     while let Some(hash) = manifests.pop() {
         let blob = match read_local(engine, hash).await? {
             Some(blob) => blob,
@@ -94,14 +98,16 @@ async fn adopt_file(state: &State, engine: &Engine, file: &FileVersion) -> Resul
 
 /// Whether the node's disk has this blob, and the index lacks it or its `pin`.
 fn lacks_pin(node: &Node, hash: BlobHash, pin: Dot) -> bool {
-    let (store, id) = (node.dht().store(), RecordKey::Blob(hash).id());
+    let store = node.dht().store();
+    let id = RecordKey::Blob(hash).id();
     store.unindexed().contains_key(&id)
         || store.get(&id, clock::wall()).is_some_and(|entry| entry.pins.iter().all(|held| held != pin))
 }
 
 /// Returns the number of adopted blobs: 0 if this one is damaged.
 async fn adopt_blob(engine: &Engine, hash: BlobHash, file: &FileVersion) -> Result<u64, Failure> {
-    let (Some(blob), pin) = (read_local(engine, hash).await?, file.pin) else { return Ok(0) };
+    let Some(blob) = read_local(engine, hash).await? else { return Ok(0) };
+    let pin = file.pin;
     let Reply::Dht(reply) = engine.call(move |request| Input::Adopt { request, blob, pin }).await? else {
         unreachable!("the DHT has one reply")
     };

@@ -109,7 +109,8 @@ async fn ask(
 ) -> Result<OwnerReplies, Failure> {
     let _slot = state.locks().file_chunks.take().await;
     let timeout_ms = timeout_ms.or(Some(CHUNK_TIMEOUT_MS));
-    let (mut delay, mut has_timed_out) = (FIRST_RETRY_DELAY, false);
+    let mut delay = FIRST_RETRY_DELAY;
+    let mut has_timed_out = false;
     for _ in 1..ATTEMPTS_MAX {
         let replies = ask_owners(engine, op.clone(), key.clone(), timeout_ms).await;
         match replies.as_ref().map(|replies| &replies.result) {

@@ -68,7 +68,8 @@ impl Download {
         while self.fetches.has_room() {
             let Some(chunk) = self.tree.chunk_at(&self.state, self.requested).await? else { break };
             self.requested += chunk.len;
-            let (state, source) = (self.state.clone(), self.tree.source().clone());
+            let state = self.state.clone();
+            let source = self.tree.source().clone();
             self.fetches.start(async move { source.chunk(&state, chunk).await });
         }
         self.fetches.next().await

@@ -56,7 +56,8 @@ impl Put {
         if query.ttl_ms.is_some_and(|ms| !(1..=TTL_MS_MAX).contains(&ms)) {
             return Err(Failure::new(Kind::BadRequest, "the ttl is between a millisecond and ten years"));
         }
-        let (stores, started) = (Pipeline::new(state)?, Instant::now());
+        let stores = Pipeline::new(state)?;
+        let started = Instant::now();
         // On a task of its own, so that the pin gets its guard even if the caller is cancelled during the write.
         let pin = tokio::spawn(PinGuard::write(state.clone(), name.clone())).await;
         let pin = pin.map_err(|error| Failure::new(Kind::Internal, error.to_string()))??;
@@ -126,7 +127,9 @@ impl Put {
         while !self.stores.has_room() {
             self.await_oldest().await?;
         }
-        let (state, pin, query) = (self.state.clone(), self.pin.upload.pin(), self.query);
+        let state = self.state.clone();
+        let pin = self.pin.upload.pin();
+        let query = self.query;
         self.stores.start(async move { blobs::store(&state, blob, pin, query).await });
         Ok(())
     }
@@ -173,7 +176,9 @@ impl Put {
 
         let engine = self.state.member_engine().await?;
         let owners = Owners::of(&engine, RecordKey::Blob(hash)).await?;
-        let (upload, name, ttl_ms) = (self.pin.upload.clone(), self.name.clone(), self.query.ttl_ms);
+        let upload = self.pin.upload.clone();
+        let name = self.name.clone();
+        let ttl_ms = self.query.ttl_ms;
         let FilePutQuery { folder, mode, modified_unix_s, .. } = self.query;
         let attributes = FileAttributes { folder, mode, modified_unix_s };
         // The write removes the name's present versions, so it is planned on the driver's task, which has the
@@ -205,7 +210,8 @@ impl Put {
                 .because("--wait is not met; the file keeps replicating, so don't repeat the put")
                 .hint("chinwag members"));
         }
-        let (full_count, offline) = (owners.full_count(), owners.into_offline());
+        let full_count = owners.full_count();
+        let offline = owners.into_offline();
         let lacking =
             summarize_members(&self.state, written.lacking).await.into_iter().map(|member| member.name);
         self.silent_members.extend(lacking);

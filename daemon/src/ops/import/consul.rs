@@ -31,7 +31,9 @@ struct Pair {
 /// `bad_request` if the input can't be read, or is not such an export.
 pub(super) fn read(first: Line, mut rest: Lines<impl BufRead>) -> Result<Vec<Record>, Failure> {
     // Blank lines are put back, so that line numbers are those of the file.
-    let (mut text, mut number, mut next) = (Vec::new(), 1, Some(first));
+    let mut text = Vec::new();
+    let mut number = 1;
+    let mut next = Some(first);
     while let Some(line) = next {
         text.extend((number..line.number).map(|_| b'\n'));
         text.extend(line.bytes);
@@ -55,7 +57,9 @@ fn parse(text: &[u8]) -> serde_json::Result<Vec<Record>> {
     let pairs: Vec<Pair> = serde_json::from_slice(text)?;
     // The parser reports no positions, but a raw value borrows from the text.
     let sources: Vec<&RawValue> = serde_json::from_slice(text)?;
-    let (mut records, mut line, mut counted) = (Vec::new(), 1, 0);
+    let mut records = Vec::new();
+    let mut line = 1;
+    let mut counted = 0;
     for (Pair { key, flags, value, .. }, source) in pairs.into_iter().zip(sources) {
         let offset = source.get().as_ptr().addr() - text.as_ptr().addr();
         line += text[counted..offset].iter().filter(|byte| **byte == b'\n').count() as u64;

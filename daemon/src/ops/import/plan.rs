@@ -60,7 +60,8 @@ impl Plan {
             omitted.skipped.insert(SkipReason::Reserved);
             return Plan { ops: Vec::new(), omitted };
         }
-        let (wanted, present) = (flatten_cell(wanted), present.map(flatten_cell).unwrap_or_default());
+        let wanted = flatten_cell(wanted);
+        let present = present.map(flatten_cell).unwrap_or_default();
         let (outcome, written) = select_values_to_write(&wanted, &present, now_unix_ms, &mut omitted);
         // If all wanted values have expired or are skipped, the key keeps its present content.
         if outcome.is_empty() {
@@ -131,7 +132,8 @@ fn select_values_to_write(
     now_unix_ms: u64,
     omitted: &mut Omitted,
 ) -> (ValueCounts, Values) {
-    let (mut outcome, mut missing) = (ValueCounts::new(), Vec::new());
+    let mut outcome = ValueCounts::new();
+    let mut missing = Vec::new();
     for (place, values) in wanted {
         for (element, value) in values {
             if present.get(place).and_then(|present| present.get(element)) == Some(value) {

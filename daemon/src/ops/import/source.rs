@@ -46,7 +46,8 @@ pub(super) async fn receive(
     let create = move || open_private(&path).and_then(|file| std::fs::remove_file(&path).map(|()| file));
     let created = tokio::task::spawn_blocking(create).await.unwrap_or_else(|panic| Err(panic.into()));
     let mut file = tokio::fs::File::from_std(created.map_err(failed)?);
-    let (mut body, mut bytes) = (pin!(body), 0);
+    let mut body = pin!(body);
+    let mut bytes = 0;
     while let Some(piece) = body.try_next().await? {
         bytes += piece.len() as u64;
         if bytes > IMPORT_BYTES_MAX {
@@ -72,7 +73,8 @@ pub(super) fn send_pages(
     pages: &Sender<Vec<Record>>,
 ) -> Result<(), Failure> {
     read(file, is_partial, &mut |_| !pages.is_closed())?;
-    let (mut page, mut bytes) = (Vec::<Record>::new(), 0);
+    let mut page = Vec::<Record>::new();
+    let mut bytes = 0;
     read(file, is_partial, &mut |record| {
         let key = &record.cell.key;
         if patterns.iter().any(|pattern| pattern.matches(key)) {
@@ -104,7 +106,9 @@ fn read(mut file: &File, is_partial: bool, take: &mut dyn FnMut(Record) -> bool)
     };
     file.rewind().map_err(|error| Failure::new(Kind::Storage, error.to_string()))?;
     let mut lines = Lines::new(BufReader::new(file), "the input", CELL_JSON_BYTES_MAX)?;
-    let (mut verifier, mut is_first, mut has_checksums) = (Verifier::default(), true, false);
+    let mut verifier = Verifier::default();
+    let mut is_first = true;
+    let mut has_checksums = false;
     while let Some(line) = lines.next_line()? {
         if is_first && line.bytes.starts_with(b"[") {
             for record in consul::read(line, lines)? {

@@ -21,7 +21,8 @@ const LOGGED_RECORDS_MAX: usize = 100;
 pub(crate) async fn find_left_behind(
     state: &Arc<State>,
 ) -> Result<(BTreeMap<String, BlobHash>, Vec<String>), Failure> {
-    let (engine, events) = (state.engine().await?, state.events());
+    let engine = state.engine().await?;
+    let events = state.events();
     let known = engine.query(overlay_clock).await?;
     let (files, mut entries) =
         state.with_data_dir(move |dir| dir.read_old(&known)).await.unwrap_or_else(|why| {
@@ -35,7 +36,8 @@ pub(crate) async fn find_left_behind(
     entries.retain(|entry| {
         entry.pins.is_empty() && !entry.is_tombstone() && entry.expiry().is_none_or(|end| end > clock::wall())
     });
-    let (deadline, mut records) = (Instant::now() + TIMEOUT, Vec::new());
+    let deadline = Instant::now() + TIMEOUT;
+    let mut records = Vec::new();
     for entry in entries {
         if Instant::now() >= deadline || timeout_at(deadline, owners_have(&engine, &entry)).await != Ok(true)
         {

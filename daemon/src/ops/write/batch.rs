@@ -34,7 +34,8 @@ impl Batch {
         }
         let wait = request.wait.map_or(Ok(Wait::Local), wait_of)?;
         let timeout = request.timeout_ms.map(Duration::from_millis);
-        let (has_undo, undo_file) = (request.undo || request.undo_file.is_some(), request.undo_file);
+        let has_undo = request.undo || request.undo_file.is_some();
+        let undo_file = request.undo_file;
         Ok(Batch { ops, wait, timeout, has_undo, undo_file, requested: RequestedOps(requested) })
     }
 }

@@ -39,7 +39,9 @@ pub(super) async fn commit(
     let mut contended = 0;
     for _ in 0..ATTEMPTS_MAX {
         let cells = read::find_all(state, deletions.keys().cloned().map(Some).collect()).await?;
-        let (mut guarded, mut saved, mut is_one_type) = (ops.clone(), Vec::new(), false);
+        let mut guarded = ops.clone();
+        let mut saved = Vec::new();
+        let mut is_one_type = false;
         let mut retried = Vec::new();
         for (deletion, cell) in deletions.values().zip(cells) {
             let op = &ops[deletion.first];

@@ -82,7 +82,8 @@ impl DataDir {
 
     /// The files that `overlay` lacks, and all DHT records, in the databases that [`DataDir::begin_membership`] has set aside.
     pub(crate) fn read_old(&self, overlay: &Clock) -> Result<(Vec<FileVersion>, Vec<IndexEntry>), Failure> {
-        let (mut files, mut records) = (Vec::new(), Vec::new());
+        let mut files = Vec::new();
+        let mut records = Vec::new();
         for path in self.old_databases(OLD_STORE) {
             files.extend(list_unsent(&read_replica(&path)?, overlay));
         }
@@ -117,7 +118,8 @@ impl DataDir {
             Failure::new(Kind::Storage, format!("cannot create {}", archive.display())).because(e.to_string())
         })];
         for file in self.file_names() {
-            let (from, to) = (self.path().join(&file), archive.join(&file));
+            let from = self.path().join(&file);
+            let to = archive.join(&file);
             if ARCHIVED.iter().any(|prefix| file.starts_with(prefix)) {
                 results.push(self.rename(&from, &to));
             } else if file.starts_with("identity-") {

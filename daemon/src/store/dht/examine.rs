@@ -82,7 +82,8 @@ impl RecordReader {
 
 /// Checks the index, and returns the hashes of the blobs in it.
 fn read_index(txn: &ReadTransaction) -> Result<(ExaminedRecords, Vec<BlobHash>), redb::Error> {
-    let (mut examined, mut hashes) = (ExaminedRecords::default(), Vec::new());
+    let mut examined = ExaminedRecords::default();
+    let mut hashes = Vec::new();
     let Some(index) = table(txn, INDEX)? else { return Ok((examined, hashes)) };
     for row in index.iter()? {
         let (id, bytes) = row?;

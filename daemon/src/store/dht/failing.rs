@@ -114,7 +114,8 @@ async fn an_abort_in_the_writer_names_the_store() {
 #[tokio::test]
 async fn a_commit_on_a_full_disk_fails_cleanly_and_the_next_one_succeeds() {
     let dir = tempfile::tempdir().unwrap();
-    let (path, faults) = (dir.path().join("records.redb"), Arc::new(Faults::default()));
+    let path = dir.path().join("records.redb");
+    let faults = Arc::new(Faults::default());
     drop(open(&path).unwrap());
     // The reopened database has no faults.
     let mut harness = Harness::start(RecordStore {
@@ -124,7 +125,8 @@ async fn a_commit_on_a_full_disk_fails_cleanly_and_the_next_one_succeeds() {
         files: BlobFiles::beside(&path),
     });
     faults.is_full.store(true, SeqCst);
-    let (refused, accepted) = (blob_of(b"refused"), blob_of(b"accepted"));
+    let refused = blob_of(b"refused");
+    let accepted = blob_of(b"accepted");
     assert!(matches!(harness.commit(vec![refused.clone()]).await, RecordStorageEvent::Failed(..)));
     assert!(matches!(harness.commit(vec![accepted.clone()]).await, RecordStorageEvent::Persisted(_)));
     assert_eq!(harness.load(refused.0).await, Ok(None));
@@ -135,7 +137,8 @@ async fn a_commit_on_a_full_disk_fails_cleanly_and_the_next_one_succeeds() {
 #[tokio::test]
 async fn a_writer_that_ends_before_its_commit_has_marked_the_files_of_its_batch() {
     let dir = tempfile::tempdir().unwrap();
-    let (old, new) = (blob_of(b"old"), blob_of(b"new"));
+    let old = blob_of(b"old");
+    let new = blob_of(b"new");
     let (store, faults) = faulty_store(dir.path(), vec![old.clone()]).await;
     let mut harness = Harness::start(store);
     faults.panics.store(true, SeqCst);

@@ -79,7 +79,9 @@ async fn commits_and_deletions_survive_reopening() {
     let opened = open(&path).unwrap();
     assert!(opened.records.is_empty());
     let mut harness = Harness::start(opened.store);
-    let (hello, large, name) = (blob_of(b"hello"), blob_of(&[7; 200_000]), cell("app/name", "chinwag"));
+    let hello = blob_of(b"hello");
+    let large = blob_of(&[7; 200_000]);
+    let name = cell("app/name", "chinwag");
     let stored = harness.commit(vec![hello.clone(), large.clone(), name.clone()]).await;
     assert!(matches!(stored, RecordStorageEvent::Persisted(BatchId(1))), "{stored:?}");
     assert_eq!(harness.load(large.0).await.unwrap().as_deref(), Some(&[7; 200_000][..]));
@@ -108,7 +110,9 @@ async fn a_bad_index_row_is_quarantined_and_its_blob_is_kept() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("records.redb");
     let mut harness = Harness::start(open(&path).unwrap().store);
-    let (hello, name, other) = (blob_of(b"hello"), cell("a", "1"), cell("b", "2"));
+    let hello = blob_of(b"hello");
+    let name = cell("a", "1");
+    let other = cell("b", "2");
     harness.commit(vec![hello.clone(), name.clone(), other.clone()]).await;
     harness.close();
     alter(&path, |txn| {
@@ -135,7 +139,8 @@ async fn a_bad_index_row_is_quarantined_and_its_blob_is_kept() {
 async fn a_start_removes_interrupted_files_and_rows_without_files() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("records.redb");
-    let (files, mut harness) = (BlobFiles::beside(&path), Harness::start(open(&path).unwrap().store));
+    let files = BlobFiles::beside(&path);
+    let mut harness = Harness::start(open(&path).unwrap().store);
     // More blobs than are synced at a time.
     let blobs: Vec<_> = (0..20).map(|n| blob_of(&[n])).collect();
     harness.commit(blobs.clone()).await;
@@ -162,7 +167,8 @@ async fn a_start_removes_interrupted_files_and_rows_without_files() {
 async fn blobs_that_were_absent_for_one_start_are_adopted_again() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("records.redb");
-    let (files, mut harness) = (BlobFiles::beside(&path), Harness::start(open(&path).unwrap().store));
+    let files = BlobFiles::beside(&path);
+    let mut harness = Harness::start(open(&path).unwrap().store);
     harness.commit(vec![blob_of(b"only copy")]).await;
     harness.close();
     std::fs::rename(files.dir(), dir.path().join("unmounted")).unwrap();
@@ -175,10 +181,12 @@ async fn blobs_that_were_absent_for_one_start_are_adopted_again() {
 #[tokio::test]
 async fn a_file_that_an_older_index_lacks_is_kept_even_if_its_adoption_is_interrupted() {
     let dir = tempfile::tempdir().unwrap();
-    let (path, backup) = (dir.path().join("records.redb"), dir.path().join("backup"));
+    let path = dir.path().join("records.redb");
+    let backup = dir.path().join("backup");
     drop(open(&path).unwrap());
     std::fs::copy(&path, &backup).unwrap();
-    let (mut harness, blob) = (Harness::start(open(&path).unwrap().store), blob_of(b"later"));
+    let mut harness = Harness::start(open(&path).unwrap().store);
+    let blob = blob_of(b"later");
     harness.commit(vec![blob.clone()]).await;
     harness.close();
     std::fs::copy(&backup, &path).unwrap();
@@ -191,7 +199,8 @@ async fn a_file_that_an_older_index_lacks_is_kept_even_if_its_adoption_is_interr
 async fn a_start_completes_an_interrupted_deletion_only_if_it_was_committed() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("records.redb");
-    let (files, mut harness) = (BlobFiles::beside(&path), Harness::start(open(&path).unwrap().store));
+    let files = BlobFiles::beside(&path);
+    let mut harness = Harness::start(open(&path).unwrap().store);
     let blobs: Vec<_> = (0..40).map(|n| blob_of(&[n])).collect();
     harness.commit(blobs.clone()).await;
     harness.close();
@@ -210,11 +219,14 @@ async fn a_start_completes_an_interrupted_deletion_only_if_it_was_committed() {
 async fn a_repeated_write_replaces_a_damaged_file_and_leaves_an_intact_one_alone() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("records.redb");
-    let (files, mut harness) = (BlobFiles::beside(&path), Harness::start(open(&path).unwrap().store));
-    let (intact, damaged) = (blob_of(b"intact"), blob_of(b"damaged"));
+    let files = BlobFiles::beside(&path);
+    let mut harness = Harness::start(open(&path).unwrap().store);
+    let intact = blob_of(b"intact");
+    let damaged = blob_of(b"damaged");
     harness.commit(vec![intact.clone(), damaged.clone()]).await;
     std::fs::write(files.path(&damaged.0), "damaged, and longer").unwrap();
-    let (mut created, blobs) = (Vec::new(), [Blob::from(*b"intact"), Blob::from(*b"damaged")]);
+    let mut created = Vec::new();
+    let blobs = [Blob::from(*b"intact"), Blob::from(*b"damaged")];
     files.write(&[(intact.0, &blobs[0], false), (damaged.0, &blobs[1], false)], &mut created).unwrap();
     assert_eq!(created, [damaged.0]);
     assert_eq!([intact.0, damaged.0].map(|id| files.read(&id).unwrap().unwrap()), blobs);
@@ -225,8 +237,10 @@ async fn a_repeated_write_replaces_a_damaged_file_and_leaves_an_intact_one_alone
 async fn a_batch_with_an_unwritable_blob_fails_and_leaves_no_file() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("records.redb");
-    let (files, mut harness) = (BlobFiles::beside(&path), Harness::start(open(&path).unwrap().store));
-    let (first, second) = (blob_of(b"first"), blob_of(b"second"));
+    let files = BlobFiles::beside(&path);
+    let mut harness = Harness::start(open(&path).unwrap().store);
+    let first = blob_of(b"first");
+    let second = blob_of(b"second");
     std::fs::create_dir_all(files.path(&second.0)).unwrap();
     let result = harness.commit(vec![first.clone(), second]).await;
     assert!(matches!(result, RecordStorageEvent::Failed(..)), "{result:?}");

@@ -68,8 +68,10 @@ impl RecordStorage {
     ) -> std::io::Result<(Self, [JoinHandle<()>; 2])> {
         let reader = store.reader();
         let (loads, queue) = channel();
-        let (blobs, report) = (reader.clone(), events.clone());
-        let (writes, reads) = (Progress::default(), Progress::default());
+        let blobs = reader.clone();
+        let report = events.clone();
+        let writes = Progress::default();
+        let reads = Progress::default();
         let progress = reads.clone();
         let reading = Builder::new().name("records-reader".into());
         let reading = reading.spawn(move || {
@@ -166,7 +168,8 @@ impl Writer {
     /// Writes the new blobs, commits the rows, and removes the deleted blobs. `Some` is the error of a batch that certainly had
     /// no effect; `Err` means that the content of the disk is unknown.
     fn write(&mut self, changes: &[(Id, Change)]) -> Result<Option<String>, String> {
-        let (mut created, mut deleted) = (Vec::new(), Vec::new());
+        let mut created = Vec::new();
+        let mut deleted = Vec::new();
         self.progress.begin(COMMIT_STUCK_MS);
         for (id, change) in changes {
             deleted.extend((*change == Change::Delete && self.store.files.path(id).exists()).then_some(*id));

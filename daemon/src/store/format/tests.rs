@@ -131,7 +131,8 @@ fn no_example_of_a_row_is_newer_than_the_format() {
 #[test]
 #[cfg(unix)]
 fn a_link_is_refused_only_if_its_file_needs_a_conversion() {
-    let (dir, elsewhere) = (first_release(), tempfile::tempdir().unwrap());
+    let dir = first_release();
+    let elsewhere = tempfile::tempdir().unwrap();
     let [link, target] = [&dir, &elsewhere].map(|dir| dir.path().join("store.redb"));
     fs::rename(&link, &target).unwrap();
     std::os::unix::fs::symlink(&target, &link).unwrap();

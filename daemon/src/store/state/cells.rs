@@ -98,7 +98,8 @@ struct Source<'a> {
 impl Source<'_> {
     /// Runs one loader thread: takes batches of rows from `source` and decodes them, until no rows are left.
     fn scan(source: &Mutex<Source<'_>>, excluded: &BTreeSet<Key>) -> Result<ScannedCells, redb::Error> {
-        let (mut scanned, mut batch) = (ScannedCells::default(), Batch::default());
+        let mut scanned = ScannedCells::default();
+        let mut batch = Batch::default();
         loop {
             batch.clear();
             // Poisoned only if redb has panicked on corrupt pages, which fails the whole scan.
@@ -156,9 +157,11 @@ impl Batch {
     fn cells(&self, excluded: &BTreeSet<Key>, bad: &mut Vec<DamagedCellRow>) -> CellStoreBuilder {
         let mut cells = CellStoreBuilder::default();
         let mut last: Option<(Key, Vec<Part>)> = None;
-        let (mut key_start, mut row_start) = (0, 0);
+        let mut key_start = 0;
+        let mut row_start = 0;
         for &(key_end, index, row_end) in &self.pieces {
-            let (raw_key, row) = (&self.keys[key_start..key_end], &self.rows[row_start..row_end]);
+            let raw_key = &self.keys[key_start..key_end];
+            let row = &self.rows[row_start..row_end];
             key_start = key_end;
             row_start = row_end;
             let damaged = |why| DamagedCellRow { raw_key: raw_key.to_owned(), index, row: row.to_vec(), why };

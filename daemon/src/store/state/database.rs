@@ -210,7 +210,8 @@ fn damage_error(path: &Path) -> String {
 }
 
 fn move_aside_hint(path: &Path) -> String {
-    let (from, to) = (quote(path), quote(format!("{}.damaged", path.display())));
+    let from = quote(path);
+    let to = quote(format!("{}.damaged", path.display()));
     format!("if it is damaged, move it aside: mv {from} {to}; the other members will send its content again")
 }
 

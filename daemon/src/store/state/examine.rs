@@ -151,7 +151,8 @@ fn recover_and_audit(examined: &mut ExaminedStore, Recovered { checkpoint, rows,
     }
     examined.checkpoint_agrees = checkpoint.digest.map(|digest| digest == checkpoint.content_digest());
     let replica = Replica::recovered(ReplicaId::ZERO, checkpoint, rows);
-    let (counts, audit) = (&mut examined.counts, replica.audit());
+    let counts = &mut examined.counts;
+    let audit = replica.audit();
     counts.damaged_rows = examined.bad.len() as u64;
     counts.cells = audit.cells as u64;
     counts.keys = audit.keys as u64;

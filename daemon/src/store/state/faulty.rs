@@ -23,7 +23,8 @@ pub(crate) async fn assert_abort_names(file: &str, abort: impl AsyncFnOnce()) {
     if std::env::var_os(IS_CHILD).is_some() {
         return abort().await;
     }
-    let (dir, test) = (tempfile::tempdir().unwrap(), std::thread::current());
+    let dir = tempfile::tempdir().unwrap();
+    let test = std::thread::current();
     let mut child = std::process::Command::new(std::env::current_exe().unwrap());
     child.args(["--exact", test.name().unwrap()]).env(IS_CHILD, "1").env("TMPDIR", dir.path());
     let output = child.output().unwrap();

@@ -112,7 +112,8 @@ impl Journal {
         file.sync_data()?;
         sync_dir(&path.with_file_name("."))?;
         let capacity = JOURNAL_BYTES_MAX.min(file.len()? as usize);
-        let (identity, end_mark) = (id_and_len(&path)?, open_private(&end_mark_path(store)).ok());
+        let identity = id_and_len(&path)?;
+        let end_mark = open_private(&end_mark_path(store)).ok();
         Ok(Journal { file: Box::new(file), capacity, path, identity, end_mark, content })
     }
 

@@ -207,7 +207,8 @@ mod tests {
     #[test]
     fn a_backup_file_is_removed_thirty_days_after_its_last_append() {
         let dir = tempfile::tempdir().unwrap();
-        let (mut ages, days) = (FileAges::default(), |days: u64| Duration::from_millis(days * DAY_MS));
+        let mut ages = FileAges::default();
+        let days = |days: u64| Duration::from_millis(days * DAY_MS);
         fs::write(dir.path().join("store.redb"), "another file").unwrap();
         for lines in 1..=2 {
             save(dir.path(), &[counter("n", 7)], NOON).unwrap();

@@ -113,7 +113,8 @@ impl PendingWriter {
 impl Storage {
     /// Creates a handle that queues jobs until [`PendingWriter::start`]. The thread will report to `events`.
     pub(crate) fn new(events: mpsc::UnboundedSender<StorageEvent>) -> (Self, PendingWriter) {
-        let ((jobs, queue), (metrics, progress)) = (channel(), Default::default());
+        let (jobs, queue) = channel();
+        let (metrics, progress) = Default::default();
         let storage = Storage { jobs, metrics, progress };
         (storage.clone(), PendingWriter { queue, events, storage })
     }

@@ -60,7 +60,8 @@ pub(super) fn write(txn: &WriteTransaction, checkpoint: &Checkpoint, cut: u64) -
     for (key, parts) in &checkpoint.cells {
         let text = key.as_str();
         let pieces = group_into_rows(parts, |part| part.weight());
-        let (count, mut may_have_shrunk) = (pieces.len() as u32, true);
+        let count = pieces.len() as u32;
+        let mut may_have_shrunk = true;
         for (index, piece) in (0_u32..).zip(pieces) {
             may_have_shrunk = cells.insert((text, index), to_row(&(key, index, piece)).as_slice())?.is_some();
         }
@@ -261,7 +262,8 @@ pub(super) fn scan_log(
     table: &impl ReadableTable<u64, &'static [u8]>,
     journal: &journal::Content,
 ) -> Result<(Log, Vec<DamagedLogRow>), redb::Error> {
-    let (mut rows, mut bad) = (Vec::new(), Vec::new());
+    let mut rows = Vec::new();
+    let mut bad = Vec::new();
     for row in table.iter()? {
         let (position, bytes) = row?;
         let position = position.value();

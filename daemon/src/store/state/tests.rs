@@ -157,7 +157,8 @@ fn a_store_of_another_format_is_not_repaired_after_a_crash() {
     let txn = running.store.db.begin_write().unwrap();
     txn.open_table(META).unwrap().insert("format", FORMAT - 1).unwrap();
     txn.commit().unwrap();
-    let (crashed, bytes) = (dir.path().join("crashed.redb"), std::fs::read(&path).unwrap());
+    let crashed = dir.path().join("crashed.redb");
+    let bytes = std::fs::read(&path).unwrap();
     std::fs::write(&crashed, &bytes).unwrap();
     let error = open(&crashed, NOW, 2).unwrap_err();
     assert!(error.message.contains("an older"), "{error}");
@@ -187,7 +188,8 @@ async fn an_invite_binds_to_its_first_joiner_and_redeems_idempotently() {
     let (storage, thread, _stored) = start(open(&path, NOW, 1).unwrap().store);
     let secret = Secret::from_bytes([1; 10]);
     let shown = |secret: Secret, joiner: u8| {
-        let (joiner, inviter) = (node(joiner), node(9));
+        let joiner = node(joiner);
+        let inviter = node(9);
         JoinerProof {
             proof: secret.key().joiner_proof(&joiner, &inviter),
             joiner,
@@ -240,7 +242,8 @@ async fn an_invite_binds_to_its_first_joiner_and_redeems_idempotently() {
 /// A replica that uses every field of a checkpoint, and has a cell that takes many rows.
 pub(super) fn complex_replica() -> Replica {
     let me = |n| ReplicaId { node: node(n), generation: Generation::new(7) };
-    let (mut one, mut other) = (Replica::new(me(1)), Replica::new(me(2)));
+    let mut one = Replica::new(me(1));
+    let mut other = Replica::new(me(2));
     let value = |text: &str| text.as_bytes().to_vec().try_into().unwrap();
     let key = |text: &str| text.parse().unwrap();
     let mut ops = vec![
@@ -376,7 +379,8 @@ async fn compaction_shrinks_the_file_and_loses_nothing() {
     let (_dir, path) = temp_store();
     let mut replica = Replica::new(ReplicaId { node: node(1), generation: Generation::new(7) });
     for n in 0..400 {
-        let (key, value) = (format!("k{n}").parse().unwrap(), vec![7; 16 * 1024].try_into().unwrap());
+        let key = format!("k{n}").parse().unwrap();
+        let value = vec![7; 16 * 1024].try_into().unwrap();
         replica.stage_local(&[Op::Set { key, value }], NOW).unwrap();
         replica.commit();
     }

@@ -213,7 +213,9 @@ impl Writer {
         queue: &Receiver<Job>,
     ) -> Result<Result<(), String>, String> {
         let Writer { store: Store { db, journal, .. }, events, deferred, metrics, .. } = self;
-        let (db, id, started) = (&*db, rand::random(), Instant::now());
+        let db = &*db;
+        let id = rand::random();
+        let started = Instant::now();
         let written = thread::scope(|scope| {
             let write = || catch_damage(db.path(), || write_checkpoint(db, checkpoint, cut, id));
             let Ok(writing) = thread::Builder::new().name("checkpoint".into()).spawn_scoped(scope, write)
@@ -358,9 +360,11 @@ mod tests {
     /// Commits one row, starts its checkpoint, and commits two more rows while the checkpoint hangs. Then calls `fault`, and lets
     /// the checkpoint continue. Returns its event, and the position of the checkpoint that a start finds.
     fn commit_during_checkpoint(fault: impl FnOnce(&Faults)) -> (StorageEvent, u64) {
-        let ((_dir, path), faults) = (temp_store(), Arc::new(Faults::default()));
+        let (_dir, path) = temp_store();
+        let faults = Arc::new(Faults::default());
         let (storage, thread, mut events) = start(faulty_store(&path, &faults));
-        let (entries, mut replica) = (entries(3), Replica::new(ReplicaId::ZERO));
+        let entries = entries(3);
+        let mut replica = Replica::new(ReplicaId::ZERO);
         let hang = faults.checkpoint_hangs.lock().unwrap();
         for (position, row) in (1..).zip(rows(&entries)) {
             storage.commit(BatchId(position), position, vec![row.clone()], Vec::new());

@@ -51,7 +51,8 @@ impl Store {
         if is_new_blob && (lacks_room || !self.can_index_blob()) {
             return Err(PutError::Full);
         }
-        let (before, limits) = (self.rows.get(id).map(|row| &row.entry), self.limits);
+        let before = self.rows.get(id).map(|row| &row.entry);
+        let limits = self.limits;
         if before.is_none() && self.all.records + self.staged.len() >= limits.records_max {
             return Err(PutError::Records { records_max: limits.records_max });
         }

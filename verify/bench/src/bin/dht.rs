@@ -215,7 +215,8 @@ fn format_report(args: &Args, ping: &Summary, systems: &[(&str, SystemResult)], 
     let rows: Vec<Vec<String>> = systems
         .iter()
         .map(|(name, row)| {
-            let (figures, latency) = (&row.figures, &row.figures.latency);
+            let figures = &row.figures;
+            let latency = &row.figures.latency;
             vec![
                 (*name).to_owned(),
                 figures.operations.to_string(),
@@ -271,7 +272,9 @@ fn preparation_plan(args: &Args) -> (&'static str, Plan) {
 }
 
 fn check_preparation(outcome: &Outcome, plan: &Plan) -> Result<()> {
-    let (made, failed, reasons) = (outcome.latencies.count(), outcome.failed, &outcome.reasons);
+    let made = outcome.latencies.count();
+    let failed = outcome.failed;
+    let reasons = &outcome.reasons;
     ensure!(failed == 0, "{failed} of {made} operations failed before anything was measured: {reasons:?}");
     ensure!(made == plan.count, "only {made} records were written in time; try: a smaller --count");
     Ok(())
@@ -280,7 +283,8 @@ fn check_preparation(outcome: &Outcome, plan: &Plan) -> Result<()> {
 /// Processor time per second while idle, after the members have finished their start-up work.
 async fn measure_idle_cpu(args: &Args) -> f64 {
     tokio::time::sleep(Duration::from_secs(args.settle)).await;
-    let (begun, cpu) = (Instant::now(), cost::cpu());
+    let begun = Instant::now();
+    let cpu = cost::cpu();
     tokio::time::sleep(IDLE_MEASUREMENT_TIME).await;
     (cost::cpu() - cpu).as_secs_f64() * 1e6 / begun.elapsed().as_secs_f64()
 }
@@ -308,7 +312,8 @@ fn system_result(
 }
 
 async fn measure_chinwag(args: &Args, ip: IpAddr, ping: &Summary) -> Result<SystemResult> {
-    let (nodes, begun) = (usize::from(args.nodes), Instant::now());
+    let nodes = usize::from(args.nodes);
+    let begun = Instant::now();
     let hung = args.hung.of(nodes);
     let overlay = Overlay::start(ip, nodes, hung, args.store, args.dir.as_deref()).await?;
     let bring_up = begun.elapsed();
@@ -317,11 +322,14 @@ async fn measure_chinwag(args: &Args, ip: IpAddr, ping: &Summary) -> Result<Syst
     // Reads use another daemon than the write did.
     let of = |daemons: &Arc<[_]>, number: u64| Arc::clone(&daemons[number as usize % daemons.len()]);
     let (phase, preparing) = preparation_plan(args);
-    let (all, bytes) = (daemons.clone(), value(args));
+    let all = daemons.clone();
+    let bytes = value(args);
     let put = move |phase: &'static str| {
-        let (all, bytes) = (all.clone(), bytes.clone());
+        let all = all.clone();
+        let bytes = bytes.clone();
         move |number: u64| {
-            let (daemon, bytes) = (of(&all, number), bytes.clone());
+            let daemon = of(&all, number);
+            let bytes = bytes.clone();
             async move { ours::put(&daemon, &key(phase, number), &bytes).await }
         }
     };
@@ -345,7 +353,8 @@ async fn measure_chinwag(args: &Args, ip: IpAddr, ping: &Summary) -> Result<Syst
 }
 
 async fn measure_kad(args: &Args, ip: IpAddr, ping: &Summary) -> Result<SystemResult> {
-    let (nodes, begun) = (usize::from(args.nodes), Instant::now());
+    let nodes = usize::from(args.nodes);
+    let begun = Instant::now();
     let hung = args.hung.of(nodes);
     // A node doesn't count itself among the nodes that store a record.
     let replication = NonZeroUsize::new(OWNERS_PER_RECORD.min(nodes - 1)).context("no other node")?;
@@ -372,11 +381,14 @@ async fn measure_kad(args: &Args, ip: IpAddr, ping: &Summary) -> Result<SystemRe
     let running: Arc<[_]> = running.into();
     let of = |nodes: &Arc<[Arc<Node>]>, number: u64| Arc::clone(&nodes[number as usize % nodes.len()]);
     let (phase, preparing) = preparation_plan(args);
-    let (all, bytes) = (running.clone(), value(args));
+    let all = running.clone();
+    let bytes = value(args);
     let put = move |phase: &'static str| {
-        let (all, bytes) = (all.clone(), bytes.clone());
+        let all = all.clone();
+        let bytes = bytes.clone();
         move |number: u64| {
-            let (node, bytes) = (of(&all, number), bytes.clone());
+            let node = of(&all, number);
+            let bytes = bytes.clone();
             async move { node.put(&key(phase, number), bytes, Quorum::Majority).await }
         }
     };

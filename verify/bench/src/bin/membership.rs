@@ -174,7 +174,9 @@ fn run() -> Result<ExitCode> {
     let mut systems = common.systems.clone();
     systems.sort();
     systems.dedup();
-    let (mut by_system, mut columns, mut targets) = (Map::new(), Vec::new(), Vec::new());
+    let mut by_system = Map::new();
+    let mut columns = Vec::new();
+    let mut targets = Vec::new();
     for system in systems {
         let begun = Instant::now();
         let figures = measure(system, experiment, &setting, common, &identities);
@@ -212,7 +214,8 @@ fn measure(
 ) -> Figures {
     /// Interval of progress messages.
     const PROGRESS_INTERVAL: Duration = Duration::from_secs(10);
-    let (mut runs, mut last_progress) = (Vec::new(), Instant::now());
+    let mut runs = Vec::new();
+    let mut last_progress = Instant::now();
     for seed in common.seed..common.seed.saturating_add(common.seeds) {
         let mut overlay: Box<dyn Overlay> = match system {
             System::Chinwag => Box::new(Chinwag::new(setting, identities.clone(), seed)),

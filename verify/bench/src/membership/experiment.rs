@@ -174,7 +174,8 @@ fn measure_crash(
     let is_complete = all_know(ledger);
 
     // When each survivor first accused each victim, and when it finally declared it dead.
-    let (mut first_suspect, mut first_down) = (None, None);
+    let mut first_suspect = None;
+    let mut first_down = None;
     let mut suspected = vec![None; victims.len() * nodes];
     let mut down = suspected.clone();
     for accusation in ledger.accusations().iter().filter(|a| a.at > begun) {
@@ -192,7 +193,8 @@ fn measure_crash(
         let times: Vec<f64> = times.into_iter().flatten().collect();
         (times.len() >= survivors * victims.len()).then(|| times.into_iter().fold(0.0, f64::max))
     };
-    let (all_suspect, all_down) = (last(suspected), last(down).filter(|_| is_complete));
+    let all_suspect = last(suspected);
+    let all_down = last(down).filter(|_| is_complete);
     let suspicions = overlay.suspicions();
     let node_seconds = (overlay.now() - begun).as_secs_f64() * survivors as f64;
     Run {
@@ -276,7 +278,8 @@ fn measure_stalls(
         && at < begun + lasts
     {
         overlay.run(at.saturating_sub(overlay.now()));
-        let (member, begins) = (which + 1, next[which].1);
+        let member = which + 1;
+        let begins = next[which].1;
         if begins {
             let longest = stall.longest.as_millis() as u64;
             let long = Duration::from_millis(rng.random_range(stall.shortest.as_millis() as u64..=longest));

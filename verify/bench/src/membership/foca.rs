@@ -257,7 +257,8 @@ impl Overlay for FocaOverlay {
     fn resume(&mut self, member: usize) {
         let node = &mut self.nodes[member];
         node.machine = Machine::Runs;
-        let (inbox, mut late) = (std::mem::take(&mut node.inbox), std::mem::take(&mut node.late));
+        let inbox = std::mem::take(&mut node.inbox);
+        let mut late = std::mem::take(&mut node.late);
         for bytes in inbox {
             self.handle(member, SimEvent::Data(bytes));
         }

@@ -167,7 +167,8 @@ impl FromStr for Stall {
         } else {
             format!("{shortest}{unit}")
         };
-        let (Span(shortest), Span(longest)) = (shortest.trim().parse()?, longest.parse()?);
+        let Span(shortest) = shortest.trim().parse()?;
+        let Span(longest) = longest.parse()?;
         if shortest.is_zero() || shortest > longest {
             return Err("the shorter time comes first, and is not zero".to_owned());
         }

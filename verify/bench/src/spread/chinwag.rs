@@ -68,7 +68,9 @@ impl World {
         let generation = Generation::next(None, WallTime::from_unix_ms(WALL_MS), number as u32);
         // One signer serves all writers, because signatures are checked before messages reach a `Gossip`.
         let signer = Signer::new(Keypair::from_secret([1; 32]), OverlayId::from_bytes([1; 16]));
-        let (me, seed, now) = (ReplicaId { node, generation }, self.network.rng().random(), self.hosts.now());
+        let me = ReplicaId { node, generation };
+        let seed = self.network.rng().random();
+        let now = self.hosts.now();
         self.hosts.add(node);
         self.start(number, Gossip::new(Config::default(), me, signer, Recovered::default(), seed, now));
         self.handle(number, Input::Wall(WallTime::from_unix_ms(WALL_MS + now.as_millis())));
@@ -119,7 +121,8 @@ impl chinwag_world::World for World {
 /// The pairs of connected members.
 fn links(nodes: usize) -> BTreeSet<(usize, usize)> {
     let dials = if nodes <= MESH_MAX { nodes - 1 } else { DIALS_PER_MEMBER };
-    let (mut rng, mut links) = (ChaCha8Rng::seed_from_u64(1), BTreeSet::new());
+    let mut rng = ChaCha8Rng::seed_from_u64(1);
+    let mut links = BTreeSet::new();
     for a in 0..nodes {
         let mut others: Vec<usize> = (0..nodes).filter(|b| *b != a).collect();
         let (chosen, _) = others.partial_shuffle(&mut rng, dials);
@@ -133,14 +136,16 @@ fn links(nodes: usize) -> BTreeSet<(usize, usize)> {
 pub fn measure(options: &Options) -> Result<Figures> {
     let mut world = World::new(options);
     world.run(WRITE_GAP);
-    let (mut rng, mut runs) = (ChaCha8Rng::seed_from_u64(2), Vec::new());
+    let mut rng = ChaCha8Rng::seed_from_u64(2);
+    let mut runs = Vec::new();
     for number in 0..WARM_UP_BROADCASTS + options.writes {
         let key: Key = format!("app/node-0000/key-{number:06}").parse()?;
         let ops = vec![Op::Set { key, value: Value::new(&[b'v'; VALUE_BYTES][..])? }];
         world.entries = 0;
         world.bytes = 0;
         world.applied = HashMap::new();
-        let (begun, request) = (world.hosts.now(), RequestId(number as u64));
+        let begun = world.hosts.now();
+        let request = RequestId(number as u64);
         let write = Input::Write { request, ops, wait: Wait::Local, wait_until: None };
         world.handle(rng.random_range(0..options.nodes), write);
         let complete = |world: &World| world.applied.values().find(|at| at.len() == options.nodes).cloned();

@@ -214,7 +214,8 @@ mod tests {
     #[test]
     fn packet_loss_delays_a_broadcast() {
         let all = |loss| figures(40, loss).spread("all_have_it_ms").unwrap().median;
-        let (without, with) = (all(0.0), all(0.3));
+        let without = all(0.0);
+        let with = all(0.3);
         assert!(with > without + 150.0, "{without} ms, then {with} ms");
     }
 }

@@ -153,7 +153,8 @@ impl<R: Rules> StateCache<R> {
             };
             !cell.is_some_and(|(_, parts)| parts.iter().any(is_own_run))
         };
-        let (mut droppable_reset_baselines, mut stay) = (BTreeSet::new(), BTreeSet::new());
+        let mut droppable_reset_baselines = BTreeSet::new();
+        let mut stay = BTreeSet::new();
         for (key, parts) in &snapshot.cells {
             for part in parts {
                 let Part::Share { replica, run: None, baseline: Some(baseline) } = *part else { continue };
@@ -246,7 +247,8 @@ impl<R: Rules> StateCache<R> {
         let clock = snapshot.replica().clock();
         let covered: BTreeSet<WriteId> =
             made.iter().copied().filter(|id| clock.covers(writes.get(*id).entry.dot)).collect();
-        let (live, shown) = (writes.live(made), writes.shown(made, &snapshot.cells));
+        let live = writes.live(made);
+        let shown = writes.shown(made, &snapshot.cells);
         let is_exact = self.keys.iter().all(|key| {
             let total = match snapshot.replica().get(key) {
                 Some(KeyContent::Counter(total)) => total,
@@ -287,7 +289,8 @@ fn total_of(read: &KeyContent) -> Option<i128> {
 
 fn intern(tables: &mut CacheTables, start: Arc<Disk>, script: Vec<Step>, process: Process) -> SnapshotId {
     let me = process.replica.me();
-    let (running, recovered) = (Fingerprint::of(&process.replica), Fingerprint::of(&process.disk.start(me)));
+    let running = Fingerprint::of(&process.replica);
+    let recovered = Fingerprint::of(&process.disk.start(me));
     let is_on_disk = running == recovered
         || process.has_dropped
             && running.clone().without_runless_baselines() == recovered.clone().without_runless_baselines();

@@ -132,7 +132,8 @@ impl<R: Rules> StateCache<R> {
         snapshot: &Snapshot,
         step: Step,
     ) -> Option<(Fingerprint, Snapshot)> {
-        let (mut committed, mut staged) = (snapshot.committed.clone(), snapshot.staged.clone());
+        let mut committed = snapshot.committed.clone();
+        let mut staged = snapshot.staged.clone();
         let mut script = snapshot.script.clone();
         let mut generation = snapshot.generation;
         match step {
@@ -183,7 +184,9 @@ impl<R: Rules> StateCache<R> {
         script: &[Step],
     ) -> Option<(Replica, Vec<Arc<Entry>>, bool)> {
         let mut replica = Replica::new(replica_id(at, generation));
-        let (mut arrived, mut waiting, mut has_refused) = (Vec::new(), Vec::new(), false);
+        let mut arrived = Vec::new();
+        let mut waiting = Vec::new();
+        let mut has_refused = false;
         for step in script {
             match *step {
                 Step::Recover(id) => {

@@ -129,12 +129,15 @@ impl Writes {
             let of_kind = live.iter().map(|id| &self.all[*id]).filter(|write| write.op.adds() == Some(kind));
             of_kind.map(|write| write.entry.dot).collect()
         };
-        let (values, elements) = (dots_of(Kind::Register), dots_of(Kind::Set));
+        let values = dots_of(Kind::Register);
+        let elements = dots_of(Kind::Set);
         let amounts = live.iter().map(|id| &self.all[*id]).filter(|write| write.op == ClientOp::Increment);
         let total: i128 = amounts.map(|write| 10_i128.pow(write.at as u32)).sum();
         let mut comparison =
             SpecComparison { shows_dead: false, hides_live: false, is_exact: true, winner_is_live: true };
-        let (mut shown, mut shows_set, mut count) = (BTreeSet::new(), false, 0);
+        let mut shown = BTreeSet::new();
+        let mut shows_set = false;
+        let mut count = 0;
         let reads = match read {
             Some(KeyContent::Conflict(reads)) => reads.iter().collect(),
             Some(read) => vec![read],

@@ -34,7 +34,8 @@ pub struct AcknowledgedWrites {
 
 impl Default for AcknowledgedWrites {
     fn default() -> Self {
-        let (registers, reads) = (Registers::new(), LastReads::of_namespace("reg"));
+        let registers = Registers::new();
+        let reads = LastReads::of_namespace("reg");
         AcknowledgedWrites { registers, reads, compared: 0, replaced: 0, exempted: 0 }
     }
 }
@@ -111,7 +112,9 @@ impl AcknowledgedWrites {
         violations: &mut Vec<String>,
     ) {
         let unobserved = self.registers.unobserved_writes(key);
-        let (mut compared, mut replaced, mut exempted) = (0, 0, 0);
+        let mut compared = 0;
+        let mut replaced = 0;
+        let mut exempted = 0;
         for value in self.registers.values(key) {
             if self.registers.certainty(key, value) < Certainty::Sure {
                 exempted += 1;

@@ -205,7 +205,9 @@ impl Convergence {
         let Some((most, _)) = self.digest_counts.iter().max_by_key(|(_, count)| **count) else {
             return "no replica was examined".to_owned();
         };
-        let (mut of_state, mut of_clock, mut unknown) = (Vec::new(), Vec::new(), Vec::new());
+        let mut of_state = Vec::new();
+        let mut of_clock = Vec::new();
+        let mut unknown = Vec::new();
         for (index, process) in self.hosts.iter().enumerate() {
             let Some(process) = process else { continue };
             let host = Host(index as u32);

@@ -42,7 +42,8 @@ struct Expected {
 
 impl Default for Counters {
     fn default() -> Self {
-        let (ledger, reads) = (Ledger::new("count"), LastReads::of_namespace("count"));
+        let ledger = Ledger::new("count");
+        let reads = LastReads::of_namespace("count");
         Counters { ledger, reads, asked: BTreeMap::new(), totals: 0, compared: 0, unsure: 0 }
     }
 }
@@ -140,7 +141,8 @@ impl Counters {
     }
 
     fn expected(&self, key: &Key) -> Expected {
-        let (mut sure, mut maybe) = (0, Vec::new());
+        let mut sure = 0;
+        let mut maybe = Vec::new();
         let mut unanswered: BTreeMap<Request, i128> = BTreeMap::new();
         for &id in self.ledger.of_key(key) {
             let Some((Op::Increment { by, .. }, entry)) = self.ledger.op(id) else { continue };

@@ -215,7 +215,8 @@ impl CrashDetection {
             }
         }
         let Some(crash) = self.crashes.get_mut(&about) else { return };
-        let (after, detection) = (now.since(crash.at), &mut crash.detection);
+        let after = now.since(crash.at);
+        let detection = &mut crash.detection;
         match state {
             Some(State::Alive) => {}
             Some(State::Suspect) => detection.first_suspect = detection.first_suspect.or(Some(after)),
@@ -244,7 +245,8 @@ impl CrashDetection {
             let unaware: Vec<Host> = crash.waiting.iter().map(|it| Host(it as u32)).collect();
             if !unaware.is_empty() {
                 self.observers += unaware.len() as u64;
-                let (who, how) = (format_hosts(&unaware), crash.how);
+                let who = format_hosts(&unaware);
+                let how = crash.how;
                 let after = deadline.since(crash.at);
                 violations
                     .push(format!("{host} stopped ({how:?}), and {after:?} later {who} had not detected it"));

@@ -45,7 +45,8 @@ mod tests {
     #[test]
     fn dropping_a_value_without_saving_a_copy_under_its_key_is_a_violation() {
         for (key, value, violations) in [("a", "1", 0), ("a", "2", 1), ("b", "1", 1)] {
-            let (erased, saved) = (vec![lost_write("a", "1", Some(7))], vec![lost_write(key, value, None)]);
+            let erased = vec![lost_write("a", "1", Some(7))];
+            let saved = vec![lost_write(key, value, None)];
             let history = [Fact::Erased { host: Host(0), erased, saved }];
             assert_eq!(run_checker_untimed(&mut Erasure::default(), history).len(), violations);
         }

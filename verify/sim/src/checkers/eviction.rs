@@ -93,7 +93,8 @@ mod tests {
 
     fn violations<const N: usize>(facts: [Fact; N]) -> usize {
         let history = [host_started(0), host_started(1), eviction_fact(0)].into_iter().chain(facts);
-        let (mut checker, mut violations) = (Eviction::default(), Vec::new());
+        let mut checker = Eviction::default();
+        let mut violations = Vec::new();
         history.for_each(|fact| checker.observe(&observation_at(0, fact), &mut violations));
         violations.len()
     }
@@ -108,7 +109,8 @@ mod tests {
 
     #[test]
     fn admitting_an_evicted_node_again_needs_a_reason_and_a_warning() {
-        let (host, about) = (Host(0), Host(2));
+        let host = Host(0);
+        let about = Host(2);
         let reason = || Fact::EvictionOverruled { host, about, is_listed: true };
         let warning = || Fact::EvictionUnsettled { host, about };
         let alive = || member_changed(0, 2, State::Alive);

@@ -82,7 +82,8 @@ impl Exemptions {
             self.cut_from.clear();
             // A host that was paused or restarted just before a cut may be suspected for that reason, and the cut can
             // delay the update.
-            let (faults, grace_period) = (&self.faults, self.grace_period);
+            let faults = &self.faults;
+            let grace_period = self.grace_period;
             self.disturbed.retain(|host| faults.had_recent_fault(*host, now, grace_period));
         }
         match &observation.fact {
@@ -224,7 +225,8 @@ mod tests {
     #[test]
     fn a_pause_within_the_advertised_stall_time_does_not_excuse_a_false_death() {
         let pause = |from: u64, ms: u64| [(from, host_paused(1)), (from + ms, host_resumed(1))];
-        let (first, second) = (pause(1_000, 3_000), pause(10_000, 3_000));
+        let first = pause(1_000, 3_000);
+        let second = pause(10_000, 3_000);
         let third = |ms| [first.clone(), second.clone(), pause(20_000, ms)].concat();
         assert!(is_excused(&third(4_000)[..1], 3_000, false), "the first time");
         assert!(is_excused(&third(4_000)[..3], 12_900, false), "the second");

@@ -113,7 +113,8 @@ mod tests {
         feed(10, cut(0, 1));
         feed(10, cut(1, 0));
         feed(20, link_restored(0, 1));
-        let (ms, grace_period) = (Moment::from_millis, Duration::from_millis(5));
+        let ms = Moment::from_millis;
+        let grace_period = Duration::from_millis(5);
         assert!(faults.is_cut(ms(99), grace_period), "one way is still cut");
         faults.observe(&observation_at(100, link_restored(1, 0)));
         assert!(faults.is_cut(ms(105), grace_period) && !faults.is_cut(ms(106), grace_period));

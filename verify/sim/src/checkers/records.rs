@@ -207,7 +207,8 @@ mod tests {
     #[test]
     fn a_deleted_record_stays_deleted() {
         let violations = |stored, between: Fact| {
-            let (host, key) = (Host(0), key("rec/1"));
+            let host = Host(0);
+            let key = key("rec/1");
             let history = [
                 Fact::RecordPutRequested { request: Request(1), host, key: key.clone(), element: value("a") },
                 Fact::RecordDeleteRequested { request: Request(2), key: key.clone() },

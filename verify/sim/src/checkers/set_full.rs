@@ -42,7 +42,8 @@ struct Element {
 
 impl Default for SetFull {
     fn default() -> Self {
-        let (ledger, reads) = (Ledger::new("set"), LastReads::of_namespace("set"));
+        let ledger = Ledger::new("set");
+        let reads = LastReads::of_namespace("set");
         SetFull { ledger, reads, seen: BTreeMap::new(), known: 0, compared: 0 }
     }
 }
@@ -86,7 +87,8 @@ impl SetFull {
     }
 
     fn check_final_reads(&mut self, violations: &mut Vec<String>) {
-        let (mut known, mut compared) = (0, 0);
+        let mut known = 0;
+        let mut compared = 0;
         for (key, groups) in self.reads.iter() {
             let elements = self.elements(key);
             let is_seen = |element: &Value| self.seen.get(key).is_some_and(|seen| seen.contains(element));

@@ -92,7 +92,8 @@ impl Sleep {
         self.slowest[2] = self.slowest[2].max(took);
         if took > WAIT_MAX || !is_met {
             let result = if is_met { "succeeded" } else { "failed" };
-            let (awake, silent) = (now.since(self.awake[&host]), now.since(*vanished));
+            let awake = now.since(self.awake[&host]);
+            let silent = now.since(*vanished);
             violations.push(format!("a request to {host}, awake for {awake:?}, {result} after {took:?}; only {gone} had vanished, {silent:?} ago"));
         }
     }

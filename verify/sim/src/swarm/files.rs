@@ -84,7 +84,8 @@ impl PlanBuilder<'_> {
 
     /// Adds a put of which a backup lacks only the last write, and the restore of that backup.
     fn add_backup_during_put(&mut self) {
-        let (host, at) = (self.any_host(), self.rng.random_range(self.begin_ms..self.begin_ms + 8_000));
+        let host = self.any_host();
+        let at = self.rng.random_range(self.begin_ms..self.begin_ms + 8_000);
         // No other put has this name or shares these chunks.
         self.push(
             at,
@@ -99,9 +100,11 @@ impl PlanBuilder<'_> {
     }
 
     fn add_file_ops(&mut self, count: u32) {
-        let (names, contents) = (self.rng.random_range(1..=4), self.rng.random_range(2..=12));
+        let names = self.rng.random_range(1..=4);
+        let contents = self.rng.random_range(2..=12);
         for _ in 0..count {
-            let (mut at, mut host) = (self.any_time(), self.any_host());
+            let mut at = self.any_time();
+            let mut host = self.any_host();
             let name = self.rng.random_range(0..names);
             // Some operations are followed at once by another one on the same name.
             for _ in 0..*[1, 1, 2].choose(self.rng).expect(NOT_EMPTY) {
@@ -112,7 +115,8 @@ impl PlanBuilder<'_> {
             }
         }
         for n in 0..count / 3 {
-            let (at, host): (u64, Host) = (self.any_time(), self.any_host());
+            let at: u64 = self.any_time();
+            let host: Host = self.any_host();
             let write = Action::Write { host, ops: vec![PlannedOp::Set(0)], wait: WaitFor::Local };
             self.push(at, if n % 5 == 4 { Action::Import { host } } else { write });
         }

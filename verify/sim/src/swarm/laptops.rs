@@ -60,7 +60,8 @@ impl PlanBuilder<'_> {
             self.add_time_skip(all_off);
         }
         for host in hosts {
-            let (off, on) = (self.rng.random_range(at..all_off), self.rng.random_range(500..15_000));
+            let off = self.rng.random_range(at..all_off);
+            let on = self.rng.random_range(500..15_000);
             self.push(off, Action::Stop { host });
             self.push(all_off + on, Action::Start { host, damage: None });
         }
@@ -80,7 +81,8 @@ impl PlanBuilder<'_> {
     fn add_ttl_writes(&mut self) {
         for _ in 0..self.rng.random_range(3..15) {
             let ttl_ms = *[1_000, 4_000, 15_000, HOUR_MS, 20 * DAY_MS].choose(self.rng).expect(NOT_EMPTY);
-            let (at, host) = (self.any_time(), self.any_laptop());
+            let at = self.any_time();
+            let host = self.any_laptop();
             self.push(at, Action::Write { host, ops: vec![PlannedOp::Ttl(ttl_ms)], wait: WaitFor::Local });
         }
         self.add_wrong_clocks();
@@ -90,7 +92,8 @@ impl PlanBuilder<'_> {
         for _ in 0..self.rng.random_range(0..4) {
             let by_ms = *[10_000, 2 * HOUR_MS, 40 * DAY_MS, 400 * DAY_MS].choose(self.rng).expect(NOT_EMPTY);
             let by_ms = if self.rng.random_bool(0.5) { by_ms as i64 } else { -(by_ms as i64) };
-            let (at, host) = (self.any_time(), self.any_laptop());
+            let at = self.any_time();
+            let host = self.any_laptop();
             let corrected_at = (at + self.rng.random_range(500..20_000)).min(self.plan.heal_ms - 1);
             self.push(at, Action::Clock { host, by_ms });
             self.push(corrected_at, Action::Clock { host, by_ms: -by_ms });
@@ -99,8 +102,10 @@ impl PlanBuilder<'_> {
 
     /// Adds steps that restore a host's data directory from an earlier backup.
     pub(super) fn add_backup_restore(&mut self) {
-        let (host, at) = (self.any_laptop(), self.any_time());
-        let (earlier, off) = (self.rng.random_range(self.begin_ms..=at), self.rng.random_range(1_000..8_000));
+        let host = self.any_laptop();
+        let at = self.any_time();
+        let earlier = self.rng.random_range(self.begin_ms..=at);
+        let off = self.rng.random_range(1_000..8_000);
         self.push(earlier, Action::Snapshot { host });
         self.push(at, Action::Stop { host });
         self.push(at + off, Action::Start { host, damage: Some(Damage::RolledBack) });
@@ -108,8 +113,10 @@ impl PlanBuilder<'_> {
 
     fn add_deleted_records(&mut self) {
         for record in FIRST_DELETED_RECORD..FIRST_DELETED_RECORD + 6 {
-            let (one, other) = (self.any_time(), self.any_time());
-            let (put_at, host) = (self.begin_ms + (one.min(other) - self.begin_ms) / 2, self.any_laptop());
+            let one = self.any_time();
+            let other = self.any_time();
+            let put_at = self.begin_ms + (one.min(other) - self.begin_ms) / 2;
+            let host = self.any_laptop();
             self.push(put_at, Action::Put { host, record });
             let host = self.any_laptop();
             self.push(one.max(other), Action::DeleteRecord { host, record });
@@ -178,7 +185,8 @@ impl PlanBuilder<'_> {
 
     /// Adds steps that keep a disk full after the last write, so that its replica stays behind.
     fn add_lasting_full_disk(&mut self) {
-        let (at, host) = (self.any_time(), self.any_laptop());
+        let at = self.any_time();
+        let host = self.any_laptop();
         self.push(at, Action::FullDisk { host });
         self.plan.heal_ms += LASTING_FULL_DISK_MS;
     }

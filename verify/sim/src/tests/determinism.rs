@@ -7,7 +7,8 @@ use crate::world::World;
 #[test]
 fn a_seed_gives_the_same_run_twice() {
     let plan = draw(3, &Overrides { hosts: Some(5), ..Overrides::default() });
-    let (one, other) = (run(&plan), run(&plan));
+    let one = run(&plan);
+    let other = run(&plan);
     assert_eq!((one.trace_hash, one.events), (other.trace_hash, other.events));
     assert_eq!(one.exercised, other.exercised);
     let another = run(&draw(4, &Overrides { hosts: Some(5), ..Overrides::default() }));

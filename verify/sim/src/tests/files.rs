@@ -23,7 +23,8 @@ const BOB: Host = Host(1);
 fn two_host_plan(steps: impl IntoIterator<Item = (u64, Action)>) -> Plan {
     let steps: Vec<Step> = steps.into_iter().map(|(at_ms, action)| Step { at_ms, action }).collect();
     let heal_ms = steps.last().map_or(0, |step| step.at_ms) + 3_000;
-    let (network, files) = (NetworkPlan::default(), Some(FilePlan { owners: 2, chunks_max: None }));
+    let network = NetworkPlan::default();
+    let files = Some(FilePlan { owners: 2, chunks_max: None });
     Plan { hosts: 2, heal_ms, network, files, steps, ..fault_free_plan(1, 0.0) }
 }
 
@@ -189,7 +190,8 @@ impl Interceptor for EndsUploadsAtStart {
 
     fn input(&mut self, host: Host, input: Input) -> Option<Input> {
         if input == Input::Tick && self.restarted.take_if(|restarted| *restarted == host).is_some() {
-            let (request, ops) = (RequestId(0), self.versions.deletions().collect());
+            let request = RequestId(0);
+            let ops = self.versions.deletions().collect();
             return Some(Gossip::Write { request, ops, wait: Wait::Local, wait_until: None }.into());
         }
         Some(input)

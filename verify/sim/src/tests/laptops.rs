@@ -49,7 +49,8 @@ const YEAR_IS_OVER_MS: u64 = 120_000;
 /// Runs a plan that must pass. Returns its outcome, the facts from `from_ms` on, and Ada's number of members at the end
 /// of the year and at the end of the run.
 fn play(plan: Plan, from_ms: u64) -> (Outcome, Vec<Fact>, [usize; 2]) {
-    let (mut facts, mut members) = (Vec::new(), [0; 2]);
+    let mut facts = Vec::new();
+    let mut members = [0; 2];
     let outcome = run_observed(World::new(plan), &mut |world, seen| {
         let late = seen.iter().filter(|seen| seen.at >= Moment::from_millis(from_ms));
         facts.extend(late.map(|seen| seen.fact.clone()));

@@ -25,7 +25,8 @@ fn busy_plan(seed: u64) -> Plan {
     let mut steps = Vec::new();
     let mut push = |at_ms: u64, action: Action| steps.push(Step { at_ms, action });
     for n in 0..240u64 {
-        let (host, key) = (Host((n * 7 % 6) as u32), (n % 3) as u32);
+        let host = Host((n * 7 % 6) as u32);
+        let key = (n % 3) as u32;
         let planned = match n % 6 {
             0 | 1 => PlannedOp::Add(key),
             2 => PlannedOp::Remove(key),
@@ -456,7 +457,8 @@ impl Interceptor for SkipsIndirectProbes {
 /// A plan in which two hosts can't reach each other, while all other hosts reach both.
 fn broken_link_plan(seed: u64) -> Plan {
     let mut plan = fault_free_plan(seed, 0.0);
-    let (one, other) = (Host(1), Host(2));
+    let one = Host(1);
+    let other = Host(2);
     for (from, to) in [(one, other), (other, one)] {
         plan.steps.push(Step { at_ms: 10_000, action: Action::Cut { from, to } });
         plan.steps.push(Step { at_ms: 28_000, action: Action::Restore { from, to } });

@@ -17,7 +17,8 @@ fn a_write_reaches_all_of_300_members_and_each_reports_convergence() {
     let action = Action::Write { host: Host(7), ops: vec![PlannedOp::Set(0)], wait: WaitFor::All };
     let steps = vec![Step { at_ms: WRITE_AT_MS, action }];
     let plan = Plan { hosts: HOSTS, heal_ms: WRITE_AT_MS + 8_000, steps, ..fault_free_plan(1, 0.0) };
-    let (mut answers, mut converged) = (Vec::new(), BTreeSet::new());
+    let mut answers = Vec::new();
+    let mut converged = BTreeSet::new();
     let outcome = run_observed(World::new(plan), &mut |_, seen| {
         for seen in seen.iter().filter(|seen| seen.at.as_millis() > WRITE_AT_MS) {
             match &seen.fact {

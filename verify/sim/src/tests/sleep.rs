@@ -46,7 +46,8 @@ fn sleeping_overlay(seed: u64, hosts: u32, (begin_ms, end_ms): (u64, u64), cycle
     let mut rng = ChaCha8Rng::seed_from_u64(seed);
     let mut steps = Vec::new();
     for host in 0..hosts {
-        let (mut at, mut next_stall) = (begin_ms + rng.random_range(0..cycle_ms), 0);
+        let mut at = begin_ms + rng.random_range(0..cycle_ms);
+        let mut next_stall = 0;
         while at < end_ms {
             let mut lasts = *[4_000, 20_000, MINUTE_MS, rng.random_range(MINUTE_MS..cycle_ms / 2)]
                 .choose(&mut rng)
@@ -64,7 +65,8 @@ fn sleeping_overlay(seed: u64, hosts: u32, (begin_ms, end_ms): (u64, u64), cycle
 }
 
 fn assert_passes(plan: Plan) {
-    let (hosts, mut checker) = (plan.hosts, Sleep::new(&time_limits(&plan)));
+    let hosts = plan.hosts;
+    let mut checker = Sleep::new(&time_limits(&plan));
     let outcome = run_observed(World::new(plan), &mut |_, seen| {
         seen.iter().for_each(|seen| checker.observe(seen, &mut Vec::new()));
     });

@@ -239,10 +239,12 @@ impl Plots {
             let mut at = 0;
             // Draw one bar for each run of samples with the same health.
             for part in marks.chunk_by(|a, b| a.1 == b.1) {
-                let ((from, kind), next) = (part[0], at + part.len());
+                let (from, kind) = part[0];
+                let next = at + part.len();
                 let until = marks.get(next).map_or(end, |(until, _)| *until);
                 let (height, fill) = bar_height_and_colour(kind);
-                let (bottom, top) = (row as f64, row as f64 + BAR_HEIGHT * height);
+                let bottom = row as f64;
+                let top = row as f64 + BAR_HEIGHT * height;
                 chart.draw_series([Rectangle::new([(from, bottom), (until, top)], fill.filled())])?;
                 if kind == HealthKind::InSync {
                     chart.draw_series([PathElement::new([(from, top), (until, top)], IN_SYNC_EDGE)])?;

@@ -164,7 +164,9 @@ impl World {
             return self.count("clients_without_a_daemon");
         }
         let number = self.next_request();
-        let (request, key, element) = (Request(number), key("rec", record), value(&number.to_string()));
+        let request = Request(number);
+        let key = key("rec", record);
+        let element = value(&number.to_string());
         let fact = Fact::RecordPutRequested { request, host, key: key.clone(), element: element.clone() };
         self.observe(fact);
         self.machines[host.index()].open.insert(number, OpenRequest::Put(request));
@@ -179,7 +181,8 @@ impl World {
             return self.count("clients_without_a_daemon");
         }
         let number = self.next_request();
-        let (request, key) = (Request(number), key("rec", record));
+        let request = Request(number);
+        let key = key("rec", record);
         self.observe(Fact::RecordDeleteRequested { request, key: key.clone() });
         self.machines[host.index()].open.insert(number, OpenRequest::Put(request));
         self.count("record_deletes");

@@ -121,7 +121,8 @@ impl Disk {
 
     /// Damages the disk. The caller finds the lost writes by comparing the disk before and after.
     pub(crate) fn damage(&mut self, how: Damage, rng: &mut ChaCha8Rng) {
-        let (full, slow_us) = (self.full, self.slow_us);
+        let full = self.full;
+        let slow_us = self.slow_us;
         let mut covered = std::mem::take(&mut self.covered);
         covered.merge(&self.covers);
         match how {

@@ -194,7 +194,8 @@ impl World {
     /// Measures the queues and tables of `host` that a peer or a client could grow, and reports those above their limit.
     pub(crate) fn measure(&mut self, host: Host) {
         let Some(node) = &self.machines[host.index()].node else { return };
-        let (gossip, dht) = (node.gossip(), node.dht());
+        let gossip = node.gossip();
+        let dht = node.dht();
         let usage = dht.store().usage();
         // The count includes the commit in progress.
         let machine = &self.machines[host.index()];
@@ -231,7 +232,8 @@ impl World {
         let host = Host(0);
         let longest = ["PROBE_FRAME_BYTES_MAX", "GOSSIP_FRAME_BYTES_MAX", "BULK_FRAME_BYTES_MAX"];
         for (lane, bound) in chinwag_base::Lane::ALL.into_iter().zip(longest) {
-            let (value, max) = (traffic.longest[lane as usize], lane.frame_bytes_max() as u64);
+            let value = traffic.longest[lane as usize];
+            let max = lane.frame_bytes_max() as u64;
             self.observe(Fact::Measured { host, bound, value, max });
         }
         let [gossip, bulk] = traffic.waited;

@@ -108,7 +108,8 @@ impl World {
         };
         let seed = self.rng.random();
         let machine = &mut self.machines[host.index()];
-        let (local, read_ms) = (machine.moment(self.now), self.plan.laptops.read_ms);
+        let local = machine.moment(self.now);
+        let read_ms = self.plan.laptops.read_ms;
         let node = if before != ProcessState::NotStarted && read_ms > 0 {
             let state = std::mem::take(&mut recovered.state);
             let (node, build) = Node::without_state(config, me, recovered, seed, local);
@@ -175,7 +176,8 @@ impl World {
         }
         let synced = self.rng.random_bool(0.5);
         let machine = &mut self.machines[host.index()];
-        let (batch, changes) = (machine.unsynced.take(), std::mem::take(&mut machine.unsynced_records));
+        let batch = machine.unsynced.take();
+        let changes = std::mem::take(&mut machine.unsynced_records);
         if synced && !machine.disk.full {
             if let Some((first, rows)) = batch {
                 machine.disk.commit(first, &rows);

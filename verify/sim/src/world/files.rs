@@ -141,7 +141,8 @@ impl World {
         self.observe(Fact::UploadBegan { host, version: key.clone(), chunks: chunks.clone() });
         self.files.insert(key.clone(), KnownVersion { name: name.clone(), chunks, pin: None });
         self.count("uploads");
-        let (pause, step) = (Duration::from_millis(pause_ms), TransferStep::Begin);
+        let pause = Duration::from_millis(pause_ms);
+        let step = TransferStep::Begin;
         let transfer = FileTransfer { key, name, content, ttl_ms, pause, is_undo, step };
         self.machines[host.index()].open.insert(number, OpenRequest::File(Box::new(transfer)));
         self.write_locally(host, number, ops);

@@ -201,7 +201,8 @@ impl Hostile {
     /// Builds a write to a random key that removes the key's known values, and also future values.
     fn entry(&mut self, dot: Dot) -> Option<Entry> {
         let (key, dots) = self.dots.iter().choose(&mut self.rng)?;
-        let (mut key, mut removed) = (key.clone(), dots.clone());
+        let mut key = key.clone();
+        let mut removed = dots.clone();
         if self.rng.random_bool(0.2) {
             key = "hostile/own".parse().expect("a key, because it is short");
         }
@@ -401,7 +402,8 @@ mod tests {
         let mut requests_after_write_of = |author: Host| {
             let replica = ReplicaId { node: keypair(author).id(), generation: Generation::new(1) };
             let effect = Effect::Set { value: Value::new(b"v".as_slice()).unwrap() };
-            let (dot, key) = (Dot::new(replica, 1), "reg/0".parse().unwrap());
+            let dot = Dot::new(replica, 1);
+            let key = "reg/0".parse().unwrap();
             let entry = Entry { dot, hlc: Hlc::ZERO, key, effect, removed: Dots::new() };
             world.archive_durable(Host(2), &[Row::Bundle(signed_bundle(&keypair(author), entry))]);
             world.drain_observations().filter(|seen| matches!(seen.fact, Fact::WriteRequested { .. })).count()

@@ -29,7 +29,8 @@ impl World {
     /// Returns the host at end `to` of a connection and its peer; `None` if the process at `to` no longer uses the connection.
     pub(crate) fn hosts_at_ends(&self, id: ConnectionId, to: u8) -> Option<(Host, Host)> {
         let connection = self.network.get(id)?;
-        let (host, peer) = (connection.hosts[to as usize], connection.hosts[1 - to as usize]);
+        let host = connection.hosts[to as usize];
+        let peer = connection.hosts[1 - to as usize];
         let machine = &self.machines[host.index()];
         let link = machine.links.get(&peer)?;
         let is_this_process = machine.process == connection.processes[to as usize] && machine.is_up();
@@ -97,8 +98,8 @@ impl World {
             ProcessState::NotStarted | ProcessState::Off(Stop::PowerCut) => retry(self),
             ProcessState::Off(Stop::Killed | Stop::Clean) => {
                 if self.plan.network.transport != Transport::Quic {
-                    let (process, at) =
-                        (self.machines[from.index()].process, self.now + self.latency(to, from));
+                    let process = self.machines[from.index()].process;
+                    let at = self.now + self.latency(to, from);
                     let why = DialFailure::Refused;
                     self.queue.put(at, SimEvent::DialFailed { host: from, process, peer: to, dial, why });
                 }
@@ -130,7 +131,8 @@ impl World {
         if self.knows_removal(from, to) || self.knows_removal(to, from) {
             self.count("evicted_refused");
             self.show_leave(to, from);
-            let (process, why) = (processes.0, DialFailure::Denied("evicted".to_owned()));
+            let process = processes.0;
+            let why = DialFailure::Denied("evicted".to_owned());
             return self
                 .queue
                 .put(self.now, SimEvent::DialFailed { host: from, process, peer: to, dial, why });
@@ -139,7 +141,8 @@ impl World {
             && !self.machines[to.index()].links.contains_key(&from)
         {
             self.count("connections_refused");
-            let (process, why) = (processes.0, DialFailure::Other);
+            let process = processes.0;
+            let why = DialFailure::Other;
             let at = self.now + self.latency(to, from);
             return self.queue.put(at, SimEvent::DialFailed { host: from, process, peer: to, dial, why });
         }
@@ -188,7 +191,8 @@ impl World {
     /// Notifies end `to` that a connection was closed. If the link is cut, that end times out instead.
     pub(crate) fn notify_closed(&mut self, id: ConnectionId, to: u8, reason: DisconnectCause) {
         let Some(connection) = self.network.get(id) else { return };
-        let (host, from) = (connection.hosts[to as usize], connection.hosts[1 - to as usize]);
+        let host = connection.hosts[to as usize];
+        let from = connection.hosts[1 - to as usize];
         if self.network.is_cut(from, host) {
             self.schedule_idle_check(id);
         } else {
@@ -223,10 +227,12 @@ impl World {
     /// Ends a connection to a dead process, or one whose links have been cut for too long.
     pub(crate) fn on_idle(&mut self, id: ConnectionId) {
         let Some(connection) = self.network.get(id) else { return };
-        let (hosts, processes) = (connection.hosts, connection.processes);
+        let hosts = connection.hosts;
+        let processes = connection.processes;
         let since = self.now - self.idle_max();
         for to in [0u8, 1] {
-            let (host, peer) = (hosts[to as usize], hosts[1 - to as usize]);
+            let host = hosts[to as usize];
+            let peer = hosts[1 - to as usize];
             let is_closed = !self.is_alive(peer, processes[1 - to as usize])
                 || self.machines[peer.index()].links.get(&host).is_none_or(|link| link.connection != id);
             if is_closed || self.is_silent_since(peer, host, since) || self.is_silent_since(host, peer, since)

@@ -29,8 +29,10 @@ fn deputy() -> Keypair {
 /// Whether only the deputy has evicted the node of `presented`, and the deputy is evicted or the node is promoted. Reads the
 /// signed changes, not the rights that the list derives from them.
 fn is_overruled(access_list: &AccessList, presented: &Grant) -> bool {
-    let (node, deputy) = (presented.node(), deputy().id());
-    let (mut signers, mut is_justified) = (Vec::new(), presented.role() == Role::Admin);
+    let node = presented.node();
+    let deputy = deputy().id();
+    let mut signers = Vec::new();
+    let mut is_justified = presented.role() == Role::Admin;
     for change in access_list.changes() {
         match &**change {
             AccessChange::Removal(removal) if removal.node() == node => signers.push(removal.signer()),
@@ -75,7 +77,8 @@ impl World {
         };
         self.machines[host.index()].disk.known_members = self.hosts().filter(is_known).collect();
         let machine = &self.machines[seed.index()];
-        let (peer, addresses) = (machine.id, vec![machine.address]);
+        let peer = machine.id;
+        let addresses = vec![machine.address];
         self.feed(host, chinwag_membership::Input::Seed { peer, addresses });
     }
 
@@ -89,7 +92,8 @@ impl World {
     /// second run also the hosts that are permanently gone.
     pub(super) fn run_admin_tasks(&mut self) {
         for host in self.hosts() {
-            let (machine, laptops) = (&self.machines[host.index()], &self.plan.laptops);
+            let machine = &self.machines[host.index()];
+            let laptops = &self.plan.laptops;
             let is_gone = self.plan.never_restarted.contains(&host) && self.plan.seed % 2 == 1;
             if machine.is_up() {
                 let is_alone = machine.disk.members.members.is_empty() || !self.knows_all_members(host);
@@ -137,8 +141,8 @@ impl World {
         if self.serving_node(host).is_none() || !self.removed.insert(host) {
             return self.count("clients_without_a_daemon");
         }
-        let (number, leaving) =
-            (self.next_request(), Leaving { is_forced: force, disks_lost: self.disks_lost });
+        let number = self.next_request();
+        let leaving = Leaving { is_forced: force, disks_lost: self.disks_lost };
         self.machines[host.index()].open.insert(number, OpenRequest::Leave(leaving));
         self.feed(host, Input::Leave { request: RequestId(number), force, until: None });
     }
@@ -179,7 +183,8 @@ impl World {
     /// Lets the founder evict `host`. Does nothing if the founder has no process.
     pub(super) fn evict(&mut self, host: Host) {
         let founder = &self.machines[FOUNDER.index()];
-        let (key, own) = (founder.keypair.clone(), founder.grant.clone());
+        let key = founder.keypair.clone();
+        let own = founder.grant.clone();
         self.evict_as(&key, own, host);
     }
 
@@ -193,7 +198,8 @@ impl World {
         if self.machines[FOUNDER.index()].is_up() {
             self.removed.insert(host);
         }
-        let (evicted, at) = (&self.machines[host.index()], self.machines[FOUNDER.index()].wall(self.now));
+        let evicted = &self.machines[host.index()];
+        let at = self.machines[FOUNDER.index()].wall(self.now);
         let eviction = Removal::by_admin(admin, own, evicted.id, evicted.name.clone(), at);
         self.change_access(AccessChange::Removal(
             eviction.expect("an eviction, because its signer is an admin"),
@@ -202,7 +208,8 @@ impl World {
 
     pub(super) fn evict_deputy(&mut self) {
         let founder = &self.machines[FOUNDER.index()];
-        let (name, at) = ("deputy".parse().expect("a name, because it is a word"), founder.wall(self.now));
+        let name = "deputy".parse().expect("a name, because it is a word");
+        let at = founder.wall(self.now);
         let eviction = Removal::by_admin(&founder.keypair, founder.grant.clone(), deputy().id(), name, at);
         self.change_access(AccessChange::Removal(
             eviction.expect("an eviction, because the founder is an admin"),

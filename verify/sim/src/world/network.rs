@@ -261,7 +261,8 @@ impl World {
 
     fn transmit(&mut self, id: ConnectionId, from: u8, lane: Lane, bytes: Vec<u8>) {
         let Some(connection) = self.network.get(id) else { return };
-        let (sender, receiver) = (connection.hosts[from as usize], connection.hosts[1 - from as usize]);
+        let sender = connection.hosts[from as usize];
+        let receiver = connection.hosts[1 - from as usize];
         let is_cut = self.network.is_cut(sender, receiver);
         let is_lost = self.network.loss > 0.0 && self.rng.random_bool(self.network.loss);
         self.traffic.frames += 1;
@@ -274,7 +275,8 @@ impl World {
             self.trace(LineKind::Input, &format!("{sender} -> {receiver}  {kind} {how}"));
         }
         let now = self.now;
-        let (transport, rate) = (self.plan.network.transport, self.plan.network.bytes_per_second);
+        let transport = self.plan.network.transport;
+        let rate = self.plan.network.bytes_per_second;
         let Some(direction) = self.network.direction(id, from) else { return };
         let mut start = now;
         if let Some(rate) = rate {
@@ -307,7 +309,8 @@ impl World {
 
     fn send_datagram(&mut self, id: ConnectionId, from: u8, lane: Lane, start: Moment, bytes: Vec<u8>) {
         let network = &self.plan.network;
-        let (doubles, overtakes) = (network.duplicates, network.reorder);
+        let doubles = network.duplicates;
+        let overtakes = network.reorder;
         let mut at = start + self.latency_between(id, from);
         if overtakes > 0.0 && self.rng.random_bool(overtakes) {
             self.traffic.overtaken += 1;
@@ -352,7 +355,8 @@ impl World {
 
     pub(crate) fn on_retry(&mut self, id: ConnectionId, from: u8, stream: u8) {
         let Some(connection) = self.network.get(id) else { return };
-        let (sender, receiver) = (connection.hosts[from as usize], connection.hosts[1 - from as usize]);
+        let sender = connection.hosts[from as usize];
+        let receiver = connection.hosts[1 - from as usize];
         let is_cut = self.network.is_cut(sender, receiver);
         let is_lost = !is_cut && self.network.loss > 0.0 && self.rng.random_bool(self.network.loss);
         let Some(direction) = self.network.direction(id, from) else { return };
@@ -402,7 +406,8 @@ impl World {
 
     fn latency_between(&mut self, id: ConnectionId, from: u8) -> Duration {
         let Some(connection) = self.network.get(id) else { return Duration::ZERO };
-        let (a, b) = (connection.hosts[from as usize], connection.hosts[1 - from as usize]);
+        let a = connection.hosts[from as usize];
+        let b = connection.hosts[1 - from as usize];
         self.latency(a, b)
     }
 
@@ -425,7 +430,8 @@ impl World {
     pub(crate) fn forget_connection(&mut self, id: ConnectionId) {
         let Some(connection) = self.network.get(id) else { return };
         let unused = (0..2).all(|end| {
-            let (host, peer) = (connection.hosts[end], connection.hosts[1 - end]);
+            let host = connection.hosts[end];
+            let peer = connection.hosts[1 - end];
             let machine = &self.machines[host.index()];
             machine.process != connection.processes[end]
                 || machine.links.get(&peer).is_none_or(|link| link.connection != id)

@@ -18,7 +18,8 @@ pub struct Variants(BTreeMap<(&'static str, Names), BTreeSet<usize>>);
 impl Variants {
     /// Records the variants in `value`, and returns whether one of them is new.
     pub fn add<T: Serialize + DeserializeOwned>(&mut self, value: &T) -> bool {
-        let (bytes, before) = (codec::encode(value), self.0.clone());
+        let bytes = codec::encode(value);
+        let before = self.0.clone();
         let mut decoder = Decoder { bytes: &bytes, variants: self };
         T::deserialize(&mut decoder).expect("a value, because it was just encoded");
         assert!(decoder.bytes.is_empty(), "the two decoders differ");

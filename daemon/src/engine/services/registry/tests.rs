@@ -74,7 +74,8 @@ fn a_ttl_check_expires_and_keeps_its_status_for_the_rest_of_its_ttl_after_a_rest
     assert!(registry.expire_ttls(now + 18 * SECOND).is_empty());
     registry.set_maintenance("web", Some("upgrade")).unwrap();
 
-    let (stored, restart) = (serde_json::to_vec(&registry).unwrap(), now + 15 * SECOND);
+    let stored = serde_json::to_vec(&registry).unwrap();
+    let restart = now + 15 * SECOND;
     let mut resumed = serde_json::from_slice::<Registry>(&stored).unwrap().resume(restart).unwrap();
     assert_eq!(resumed.services(), registry.services());
     assert!(resumed.expire_ttls(restart + 3 * SECOND).is_empty());
@@ -191,7 +192,9 @@ fn invalid_and_excessive_registrations_are_refused_and_change_nothing() {
 
 #[test]
 fn the_largest_registration_with_the_longest_outputs_fits_its_key() {
-    let (now, id, quotes) = (Clocks::now(), "\"".repeat(128), "\"".repeat(1_000));
+    let now = Clocks::now();
+    let id = "\"".repeat(128);
+    let quotes = "\"".repeat(1_000);
     let mut registration = complete_registration(&id, web(vec![ttl(); SERVICE_CHECKS_MAX])).unwrap();
     let free = SERVICE_BYTES_MAX - serde_json::to_vec(&registration).unwrap().len();
     registration.tags = vec!["t".repeat(free - 2)];

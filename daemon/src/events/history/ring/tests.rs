@@ -227,7 +227,8 @@ proptest! {
                 ring.sample(now, [sample(member, mark), sample((member + 1) % 6, MemberHealth::IN_SYNC)]);
             }
         }
-        let (seconds, minutes) = (ring.seconds(), ring.minutes());
+        let seconds = ring.seconds();
+        let minutes = ring.minutes();
         let rows = |rows: &HistoryRows| [&rows.rows[..], std::slice::from_ref(&rows.others)].concat();
         for (fine, coarse) in rows(&seconds).iter().zip(rows(&minutes)) {
             for (n, minute) in coarse.0.iter().enumerate() {
@@ -247,7 +248,9 @@ proptest! {
     ) {
         let mut ring = ring();
         let mut now = wall_time(0.0);
-        let (mut rev, mut rows, mut next) = (0, Vec::new(), 0);
+        let mut rev = 0;
+        let mut rows = Vec::new();
+        let mut next = 0;
         for (ms, member, byte) in steps {
             now = now.plus_ms(ms);
             ring.sample(now, [sample(member, MemberHealth::from_byte(byte))]);

@@ -82,7 +82,8 @@ impl WatchedReplica {
     }
 
     fn assert_mirrors(&mut self, changes: Vec<chinwag_crdt::Change>) -> Result<(), TestCaseError> {
-        let (mut seen, names) = (Vec::new(), Names::default());
+        let mut seen = Vec::new();
+        let names = Names::default();
         for change in &changes {
             let from = self.replica.me().node;
             seen.extend(self.feed.on_applied(

@@ -23,13 +23,16 @@ fn connection_events(events: &[NetEvent]) -> Vec<&NetEvent> {
 async fn a_simultaneous_dial_settles_on_one_connection() {
     let settles = async |listen: &str| {
         let listen = &[listen];
-        let (mut a, mut b) = (Node::start(1, listen).await, Node::start(2, listen).await);
+        let mut a = Node::start(1, listen).await;
+        let mut b = Node::start(2, listen).await;
         a.dial(&b);
         b.dial(&a);
-        let (a_id, b_id) = (a.id, b.id);
+        let a_id = a.id;
+        let b_id = b.id;
         tokio::join!(a.until_connected(b_id), b.until_connected(a_id));
         // Frames flow from the start, and none is lost while the two nodes choose one of their connections.
-        let (network_a, network_b) = (a.network.clone(), b.network.clone());
+        let network_a = a.network.clone();
+        let network_b = b.network.clone();
         let mut most = 0;
         let send = async {
             for i in 0..150u8 {
@@ -147,12 +150,14 @@ async fn a_restarted_peer_replaces_its_old_connection() {
 /// Frames on the half-open connection are lost, so the node must learn that its requests will have no answer.
 #[tokio::test]
 async fn a_peer_that_has_lost_its_end_of_a_connection_replaces_the_other_end() {
-    let (mut a, mut b) = (Node::start(1, &[TCP]).await, Node::start(2, &[TCP]).await);
+    let mut a = Node::start(1, &[TCP]).await;
+    let mut b = Node::start(2, &[TCP]).await;
     let proxy = TcpListener::bind("127.0.0.1:0").await.unwrap();
     assert!(b.network.dial(a.id, vec![Address::new(Kind::Tcp, proxy.local_addr().unwrap())]));
     let (mut to_b, _) = timeout(TIMEOUT, proxy.accept()).await.unwrap().unwrap();
     let mut to_a = TcpStream::connect(a.addresses[0].socket).await.unwrap();
-    let (a_id, b_id) = (a.id, b.id);
+    let a_id = a.id;
+    let b_id = b.id;
     tokio::select! {
         ended = tokio::io::copy_bidirectional(&mut to_a, &mut to_b) => panic!("{ended:?}"),
         _ = async { tokio::join!(a.until_connected(b_id), b.until_connected(a_id)) } => {}
@@ -167,7 +172,8 @@ async fn a_peer_that_has_lost_its_end_of_a_connection_replaces_the_other_end() {
 #[tokio::test]
 async fn shutdown_flushes_frames_ends_the_inbox_and_frees_the_port() {
     let [tcp, _] = both_transports(fixed_port());
-    let (mut a, mut b) = (Node::start(1, &[&tcp]).await, Node::start(2, &[TCP]).await);
+    let mut a = Node::start(1, &[&tcp]).await;
+    let mut b = Node::start(2, &[TCP]).await;
     connect(&mut a, &mut b).await;
     let address = a.addresses[0];
     a.network.send(b.id, Lane::Bulk, 0, b"last words".to_vec()).unwrap();
@@ -241,7 +247,8 @@ async fn a_wildcard_listener_reports_interface_addresses() {
 
 #[tokio::test]
 async fn tcp_is_preferred_on_loopback() {
-    let (mut a, mut b) = (Node::start(1, &[QUIC, TCP]).await, Node::start(2, &[]).await);
+    let mut a = Node::start(1, &[QUIC, TCP]).await;
+    let mut b = Node::start(2, &[]).await;
     b.dial(&a);
     let address = b
         .wait_for_event(|event| match event {

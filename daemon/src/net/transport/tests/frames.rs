@@ -37,7 +37,8 @@ async fn three_nodes_exchange_frames() {
     connect(a, c).await;
     connect(b, c).await;
     for (from, to) in [(0, 1), (1, 2), (2, 0), (0, 2)] {
-        let (from_id, to_id) = (nodes[from].id, nodes[to].id);
+        let from_id = nodes[from].id;
+        let to_id = nodes[to].id;
         nodes[from].network.send(to_id, Lane::Gossip, 0, vec![from as u8 + 1]).unwrap();
         assert_eq!(nodes[to].frame().await, (from_id, Lane::Gossip, vec![from as u8 + 1]));
     }
@@ -195,7 +196,8 @@ async fn a_stalled_reader_gets_the_newest_probe_and_the_newest_gossip() {
     }
     assert!(refused > 0, "the bulk lane refuses what is too much");
     for (lane, last) in [(Lane::Probe, PROBES - 1), (Lane::Gossip, GOSSIP - 1)] {
-        let (mut count, mut before) = (0, None);
+        let mut count = 0;
+        let mut before = None;
         loop {
             let frame = raw.read_frame(&mut lanes[lane as usize]).await;
             let number = u32::from_be_bytes(frame[..4].try_into().unwrap());

@@ -92,7 +92,8 @@ impl Admission for FakeAdmission {
         if self.evicted.lock().unwrap().contains(&peer) {
             return async { Err(RefusalReason::Revoked) }.boxed();
         }
-        let (overlay, invites) = (self.overlay(), self.invites.clone());
+        let overlay = self.overlay();
+        let invites = self.invites.clone();
         let me = *self.me.lock().unwrap();
         if self.admit_all.load(Ordering::Relaxed) {
             let proof = Secret::from_bytes([99; 10]).key().inviter_proof(&peer, &me);
@@ -164,7 +165,8 @@ impl Node {
     }
 
     pub(super) async fn start_as(config: NetworkConfig, admission: Arc<FakeAdmission>) -> Node {
-        let (id, listen) = (config.keypair.id(), config.listen.clone());
+        let id = config.keypair.id();
+        let listen = config.listen.clone();
         let (network, mut inbox) = start(config).await.unwrap();
         let Some(NetEvent::Listening(addresses)) = inbox.next().await else {
             panic!("listening comes first")
@@ -259,13 +261,15 @@ pub(super) async fn fast_forward(ms: u64) {
 
 pub(super) async fn connect(a: &mut Node, b: &mut Node) {
     a.dial(b);
-    let (a_id, b_id) = (a.id, b.id);
+    let a_id = a.id;
+    let b_id = b.id;
     tokio::join!(a.until_connected(b_id), b.until_connected(a_id));
 }
 
 /// Two connected nodes.
 pub(super) async fn pair(listen: &str) -> (Node, Node) {
-    let (mut a, mut b) = (Node::start(1, &[listen]).await, Node::start(2, &[listen]).await);
+    let mut a = Node::start(1, &[listen]).await;
+    let mut b = Node::start(2, &[listen]).await;
     connect(&mut a, &mut b).await;
     (a, b)
 }

@@ -53,7 +53,8 @@ async fn look_up_until_answered(node: &mut Node, count: usize, may_dial: impl Fn
 }
 
 fn distance(node: &NodeId) -> [u8; 32] {
-    let (node, key) = (Id::of_node(node), Id::hash(KEY));
+    let node = Id::of_node(node);
+    let key = Id::hash(KEY);
     std::array::from_fn(|i| node.as_bytes()[i] ^ key.as_bytes()[i])
 }
 
@@ -85,7 +86,8 @@ async fn a_lookup_reaches_a_member_that_only_a_peer_knows_if_the_driver_dials_it
 
 #[tokio::test]
 async fn a_lookup_does_not_cross_the_cut_of_a_lab() {
-    let (mut ada, mut bob) = (Node::start(1, &[TCP]).await, Node::start(2, &[TCP]).await);
+    let mut ada = Node::start(1, &[TCP]).await;
+    let mut bob = Node::start(2, &[TCP]).await;
     connect(&mut ada, &mut bob).await;
     set_contacts(&ada, [contact(&bob)].into()).await;
     ada.network.cut([bob.id].into());

@@ -63,7 +63,8 @@ async fn a_relay_carries_frames_and_its_shutdown_disconnects_the_relayed_peers()
     for listen in [TCP, QUIC] {
         let (mut a, mut b, mut relay) = pair_with_relay(listen).await;
         connect_through(&mut a, &mut b, &[&relay]).await;
-        let (start_time, count) = (Instant::now(), if cfg!(debug_assertions) { 128 } else { 4_096 });
+        let start_time = Instant::now();
+        let count = if cfg!(debug_assertions) { 128 } else { 4_096 };
         tokio::join!(send(a.network.clone(), b.id, count), receive(&mut b, count));
         eprintln!(
             "relayed over {listen}: {:.0} MiB/s",
@@ -130,7 +131,8 @@ async fn circuits_need_admission_and_are_limited_per_connection() {
     assert_eq!(outsider.negotiate("/chinwag/relay/1").await.1, None);
     assert!(matches!(relay.next().await, NetEvent::Refused { .. }));
 
-    let (mut target, mut relay) = (target, Node::start(3, &[TCP]).await);
+    let mut target = target;
+    let mut relay = Node::start(3, &[TCP]).await;
     connect(&mut relay, &mut target).await;
     let mut member = RawPeer::connect_and_authenticate(8, relay.addresses[0]).await;
     let _lanes = member.lanes().await;

@@ -195,7 +195,8 @@ fn a_new_database_ignores_the_journal_of_the_old_one() {
 #[tokio::test]
 async fn a_commit_takes_one_fsync_until_the_journal_is_full() {
     let (_dir, path) = temp_store();
-    let (faults, all) = (Arc::new(Faults::default()), rows(&entries(8)));
+    let faults = Arc::new(Faults::default());
+    let all = rows(&entries(8));
     let mut store = faulty_store(&path, &faults);
     store.journal.capacity = blocks(ID, &all[..1])[0].len() * 7 / 2;
     let (storage, _thread, mut stored) = start(store);
@@ -222,7 +223,8 @@ async fn a_checkpoint_keeps_the_log_rows_after_its_truncation_position() {
 #[tokio::test]
 async fn a_batch_fails_on_a_full_disk_and_earlier_batches_survive() {
     let (_dir, path) = temp_store();
-    let (faults, all) = (Arc::new(Faults::default()), rows(&entries(5)));
+    let faults = Arc::new(Faults::default());
+    let all = rows(&entries(5));
     append_and_crash(&path, 1, &all[..2]);
     let (storage, _thread, mut stored) = start(faulty_store(&path, &faults));
     faults.is_full.store(true, SeqCst);

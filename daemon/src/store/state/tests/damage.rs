@@ -36,12 +36,14 @@ async fn random_corruption_never_yields_a_wrong_entry() {
     let all = entries(200);
     commit(open(&path, NOW, 1).unwrap().store, vec![all.clone()]).await;
     let whole = std::fs::read(&path).unwrap();
-    let (mut refused, mut lost) = (0, 0);
+    let mut refused = 0;
+    let mut lost = 0;
     // Even rounds damage 16 adjacent bytes; odd rounds flip single bits all over the file.
     let places = |seed: u64, n: u64| (seed * 64 + n).wrapping_mul(0x9e37_79b9_7f4a_7c15) % whole.len() as u64;
     for i in 0..300 {
         let mut bytes = whole.clone();
-        let (first, len) = (places(i, 0) as usize, if i % 2 == 0 { 16 } else { 0 });
+        let first = places(i, 0) as usize;
+        let len = if i % 2 == 0 { 16 } else { 0 };
         bytes.iter_mut().skip(first).take(len).for_each(|byte| *byte ^= 0xa5);
         (0..64 - 4 * len as u64).for_each(|n| bytes[places(i, n) as usize] ^= 1 << (n % 8));
         let damaged = dir.path().join("damaged.redb");
@@ -218,7 +220,8 @@ async fn assert_no_flip_loses_a_cell(choose: impl FnOnce(&[u8]) -> Vec<usize>) {
     write_checkpoint(open(&path, NOW, 1).unwrap().store, whole.clone(), 0).await;
     corrupt(&path, CELLS, ("k59", 0));
     assert_eq!(open(&path, NOW, 2).unwrap().bad_rows.len(), 1);
-    let (intact, damaged) = (std::fs::read(&path).unwrap(), dir.path().join("damaged.redb"));
+    let intact = std::fs::read(&path).unwrap();
+    let damaged = dir.path().join("damaged.redb");
     let mut opened = 0;
     for bit in choose(&intact) {
         let mut bytes = intact.clone();

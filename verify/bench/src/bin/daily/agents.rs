@@ -101,7 +101,8 @@ impl Agent {
         // The command owns the other end of the pipe, which has to close when the process ends.
         drop(command);
         let beliefs = Arc::new(Mutex::new(Beliefs::default()));
-        let (own, noted) = (name.clone(), beliefs.clone());
+        let own = name.clone();
+        let noted = beliefs.clone();
         let reader = std::thread::spawn(move || record_beliefs_from_log(system, &own, log, &noted));
         Ok(Agent { name, child, beliefs, reader: Some(reader) })
     }
@@ -229,7 +230,8 @@ impl Agents {
             command
         };
         let first = Agent::start(self.system, agent_name(0), command(0, &["--init", "bench"]))?;
-        let (pid, begun) = (first.pid(), Instant::now());
+        let pid = first.pid();
+        let begun = Instant::now();
         self.agents.push(first);
         let entry = loop {
             if let Some(entry) = runtime.entry_of(pid)? {

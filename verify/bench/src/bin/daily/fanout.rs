@@ -21,7 +21,8 @@ pub async fn run(setup: &Setup, sizes: &[u16]) -> Result<Figures> {
         note(&format!("{size} members ..."));
         let overlay = Chinwag::start(setup, size).await?;
         sleep(SETTLE_TIME).await;
-        let (before, writer) = (bytes_at_receivers(&overlay, size).await?, overlay.connections(0));
+        let before = bytes_at_receivers(&overlay, size).await?;
+        let writer = overlay.connections(0);
         let mut ticks = interval(WRITE_INTERVAL);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         for n in 0..WRITES {

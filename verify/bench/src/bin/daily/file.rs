@@ -110,7 +110,8 @@ impl FileArgs {
         let dir = setup.directory()?;
         let film = dir.path().join("film");
         write_random_file(&film, self.mib)?;
-        let (mut transfers, mut delays) = (Vec::new(), None);
+        let mut transfers = Vec::new();
+        let mut delays = None;
         if self.only != Some(System::Syncthing) {
             note("chinwag ...");
             let overlay = Chinwag::start(setup, 2).await?;
@@ -137,7 +138,8 @@ impl FileArgs {
             std::iter::once(format!("{:?}", t.system).to_lowercase()).chain(figures.map(number)).collect()
         };
         let mut rows: Vec<Vec<String>> = transfers.iter().map(row).collect();
-        let (kept, peak) = (number(f64::from(self.mib) * KEPT_RATIO_TARGET), number(PEAK_MIB_TARGET));
+        let kept = number(f64::from(self.mib) * KEPT_RATIO_TARGET);
+        let peak = number(PEAK_MIB_TARGET);
         rows.push(["target", "Syncthing's", "-", "-", "-", &kept, &kept, &peak].map(String::from).into());
         let head = [
             "",
@@ -153,7 +155,8 @@ impl FileArgs {
             format!("{} MiB from one member to another\n\n{}", self.mib, report::table(&head, &rows));
         if let Some(delays) = delays {
             let rows = [(0, "sender"), (1, "receiver")].map(|(member, role)| {
-                let (idle, busy) = (delays.idle_set_p99_us[member], delays.set_p99_us[member]);
+                let idle = delays.idle_set_p99_us[member];
+                let busy = delays.set_p99_us[member];
                 let target = SET_RATIO_TARGET * idle.max(delays.fsync_p99_us);
                 vec![role.to_owned(), us(idle), us(busy), us(delays.fsync_p99_us), us(target)]
             });
@@ -165,7 +168,9 @@ impl FileArgs {
 }
 
 fn write_random_file(path: &Path, mib: u32) -> Result<()> {
-    let (mut file, mut random, mut block) = (File::create(path)?, ChaCha8Rng::seed_from_u64(1), vec![0; MIB]);
+    let mut file = File::create(path)?;
+    let mut random = ChaCha8Rng::seed_from_u64(1);
+    let mut block = vec![0; MIB];
     for _ in 0..mib {
         random.fill_bytes(&mut block);
         file.write_all(&block)?;
@@ -174,7 +179,8 @@ fn write_random_file(path: &Path, mib: u32) -> Result<()> {
 }
 
 fn write_random_folder(path: &Path, files: u32) -> Result<()> {
-    let (mut random, mut content) = (ChaCha8Rng::seed_from_u64(1), vec![0; SMALL_FILE_BYTES]);
+    let mut random = ChaCha8Rng::seed_from_u64(1);
+    let mut content = vec![0; SMALL_FILE_BYTES];
     for n in 0..files {
         let dir = path.join((n / FILES_PER_DIRECTORY).to_string());
         fs::create_dir_all(&dir)?;
@@ -192,11 +198,13 @@ async fn measure(
     original: &Path,
     share: impl Future<Output = Result<PathBuf>>,
 ) -> Result<Transfer> {
-    let (before, commands_before) = (cluster.usage_since(Usage::default())?, cost::cpu_of_ended_children()?);
+    let before = cluster.usage_since(Usage::default())?;
+    let commands_before = cost::cpu_of_ended_children()?;
     let begun = Instant::now();
     let copy = share.await?;
     let seconds = begun.elapsed().as_secs_f64();
-    let (used, commands) = (cluster.usage_since(before)?, cost::cpu_of_ended_children()? - commands_before);
+    let used = cluster.usage_since(before)?;
+    let commands = cost::cpu_of_ended_children()? - commands_before;
     ensure!(Command::new("diff").arg("-rq").arg(original).arg(copy).status()?.success(), "the copy differs");
     let mib = |bytes: u64| bytes as f64 / MIB as f64;
     Ok(Transfer {
@@ -232,7 +240,8 @@ async fn probe_during(overlay: &Chinwag, work: impl Future<Output = Result<()>>)
     let is_done = Arc::new(AtomicBool::new(false));
     let [sender, receiver] =
         [0, 1].map(|member| tokio::spawn(probe_set(overlay.connections(member), member, is_done.clone())));
-    let (file, done) = (File::create(overlay.cluster.dir().join("appended"))?, is_done.clone());
+    let file = File::create(overlay.cluster.dir().join("appended"))?;
+    let done = is_done.clone();
     let fsync = tokio::task::spawn_blocking(move || probe_fsync(file, &done));
     let worked = work.await;
     is_done.store(true, Ordering::Relaxed);
@@ -241,7 +250,8 @@ async fn probe_during(overlay: &Chinwag, work: impl Future<Output = Result<()>>)
 }
 
 async fn probe_set(api: Connections, member: usize, is_done: Arc<AtomicBool>) -> Result<Latencies> {
-    let (mut latencies, path) = (Latencies::default(), format!("/v1/keys/probe-{member}"));
+    let mut latencies = Latencies::default();
+    let path = format!("/v1/keys/probe-{member}");
     while !is_done.load(Ordering::Relaxed) {
         let begun = Instant::now();
         api.ask(Method::PUT, &path, format!("{:0100}", latencies.count()).into_bytes()).await?;

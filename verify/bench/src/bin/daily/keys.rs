@@ -16,7 +16,8 @@ const ELECTION_TIME: Duration = Duration::from_secs(4);
 const BATCH_KEYS: usize = 100;
 
 pub async fn catch_up(setup: &Setup, writes: usize) -> Result<Figures> {
-    let (mut rows, absent) = (Vec::new(), MEMBERS - 1);
+    let mut rows = Vec::new();
+    let absent = MEMBERS - 1;
     for system in SYSTEMS {
         note(&format!("{} ...", system.name()));
         let mut store = KeyValueStore::start(setup, system, MEMBERS).await?;
@@ -41,12 +42,14 @@ pub async fn memory(setup: &Setup, keys: usize) -> Result<Figures> {
     for system in SYSTEMS {
         note(&format!("{} ...", system.name()));
         let mut store = KeyValueStore::start(setup, system, 1).await?;
-        let (mut writer, begun) = (store.client(0).await?, Instant::now());
+        let mut writer = store.client(0).await?;
+        let begun = Instant::now();
         for first in (0..keys).step_by(BATCH_KEYS) {
             let batch = (first..keys.min(first + BATCH_KEYS)).map(|n| (format!("0/{n}"), random_value()));
             writer.put_all(batch.collect()).await?;
         }
-        let (load_s, memory) = (begun.elapsed().as_secs_f64(), cost::memory_of(store.cluster().pids()[0])?);
+        let load_s = begun.elapsed().as_secs_f64();
+        let memory = cost::memory_of(store.cluster().pids()[0])?;
         store.cluster().kill(0..1)?;
         let restart_s = restart(&mut store, 0, keys).await?;
         rows.push((

@@ -132,7 +132,8 @@ struct Figures {
 impl Figures {
     /// A table with one row for each system. The names of the columns are also those of the JSON fields.
     fn table<const N: usize>(task: &str, title: &str, columns: [&str; N], rows: &[(&str, [f64; N])]) -> Self {
-        let (mut lines, mut objects) = (Vec::new(), Vec::new());
+        let mut lines = Vec::new();
+        let mut objects = Vec::new();
         for (system, figures) in rows {
             lines.push([system.to_string()].into_iter().chain(figures.map(report::number)).collect());
             let mut object = json!({"system": system});

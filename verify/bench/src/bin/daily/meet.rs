@@ -125,7 +125,8 @@ pub async fn run(args: MeetArgs, setup: &Setup) -> Result<Figures> {
 async fn measure(args: &MeetArgs, program: &Program, system: System, nodes: u16) -> Result<Rounds> {
     let gone = args.gone.unwrap_or((nodes / 10).max(1));
     ensure!(gone < nodes, "--gone must be less than each of --nodes");
-    let (settle, limit) = (Duration::from_secs(args.settle), Duration::from_secs(args.limit));
+    let settle = Duration::from_secs(args.settle);
+    let limit = Duration::from_secs(args.limit);
     let mut figures = Rounds { nodes, gone, ..Rounds::default() };
     for round in 0..args.rounds {
         let mut agents = match Agents::start(system, program, usize::from(nodes), limit).await {
@@ -153,9 +154,11 @@ async fn measure(args: &MeetArgs, program: &Program, system: System, nodes: u16)
 
 async fn measure_idle_cost(agents: &Agents, during: Duration, figures: &mut Rounds) -> Result<()> {
     let read = || agents.running().iter().map(|agent| cpu_of(agent.pid())).collect::<Result<Vec<_>>>();
-    let (begun, before) = (Instant::now(), read()?);
+    let begun = Instant::now();
+    let before = read()?;
     tokio::time::sleep(during).await;
-    let (elapsed, after) = (begun.elapsed(), read()?);
+    let elapsed = begun.elapsed();
+    let after = read()?;
     let used = before.iter().zip(&after).map(|(before, after)| after.saturating_sub(*before));
     let cpu: Vec<f64> = used.map(|used| used.as_secs_f64() / elapsed.as_secs_f64() * 100.0).collect();
     let memory: Vec<_> =

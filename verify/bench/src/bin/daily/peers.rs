@@ -16,7 +16,8 @@ pub fn version(program: &str) -> Result<String> {
 
 /// `N` lists of `count` free addresses on loopback, all different.
 pub fn free_addresses<const N: usize>(count: usize) -> Result<[Vec<SocketAddr>; N]> {
-    let (mut held, mut lists) = (Vec::new(), [const { Vec::new() }; N]);
+    let mut held = Vec::new();
+    let mut lists = [const { Vec::new() }; N];
     for list in &mut lists {
         for _ in 0..count {
             let listener = TcpListener::bind("127.0.0.1:0").context("no port is free")?;

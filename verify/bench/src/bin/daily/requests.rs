@@ -26,18 +26,22 @@ pub async fn writes(setup: &Setup, clients: &[u16], duration: Duration) -> Resul
         for system in System::ALL {
             note(&format!("{}, clients: {clients} ...", system.name()));
             let mut store = KeyValueStore::start(setup, system, MEMBERS).await?;
-            let (leader, mut writers) = (store.leader().await?, Vec::new());
+            let leader = store.leader().await?;
+            let mut writers = Vec::new();
             for _ in 0..clients {
                 writers.push(store.client(leader).await?);
             }
-            let (before, begun) = (store.cluster().usage_since(Usage::default())?, Instant::now());
+            let before = store.cluster().usage_since(Usage::default())?;
+            let begun = Instant::now();
             let mut running = JoinSet::new();
             for (n, writer) in writers.into_iter().enumerate() {
                 running.spawn(write_until(writer, n, begun + duration));
             }
             let count = running.join_all().await.into_iter().sum::<Result<usize>>()? as f64;
-            let (seconds, used) = (begun.elapsed().as_secs_f64(), store.cluster().usage_since(before)?);
-            let (cpu_us, bytes) = (used.cpu.as_secs_f64() * 1e6 / count, used.written_bytes as f64 / count);
+            let seconds = begun.elapsed().as_secs_f64();
+            let used = store.cluster().usage_since(before)?;
+            let cpu_us = used.cpu.as_secs_f64() * 1e6 / count;
+            let bytes = used.written_bytes as f64 / count;
             rows.push((system.name(), [clients as f64, count / seconds, cpu_us, bytes]));
         }
     }
@@ -66,10 +70,12 @@ pub async fn reads(setup: &Setup, duration: Duration) -> Result<Figures> {
             writer.put(key.clone(), value.clone()).await?;
             until("the reader has a key", async || Ok(reader.has(key, value).await.unwrap_or(false))).await?;
         }
-        let (before, begun) = (store.cluster().usage_since(Usage::default())?, Instant::now());
+        let before = store.cluster().usage_since(Usage::default())?;
+        let begun = Instant::now();
         // On a worker thread, a request needs no other thread to reach the task of its connection.
         let count = tokio::spawn(read_until(reader, keys, begun + duration)).await?? as f64;
-        let (seconds, used) = (begun.elapsed().as_secs_f64(), store.cluster().usage_since(before)?);
+        let seconds = begun.elapsed().as_secs_f64();
+        let used = store.cluster().usage_since(before)?;
         rows.push((system.name(), [count / seconds, used.cpu.as_secs_f64() * 1e6 / count]));
     }
     let title = "reads of one client, which may be stale; the cost is that of all members together";
@@ -102,9 +108,11 @@ pub async fn watch(setup: &Setup, duration: Duration) -> Result<Figures> {
 
 async fn watch_delays(mut writer: StoreClient, reader: StoreClient, duration: Duration) -> Result<Latencies> {
     let mut watcher = reader.watch().await?;
-    let (mut delays, end) = (Latencies::default(), Instant::now() + duration);
+    let mut delays = Latencies::default();
+    let end = Instant::now() + duration;
     while Instant::now() < end {
-        let (key, value) = (format!("w{}", delays.count()), random_value());
+        let key = format!("w{}", delays.count());
+        let value = random_value();
         sleep(WATCH_PAUSE).await;
         let begun = Instant::now();
         // The change may arrive before the reply to the write.
@@ -127,6 +135,7 @@ async fn start_with_two_clients(
 ) -> Result<(KeyValueStore, StoreClient, StoreClient)> {
     let mut store = KeyValueStore::start(setup, system, MEMBERS).await?;
     let leader = store.leader().await?;
-    let (writer, reader) = (store.client(leader).await?, store.client((leader + 1) % MEMBERS).await?);
+    let writer = store.client(leader).await?;
+    let reader = store.client((leader + 1) % MEMBERS).await?;
     Ok((store, writer, reader))
 }

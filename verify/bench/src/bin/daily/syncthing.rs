@@ -122,8 +122,10 @@ fn generate(home: &Path) -> Result<Device> {
         let value = config.split(start).nth(1).and_then(|rest| rest.split('"').nth(1));
         value.map(str::to_owned).with_context(|| format!("Syncthing's config.xml has no `{start}`"))
     };
-    let (id, config_version) = (attribute("<device id=")?, attribute("<configuration version=")?);
-    let (listen, api) = (TcpListener::bind("127.0.0.1:0")?, TcpListener::bind("127.0.0.1:0")?);
+    let id = attribute("<device id=")?;
+    let config_version = attribute("<configuration version=")?;
+    let listen = TcpListener::bind("127.0.0.1:0")?;
+    let api = TcpListener::bind("127.0.0.1:0")?;
     Ok(Device { id, config_version, listen: listen.local_addr()?, api: api.local_addr()? })
 }
 
@@ -134,7 +136,8 @@ fn config(folder: &Path, own: &Device, devices: &[Device]) -> String {
     };
     let peers: String = devices.iter().map(peer).collect();
     let disabled = DISABLED_OPTIONS.map(|option| format!("<{option}>false</{option}>")).concat();
-    let (folder, Device { config_version, listen, api, .. }) = (folder.display(), own);
+    let folder = folder.display();
+    let Device { config_version, listen, api, .. } = own;
     // Without `pullerDelayS`, the receiver waits a second before it fetches a change.
     format!(
         r#"<configuration version="{config_version}">

@@ -39,7 +39,8 @@ impl Chinwag {
         let Some(peer) = self.hosts.host_of(&peer) else { return };
         self.nodes[n].dials.insert(peer, dial);
         let fails = |why| Arrival::DialFailed { peer, dial, why };
-        let (is_up, has_vanished) = (self.hosts.core(peer).is_some(), self.nodes[peer].has_vanished);
+        let is_up = self.hosts.core(peer).is_some();
+        let has_vanished = self.nodes[peer].has_vanished;
         let is_cut = self.network.is_cut(n, peer);
         if !is_up && !has_vanished && !is_cut {
             let takes = self.network.stream() + self.network.stream();

@@ -43,7 +43,8 @@ impl World {
 
     /// Destroys the bytes of each chunk of `host` that `spared` holds too, with the same pins. The index of `host` still lists them.
     pub(in crate::world) fn damage_chunks(&mut self, host: Host, spared: Host) {
-        let (disk, good) = (&self.machines[host.index()].disk, &self.machines[spared.index()].disk);
+        let disk = &self.machines[host.index()].disk;
+        let good = &self.machines[spared.index()].disk;
         let pins = |disk: &Disk, id: &Id| disk.records.get(id).map(|entry| entry.pins.clone());
         let shared = good.blobs.keys().filter(|id| host != spared && pins(disk, id) == pins(good, id));
         for id in shared.copied().collect::<Vec<_>>() {
