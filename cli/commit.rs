@@ -1,7 +1,8 @@
 //! The build script of the program: passes the commit to `chinwag --version`.
 //!
-//! When this script runs again, cargo rebuilds the whole package, with its tests and examples. So only a release
-//! build follows the checkout's commit, and a development build names none unless `CHINWAG_COMMIT` gives it.
+//! When this script runs again, cargo rebuilds the whole package, with its tests and examples. So only a
+//! release build follows the checkout's commit, and a development build names none unless `CHINWAG_COMMIT`
+//! gives it.
 
 #![expect(clippy::print_stdout, reason = "cargo reads it")]
 

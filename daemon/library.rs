@@ -1,7 +1,8 @@
-//! A member of a chinwag overlay inside your program: replicated keys, a list of live members and a DHT, without a server.
+//! A member of a chinwag overlay inside your program: replicated keys, a list of live members and a DHT,
+//! without a server.
 //!
-//! A [`Node`] is a complete daemon on your tokio runtime. It joins the same overlays as `chinwag daemon`, and follows the same rules as
-//! the HTTP API.
+//! A [`Node`] is a complete daemon on your tokio runtime. It joins the same overlays as `chinwag daemon`, and
+//! follows the same rules as the HTTP API.
 //!
 //! ```no_run
 //! use chinwag::{Node, Wait, WatchItem};
@@ -30,7 +31,8 @@
 //! | share files; store records on a few members | [`Node::files`]; [`Node::dht`] |
 //! | end | [`Node::stop`], [`Node::leave`] |
 //!
-//! Every failure is an [`Error`]; match on its `kind`. The repository's `examples/` has five complete programs.
+//! Every failure is an [`Error`]; match on its `kind`.
+//! The repository's `examples/` has five complete programs.
 //!
 //! **The Rust API may change before 1.0**, in any release. The promise of compatibility covers the data, the
 //! protocol, the commands and the HTTP API. An enum that a release may extend is `#[non_exhaustive]`, so a

@@ -1,7 +1,7 @@
 //! A chat room between terminals or machines. It keeps its history, and works while the others are offline.
 //!
-//! The room is a set, because adds of different elements never conflict; of two concurrent `set`s only one value would be shown.
-//! Each element starts with the time, so the sorted elements are the history.
+//! The room is a set, because adds of different elements never conflict; of two concurrent `set`s only one
+//! value would be shown. Each element starts with the time, so the sorted elements are the history.
 //!
 //! ```console
 //! $ cargo run --example chat -- ./ada           creates the room, and prints an invite

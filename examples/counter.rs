@@ -1,7 +1,8 @@
 //! Increments during a partition: two members count independently, and the sum is exact.
 //!
-//! Ada accepts increments while bob is away, and bob accepts others while ada is away. When the two meet again, every increment
-//! counts once. With `set`, one value would have overwritten the other; a *counter* keeps one sum for each writer and adds them up.
+//! Ada accepts increments while bob is away, and bob accepts others while ada is away. When the two meet
+//! again, every increment counts once. With `set`, one value would have overwritten the other; a *counter*
+//! keeps one sum for each writer and adds them up.
 //!
 //! ```console
 //! $ cargo run --example counter
@@ -35,7 +36,8 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
     visit(&bob, 20).await?;
     println!("ada is away: bob adds 20, and counts {}", visits(&bob).await?);
 
-    // Both have restarted on new ports, so an invite tells bob where ada is. Members with a fixed port reconnect by themselves.
+    // Both have restarted on new ports, so an invite tells bob where ada is.
+    // Members with a fixed port reconnect by themselves.
     let ada = member("ada").start().await?;
     bob.join(ada.invite().await?).await?;
     ada.wait_until_in_sync(TIMEOUT).await?;

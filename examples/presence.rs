@@ -1,6 +1,8 @@
-//! Service discovery: each member offers a service in an *ephemeral* key, which disappears with the member's process.
+//! Service discovery: each member offers a service in an *ephemeral* key,
+//! which disappears with the member's process.
 //!
-//! A member that stops or crashes needs no clean-up. The others notice it, and their watches report the key as deleted.
+//! A member that stops or crashes needs no clean-up.
+//! The others notice it, and their watches report the key as deleted.
 //!
 //! ```console
 //! $ cargo run --example presence

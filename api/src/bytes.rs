@@ -7,8 +7,9 @@ use chinwag_base::{Value, key::printable};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use std::fmt;
 
-/// The bytes of a value or of a set's element. In a JSON list they are a string, or `{"base64": "…"}` if not UTF-8; as a
-/// struct field with `#[serde(flatten, with = "bytes::field")]`, they are `value` or `value_base64`.
+/// The bytes of a value or of a set's element. In a JSON list they are a string, or `{"base64": "…"}` if not
+/// UTF-8; as a struct field with `#[serde(flatten, with = "bytes::field")]`,
+/// they are `value` or `value_base64`.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Default, Serialize, Deserialize, derive_more::From)]
 #[from(Vec<u8>, &[u8], String, &str)]
 #[serde(from = "TextOrBase64", into = "TextOrBase64")]

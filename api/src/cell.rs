@@ -11,10 +11,12 @@ use std::fmt;
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct CellQuery {
-    /// Include a register's `siblings` even if the register has only one value. The flag needs no value: `?siblings`.
+    /// Include a register's `siblings` even if the register has only one value.
+    /// The flag needs no value: `?siblings`.
     #[serde(default, deserialize_with = "crate::paths::flag", skip_serializing_if = "std::ops::Not::not")]
     pub siblings: bool,
-    /// Reply only once these writes are visible on the daemon: tokens from write replies, separated by commas.
+    /// Reply only once these writes are visible on the daemon: tokens from write replies,
+    /// separated by commas.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub token: Option<Token>,
     /// How long to wait for the writes in `token` to become visible.
@@ -39,8 +41,8 @@ pub struct Cell {
     /// Whether any value in the cell is ephemeral, so that it expires when the daemon that wrote it stops.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub ephemeral: bool,
-    /// Each value that expires, if the content is a set, a map or a conflict. If the list is empty, `expires_unix_ms` and
-    /// `ephemeral` apply to the whole content.
+    /// Each value that expires, if the content is a set, a map or a conflict.
+    /// If the list is empty, `expires_unix_ms` and `ephemeral` apply to the whole content.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub expiries: Vec<Expiry>,
     /// The version to pass to a conditional write. Every write to the key changes the version.
@@ -125,7 +127,8 @@ pub enum Content {
         /// The value.
         #[serde(flatten, with = "bytes::field")]
         value: Bytes,
-        /// All concurrent values, the winner first. A single value is listed only if the query has `?siblings`.
+        /// All concurrent values, the winner first.
+        /// A single value is listed only if the query has `?siblings`.
         #[serde(default, skip_serializing_if = "Vec::is_empty")]
         siblings: Vec<Sibling>,
     },
@@ -275,7 +278,8 @@ impl<'de> Deserialize<'de> for Count {
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct KeyQuery {
-    /// Reply only once these writes are visible on the daemon: tokens from write replies, separated by commas.
+    /// Reply only once these writes are visible on the daemon: tokens from write replies,
+    /// separated by commas.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub token: Option<Token>,
     /// How long to wait for the writes in `token` to become visible.
@@ -299,7 +303,8 @@ pub struct KeysQuery {
     /// Where the page starts. Pass the `next` of the previous page.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cursor: Option<String>,
-    /// Reply only once these writes are visible on the daemon: tokens from write replies, separated by commas.
+    /// Reply only once these writes are visible on the daemon: tokens from write replies,
+    /// separated by commas.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub token: Option<Token>,
     /// How long to wait for the writes in `token` to become visible.
@@ -338,7 +343,8 @@ pub struct CellsQuery {
     /// Where the page starts. Pass the `next` of the previous page.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cursor: Option<String>,
-    /// Reply only once these writes are visible on the daemon: tokens from write replies, separated by commas.
+    /// Reply only once these writes are visible on the daemon: tokens from write replies,
+    /// separated by commas.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub token: Option<Token>,
     /// How long to wait for the writes in `token` to become visible.
@@ -349,7 +355,8 @@ pub struct CellsQuery {
 /// The maximum number of cells in one page. Reading a page blocks the daemon for well under a millisecond.
 pub const CELLS_PAGE_MAX: u32 = 256;
 
-/// A page ends once its keys, values and elements reach this many bytes. The last cell can take the page over the limit.
+/// A page ends once its keys, values and elements reach this many bytes.
+/// The last cell can take the page over the limit.
 pub const CELLS_PAGE_BYTES_MAX: usize = 256 * 1024;
 
 /// `GET /v1/cells`: one page, sorted by key.

@@ -1,7 +1,7 @@
 //! The client of the API: HTTP/1.1 over a daemon's Unix socket, with one connection per request.
 //!
-//! Every error is a [`Failure`]: either the daemon's error reply, or a *transport error* (`unreachable`, `gone`,
-//! `timeout`, `incompatible`). The size of each reply is bounded before it is parsed.
+//! Every error is a [`Failure`]: either the daemon's error reply, or a *transport error* (`unreachable`,
+//! `gone`, `timeout`, `incompatible`). The size of each reply is bounded before it is parsed.
 
 mod dht;
 mod file;
@@ -79,7 +79,8 @@ impl Client {
         self.get(paths::STATUS, self.timeout).await
     }
 
-    /// Waits until the members have the same state. A timeout is not an error: the reply lists the members that differ.
+    /// Waits until the members have the same state.
+    /// A timeout is not an error: the reply lists the members that differ.
     ///
     /// # Errors
     /// An error reply, or a transport error.
@@ -122,8 +123,8 @@ impl Client {
         self.get(paths::REACH, self.timeout).await
     }
 
-    /// Returns the recorded states of the members. `since` is the last Unix second and the `rows_rev` of the caller's copy; the
-    /// reply then has only the newer seconds, unless the list of members has changed.
+    /// Returns the recorded states of the members. `since` is the last Unix second and the `rows_rev` of the
+    /// caller's copy; the reply then has only the newer seconds, unless the list of members has changed.
     ///
     /// # Errors
     /// An error reply, or a transport error.
@@ -177,7 +178,8 @@ impl Client {
         self.get(&path, self.timeout_for(query.token.as_ref().and(query.timeout_ms))).await
     }
 
-    /// Applies a write. If too few members confirm in time, the write is still durable locally, and the reply has `met: false`.
+    /// Applies a write. If too few members confirm in time, the write is still durable locally, and the reply
+    /// has `met: false`.
     ///
     /// # Errors
     /// After an error reply, nothing is written. After a transport error, the write may have been applied.
@@ -210,13 +212,14 @@ impl Client {
         self.post(paths::JOIN, request, self.timeout_for(request.timeout_ms)).await
     }
 
-    /// Makes the daemon hand over its data to other members, leave the overlay and exit; the daemon replies before it exits.
-    /// Dropping the future cancels the handoff.
+    /// Makes the daemon hand over its data to other members, leave the overlay and exit; the daemon replies
+    /// before it exits. Dropping the future cancels the handoff.
     ///
     /// # Errors
     /// `refused` or `timeout` if the handoff fails; the daemon then stays a member.
     pub async fn leave(&self, request: crate::LeaveRequest) -> Result<crate::LeaveReply, Failure> {
-        // The client's timeout can be very long, because the daemon itself ends a handoff that makes no progress.
+        // The client's timeout can be very long, because the daemon itself ends a handoff that makes no
+        // progress.
         const HANDOFF_TIMEOUT: Duration = Duration::from_secs(24 * 3_600);
         self.post(paths::LEAVE, &request, HANDOFF_TIMEOUT).await
     }
@@ -245,7 +248,8 @@ impl Client {
         self.post(paths::STOP, &request, self.timeout).await
     }
 
-    /// Returns the unparsed JSON reply, of at most `bytes_max` bytes, to a `GET` of this path and query. Proxies use this method.
+    /// Returns the unparsed JSON reply, of at most `bytes_max` bytes, to a `GET` of this path and query.
+    /// Proxies use this method.
     ///
     /// # Errors
     /// An error reply, or a transport error.

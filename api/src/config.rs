@@ -9,7 +9,8 @@ use std::path::PathBuf;
 pub struct Settings {
     /// The configuration file, which need not exist. `None` for a daemon that a program embeds.
     pub file: Option<PathBuf>,
-    /// Why the daemon would not start again: the file is invalid now, or a flag or variable has an address that can't be bound.
+    /// Why the daemon would not start again: the file is invalid now, or a flag or variable has an address
+    /// that can't be bound.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub invalid: Option<String>,
     /// The settings with an address that the next start couldn't bind, each with the reason.

@@ -13,7 +13,8 @@ pub struct ConvergenceQuery {
     /// Don't wait for DHT records and files.
     #[serde(default, deserialize_with = "crate::paths::flag", skip_serializing_if = "std::ops::Not::not")]
     pub keys: bool,
-    /// [`Convergence::began`] of an earlier reply, to continue that wait. The timeout then counts from its start.
+    /// [`Convergence::began`] of an earlier reply, to continue that wait.
+    /// The timeout then counts from its start.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub began: Option<u64>,
     /// The timeout; [`CONVERGENCE_WAIT_MS`] if absent.
@@ -21,15 +22,15 @@ pub struct ConvergenceQuery {
     pub timeout_ms: Option<u64>,
 }
 
-/// The default timeout of a convergence request. It is longer than a daemon needs to start, connect and declare a silent
-/// member down.
+/// The default timeout of a convergence request. It is longer than a daemon needs to start, connect and
+/// declare a silent member down.
 pub const CONVERGENCE_WAIT_MS: u64 = 60_000;
 
 /// The reply to `GET /v1/convergence`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Convergence {
-    /// Whether the awaited members have this daemon's keys and have handed off their records, and have confirmed that since the
-    /// wait began.
+    /// Whether the awaited members have this daemon's keys and have handed off their records, and have
+    /// confirmed that since the wait began.
     pub met: bool,
     /// Number of members with this daemon's keys, including this daemon.
     pub members: u64,
@@ -39,14 +40,16 @@ pub struct Convergence {
     pub differing: Vec<String>,
     /// Members that are down or stopped.
     pub missing: Vec<String>,
-    /// Online members that may still hold a DHT record or a chunk that an online owner lacks and has room for.
+    /// Online members that may still hold a DHT record or a chunk that an online owner lacks and has room
+    /// for.
     pub handing_off: Vec<String>,
     /// Number of records and chunks that their running handoffs have sent so far.
     pub handed_off: u64,
-    /// Online members that may lack records and chunks, because they are full or have refused some. They aren't awaited.
+    /// Online members that may lack records and chunks, because they are full or have refused some.
+    /// They aren't awaited.
     pub full: Vec<String>,
-    /// The files that have no copy on the online members, by the estimate of [`FileInfo::copies`](crate::FileInfo::copies). Set
-    /// only if `met`.
+    /// The files that have no copy on the online members, by the estimate of
+    /// [`FileInfo::copies`](crate::FileInfo::copies). Set only if `met`.
     pub unavailable: Vec<String>,
     /// Number of files whose copies could not be counted in time.
     pub unchecked: u64,

@@ -1,8 +1,8 @@
 //! Requests and replies for the DHT.
 //!
-//! A *cell* has a key that its writer chooses; a *blob* is addressed by the BLAKE3 hash of its bytes. A record's *owners* are the
-//! members nearest to it by XOR distance. A reply can list the members that were contacted, each with its timing and its response
-//! ([`DhtTraceEntry`]).
+//! A *cell* has a key that its writer chooses; a *blob* is addressed by the BLAKE3 hash of its bytes. A
+//! record's *owners* are the members nearest to it by XOR distance. A reply can list the members that were
+//! contacted, each with its timing and its response ([`DhtTraceEntry`]).
 
 use crate::bytes::{self, Bytes};
 use crate::cell::Content;
@@ -26,7 +26,8 @@ pub struct DhtWrite {
     /// The ttl of the written value; it never expires if absent.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ttl_ms: Option<u64>,
-    /// The owners that must store the write durably, counted as [`Wait`] counts members; a majority of those online if absent.
+    /// The owners that must store the write durably, counted as [`Wait`] counts members; a majority of those
+    /// online if absent.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub wait: Option<Wait>,
     /// The timeout for the quorum.
@@ -82,8 +83,8 @@ impl DhtWrite {
         }
     }
 
-    /// Parses a request's body. A field that doesn't belong to the operation is an error. (serde cannot deny unknown
-    /// fields where an enum is flattened.)
+    /// Parses a request's body. A field that doesn't belong to the operation is an error.
+    /// (serde cannot deny unknown fields where an enum is flattened.)
     ///
     /// # Errors
     /// A [`Kind::BadRequest`](crate::Kind::BadRequest) that names the invalid part.
@@ -144,7 +145,8 @@ pub struct DhtCellQuery {
     /// The number of owners that must respond; a majority if absent.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub quorum: Option<u32>,
-    /// Include a register's `siblings` even if the register has only one value. The flag needs no value: `?siblings`.
+    /// Include a register's `siblings` even if the register has only one value.
+    /// The flag needs no value: `?siblings`.
     #[serde(default, deserialize_with = "crate::paths::flag", skip_serializing_if = "std::ops::Not::not")]
     pub siblings: bool,
     /// List the members that were asked.
@@ -197,7 +199,8 @@ pub struct DhtFound {
     pub after_ms: f64,
     /// The members that were contacted, the nearest first.
     pub asked: Vec<DhtTraceEntry>,
-    /// If no contacted member stores the record: the names of the members that may have the record but could not be asked.
+    /// If no contacted member stores the record: the names of the members that may have the record but could
+    /// not be asked.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub unasked: Vec<String>,
     /// The Kademlia lookup, if one ran.
@@ -214,7 +217,8 @@ pub struct DhtTraceEntry {
     pub id: NodeId,
     /// The number of members that are nearer to the record by XOR distance.
     pub rank: u64,
-    /// Whether the member owns the record. A non-owner is contacted in place of an owner that is slow to respond.
+    /// Whether the member owns the record. A non-owner is contacted in place of an owner that is slow to
+    /// respond.
     pub owner: bool,
     /// The time from the start of the operation until the member was contacted.
     pub after_us: u64,
@@ -335,8 +339,8 @@ pub struct DhtRecordsQuery {
     pub cursor: Option<String>,
 }
 
-/// The reply to `GET /v1/dht/records`: one page of this daemon's own records, in the order of their Kademlia ids. A page can be
-/// empty and still not be the last.
+/// The reply to `GET /v1/dht/records`: one page of this daemon's own records, in the order of their Kademlia
+/// ids. A page can be empty and still not be the last.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DhtRecords {
     /// The records.
@@ -361,8 +365,8 @@ pub struct DhtRow {
     pub kind: DhtKind,
     /// The record's size; an estimate for a cell.
     pub bytes: u64,
-    /// The number of members nearer to the record than this daemon. Null if this daemon is not an owner, in which case it
-    /// drops the record once all owners have a copy.
+    /// The number of members nearer to the record than this daemon. Null if this daemon is not an owner, in
+    /// which case it drops the record once all owners have a copy.
     pub rank: Option<u64>,
     /// The expiry time; null if it never expires.
     pub expires_unix_ms: Option<u64>,

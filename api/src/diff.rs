@@ -4,8 +4,8 @@ use crate::MemberState;
 use chinwag_base::{Digest, NodeId};
 use serde::{Deserialize, Serialize};
 
-/// The reply to `GET /v1/diff/NAME`. The daemon compares the vector clocks of the last anti-entropy exchange without contacting
-/// the member, so the member may have received more since.
+/// The reply to `GET /v1/diff/NAME`. The daemon compares the vector clocks of the last anti-entropy exchange
+/// without contacting the member, so the member may have received more since.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Diff {
     /// The member's name.

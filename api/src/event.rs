@@ -1,11 +1,11 @@
 //! Changes to keys and log events as they happen, over server-sent events.
 //!
-//! A stream starts with an event `ready`, once the subscription is active; with `?current`, a `cell` for each key comes before
-//! it. `GET /v1/watch` then sends `change` events, each
-//! with its [`Position`]. A client that reconnects with a position receives the changes after that position. If those
-//! changes are no longer kept, or if the client has fallen too far behind, the client gets `reset`, then a `cell` with the
-//! current content of each key, then `ready` again. `GET /v1/events` sends `event`; past events, if requested, come before
-//! `ready`. The data of each server-sent event is one JSON object with its schema.
+//! A stream starts with an event `ready`, once the subscription is active; with `?current`, a `cell` for each
+//! key comes before it. `GET /v1/watch` then sends `change` events, each with its [`Position`]. A client that
+//! reconnects with a position receives the changes after that position. If those changes are no longer kept,
+//! or if the client has fallen too far behind, the client gets `reset`, then a `cell` with the current
+//! content of each key, then `ready` again. `GET /v1/events` sends `event`; past events, if requested, come
+//! before `ready`. The data of each server-sent event is one JSON object with its schema.
 
 use crate::bytes::Bytes;
 use crate::cell::{Cell, Count, Kind};
@@ -18,8 +18,8 @@ pub struct WatchQuery {
     /// A [`Pattern`](crate::Pattern) that selects keys; all keys if absent.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub pattern: Option<String>,
-    /// Resume after this position in the change stream: that of the last change received. The header `Last-Event-ID`, which
-    /// browsers send on reconnecting, has the same effect.
+    /// Resume after this position in the change stream: that of the last change received.
+    /// The header `Last-Event-ID`, which browsers send on reconnecting, has the same effect.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub position: Option<Position>,
     /// Begin with a [`Cell`] for each matching key. A watch that resumes at a position ignores this flag.
@@ -34,12 +34,14 @@ pub struct EventsQuery {
     /// The lowest level to send; all levels if absent.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub level: Option<Level>,
-    /// First send the stored events since this time, by the daemon's clock. No past events are sent if absent.
+    /// First send the stored events since this time, by the daemon's clock.
+    /// No past events are sent if absent.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub since_unix_ms: Option<u64>,
 }
 
-/// An opaque position in the change stream of one daemon process. The position is also the `id` of the server-sent event.
+/// An opaque position in the change stream of one daemon process. The position is also the `id` of the
+/// server-sent event.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct Position(pub String);
@@ -99,8 +101,8 @@ pub struct Change {
     /// The operation and its result.
     #[serde(flatten)]
     pub what: AppliedOp,
-    /// The writer's name. A removal learned by state transfer names the sending peer, and a value that expires, or stops being
-    /// expired, names this daemon.
+    /// The writer's name. A removal learned by state transfer names the sending peer, and a value that
+    /// expires, or stops being expired, names this daemon.
     pub origin: String,
     /// The time since the write, by the writer's and this daemon's clocks; never negative.
     pub age_ms: u64,

@@ -4,14 +4,16 @@ use crate::member::{Member, MemberState};
 use crate::status::Problem;
 use serde::{Deserialize, Serialize};
 
-/// The reply to `GET /v1/explain/NAME`: a member's state, and the evidence that the answering daemon has for that state.
+/// The reply to `GET /v1/explain/NAME`: a member's state, and the evidence that the answering daemon has for
+/// that state.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct Explanation {
     /// The member, as this daemon sees it now.
     pub member: Member,
     /// The phi at which a member is declared down.
     pub phi_down: f64,
-    /// Problems of this daemon that make the reported state unreliable, as in [`Members::problems`](crate::Members::problems).
+    /// Problems of this daemon that make the reported state unreliable, as in
+    /// [`Members::problems`](crate::Members::problems).
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub problems: Vec<Problem>,
     /// Recent evidence, oldest first.
@@ -84,7 +86,8 @@ pub enum EvidenceKind {
     },
     /// This daemon was stalled, so earlier evidence does not count.
     LocalStall,
-    /// No member answered this daemon. The daemon's machine may have been offline, so earlier evidence does not count.
+    /// No member answered this daemon. The daemon's machine may have been offline,
+    /// so earlier evidence does not count.
     Offline,
     /// The member answered a ping.
     Answered,

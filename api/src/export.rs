@@ -1,15 +1,17 @@
-//! The file format of `chinwag data export`, of snapshots and of backups of replaced values: one [`Cell`] per line, as JSON.
+//! The file format of `chinwag data export`, of snapshots and of backups of replaced values:
+//! one [`Cell`] per line, as JSON.
 //!
 //! ```text
 //! {"schema":"chinwag.cell/1","key":"a","kind":"flag","on":true,"checksum":"5d0c2a71"}
 //! {"schema":"chinwag.cell/1","key":"b","kind":"flag","on":true,"lines":2,"checksum":"e3b04c19"}
 //! ```
 //!
-//! `checksum` is the last field of each line and covers the bytes before it. The last line has the number of `lines`. So a
-//! reader detects a changed byte, a missing line and a missing end, while tools like `jq`, `grep` and `wc -l` still see one
-//! key per line.
+//! `checksum` is the last field of each line and covers the bytes before it. The last line has the number of
+//! `lines`. So a reader detects a changed byte, a missing line and a missing end, while tools like `jq`,
+//! `grep` and `wc -l` still see one key per line.
 //!
-//! Several concatenated exports are a valid file. A line without a checksum, such as a hand-written line, isn't verified.
+//! Several concatenated exports are a valid file.
+//! A line without a checksum, such as a hand-written line, isn't verified.
 
 use crate::Cell;
 use crate::schema::to_printable_json;
@@ -28,7 +30,8 @@ pub fn encode<'a>(cells: impl IntoIterator<Item = &'a Cell>) -> String {
 /// Encodes an export page by page.
 #[derive(Debug, Default)]
 pub struct Encoder {
-    /// The latest line without its closing brace. The line is buffered, because the last line gets the additional field `lines`.
+    /// The latest line without its closing brace. The line is buffered, because the last line gets the
+    /// additional field `lines`.
     latest: Option<String>,
     lines: u64,
 }
@@ -92,7 +95,8 @@ impl Verifier {
     /// Verifies the next line, given without its newline. Returns whether it has a checksum.
     ///
     /// # Errors
-    /// [`Damage::Checksum`], or [`Damage::Count`] for an intact last line. Verification can continue after the latter.
+    /// [`Damage::Checksum`], or [`Damage::Count`] for an intact last line.
+    /// Verification can continue after the latter.
     pub fn line(&mut self, line: &[u8]) -> Result<bool, Damage> {
         let Some((covered, digits)) = split_checksum(line) else { return Ok(false) };
         if checksum(covered).as_bytes() != digits {

@@ -12,7 +12,8 @@ pub enum Exit {
     Yes = 0,
     /// The answer is no: for example, the key doesn't exist, or too few members confirmed a write.
     No = 1,
-    /// The command line, the request or the daemon's configuration is invalid. A service manager must not restart the daemon.
+    /// The command line, the request or the daemon's configuration is invalid.
+    /// A service manager must not restart the daemon.
     Usage = 2,
     /// No daemon could be reached.
     Unreachable = 3,
@@ -113,12 +114,13 @@ pub enum Kind {
     Taken,
     /// A file or directory has the wrong owner or mode.
     Permission,
-    /// A newer process runs with this daemon's key, because the data directory was copied. A daemon reports this error only
-    /// when it starts or exits.
+    /// A newer process runs with this daemon's key, because the data directory was copied.
+    /// A daemon reports this error only when it starts or exits.
     Superseded,
     /// The daemon is stopping.
     Leaving,
-    /// The request was refused, for example by a record's owners that have no capacity. The message has the reason.
+    /// The request was refused, for example by a record's owners that have no capacity.
+    /// The message has the reason.
     Refused,
     /// The request timed out.
     Timeout,
@@ -187,7 +189,8 @@ impl Kind {
     }
 }
 
-/// An error: what failed, why, and what to try. The daemon's error replies, the client and the CLI all use this type.
+/// An error: what failed, why, and what to try.
+/// The daemon's error replies, the client and the CLI all use this type.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Failure {
     /// The machine-readable kind of the error.
@@ -214,7 +217,8 @@ impl Failure {
         Failure { kind, message: message.into(), because: Vec::new(), tries: Vec::new(), op: None, exit }
     }
 
-    /// Builds the failure for a DHT lookup that didn't find `what`, but couldn't ask the members in `unasked`, which may have it.
+    /// Builds the failure for a DHT lookup that didn't find `what`, but couldn't ask the members in
+    /// `unasked`, which may have it.
     pub fn inconclusive(what: &str, unasked: &[String]) -> Self {
         const NAMED_MAX: usize = 5;
         let names = match unasked {

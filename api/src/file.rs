@@ -1,13 +1,13 @@
 //! Files of any size: their requests and replies, and their format in a DHT whose blobs are small.
 //!
-//! A file is cut into *chunks*, blobs of [`CHUNK_BYTES`] each except the last. Their hashes are listed in a *manifest*, which
-//! is a blob too. If one manifest is full, a manifest above it lists several, and so on: a hash tree (Merkle, "A Digital
-//! Signature Based on a Conventional Encryption Function", CRYPTO 1987), as in IPFS and BitTorrent v2. The hash of the root
-//! manifest identifies the file, and verifies every byte regardless of its sender. [`manifest`] defines the encoding, and [`tree`]
-//! builds and searches the tree.
+//! A file is cut into *chunks*, blobs of [`CHUNK_BYTES`] each except the last. Their hashes are listed in a
+//! *manifest*, which is a blob too. If one manifest is full, a manifest above it lists several, and so on: a
+//! hash tree (Merkle, "A Digital Signature Based on a Conventional Encryption Function", CRYPTO 1987), as in
+//! IPFS and BitTorrent v2. The hash of the root manifest identifies the file, and verifies every byte
+//! regardless of its sender. [`manifest`] defines the encoding, and [`tree`] builds and searches the tree.
 //!
-//! Each file has exactly one tree: the same bytes have the same hash wherever they are put, and chunks that two files share are
-//! stored once. A file's name is in the replicated state, and refers to that hash.
+//! Each file has exactly one tree: the same bytes have the same hash wherever they are put, and chunks that
+//! two files share are stored once. A file's name is in the replicated state, and refers to that hash.
 
 pub mod manifest;
 pub mod tree;
@@ -18,13 +18,15 @@ use chinwag_base::{BlobHash, FileAttributes};
 use serde::{Deserialize, Serialize};
 use unicode_normalization::UnicodeNormalization as _;
 
-/// The size of a chunk. It is the maximum blob size, because each blob costs its owners a file and the network a round trip.
+/// The size of a chunk. It is the maximum blob size, because each blob costs its owners a file and the
+/// network a round trip.
 pub const CHUNK_BYTES: usize = BLOB_BYTES_MAX;
 /// The default time for storing or fetching one chunk. It suffices for an uplink of a few hundred kbit/s.
 pub const CHUNK_TIMEOUT_MS: u64 = 60_000;
 
-/// The spelling in which names and patterns of files are stored and compared: Unicode's form NFC, without the slash that may follow
-/// a folder's name. macOS often stores an accent as a character of its own, and keyboards type one character.
+/// The spelling in which names and patterns of files are stored and compared: Unicode's form NFC, without the
+/// slash that may follow a folder's name. macOS often stores an accent as a character of its own, and
+/// keyboards type one character.
 pub fn normalize_name(name: &str) -> String {
     name.trim_end_matches('/').nfc().collect()
 }
@@ -42,10 +44,12 @@ pub struct FilePutQuery {
     /// The timeout for each chunk; [`CHUNK_TIMEOUT_MS`] if absent.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub timeout_ms: Option<u64>,
-    /// The approximate length of a body without a `Content-Length`, so that a file that doesn't fit is refused at once.
+    /// The approximate length of a body without a `Content-Length`, so that a file that doesn't fit is
+    /// refused at once.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub expected_bytes: Option<u64>,
-    /// See [`FileAttributes::folder`]. A restore keeps the file's attributes instead of this one and the next two.
+    /// See [`FileAttributes::folder`]. A restore keeps the file's attributes instead of this one and the next
+    /// two.
     #[serde(default, deserialize_with = "crate::paths::flag", skip_serializing_if = "std::ops::Not::not")]
     pub folder: bool,
     /// See [`FileAttributes::mode`].
@@ -152,7 +156,8 @@ pub struct FileInfo {
     /// Whether it is a folder, and the mode and the time of the original.
     #[serde(flatten)]
     pub attributes: FileAttributes,
-    /// The fewest copies on online members of any chunk in a sample. Null if they weren't counted, or not in time.
+    /// The fewest copies on online members of any chunk in a sample.
+    /// Null if they weren't counted, or not in time.
     pub copies: Option<u64>,
     /// The names of the online members that hold any chunk of that sample.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]

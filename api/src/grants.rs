@@ -19,8 +19,8 @@ pub struct GrantRow {
     pub id: NodeId,
     /// The role; null for an evicted node.
     pub role: Option<Role>,
-    /// The length of an admin's chain of grants from the overlay's root key, 1 for the founder; null for other roles. An admin
-    /// can evict every member except admins of equal or smaller rank.
+    /// The length of an admin's chain of grants from the overlay's root key, 1 for the founder; null for
+    /// other roles. An admin can evict every member except admins of equal or smaller rank.
     pub rank: Option<usize>,
     /// The admin that signed the grant or eviction; `root` for the overlay's root key.
     pub by: String,
@@ -48,15 +48,16 @@ pub struct GrantRequest {
 pub struct EvictRequest {
     /// The member's full name or its id.
     pub member: String,
-    /// The overlay's root key as text, which authorises evicting any member. If this daemon would not be an admin afterwards, the
-    /// key also makes it an admin.
+    /// The overlay's root key as text, which authorises evicting any member.
+    /// If this daemon would not be an admin afterwards, the key also makes it an admin.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub root: Option<String>,
-    /// If the evicted member is an admin, re-sign its grants and evictions only for these nodes; for all nodes if absent.
+    /// If the evicted member is an admin, re-sign its grants and evictions only for these nodes; for all
+    /// nodes if absent.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub renew: Option<Vec<NodeId>>,
-    /// Nodes that the evicted admin had itself evicted, and that should become members again. They get a pardon, and a new
-    /// grant if necessary.
+    /// Nodes that the evicted admin had itself evicted, and that should become members again.
+    /// They get a pardon, and a new grant if necessary.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub readmit: Vec<NodeId>,
     /// Only report what the eviction would do, and change nothing.
@@ -82,11 +83,11 @@ pub struct Evicted {
     pub name: String,
     /// The node's id.
     pub id: NodeId,
-    /// The grants and evictions that this daemon has re-signed, because the evicted admin, or admins that it appointed, had
-    /// signed them.
+    /// The grants and evictions that this daemon has re-signed, because the evicted admin, or admins that it
+    /// appointed, had signed them.
     pub renewed: Vec<Renewed>,
-    /// If the evicted node is an admin: the members that are not alive. They may know of its grants and evictions that this
-    /// daemon lacks, and so could not re-sign.
+    /// If the evicted node is an admin: the members that are not alive. They may know of its grants and
+    /// evictions that this daemon lacks, and so could not re-sign.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub offline: Vec<String>,
     /// Number of connected members that have stored the eviction.

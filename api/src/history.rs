@@ -12,15 +12,16 @@ pub struct HistoryQuery {
     /// The last second that the client has, in Unix seconds.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub since_unix_s: Option<u64>,
-    /// The `rows_rev` (revision of the list of members) of the client's copy. If the daemon's `rows_rev` differs, the reply is
-    /// the full history.
+    /// The `rows_rev` (revision of the list of members) of the client's copy.
+    /// If the daemon's `rows_rev` differs, the reply is the full history.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub rows: Option<u64>,
 }
 
-/// `GET /v1/history`: the state of each member in each of the last 900 seconds and 1,440 minutes, as this daemon saw it. A
-/// state is one byte, a `chinwag_base::MemberHealth`: `0x00` nothing recorded, `0x10` stopped, `0x20` alive according to
-/// other members, `0x30` in sync, `0x31` to `0x3f` behind, `0x40` not heard, `0x50` suspected, `0x60` down.
+/// `GET /v1/history`: the state of each member in each of the last 900 seconds and 1,440 minutes, as this
+/// daemon saw it. A state is one byte, a `chinwag_base::MemberHealth`: `0x00` nothing recorded, `0x10`
+/// stopped, `0x20` alive according to other members, `0x30` in sync, `0x31` to `0x3f` behind, `0x40` not
+/// heard, `0x50` suspected, `0x60` down.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(untagged)]
 pub enum History {
@@ -38,14 +39,15 @@ pub struct WholeHistory {
     /// The daemon's generation, in hexadecimal.
     #[serde(with = "crate::status::generation")]
     pub generation: Generation,
-    /// The revision of the list of members that have a row of states. It changes when a member's row is added or removed, and
-    /// with each start of the daemon.
+    /// The revision of the list of members that have a row of states. It changes when a member's row is added
+    /// or removed, and with each start of the daemon.
     pub rows_rev: u64,
     /// The members that have a row, in the order of the rows.
     pub members: Vec<HistoryMember>,
     /// The members' states in each of the last 900 complete seconds, at most.
     pub seconds: HistoryRows,
-    /// The members' states in each of the last 1,440 complete minutes, at most. A minute has the worst state of its seconds.
+    /// The members' states in each of the last 1,440 complete minutes, at most.
+    /// A minute has the worst state of its seconds.
     pub minutes: HistoryRows,
 }
 
@@ -119,7 +121,8 @@ pub struct LatestWrite {
     /// The path of the changed field; empty for the key itself.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub field: Vec<String>,
-    /// The operation and its result. A long value is truncated. A `merge` has the written value, even if a concurrent one wins.
+    /// The operation and its result. A long value is truncated. A `merge` has the written value, even if a
+    /// concurrent one wins.
     #[serde(flatten)]
     pub what: AppliedOp,
     /// Whether the value is truncated.
@@ -131,8 +134,8 @@ pub struct LatestWrite {
     pub on: u64,
     /// The number of all members, online or not. With `after_ms`, both counts are those of that time.
     pub of: u64,
-    /// The time from the write, by its writer's clock, until this daemon knew that all members had the write. Null while any
-    /// member lacks the write.
+    /// The time from the write, by its writer's clock, until this daemon knew that all members had the write.
+    /// Null while any member lacks the write.
     pub after_ms: Option<u64>,
     /// The names of members that are not known to have the write. A long list is truncated.
     #[serde(default)]

@@ -10,7 +10,8 @@ pub fn duration(duration: Duration) -> String {
     }
 }
 
-/// Formats milliseconds: `0.4 ms`, `210 ms`, `2.9 s`, `4m12s`, `3h05m`, `2d04h`. The CLI's flags accept all these forms.
+/// Formats milliseconds: `0.4 ms`, `210 ms`, `2.9 s`, `4m12s`, `3h05m`, `2d04h`.
+/// The CLI's flags accept all these forms.
 pub fn duration_ms(ms: f64) -> String {
     let s = (ms / 1_000.0).round() as u64;
     match ms {
@@ -33,8 +34,8 @@ pub fn size(bytes: u64) -> String {
     format!("{:.1} {}", bytes as f64 / 1024_f64.powi(power as i32), UNITS[power - 1])
 }
 
-/// Joins the hints that follow `try: ` in a line that is indented by `indent` columns, and escapes them. If that line would be
-/// too long, each hint gets its own.
+/// Joins the hints that follow `try: ` in a line that is indented by `indent` columns, and escapes them.
+/// If that line would be too long, each hint gets its own.
 pub fn alternatives(hints: &[String], indent: usize) -> String {
     const COLUMNS_MAX: usize = 100;
     let hints: Vec<_> = hints.iter().map(|hint| chinwag_base::key::printable(hint)).collect();

@@ -7,7 +7,8 @@ use std::collections::BTreeMap;
 use std::ops::Not;
 use std::path::PathBuf;
 
-/// The query of `POST /v1/import`, whose body is an [export](crate::export) or the output of `consul kv export`.
+/// The query of `POST /v1/import`, whose body is an [export](crate::export) or the output of
+/// `consul kv export`.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct ImportQuery {
@@ -44,11 +45,13 @@ pub enum Existing {
     Skip,
     /// Give the key the line's content.
     Overwrite,
-    /// Add the line's type beside the key's other types, as a conflict. A key that has this type is left as it is.
+    /// Add the line's type beside the key's other types, as a conflict.
+    /// A key that has this type is left as it is.
     AddType,
 }
 
-/// The reply to `POST /v1/import`. The status is 200 if the import [is complete](Self::is_complete), and 202 otherwise.
+/// The reply to `POST /v1/import`. The status is 200 if the import [is complete](Self::is_complete),
+/// and 202 otherwise.
 #[derive(Debug, Clone, PartialEq, Default, Serialize, Deserialize)]
 #[must_use = "values may have been skipped: see `is_complete`"]
 pub struct Imported {
@@ -113,7 +116,8 @@ impl KeyList {
 pub enum SkipReason {
     /// The value was ephemeral: it was bound to the lifetime of the daemon that wrote it.
     Ephemeral,
-    /// Several daemons together exceeded a limit of a register, a counter, a set or a map, or a value from Consul is too large.
+    /// Several daemons together exceeded a limit of a register, a counter, a set or a map, or a value from
+    /// Consul is too large.
     TooLarge,
     /// Another client wrote the key during the import.
     Changed,

@@ -3,8 +3,9 @@
 use chinwag_base::NodeId;
 use serde::{Deserialize, Serialize};
 
-/// The request and reply of `POST /v1/lab/cut`: the daemon drops all packets to and from these members, and an empty list
-/// restores all traffic. To partition a network, send each daemon the members on the other side.
+/// The request and reply of `POST /v1/lab/cut`: the daemon drops all packets to and from these members, and
+/// an empty list restores all traffic. To partition a network,
+/// send each daemon the members on the other side.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct LabCut {
     /// The members to cut off.

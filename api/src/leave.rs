@@ -3,8 +3,8 @@
 use serde::{Deserialize, Serialize};
 use std::path::PathBuf;
 
-/// `POST /v1/leave`: sends the data that only this machine has to other members, leaves the overlay, erases the key and stops the
-/// daemon.
+/// `POST /v1/leave`: sends the data that only this machine has to other members, leaves the overlay, erases
+/// the key and stops the daemon.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct LeaveRequest {
@@ -20,8 +20,8 @@ pub struct LeaveReply {
     pub name: String,
     /// The daemon's process id.
     pub pid: u32,
-    /// Whether another member has stored this node's signed statement that it leaves. If not, the remaining members count this
-    /// node as a member until an admin evicts it.
+    /// Whether another member has stored this node's signed statement that it leaves.
+    /// If not, the remaining members count this node as a member until an admin evicts it.
     pub confirmed: bool,
     /// Writes that were not handed over; 0 without `force`.
     pub lost_writes: u64,
@@ -36,7 +36,8 @@ pub struct LeaveReply {
 pub struct PendingHandoff {
     /// Writes that no other member is known to have.
     pub writes: u64,
-    /// DHT records that no other member has confirmed storing. All local records count until a leave has started.
+    /// DHT records that no other member has confirmed storing.
+    /// All local records count until a leave has started.
     pub records: u64,
     /// Whether other members remain, and none of those members is an admin.
     pub is_last_admin: bool,

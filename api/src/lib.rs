@@ -1,17 +1,18 @@
 //! The HTTP API's request and reply types, its errors and exit codes, and a client.
 //!
-//! The API is HTTP/JSON on a daemon's Unix socket, with server-sent events for streams. The CLI, the web page and curl
-//! all use it, and nothing else reaches a daemon. The daemon replies with these types, the CLI reads them, and this
-//! crate's tests pin their JSON.
+//! The API is HTTP/JSON on a daemon's Unix socket, with server-sent events for streams. The CLI, the web page
+//! and curl all use it, and nothing else reaches a daemon. The daemon replies with these types, the CLI reads
+//! them, and this crate's tests pin their JSON.
 //!
 //! # JSON conventions
-//! - Every reply is one object whose `"schema"` is `chinwag.NAME/VERSION` ([`Schema`]). Fields may be added within a
-//!   version; none changes its meaning or is removed. Clients ignore unknown fields.
+//! - Every reply is one object whose `"schema"` is `chinwag.NAME/VERSION` ([`Schema`]). Fields may be added
+//!   within a version; none changes its meaning or is removed. Clients ignore unknown fields.
 //! - Keys are `snake_case` with their unit last: `uptime_ms`, `expires_unix_ms`.
 //! - Ids, digests and generations are text: they have more digits than a JSON number keeps in most languages.
-//! - A value is bytes. A single value is `"value"` if it is UTF-8 and `"value_base64"` if not; in a list, a value is a
-//!   string or `{"base64": "…"}` ([`Bytes`]).
-//! - An error is `chinwag.error/1` ([`Failure`]), whose kind decides the HTTP status and the exit code ([`Kind`]).
+//! - A value is bytes. A single value is `"value"` if it is UTF-8 and `"value_base64"` if not; in a list, a
+//!   value is a string or `{"base64": "…"}` ([`Bytes`]).
+//! - An error is `chinwag.error/1` ([`Failure`]), whose kind decides the HTTP status and the exit code
+//!   ([`Kind`]).
 //!
 //! | request | reply |
 //! |---|---|

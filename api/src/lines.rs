@@ -4,8 +4,8 @@ use crate::text_file::{self, UnsupportedFormat};
 use crate::{Failure, Kind};
 use std::io::{self, BufRead, Read as _};
 
-/// Reads the non-blank lines of a file or of standard input. It accepts a byte order mark, CRLF, surrounding spaces and a missing
-/// last newline; for an unsupported format, such as gzip, the error names the format.
+/// Reads the non-blank lines of a file or of standard input. It accepts a byte order mark, CRLF, surrounding
+/// spaces and a missing last newline; for an unsupported format, such as gzip, the error names the format.
 pub struct Lines<R> {
     input: R,
     name: String,
@@ -54,7 +54,8 @@ impl<R: BufRead> Lines<R> {
     pub fn next_line(&mut self) -> Result<Option<Line>, Failure> {
         loop {
             let mut bytes = Vec::new();
-            // Read at most one byte beyond the limit, which detects an overlong line without buffering all of it.
+            // Read at most one byte beyond the limit, which detects an overlong line without buffering all of
+            // it.
             let most = self.line_bytes_max as u64 + 1;
             let read = self.input.by_ref().take(most).read_until(b'\n', &mut bytes);
             if read.map_err(|e| read_failure(&self.name, &e))? == 0 {
@@ -75,8 +76,8 @@ impl<R: BufRead> Lines<R> {
 }
 
 impl Line {
-    /// Builds the error for a line that does not parse. It reports the parser's reason `why`, unless a common mistake such as a
-    /// JSON array explains the error.
+    /// Builds the error for a line that does not parse. It reports the parser's reason `why`, unless a common
+    /// mistake such as a JSON array explains the error.
     pub fn parse_failure(&self, message: &str, why: String) -> Failure {
         let failure = at_line(self.number, Failure::new(Kind::BadRequest, message));
         match self.bytes.as_slice() {

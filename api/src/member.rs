@@ -14,8 +14,8 @@ pub struct Members {
     /// With `all=true`, the nodes that are no longer members, sorted by name.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub former: Vec<FormerMember>,
-    /// Problems of this daemon that make the list unreliable. `offline` means that this machine seems to be cut off;
-    /// `silent` means that either this machine is cut off or the unresponsive members are down.
+    /// Problems of this daemon that make the list unreliable. `offline` means that this machine seems to be
+    /// cut off; `silent` means that either this machine is cut off or the unresponsive members are down.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub problems: Vec<Problem>,
     /// The fraction of this daemon's pings to live members that fail.
@@ -85,17 +85,19 @@ pub struct Member {
     pub is_self: bool,
     /// The member's state.
     pub state: MemberState,
-    /// Whether the member is suspect or down by this daemon's own evidence alone, which no other member has confirmed.
+    /// Whether the member is suspect or down by this daemon's own evidence alone,
+    /// which no other member has confirmed.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub unverified: bool,
-    /// Whether the member and this daemon have no protocol version in common. `state` is then the last one that is known.
+    /// Whether the member and this daemon have no protocol version in common.
+    /// `state` is then the last one that is known.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub incompatible: bool,
     /// The release of chinwag that the member ran when it was last heard, such as `0.1.0`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub release: Option<String>,
-    /// The time that the member has been down or stopped while this daemon ran, summed over restarts; absent if it is
-    /// online.
+    /// The time that the member has been down or stopped while this daemon ran, summed over restarts; absent
+    /// if it is online.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub offline_ms: Option<u64>,
     /// A problem that the member reports about itself, such as `disk_full`.
@@ -116,8 +118,8 @@ pub struct Member {
     pub behind: Option<u64>,
     /// The digest of the member's replicated state at the last anti-entropy exchange.
     pub digest: Option<Digest>,
-    /// The address of the connection to the member. Without a connection, the member's address that is most likely reachable
-    /// from this machine.
+    /// The address of the connection to the member. Without a connection, the member's address that is most
+    /// likely reachable from this machine.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub address: Option<Address>,
     /// The route of the connection to the member; null if there is no connection.
@@ -136,8 +138,8 @@ pub struct Member {
     /// The timeout after which a ping to the member counts as lost.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub rto_ms: Option<f64>,
-    /// The mean duration of the stalls (pauses of its process) that the member reports. The failure detector tolerates stalls of
-    /// that length.
+    /// The mean duration of the stalls (pauses of its process) that the member reports.
+    /// The failure detector tolerates stalls of that length.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub stall_ms: Option<u64>,
     /// The names of the members that suspect this member.

@@ -115,7 +115,8 @@ pub struct JoinReply {
     pub unsent_records: Vec<String>,
 }
 
-/// A file with keys that a node stored before it created or joined its overlay, and that the overlay lacked then.
+/// A file with keys that a node stored before it created or joined its overlay,
+/// and that the overlay lacked then.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Unsent {
     /// The number of keys.
@@ -137,8 +138,8 @@ pub struct Inviter {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct StopRequest {
-    /// Restart the daemon with the same program, flags and environment. The daemon keeps running if the program that is
-    /// installed now would not start.
+    /// Restart the daemon with the same program, flags and environment. The daemon keeps running if the
+    /// program that is installed now would not start.
     #[serde(default)]
     pub restart: bool,
     /// Only check that; the daemon keeps running.

@@ -38,8 +38,8 @@ pub const IMPORT: &str = "/v1/import";
 pub const WATCH: &str = "/v1/watch";
 /// `GET`: server-sent [`NodeEvent`](crate::NodeEvent).
 pub const EVENTS: &str = "/v1/events";
-/// `GET`: [`Catalog`](crate::Catalog). Followed by a slash and the escaped id: [`Instance`](crate::Instance) for `PUT`, and
-/// [`Deregistered`](crate::Deregistered) for `DELETE`.
+/// `GET`: [`Catalog`](crate::Catalog). Followed by a slash and the escaped id: [`Instance`](crate::Instance)
+/// for `PUT`, and [`Deregistered`](crate::Deregistered) for `DELETE`.
 pub const SERVICES: &str = "/v1/services";
 /// `POST`: [`InitReply`](crate::InitReply).
 pub const INIT: &str = "/v1/init";
@@ -98,7 +98,8 @@ pub const READYZ: &str = "/readyz";
 /// `GET`: OpenMetrics text.
 pub const METRICS: &str = "/metrics";
 
-/// The URL path of a key's cell, or of one of its fields. Slashes in names are escaped too, so that each name is one segment.
+/// The URL path of a key's cell, or of one of its fields.
+/// Slashes in names are escaped too, so that each name is one segment.
 pub fn cell(key: &str, field: &[String]) -> String {
     key_path(CELLS, key, field)
 }
@@ -118,7 +119,8 @@ fn key_path(base: &str, key: &str, field: &[String]) -> String {
     format!("{base}/{}{fields}", escape(key))
 }
 
-/// Parses the key and the field path from a cell's path; `None` if there is no key, or an escape is malformed.
+/// Parses the key and the field path from a cell's path; `None` if there is no key,
+/// or an escape is malformed.
 pub fn parse_cell_path(path: &str) -> Option<(String, Vec<String>)> {
     parse_key_path(CELLS, path)
 }
@@ -151,7 +153,8 @@ pub fn unescape(text: &str) -> Option<Cow<'_, str>> {
     percent_decode_str(text).decode_utf8().ok()
 }
 
-/// Encodes the fields as a query string with its `?`; empty if no field has a value. A true flag is encoded as its bare name.
+/// Encodes the fields as a query string with its `?`; empty if no field has a value.
+/// A true flag is encoded as its bare name.
 pub fn query(fields: &impl Serialize) -> String {
     let fields = serde_json::to_value(fields).expect("a query encodes, because its fields are plain values");
     let mut text = String::new();

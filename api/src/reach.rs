@@ -4,7 +4,8 @@ use crate::member::MemberState;
 use chinwag_base::NodeId;
 use serde::{Deserialize, Serialize};
 
-/// The reply to `GET /v1/reach`, which asks each alive or suspect member to ping its peers and report the results.
+/// The reply to `GET /v1/reach`, which asks each alive or suspect member to ping its peers and report the
+/// results.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct Reach {
     /// The time until the last answer, or until this daemon stopped waiting.
@@ -27,11 +28,13 @@ pub struct ReachAnswer {
     pub id: NodeId,
     /// The time until the member's answer arrived.
     pub after_ms: f64,
-    /// The number of peers that answered the member's pings. In a large overlay, a member pings only some of the other members.
+    /// The number of peers that answered the member's pings. In a large overlay, a member pings only some of
+    /// the other members.
     pub reachable: u32,
     /// The asked members that didn't answer this member's pings; at most 64.
     pub unreachable: Vec<UnreachableMember>,
-    /// The number of further unreachable members that the list omits, not counting members that this member has declared down.
+    /// The number of further unreachable members that the list omits, not counting members that this member
+    /// has declared down.
     pub more: u32,
 }
 

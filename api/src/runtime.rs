@@ -2,12 +2,13 @@
 //!
 //! The directory is `$CHINWAG_RUNTIME_DIR`, else [the system's place](dirs::runtime) for it. It must
 //! belong to the user, and be private. Any other directory is refused, because a process that can
-//! write here can make the CLI talk to a false daemon. A daemon [claims](Runtime::claim) a name, listens on the socket that the
-//! claim names, and then publishes its [`Entry`] as `NAME.json`. Readers [list](Runtime::list) the directory; an entry whose
-//! process is gone or whose socket refuses is stale, and other files are skipped.
+//! write here can make the CLI talk to a false daemon. A daemon [claims](Runtime::claim) a name, listens on
+//! the socket that the claim names, and then publishes its [`Entry`] as `NAME.json`. Readers
+//! [list](Runtime::list) the directory; an entry whose process is gone or whose socket refuses is stale, and
+//! other files are skipped.
 //!
-//! Daemons of other users, such as the system service, are in [other directories](Runtime::elsewhere). Only root can connect
-//! to those daemons.
+//! Daemons of other users, such as the system service, are in [other directories](Runtime::elsewhere).
+//! Only root can connect to those daemons.
 
 mod claim;
 mod entry;
@@ -24,7 +25,8 @@ use std::path::{Path, PathBuf};
 
 /// The environment variable that overrides the runtime directory.
 pub const RUNTIME_DIR_ENV: &str = "CHINWAG_RUNTIME_DIR";
-/// The maximum number of files that a listing reads. A user runs a few daemons, and `chinwag lab` a few dozen.
+/// The maximum number of files that a listing reads.
+/// A user runs a few daemons, and `chinwag lab` a few dozen.
 pub const ENTRIES_MAX: usize = 1_024;
 /// The maximum size of an entry file. Sixteen addresses and three paths fit many times over.
 pub const ENTRY_BYTES_MAX: u64 = 64 * 1024;
@@ -118,8 +120,8 @@ pub struct Runtime {
 }
 
 impl Runtime {
-    /// Returns the current user's runtime directory, without creating it. [Other users' directories](Self::elsewhere) are
-    /// included unless `$CHINWAG_RUNTIME_DIR` is set.
+    /// Returns the current user's runtime directory, without creating it. [Other users'
+    /// directories](Self::elsewhere) are included unless `$CHINWAG_RUNTIME_DIR` is set.
     pub fn of_user() -> Self {
         Runtime::resolve(std::env::var_os(RUNTIME_DIR_ENV).map(PathBuf::from))
     }
@@ -145,8 +147,8 @@ impl Runtime {
         Runtime { path: path.into(), root_may_list: false, elsewhere: Vec::new() }
     }
 
-    /// Runtime directories of other users: the system service's, and for root those of all users. The directory of the user
-    /// that called `sudo` comes first.
+    /// Runtime directories of other users: the system service's, and for root those of all users.
+    /// The directory of the user that called `sudo` comes first.
     pub fn elsewhere(&self) -> &[Runtime] {
         &self.elsewhere
     }
@@ -159,7 +161,8 @@ impl Runtime {
     /// Creates the directory if it is missing, private to its user.
     ///
     /// # Errors
-    /// If the directory can't be created, belongs to another user, is accessible to others, or its path is not UTF-8.
+    /// If the directory can't be created, belongs to another user, is accessible to others,
+    /// or its path is not UTF-8.
     pub fn create(&self) -> Result<(), RuntimeError> {
         if self.path.to_str().is_none() {
             return Err(RuntimeError::NotUtf8 { path: self.path.clone() });
@@ -170,7 +173,8 @@ impl Runtime {
             Err(error) if error.kind() == io::ErrorKind::AlreadyExists => {}
             Err(error) => return Err(RuntimeError::Io { what: "create", path: self.path.clone(), error }),
         }
-        // Even root must own the directory, because another user could replace a daemon's entry in that user's own directory.
+        // Even root must own the directory, because another user could replace a daemon's entry in that
+        // user's own directory.
         Runtime::at(&self.path).check().map(|_| ())
     }
 

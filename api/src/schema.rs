@@ -24,8 +24,8 @@ pub fn to_json<T: Schema>(reply: &T) -> String {
         .expect("a reply encodes, because its maps have text for keys and its types never fail")
 }
 
-/// Like [`to_json`], but escapes every character that can control a terminal; JSON itself escapes only the ASCII ones.
-/// Such characters occur only in strings, so the meaning is unchanged.
+/// Like [`to_json`], but escapes every character that can control a terminal; JSON itself escapes only the
+/// ASCII ones. Such characters occur only in strings, so the meaning is unchanged.
 pub fn to_printable_json<T: Schema>(reply: &T) -> String {
     let text = to_json(reply);
     if !text.contains(is_unprintable) {

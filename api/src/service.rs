@@ -10,11 +10,13 @@ use std::net::IpAddr;
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Registration {
-    /// The name by which clients find the service: letters, digits, `-` and `_`. Several instances may share it.
+    /// The name by which clients find the service: letters, digits, `-` and `_`.
+    /// Several instances may share it.
     pub name: String,
     /// The service's port; 0 if it has none.
     pub port: u16,
-    /// The service's IP address. By default each member chooses the address at which it reaches the registering member.
+    /// The service's IP address. By default each member chooses the address at which it reaches the
+    /// registering member.
     pub address: Option<IpAddr>,
     /// Labels for clients, such as `traefik.enable=true`.
     pub tags: Vec<String>,
@@ -48,7 +50,8 @@ impl Default for Weights {
 pub struct CheckDefinition {
     /// How the status is determined.
     pub probe: Probe,
-    /// The id, unique on its member. The default is `service:ID`, or `service:ID:N` from 1 if the service has several checks.
+    /// The id, unique on its member. The default is `service:ID`,
+    /// or `service:ID:N` from 1 if the service has several checks.
     pub id: Option<String>,
     /// A name for people.
     pub name: Option<String>,
@@ -145,7 +148,8 @@ impl HealthStatus {
 pub enum CheckKind {
     /// `serfHealth`: whether the answering daemon reaches the member, directly or through another.
     Member,
-    /// `chinwagRoute`: present, and critical, if no known address leads from the answering daemon to the instance.
+    /// `chinwagRoute`: present, and critical, if no known address leads from the answering daemon to the
+    /// instance.
     Route,
     /// A [`Probe::Http`].
     Http,
@@ -236,7 +240,8 @@ pub struct CatalogMember {
     pub state: MemberState,
     /// The address of the member's services that have no registered one.
     pub address: IpAddr,
-    /// Whether that address leads to the member's machine. It doesn't if the member is reached only through a relay or a NAT.
+    /// Whether that address leads to the member's machine.
+    /// It doesn't if the member is reached only through a relay or a NAT.
     pub direct: bool,
     /// The port of the member's daemon at that address; 0 if it has none.
     pub port: u16,
@@ -263,8 +268,9 @@ impl Catalog {
         self.instances.iter().filter(move |instance| instance.service.name.eq_ignore_ascii_case(name))
     }
 
-    /// The member with this name. Like DNS, it ignores case and takes `-` for `~`. A name that several members share, such as a
-    /// machine before and after its reinstallation, stands for the only one that is online.
+    /// The member with this name. Like DNS, it ignores case and takes `-` for `~`. A name that several
+    /// members share, such as a machine before and after its reinstallation,
+    /// stands for the only one that is online.
     pub fn member_named(&self, name: &str) -> Option<&CatalogMember> {
         let is_name = |own: &str| own.replace('~', "-").eq_ignore_ascii_case(&name.replace('~', "-"));
         let is_online = |member: &&CatalogMember| member.health.status == HealthStatus::Passing;

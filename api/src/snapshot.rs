@@ -11,7 +11,7 @@ pub struct SnapshotTaken {
     pub keys: u64,
     /// The size of the file.
     pub bytes: u64,
-    /// Whether the newest snapshot already has the same content. If so, no file was written, and this reply describes the
-    /// newest snapshot.
+    /// Whether the newest snapshot already has the same content. If so, no file was written, and this reply
+    /// describes the newest snapshot.
     pub unchanged: bool,
 }

@@ -19,8 +19,8 @@ pub struct Version {
     pub protocol_min: u16,
 }
 
-/// The maximum number of conflicts that a status counts, because counting blocks the daemon. `GET /v1/keys?conflicts` lists
-/// all conflicts.
+/// The maximum number of conflicts that a status counts, because counting blocks the daemon.
+/// `GET /v1/keys?conflicts` lists all conflicts.
 pub const CONFLICTS_COUNTED_MAX: u64 = 1_000;
 
 /// The reply to `GET /v1/status`.
@@ -57,7 +57,8 @@ pub struct Status {
     pub phi_highest: Option<Phi>,
     /// Number of live keys.
     pub keys: u64,
-    /// Keys on which concurrent writes have left several values or types, counted up to [`CONFLICTS_COUNTED_MAX`].
+    /// Keys on which concurrent writes have left several values or types, counted up to
+    /// [`CONFLICTS_COUNTED_MAX`].
     #[serde(default)]
     pub conflicts: u64,
     /// The digest of the whole replicated state. Equal digests mean equal state.
@@ -222,8 +223,8 @@ pub struct Gossip {
     pub out_bytes_per_s: Option<f64>,
 }
 
-/// The reply to `GET /healthz` (the process answers and its disk accepts writes) and `GET /readyz` (the daemon can serve
-/// clients now).
+/// The reply to `GET /healthz` (the process answers and its disk accepts writes) and `GET /readyz` (the
+/// daemon can serve clients now).
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Health {
     /// Whether there are no problems. The HTTP status is 200 then, and 503 otherwise.
@@ -233,7 +234,8 @@ pub struct Health {
     pub problems: Vec<Problem>,
 }
 
-/// Encodes a generation as hexadecimal text, as logs show it, because a generation has more digits than a JSON number keeps.
+/// Encodes a generation as hexadecimal text, as logs show it, because a generation has more digits than a
+/// JSON number keeps.
 pub(crate) mod generation {
     use chinwag_base::Generation;
     use serde::{Deserialize, Deserializer, Serializer};

@@ -1,4 +1,5 @@
-//! Reading text files that other systems and editors wrote: skips a byte order mark, and recognises UTF-16 and compression.
+//! Reading text files that other systems and editors wrote: skips a byte order mark, and recognises UTF-16
+//! and compression.
 
 use std::fs::File;
 use std::io::{self, Read as _};
@@ -6,7 +7,8 @@ use std::path::Path;
 
 /// The UTF-8 byte order mark, which Windows editors write.
 pub const BOM: &[u8] = b"\xef\xbb\xbf";
-/// The maximum size of a settings or invite file. It is far above any real file, and makes a wrong path fail quickly.
+/// The maximum size of a settings or invite file.
+/// It is far above any real file, and makes a wrong path fail quickly.
 const BYTES_MAX: u64 = 4 * 1024 * 1024;
 
 /// A recognised format other than UTF-8 text.

@@ -3,8 +3,8 @@
 use chinwag_base::NodeId;
 use serde::{Deserialize, Serialize};
 
-/// `GET /v1/trace/KEY`: how and when the last write to a key, or to any field of it, reached each member. Times are by
-/// each member's own clock.
+/// `GET /v1/trace/KEY`: how and when the last write to a key, or to any field of it, reached each member.
+/// Times are by each member's own clock.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Trace {
     /// The written key or field.

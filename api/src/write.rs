@@ -10,7 +10,8 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use std::path::PathBuf;
 use std::str::FromStr;
 
-/// `POST /v1/write`: applies the operations atomically. The write is durable on the answering daemon before the daemon replies.
+/// `POST /v1/write`: applies the operations atomically. The write is durable on the answering daemon before
+/// the daemon replies.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct WriteRequest {
@@ -19,8 +20,8 @@ pub struct WriteRequest {
     /// The members that must store the write durably before the reply; only the answering daemon if absent.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub wait: Option<Wait>,
-    /// The timeout for `wait`, during which offline members are awaited too. If absent, the wait ends as soon as the online
-    /// members can't satisfy it, and after ten seconds at the latest.
+    /// The timeout for `wait`, during which offline members are awaited too. If absent, the wait ends as soon
+    /// as the online members can't satisfy it, and after ten seconds at the latest.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub timeout_ms: Option<u64>,
     /// Save the deleted values first, in [`WriteReply::undo_file`]. All operations must be deletes.
@@ -32,7 +33,8 @@ pub struct WriteRequest {
 }
 
 impl WriteRequest {
-    /// Parses a request's body, and refuses unknown fields, so that a mistyped `kind` can't make a delete remove every type.
+    /// Parses a request's body, and refuses unknown fields, so that a mistyped `kind` can't make a delete
+    /// remove every type.
     ///
     /// # Errors
     /// A [`Kind::BadRequest`](crate::Kind::BadRequest) that names the invalid part.
@@ -175,8 +177,8 @@ pub struct Operation {
     /// For `set`, `sadd` and `enable`: the value expires when the daemon that accepted the write stops.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub ephemeral: bool,
-    /// Write beside the register's present values and the key's other types, as a concurrent writer would. An import
-    /// restores a conflict in this way.
+    /// Write beside the register's present values and the key's other types, as a concurrent writer would.
+    /// An import restores a conflict in this way.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub concurrent: bool,
     /// The precondition, if any.
@@ -222,8 +224,8 @@ impl Operation {
     }
 }
 
-/// The fields of all operations. serde would buffer the fields of a tagged, flattened enum, which takes three times as long, and
-/// couldn't refuse unknown ones.
+/// The fields of all operations. serde would buffer the fields of a tagged, flattened enum, which takes three
+/// times as long, and couldn't refuse unknown ones.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 struct OperationForm {
@@ -297,8 +299,8 @@ impl From<WriteOp> for Operation {
     }
 }
 
-/// The precondition of an operation, checked against the daemon's local state. As JSON it is `"absent"`, `{"value":"…"}`,
-/// `{"value_base64":"…"}` or `{"version":"…"}`.
+/// The precondition of an operation, checked against the daemon's local state.
+/// As JSON it is `"absent"`, `{"value":"…"}`, `{"value_base64":"…"}` or `{"version":"…"}`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(try_from = "ConditionForm", into = "ConditionForm")]
 #[non_exhaustive]
@@ -417,35 +419,37 @@ impl<'de> Deserialize<'de> for Wait {
     }
 }
 
-/// An opaque identifier of a write: its dots. A read on any member can wait until the write is visible. Queries accept
-/// several tokens, separated by commas.
+/// An opaque identifier of a write: its dots. A read on any member can wait until the write is visible.
+/// Queries accept several tokens, separated by commas.
 #[derive(
     Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, derive_more::Display,
 )]
 #[serde(transparent)]
 pub struct Token(pub String);
 
-/// The reply to `POST /v1/write`. The write is durable on the answering daemon and must not be repeated, whether enough
-/// members confirmed it (status 200) or not (202).
+/// The reply to `POST /v1/write`. The write is durable on the answering daemon and must not be repeated,
+/// whether enough members confirmed it (status 200) or not (202).
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct WriteReply {
     /// The write's token, for `?token=`.
     pub token: Token,
     /// The number of members known to store the write durably.
     pub holders: u64,
-    /// The number of members that `wait` counts, online or not: without readers for a number or a majority, otherwise all.
+    /// The number of members that `wait` counts, online or not: without readers for a number or a majority,
+    /// otherwise all.
     pub of: u64,
     /// Whether as many members confirmed the write as `wait` required; true if the request had no `wait`.
     pub met: bool,
-    /// If too few members confirmed the write, the members that have not. Otherwise those that `online` has stopped
-    /// waiting for.
+    /// If too few members confirmed the write, the members that have not. Otherwise those that `online` has
+    /// stopped waiting for.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub lacking: Vec<crate::ReachMember>,
     /// The duration of the request, including the wait.
     pub after_ms: f64,
     /// The outcome of each operation, in order.
     pub results: Vec<Outcome>,
-    /// The export in the daemon's data directory that has the deleted values, if the request had `undo` and there are any.
+    /// The export in the daemon's data directory that has the deleted values,
+    /// if the request had `undo` and there are any.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub undo_file: Option<PathBuf>,
 }
@@ -464,7 +468,8 @@ impl WriteReply {
     }
 }
 
-/// The outcome of one operation: the state of the cell directly after that operation, before any later operation.
+/// The outcome of one operation: the state of the cell directly after that operation,
+/// before any later operation.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "op", rename_all = "snake_case")]
 #[non_exhaustive]

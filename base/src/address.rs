@@ -1,7 +1,8 @@
 //! Node addresses for the protocol state machines: bounded text in multiaddr form.
 //!
-//! A laptop has a dozen addresses, and most of them are unreachable from another machine. [`sort`] ranks them by their IP range,
-//! which only estimates reachability. So [`cut`] shortens a list without dropping an address that has worked.
+//! A laptop has a dozen addresses, and most of them are unreachable from another machine. [`sort`] ranks them
+//! by their IP range, which only estimates reachability. So [`cut`] shortens a list without dropping an
+//! address that has worked.
 
 use crate::hex;
 use crate::limits::{ADDRESS_BYTES_MAX, ADDRESSES_MAX};
@@ -53,8 +54,9 @@ impl Address {
         !self.network().is_near()
     }
 
-    /// Whether this address should accept connections from anywhere: a TCP port of a public IPv4 address. A member behind a
-    /// NAT announces only a QUIC address of its router, and most routers drop IPv6 connections from outside.
+    /// Whether this address should accept connections from anywhere: a TCP port of a public IPv4 address. A
+    /// member behind a NAT announces only a QUIC address of its router, and most routers drop IPv6
+    /// connections from outside.
     pub fn is_open(&self) -> bool {
         self.transport == Transport::Tcp && self.network() == Network::Public
     }
@@ -78,14 +80,15 @@ pub enum Network {
     Public6,
     /// A private IPv6 network (RFC 4193).
     Private6,
-    /// The host's end of a bridge to its containers or virtual machines. Every such host has the same address there.
+    /// The host's end of a bridge to its containers or virtual machines.
+    /// Every such host has the same address there.
     Bridge,
     /// IPv4 link-local, on a network without DHCP: 169.254.0.0/16 (RFC 3927).
     LinkLocal,
     /// A loopback address, reachable only from the same machine.
     Loopback,
-    /// Can't be dialled: unspecified, multicast and broadcast addresses, and IPv6 link-local ones, which need an
-    /// interface that an [`Address`] does not have.
+    /// Can't be dialled: unspecified, multicast and broadcast addresses, and IPv6 link-local ones, which need
+    /// an interface that an [`Address`] does not have.
     Unusable,
 }
 
@@ -120,13 +123,15 @@ impl Network {
         }
     }
 
-    /// Whether the network is private or local. On such a network, a refused or reset TCP connection is detected at once.
+    /// Whether the network is private or local. On such a network, a refused or reset TCP connection is
+    /// detected at once.
     pub const fn is_near(self) -> bool {
         !matches!(self, Network::Public | Network::Public6)
     }
 }
 
-/// Whether two addresses seem to be on the same subnet. The real prefix lengths are unknown, so the usual lengths are assumed.
+/// Whether two addresses seem to be on the same subnet. The real prefix lengths are unknown, so the usual
+/// lengths are assumed.
 pub fn is_same_subnet(a: IpAddr, b: IpAddr) -> bool {
     let network = Network::of(a);
     if network != Network::of(b) {
@@ -151,11 +156,12 @@ fn is_own(address: &Address, own: &[Address]) -> bool {
     own.iter().any(|own| own.socket.ip() == address.socket.ip())
 }
 
-/// Sorts the addresses of one member, the most useful to a machine with the addresses `own` first: those on a network of
-/// that machine, then by [`Network`]. Addresses of equal rank stay in their order.
+/// Sorts the addresses of one member, the most useful to a machine with the addresses `own` first: those on a
+/// network of that machine, then by [`Network`]. Addresses of equal rank stay in their order.
 ///
-/// An address that both machines have, such as that of a bridge, leads back to the machine itself and comes late. For a member
-/// on the same machine loopback comes first, because it works on whatever network the machine is.
+/// An address that both machines have, such as that of a bridge, leads back to the machine itself and comes
+/// late. For a member on the same machine loopback comes first,
+/// because it works on whatever network the machine is.
 pub fn sort(addresses: &mut [Address], own: &[Address]) {
     let here = is_here(addresses, own);
     addresses.sort_by_cached_key(|address| {
@@ -167,8 +173,8 @@ pub fn sort(addresses: &mut [Address], own: &[Address]) {
     });
 }
 
-/// Shortens a sorted list to [`ADDRESSES_MAX`] and keeps its order. Drops addresses from the end, sparing those for which
-/// `has_worked` returns true.
+/// Shortens a sorted list to [`ADDRESSES_MAX`] and keeps its order. Drops addresses from the end, sparing
+/// those for which `has_worked` returns true.
 pub fn cut(addresses: &mut Vec<Address>, has_worked: impl Fn(IpAddr) -> bool) {
     let has_worked = |address: &Address| has_worked(address.socket.ip());
     let mut free =

@@ -10,8 +10,8 @@ use std::sync::Arc;
 
 /// Immutable bytes with their hash. Cheap to clone.
 ///
-/// Every way to create a `Blob` hashes the bytes, decoding included. So the type proves that its hash is right, and a process
-/// hashes each byte once: where it enters, from a client, a peer or the disk.
+/// Every way to create a `Blob` hashes the bytes, decoding included. So the type proves that its hash is
+/// right, and a process hashes each byte once: where it enters, from a client, a peer or the disk.
 #[derive(Clone, derive_more::Debug)]
 #[debug("Blob({} bytes)", self.len())]
 pub struct Blob {
@@ -20,7 +20,8 @@ pub struct Blob {
 }
 
 impl Blob {
-    /// Hashes the bytes, and keeps them without a copy. The largest blob takes 0.1 to 2 ms, depending on the processor.
+    /// Hashes the bytes, and keeps them without a copy.
+    /// The largest blob takes 0.1 to 2 ms, depending on the processor.
     pub fn new(bytes: Vec<u8>) -> Self {
         Blob { hash: BlobHash::of(&bytes), bytes: Arc::new(bytes) }
     }

@@ -1,8 +1,8 @@
 //! The only use of bincode: strict, bounded, whole input consumed.
 //!
-//! bincode is unmaintained (RUSTSEC-2025-0141), so no other module names it. Three rules make it safe: every decode has
-//! a byte limit (without one, a message of 26 bytes can make a derived decoder allocate until the process aborts),
-//! trailing bytes are an error, and each type validates its own values.
+//! bincode is unmaintained (RUSTSEC-2025-0141), so no other module names it. Three rules make it safe: every
+//! decode has a byte limit (without one, a message of 26 bytes can make a derived decoder allocate until the
+//! process aborts), trailing bytes are an error, and each type validates its own values.
 
 mod no_prealloc;
 
@@ -46,8 +46,9 @@ pub fn encode_into<T: Serialize>(value: &T, bytes: &mut Vec<u8>) {
         .expect("a value encodes, because none of our types refuses to");
 }
 
-/// Decodes a value that fills `bytes` exactly, which must not exceed `LIMIT`. Memory use is proportional to the input
-/// (the size of the decoded values, up to doubled while a list grows), regardless of encoded lengths.
+/// Decodes a value that fills `bytes` exactly, which must not exceed `LIMIT`. Memory use is proportional to
+/// the input (the size of the decoded values, up to doubled while a list grows),
+/// regardless of encoded lengths.
 ///
 /// # Errors
 /// [`DecodeError`].
@@ -55,8 +56,9 @@ pub fn decode<const LIMIT: usize, T: DeserializeOwned>(bytes: &[u8]) -> Result<T
     if bytes.len() > LIMIT {
         return Err(DecodeError::TooLong { len: bytes.len(), max: LIMIT });
     }
-    // bincode's limit counts memory, where an eight-byte number may be encoded in one byte. So a valid frame may count
-    // eight times its size. The limit is chosen from four fixed sizes because it is a const parameter.
+    // bincode's limit counts memory, where an eight-byte number may be encoded in one byte. So a valid frame
+    // may count eight times its size. The limit is chosen from four fixed sizes because it is a const
+    // parameter.
     let (value, read) = match bytes.len() {
         0..=1_024 => decode_with_memory_limit::<{ 8 * 1_024 }, T>(bytes),
         1_025..=16_384 => decode_with_memory_limit::<{ 8 * 16_384 }, T>(bytes),
@@ -83,8 +85,8 @@ fn truncate_error_text(text: &str) -> String {
     crate::key::printable(text).chars().take(CHARS_MAX).collect()
 }
 
-/// Serializes bytes as one block instead of a sequence of numbers: the same encoding, but faster. For `#[serde(with = "…")]`
-/// on an `Arc<[u8]>`.
+/// Serializes bytes as one block instead of a sequence of numbers: the same encoding, but faster.
+/// For `#[serde(with = "…")]` on an `Arc<[u8]>`.
 pub mod bytes {
     use serde::de::{Deserializer, Error, SeqAccess, Visitor};
     use serde::ser::Serializer;
@@ -188,13 +190,15 @@ mod tests {
         let hint = bincode::serde::decode_from_slice::<Hint, _>(&claim, bincode::config::standard());
         assert_eq!(hint.unwrap().0, Hint(Some(1_000_000)), "bincode passes the length on");
         assert_eq!(decode::<64, Hint>(&claim), Ok(Hint(None)));
-        // The size hint is also withheld for a nested list: here inside a tuple, an option and an enum variant.
+        // The size hint is also withheld for a nested list: here inside a tuple,
+        // an option and an enum variant.
         let deep = encode(&(7_u8, Some(Ok::<u32, u8>(1_000_000))));
         let deep = decode::<64, (u8, Option<Result<Hint, u8>>)>(&deep);
         assert_eq!(deep, Ok((7, Some(Ok(Hint(None))))));
     }
 
-    /// Small numbers and short texts take more memory than encoded bytes: a full frame of them must still be accepted.
+    /// Small numbers and short texts take more memory than encoded bytes:
+    /// a full frame of them must still be accepted.
     #[test]
     fn a_full_frame_of_small_values_decodes() {
         let numbers = vec![1u64; 1_190];

@@ -1,7 +1,7 @@
 //! Incremental digests of sets: a sum of hashes.
 //!
-//! A *sum* instead of an exclusive or, so that an item added twice doesn't cancel out. Adding and removing an item take
-//! one hash and one addition each, in any order.
+//! A *sum* instead of an exclusive or, so that an item added twice doesn't cancel out.
+//! Adding and removing an item take one hash and one addition each, in any order.
 
 use crate::hex::{self, HexError};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
@@ -24,7 +24,8 @@ impl Digest {
         Self::of_prefixed(&bytes)
     }
 
-    /// The prefix for an item of this domain, with space for `capacity` more bytes: for [`Digest::of_prefixed`].
+    /// The prefix for an item of this domain, with space for `capacity` more bytes: for
+    /// [`Digest::of_prefixed`].
     pub fn prefix(domain: &'static str, capacity: usize) -> Vec<u8> {
         let mut bytes = Vec::with_capacity(8 + domain.len() + capacity);
         bytes.extend_from_slice(&(domain.len() as u64).to_le_bytes());
@@ -32,7 +33,8 @@ impl Digest {
         bytes
     }
 
-    /// The digest of an item appended to the prefix from [`Digest::prefix`]. A single buffer is hashed faster.
+    /// The digest of an item appended to the prefix from [`Digest::prefix`].
+    /// A single buffer is hashed faster.
     pub fn of_prefixed(bytes: &[u8]) -> Self {
         let hash = blake3::hash(bytes);
         let (first, _) = hash.as_bytes().split_first_chunk().expect("16 bytes, because a hash has 32");

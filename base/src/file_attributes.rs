@@ -1,6 +1,7 @@
 use serde::{Deserialize, Serialize};
 
-/// The properties of a shared file besides its name and its bytes. The member that puts the file chooses them.
+/// The properties of a shared file besides its name and its bytes.
+/// The member that puts the file chooses them.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct FileAttributes {

@@ -27,8 +27,8 @@ pub enum FileNameError {
     },
 }
 
-/// The name of a shared file. It has no path separators and no control characters, because other members choose it, and it
-/// becomes the name of a local file.
+/// The name of a shared file. It has no path separators and no control characters, because other members
+/// choose it, and it becomes the name of a local file.
 #[derive(
     Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, derive_more::Display,
 )]

@@ -67,8 +67,9 @@ pub struct HostAddress {
 }
 
 impl HostAddress {
-    /// The usable addresses, if the name resolves to `ips`: at most [`RESOLVED_IPS_PER_FAMILY_MAX`] of each IP family, with both
-    /// transports. The result doesn't depend on the order of `ips`, which DNS servers rotate.
+    /// The usable addresses, if the name resolves to `ips`: at most [`RESOLVED_IPS_PER_FAMILY_MAX`] of each
+    /// IP family, with both transports. The result doesn't depend on the order of `ips`,
+    /// which DNS servers rotate.
     pub fn addresses(&self, ips: &[IpAddr]) -> Vec<Address> {
         let tcp = |ip: &IpAddr| Address::new(Transport::Tcp, SocketAddr::new(ip.to_canonical(), self.port));
         let mut usable: Vec<Address> = ips.iter().map(tcp).filter(Address::is_usable).collect();

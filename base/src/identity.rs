@@ -1,7 +1,7 @@
 //! Identities: the Ed25519 key of a node, and the ids derived from it.
 //!
-//! A [`NodeId`] *is* the public key. The `PeerId` of an Ed25519 key consists of the same bytes after a fixed prefix, so
-//! both print alike (`12D3KooW…`) and can be converted into each other.
+//! A [`NodeId`] *is* the public key. The `PeerId` of an Ed25519 key consists of the same bytes after a fixed
+//! prefix, so both print alike (`12D3KooW…`) and can be converted into each other.
 
 use crate::hex::{self, HexError};
 use crate::time::WallTime;
@@ -59,8 +59,8 @@ impl NodeId {
         format!("{}…{}", &text[..4], &text[text.len() - 4..])
     }
 
-    /// Whether `signature` over `message` was made with this id's secret key. Keys of small order, for which signatures can be
-    /// made without a secret, are refused.
+    /// Whether `signature` over `message` was made with this id's secret key.
+    /// Keys of small order, for which signatures can be made without a secret, are refused.
     pub fn verify(&self, message: &[u8], signature: &Signature) -> bool {
         let signature = ed25519_dalek::Signature::from_bytes(&signature.0);
         VerifyingKey::from_bytes(&self.0)
@@ -164,9 +164,9 @@ impl Keypair {
         NodeId(self.0.verifying_key().to_bytes())
     }
 
-    /// A secret that only this node and `peer` can compute: X25519 of their keys (RFC 7748, section 6.1), to be hashed before
-    /// use. One key may be used for both key exchange and signatures (Thormarker, IACR ePrint 2021/509). `None` if `peer` is not
-    /// a valid public key, or has small order.
+    /// A secret that only this node and `peer` can compute: X25519 of their keys (RFC 7748, section 6.1), to
+    /// be hashed before use. One key may be used for both key exchange and signatures (Thormarker, IACR
+    /// ePrint 2021/509). `None` if `peer` is not a valid public key, or has small order.
     pub fn shared_secret(&self, peer: &NodeId) -> Option<[u8; 32]> {
         let key = VerifyingKey::from_bytes(&peer.0).ok().filter(|key| !key.is_weak())?;
         Some(key.to_montgomery().mul_clamped(self.0.to_scalar_bytes()).to_bytes())
@@ -178,8 +178,8 @@ impl Keypair {
     }
 }
 
-/// Identifies one run of a node's process. At each start, the process durably stores a higher generation before its first
-/// write.
+/// Identifies one run of a node's process. At each start, the process durably stores a higher generation
+/// before its first write.
 #[derive(
     Debug,
     Clone,
@@ -207,17 +207,17 @@ impl Generation {
         self.0
     }
 
-    /// When the generation started, by the node's wall clock. If the clock had been set back, the result is later than the
-    /// clock's reading.
+    /// When the generation started, by the node's wall clock. If the clock had been set back, the result is
+    /// later than the clock's reading.
     pub const fn opened(self) -> WallTime {
         WallTime::from_unix_ms(self.0 >> Self::RANDOM_BITS)
     }
 
     const RANDOM_BITS: u32 = 20;
 
-    /// The generation after `previous`: higher than it, higher than all earlier ones by the wall clock, and with 20
-    /// random bits. So a rolled-back disk, a clock that was set back, or a copied data directory doesn't reuse a
-    /// generation.
+    /// The generation after `previous`: higher than it, higher than all earlier ones by the wall clock, and
+    /// with 20 random bits. So a rolled-back disk, a clock that was set back, or a copied data directory
+    /// doesn't reuse a generation.
     pub fn next(previous: Option<Generation>, wall: WallTime, entropy: u32) -> Self {
         let after = previous.map_or(0, |g| g.opened().unix_ms() + 1);
         let base = wall.unix_ms().max(after) & (u64::MAX >> Self::RANDOM_BITS);
@@ -225,7 +225,8 @@ impl Generation {
     }
 }
 
-/// A member's version number within one generation. Only the member itself increases it, for example to refute a suspicion.
+/// A member's version number within one generation. Only the member itself increases it, for example to
+/// refute a suspicion.
 #[derive(
     Debug,
     Clone,
@@ -272,8 +273,8 @@ impl ReplicaId {
         ReplicaId { node: NodeId::from_bytes([0; 32]), generation: Generation::new(0) };
 }
 
-/// The id of an overlay: the hash of its root public key. 128 bits are enough, because an attacker would have to find a
-/// second key with the same hash.
+/// The id of an overlay: the hash of its root public key. 128 bits are enough, because an attacker would have
+/// to find a second key with the same hash.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, derive_more::Debug)]
 #[debug("OverlayId({:02x}{:02x}…)", _0[0], _0[1])]
 pub struct OverlayId([u8; 16]);

@@ -43,8 +43,8 @@ pub enum KeyError {
     },
 }
 
-/// Whether a character could control a terminal: C0 and C1 controls, line separators, and marks that change the text
-/// direction.
+/// Whether a character could control a terminal: C0 and C1 controls, line separators, and marks that change
+/// the text direction.
 pub fn is_unprintable(c: char) -> bool {
     c.is_control()
         || matches!(c, '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}' | '\u{200e}' | '\u{200f}' | '\u{feff}')
@@ -62,13 +62,14 @@ pub fn printable(text: &str) -> Cow<'_, str> {
     }
 }
 
-/// A key: `namespace/key`, UTF-8 without control characters. A key without a slash is in the namespace "". Cloning is
-/// cheap.
+/// A key: `namespace/key`, UTF-8 without control characters. A key without a slash is in the namespace "".
+/// Cloning is cheap.
 ///
-/// A map has no cell of its own: each field is a cell, whose key consists of the map's key and the names of the fields
-/// down to it. So fields are merged, sent and repaired individually. The parts are separated by U+001F, which names
-/// can't contain and which sorts before all their characters: the fields of a key directly follow it, and keys sort
-/// like the lists of their parts. Text typed by a person is parsed as a key without fields.
+/// A map has no cell of its own: each field is a cell, whose key consists of the map's key and the names of
+/// the fields down to it. So fields are merged, sent and repaired individually. The parts are separated by
+/// U+001F, which names can't contain and which sorts before all their characters: the fields of a key
+/// directly follow it, and keys sort like the lists of their parts.
+/// Text typed by a person is parsed as a key without fields.
 #[derive(Clone, PartialEq, Eq, Hash, derive_more::Debug)]
 #[debug("{:?}", self.to_string())]
 pub struct Key(Arc<str>);
@@ -121,7 +122,8 @@ impl Key {
     /// Returns the key of the field `name` beneath this key.
     ///
     /// # Errors
-    /// A name that is empty or has control characters, too many levels, or more than [`KEY_BYTES_MAX`] in all.
+    /// A name that is empty or has control characters, too many levels,
+    /// or more than [`KEY_BYTES_MAX`] in all.
     pub fn field(&self, name: &str) -> Result<Key, KeyError> {
         if let Some(at) = name.find(FIELD) {
             return Err(KeyError::Character { found: FIELD, at });
@@ -370,7 +372,8 @@ mod tests {
         assert_eq!(json.as_bytes(), [1, 2, 3]);
     }
 
-    /// Deserializes a value from a sequence of numbers, as formats without a byte-string type (such as JSON) provide it.
+    /// Deserializes a value from a sequence of numbers, as formats without a byte-string type (such as JSON)
+    /// provide it.
     fn value_from_numbers(numbers: &[u8]) -> Value {
         use serde::de::value::{Error, SeqDeserializer};
         let seq = SeqDeserializer::<_, Error>::new(numbers.iter().copied());

@@ -1,7 +1,7 @@
 //! Shared types: identities, time as a value, addresses, grants, invites and limits.
 //!
-//! This crate depends on no other crate of the project and does no I/O. Time is a [`Moment`] or a [`WallTime`] passed
-//! in by the caller, and so are seeded random generators.
+//! This crate depends on no other crate of the project and does no I/O. Time is a [`Moment`] or a
+//! [`WallTime`] passed in by the caller, and so are seeded random generators.
 
 pub mod address;
 pub mod auth;
@@ -49,17 +49,17 @@ pub use tag::{Tag, TagError, Tags};
 pub use time::{Moment, Uptime, UptimeClock, WallTime};
 pub use version::{PROTOCOL_0_1, PROTOCOL_VERSION, PROTOCOL_VERSION_MIN, Release};
 
-/// The priority class of a frame. Each lane is one long-lived substream per connection, so a probe takes one round trip and never
-/// waits behind data or a protocol negotiation.
+/// The priority class of a frame. Each lane is one long-lived substream per connection, so a probe takes one
+/// round trip and never waits behind data or a protocol negotiation.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Lane {
     /// Small frames of the failure detector. For a slow peer, only the newest frame of each kind is kept.
     Probe,
-    /// Membership updates and log entries. A bounded queue that drops its oldest frame; vector clocks reveal the gap, and
-    /// anti-entropy fills it.
+    /// Membership updates and log entries. A bounded queue that drops its oldest frame; vector clocks reveal
+    /// the gap, and anti-entropy fills it.
     Gossip,
-    /// Requests and replies: member list exchange, reconciliation, anti-entropy. Flow-controlled, bounded, never dropped
-    /// silently.
+    /// Requests and replies: member list exchange, reconciliation, anti-entropy.
+    /// Flow-controlled, bounded, never dropped silently.
     Bulk,
 }
 
@@ -79,8 +79,8 @@ impl Lane {
 
 /// A protocol as a state machine without I/O. Time, frames and finished writes are its inputs.
 ///
-/// The *driver*, the task that does the I/O, calls [`Core::handle`], then [`Core::poll_output`] until it returns `None`, and
-/// sleeps until [`Core::next_deadline`] or the next input.
+/// The *driver*, the task that does the I/O, calls [`Core::handle`], then [`Core::poll_output`] until it
+/// returns `None`, and sleeps until [`Core::next_deadline`] or the next input.
 pub trait Core {
     /// The events that the driver passes in.
     type Input;

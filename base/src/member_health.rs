@@ -2,8 +2,8 @@
 //!
 //! The daemon's history stores one for each member and second; `chinwag top` and the web page draw them.
 
-/// A member's state, as the local daemon sees it. Values are ordered by severity, so taking the maximum over an interval keeps
-/// a one-second fault visible.
+/// A member's state, as the local daemon sees it. Values are ordered by severity, so taking the maximum over
+/// an interval keeps a one-second fault visible.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
 pub struct MemberHealth(u8);
 
@@ -43,7 +43,8 @@ impl MemberHealth {
         }
     }
 
-    /// A member that has not answered for some seconds, with its suspicion level φ (see `chinwag-membership`).
+    /// A member that has not answered for some seconds, with its suspicion level φ (see
+    /// `chinwag-membership`).
     pub fn silent(phi: f64) -> MemberHealth {
         MemberHealth(0x40 | degree(phi))
     }

@@ -8,7 +8,8 @@ use std::fmt;
 #[serde(rename_all = "snake_case")]
 #[non_exhaustive]
 pub enum MemberState {
-    /// This node has just started or woken up, and its first dial of the member hasn't ended. That takes three seconds at most.
+    /// This node has just started or woken up, and its first dial of the member hasn't ended.
+    /// That takes three seconds at most.
     Connecting,
     /// The member answers pings.
     Alive,

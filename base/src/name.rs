@@ -27,8 +27,8 @@ pub enum NameError {
     },
 }
 
-/// A member's name: letters, digits, `-`, `_` and `.`, starting with a letter or digit. Names are for display; ids
-/// identify members.
+/// A member's name: letters, digits, `-`, `_` and `.`, starting with a letter or digit.
+/// Names are for display; ids identify members.
 ///
 /// Events, views and tables contain names, so clones share the text.
 #[derive(

@@ -2,11 +2,12 @@
 //!
 //! - A pattern matches whole keys. `*` is any run of characters, slashes too, and `?` is any one character.
 //! - A pattern that ends with a slash matches all keys that begin with it: `cfg/` is `cfg/*`.
-//! - `\*` and `\?` are the characters themselves. Nothing else is special, so that a key with brackets or backslashes needs no
-//!   escape.
+//! - `\*` and `\?` are the characters themselves. Nothing else is special, so that a key with brackets or
+//!   backslashes needs no escape.
 //!
-//! Matching takes at most pattern times key steps and no memory, whatever a client sends: on a mismatch it goes back to the last
-//! star only, because an earlier star cannot match more than the last one can make up for.
+//! Matching takes at most pattern times key steps and no memory, whatever a client sends: on a mismatch it
+//! goes back to the last star only, because an earlier star cannot match more than the last one can make up
+//! for.
 
 use crate::limits::KEY_BYTES_MAX;
 use serde::{Deserialize, Serialize};
@@ -84,7 +85,8 @@ impl Pattern {
     pub fn matches(&self, key: &str) -> bool {
         let mut pattern = self.parts.as_slice();
         let mut text = key;
-        // The backtracking point: the pattern after the last star, and the text that this star has not consumed yet.
+        // The backtracking point: the pattern after the last star,
+        // and the text that this star has not consumed yet.
         let mut retry: Option<(&[Part], &str)> = None;
         loop {
             match pattern.split_first() {

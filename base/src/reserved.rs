@@ -1,7 +1,8 @@
 //! Key prefixes that belong to a feature of the daemon.
 //!
-//! Such keys are replicated like all others, but only their feature writes them. Clients can read them by name. Lists, watches,
-//! exports and counts of keys leave them out, so that `del '*'` or a restore can't damage the feature's state.
+//! Such keys are replicated like all others, but only their feature writes them. Clients can read them by
+//! name. Lists, watches, exports and counts of keys leave them out, so that `del '*'` or a restore can't
+//! damage the feature's state.
 
 use crate::Pattern;
 
@@ -12,7 +13,8 @@ pub enum ReservedPrefix {
     Services,
     /// `_files/NAME/NONCE`: the versions of the shared files.
     Files,
-    /// `_chinwag/`: the state of features of later releases, which an older member must replicate and leave alone.
+    /// `_chinwag/`: the state of features of later releases,
+    /// which an older member must replicate and leave alone.
     Extensions,
 }
 
@@ -38,8 +40,8 @@ impl ReservedPrefix {
         }
     }
 
-    /// Whether clients may delete these keys. A member writes its services again, so a deletion only removes those of a member that
-    /// is gone. In contrast, owners would delete a file's chunks at once.
+    /// Whether clients may delete these keys. A member writes its services again, so a deletion only removes
+    /// those of a member that is gone. In contrast, owners would delete a file's chunks at once.
     pub const fn is_deletable(self) -> bool {
         matches!(self, ReservedPrefix::Services)
     }
@@ -49,8 +51,8 @@ impl ReservedPrefix {
         Self::ALL.iter().copied().find(|prefix| key.starts_with(prefix.as_str()))
     }
 
-    /// Whether a list of the keys that match `pattern` leaves `key` out: the key is reserved, and the pattern doesn't begin with
-    /// its prefix.
+    /// Whether a list of the keys that match `pattern` leaves `key` out: the key is reserved, and the pattern
+    /// doesn't begin with its prefix.
     pub fn hides(pattern: &Pattern, key: &str) -> bool {
         Self::of(key).is_some_and(|prefix| !pattern.prefix().starts_with(prefix.as_str()))
     }

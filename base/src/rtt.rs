@@ -1,4 +1,5 @@
-//! The round-trip estimator of TCP (Jacobson, "Congestion Avoidance and Control", SIGCOMM 1988; RFC 6298, section 2).
+//! The round-trip estimator of TCP (Jacobson, "Congestion Avoidance and Control", SIGCOMM 1988; RFC 6298,
+//! section 2).
 
 use std::time::Duration;
 

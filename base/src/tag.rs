@@ -4,7 +4,8 @@ use crate::limits::{RECORD_TAGS_MAX, TAG_BYTES_MAX, TAGS_MAX};
 use std::collections::BTreeMap;
 use std::str::FromStr;
 
-/// The tag by which a member reports its own health problems, such as `health=disk_full`. A healthy member has none.
+/// The tag by which a member reports its own health problems, such as `health=disk_full`.
+/// A healthy member has none.
 pub const HEALTH: &str = "health";
 
 /// A member's tags: names and values.

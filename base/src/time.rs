@@ -61,8 +61,8 @@ impl Sub<Duration> for Moment {
     }
 }
 
-/// Milliseconds since 1970 by a node's wall clock, used to order concurrent writes, hide expired values and expire invites.
-/// Deletions never depend on it: they use [`Uptime`].
+/// Milliseconds since 1970 by a node's wall clock, used to order concurrent writes, hide expired values and
+/// expire invites. Deletions never depend on it: they use [`Uptime`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct WallTime {
@@ -85,9 +85,9 @@ impl WallTime {
     }
 }
 
-/// The running time of a node by its monotonic clock, summed over its processes. No wall clock affects it, and it never
-/// advances by more than the time that really passes, so irreversible actions such as deletions can rely on it. Not comparable
-/// between nodes.
+/// The running time of a node by its monotonic clock, summed over its processes. No wall clock affects it,
+/// and it never advances by more than the time that really passes, so irreversible actions such as deletions
+/// can rely on it. Not comparable between nodes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct Uptime {
@@ -123,8 +123,8 @@ pub struct UptimeClock {
 }
 
 impl UptimeClock {
-    /// Creates the clock of a process that started at `started`, after the node's earlier processes had run for `before` in
-    /// total.
+    /// Creates the clock of a process that started at `started`, after the node's earlier processes had run
+    /// for `before` in total.
     pub const fn new(started: Moment, before: Uptime) -> Self {
         UptimeClock { started, before }
     }
@@ -134,7 +134,8 @@ impl UptimeClock {
         self.before + now.since(self.started)
     }
 
-    /// The moment at which the node reaches `uptime`; the start of this process if that uptime was reached earlier.
+    /// The moment at which the node reaches `uptime`; the start of this process if that uptime was reached
+    /// earlier.
     pub fn moment_of(self, uptime: Uptime) -> Moment {
         self.started + uptime.since(self.before)
     }

@@ -9,7 +9,8 @@ pub const PROTOCOL_VERSION: u16 = PROTOCOL_0_1;
 /// The oldest protocol version that this build supports: that of the previous release, or an older one.
 pub const PROTOCOL_VERSION_MIN: u16 = PROTOCOL_0_1;
 
-/// A release's major, minor and patch number. It is only shown to people: the protocol versions decide what two members can do.
+/// A release's major, minor and patch number. It is only shown to people: the protocol versions decide what
+/// two members can do.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, derive_more::Display)]
 #[display("{}.{}.{}", _0[0], _0[1], _0[2])]
 pub struct Release([u16; 3]);

@@ -1,5 +1,5 @@
-//! Any text typed by a person and any bytes sent by a peer are parsed or refused, without a panic. Parsed values
-//! survive printing and parsing, and errors can't control the terminal that shows them.
+//! Any text typed by a person and any bytes sent by a peer are parsed or refused, without a panic.
+//! Parsed values survive printing and parsing, and errors can't control the terminal that shows them.
 
 use chinwag_base::key::is_unprintable;
 use chinwag_base::{

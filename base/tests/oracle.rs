@@ -1,6 +1,7 @@
-//! Compares the codec with another implementation: `wincode` writes the same bytes as bincode's standard format, and is
-//! a possible replacement for bincode. It has its own traits instead of serde's, so our types are compared with tuples
-//! of the same shape, and enums with a `Result`, whose variants have the numbers 0 and 1 in both.
+//! Compares the codec with another implementation: `wincode` writes the same bytes as bincode's standard
+//! format, and is a possible replacement for bincode. It has its own traits instead of serde's, so our types
+//! are compared with tuples of the same shape, and enums with a `Result`,
+//! whose variants have the numbers 0 and 1 in both.
 
 use chinwag_base::{
     Address, Generation, Grant, Key, Keypair, Name, NodeId, OverlayId, ReplicaId, Role, Value, codec,

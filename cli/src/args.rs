@@ -90,7 +90,8 @@ pub(crate) enum Command {
     Version,
 }
 
-/// The headings of `--help`, each with its commands, the most used first. A test checks that they cover [`Command`].
+/// The headings of `--help`, each with its commands, the most used first.
+/// A test checks that they cover [`Command`].
 const GROUPS: [(&str, &[&str]); 5] = [
     ("Keys and files", &["set", "get", "del", "keys", "watch", "incr", "sadd", "srem", "file"]),
     ("Overlay", &["init", "invite", "join", "leave", "grant", "evict"]),
@@ -130,7 +131,8 @@ impl Cli {
     }
 }
 
-/// Prints the help or a usage error, and ends the process. The parser stops at an error, so it may not have seen `--json`.
+/// Prints the help or a usage error, and ends the process.
+/// The parser stops at an error, so it may not have seen `--json`.
 fn exit_with(error: &clap::Error) -> ! {
     let is_json = std::env::args_os().take_while(|word| word != "--").any(|word| word == "--json");
     let text = error.to_string();

@@ -1,11 +1,11 @@
 //! Completion after TAB: commands, and the names and keys that the running daemon knows.
 //!
-//! The shell's script (`chinwag completions SHELL`) runs this program again with [`REQUEST_ENV`] set and the words that have been
-//! typed; clap finds the argument, and the functions here list its values. The shell blocks meanwhile, so an error or a daemon
-//! that exceeds [`REPLY_TIMEOUT`] yields no candidates.
+//! The shell's script (`chinwag completions SHELL`) runs this program again with [`REQUEST_ENV`] set and the
+//! words that have been typed; clap finds the argument, and the functions here list its values.
+//! The shell blocks meanwhile, so an error or a daemon that exceeds [`REPLY_TIMEOUT`] yields no candidates.
 //!
-//! Keys and names come from other members, and a shell inserts a completion as it is: a key such as `x;reboot` would wait
-//! there for Enter. So only words are offered that every shell reads as one plain word.
+//! Keys and names come from other members, and a shell inserts a completion as it is: a key such as
+//! `x;reboot` would wait there for Enter. So only words are offered that every shell reads as one plain word.
 
 use crate::select::{self, NAME_ENV, OVERLAY_ENV, Selector};
 use chinwag_api::runtime::{Entry, Runtime};
@@ -146,8 +146,8 @@ fn offer(
     words.into_iter().map(|(word, help)| CompletionCandidate::new(word).help(Some(help.into()))).collect()
 }
 
-/// Runs a request with [`REPLY_TIMEOUT`] as its timeout. It uses a thread, because reading the runtime directory can
-/// block.
+/// Runs a request with [`REPLY_TIMEOUT`] as its timeout. It uses a thread, because reading the runtime
+/// directory can block.
 fn with_timeout<T: Send + 'static>(
     request: impl Future<Output = Result<T, Failure>> + Send + 'static,
 ) -> Option<T> {

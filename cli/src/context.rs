@@ -47,7 +47,8 @@ pub(crate) struct Global {
         hide_possible_values = true
     )]
     pub(crate) color: Color,
-    /// The program path and flags with which this process was invoked. Commands that hints suggest repeat them.
+    /// The program path and flags with which this process was invoked.
+    /// Commands that hints suggest repeat them.
     #[arg(skip)]
     pub(crate) invocation: Invocation,
 }

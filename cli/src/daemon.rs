@@ -19,7 +19,8 @@ pub(crate) fn init_overlay(args: &DaemonArgs, request: InitRequest) -> Result<In
     chinwag_daemon::init_overlay(&data, &name, request)
 }
 
-/// Reads the overlay's root key from a data directory. Returns the overlay's name, and the key as a printable code.
+/// Reads the overlay's root key from a data directory.
+/// Returns the overlay's name, and the key as a printable code.
 pub(crate) fn root(data: &Path) -> Result<(OverlayName, RootCode), Failure> {
     chinwag_daemon::data_dir::root_of(data)
 }
@@ -29,7 +30,8 @@ pub(crate) fn remove_root(data: &Path) -> Result<(), Failure> {
     chinwag_daemon::data_dir::remove_root(data)
 }
 
-/// Runs the checks of `chinwag doctor` that need no daemon: the data directory, and this process's resource limits.
+/// Runs the checks of `chinwag doctor` that need no daemon: the data directory,
+/// and this process's resource limits.
 pub(crate) fn examine(data: &Path) -> Vec<Finding> {
     let mut findings = match chinwag_daemon::doctor::examine_formats(data) {
         Some(unreadable) => vec![unreadable],

@@ -1,9 +1,9 @@
 //! The output file of a command.
 //!
-//! The bytes go to a hidden *part file* beside the destination, which is renamed once it is complete and durable. So the destination
-//! never holds half a file, even after a crash. The part file's name depends only on the destination's, and a later get continues
-//! it. A device or a pipe is written directly. The part file of a folder is its archive, which is unpacked into a hidden
-//! directory; that directory is renamed.
+//! The bytes go to a hidden *part file* beside the destination, which is renamed once it is complete and
+//! durable. So the destination never holds half a file, even after a crash. The part file's name depends only
+//! on the destination's, and a later get continues it. A device or a pipe is written directly. The part file
+//! of a folder is its archive, which is unpacked into a hidden directory; that directory is renamed.
 
 use crate::folder;
 use chinwag_api::{BlobHash, Failure, Kind, human};
@@ -19,7 +19,8 @@ use std::io::{self, ErrorKind, Seek as _, SeekFrom, Write as _};
 use std::path::{Path, PathBuf};
 use std::thread::JoinHandle;
 
-/// After this many bytes a background sync starts, so that the disk works during the transfer and not only after it.
+/// After this many bytes a background sync starts, so that the disk works during the transfer and not only
+/// after it.
 const SYNC_EVERY_BYTES: u64 = 32 << 20;
 /// Replaces the part file's extension for the directory into which a folder is unpacked.
 const UNPACKED_EXTENSION: &str = "folder";
@@ -66,7 +67,8 @@ impl Destination {
         Ok(Destination { file, rename: Some((part, path)), attributes, len, synced_len: len, sync: None })
     }
 
-    /// The unverified bytes of an interrupted get, if there are any. Call [`truncate`](Self::truncate) afterwards.
+    /// The unverified bytes of an interrupted get, if there are any.
+    /// Call [`truncate`](Self::truncate) afterwards.
     pub(crate) fn earlier_bytes(&self) -> Option<&File> {
         (self.len > 0).then_some(&self.file)
     }
@@ -168,8 +170,8 @@ pub(crate) fn update(path: &Path, bytes: &[u8]) -> Result<bool, Failure> {
     write().map_err(|error| write_failure(path, &error))
 }
 
-/// Gives the file at `path` a second name, which it returns, unless the file has one of the `known` contents. The next [`update`]
-/// makes that name durable.
+/// Gives the file at `path` a second name, which it returns, unless the file has one of the `known` contents.
+/// The next [`update`] makes that name durable.
 pub(crate) fn keep_copy(path: &Path, known: &[&[u8]]) -> io::Result<Option<PathBuf>> {
     let path = follow_links(path)?;
     let old = path.is_file().then(|| fs::read(&path)).transpose()?;

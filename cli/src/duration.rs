@@ -1,4 +1,5 @@
-//! Parsers for the flags that take a duration. They accept every form that [`chinwag_api::human::duration`] prints.
+//! Parsers for the flags that take a duration.
+//! They accept every form that [`chinwag_api::human::duration`] prints.
 
 use chinwag_base::limits::INVITE_TTL_S_MAX;
 use jiff::{SignedDuration, Span, SpanRelativeTo};

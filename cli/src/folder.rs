@@ -1,7 +1,8 @@
 //! A folder as one tar archive, in GNU's format.
 //!
-//! The first entry is the folder itself. Each directory precedes its entries, which are sorted by name, so an unchanged folder gives
-//! the same bytes. There are only files, directories and symbolic links, and no owners. Times are whole seconds.
+//! The first entry is the folder itself. Each directory precedes its entries, which are sorted by name, so an
+//! unchanged folder gives the same bytes. There are only files, directories and symbolic links, and no
+//! owners. Times are whole seconds.
 
 mod pack;
 mod unpack;
@@ -27,7 +28,8 @@ fn check_depth(inner: &Path) -> io::Result<()> {
 
 /// Checks that a link stays within the folder. `link` is its path in the folder.
 ///
-/// `..` may only begin the target, where it passes real directories. After a name, which may be another link, it could lead anywhere.
+/// `..` may only begin the target, where it passes real directories. After a name, which may be another link,
+/// it could lead anywhere.
 fn check_link(link: &Path, target: &Path) -> io::Result<()> {
     let parts = || target.components().filter(|part| *part != Component::CurDir);
     let ups = parts().take_while(|part| *part == Component::ParentDir).count();

@@ -1,7 +1,8 @@
 //! Rewrites suggested commands so that they work as this program was invoked.
 //!
-//! Errors of the daemon and of the CLI say `chinwag get greeting`. If the daemon was chosen by a flag, the suggestion needs
-//! that flag too, and a program that is not in `PATH`, as after `cargo run`, is called by its path.
+//! Errors of the daemon and of the CLI say `chinwag get greeting`. If the daemon was chosen by a flag, the
+//! suggestion needs that flag too, and a program that is not in `PATH`, as after `cargo run`,
+//! is called by its path.
 //!
 //! Only a hint's syntax decides what is rewritten, never its prose. A command is for the selected daemon. A
 //! command for another machine stands in backticks, and a user's text in the quotes of [`quote`]; both stay

@@ -1,7 +1,8 @@
 //! A few daemons on this machine: a demonstration, a development bench and a smoke test.
 //!
-//! The daemons are processes of this program, and form an overlay through init, invite and join, as on several machines. No
-//! daemon outlives the lab: each stops when its standard input closes, which also happens if the lab is killed.
+//! The daemons are processes of this program, and form an overlay through init, invite and join, as on
+//! several machines. No daemon outlives the lab: each stops when its standard input closes, which also
+//! happens if the lab is killed.
 
 pub(crate) mod check;
 mod child;
@@ -100,7 +101,8 @@ impl Lab {
         self.print_logs_and_run_jobs(context, filter, jobs).await
     }
 
-    /// Starts the first daemon, and then all other daemons concurrently, which join with the first daemon's invite.
+    /// Starts the first daemon, and then all other daemons concurrently,
+    /// which join with the first daemon's invite.
     async fn start(&mut self, context: &mut Context, verbose: bool) -> Result<(), Abort> {
         let first = name(0);
         self.lab_dir.init_overlay(&first)?;
@@ -232,7 +234,8 @@ impl Lab {
                     if !filter.admit(&line.text) {
                         continue;
                     }
-                    // Show the daemon's name for `-n`, which may have a numeric suffix that its directory's name lacks.
+                    // Show the daemon's name for `-n`, which may have a numeric suffix that its directory's
+                    // name lacks.
                     let number = self.children.iter().position(|c| c.label() == line.source).unwrap_or(0);
                     let name = self.children.get(number).map_or(line.source.as_str(), Child::name);
                     let width = self.children.iter().map(|c| c.name().len()).max().unwrap_or(0);
@@ -262,7 +265,8 @@ impl Lab {
         }
     }
 
-    /// Stops all daemons, and kills those that miss the deadline. Returns whether all daemons exited by themselves.
+    /// Stops all daemons, and kills those that miss the deadline.
+    /// Returns whether all daemons exited by themselves.
     pub(crate) async fn stop(&mut self) -> bool {
         for child in &mut self.children {
             child.terminate();
@@ -318,7 +322,8 @@ fn member(status: &Status) -> LabMember {
     }
 }
 
-/// Formats a daemon's JSON log event as `chinwag logs` does. Other output, such as an error message, is only escaped.
+/// Formats a daemon's JSON log event as `chinwag logs` does.
+/// Other output, such as an error message, is only escaped.
 fn format_log_line(line: &str, color: bool) -> String {
     match from_json::<NodeEvent>(line.as_bytes()) {
         Ok(event) => daemon::line(&event, daemon::Style { local_time: true, color }),

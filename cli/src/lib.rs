@@ -1,9 +1,9 @@
 //! The command-line program `chinwag`.
 //!
-//! A command is one file in `commands`. The doc comments of its arguments are its help; its `run` calls a daemon through
-//! [`chinwag_api::Client`] and prints through `render::output::Output`. Data goes to standard output and messages to standard
-//! error. With `--json`, standard output is one object, and an error is one object on standard error. Text from other members is
-//! escaped before it reaches a terminal.
+//! A command is one file in `commands`. The doc comments of its arguments are its help; its `run` calls a
+//! daemon through [`chinwag_api::Client`] and prints through `render::output::Output`. Data goes to standard
+//! output and messages to standard error. With `--json`, standard output is one object, and an error is one
+//! object on standard error. Text from other members is escaped before it reaches a terminal.
 //!
 //! # Modules
 //! Each module imports only those above it, in its tests too.
@@ -68,7 +68,8 @@ use args::Cli;
 use std::process::ExitCode;
 use std::time::Instant;
 
-/// Parses the process's arguments, runs the command, and returns its exit code. `version` is the text of `--version`.
+/// Parses the process's arguments, runs the command, and returns its exit code.
+/// `version` is the text of `--version`.
 pub fn main(version: &'static str) -> ExitCode {
     args::VERSION.get_or_init(|| version);
     complete::answer(Cli::command_with_grouped_help);

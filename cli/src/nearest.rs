@@ -3,7 +3,8 @@
 /// The largest edit distance of a suggestion.
 const DISTANCE_MAX: usize = 2;
 
-/// Returns the candidate most similar to `typed`, if any is at most two edits away or has a very similar prefix.
+/// Returns the candidate most similar to `typed`, if any is at most two edits away or has a very similar
+/// prefix.
 pub(crate) fn nearest<'a>(typed: &str, candidates: impl IntoIterator<Item = &'a str>) -> Option<&'a str> {
     let near = |candidate: &&str| {
         let distance = strsim::damerau_levenshtein(typed, candidate);

@@ -25,7 +25,8 @@ pub(crate) async fn wait_for_exit(daemon: &StopReply) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Listens for INT, TERM and HUP, which stop a long-running command. Without a handler, a shell's background job ignores INT.
+/// Listens for INT, TERM and HUP, which stop a long-running command. Without a handler, a shell's background
+/// job ignores INT.
 pub(crate) struct StopSignals(Signals);
 
 impl StopSignals {

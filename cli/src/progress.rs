@@ -10,7 +10,8 @@ const BYTE_COUNTER_TEMPLATE: &str = "{spinner} {binary_bytes} {binary_bytes_per_
 const MESSAGE_TEMPLATE: &str = "{spinner} {msg}";
 const CELLS_TEMPLATE: &str = "{bar:30} {human_pos}/{human_len} cells from {msg}";
 
-/// Creates a progress bar for `bytes` bytes, or a counter if the total is unknown. It is hidden without a terminal.
+/// Creates a progress bar for `bytes` bytes, or a counter if the total is unknown.
+/// It is hidden without a terminal.
 pub(crate) fn bytes_bar(context: &Context, bytes: Option<u64>) -> ProgressBar {
     bar(context, bytes, if bytes.is_some() { BYTES_TEMPLATE } else { BYTE_COUNTER_TEMPLATE })
 }

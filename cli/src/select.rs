@@ -1,9 +1,9 @@
 //! Selects one of the running daemons.
 //!
-//! `--socket`, `-n` and `--overlay` select a daemon. Without these flags the member of the default data directory is selected, even
-//! while it is stopped: its writes must never reach a second overlay or a lab. If there is no such member, the only running daemon is
-//! used, or among several that of the default directory. The current user's daemons take precedence over other users' daemons, which
-//! only root can query.
+//! `--socket`, `-n` and `--overlay` select a daemon. Without these flags the member of the default data
+//! directory is selected, even while it is stopped: its writes must never reach a second overlay or a lab. If
+//! there is no such member, the only running daemon is used, or among several that of the default directory.
+//! The current user's daemons take precedence over other users' daemons, which only root can query.
 
 use crate::daemon;
 use crate::nearest::nearest;
@@ -73,7 +73,8 @@ pub(crate) fn find(selector: &Selector, runtime: &Runtime) -> Result<Option<Clie
     }
 }
 
-/// Returns a client of the daemon that runs on the data directory `data`, or `None`. It never falls back to another daemon.
+/// Returns a client of the daemon that runs on the data directory `data`, or `None`.
+/// It never falls back to another daemon.
 ///
 /// # Errors
 /// If the runtime directory cannot be read.
@@ -84,8 +85,8 @@ pub(crate) fn find_at(data: &Path, runtime: &Runtime) -> Result<Option<Client>, 
     Ok(found.map(|entry| Client::new(entry.socket)))
 }
 
-/// Selects the daemon for `init` or `join`; `None` means that a new daemon is needed. Unlike [`find`], it resolves an ambiguity
-/// by ignoring daemons that have an overlay, such as those of a running lab.
+/// Selects the daemon for `init` or `join`; `None` means that a new daemon is needed. Unlike [`find`], it
+/// resolves an ambiguity by ignoring daemons that have an overlay, such as those of a running lab.
 ///
 /// # Errors
 /// Several daemons without an overlay run, or the runtime directory cannot be read.
@@ -160,7 +161,8 @@ fn no_match_failure(selector: &Selector, running: &[Entry]) -> Failure {
     failure.hint(format!("chinwag -n {} …", near.unwrap_or(running[0].name.as_str())))
 }
 
-/// Lists the daemons' names, as in `alpha, beta`. If their overlays differ, each name is followed by its overlay.
+/// Lists the daemons' names, as in `alpha, beta`.
+/// If their overlays differ, each name is followed by its overlay.
 fn names(entries: &[Entry]) -> String {
     let differ = entries.iter().any(|entry| entry.overlay_name != entries[0].overlay_name);
     let name = |entry: &Entry| match &entry.overlay_name {

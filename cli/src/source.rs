@@ -7,8 +7,8 @@ use std::io::{self, BufRead as _, Read, Seek as _};
 use std::path::{Path, PathBuf};
 use std::time::UNIX_EPOCH;
 
-/// Reads the bytes that a file had at the start. If the file has changed since, and not only grown, the read of the last bytes
-/// fails. So the daemon never receives a whole mixture of two versions.
+/// Reads the bytes that a file had at the start. If the file has changed since, and not only grown, the read
+/// of the last bytes fails. So the daemon never receives a whole mixture of two versions.
 pub(crate) struct Source {
     path: PathBuf,
     file: io::Take<File>,

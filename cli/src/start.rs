@@ -1,4 +1,5 @@
-//! Starts and stops the daemon of a data directory: through the service manager if autostart is on, else directly.
+//! Starts and stops the daemon of a data directory: through the service manager if autostart is on,
+//! else directly.
 
 mod service;
 
@@ -102,8 +103,8 @@ impl Started {
     }
 }
 
-/// Waits for up to [`FIRST_SYNC_TIMEOUT`] until a daemon has the keys of the online members, so that the next command doesn't
-/// read old values. Returns whether it has; the only member of an overlay always has.
+/// Waits for up to [`FIRST_SYNC_TIMEOUT`] until a daemon has the keys of the online members, so that the next
+/// command doesn't read old values. Returns whether it has; the only member of an overlay always has.
 pub(crate) async fn wait_for_first_sync(client: &Client) -> bool {
     let timeout_ms = Some(FIRST_SYNC_TIMEOUT.as_millis() as u64);
     let query = ConvergenceQuery { online: true, keys: true, began: None, timeout_ms };

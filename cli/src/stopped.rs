@@ -1,6 +1,8 @@
-//! The members on this machine whose daemons are not running, so that an error can name the command that starts them.
+//! The members on this machine whose daemons are not running,
+//! so that an error can name the command that starts them.
 //!
-//! A reboot empties the runtime directory. So the default data directory has a list of the others that the user has started.
+//! A reboot empties the runtime directory. So the default data directory has a list of the others that the
+//! user has started.
 
 use crate::daemon::{self, Background, DaemonArgs};
 use crate::render::time;
@@ -71,7 +73,8 @@ fn name_in_invalid_file(data: &Path) -> Option<Name> {
     value.split(['"', '\'']).nth(1)?.parse().ok()
 }
 
-/// Adds the canonical directory `data` to the list in the directory `default`. Errors are ignored: only hints need the list.
+/// Adds the canonical directory `data` to the list in the directory `default`.
+/// Errors are ignored: only hints need the list.
 pub(crate) fn remember(default: Option<&Path>, data: &Path) {
     let Some(default) = default.filter(|default| daemon::canonical(default) != data) else { return };
     let others = listed(default).into_iter().filter(|dir| dir != data && dir.is_dir());
@@ -101,8 +104,8 @@ pub(crate) fn members(default: Option<&Path>, runtime: &Runtime) -> Vec<Member> 
     dirs.filter(|data| !running.contains(data)).filter_map(member).collect()
 }
 
-/// Replaces the hints of the error that no daemon runs with the commands that start the selected `members`. If there are no
-/// members, adds the commands that make this machine one.
+/// Replaces the hints of the error that no daemon runs with the commands that start the selected `members`.
+/// If there are no members, adds the commands that make this machine one.
 pub(crate) fn with_start_hints(mut failure: Failure, members: &[Member], selector: &Selector) -> Failure {
     let (selected, others): (Vec<&Member>, _) = members.iter().partition(|member| member.matches(selector));
     if selected.is_empty() && others.is_empty() {

@@ -1,6 +1,7 @@
 //! `chinwag top`: the state of the overlay in a terminal, as one daemon sees it.
 //!
-//! [`fetch`] fetches, [`model`] decides what is shown, and [`draw`] draws it into a buffer. Only this file uses the terminal.
+//! [`fetch`] fetches, [`model`] decides what is shown, and [`draw`] draws it into a buffer.
+//! Only this file uses the terminal.
 
 mod draw;
 mod fetch;
@@ -49,7 +50,8 @@ async fn fetch_initial_model(context: &Context) -> Result<(Client, Model), Failu
     Ok((client, Model::new(first, now_unix_ms() / 1_000, TimeZone::system())))
 }
 
-/// Prints a single frame. The exit code is 0 if all members agree or a healthy member is alone, and 1 otherwise.
+/// Prints a single frame. The exit code is 0 if all members agree or a healthy member is alone,
+/// and 1 otherwise.
 pub(crate) async fn once(context: &mut Context) -> Result<Exit, Abort> {
     let (_, model) = fetch_initial_model(context).await?;
     let status = &model.status;
@@ -92,7 +94,8 @@ async fn watch(
 ) -> Result<Exit, Abort> {
     let (sender, mut events) = mpsc::channel(64);
     let keys = sender.clone();
-    // Reading a key blocks, so it has its own thread. The thread ends with the process, or when the channel closes.
+    // Reading a key blocks, so it has its own thread.
+    // The thread ends with the process, or when the channel closes.
     std::thread::spawn(move || {
         while let Ok(event) = event::read() {
             if keys.blocking_send(LoopEvent::Key(event)).is_err() {

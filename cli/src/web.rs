@@ -1,8 +1,8 @@
 //! The web page: a small HTTP server on loopback, in front of daemons.
 //!
-//! The CLI serves the page, never a daemon, and only while the command runs. [`Server`] binds `127.0.0.1`. [`guard`] refuses
-//! requests from other websites and from other users of the machine. Accepted requests reach the page's files, the API paths that
-//! [`proxy`] allows, or a lab's own routes.
+//! The CLI serves the page, never a daemon, and only while the command runs. [`Server`] binds `127.0.0.1`.
+//! [`guard`] refuses requests from other websites and from other users of the machine.
+//! Accepted requests reach the page's files, the API paths that [`proxy`] allows, or a lab's own routes.
 
 mod connections;
 mod guard;
@@ -23,7 +23,8 @@ use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 use tokio::net::TcpListener;
 
-/// The content security policy: only the page's own script and server. Text from other members cannot become markup.
+/// The content security policy: only the page's own script and server.
+/// Text from other members cannot become markup.
 const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; connect-src 'self'; img-src 'self'; \
                       base-uri 'none'; form-action 'none'; frame-ancestors 'none'; require-trusted-types-for 'script'; \
                       trusted-types 'none'";
@@ -142,7 +143,8 @@ impl<T: Schema> IntoResponse for Reply<T> {
     }
 }
 
-/// An error response (`chinwag.error/1`). The HTTP status follows from the error's kind, unless an access check sets it.
+/// An error response (`chinwag.error/1`). The HTTP status follows from the error's kind,
+/// unless an access check sets it.
 pub(crate) struct ErrorResponse {
     status: StatusCode,
     failure: Failure,

@@ -1,22 +1,24 @@
 //! Admission: which received entries are accepted.
 //!
-//! Bundles of entries are signed (`bundle`), so each entry is its author's own. But the author may be malicious. Entries that
-//! are provably invalid are refused permanently. Everything else is bounded, so that no malicious writer makes the *metadata*
-//! grow without end: generations and the gaps of a replica stay in every clock, and removed dots that haven't arrived stay
-//! in memory. The bounds are chosen so that a refusal never prevents two correct replicas from converging:
+//! Bundles of entries are signed (`bundle`), so each entry is its author's own. But the author may be
+//! malicious. Entries that are provably invalid are refused permanently. Everything else is bounded, so that
+//! no malicious writer makes the *metadata* grow without end: generations and the gaps of a replica stay in
+//! every clock, and removed dots that haven't arrived stay in memory. The bounds are chosen so that a refusal
+//! never prevents two correct replicas from converging:
 //!
-//! - Generations are bounded in total and not per node: a malicious member could use up another node's quota with
-//!   invented generations. Beyond the total, the generation in a present member's signed record is still accepted, so
-//!   that members can keep writing.
-//! - Gaps are closed from below, and an entry next to covered ones opens no gap: fetched in ascending order, a writer's
-//!   entries are accepted regardless of its number of gaps.
-//! - A removal follows the writes that it removes. So among the missing entries there is always one that removes
-//!   nothing missing, and it is accepted however many removed dots are stored. After it there is a next one.
+//! - Generations are bounded in total and not per node: a malicious member could use up another node's quota
+//!   with invented generations. Beyond the total, the generation in a present member's signed record is still
+//!   accepted, so that members can keep writing.
+//! - Gaps are closed from below, and an entry next to covered ones opens no gap: fetched in ascending order,
+//!   a writer's entries are accepted regardless of its number of gaps.
+//! - A removal follows the writes that it removes. So among the missing entries there is always one that
+//!   removes nothing missing, and it is accepted however many removed dots are stored.
+//!   After it there is a next one.
 //!
 //! A malicious member can still remove dots that correct writers haven't used
-//! yet, up to the bound, which destroys those writes on arrival (a removal that arrives before the removed write looks
-//! the same). Only the writer itself can detect this. It refuses the entry at first, skips these dots
-//! ([`Replica::skip_to`]), and accepts it then.
+//! yet, up to the bound, which destroys those writes on arrival (a removal that arrives before the removed
+//! write looks the same). Only the writer itself can detect this. It refuses the entry at first, skips these
+//! dots ([`Replica::skip_to`]), and accepts it then.
 
 use crate::transfer::{Slice, TransferContext};
 use crate::{Bundle, Dot, Entry, Part, Refusal, Replica};
@@ -26,8 +28,8 @@ use chinwag_base::limits::{
 use chinwag_base::{Key, ReplicaId};
 
 impl Replica {
-    /// Whether the clock's limits on generations and gaps leave room for an uncovered dot. A dot beyond these limits needn't be
-    /// requested from peers.
+    /// Whether the clock's limits on generations and gaps leave room for an uncovered dot.
+    /// A dot beyond these limits needn't be requested from peers.
     pub fn can_accept(&self, dot: Dot) -> bool {
         self.can_add_generation(dot.replica)
             && (self.clock().gaps_of(dot.replica) < CLOCK_GAPS_MAX || self.is_adjacent(dot))
@@ -79,8 +81,8 @@ impl Replica {
         if gaps >= CLOCK_GAPS_MAX && !self.is_adjacent(dot) { Err(Refusal::TooManyGaps) } else { Ok(()) }
     }
 
-    /// Whether `counter` is implausibly far beyond the last known write of `replica`. Without this check, a malicious member
-    /// could use up all of a writer's dots.
+    /// Whether `counter` is implausibly far beyond the last known write of `replica`.
+    /// Without this check, a malicious member could use up all of a writer's dots.
     fn is_too_far_ahead(&self, replica: ReplicaId, counter: u64) -> bool {
         counter > COUNTER_AHEAD_MAX && counter - COUNTER_AHEAD_MAX > self.clock().last(replica)
     }
@@ -98,9 +100,10 @@ impl Replica {
         Ok(())
     }
 
-    /// Checks whether a peer's transfer context, or one piece of a context that was split for size, is acceptable; `is_current`
-    /// returns whether a replica is a member's latest generation. Only current generations are checked for implausibly high
-    /// counters: older ones write no more, and a new member can't verify how their counters rose.
+    /// Checks whether a peer's transfer context, or one piece of a context that was split for size, is
+    /// acceptable; `is_current` returns whether a replica is a member's latest generation. Only current
+    /// generations are checked for implausibly high counters: older ones write no more, and a new member
+    /// can't verify how their counters rose.
     ///
     /// # Errors
     /// The reason for the refusal. Nothing has changed.

@@ -1,8 +1,9 @@
-//! An audit recomputes and compares all derived state of a replica: cells, clock, pending removals, log and digests.
+//! An audit recomputes and compares all derived state of a replica: cells, clock, pending removals,
+//! log and digests.
 //!
-//! All of these are updated incrementally, and peers rely on them: the clock determines what an absent value means, the digests
-//! which replicas are equal. If a disk, the memory or this program is suspected, an audit checks everything once. An audit
-//! takes as long as loading the replica at start-up.
+//! All of these are updated incrementally, and peers rely on them: the clock determines what an absent value
+//! means, the digests which replicas are equal. If a disk, the memory or this program is suspected, an audit
+//! checks everything once. An audit takes as long as loading the replica at start-up.
 
 use crate::index::CellIndex;
 use crate::store::CellStore;
@@ -161,7 +162,8 @@ impl Audit {
     }
 }
 
-/// Whether a part of a cell is the result of a single write. One replica's share of a counter is the sum of many.
+/// Whether a part of a cell is the result of a single write.
+/// One replica's share of a counter is the sum of many.
 fn is_write(part: &Part) -> bool {
     !matches!(part, Part::Share { .. })
 }

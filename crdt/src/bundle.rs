@@ -1,12 +1,13 @@
 //! Bundles: entries of one commit under one signature of their author.
 //!
-//! Entries are sent, forwarded and logged in the bundles in which their author signed them. So a member that passes an
-//! entry on can't change it, and can't write in another member's name. The signature covers the whole content of the
-//! entries, including the dots that they remove, and the id of the overlay.
+//! Entries are sent, forwarded and logged in the bundles in which their author signed them. So a member that
+//! passes an entry on can't change it, and can't write in another member's name. The signature covers the
+//! whole content of the entries, including the dots that they remove, and the id of the overlay.
 //!
-//! One signature for each entry would cost a writer half a processor core at 10,000 writes a second, so the entries of a commit
-//! share one. In return, a bundle is accepted as a whole or not at all. This can't block a replica: the entries of a
-//! bundle come from one commit, so they need nothing that the first of them doesn't need.
+//! One signature for each entry would cost a writer half a processor core at 10,000 writes a second, so the
+//! entries of a commit share one. In return, a bundle is accepted as a whole or not at all. This can't block
+//! a replica: the entries of a bundle come from one commit,
+//! so they need nothing that the first of them doesn't need.
 
 use crate::{Dot, Entry};
 use chinwag_base::limits::{BUNDLE_BYTES_MAX, BUNDLE_ENTRIES_MAX, VERIFIED_SIGNATURES_MAX};
@@ -40,7 +41,8 @@ impl TryFrom<UncheckedBundle> for Bundle {
     }
 }
 
-/// Wraps an entry in an unsigned bundle, for a replica that is used without a [`Signer`], as in a test or a model.
+/// Wraps an entry in an unsigned bundle, for a replica that is used without a [`Signer`],
+/// as in a test or a model.
 impl From<Arc<Entry>> for Bundle {
     fn from(entry: Arc<Entry>) -> Self {
         Bundle { entries: vec![entry], signature: UNSIGNED }
@@ -167,13 +169,13 @@ impl Signer {
     }
 }
 
-/// Checks signatures, and remembers the valid ones: a bundle arrives from several peers, and a check takes some fifty
-/// microseconds. Clones share the cache.
+/// Checks signatures, and remembers the valid ones: a bundle arrives from several peers, and a check takes
+/// some fifty microseconds. Clones share the cache.
 #[derive(Debug, Clone, Default)]
 pub struct Verifier(Arc<Mutex<SignatureCache>>);
 
-/// Hashes of verified (content, author, signature) triples. When `new` is full it replaces `old`, which evicts the oldest
-/// half.
+/// Hashes of verified (content, author, signature) triples. When `new` is full it replaces `old`, which
+/// evicts the oldest half.
 #[derive(Debug, Default)]
 struct SignatureCache {
     new: BTreeSet<[u8; 32]>,
@@ -198,8 +200,8 @@ impl Verifier {
         let mut hasher = blake3::Hasher::new();
         hasher.update(author.as_bytes()).update(signature.as_bytes()).update(&signed);
         let hash = *hasher.finalize().as_bytes();
-        // The sets are consistent at every moment, so a poisoned lock is harmless. The lock is released during the signature
-        // check.
+        // The sets are consistent at every moment, so a poisoned lock is harmless.
+        // The lock is released during the signature check.
         let valid = || self.0.lock().unwrap_or_else(PoisonError::into_inner);
         if valid().contains(&hash) {
             return true;

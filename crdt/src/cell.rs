@@ -10,8 +10,8 @@ use crate::set::Set;
 use crate::{ChangeKind, Dot, Dots, Effect, Entry, Kind, Lease, Part, PartId};
 use chinwag_base::{Digest, Key, Value};
 
-/// The content of one key. Its kinds (register, set, …) are those of its live dots. A cell without live dots is invisible to
-/// readers, but may still hold a counter's reset baselines.
+/// The content of one key. Its kinds (register, set, …) are those of its live dots.
+/// A cell without live dots is invisible to readers, but may still hold a counter's reset baselines.
 #[derive(Debug, Clone, Default)]
 pub struct Cell {
     pub(crate) register: Register,
@@ -139,13 +139,15 @@ impl Cell {
             Kind::Register => self.register.dots().collect(),
             Kind::Set => self.set().into_iter().flat_map(|set| set.dots()).collect(),
             Kind::Flag => self.flag_dots().collect(),
-            // Counters have per-replica sums and reset baselines instead of dots; maps consist of other cells.
+            // Counters have per-replica sums and reset baselines instead of dots;
+            // maps consist of other cells.
             Kind::Counter | Kind::Map => Dots::new(),
         }
     }
 
-    /// Applies an entry: removes the dots that it names, then adds its content. If an earlier entry already removed this
-    /// entry's dot (`is_removed`), nothing is added, except to counters, which have per-replica sums instead of dots.
+    /// Applies an entry: removes the dots that it names, then adds its content. If an earlier entry already
+    /// removed this entry's dot (`is_removed`), nothing is added, except to counters, which have per-replica
+    /// sums instead of dots.
     pub(crate) fn apply(&mut self, entry: &Entry, is_removed: bool, delta: &mut CellDelta<'_>) -> ChangeKind {
         let removed = self.remove(&entry.removed, delta);
         if let Effect::Leased { content, lease } = &entry.effect {
@@ -301,7 +303,8 @@ impl Cell {
         self.parts_after(None)
     }
 
-    /// The cell's parts that sort after `after`, ascending. Seeks into a set instead of scanning it from the start.
+    /// The cell's parts that sort after `after`, ascending.
+    /// Seeks into a set instead of scanning it from the start.
     pub(crate) fn parts_after(&self, after: Option<PartId>) -> impl Iterator<Item = Part> + '_ {
         let is_after = move |part: &Part| after.is_none_or(|after| part.id() > after);
         let (has_set, from) = match after {
@@ -322,7 +325,8 @@ impl Cell {
             .chain(others.filter(is_after))
     }
 
-    /// Adds a transferred or recovered part (a value, an element, a counter share, a flag or a lease) to the cell.
+    /// Adds a transferred or recovered part (a value, an element, a counter share,
+    /// a flag or a lease) to the cell.
     pub(crate) fn insert(&mut self, part: Part, delta: &mut CellDelta<'_>) {
         match part {
             Part::Sibling { dot, hlc, value } => self.register.insert(Sibling { value, hlc, dot }, delta),
@@ -378,7 +382,8 @@ mod tests {
     use crate::register::StoredValue;
     use crate::tests::world::{NOON, replica_id, set};
 
-    /// Pins a register's memory overhead, excluding the bytes of key and value, so that an increase is a deliberate decision.
+    /// Pins a register's memory overhead, excluding the bytes of key and value, so that an increase is a
+    /// deliberate decision.
     #[test]
     fn a_register_takes_few_bytes_besides_its_key_and_value() {
         let text = size_of::<Value>();

@@ -1,4 +1,5 @@
-//! The visible changes of a commit or a received cell: the source of `watch` and of the event for each applied write.
+//! The visible changes of a commit or a received cell: the source of `watch` and of the event for each
+//! applied write.
 
 use crate::{Dot, Hlc, Kind};
 use chinwag_base::{Key, Value};
@@ -7,7 +8,8 @@ use chinwag_base::{Key, Value};
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Change {
     pub key: Key,
-    /// The write that caused the change. `None` for removals found in a state transfer, which doesn't name their writer.
+    /// The write that caused the change. `None` for removals found in a state transfer,
+    /// which doesn't name their writer.
     pub dot: Option<Dot>,
     /// The write's timestamp, by the writer's clock. In a state transfer, only register values have one.
     pub hlc: Option<Hlc>,
@@ -40,7 +42,8 @@ pub enum ChangeKind {
         survives: bool,
     },
     Incremented {
-        /// The change of the total on this replica. Entries carry sums, so one entry may include several increments.
+        /// The change of the total on this replica.
+        /// Entries carry sums, so one entry may include several increments.
         by: i128,
         total: i128,
     },

@@ -1,21 +1,21 @@
-//! The causal context: which entries a replica has applied, stored per writer as the highest counter without a gap (the *base*)
-//! and the ranges of counters above gaps (the *islands*).
+//! The causal context: which entries a replica has applied, stored per writer as the highest counter without
+//! a gap (the *base*) and the ranges of counters above gaps (the *islands*).
 //!
-//! Server-wide clocks (Gonçalves, Almeida, Baquero, Fonte: *DottedDB*, 2017, section IV): one clock for the whole
-//! database instead of one per key. A plain version vector, with one number per writer, claims everything up to its
-//! number. Entries arrive out of order, so it would claim missing entries, which would then never be requested. Gaps
-//! are therefore explicit and close as the missing entries arrive.
+//! Server-wide clocks (Gonçalves, Almeida, Baquero, Fonte: *DottedDB*, 2017, section IV): one clock for the
+//! whole database instead of one per key. A plain version vector, with one number per writer, claims
+//! everything up to its number. Entries arrive out of order, so it would claim missing entries, which would
+//! then never be requested. Gaps are therefore explicit and close as the missing entries arrive.
 //!
 //! # Finished generations
 //!
-//! A writer is one generation of a node, so a clock grows by an item of 24 bytes whenever a process starts and
-//! writes. Items are never dropped, even if every member covers them: a member whose disk was rolled back, or that was
-//! away for long, may send writes of a generation without an item here. Because items are kept, that generation is
-//! certainly unknown, and its writes are accepted. Otherwise it could also be one that all members had covered and
-//! dropped, and accepting its writes would restore deleted values. No summary can distinguish the two cases: a highest
-//! finished generation, for example, would reject the writes of a generation that only the returning member has seen.
-//! Instead, old items are cheap: clocks share the items of a node where they are equal, and connected members exchange
-//! only changes.
+//! A writer is one generation of a node, so a clock grows by an item of 24 bytes whenever a process starts
+//! and writes. Items are never dropped, even if every member covers them: a member whose disk was rolled
+//! back, or that was away for long, may send writes of a generation without an item here. Because items are
+//! kept, that generation is certainly unknown, and its writes are accepted. Otherwise it could also be one
+//! that all members had covered and dropped, and accepting its writes would restore deleted values. No
+//! summary can distinguish the two cases: a highest finished generation, for example, would reject the writes
+//! of a generation that only the returning member has seen. Instead, old items are cheap: clocks share the
+//! items of a node where they are equal, and connected members exchange only changes.
 
 pub mod compact;
 mod track;
@@ -32,17 +32,18 @@ use track::Track;
 
 /// A set of dots, compact because each replica's dots are nearly contiguous.
 ///
-/// A clock that is too large to send is encoded as a subset: gaps of a replica beyond [`CLOCK_GAPS_MAX`] and replicas beyond
-/// [`CLOCK_REPLICAS_MAX`] are omitted. The receiver then sends some entries twice, but never too few.
+/// A clock that is too large to send is encoded as a subset: gaps of a replica beyond [`CLOCK_GAPS_MAX`] and
+/// replicas beyond [`CLOCK_REPLICAS_MAX`] are omitted.
+/// The receiver then sends some entries twice, but never too few.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Clock {
-    /// Copy-on-write: all peers that are in sync share this allocation, and most other peers' clocks share most nodes'
-    /// generations.
+    /// Copy-on-write: all peers that are in sync share this allocation, and most other peers' clocks share
+    /// most nodes' generations.
     nodes: Arc<GenerationsByNode>,
 }
 
-/// Nodes in ascending order, each with at least one generation. A vector, because clocks are often compared and
-/// copied as a whole, while new nodes and generations are rare.
+/// Nodes in ascending order, each with at least one generation. A vector, because clocks are often compared
+/// and copied as a whole, while new nodes and generations are rare.
 type GenerationsByNode = Vec<(NodeId, Arc<Generations>)>;
 
 /// The generations of a node that wrote, ascending, each with at least one covered dot (except between
@@ -164,8 +165,8 @@ impl Clock {
         self.track(dot.replica).is_some_and(|track| track.covers(dot.counter))
     }
 
-    /// Whether all entries of `replica` from the start to the end of a run of counter increments have been applied, and not
-    /// only the last one.
+    /// Whether all entries of `replica` from the start to the end of a run of counter increments have been
+    /// applied, and not only the last one.
     pub(crate) fn covers_increment_run(&self, replica: ReplicaId, run: IncrementRun) -> bool {
         self.track(replica).is_some_and(|track| track.covers_all(run.start, run.last))
     }
@@ -175,8 +176,8 @@ impl Clock {
         self.cover(dot).is_some()
     }
 
-    /// Adds a dot, and returns whether it is the first dot of its replica. `None` if the dot was already covered or has
-    /// counter 0.
+    /// Adds a dot, and returns whether it is the first dot of its replica.
+    /// `None` if the dot was already covered or has counter 0.
     pub(crate) fn cover(&mut self, dot: Dot) -> Option<bool> {
         if dot.counter == 0 || self.covers(dot) {
             return None;
@@ -294,8 +295,8 @@ impl Clock {
         self.nodes.is_empty()
     }
 
-    /// Inserts empty sets of counters (`Track`s) for ascending replicas that are about to be covered, in one pass instead of
-    /// one insertion each.
+    /// Inserts empty sets of counters (`Track`s) for ascending replicas that are about to be covered, in one
+    /// pass instead of one insertion each.
     pub fn reserve(&mut self, replicas: &[ReplicaId]) {
         let new = replicas.iter().copied().filter(|replica| self.track(*replica).is_none());
         let new: Vec<(ReplicaId, Track)> = new.map(|replica| (replica, Track::default())).collect();
@@ -328,8 +329,9 @@ impl Clock {
         }
     }
 
-    /// Adds the dots of `replica` that `other` covers, omitting those above the first `gaps_max` gaps; returns whether none
-    /// were omitted. For many replicas, call [`Clock::reserve`] before and [`Clock::drop_empty`] after.
+    /// Adds the dots of `replica` that `other` covers, omitting those above the first `gaps_max` gaps;
+    /// returns whether none were omitted. For many replicas, call [`Clock::reserve`] before and
+    /// [`Clock::drop_empty`] after.
     pub fn merge_replica(&mut self, other: &Clock, replica: ReplicaId, gaps_max: usize) -> bool {
         let Some(theirs) = other.track(replica) else { return true };
         if let Some(ours) = self.track(replica)
@@ -353,8 +355,8 @@ impl Clock {
     }
 }
 
-/// One replica in an encoded clock: its highest counter without a gap, then each range above a gap as (counters skipped before
-/// it, counters in it). The numbers are small, and the encoding of a set is unique.
+/// One replica in an encoded clock: its highest counter without a gap, then each range above a gap as
+/// (counters skipped before it, counters in it). The numbers are small, and the encoding of a set is unique.
 type EncodedTrack = (ReplicaId, u64, Vec<(u64, u64)>);
 
 impl Serialize for Clock {
@@ -382,7 +384,8 @@ impl<'de> Deserialize<'de> for Clock {
     }
 }
 
-/// Sorts decoded tracks by replica and merges duplicates. Correct senders already list each replica once, in ascending order.
+/// Sorts decoded tracks by replica and merges duplicates. Correct senders already list each replica once, in
+/// ascending order.
 fn sorted(mut tracks: Vec<(ReplicaId, Track)>) -> Vec<(ReplicaId, Track)> {
     if !tracks.is_sorted_by(|(one, _), (next, _)| one < next) {
         tracks.sort_by_key(|(replica, _)| *replica);

@@ -1,8 +1,8 @@
 //! The representation of dots in memory.
 //!
-//! A replica id has 40 bytes, and there are few replicas but many dots. So the id of each *writer* is stored once, and
-//! dots point to it: a [`CompactDot`] has 16 bytes. Compact dots compare like their dots and not by address, so the
-//! visible order is the same on every replica.
+//! A replica id has 40 bytes, and there are few replicas but many dots. So the id of each *writer* is stored
+//! once, and dots point to it: a [`CompactDot`] has 16 bytes. Compact dots compare like their dots and not by
+//! address, so the visible order is the same on every replica.
 
 use crate::Dot;
 use chinwag_base::ReplicaId;
@@ -71,8 +71,9 @@ impl CompactDot {
 
 /// The writers that cells refer to, sorted by id.
 ///
-/// Unused writers are dropped when the list has doubled since the last sweep. So it holds at most twice the number of
-/// writers with live dots, plus [`SWEEP_LEN_MIN`]. (The replicas of the clock are bounded separately: see `admission`.)
+/// Unused writers are dropped when the list has doubled since the last sweep. So it holds at most twice the
+/// number of writers with live dots, plus [`SWEEP_LEN_MIN`]. (The replicas of the clock are bounded
+/// separately: see `admission`.)
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Writers {
     known: Vec<Writer>,

@@ -1,10 +1,11 @@
 //! Conditional writes: compare and set.
 //!
-//! A condition is evaluated when its write is staged, against the cell including everything staged before. So of two
-//! writes with the same condition in one commit, one succeeds and the other is refused.
+//! A condition is evaluated when its write is staged, against the cell including everything staged before.
+//! So of two writes with the same condition in one commit, one succeeds and the other is refused.
 //!
-//! The check is *local*: it uses this replica's state. Two disconnected replicas may both find the condition true, and
-//! both writes stand, as concurrent values. A stronger guarantee would need a quorum, and a minority couldn't write.
+//! The check is *local*: it uses this replica's state. Two disconnected replicas may both find the condition
+//! true, and both writes stand, as concurrent values. A stronger guarantee would need a quorum, and a
+//! minority couldn't write.
 
 use crate::preview::Subtree;
 use crate::{Cell, KeyContent, Kind, OpError};
@@ -17,10 +18,11 @@ use std::fmt;
 pub enum Condition {
     /// The key has no value.
     Absent,
-    /// The key is a register with exactly this value. False with several concurrent values, because the write would
-    /// replace the others too.
+    /// The key is a register with exactly this value. False with several concurrent values, because the write
+    /// would replace the others too.
     Value(Value),
-    /// The key has this [version](crate::Replica::version): the key hasn't changed since that version was read.
+    /// The key has this [version](crate::Replica::version):
+    /// the key hasn't changed since that version was read.
     Version(Digest),
 }
 

@@ -1,8 +1,8 @@
 //! Conflicts: keys on which concurrent writes have left more than a plain read shows.
 //!
-//! A register may hold several values, and a key may hold several kinds, a map among them. Both last until the next write or
-//! delete of the key. The store indexes the keys that hold either, so that finding them doesn't cost a scan. The index
-//! ignores leases; this module checks what readers see.
+//! A register may hold several values, and a key may hold several kinds, a map among them. Both last until
+//! the next write or delete of the key. The store indexes the keys that hold either, so that finding them
+//! doesn't cost a scan. The index ignores leases; this module checks what readers see.
 
 use crate::{Kind, Replica, Sibling};
 use chinwag_base::Key;
@@ -10,14 +10,16 @@ use chinwag_base::Key;
 /// The conflicting results of concurrent writes to a key or field.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Conflict {
-    /// A register's concurrent values, starting with the value that readers see. At least two of the values differ.
+    /// A register's concurrent values, starting with the value that readers see.
+    /// At least two of the values differ.
     Values(Vec<Sibling>),
     /// Two or more kinds.
     Kinds(Vec<Kind>),
 }
 
 impl Replica {
-    /// Returns the conflict on `key`, or else on the nearest map that contains `key`, together with the conflicting key.
+    /// Returns the conflict on `key`, or else on the nearest map that contains `key`, together with the
+    /// conflicting key.
     pub fn conflict(&self, key: &Key) -> Option<(Key, Conflict)> {
         let indexed = self.store().conflicts();
         if indexed.is_empty() {
@@ -27,8 +29,8 @@ impl Replica {
         keys.find_map(|key| self.visible_conflict(&key).map(|conflict| (key, conflict)))
     }
 
-    /// The root keys after `after` that have a conflict, on the key itself or on a field, sorted. `after` needn't be a valid
-    /// key.
+    /// The root keys after `after` that have a conflict, on the key itself or on a field, sorted.
+    /// `after` needn't be a valid key.
     pub fn conflicts_after<'a>(&'a self, after: &'a str) -> impl Iterator<Item = Key> + 'a {
         let indexed = self.store().conflicts();
         let keys =

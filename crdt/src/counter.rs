@@ -1,15 +1,16 @@
 //! The counter CRDT: per replica the running sum of its increments, and how much of that sum has been reset.
 //!
-//! A positive-negative counter whose resets remove only the increments that they have seen. One dot per increment would grow
-//! without bound. A single sum per replica couldn't be reset, because a concurrent increment and the reset would compete for
-//! one number. So each replica has a *run* of increments, a running sum {start, last, plus, minus} that only it extends, and a
-//! reset records how far it has seen each run: the run's *reset baseline*. The value is the sum over all runs of what exceeds
-//! the baseline.
+//! A positive-negative counter whose resets remove only the increments that they have seen. One dot per
+//! increment would grow without bound. A single sum per replica couldn't be reset, because a concurrent
+//! increment and the reset would compete for one number. So each replica has a *run* of increments, a running
+//! sum {start, last, plus, minus} that only it extends, and a reset records how far it has seen each run: the
+//! run's *reset baseline*. The value is the sum over all runs of what exceeds the baseline.
 //!
-//! A replica whose run is at its reset baseline starts a new run with its next increment. Since it knows its own run, a later
-//! start implies that everything earlier was reset. Hence the later of two runs (or baselines) of one replica always replaces
-//! the earlier one, and a baseline of an earlier run doesn't affect a later one. Runs and baselines are ordered by (start,
-//! last), and merging takes the maximum: commutative, associative, idempotent.
+//! A replica whose run is at its reset baseline starts a new run with its next increment. Since it knows its
+//! own run, a later start implies that everything earlier was reset. Hence the later of two runs (or
+//! baselines) of one replica always replaces the earlier one, and a baseline of an earlier run doesn't affect
+//! a later one. Runs and baselines are ordered by (start, last), and merging takes the maximum: commutative,
+//! associative, idempotent.
 
 use crate::compact_dot::Writer;
 use crate::delta::{CellDelta, TermBuilder};
@@ -23,8 +24,9 @@ pub(crate) struct Counter {
     shares: BTreeMap<Writer, Share>,
 }
 
-/// One replica's contribution to a counter: the running sum of its increments, and its reset baseline. Never completely empty, and
-/// normalised: a run is kept only if it exceeds its baseline, and a baseline only while it can still have an effect.
+/// One replica's contribution to a counter: the running sum of its increments, and its reset baseline. Never
+/// completely empty, and normalised: a run is kept only if it exceeds its baseline, and a baseline only while
+/// it can still have an effect.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub(crate) struct Share {
     pub(crate) run: Option<IncrementRun>,
@@ -44,8 +46,8 @@ impl Counter {
         self.shares.values().any(|share| share.run.is_some())
     }
 
-    /// The counter's value: the sum of all increments that no reset has removed. It can't overflow: each share is below 2^65,
-    /// and there are far fewer than 2^62 shares.
+    /// The counter's value: the sum of all increments that no reset has removed.
+    /// It can't overflow: each share is below 2^65, and there are far fewer than 2^62 shares.
     pub(crate) fn total(&self) -> i128 {
         self.shares.values().map(Share::value).fold(0, i128::saturating_add)
     }
@@ -54,8 +56,8 @@ impl Counter {
         self.is_live().then(|| KeyContent::Counter(self.total()))
     }
 
-    /// Returns the writer's run of increments after the write `dot` adds `by`; starts a new run if the previous run was
-    /// completely reset. `None` if the sum exceeds 64 bits.
+    /// Returns the writer's run of increments after the write `dot` adds `by`; starts a new run if the
+    /// previous run was completely reset. `None` if the sum exceeds 64 bits.
     pub(crate) fn run_after_increment(&self, dot: Dot, by: i64) -> Option<IncrementRun> {
         let fresh = IncrementRun { start: dot.counter, last: dot.counter, plus: 0, minus: 0 };
         let mut run = self.shares.get(&dot.replica).and_then(|share| share.run).unwrap_or(fresh);
@@ -97,7 +99,8 @@ impl Counter {
         self.shares.get(&replica).copied()
     }
 
-    /// Removes a replica's share. Use it only if the share no longer affects the total and no future entry can restore it.
+    /// Removes a replica's share. Use it only if the share no longer affects the total and no future entry
+    /// can restore it.
     pub(crate) fn forget(&mut self, replica: ReplicaId, delta: &mut CellDelta<'_>) {
         if let Some(share) = self.shares.remove(&replica) {
             delta.subtract(|key| share.term(key, replica), SHARE_BYTES);
@@ -124,8 +127,8 @@ impl Counter {
 }
 
 impl Share {
-    /// Merges two shares: takes the later run of increments and the later reset baseline. Drops the run if the baseline resets
-    /// all of it, and the baseline if it belongs to an earlier run.
+    /// Merges two shares: takes the later run of increments and the later reset baseline.
+    /// Drops the run if the baseline resets all of it, and the baseline if it belongs to an earlier run.
     fn joined(self, other: Share) -> Share {
         let mut joined = Share { run: self.run.max(other.run), baseline: self.baseline.max(other.baseline) };
         if let (Some(run), Some(baseline)) = (joined.run, joined.baseline) {
@@ -144,8 +147,8 @@ impl Share {
         (i128::from(run.plus) - i128::from(plus)) - (i128::from(run.minus) - i128::from(minus))
     }
 
-    /// The share's contribution to the digest. A reset baseline without a run of increments contributes nothing, because
-    /// readers can't see it and each replica drops it at a different time.
+    /// The share's contribution to the digest. A reset baseline without a run of increments contributes
+    /// nothing, because readers can't see it and each replica drops it at a different time.
     fn term(&self, key: &Key, replica: ReplicaId) -> Digest {
         if self.run.is_none() {
             return Digest::EMPTY;

@@ -1,22 +1,24 @@
 //! Incremental bookkeeping: how a change to a cell affects the digest and the memory in use.
 //!
-//! The digest of the state is the sum of one hash (a *term*) per live dot, per replica's share of a counter, and per pending
-//! removal. A change adds and subtracts terms, so its cost does not depend on how large the state is.
+//! The digest of the state is the sum of one hash (a *term*) per live dot, per replica's share of a counter,
+//! and per pending removal. A change adds and subtracts terms,
+//! so its cost does not depend on how large the state is.
 
 use crate::compact_dot::{CompactDot, Writer, Writers};
 use crate::lease::LeaseChange;
 use crate::{Dot, IncrementRun};
 use chinwag_base::{Digest, Key, ReplicaId};
 
-/// Builds the bytes that are hashed into one term of a digest. Variable-length fields are length-prefixed, so different items
-/// never have the same bytes.
+/// Builds the bytes that are hashed into one term of a digest. Variable-length fields are length-prefixed, so
+/// different items never have the same bytes.
 pub(crate) struct TermBuilder(Vec<u8>);
 
 /// Initial capacity: enough for a key and a value of usual length without reallocation.
 const TERM_CAPACITY_BYTES: usize = 320;
 
 impl TermBuilder {
-    /// Starts the bytes of a digest term. The string `domain` separates the hashes of different kinds of items.
+    /// Starts the bytes of a digest term. The string `domain` separates the hashes of different kinds of
+    /// items.
     pub(crate) fn new(domain: &'static str) -> Self {
         TermBuilder(Digest::prefix(domain, TERM_CAPACITY_BYTES))
     }
@@ -116,7 +118,8 @@ impl<'a> CellDelta<'a> {
         self.bytes_less += bytes;
     }
 
-    /// Records the removal of all of a cell's content. Subtracts the cell's known digest instead of hashing the content again.
+    /// Records the removal of all of a cell's content. Subtracts the cell's known digest instead of hashing
+    /// the content again.
     pub(crate) fn subtract_all(&mut self, bytes: usize) {
         if let Some(before) = self.before {
             self.digest = Digest::EMPTY - before;

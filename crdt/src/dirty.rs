@@ -1,7 +1,7 @@
 //! The cells changed since the last checkpoint.
 //!
-//! Each cell has a dirty flag, so that a frequently changed cell isn't looked up each time. Keys of deleted cells are kept
-//! until a checkpoint has recorded the deletion.
+//! Each cell has a dirty flag, so that a frequently changed cell isn't looked up each time.
+//! Keys of deleted cells are kept until a checkpoint has recorded the deletion.
 
 use chinwag_base::Key;
 use std::collections::BTreeSet;

@@ -3,8 +3,8 @@
 use chinwag_base::ReplicaId;
 use serde::{Deserialize, Serialize};
 
-/// The identifier of one write: the replica that made it, and a counter starting at 1. No replica uses a counter twice,
-/// because each process start has a new generation and is therefore a new replica.
+/// The identifier of one write: the replica that made it, and a counter starting at 1. No replica uses a
+/// counter twice, because each process start has a new generation and is therefore a new replica.
 #[derive(
     Clone,
     Copy,

@@ -14,8 +14,8 @@ pub(crate) const NUMBER_BYTES: usize = 9;
 
 /// A set of dots, iterated by replica, then by counter.
 ///
-/// Counters are encoded as differences, so that consecutive ones cost a byte each, and each set has exactly one
-/// encoding.
+/// Counters are encoded as differences, so that consecutive ones cost a byte each,
+/// and each set has exactly one encoding.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Dots(DotsStorage);
 
@@ -23,7 +23,8 @@ pub struct Dots(DotsStorage);
 #[derive(Clone, PartialEq, Eq)]
 enum DotsStorage {
     One(Dot),
-    /// Ascending replicas with their counters. Never exactly one dot, so that equal sets have equal representations.
+    /// Ascending replicas with their counters. Never exactly one dot, so that equal sets have equal
+    /// representations.
     Groups(Vec<(ReplicaId, Vec<u64>)>),
 }
 

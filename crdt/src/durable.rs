@@ -29,8 +29,8 @@ pub enum Row {
     ContextPiece(TransferContext),
 }
 
-/// The state as of a log position, or its changes since the last checkpoint. A replica produces the cells as a list,
-/// and takes them back as a [`CellStoreBuilder`](crate::CellStoreBuilder).
+/// The state as of a log position, or its changes since the last checkpoint. A replica produces the cells as
+/// a list, and takes them back as a [`CellStoreBuilder`](crate::CellStoreBuilder).
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Checkpoint<Cells = Vec<(Key, Vec<Part>)>> {
     /// The log position up to which rows are included.
@@ -43,7 +43,8 @@ pub struct Checkpoint<Cells = Vec<(Key, Vec<Part>)>> {
     pub unsettled: bool,
     /// See [`Replica::protocol_min`](crate::Replica::protocol_min).
     pub protocol_min: u16,
-    /// The digest of all cells, including what is left of damaged cells, and of the pending removals; `None` if unknown.
+    /// The digest of all cells, including what is left of damaged cells, and of the pending removals;
+    /// `None` if unknown.
     pub digest: Option<Digest>,
     /// Dots that were removed before they arrived, with their keys.
     pub pending_removals: Vec<(Dot, Key)>,

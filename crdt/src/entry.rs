@@ -9,7 +9,8 @@ use chinwag_base::{Key, PROTOCOL_0_1, ReplicaId, Value};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
-/// One write: the content that it adds under its dot, and the dots that it has seen and removes, all under one key.
+/// One write: the content that it adds under its dot, and the dots that it has seen and removes,
+/// all under one key.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Entry {
     pub dot: Dot,
@@ -33,13 +34,14 @@ pub enum Effect {
     Add { element: Value },
     /// Adds no content: the entry's removed dots remove one element from a set.
     Remove,
-    /// An increment of a counter: the running sum of the writer's increments up to this dot, so the entry includes the earlier
-    /// increments of its run.
+    /// An increment of a counter: the running sum of the writer's increments up to this dot, so the entry
+    /// includes the earlier increments of its run.
     Count {
         /// The writer's running sum as of this entry; `run.last` is the counter of the entry's own dot.
         run: IncrementRun,
     },
-    /// A reset of a counter, which removes the increments that its writer had seen. Concurrent increments still count.
+    /// A reset of a counter, which removes the increments that its writer had seen.
+    /// Concurrent increments still count.
     Reset {
         /// The reset baselines: each replica's running sum of increments, as the writer of the reset saw it.
         baselines: BTreeMap<ReplicaId, IncrementRun>,
@@ -54,9 +56,9 @@ pub enum Effect {
     },
 }
 
-/// A *run*: the sum of one replica's increments of a counter since its last complete reset. Cumulative, so the latest one
-/// replaces the earlier ones. Ordered by age: a higher `start` is a later run, a higher `last` is a later state of the same
-/// run.
+/// A *run*: the sum of one replica's increments of a counter since its last complete reset. Cumulative, so
+/// the latest one replaces the earlier ones. Ordered by age: a higher `start` is a later run, a higher `last`
+/// is a later state of the same run.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct IncrementRun {
     /// The counter of the dot that started the run.
@@ -113,7 +115,8 @@ pub enum Refusal {
     /// The entry removes its own dot.
     #[error("it removes itself")]
     RemovesItself,
-    /// A run of counter increments starts before dot 1 or after its own end, or does not end at its entry's own dot.
+    /// A run of counter increments starts before dot 1 or after its own end,
+    /// or does not end at its entry's own dot.
     #[error("a counter's run from {} to {} is not possible", run.start, run.last)]
     RunImpossible { run: IncrementRun },
     /// A set element exceeds the size limit.
@@ -134,7 +137,8 @@ pub enum Refusal {
     /// The cells of a state transfer's slice are out of order, or outside the slice's key range.
     #[error("its cells are not in order")]
     SliceMalformed,
-    /// The entry has this replica's id, but this replica did not write it: two processes run with the same key and generation.
+    /// The entry has this replica's id, but this replica did not write it: two processes run with the same
+    /// key and generation.
     #[error("it bears our own replica id, but we did not write it")]
     OwnReplicaId,
     /// The entry claims to have seen writes that this replica has not made.
@@ -143,20 +147,22 @@ pub enum Refusal {
         /// The counter of the write that doesn't exist.
         counter: u64,
     },
-    /// The entry claims to have seen a write whose counter is implausibly far beyond that writer's last known write.
+    /// The entry claims to have seen a write whose counter is implausibly far beyond that writer's last known
+    /// write.
     #[error("it has seen write {counter} of a member that is far from it")]
     TooFarAhead {
         /// The implausibly high counter.
         counter: u64,
     },
-    /// The clock has too many generations, and the entry's generation is neither in the clock nor a current member's.
+    /// The clock has too many generations, and the entry's generation is neither in the clock nor a current
+    /// member's.
     #[error("its generation is unknown, and there are {GENERATIONS_MAX} already")]
     TooManyGenerations,
     /// The entry would open too many gaps in the clock. It is accepted once other gaps have closed.
     #[error("it leaves a gap, and its writer has {CLOCK_GAPS_MAX} already")]
     TooManyGaps,
-    /// The entry removes dots that haven't arrived, and too many pending removals are stored. It is accepted once those dots
-    /// arrive.
+    /// The entry removes dots that haven't arrived, and too many pending removals are stored.
+    /// It is accepted once those dots arrive.
     #[error("it removes {count} writes that are not here yet, and too many of those are remembered")]
     TooManyPendingRemovals {
         /// Number of dots that haven't arrived.

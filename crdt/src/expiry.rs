@@ -23,8 +23,9 @@ pub struct Expiry {
 impl Replica {
     /// The visible values with a lease under a key, including those of its fields.
     ///
-    /// Of a register, only the value that readers see counts. An element or a flag that was written concurrently lasts as long
-    /// as the longest of its writes; a lease with an end counts as longer than one that is bound to a process.
+    /// Of a register, only the value that readers see counts. An element or a flag that was written
+    /// concurrently lasts as long as the longest of its writes; a lease with an end counts as longer than one
+    /// that is bound to a process.
     pub fn expiries(&self, key: &Key) -> Vec<Expiry> {
         let lease_index = self.store().lease_index();
         let cells = std::iter::once((key, self.store().cell(key))).chain(self.store().beneath(key));
@@ -36,8 +37,8 @@ impl Replica {
         self.store().lease_index().ages()
     }
 
-    /// The visible content of one cell, without the fields beneath it, and whether the cell also has values whose lease is
-    /// over.
+    /// The visible content of one cell, without the fields beneath it, and whether the cell also has values
+    /// whose lease is over.
     pub fn visible_cell(&self, key: &Key) -> (Option<KeyContent>, bool) {
         let shown = self.store().shown(key);
         (shown.read(), matches!(shown, Cow::Owned(_)))

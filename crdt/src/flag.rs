@@ -1,8 +1,8 @@
 //! The flag's dot store: the live dots that enabled it.
 //!
-//! An enable-wins flag (Almeida et al. 2018, section 7.2): it is on while any dot is live. Disabling it removes the
-//! dots that were seen, so an unseen enable survives. Enabling it again replaces them by a new dot, so a concurrent
-//! disable loses.
+//! An enable-wins flag (Almeida et al. 2018, section 7.2): it is on while any dot is live. Disabling it
+//! removes the dots that were seen, so an unseen enable survives. Enabling it again replaces them by a new
+//! dot, so a concurrent disable loses.
 
 use crate::Dot;
 use crate::compact_dot::CompactDot;

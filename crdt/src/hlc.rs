@@ -1,11 +1,12 @@
 //! Hybrid logical clocks: timestamps close to wall-clock time that always increase.
 //!
-//! Kulkarni, Demirbas, Madappa, Avva, Leone: *Logical physical clocks*, 2014. A timestamp is the highest wall-clock
-//! time seen, plus a logical counter. It determines which of several concurrent register values readers see (the later
-//! one); nothing else depends on it.
+//! Kulkarni, Demirbas, Madappa, Avva, Leone: *Logical physical clocks*, 2014. A timestamp is the highest
+//! wall-clock time seen, plus a logical counter. It determines which of several concurrent register values
+//! readers see (the later one); nothing else depends on it.
 //!
-//! One departure from Kulkarni et al.: a received timestamp that is more than [`CLOCK_AHEAD_MS_MAX`] ahead of our own wall
-//! clock isn't adopted. Otherwise one machine with a wrong clock would permanently advance the clocks of all members.
+//! One departure from Kulkarni et al.: a received timestamp that is more than [`CLOCK_AHEAD_MS_MAX`] ahead of
+//! our own wall clock isn't adopted. Otherwise one machine with a wrong clock would permanently advance the
+//! clocks of all members.
 
 use chinwag_base::WallTime;
 use chinwag_base::limits::CLOCK_AHEAD_MS_MAX;
@@ -25,7 +26,8 @@ pub struct Hlc(u64);
 impl Hlc {
     pub const ZERO: Hlc = Hlc(0);
 
-    /// The timestamp for this millisecond and counter. Milliseconds beyond 48 bits (the year 10889) are clamped.
+    /// The timestamp for this millisecond and counter.
+    /// Milliseconds beyond 48 bits (the year 10889) are clamped.
     pub const fn new(millis: u64, logical: u16) -> Self {
         let millis = if millis > MILLIS_MAX { MILLIS_MAX } else { millis };
         Hlc(millis << LOGICAL_BITS | logical as u64)
@@ -83,8 +85,8 @@ impl HlcClock {
         Hlc::new(wall.unix_ms(), 0).max(self.last)
     }
 
-    /// Handles a received timestamp. If it is more than [`CLOCK_AHEAD_MS_MAX`] ahead of `wall`, it isn't adopted, and
-    /// the difference in milliseconds is returned.
+    /// Handles a received timestamp. If it is more than [`CLOCK_AHEAD_MS_MAX`] ahead of `wall`, it isn't
+    /// adopted, and the difference in milliseconds is returned.
     pub fn observe(&mut self, seen: Hlc, wall: WallTime) -> Option<u64> {
         let ahead = seen.ahead_ms(wall);
         if ahead.is_none() {

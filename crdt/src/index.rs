@@ -1,11 +1,13 @@
-//! An index of the cells by content, so that two replicas find their differing cells without listing the equal ones.
+//! An index of the cells by content, so that two replicas find their differing cells without listing the
+//! equal ones.
 //!
-//! A cell's id is eight bytes of its digest, which covers its key and all live content. Two sets of ids are compared
-//! with a rateless IBLT ([`crate::sketch`]), whose size is proportional to the difference. The sketch is built when it
-//! is first needed, or the state is large or read from disk, and from then on updated with each change.
+//! A cell's id is eight bytes of its digest, which covers its key and all live content. Two sets of ids are
+//! compared with a rateless IBLT ([`crate::sketch`]), whose size is proportional to the difference. The
+//! sketch is built when it is first needed, or the state is large or read from disk, and from then on updated
+//! with each change.
 //!
-//! Two cells with equal ids are treated as equal. That happens by chance once in 2^64, and then the state digests
-//! reveal it.
+//! Two cells with equal ids are treated as equal. That happens by chance once in 2^64, and then the state
+//! digests reveal it.
 
 use crate::sketch::Sketch;
 use chinwag_base::limits::{CELL_SYMBOLS_MAX, FORMER_CELL_IDS_MAX};
@@ -16,15 +18,15 @@ use std::sync::OnceLock;
 /// The id of a cell with its current content.
 pub type CellId = u64;
 
-/// The sketch's hash key, which must be equal on all members. It needn't be secret: a member that could use it to hide a
-/// difference can also just write.
+/// The sketch's hash key, which must be equal on all members. It needn't be secret: a member that could use
+/// it to hide a difference can also just write.
 const SKETCH_KEY: [u8; 16] = *b"chinwag cell ids";
 
 #[derive(Debug, Clone, Default)]
 pub(crate) struct CellIndex {
     sketch: OnceLock<Sketch>,
-    /// The previous ids of recently changed cells with their keys, oldest first. A peer that requests an old id gets the
-    /// current cell.
+    /// The previous ids of recently changed cells with their keys, oldest first.
+    /// A peer that requests an old id gets the current cell.
     former_ids: VecDeque<(CellId, Key)>,
     /// The last change, not yet in the sketch: a large set often changes many times in one commit.
     pending: Option<(Key, Digest, Digest)>,
@@ -90,8 +92,8 @@ impl CellIndex {
         }
     }
 
-    /// Adds the ids of another index, which must not have been sent to a peer yet. Both indexes must have built their sketch,
-    /// unless `self` has no ids.
+    /// Adds the ids of another index, which must not have been sent to a peer yet.
+    /// Both indexes must have built their sketch, unless `self` has no ids.
     pub(crate) fn append(&mut self, other: CellIndex) {
         match (self.sketch.get_mut(), other.sketch.get()) {
             (Some(ours), Some(theirs)) => ours.append(theirs),

@@ -1,25 +1,26 @@
 //! Leases: register values, set elements and flags that expire.
 //!
-//! A *lease* belongs to a dot, and is replicated and removed with it. It doesn't affect merging: it only limits how
-//! long readers see the dot's value. Once a lease is over by a replica's own clock, the dot is *hidden* on that
-//! replica. One member then deletes the dot with an ordinary write (`gossip` chooses the member), which removes it
-//! everywhere. So replicas with different clocks may briefly show different values while they hold the same state:
-//! digests don't depend on time.
+//! A *lease* belongs to a dot, and is replicated and removed with it. It doesn't affect merging: it only
+//! limits how long readers see the dot's value. Once a lease is over by a replica's own clock, the dot is
+//! *hidden* on that replica. One member then deletes the dot with an ordinary write (`gossip` chooses the
+//! member), which removes it everywhere. So replicas with different clocks may briefly show different values
+//! while they hold the same state: digests don't depend on time.
 //!
 //! # Wall clocks only hide
 //!
-//! A lease has an end, by its writer's wall clock, and a ttl. Any wall clock may be wrong by months, so the end only hides the
-//! dot, which is shown again if the clock is set back. Each replica also measures the ttl from the lease's arrival, in its
-//! [`Uptime`](chinwag_base::Uptime). Once that has passed the lease is *elapsed*: its dot is hidden whatever the end says, and may be deleted.
+//! A lease has an end, by its writer's wall clock, and a ttl. Any wall clock may be wrong by months, so the
+//! end only hides the dot, which is shown again if the clock is set back. Each replica also measures the ttl
+//! from the lease's arrival, in its [`Uptime`](chinwag_base::Uptime). Once that has passed the lease is
+//! *elapsed*: its dot is hidden whatever the end says, and may be deleted.
 //! [`LeaseAges`] carries the measurement over a restart.
 //!
 //! If the writer's clock is behind, other replicas hide its lease early: it looks like one that arrived late.
 //!
 //! # Hidden dots and new writes
 //!
-//! A write also removes the hidden dots of its key, so that a hidden value can't reappear beside the new one. It
-//! removes hidden dots in parent keys and fields too, whose kind would conflict with it. The other elements of a set
-//! stay: their writer may still be present for other readers.
+//! A write also removes the hidden dots of its key, so that a hidden value can't reappear beside the new one.
+//! It removes hidden dots in parent keys and fields too, whose kind would conflict with it.
+//! The other elements of a set stay: their writer may still be present for other readers.
 
 mod index;
 
@@ -137,8 +138,8 @@ impl Leases {
     }
 }
 
-/// Maximum number of dots with an expired lease that one write removes, so that its entry stays within the size that peers
-/// accept.
+/// Maximum number of dots with an expired lease that one write removes, so that its entry stays within the
+/// size that peers accept.
 const LEASE_EXPIRED_DOTS_PER_WRITE_MAX: usize = 4_096;
 
 /// Truncates a set of dots with expired leases to the number that one write may remove.

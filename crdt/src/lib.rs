@@ -1,40 +1,43 @@
-//! The CRDTs of the replicated key-value store (register, counter, set, flag, map), their causal context ([`Clock`]), and the
-//! [`Replica`] that holds all keys. Sans-I/O: this crate reads no system time, touches no disk and starts no threads.
+//! The CRDTs of the replicated key-value store (register, counter, set, flag, map), their causal context
+//! ([`Clock`]), and the [`Replica`] that holds all keys. Sans-I/O: this crate reads no system time, touches
+//! no disk and starts no threads.
 //!
 //! # Principle
 //!
-//! Every write gets a [`Dot`]: the replica that made it and a counter that this replica never reuses. A write names the
-//! dots that it has seen and replaces. This is enough to merge any two histories without coordination: a write replaces
-//! what it has seen; what it hasn't seen is concurrent and survives beside it. (Almeida, Shoker, Baquero: *Delta state
-//! replicated data types*, 2018, section 7, "causal CRDTs".)
+//! Every write gets a [`Dot`]: the replica that made it and a counter that this replica never reuses. A write
+//! names the dots that it has seen and replaces. This is enough to merge any two histories without
+//! coordination: a write replaces what it has seen; what it hasn't seen is concurrent and survives beside it.
+//! (Almeida, Shoker, Baquero: *Delta state replicated data types*, 2018, section 7, "causal CRDTs".)
 //!
-//! The [`Clock`] of a replica records which entries it has applied: per writer the highest counter without a gap (the *base*)
-//! and the ranges of counters above gaps (the *islands*), as in the server-wide clocks of DottedDB (Gonçalves et al. 2017). It
-//! filters duplicates, and comparing two clocks shows what each side lacks.
+//! The [`Clock`] of a replica records which entries it has applied: per writer the highest counter without a
+//! gap (the *base*) and the ranges of counters above gaps (the *islands*), as in the server-wide clocks of
+//! DottedDB (Gonçalves et al. 2017). It filters duplicates,
+//! and comparing two clocks shows what each side lacks.
 //!
 //! # State is a function of the set of entries
 //!
-//! A [`Replica`] applies log entries ([`Entry`]) in any order, and duplicates have no effect. Its state depends only on
-//! *which* entries it has applied. The clock covers a dot if and only if the entry with that dot has been applied.
+//! A [`Replica`] applies log entries ([`Entry`]) in any order, and duplicates have no effect. Its state
+//! depends only on *which* entries it has applied. The clock covers a dot if and only if the entry with that
+//! dot has been applied.
 //!
-//! Here we depart from Almeida et al., where a delta that removes a dot also covers it, although the removed write may not have
-//! arrived. An entry, however, carries removals of its own. If its dot were covered before it arrives, it would be dropped as a
-//! duplicate, and the values that it removes would stay on this replica forever. A removed dot that hasn't arrived is therefore
-//! stored as a *pending removal*: when its entry arrives, its value isn't shown, its own removals are applied, and the pending
-//! removal is dropped.
+//! Here we depart from Almeida et al., where a delta that removes a dot also covers it, although the removed
+//! write may not have arrived. An entry, however, carries removals of its own. If its dot were covered before
+//! it arrives, it would be dropped as a duplicate, and the values that it removes would stay on this replica
+//! forever. A removed dot that hasn't arrived is therefore stored as a *pending removal*: when its entry
+//! arrives, its value isn't shown, its own removals are applied, and the pending removal is dropped.
 //!
 //! # The log is truncated
 //!
-//! Log entries serve replicas that are slightly behind. A replica that has missed more than the log contains receives a *state
-//! transfer*: cells without their history, which are merged using the sender's and the receiver's clock: a value that one side
-//! lacks but covers has been removed. So deletes need no tombstones.
+//! Log entries serve replicas that are slightly behind. A replica that has missed more than the log contains
+//! receives a *state transfer*: cells without their history, which are merged using the sender's and the
+//! receiver's clock: a value that one side lacks but covers has been removed. So deletes need no tombstones.
 //!
 //! # Cells
 //!
-//! The value of a key is a cell: one *dot store* per type ([`Kind`]). A cell has the types of its live dots, and
-//! without live dots there is no cell. A local operation of another type is an error. Received entries of another type
-//! are accepted, since two replicas may have chosen differently at the same time. The result is a conflict, visible to
-//! readers until one of the types is deleted.
+//! The value of a key is a cell: one *dot store* per type ([`Kind`]). A cell has the types of its live dots,
+//! and without live dots there is no cell. A local operation of another type is an error. Received entries of
+//! another type are accepted, since two replicas may have chosen differently at the same time.
+//! The result is a conflict, visible to readers until one of the types is deleted.
 //!
 //! | kind | live while | concurrent writes |
 //! |---|---|---|
@@ -44,11 +47,12 @@
 //! | flag | it has a dot | enable wins; a disable affects only the dots that it has seen |
 //! | map | a field is live | merged field by field |
 //!
-//! A counter's *run* is the running sum of one replica's increments; its *reset baseline* is the part of that sum that resets
-//! have removed. Fields of maps are cells of their own (`map`). A written value may have a [`lease`], after which it expires.
+//! A counter's *run* is the running sum of one replica's increments; its *reset baseline* is the part of that
+//! sum that resets have removed. Fields of maps are cells of their own (`map`).
+//! A written value may have a [`lease`], after which it expires.
 //!
-//! The timestamp in an entry orders *concurrent* register writes and nothing else: a machine whose clock is an hour
-//! ahead can't hide later writes.
+//! The timestamp in an entry orders *concurrent* register writes and nothing else: a machine whose clock is
+//! an hour ahead can't hide later writes.
 //!
 //! # Components of a replica
 //!
@@ -60,15 +64,16 @@
 //! | `Log` | bundles of entries that peers may still request | `log.rs` |
 //! | `Session` | the clock and the position of a running state transfer | `transfer.rs` |
 //!
-//! Local and received entries take the same steps: `stage_local` or `stage_remote`, then `commit` when they are durable, or `abort`.
-//! Forged entries are refused before that, in the crate `node`, and those of readers in `gossip`.
+//! Local and received entries take the same steps: `stage_local` or `stage_remote`, then `commit` when they
+//! are durable, or `abort`. Forged entries are refused before that, in the crate `node`,
+//! and those of readers in `gossip`.
 //!
 //! # Reading order
 //!
-//! [`dot`], [`clock`], [`entry`], [`bundle`], then `compact_dot` (dots in memory) and the stores of the kinds, then `store`
-//! (all cells) and [`replica`]. State without its history: [`transfer`]. Refused entries,
-//! and what malicious writers can still do: `admission`. [`sketch`] (finding the difference of two sets) and [`packed`]
-//! (wire encoding) are independent of the rest.
+//! [`dot`], [`clock`], [`entry`], [`bundle`], then `compact_dot` (dots in memory) and the stores of the
+//! kinds, then `store` (all cells) and [`replica`]. State without its history: [`transfer`]. Refused entries,
+//! and what malicious writers can still do: `admission`. [`sketch`] (finding the difference of two sets) and
+//! [`packed`] (wire encoding) are independent of the rest.
 
 mod admission;
 mod cell;

@@ -1,7 +1,8 @@
-//! The log in memory: the bundles that peers may still request, in the order in which this replica applied them.
+//! The log in memory: the bundles that peers may still request,
+//! in the order in which this replica applied them.
 //!
-//! Every durable row has a *position*, starting at 1. Bundles are kept until no member needs them ([`Log::cut`]); a peer
-//! that requests an entry of a dropped one needs a state transfer.
+//! Every durable row has a *position*, starting at 1. Bundles are kept until no member needs them
+//! ([`Log::cut`]); a peer that requests an entry of a dropped one needs a state transfer.
 
 use crate::{Bundle, Dot, Entry, Replica};
 use chinwag_base::ReplicaId;
@@ -62,7 +63,8 @@ impl Log {
         self.insert(self.last, bundle);
     }
 
-    /// Stores the bundle of the row at `position`. Ignores a position that isn't after the last stored bundle's.
+    /// Stores the bundle of the row at `position`.
+    /// Ignores a position that isn't after the last stored bundle's.
     pub(crate) fn insert(&mut self, position: u64, bundle: Arc<Bundle>) {
         if self.order.back().is_some_and(|(last, _)| *last >= position) {
             return;
@@ -70,8 +72,8 @@ impl Log {
         self.bytes += bytes_of(&bundle);
         self.len += bundle.entries().len();
         let by_counter = self.entries.entry(bundle.first().replica).or_default();
-        // If an author signs one entry in two bundles, the first bundle is kept. That only makes the author's own entries
-        // harder to fetch.
+        // If an author signs one entry in two bundles, the first bundle is kept.
+        // That only makes the author's own entries harder to fetch.
         for dot in bundle.dots() {
             if by_counter.get(dot.counter).is_none() {
                 by_counter.insert(dot.counter, bundle.clone());
@@ -85,8 +87,8 @@ impl Log {
         self.floor
     }
 
-    /// At start-up, lowers the position up to which the log counts as truncated to below `position`, because that row is still
-    /// on disk.
+    /// At start-up, lowers the position up to which the log counts as truncated to below `position`, because
+    /// that row is still on disk.
     pub(crate) fn begin_before(&mut self, position: u64) {
         self.floor = self.floor.min(position.saturating_sub(1));
     }
@@ -171,7 +173,8 @@ impl Replica {
         self.log().bundle(dot)
     }
 
-    /// The applied entries of one replica within a range of counters, ascending, as far as they are still in the log.
+    /// The applied entries of one replica within a range of counters, ascending,
+    /// as far as they are still in the log.
     pub fn entries(
         &self,
         replica: ReplicaId,
@@ -185,7 +188,8 @@ impl Replica {
         self.log().last()
     }
 
-    /// Number of entries and state-transfer steps applied since the checkpoint from which this process started.
+    /// Number of entries and state-transfer steps applied since the checkpoint from which this process
+    /// started.
     pub fn logged(&self) -> u64 {
         self.log().logged()
     }
@@ -211,7 +215,8 @@ impl Replica {
     }
 }
 
-/// A map from one writer's counters to items. Entries usually arrive in order, and leave from one of the two ends.
+/// A map from one writer's counters to items.
+/// Entries usually arrive in order, and leave from one of the two ends.
 #[derive(Debug)]
 pub(crate) struct DotCounterMap<T> {
     /// Items that arrived in ascending order of counter.
@@ -296,7 +301,8 @@ mod tests {
     }
 
     proptest! {
-        /// Regardless of the order of arrival, entries are found by dot and by range, and listed in order of arrival.
+        /// Regardless of the order of arrival, entries are found by dot and by range,
+        /// and listed in order of arrival.
         #[test]
         fn entries_are_found_in_any_order_of_arrival(
             bundles in vec((1_u8..4, 1_u64..30, 1_u64..4), 0..60),

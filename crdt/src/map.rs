@@ -1,11 +1,12 @@
 //! Maps: the cells beneath a key.
 //!
-//! A map has no store of its own. Each field is a cell under a [`Key`] that contains the names of its fields, and the
-//! map is a view of all cells beneath one key. So a map merges field by field, two members that differ in one field
-//! exchange only that field, and a damaged field is one damaged cell. Fields may be of any kind, including maps.
+//! A map has no store of its own. Each field is a cell under a [`Key`] that contains the names of its fields,
+//! and the map is a view of all cells beneath one key. So a map merges field by field, two members that
+//! differ in one field exchange only that field, and a damaged field is one damaged cell.
+//! Fields may be of any kind, including maps.
 //!
-//! Deleting a map, or a field that is a map, is a batch: one write per cell beneath, each removing what it has seen.
-//! Concurrently written fields survive, and with them the map.
+//! Deleting a map, or a field that is a map, is a batch: one write per cell beneath, each removing what it
+//! has seen. Concurrently written fields survive, and with them the map.
 //!
 //! A key has one kind: a register with fields beneath is a conflict, which only concurrent writes can cause.
 
@@ -23,7 +24,8 @@ impl Replica {
         self.read(key, self.store().cell(key), &mut self.store().beneath(key).peekable())
     }
 
-    /// Reads `key`, whose own cell is `cell`. Consumes the cells of the key's fields from the front of `rest`.
+    /// Reads `key`, whose own cell is `cell`.
+    /// Consumes the cells of the key's fields from the front of `rest`.
     fn read<'a>(
         &self,
         key: &Key,
@@ -65,8 +67,8 @@ impl Replica {
         kinds
     }
 
-    /// Identifies the visible content of a key by a digest; `None` if there is none. Equal content has equal versions
-    /// on all replicas, and every change changes the version.
+    /// Identifies the visible content of a key by a digest; `None` if there is none.
+    /// Equal content has equal versions on all replicas, and every change changes the version.
     pub fn version(&self, key: &Key) -> Option<Digest> {
         let cells = std::iter::once((key, self.store().cell(key))).chain(self.store().beneath(key));
         let version = |(key, cell)| match self.store().lease_index().shown(key, cell) {
@@ -76,7 +78,8 @@ impl Replica {
         cells.filter_map(version).reduce(Digest::add)
     }
 
-    /// The dots of the writes whose values a key and its fields contain. For a counter, the last write of each replica.
+    /// The dots of the writes whose values a key and its fields contain.
+    /// For a counter, the last write of each replica.
     pub fn writes_in<'a>(&'a self, key: &'a Key) -> impl Iterator<Item = crate::Dot> + 'a {
         let cells = std::iter::once((key, self.store().cell(key))).chain(self.store().beneath(key));
         cells.flat_map(|(_, cell)| cell.parts()).map(|part| part.newest())
@@ -134,8 +137,8 @@ impl Replica {
         self.len().saturating_sub(reserved.sum())
     }
 
-    /// The registers whose key starts with `prefix`, each with all its values, including those that a lease hides. Empty
-    /// unless `prefix` is a valid key.
+    /// The registers whose key starts with `prefix`, each with all its values, including those that a lease
+    /// hides. Empty unless `prefix` is a valid key.
     pub fn stored_registers<'a>(
         &'a self,
         prefix: &'a str,

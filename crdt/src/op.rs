@@ -14,7 +14,8 @@ use serde::{Deserialize, Serialize};
 pub enum Op {
     /// Writes a value to a register, replacing all values that this replica has.
     Set { key: Key, value: Value },
-    /// Deletes a register, a set, a flag or a map, or resets a counter. Removes only the writes that this replica has seen.
+    /// Deletes a register, a set, a flag or a map, or resets a counter. Removes only the writes that this
+    /// replica has seen.
     Delete {
         /// The key that the operation changes.
         key: Key,
@@ -27,7 +28,8 @@ pub enum Op {
         /// The amount; negative to subtract.
         by: i64,
     },
-    /// Adds an element to a set. Adding an existing element is still a write, and wins over a concurrent remove.
+    /// Adds an element to a set. Adding an existing element is still a write,
+    /// and wins over a concurrent remove.
     Add { key: Key, element: Value },
     /// Removes an element from a set.
     Remove { key: Key, element: Value },
@@ -37,19 +39,22 @@ pub enum Op {
     Disable { key: Key },
     /// Writes a value, an element or a flag with a lease.
     Leased { term: LeaseDuration, op: Box<Op> },
-    /// Performs an operation only if a condition is true. The condition sees the effects of all earlier staged writes.
+    /// Performs an operation only if a condition is true.
+    /// The condition sees the effects of all earlier staged writes.
     If {
         /// The condition on the key's current content.
         condition: Condition,
         op: Box<Op>,
     },
-    /// Performs a delete, remove or disable. If its target is absent, it writes nothing instead of failing its batch.
+    /// Performs a delete, remove or disable.
+    /// If its target is absent, it writes nothing instead of failing its batch.
     IfPresent {
         /// The wrapped operation. Its conditions are checked in either case.
         op: Box<Op>,
     },
-    /// Performs an operation as if its writer had seen neither the register's values nor the key's other kinds, which
-    /// therefore stay. This restores a conflict: the entries are those that concurrent writers would have made.
+    /// Performs an operation as if its writer had seen neither the register's values nor the key's other
+    /// kinds, which therefore stay. This restores a conflict: the entries are those that concurrent writers
+    /// would have made.
     Concurrent { op: Box<Op> },
 }
 
@@ -126,8 +131,8 @@ impl Op {
         }
     }
 
-    /// The effect of this operation on `cell` when written as `dot`, and the dots that it removes. Not for deletes
-    /// ([`plan_delete`]).
+    /// The effect of this operation on `cell` when written as `dot`, and the dots that it removes.
+    /// Not for deletes ([`plan_delete`]).
     pub(crate) fn plan(&self, cell: &Cell, dot: Dot) -> Result<Plan, OpError> {
         let op = self.bare();
         let is_concurrent = self.is_concurrent();
@@ -192,7 +197,8 @@ impl Op {
     }
 }
 
-/// The result of one operation, as it will be after the commit. Staging already fixes the state that the entry is applied to.
+/// The result of one operation, as it will be after the commit. Staging already fixes the state that the
+/// entry is applied to.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Outcome {
     /// The operation has no further result.
@@ -201,7 +207,8 @@ pub enum Outcome {
     Absent,
     /// The counter has this sum.
     Count(i128),
-    /// The set has `len` elements. `changed` is false if an added element was in the set before, or a removed one wasn't.
+    /// The set has `len` elements. `changed` is false if an added element was in the set before,
+    /// or a removed one wasn't.
     Elements {
         /// Whether the operation changed which elements there are.
         changed: bool,

@@ -1,17 +1,18 @@
-//! Compact encoding of bundles, cells and sketch symbols in messages. It is used on the wire only, never on disk.
+//! Compact encoding of bundles, cells and sketch symbols in messages.
+//! It is used on the wire only, never on disk.
 //!
-//! Items that travel together usually share writers, times and key prefixes. A message therefore starts with a table of
-//! the replicas that it names (`ReplicaTable`), 41 bytes each, and later items refer to them in a byte or two. Counters, times
-//! and keys are encoded as differences to the previous ones (`Encoder` writes, `Decoder` reads). An entry that replaces a value
-//! of 64 bytes takes about 85 bytes instead of 190.
+//! Items that travel together usually share writers, times and key prefixes. A message therefore starts with
+//! a table of the replicas that it names (`ReplicaTable`), 41 bytes each, and later items refer to them in a
+//! byte or two. Counters, times and keys are encoded as differences to the previous ones (`Encoder` writes,
+//! `Decoder` reads). An entry that replaces a value of 64 bytes takes about 85 bytes instead of 190.
 //!
 //! For `#[serde(with = "…")]`: [`bundles`], [`slice`](mod@slice), [`symbols`], [`ids`].
 //!
 //! # Malicious senders
 //!
-//! Three bytes may encode an item that takes more than a hundred in memory. The reader therefore adds up the size that each
-//! item would have if encoded alone, which is also what correct senders use to size their messages, and stops at the limit of a
-//! frame ([`BULK_FRAME_BYTES_MAX`]).
+//! Three bytes may encode an item that takes more than a hundred in memory. The reader therefore adds up the
+//! size that each item would have if encoded alone, which is also what correct senders use to size their
+//! messages, and stops at the limit of a frame ([`BULK_FRAME_BYTES_MAX`]).
 
 pub mod bundles;
 pub mod ids;
@@ -27,19 +28,20 @@ use std::borrow::Cow;
 use std::fmt;
 use std::marker::PhantomData;
 
-/// Maximum overhead of a replica besides its 41 bytes: the number of its node's generations in the table, and its index
-/// there.
+/// Maximum overhead of a replica besides its 41 bytes: the number of its node's generations in the table, and
+/// its index there.
 pub(crate) const TABLE_ROW_BYTES: usize = 6;
 
-/// Maximum length of the prefix that a key shares with the previous key. It limits how much memory a few encoded bytes can
-/// expand to.
+/// Maximum length of the prefix that a key shares with the previous key. It limits how much memory a few
+/// encoded bytes can expand to.
 const SHARED_PREFIX_BYTES_MAX: usize = 64;
 
 /// The replicas named in a message, ascending, each once.
 #[derive(Debug, Default)]
 struct ReplicaTable(Vec<ReplicaId>);
 
-/// The replica table on the wire: each node with its generations, each generation as the difference to the previous one.
+/// The replica table on the wire: each node with its generations,
+/// each generation as the difference to the previous one.
 type WireTable = Vec<(NodeId, Vec<u64>)>;
 
 impl ReplicaTable {
@@ -205,14 +207,15 @@ impl Decoder {
     }
 }
 
-/// Reads a message: the replica table, a header, and a list whose elements are passed to a callback one by one.
+/// Reads a message: the replica table, a header, and a list whose elements are passed to a callback one by
+/// one.
 struct MessageVisitor<'a, X, T, F>(&'a mut F, PhantomData<(X, T)>);
 
 /// Reads the list of a [`MessageVisitor`], and passes each element to the callback.
 struct List<'a, T, F>(Decoder, &'a mut F, PhantomData<T>);
 
-/// Reads a message: the output of [`ReplicaTable::to_wire`], a header, and a list. Passes each element to `f`, and returns the
-/// header.
+/// Reads a message: the output of [`ReplicaTable::to_wire`], a header, and a list.
+/// Passes each element to `f`, and returns the header.
 fn read<'de, D, X, T>(
     deserializer: D,
     mut f: impl FnMut(&mut Decoder, T) -> Result<(), &'static str>,

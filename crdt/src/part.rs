@@ -75,7 +75,8 @@ impl Part {
         }
     }
 
-    /// The dot of the write that created this part. For a counter's share, the last write that the share includes.
+    /// The dot of the write that created this part.
+    /// For a counter's share, the last write that the share includes.
     pub fn newest(&self) -> Dot {
         match self {
             Part::Sibling { dot, .. }

@@ -1,13 +1,14 @@
-//! Pending removals: dots that were removed before they arrived. (The crate documentation explains why they are kept.)
+//! Pending removals: dots that were removed before they arrived.
+//! (The crate documentation explains why they are kept.)
 
 use crate::Dot;
 use crate::delta::TermBuilder;
 use chinwag_base::{Digest, Key};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Each dot that an entry or a state transfer has removed and whose own entry hasn't arrived, with its key (several keys only if
-/// a sender is malicious). A dot is dropped when its entry arrives under any key, so the order of entries doesn't affect this
-/// state either.
+/// Each dot that an entry or a state transfer has removed and whose own entry hasn't arrived, with its key
+/// (several keys only if a sender is malicious). A dot is dropped when its entry arrives under any key, so
+/// the order of entries doesn't affect this state either.
 #[derive(Debug, Default)]
 pub(crate) struct PendingRemovals {
     dots: BTreeMap<Dot, BTreeSet<Key>>,

@@ -41,7 +41,8 @@ impl Subtree {
     }
 }
 
-/// The state as readers will see it once all staged entries are committed. Local operations are planned with it.
+/// The state as readers will see it once all staged entries are committed.
+/// Local operations are planned with it.
 pub(crate) struct Preview<'a> {
     cells: &'a CellStore,
     staging: &'a mut Staging,
@@ -139,7 +140,8 @@ impl<'a> Preview<'a> {
         committed.chain(self.staging.keys_beneath(key)).cloned().collect()
     }
 
-    /// Checks that `key` may receive a value of the kind `wanted`: no parent key has a value, and `key` has no fields.
+    /// Checks that `key` may receive a value of the kind `wanted`: no parent key has a value,
+    /// and `key` has no fields.
     fn check_kind(&mut self, key: &Key, beneath: &BTreeSet<Key>, wanted: Kind) -> Result<(), OpError> {
         if beneath.iter().any(|key| self.shown(key).is_live()) {
             let mut kinds: Vec<Kind> = self.shown(key).kinds().collect();
@@ -222,8 +224,8 @@ impl<'a> Preview<'a> {
         }
     }
 
-    /// Plans writes that remove values with an ended lease from the parents and fields of `key`. If such a value reappeared,
-    /// its kind would conflict.
+    /// Plans writes that remove values with an ended lease from the parents and fields of `key`.
+    /// If such a value reappeared, its kind would conflict.
     fn plan_lease_expired_removals(&mut self, key: &Key, beneath: BTreeSet<Key>) -> Vec<(Key, Plan)> {
         let mut keys = beneath;
         keys.extend(key.parents());

@@ -1,7 +1,7 @@
 //! The register's dot store: each live dot with its value and timestamp.
 //!
-//! A multi-value register (Almeida et al. 2018, section 7.3). A write removes the dots that it has seen, so there is
-//! one dot unless writes were concurrent.
+//! A multi-value register (Almeida et al. 2018, section 7.3). A write removes the dots that it has seen, so
+//! there is one dot unless writes were concurrent.
 
 use crate::compact_dot::CompactDot;
 use crate::delta::{CellDelta, TermBuilder};
@@ -37,8 +37,8 @@ impl StoredValue {
         Sibling { value: self.value.clone(), hlc: self.hlc, dot: self.dot() }
     }
 
-    /// The sort key that picks the winner among concurrent values: timestamp, then dot. No two values tie, because dots are
-    /// unique.
+    /// The sort key that picks the winner among concurrent values: timestamp, then dot.
+    /// No two values tie, because dots are unique.
     fn rank(&self) -> (Hlc, &CompactDot) {
         (self.hlc, &self.compact)
     }
@@ -93,7 +93,8 @@ impl Register {
         };
     }
 
-    /// Removes a dot. Returns its value. `is_alone` means that the cell contains nothing else than this register.
+    /// Removes a dot. Returns its value. `is_alone` means that the cell contains nothing else than this
+    /// register.
     pub(crate) fn remove(&mut self, dot: Dot, is_alone: bool, delta: &mut CellDelta<'_>) -> Option<Value> {
         let at = self.find(dot).ok()?;
         let removed = match std::mem::take(self) {

@@ -1,15 +1,15 @@
 //! The replica: all keys, the clock, the log, and staged entries.
 //!
-//! Writes take two steps. *Staging* gives an entry its dot and checks it against everything staged before; readers
-//! don't see it. When the caller knows that the entries are durable, *commit* makes them visible and extends the clock.
-//! Reads, digests and the clock refer to committed state only.
+//! Writes take two steps. *Staging* gives an entry its dot and checks it against everything staged before;
+//! readers don't see it. When the caller knows that the entries are durable, *commit* makes them visible and
+//! extends the clock. Reads, digests and the clock refer to committed state only.
 //!
-//! If the caller knows that the entries did *not* become durable, *abort* drops them, and our next write reuses their
-//! dots, which no peer has seen. A commit that may have reached the disk must not be aborted: the process has to end,
-//! and the next one is a new replica.
+//! If the caller knows that the entries did *not* become durable, *abort* drops them, and our next write
+//! reuses their dots, which no peer has seen. A commit that may have reached the disk must not be aborted:
+//! the process has to end, and the next one is a new replica.
 //!
-//! Only this file changes a replica. Its components (cells, log, staging) receive what they need as arguments, and other files
-//! only read the replica.
+//! Only this file changes a replica. Its components (cells, log, staging) receive what they need as
+//! arguments, and other files only read the replica.
 
 use crate::audit::Audit;
 use crate::lease::{LeaseAges, cap_lease_expired_dots_including};
@@ -32,9 +32,11 @@ use std::sync::{Arc, OnceLock};
 
 /// All keys, as seen by one generation of one node.
 ///
-/// - Start-up: [`recover_checkpoint`](Replica::recover_checkpoint), then [`replay`](Replica::replay) each row of the log.
-/// - Writing: [`stage_local`](Replica::stage_local) and [`stage_remote`](Replica::stage_remote); persist the bundles that
-///   [`sign`](Replica::sign) returns; then [`commit`](Replica::commit) or [`abort`](Replica::abort).
+/// - Start-up: [`recover_checkpoint`](Replica::recover_checkpoint),
+///   then [`replay`](Replica::replay) each row of the log.
+/// - Writing: [`stage_local`](Replica::stage_local) and [`stage_remote`](Replica::stage_remote); persist the
+///   bundles that [`sign`](Replica::sign) returns; then [`commit`](Replica::commit) or
+///   [`abort`](Replica::abort).
 /// - Everything else reads committed state.
 #[derive(Debug)]
 pub struct Replica {
@@ -43,7 +45,8 @@ pub struct Replica {
     /// The counter of this replica's next write.
     next: u64,
     clock: Clock,
-    /// The digest of `clock`, computed on first use and then updated incrementally. Not computed during recovery.
+    /// The digest of `clock`, computed on first use and then updated incrementally.
+    /// Not computed during recovery.
     clock_digest: OnceLock<Digest>,
     /// Number of generations in the clock.
     generations: usize,
@@ -58,8 +61,8 @@ pub struct Replica {
     recovered: u64,
     /// Whether a log row after the recovered checkpoint was damaged.
     has_lost_rows: bool,
-    /// Memory limit for local writes; received entries and local removals are accepted up to twice the limit. Beyond that
-    /// nothing is accepted, and this replica falls behind until values are deleted.
+    /// Memory limit for local writes; received entries and local removals are accepted up to twice the limit.
+    /// Beyond that nothing is accepted, and this replica falls behind until values are deleted.
     bytes_max: usize,
     /// See [`Replica::protocol_min`].
     protocol_min: u16,
@@ -110,14 +113,14 @@ impl Replica {
         self.me
     }
 
-    /// The protocol version of the newest kind of entry that this replica has ever stored. A program without that version
-    /// couldn't read the replica's log and cells.
+    /// The protocol version of the newest kind of entry that this replica has ever stored.
+    /// A program without that version couldn't read the replica's log and cells.
     pub fn protocol_min(&self) -> u16 {
         self.protocol_min
     }
 
-    /// Sets the newest protocol version that all members have announced. Newer kinds of entry aren't written, because signed data
-    /// can't be translated for an older member.
+    /// Sets the newest protocol version that all members have announced. Newer kinds of entry aren't written,
+    /// because signed data can't be translated for an older member.
     pub fn set_common_protocol(&mut self, version: u16) {
         self.common_protocol = version;
     }
@@ -131,7 +134,8 @@ impl Replica {
         if new.is_empty() || new.iter().any(|entry| entry.check().is_err()) {
             return false;
         }
-        // During recovery, computing the clock's digest once at the end is cheaper than updating it per entry.
+        // During recovery, computing the clock's digest once at the end is cheaper than updating it per
+        // entry.
         self.clock_digest = OnceLock::new();
         for entry in new {
             self.hlc.recover(entry.hlc);
@@ -142,10 +146,11 @@ impl Replica {
         true
     }
 
-    /// Stages operations as one batch of consecutive dots, and returns the dots and each operation's outcome. There is one dot
-    /// per operation, and one more for each further cell that it changes (the fields of a deleted map, and cells above or
-    /// beneath with values whose lease is over). Each operation sees the ones before it and everything staged. An operation
-    /// without effect, such as removing a missing element, is an error.
+    /// Stages operations as one batch of consecutive dots, and returns the dots and each operation's outcome.
+    /// There is one dot per operation, and one more for each further cell that it changes (the fields of a
+    /// deleted map, and cells above or beneath with values whose lease is over). Each operation sees the ones
+    /// before it and everything staged. An operation without effect, such as removing a missing element,
+    /// is an error.
     ///
     /// # Errors
     /// The error of the first invalid operation. Then none of them is staged, and nothing has changed.
@@ -232,8 +237,8 @@ impl Replica {
         Ok(dot)
     }
 
-    /// Stages the deletion of a leased write whose ttl has elapsed or whose writer's generation has ended. Returns `None` if
-    /// the write isn't deletable yet, is already removed, or has a staged removal.
+    /// Stages the deletion of a leased write whose ttl has elapsed or whose writer's generation has ended.
+    /// Returns `None` if the write isn't deletable yet, is already removed, or has a staged removal.
     pub fn stage_expiry(&mut self, key: &Key, dot: Dot, wall: WallTime) -> Result<Option<Dot>, OpError> {
         let over = self.preview().deletable_leased_dots(key, dot);
         if !over.contains(dot) {
@@ -246,8 +251,8 @@ impl Replica {
         self.stage_plan(key.clone(), (Effect::Delete, over), 1, wall).map(Some)
     }
 
-    /// Stages a received bundle: either all entries that this replica lacks, or none. Kinds are not checked: writes of
-    /// different kinds become a conflict that readers see.
+    /// Stages a received bundle: either all entries that this replica lacks, or none.
+    /// Kinds are not checked: writes of different kinds become a conflict that readers see.
     ///
     /// Refused entries stay uncovered, so they will be offered again.
     pub fn stage_remote(&mut self, bundle: impl Into<Arc<Bundle>>, wall: WallTime) -> Staged {
@@ -289,7 +294,8 @@ impl Replica {
         self.clock.covers(dot) || self.staging.contains(dot)
     }
 
-    /// Signs the staged entries of this replica. Returns everything staged, in bundles: one row of the log each.
+    /// Signs the staged entries of this replica.
+    /// Returns everything staged, in bundles: one row of the log each.
     pub fn sign(&mut self, signer: &Signer) -> &[Arc<Bundle>] {
         self.staging.sign(signer);
         self.staging.bundles()
@@ -305,8 +311,8 @@ impl Replica {
         self.staging.bytes()
     }
 
-    /// Commits all staged entries, in order. Returns one change per entry. Own entries that weren't [signed](Replica::sign) are
-    /// not sent to other members.
+    /// Commits all staged entries, in order. Returns one change per entry.
+    /// Own entries that weren't [signed](Replica::sign) are not sent to other members.
     pub fn commit(&mut self) -> Vec<Change> {
         let touched: Vec<ReplicaId> = self.staging.writers().collect();
         let (entries, bundles) = std::mem::take(&mut self.staging).into_parts();
@@ -331,14 +337,15 @@ impl Replica {
         changes
     }
 
-    /// Drops all staged entries. Allowed only if they certainly didn't become durable, because our own dots are reused.
+    /// Drops all staged entries. Allowed only if they certainly didn't become durable,
+    /// because our own dots are reused.
     pub fn abort(&mut self) {
         self.staging = Staging::default();
         self.next = self.clock.last(self.me).saturating_add(1);
     }
 
-    /// Applies an entry to the cells and adds its dot to the clock; does nothing for a duplicate. The caller must log the
-    /// entry's bundle and call `CellStore::settle`.
+    /// Applies an entry to the cells and adds its dot to the clock; does nothing for a duplicate.
+    /// The caller must log the entry's bundle and call `CellStore::settle`.
     fn apply(&mut self, entry: &Entry) -> ChangeKind {
         let Some(is_first) = self.clock.cover(entry.dot) else { return ChangeKind::NoEffect };
         self.generations += usize::from(is_first);
@@ -356,16 +363,18 @@ impl Replica {
 
 /// Receiving a state transfer. (The module `transfer::join` explains it.)
 impl Replica {
-    /// Starts receiving a state transfer (a *session*), replacing any running one. The cells are sent by replicas that cover
-    /// the whole clock of the context; entries that it covers aren't accepted until the session ends. Nothing may be staged.
-    /// Returns the visible changes, which only an abandoned earlier session can cause.
+    /// Starts receiving a state transfer (a *session*), replacing any running one. The cells are sent by
+    /// replicas that cover the whole clock of the context; entries that it covers aren't accepted until the
+    /// session ends. Nothing may be staged. Returns the visible changes, which only an abandoned earlier
+    /// session can cause.
     pub fn begin_transfer(&mut self, context: TransferContext) -> Vec<Change> {
         let TransferContext { clock, pending_removals, baselines } = context;
         self.session = Some(Session { clock, done: None });
         self.apply_context_piece(&TransferContext { clock: Clock::new(), pending_removals, baselines })
     }
 
-    /// Returns the pending removals of `context` that this replica still lacks, as a transfer context with an empty clock.
+    /// Returns the pending removals of `context` that this replica still lacks,
+    /// as a transfer context with an empty clock.
     pub fn missing_pending_removals(&self, context: TransferContext) -> TransferContext {
         let mut pending_removals = context.pending_removals;
         pending_removals.retain(|(dot, key)| {
@@ -374,10 +383,10 @@ impl Replica {
         TransferContext { pending_removals, ..TransferContext::default() }
     }
 
-    /// Applies one piece of a transfer context that was split to fit frames and log rows: applies the piece's pending removals
-    /// and counter reset baselines, adds its clock to the open session's clock, and returns the changes that readers see.
-    /// Nothing may be staged. Pieces with removals or baselines precede [`begin_transfer`](Replica::begin_transfer); pieces
-    /// with a clock follow it, in the same commit.
+    /// Applies one piece of a transfer context that was split to fit frames and log rows: applies the piece's
+    /// pending removals and counter reset baselines, adds its clock to the open session's clock, and returns
+    /// the changes that readers see. Nothing may be staged. Pieces with removals or baselines precede
+    /// [`begin_transfer`](Replica::begin_transfer); pieces with a clock follow it, in the same commit.
     pub fn apply_context_piece(&mut self, piece: &TransferContext) -> Vec<Change> {
         self.log.advance();
         self.unsettled |= piece.has_removals_or_reset_baselines();
@@ -387,27 +396,29 @@ impl Replica {
         self.cells.apply_context(piece, &self.clock)
     }
 
-    /// Abandons the state transfer; merged cells stay, but the clock doesn't cover them. The abort must be durable before
-    /// entries that the session covered are accepted.
+    /// Abandons the state transfer; merged cells stay, but the clock doesn't cover them.
+    /// The abort must be durable before entries that the session covered are accepted.
     pub fn abort_transfer(&mut self) {
         self.log.advance();
         self.session = None;
     }
 
-    /// Returns the log rows of an empty state transfer that makes this replica skip its own dots up to `counter`. Needed when
-    /// a malicious member has made peers remove or cover these unused dots, so that peers would ignore writes with them.
+    /// Returns the log rows of an empty state transfer that makes this replica skip its own dots up to
+    /// `counter`. Needed when a malicious member has made peers remove or cover these unused dots, so that
+    /// peers would ignore writes with them.
     pub fn skip_to(&self, counter: u64) -> [Row; 2] {
         let clock = Clock::up_to(Dot::new(self.me, counter));
         [Row::TransferBegun(TransferContext::of_clock(clock)), Row::TransferCompleted]
     }
 
-    /// Whether transferred cells may contain writes that the clock doesn't cover, because their senders were ahead of the
-    /// transfer's context. Until the clock catches up, replicas with equal clocks may differ.
+    /// Whether transferred cells may contain writes that the clock doesn't cover, because their senders were
+    /// ahead of the transfer's context. Until the clock catches up, replicas with equal clocks may differ.
     pub fn is_unsettled(&self) -> bool {
         self.unsettled
     }
 
-    /// Records that the clock has caught up with all peers that sent cells. Has no effect during a state transfer.
+    /// Records that the clock has caught up with all peers that sent cells.
+    /// Has no effect during a state transfer.
     pub fn settle_cells(&mut self) {
         self.unsettled = self.session.is_some();
     }
@@ -417,8 +428,9 @@ impl Replica {
         self.session.as_ref()
     }
 
-    /// Merges transferred cells into the local cells, using the session's clock and the local clock, and returns the changes
-    /// that readers see. A damaged cell is repaired by its last part. Does nothing without a session; nothing may be staged.
+    /// Merges transferred cells into the local cells, using the session's clock and the local clock, and
+    /// returns the changes that readers see. A damaged cell is repaired by its last part.
+    /// Does nothing without a session; nothing may be staged.
     pub fn join(&mut self, slice: &Slice) -> Vec<Change> {
         let changes = self.merge_slice(slice);
         if self.session.is_some() {
@@ -441,8 +453,9 @@ impl Replica {
         changes
     }
 
-    /// Completes the state transfer after all cells were compared: merges the session's clock into the local clock, and
-    /// returns the replicas whose covered dots changed. Does nothing without a session; nothing may be staged.
+    /// Completes the state transfer after all cells were compared: merges the session's clock into the local
+    /// clock, and returns the replicas whose covered dots changed.
+    /// Does nothing without a session; nothing may be staged.
     pub fn complete_transfer(&mut self) -> Vec<ReplicaId> {
         self.log.advance();
         let Some(Session { clock, .. }) = self.session.take() else { return Vec::new() };
@@ -464,8 +477,9 @@ impl Replica {
                 changed.push(replica);
             }
         }
-        // A context isn't signed, so it may cover writes that its sender never had, even if no cell differed. A later mismatch
-        // with the author of those writes must cause another transfer instead of counting as corruption.
+        // A context isn't signed, so it may cover writes that its sender never had, even if no cell differed.
+        // A later mismatch with the author of those writes must cause another transfer instead of counting as
+        // corruption.
         self.unsettled |= changed.iter().any(|replica| *replica != self.me);
         self.clock.drop_empty();
         self.clock_digest = OnceLock::new();
@@ -473,32 +487,33 @@ impl Replica {
         changed
     }
 
-    /// Returns the keys that would lose a value if `row` were applied to the committed state, each with its current content.
-    /// Values that are ephemeral or whose lease is over don't count.
+    /// Returns the keys that would lose a value if `row` were applied to the committed state, each with its
+    /// current content. Values that are ephemeral or whose lease is over don't count.
     ///
-    /// Overwritten values count as well: a cell doesn't show which values its writers had seen, so that a peer can invent a
-    /// later value, in any name, for each key.
+    /// Overwritten values count as well: a cell doesn't show which values its writers had seen, so that a
+    /// peer can invent a later value, in any name, for each key.
     pub fn replaced_by(&self, row: &Row) -> Vec<Replaced> {
         self.cells.replaced_by(row, &self.clock, self.session.as_ref())
     }
 
-    /// Stops waiting for the repair of damaged cells that no member can restore: their remaining content becomes valid.
+    /// Stops waiting for the repair of damaged cells that no member can restore:
+    /// their remaining content becomes valid.
     pub fn accept_damage(&mut self) {
         self.log.advance();
         self.cells.repair(|_| true, &self.clock);
     }
 
-    /// Drops the counter reset baselines of replicas for which `is_over` returns true, and returns the number dropped.
-    /// `is_over` must ensure that the local *clock* covers everything that the replica ever wrote, and that the replica can't
-    /// continue a run of increments that was reset, because it has seen the resets or is gone. Both conditions are necessary
-    /// (`verify/model` finds a counterexample without either).
+    /// Drops the counter reset baselines of replicas for which `is_over` returns true, and returns the number
+    /// dropped. `is_over` must ensure that the local *clock* covers everything that the replica ever wrote,
+    /// and that the replica can't continue a run of increments that was reset, because it has seen the resets
+    /// or is gone. Both conditions are necessary (`verify/model` finds a counterexample without either).
     pub fn drop_reset_baselines(&mut self, is_over: impl Fn(ReplicaId) -> bool) -> usize {
         self.cells.drop_reset_baselines(is_over)
     }
 }
 
-/// Checkpoints: the state as of a log position, so that earlier rows needn't be replayed. Later rows are replayed on top
-/// of it in order, so a checkpoint may be of any age.
+/// Checkpoints: the state as of a log position, so that earlier rows needn't be replayed.
+/// Later rows are replayed on top of it in order, so a checkpoint may be of any age.
 impl Replica {
     /// Number of cells changed since the last checkpoint.
     pub fn changed_cells(&self) -> usize {
@@ -552,13 +567,14 @@ impl Replica {
         self.hlc.recover(newest);
     }
 
-    /// Replays a log row at start-up, after the checkpoint, in order of position. Returns whether it changed anything.
+    /// Replays a log row at start-up, after the checkpoint, in order of position.
+    /// Returns whether it changed anything.
     ///
-    /// Rows up to the checkpoint are already included; their bundles are kept in the log for peers. A missing position
-    /// after it counts as [`Row::Lost`].
+    /// Rows up to the checkpoint are already included; their bundles are kept in the log for peers.
+    /// A missing position after it counts as [`Row::Lost`].
     ///
-    /// No row ends the damage of a cell; only a checkpoint does. The row may be older than the damage, and a slice from a
-    /// peer that was behind lacks writes that the local clock covers.
+    /// No row ends the damage of a cell; only a checkpoint does. The row may be older than the damage, and a
+    /// slice from a peer that was behind lacks writes that the local clock covers.
     pub fn replay(&mut self, position: u64, row: Row) -> bool {
         if position == 0 {
             return false;
@@ -574,15 +590,16 @@ impl Replica {
             Row::TransferBegun(context) => drop(self.begin_transfer(context)),
             Row::ContextPiece(piece) => drop(self.apply_context_piece(&piece)),
             Row::Slice(slice) => drop(self.merge_slice(&slice)),
-            // The transferred cells were those that differed, given all rows up to here. The effect of a lost row is missing,
-            // so completing the transfer would make the clock cover writes that the cells lack.
+            // The transferred cells were those that differed, given all rows up to here. The effect of a lost
+            // row is missing, so completing the transfer would make the clock cover writes that the cells
+            // lack.
             Row::TransferCompleted if self.has_lost_rows => self.abort_transfer(),
             Row::TransferCompleted => drop(self.complete_transfer()),
             Row::TransferAborted => self.abort_transfer(),
             Row::DamageAccepted => self.log.advance(),
             Row::Lost => {
-                // Cells transferred around the lost row may be incomplete, so neither this session nor later ones may
-                // extend the clock.
+                // Cells transferred around the lost row may be incomplete, so neither this session nor later
+                // ones may extend the clock.
                 self.has_lost_rows = true;
                 self.abort_transfer();
                 return false;
@@ -591,8 +608,8 @@ impl Replica {
         true
     }
 
-    /// Whether a row after the checkpoint was lost. Then a replay ignores the end of every later state transfer,
-    /// also of one that has repaired the loss, until a checkpoint is written.
+    /// Whether a row after the checkpoint was lost. Then a replay ignores the end of every later state
+    /// transfer, also of one that has repaired the loss, until a checkpoint is written.
     pub fn has_lost_rows(&self) -> bool {
         self.has_lost_rows
     }
@@ -613,7 +630,8 @@ impl Replica {
 
 /// Time and member liveness, which decide when leased values expire.
 impl Replica {
-    /// Sets the wall clock, and hides the values whose lease has ended. Call this only once the wall-clock time is known.
+    /// Sets the wall clock, and hides the values whose lease has ended.
+    /// Call this only once the wall-clock time is known.
     pub fn pass_time(&mut self, wall: WallTime) {
         self.cells.lease_index_mut().pass_time(wall.unix_ms());
     }
@@ -628,29 +646,30 @@ impl Replica {
         self.cells.lease_index_mut().recover_ages(ages);
     }
 
-    /// Sets the live generation of a node, or `None` if it has none; readers see only that generation's ephemeral values. This
-    /// replica's own generation is always live.
+    /// Sets the live generation of a node, or `None` if it has none; readers see only that generation's
+    /// ephemeral values. This replica's own generation is always live.
     pub fn set_present(&mut self, node: NodeId, generation: Option<Generation>) {
         if node != self.me.node {
             self.cells.lease_index_mut().set_present(node, generation);
         }
     }
 
-    /// Takes the keys whose values a lease has hidden from readers or shown again since the last call. A value is hidden when
-    /// its lease ends or its ephemeral writer stops being a live member, and shown again when the wall clock is set back or
-    /// the writer returns.
+    /// Takes the keys whose values a lease has hidden from readers or shown again since the last call. A
+    /// value is hidden when its lease ends or its ephemeral writer stops being a live member, and shown again
+    /// when the wall clock is set back or the writer returns.
     ///
-    /// No [`Change`] reports this, nor the removal of a hidden value, so a watcher must re-read these keys; some may be
-    /// unchanged. Each key comes with the contents that a watcher may have inferred from earlier changes: the cell before each
-    /// entry that removed values of another kind, and the stored cell including hidden values.
+    /// No [`Change`] reports this, nor the removal of a hidden value, so a watcher must re-read these keys;
+    /// some may be unchanged. Each key comes with the contents that a watcher may have inferred from earlier
+    /// changes: the cell before each entry that removed values of another kind,
+    /// and the stored cell including hidden values.
     pub fn take_keys_hidden_or_shown_by_leases(&mut self) -> Vec<(Key, Vec<KeyContent>)> {
         let mut hidden_or_shown = self.cells.lease_index_mut().take_keys_hidden_or_shown_by_leases();
         hidden_or_shown.iter_mut().for_each(|(key, contents)| contents.extend(self.cells.cell(key).read()));
         hidden_or_shown.into_iter().collect()
     }
 
-    /// Saves the cell's content if `entry` may also remove leased values of another kind, which were hidden from its writer.
-    /// The entry's [`Change`] names only one kind, so watchers would miss that removal.
+    /// Saves the cell's content if `entry` may also remove leased values of another kind, which were hidden
+    /// from its writer. The entry's [`Change`] names only one kind, so watchers would miss that removal.
     fn record_removal_of_other_kinds(&mut self, entry: &Entry) {
         if entry.removed.is_empty() {
             return;
@@ -736,8 +755,8 @@ impl Replica {
         self.cells.baselines_without_run().next().is_some()
     }
 
-    /// Number of pending removals: removed dots that haven't arrived. Zero once this replica has all writes that its peers
-    /// have seen.
+    /// Number of pending removals: removed dots that haven't arrived. Zero once this replica has all writes
+    /// that its peers have seen.
     pub fn pending_removals(&self) -> usize {
         self.cells.pending_removals().count()
     }

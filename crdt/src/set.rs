@@ -1,8 +1,8 @@
 //! The set's dot store: each element with the live dots that added it.
 //!
-//! An add-wins observed-remove set without tombstones (Almeida et al. 2018, section 7.4): a remove names the dots that
-//! it has seen, so an unseen add has another dot and survives. Adding an element again replaces its seen dots by a new
-//! one. So an element that is never removed has one dot, and a concurrent remove loses.
+//! An add-wins observed-remove set without tombstones (Almeida et al. 2018, section 7.4): a remove names the
+//! dots that it has seen, so an unseen add has another dot and survives. Adding an element again replaces its
+//! seen dots by a new one. So an element that is never removed has one dot, and a concurrent remove loses.
 
 use crate::Dot;
 use crate::compact_dot::{CompactDot, Writer};

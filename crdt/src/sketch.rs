@@ -1,30 +1,31 @@
-//! Finding the difference of two large sets with a message as large as the difference: rateless invertible Bloom lookup
-//! tables.
+//! Finding the difference of two large sets with a message as large as the difference: rateless invertible
+//! Bloom lookup tables.
 //!
-//! Yang, Gilad, Alizadeh: *Practical Rateless Set Reconciliation*, SIGCOMM 2024 (arXiv 2402.02668); sections below
-//! refer to this paper. A set is encoded as an endless stream of *symbols*. Each item is part of the first symbol, and
-//! of symbol i with probability 1 / (1 + i / 2), decided by its keyed hash (section 4, in `mapping`). A symbol contains
-//! the sum of its items, the sum of their hashes, and their number. Subtracting two streams symbol by symbol gives the
-//! stream of the difference, since common items cancel out.
+//! Yang, Gilad, Alizadeh: *Practical Rateless Set Reconciliation*, SIGCOMM 2024 (arXiv 2402.02668); sections
+//! below refer to this paper. A set is encoded as an endless stream of *symbols*. Each item is part of the
+//! first symbol, and of symbol i with probability 1 / (1 + i / 2), decided by its keyed hash (section 4, in
+//! `mapping`). A symbol contains the sum of its items, the sum of their hashes, and their number. Subtracting
+//! two streams symbol by symbol gives the stream of the difference, since common items cancel out.
 //!
-//! A symbol with a single item left reveals it. Removing that item from all its other symbols leaves single items in
-//! some of those: *peeling*, in [`Decoder`]. A difference of d items needs d symbols for d = 1, about 1.77 d on average
-//! for d = 5, the worst case, and 1.35 d for large d (section 5, and measured in the tests). Neither side needs to know
-//! d: one sends symbols until the other has decoded the difference.
+//! A symbol with a single item left reveals it. Removing that item from all its other symbols leaves single
+//! items in some of those: *peeling*, in [`Decoder`]. A difference of d items needs d symbols for d = 1,
+//! about 1.77 d on average for d = 5, the worst case, and 1.35 d for large d (section 5, and measured in the
+//! tests). Neither side needs to know d: one sends symbols until the other has decoded the difference.
 //!
 //! # Departures
 //!
-//! - Our streams are finite. A [`Sketch`] is the beginning of a set's stream, updated as items are added and removed,
-//!   instead of computed for each peer. A difference that needs more symbols isn't decoded.
-//! - Symbols are sums modulo 2^64, where Yang et al. use exclusive ors. An item added twice by mistake stays visible.
-//!   And among any 130 items, an attacker with the key finds some whose exclusive ors cancel out by linear algebra
-//!   over bits, while sums require a search (Bellare, Micciancio: *A New Paradigm for Collision-Free Hashing*, 1997).
+//! - Our streams are finite. A [`Sketch`] is the beginning of a set's stream, updated as items are added and
+//!   removed, instead of computed for each peer. A difference that needs more symbols isn't decoded.
+//! - Symbols are sums modulo 2^64, where Yang et al. use exclusive ors. An item added twice by mistake stays
+//!   visible. And among any 130 items, an attacker with the key finds some whose exclusive ors cancel out by
+//!   linear algebra over bits, while sums require a search (Bellare, Micciancio: *A New Paradigm for
+//!   Collision-Free Hashing*, 1997).
 //!
 //! # Malicious peers
 //!
-//! Hashes are keyed (section 4.3), so an attacker that chooses items without knowing the key can't choose items that
-//! share their symbols and never decode. A malicious sender of symbols can make us compute any difference, but with at
-//! most one item per symbol.
+//! Hashes are keyed (section 4.3), so an attacker that chooses items without knowing the key can't choose
+//! items that share their symbols and never decode. A malicious sender of symbols can make us compute any
+//! difference, but with at most one item per symbol.
 
 mod decoder;
 mod mapping;
@@ -49,8 +50,8 @@ impl Symbol {
     /// The symbol of no items.
     pub const EMPTY: Symbol = Symbol { sum: 0, check: 0, count: 0 };
 
-    /// Truncates the count to the eight bits that are sent to peers. They suffice to decide which side has a remaining item;
-    /// the hash shows whether only one item remains.
+    /// Truncates the count to the eight bits that are sent to peers. They suffice to decide which side has a
+    /// remaining item; the hash shows whether only one item remains.
     pub fn truncated(self) -> Symbol {
         Symbol { count: i64::from(self.count as i8), ..self }
     }
@@ -88,8 +89,8 @@ impl SubAssign for Symbol {
 
 /// The first symbols of a set of 64-bit items, which must be well-mixed hashes.
 ///
-/// It doesn't store the items: the caller must insert each once, and remove only present ones. Until it is corrected, a
-/// wrong item prevents decoding or appears as a difference. 24 bytes per symbol.
+/// It doesn't store the items: the caller must insert each once, and remove only present ones.
+/// Until it is corrected, a wrong item prevents decoding or appears as a difference. 24 bytes per symbol.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Sketch {
     keyed: KeyedHasher,
@@ -97,8 +98,8 @@ pub struct Sketch {
 }
 
 impl Sketch {
-    /// The first `len` symbols of the empty set, at most [`SKETCH_SYMBOLS_MAX`]. Only sketches with equal keys can be
-    /// compared. The key must be unknown to an attacker that can choose items.
+    /// The first `len` symbols of the empty set, at most [`SKETCH_SYMBOLS_MAX`]. Only sketches with equal
+    /// keys can be compared. The key must be unknown to an attacker that can choose items.
     pub fn new(key: [u8; 16], len: usize) -> Self {
         Sketch { keyed: KeyedHasher::new(key), symbols: vec![Symbol::EMPTY; len.min(SKETCH_SYMBOLS_MAX)] }
     }
@@ -115,7 +116,8 @@ impl Sketch {
         self.add(-Symbol { sum: item, check, count: 1 }, check);
     }
 
-    /// Adds and removes many items, each with a count of 1 or -1. An item that is both added and removed costs nothing.
+    /// Adds and removes many items, each with a count of 1 or -1. An item that is both added and removed
+    /// costs nothing.
     pub(crate) fn update(&mut self, mut items: Vec<(u64, i64)>) {
         items.sort_unstable_by_key(|(item, _)| *item);
         let mut cursors = Vec::with_capacity(items.len());
@@ -129,8 +131,8 @@ impl Sketch {
                 cursors.push((Symbol { sum, check, count }, indices(hash, self.symbols.len())));
             }
         }
-        // Advance all items one index at a time, in turn. Each step depends on the same item's previous step, so interleaving
-        // items lets the processor overlap them.
+        // Advance all items one index at a time, in turn. Each step depends on the same item's previous step,
+        // so interleaving items lets the processor overlap them.
         while !cursors.is_empty() {
             for at in (0..cursors.len()).rev() {
                 let (term, indices) = &mut cursors[at];
@@ -161,11 +163,12 @@ impl Sketch {
         &self.symbols
     }
 
-    /// Estimates how many symbols to request from a peer after `theirs` failed to decode: more than `theirs.len()`, and at
-    /// most about three times as many.
+    /// Estimates how many symbols to request from a peer after `theirs` failed to decode: more than
+    /// `theirs.len()`, and at most about three times as many.
     ///
-    /// For a difference of d items, symbol i contains none with a probability of about exp(-2 d / i). So the fraction of later
-    /// symbols that equal the local symbols gives d. If none is equal, far more symbols are needed.
+    /// For a difference of d items, symbol i contains none with a probability of about exp(-2 d / i). So the
+    /// fraction of later symbols that equal the local symbols gives d.
+    /// If none is equal, far more symbols are needed.
     pub fn estimate_symbols_needed(&self, theirs: &[Symbol]) -> usize {
         /// Symbols needed per differing item: slightly above the average for a large difference.
         const SYMBOLS_PER_ITEM: f64 = 1.45;

@@ -1,4 +1,5 @@
-//! Staged entries, which readers don't see until the commit, and a preview of the cells that they will produce.
+//! Staged entries, which readers don't see until the commit,
+//! and a preview of the cells that they will produce.
 
 use crate::delta::CellDelta;
 use crate::log::DotCounterMap;
@@ -11,8 +12,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
 use std::sync::Arc;
 
-/// The staged entries, in order. Sorting them by key and copying cells happens only when a local operation needs the
-/// preview, so a stream of received entries costs neither.
+/// The staged entries, in order. Sorting them by key and copying cells happens only when a local operation
+/// needs the preview, so a stream of received entries costs neither.
 #[derive(Debug, Default)]
 pub(crate) struct Staging {
     entries: Vec<Arc<Entry>>,
@@ -94,8 +95,8 @@ impl Staging {
         keys.take_while(|beneath| beneath.is_beneath(key))
     }
 
-    /// Whether a map may have [`MAP_FIELDS_MAX`] fields, counting hidden and deleted ones. An entry adds one field at
-    /// most, so a batch needn't count them for each of its writes.
+    /// Whether a map may have [`MAP_FIELDS_MAX`] fields, counting hidden and deleted ones.
+    /// An entry adds one field at most, so a batch needn't count them for each of its writes.
     pub(crate) fn may_be_full(&mut self, root: &Key, cells: &CellStore) -> bool {
         if self.has_capacity_until.get(root).is_some_and(|until| self.entries.len() < *until) {
             return false;
@@ -134,8 +135,8 @@ impl Staging {
         self.entries.push(entry);
     }
 
-    /// Sorts the entries staged since the last call by key. `pending_removals` are the dots that committed entries have
-    /// removed.
+    /// Sorts the entries staged since the last call by key. `pending_removals` are the dots that committed
+    /// entries have removed.
     pub(crate) fn sort(&mut self, pending_removals: &PendingRemovals) {
         for entry in &self.entries[self.sorted..] {
             let KeyEntries { entries, view } = self.by_key.entry(entry.key.clone()).or_default();

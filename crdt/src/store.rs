@@ -1,7 +1,7 @@
 //! The committed cells, with everything that is derived from them: digests, indexes and sums.
 //!
-//! Derived data is updated with each change, so its cost doesn't depend on the size of the state. `DerivedCellData::alter` is the
-//! only function that changes a cell, so none of it can be forgotten.
+//! Derived data is updated with each change, so its cost doesn't depend on the size of the state.
+//! `DerivedCellData::alter` is the only function that changes a cell, so none of it can be forgotten.
 
 mod builder;
 
@@ -20,8 +20,8 @@ use std::collections::btree_map::{Entry, Range};
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::{Bound, RangeBounds};
 
-/// Number of cells up to which the sketch is built on demand. With more cells, building it would block the daemon's event loop
-/// for too long.
+/// Number of cells up to which the sketch is built on demand. With more cells, building it would block the
+/// daemon's event loop for too long.
 const LAZY_SKETCH_CELLS_MAX: usize = 2_048;
 
 #[derive(Debug, Default)]
@@ -36,7 +36,8 @@ pub(crate) struct CellStore {
     damaged: BTreeSet<Key>,
     /// Keys whose cells have changed since the last checkpoint.
     dirty: DirtyKeys,
-    /// Keys with several values or kinds, including values whose lease is over. Live fields beneath a key count as a kind.
+    /// Keys with several values or kinds, including values whose lease is over.
+    /// Live fields beneath a key count as a kind.
     conflicts: BTreeSet<Key>,
 }
 
@@ -280,7 +281,8 @@ impl CellStore {
         }
     }
 
-    /// Records that a dot was removed from a key, unless the dot's entry has arrived. `ours` is the local clock.
+    /// Records that a dot was removed from a key, unless the dot's entry has arrived.
+    /// `ours` is the local clock.
     pub(crate) fn add_pending_removal(&mut self, ours: &Clock, key: &Key, dot: Dot) {
         if !self.has_seen(ours, key, dot) {
             self.pending_removals.insert(dot, key);
@@ -328,7 +330,8 @@ impl CellStore {
         std::mem::take(&mut self.dirty).into_keys().into_iter().map(parts_of).collect()
     }
 
-    /// Takes over the content of a checkpoint; the store must be empty. Returns the latest timestamp of a value.
+    /// Takes over the content of a checkpoint; the store must be empty.
+    /// Returns the latest timestamp of a value.
     pub(crate) fn load(
         &mut self,
         builder: CellStoreBuilder,
@@ -351,7 +354,8 @@ impl CellStore {
         newest
     }
 
-    /// Scans all cells for conflicts. Fields directly follow their key, so the next live cell shows whether a key has fields.
+    /// Scans all cells for conflicts. Fields directly follow their key,
+    /// so the next live cell shows whether a key has fields.
     fn find_conflicts(&self) -> BTreeSet<Key> {
         let mut live = self.cells.iter().filter(|(_, cell)| cell.is_live()).peekable();
         let mut conflicts = BTreeSet::new();

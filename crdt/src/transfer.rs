@@ -1,13 +1,14 @@
-//! State transfer: cells without their history, for replicas that are too far behind for the log. `send` builds the
-//! messages, `join` merges them, and `replaced` reports the values that they remove.
+//! State transfer: cells without their history, for replicas that are too far behind for the log.
+//! `send` builds the messages, `join` merges them, and `replaced` reports the values that they remove.
 //!
-//! An entry describes the effect of one write and is merged under its own dot. A transferred cell describes a *state*, so
-//! absence is information too: a dot that one side lacks but its clock covers has been removed. Merging two cells using the
-//! sender's and the receiver's clock therefore needs no tombstones (Almeida, Shoker, Baquero 2018, section 7; DottedDB 2017
-//! does the same between storage nodes).
+//! An entry describes the effect of one write and is merged under its own dot. A transferred cell describes a
+//! *state*, so absence is information too: a dot that one side lacks but its clock covers has been removed.
+//! Merging two cells using the sender's and the receiver's clock therefore needs no tombstones (Almeida,
+//! Shoker, Baquero 2018, section 7; DottedDB 2017 does the same between storage nodes).
 //!
-//! A cell is sent as a sorted list of [`Part`]s, so a large one can be split between any two of them. A [`Slice`]
-//! contains the cells of one range of the state and names that range: absence counts only within it.
+//! A cell is sent as a sorted list of [`Part`]s, so a large one can be split between any two of them. A
+//! [`Slice`] contains the cells of one range of the state and names that range:
+//! absence counts only within it.
 
 mod changes;
 mod context;
@@ -58,9 +59,10 @@ pub struct Slice {
 
 /// A running state transfer.
 ///
-/// Dots covered by its clock but not by ours are *in transfer*: their effects arrive with the cells, so entries with these
-/// dots aren't accepted meanwhile. Otherwise a late entry could add a value to a cell whose sender knows that it was
-/// removed, and once the clock is covered, no peer would send that removal again.
+/// Dots covered by its clock but not by ours are *in transfer*: their effects arrive with the cells, so
+/// entries with these dots aren't accepted meanwhile. Otherwise a late entry could add a value to a cell
+/// whose sender knows that it was removed, and once the clock is covered,
+/// no peer would send that removal again.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Session {
     /// The clock that all senders cover.
@@ -98,7 +100,8 @@ pub(crate) fn keys_after(after: Option<&Cursor>) -> (Bound<&Key>, Bound<&Key>) {
 }
 
 impl Extent {
-    /// Whether the slice's range includes the part `id` of `key`. [`Extent::Keys`] includes all parts of the listed keys.
+    /// Whether the slice's range includes the part `id` of `key`.
+    /// [`Extent::Keys`] includes all parts of the listed keys.
     pub(crate) fn has(&self, key: &Key, id: PartId) -> bool {
         match self {
             Extent::Keys => true,
@@ -136,7 +139,8 @@ impl Extent {
 }
 
 impl Slice {
-    /// Whether the slice includes the end of the cell of `key`. Parts arrive in order, so the cell is complete then.
+    /// Whether the slice includes the end of the cell of `key`.
+    /// Parts arrive in order, so the cell is complete then.
     pub(crate) fn has_end_of_cell(&self, key: &Key) -> bool {
         let is_end = |cursor: &Cursor| *key < cursor.key || cursor.key == *key && cursor.part.is_none();
         match &self.extent {

@@ -1,8 +1,9 @@
 //! The daemon's settings.
 //!
-//! Each setting is one field of [`Config`]. The field `on_member` is the flag `--on-member`, the environment variable
-//! `CHINWAG_ON_MEMBER` and the key `on_member` in `config.toml`, in this order of precedence. Its doc comment is the help.
-//! `chinwag config` and the flags of `chinwag up` derive from the same fields: see [`Change`] and [`SettingFlags`].
+//! Each setting is one field of [`Config`]. The field `on_member` is the flag `--on-member`, the environment
+//! variable `CHINWAG_ON_MEMBER` and the key `on_member` in `config.toml`, in this order of precedence. Its
+//! doc comment is the help. `chinwag config` and the flags of `chinwag up` derive from the same fields: see
+//! [`Change`] and [`SettingFlags`].
 
 mod address;
 mod amount;
@@ -48,24 +49,26 @@ pub struct Config {
     /// The member's name [default: the name under which it joined, at first the host name]
     #[arg(long, value_name = "NAME", required = false)]
     pub name: Name,
-    /// Listen at PORT, IP, IP:PORT (port 0: any free one) or a multiaddr; may be repeated [default: every interface, port
-    /// 7171 or a free one]
+    /// Listen at PORT, IP, IP:PORT (port 0: any free one) or a multiaddr; may be repeated [default: every
+    /// interface, port 7171 or a free one]
     #[arg(long, value_name = "ADDR")]
     pub listen: Vec<Listen>,
-    /// Let libp2p programs that are not members get blobs by Kademlia at IP, IP:PORT or a multiaddr; may be repeated
-    /// [default: none; port 7172]
+    /// Let libp2p programs that are not members get blobs by Kademlia at IP, IP:PORT or a multiaddr; may be
+    /// repeated [default: none; port 7172]
     #[arg(long, value_name = "ADDR", value_parser = Listen::parse_gateway)]
     #[serde(deserialize_with = "address::deserialize_gateway")]
     pub open: Vec<Listen>,
-    /// Serve metrics, services and keys to other programs by HTTP, at PORT (on 127.0.0.1) or IP:PORT [default: none]
+    /// Serve metrics, services and keys to other programs by HTTP,
+    /// at PORT (on 127.0.0.1) or IP:PORT [default: none]
     #[arg(long, value_name = "ADDR")]
     pub http: Option<ServerAddress>,
-    /// Answer DNS queries for services and members, at PORT (on 127.0.0.1) or a private IP:PORT [default: none]
+    /// Answer DNS queries for services and members, at PORT (on 127.0.0.1) or a private IP:PORT [default:
+    /// none]
     #[arg(long, value_name = "ADDR", value_parser = ServerAddress::parse_dns)]
     #[serde(deserialize_with = "server_address::deserialize_dns")]
     pub dns: Option<ServerAddress>,
-    /// Also announce an address that leads to this machine: an IP address or a DNS name, with or without :PORT, or a multiaddr;
-    /// may be repeated [default: none; the port of --listen, or 7171]
+    /// Also announce an address that leads to this machine: an IP address or a DNS name, with or without
+    /// :PORT, or a multiaddr; may be repeated [default: none; the port of --listen, or 7171]
     #[arg(long, value_name = "ADDR")]
     #[serde(deserialize_with = "address::deserialize_announce")]
     pub announce: Vec<Announce>,
@@ -78,11 +81,12 @@ pub struct Config {
     /// Ask the router to forward a port (PCP, NAT-PMP, UPnP) when a member has no direct connection
     #[arg(long, default_value = "on")]
     pub port_mapping: bool,
-    /// Find members that have moved through a BitTorrent DHT: mainline for the public one, or HOST:PORT,… of bootstrap nodes
-    /// [default: none]
+    /// Find members that have moved through a BitTorrent DHT: mainline for the public one, or HOST:PORT,… of
+    /// bootstrap nodes [default: none]
     #[arg(long, value_name = "DHT")]
     pub rendezvous: Option<RendezvousDht>,
-    /// Store at most this many bytes of files here, such as 20GiB; 0 stores none [default: a tenth of the disk]
+    /// Store at most this many bytes of files here, such as 20GiB; 0 stores none [default:
+    /// a tenth of the disk]
     #[arg(long, value_name = "BYTES", value_parser = amount::bytes)]
     #[serde(
         serialize_with = "amount::serialize_optional_bytes",
@@ -105,21 +109,23 @@ pub struct Config {
     /// Keep an invite in this file, renewed every half hour, for daemons that start with --join @FILE
     #[arg(long, value_name = "FILE", help_heading = UNATTENDED)]
     pub invite_to: Option<PathBuf>,
-    /// On TERM or Ctrl-C, leave the overlay permanently, like `chinwag leave`: for a container without a volume
+    /// On TERM or Ctrl-C, leave the overlay permanently, like `chinwag leave`:
+    /// for a container without a volume
     #[arg(long, default_value = "off", help_heading = UNATTENDED)]
     pub leave_on_terminate: bool,
     /// Take a snapshot of all keys once a day, for `chinwag data restore`
     #[arg(long, default_value = "on", help_heading = TUNING)]
     pub snapshots: bool,
-    /// Keep this much history for offline members; one that lacks more gets a state transfer. K, M and G are powers of 1000;
-    /// KiB, MiB and GiB of 1024
+    /// Keep this much history for offline members; one that lacks more gets a state transfer.
+    /// K, M and G are powers of 1000; KiB, MiB and GiB of 1024
     #[arg(long, value_name = "BYTES", value_parser = amount::history_max, default_value = "32MiB", help_heading = TUNING)]
     #[serde(
         serialize_with = "amount::serialize_bytes",
         deserialize_with = "amount::deserialize_history_max"
     )]
     pub history_max: usize,
-    /// Write a checkpoint of the state after this many writes; more make the start slower, fewer the disk busier
+    /// Write a checkpoint of the state after this many writes; more make the start slower,
+    /// fewer the disk busier
     #[arg(long, value_name = "WRITES", value_parser = amount::checkpoint_every, default_value = "4096", help_heading = TUNING)]
     #[serde(deserialize_with = "amount::deserialize_checkpoint_every")]
     pub checkpoint_every: u64,
@@ -139,7 +145,8 @@ pub struct Config {
     #[arg(long, hide = true)]
     #[serde(skip)]
     pub log_private: bool,
-    /// Use only this many observer rings and no full mesh, for tests in which a few dozen members have few connections
+    /// Use only this many observer rings and no full mesh, for tests in which a few dozen members have few
+    /// connections
     #[arg(long, hide = true)]
     #[serde(skip)]
     pub sparse_rings: Option<NonZeroUsize>,
@@ -198,8 +205,8 @@ pub enum LogFormat {
 }
 
 impl Config {
-    /// The default configuration of a daemon called `name`, with the data directory `data`. It ignores the environment and
-    /// `config.toml`, and has no runtime directory and so no API socket.
+    /// The default configuration of a daemon called `name`, with the data directory `data`.
+    /// It ignores the environment and `config.toml`, and has no runtime directory and so no API socket.
     #[cfg(test)]
     pub(crate) fn new(data: impl Into<PathBuf>, name: Name) -> Self {
         Config { data: data.into(), name, ..args::defaults() }
@@ -223,8 +230,8 @@ impl Config {
         if origin.source("name") == SettingSource::Default {
             config.name = data_dir::default_name(&config.data);
         }
-        // A relative path is resolved against the file's directory, because a daemon in the background has another working
-        // directory.
+        // A relative path is resolved against the file's directory, because a daemon in the background has
+        // another working directory.
         config.invite_to = config.invite_to.map(|file| path.parent().unwrap_or(&path).join(file));
         config.saved.extend(setting_names().into_iter().filter(|s| origin.source(s) == SettingSource::File));
         config.origin = Some(origin);

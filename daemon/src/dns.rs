@@ -1,7 +1,7 @@
 //! The DNS server of `--dns`: the catalog under Consul's names, on UDP and TCP (RFC 1035, RFC 7766).
 //!
-//! It is authoritative for the zone `consul.`, and never recurses. `message` decodes and encodes, `zone` finds the records, and
-//! this file has the sockets.
+//! It is authoritative for the zone `consul.`, and never recurses. `message` decodes and encodes, `zone`
+//! finds the records, and this file has the sockets.
 
 mod message;
 pub(crate) mod sample;
@@ -32,7 +32,8 @@ const BIND_ATTEMPTS: usize = 16;
 /// Delay after a failed `accept`, which usually means that too many files are open.
 const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(500);
 
-/// The server of a daemon that is starting. It answers SERVFAIL, so that a client asks its next server without a timeout.
+/// The server of a daemon that is starting. It answers SERVFAIL, so that a client asks its next server
+/// without a timeout.
 pub(crate) struct DnsServer {
     sockets: Arc<Sockets>,
     starting: JoinSet<()>,
@@ -89,7 +90,8 @@ impl Sockets {
     async fn serve_udp(&self, state: Option<&State>) {
         let mut buffer = vec![0; usize::from(DNS_DATAGRAM_BYTES_MAX)];
         loop {
-            // An error concerns one datagram: Windows reports here that it was too long, or that an earlier reply was lost.
+            // An error concerns one datagram: Windows reports here that it was too long,
+            // or that an earlier reply was lost.
             let Ok((length, client)) = self.udp.recv_from(&mut buffer).await else { continue };
             if let Some(reply) = reply_from_state(&buffer[..length], Transport::Udp, state).await {
                 let _ = self.udp.send_to(&reply, client).await;
@@ -118,7 +120,8 @@ async fn serve_connection(mut stream: impl AsyncRead + AsyncWrite + Unpin, state
     while let Ok(Some(())) = timeout(idle, exchange(&mut stream, state)).await {}
 }
 
-/// Reads one query and writes its reply, each after its length in two bytes. `None` if the connection is to be closed.
+/// Reads one query and writes its reply, each after its length in two bytes.
+/// `None` if the connection is to be closed.
 async fn exchange(stream: &mut (impl AsyncRead + AsyncWrite + Unpin), state: Option<&State>) -> Option<()> {
     let length = stream.read_u16().await.ok().filter(|length| *length <= DNS_DATAGRAM_BYTES_MAX)?;
     let mut query = vec![0; usize::from(length)];
@@ -138,7 +141,8 @@ async fn reply_from_state(bytes: &[u8], transport: Transport, state: Option<&Sta
     state.locks().dns_reply.run(prepare).await.ok()?
 }
 
-/// The reply to any bytes; `None` if they aren't a query. Without a catalog, each name in the zone is SERVFAIL.
+/// The reply to any bytes; `None` if they aren't a query.
+/// Without a catalog, each name in the zone is SERVFAIL.
 pub(crate) fn reply(bytes: &[u8], transport: Transport, catalog: Option<&Catalog>) -> Option<Vec<u8>> {
     match Query::decode(bytes) {
         Ok(query) => Some(query.encode_reply(zone::answer(&query, catalog), transport)),

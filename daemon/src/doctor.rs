@@ -1,7 +1,7 @@
 //! The checks of `chinwag doctor` and `chinwag doctor --store`.
 //!
-//! A check that can't measure reports [`CheckStatus::Unknown`] instead of guessing. Each problem has a hint, and no hint deletes
-//! data. The public functions need no running daemon.
+//! A check that can't measure reports [`CheckStatus::Unknown`] instead of guessing.
+//! Each problem has a hint, and no hint deletes data. The public functions need no running daemon.
 
 mod check;
 pub(crate) mod clocks;
@@ -23,7 +23,8 @@ use chinwag_api::{CheckStatus, Doctor, Failure, Finding, Kind};
 use std::time::Duration;
 use tokio::time::timeout;
 
-/// Time for examining the data directory, and also for waiting for an earlier examination. The sum is below the CLI's timeout.
+/// Time for examining the data directory, and also for waiting for an earlier examination.
+/// The sum is below the CLI's timeout.
 const DATA_DIR_TIMEOUT: Duration = Duration::from_secs(4);
 
 /// Runs all checks of `chinwag doctor` on a running daemon.

@@ -1,7 +1,8 @@
 //! A running node: store, network and driver, for one overlay or for none.
 //!
-//! An [`Engine`] is the handle of the driver's task, which owns the node. A daemon that joins an overlay stops its engine and
-//! starts another on the same data directory. [`State`] holds everything that outlives such a restart.
+//! An [`Engine`] is the handle of the driver's task, which owns the node. A daemon that joins an overlay
+//! stops its engine and starts another on the same data directory.
+//! [`State`] holds everything that outlives such a restart.
 
 pub(crate) mod authorizer;
 pub(crate) mod blob_store;
@@ -93,8 +94,8 @@ pub(crate) struct Engine {
 }
 
 impl Engine {
-    /// Opens the stores, binds the sockets and starts the driver, from which point the node takes part in membership.
-    /// Returns once the replicated state is loaded, so that no client sees an empty state.
+    /// Opens the stores, binds the sockets and starts the driver, from which point the node takes part in
+    /// membership. Returns once the replicated state is loaded, so that no client sees an empty state.
     async fn start(
         state: &State,
         config: &Config,
@@ -381,7 +382,8 @@ impl Engine {
         .await
     }
 
-    /// Stores an invite durably, after which its secret may be handed out. Returns false if too many invites are open.
+    /// Stores an invite durably, after which its secret may be handed out.
+    /// Returns false if too many invites are open.
     pub(crate) async fn add_invite(
         &self,
         secret: Secret,
@@ -411,7 +413,8 @@ impl Engine {
         Ok(())
     }
 
-    /// Waits until `peers` have stored this member and its access list, for `timeout` at most. Returns how many have, and of how many.
+    /// Waits until `peers` have stored this member and its access list, for `timeout` at most.
+    /// Returns how many have, and of how many.
     pub(crate) async fn await_receipts(
         &self,
         peers: impl Fn(&Membership) -> Vec<NodeId> + Copy + Send + 'static,
@@ -499,8 +502,8 @@ impl Engine {
             .collect()
     }
 
-    /// Returns a problem if a storage thread has panicked. The driver can miss that, because it only notices when all threads of
-    /// a store have ended, and the DHT's store has two.
+    /// Returns a problem if a storage thread has panicked. The driver can miss that, because it only notices
+    /// when all threads of a store have ended, and the DHT's store has two.
     fn dead_thread_problem(&self) -> Option<Problem> {
         let threads = lock(&self.threads);
         let dead = threads.iter().find(|thread| thread.is_finished() && !self.has_stopped())?;

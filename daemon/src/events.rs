@@ -8,7 +8,8 @@
 //!             └─────── Change ──────► EventBus ─► GET /v1/events, GET /v1/watch, --on-member
 //! ```
 //!
-//! A daemon has one [`EventSink`], which outlives its engines. No other type passes a named event to `tracing`.
+//! A daemon has one [`EventSink`], which outlives its engines.
+//! No other type passes a named event to `tracing`.
 
 mod backlog;
 pub(crate) mod bus;

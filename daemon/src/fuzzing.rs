@@ -1,7 +1,7 @@
 //! The daemon's private decoders, accessible to the fuzz targets in `verify/fuzz/` only.
 //!
-//! Each function passes its input to the decoder that a running daemon uses. Most encode the result again, so that a target can
-//! check the round trip without private types. This is not a stable interface.
+//! Each function passes its input to the decoder that a running daemon uses. Most encode the result again, so
+//! that a target can check the round trip without private types. This is not a stable interface.
 
 use crate::dns::Transport;
 use crate::net::mdns::packet::{self, Announcement, Message, Service};
@@ -23,7 +23,8 @@ pub fn dns(bytes: &[u8], catalog: Option<&Catalog>) -> Option<Vec<u8>> {
     crate::dns::reply(bytes, Transport::Udp, catalog)
 }
 
-/// Decodes an mDNS packet for `overlay`. Returns `Some(None)` for a query, and `None` for a packet that is ignored.
+/// Decodes an mDNS packet for `overlay`. Returns `Some(None)` for a query,
+/// and `None` for a packet that is ignored.
 pub fn mdns(overlay: OverlayId, bytes: &[u8]) -> Option<Option<(NodeId, Vec<Address>)>> {
     packet::read(bytes, &Service::of(overlay)).map(|message| match message {
         Message::Question => None,

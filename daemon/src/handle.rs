@@ -20,8 +20,8 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::watch;
 
-/// The timeout for handing data over before leaving on TERM. Together with the leave's confirmation, it stays within the ten
-/// seconds after which Docker kills a container.
+/// The timeout for handing data over before leaving on TERM. Together with the leave's confirmation, it stays
+/// within the ten seconds after which Docker kills a container.
 const TERM_HANDOFF_TIMEOUT: Duration = Duration::from_secs(5);
 /// The interval between attempts to bind a deferred address.
 const BIND_INTERVAL: Duration = Duration::from_secs(5);
@@ -35,14 +35,15 @@ pub(crate) struct Handle {
 }
 
 impl Handle {
-    /// The checks of [`Handle::start`] that write nothing, and so can run while another daemon uses the data directory.
+    /// The checks of [`Handle::start`] that write nothing, and so can run while another daemon uses the data
+    /// directory.
     pub(crate) fn check(config: &Config) -> Result<(), Failure> {
         check_files(config)?;
         unattended::check(&DataDir::read_only(&config.data), config)
     }
 
-    /// Starts a daemon: locks its data directory, claims a name, founds or joins the configured overlay, opens the stores,
-    /// binds the sockets and serves the API.
+    /// Starts a daemon: locks its data directory, claims a name, founds or joins the configured overlay,
+    /// opens the stores, binds the sockets and serves the API.
     ///
     /// # Errors
     /// The first step that fails. Nothing is left running.
@@ -147,8 +148,8 @@ impl Handle {
 
     /// Returns the member counts and the problems, for the service manager's status line and watchdog.
     ///
-    /// This call also succeeds on a former member, because a watchdog restart wouldn't help there. It doesn't probe the disk, so
-    /// that an idle disk can sleep.
+    /// This call also succeeds on a former member, because a watchdog restart wouldn't help there.
+    /// It doesn't probe the disk, so that an idle disk can sleep.
     pub(crate) async fn service_status(&self) -> Result<(Counts, Vec<String>), Failure> {
         let stats = ops::status::NodeStats::query(&*self.state.engine().await?).await?;
         Ok((
@@ -162,7 +163,8 @@ impl Handle {
         let _ = ops::config::reload(&self.state).await;
     }
 
-    /// Waits until a client requests a stop, restart or leave. Call [`shut_down`](Self::shut_down) afterwards.
+    /// Waits until a client requests a stop, restart or leave.
+    /// Call [`shut_down`](Self::shut_down) afterwards.
     ///
     /// # Errors
     /// The failure that has stopped the node, such as a disk error, or the refusal of a pending `--join`.
@@ -194,7 +196,8 @@ impl Handle {
         }
     }
 
-    /// Leaves the overlay if `--leave-on-terminate` is set. A failure is logged. The node stays a member if its handoff has failed.
+    /// Leaves the overlay if `--leave-on-terminate` is set. A failure is logged.
+    /// The node stays a member if its handoff has failed.
     pub(crate) async fn leave_on_terminate(&self) {
         if self.state.config().leave_on_terminate
             && let Ok(engine) = self.state.engine().await
@@ -206,10 +209,12 @@ impl Handle {
         }
     }
 
-    /// Stops the tasks and the engine. It fails only if the daemon has left its overlay and its data can't be archived.
+    /// Stops the tasks and the engine. It fails only if the daemon has left its overlay and its data can't be
+    /// archived.
     pub(crate) async fn shut_down(self, ending: StopMode) -> Result<(), Failure> {
         self.tasks.shutdown().await;
-        // Remove the runtime directory entry first: its API has already stopped, and closing the engine takes a moment.
+        // Remove the runtime directory entry first: its API has already stopped,
+        // and closing the engine takes a moment.
         self.state.registration().withdraw();
         let engine = self.state.take_engine().await;
         let mut left = None;
@@ -222,7 +227,8 @@ impl Handle {
         self.state.events().emit(LogEvent::new(Level::Info, "daemon.stopped"));
         self.state.events().save();
         let archived = left.map_or(Ok(()), |id| self.state.data_dir().archive(id));
-        // An open API connection may keep `state` alive, so the name and the data directory are released explicitly.
+        // An open API connection may keep `state` alive, so the name and the data directory are released
+        // explicitly.
         self.state.registration().release();
         self.state.data_dir().release();
         archived

@@ -1,7 +1,8 @@
-//! The HTTP API: JSON and server-sent events on a Unix socket. The crate `chinwag-api` defines the paths and types.
+//! The HTTP API: JSON and server-sent events on a Unix socket.
+//! The crate `chinwag-api` defines the paths and types.
 //!
-//! A route parses its request, calls a function of [`ops`](crate::ops), and encodes the reply. This layer adds only the limits of
-//! the transport: on connections, on buffered bytes, and on slow clients.
+//! A route parses its request, calls a function of [`ops`](crate::ops), and encodes the reply.
+//! This layer adds only the limits of the transport: on connections, on buffered bytes, and on slow clients.
 //!
 //! The socket has mode 0600 in a directory of mode 0700, and each client's user id is checked.
 //!
@@ -66,8 +67,9 @@ impl FromRef<Api> for Arc<State> {
     }
 }
 
-/// Serves the API until the task is aborted. It binds a new socket whenever the old one is deleted, because a session's runtime
-/// directory disappears when its user logs out. Without `listener`, as after a panic, it binds one first.
+/// Serves the API until the task is aborted. It binds a new socket whenever the old one is deleted, because a
+/// session's runtime directory disappears when its user logs out. Without `listener`, as after a panic, it
+/// binds one first.
 pub(crate) async fn serve(state: Arc<State>, listener: Option<LocalListener>) {
     let mut listener = match listener {
         Some(listener) => listener,

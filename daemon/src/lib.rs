@@ -1,10 +1,12 @@
 //! Runs a chinwag node with real sockets, a disk, a clock and tokio.
 //!
-//! [`run`] is the command `chinwag daemon`. [`library`] runs the same daemon inside another program, and the crate `chinwag` exports it.
+//! [`run`] is the command `chinwag daemon`. [`library`] runs the same daemon inside another program, and the
+//! crate `chinwag` exports it.
 //!
 //! # Layers
 //!
-//! Each module imports only those that are listed before it. All calls to the operating system are in the crate `chinwag-os`.
+//! Each module imports only those that are listed before it. All calls to the operating system are in the
+//! crate `chinwag-os`.
 //!
 //! | module | contents |
 //! |---|---|

@@ -1,6 +1,7 @@
 //! A member inside another program. The crate `chinwag` exports exactly the items of this module.
 //!
-//! Each method converts its arguments and calls a function of `ops`, as a route of the HTTP API does. Rules belong there.
+//! Each method converts its arguments and calls a function of `ops`, as a route of the HTTP API does.
+//! Rules belong there.
 
 #![warn(missing_docs)]
 

@@ -18,7 +18,8 @@ use std::io::{self, Write as _};
 use std::process::ExitCode;
 use std::time::Duration;
 
-/// The timeout for blocking tasks at exit. The store is closed by then, so abandoning the tasks loses nothing.
+/// The timeout for blocking tasks at exit. The store is closed by then,
+/// so abandoning the tasks loses nothing.
 const RUNTIME_SHUTDOWN_TIMEOUT: Duration = Duration::from_millis(200);
 
 /// Runs a daemon until it stops, as the command `chinwag daemon`.
@@ -36,14 +37,15 @@ pub fn run(args: &DaemonArgs) -> ExitCode {
     };
     result.unwrap_or_else(|failure| {
         let _ = writeln!(io::stderr(), "{}", failure.report());
-        // A usage error would recur at every start, and launchd has no list of exit codes that end its restarts.
+        // A usage error would recur at every start, and launchd has no list of exit codes that end its
+        // restarts.
         let is_final = failure.exit() == Exit::Usage && launchd::runs_this_process();
         if is_final { ExitCode::SUCCESS } else { ExitCode::from(failure.exit().code()) }
     })
 }
 
-/// Re-executes this process with two flags moved to its environment: the invite, because all users can read a command line,
-/// and the runtime directory, in which the commands of `--on-member` must look for this daemon.
+/// Re-executes this process with two flags moved to its environment: the invite, because all users can read a
+/// command line, and the runtime directory, in which the commands of `--on-member` must look for this daemon.
 fn move_flags_to_environment(args: &DaemonArgs) {
     let has_invite = process::IS_COMMAND_LINE_PUBLIC && launch::is_invite_in_args(args);
     if (has_invite || args.runtime_dir.is_some())
@@ -66,14 +68,16 @@ fn try_run(args: &DaemonArgs) -> Result<(), Failure> {
         process::leave_terminal();
     }
     process::raise_open_files_limit();
-    // A request passes from task to task, and a second worker would be woken at each step. Long work has threads of its own.
+    // A request passes from task to task, and a second worker would be woken at each step.
+    // Long work has threads of its own.
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     let runtime = runtime.map_err(os_failure("the system refuses threads or sockets"))?;
     let result = runtime.block_on(serve::serve(args, config, log_file));
     runtime.shutdown_timeout(RUNTIME_SHUTDOWN_TIMEOUT);
     match result? {
         StopMode::Stop | StopMode::Leave => Ok(()),
-        // `exec` keeps the flags, the environment, the log and (except on Windows) the process id, and runs an upgraded program.
+        // `exec` keeps the flags, the environment, the log and (except on Windows) the process id, and runs
+        // an upgraded program.
         StopMode::Restart => {
             let error = process::exec(&mut launch.command());
             Err(os_failure("the daemon has stopped and cannot start again")(error))

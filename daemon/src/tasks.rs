@@ -20,8 +20,8 @@ use chinwag_api::Failure;
 use std::sync::Arc;
 use tokio::sync::watch;
 
-/// Spawns the tasks that the daemon's settings ask for. `hook` is the command of `--on-member`, with its events. `refusal`
-/// receives the error of a `--join` that fails for good after the start.
+/// Spawns the tasks that the daemon's settings ask for. `hook` is the command of `--on-member`, with its
+/// events. `refusal` receives the error of a `--join` that fails for good after the start.
 pub(crate) fn spawn_all(
     state: &Arc<State>,
     hook: Option<(String, Subscription)>,

@@ -1,23 +1,26 @@
-//! A DHT cell: a register or a set in which concurrent puts merge, with the signatures of the members that wrote it.
+//! A DHT cell: a register or a set in which concurrent puts merge,
+//! with the signatures of the members that wrote it.
 //!
 //! # Merging
-//! A cell is a causal CRDT (Almeida, Shoker, Baquero, "Delta State Replicated Data Types", 2018, section 7): live
-//! *items* by dot, and *removals*, which are sets of dots that were replaced or deleted. Joining two cells unites both, and
-//! drops the items that a removal includes. This is commutative, associative and idempotent: owners that received the same
-//! puts in any order hold the same cell.
+//! A cell is a causal CRDT (Almeida, Shoker, Baquero, "Delta State Replicated Data Types", 2018, section 7):
+//! live *items* by dot, and *removals*, which are sets of dots that were replaced or deleted. Joining two
+//! cells unites both, and drops the items that a removal includes. This is commutative, associative and
+//! idempotent: owners that received the same puts in any order hold the same cell.
 //!
 //! # Signatures
-//! Each item and each removal is signed by the member that wrote it, for one key of one overlay. So an owner can hold back
-//! items and removals, but it can't invent a value in another member's name, and can't remove a value without its own
-//! signature. They are signed separately, because a removal is kept for longer than the item that came with it.
+//! Each item and each removal is signed by the member that wrote it, for one key of one overlay. So an owner
+//! can hold back items and removals, but it can't invent a value in another member's name, and can't remove a
+//! value without its own signature. They are signed separately, because a removal is kept for longer than the
+//! item that came with it.
 //!
 //! # Puts
-//! A put sends only its change: the new item, and a removal of the dots that it replaces. Owners join it like any cell. The
-//! removal is fixed when it is made: if two concurrent puts could extend theirs to include each other, both values would
-//! disappear.
+//! A put sends only its change: the new item, and a removal of the dots that it replaces. Owners join it like
+//! any cell. The removal is fixed when it is made: if two concurrent puts could extend theirs to include each
+//! other, both values would disappear.
 //!
-//! A register has several items only after concurrent puts; [`Cell::read`] returns the latest by the writers' hybrid
-//! clocks and lists the others. In a set, an element survives if it was added concurrently with its removal.
+//! A register has several items only after concurrent puts; [`Cell::read`] returns the latest by the writers'
+//! hybrid clocks and lists the others. In a set, an element survives if it was added concurrently with its
+//! removal.
 
 mod causal_context;
 mod edit;
@@ -41,7 +44,8 @@ use std::collections::BTreeMap;
 /// Puts that started within this time of each other count as concurrent.
 const CONCURRENT_WINDOW_MS: u64 = 250;
 
-/// A register or a set. After concurrent puts of different kinds, the cell contains both kinds until it is deleted.
+/// A register or a set. After concurrent puts of different kinds,
+/// the cell contains both kinds until it is deleted.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Default, Serialize)]
 pub struct Cell {
     items: BTreeMap<Dot, Item>,
@@ -54,10 +58,12 @@ impl Cell {
         Cell { items: BTreeMap::new(), removals: Removals::new() }
     }
 
-    /// Returns the unsigned change that `edit` makes to this cell as the write `dot`. The new item expires at `expires`.
+    /// Returns the unsigned change that `edit` makes to this cell as the write `dot`.
+    /// The new item expires at `expires`.
     ///
     /// # Errors
-    /// [`CellError`] if the edit is for the other kind of cell, exceeds a size limit, or deletes or removes a missing value.
+    /// [`CellError`] if the edit is for the other kind of cell, exceeds a size limit,
+    /// or deletes or removes a missing value.
     pub fn plan(
         &self,
         edit: &Edit,
@@ -99,7 +105,8 @@ impl Cell {
         Ok(Cell { items: items.into_iter().collect(), removals: Removals::of(removed, dot.replica.node) })
     }
 
-    /// Returns the cell's removed dots together with the dots of `element`; `None` if the cell doesn't contain `element`.
+    /// Returns the cell's removed dots together with the dots of `element`; `None` if the cell doesn't
+    /// contain `element`.
     fn removed_dots_with(&self, element: &Payload) -> Option<CausalContext> {
         let mut dots =
             self.items.iter().filter(|(_, item)| item.payload == *element).map(|(dot, _)| *dot).peekable();
@@ -117,7 +124,8 @@ impl Cell {
         let mut joined = self.clone();
         joined.removals.join(&other.removals);
         for (dot, theirs) in &other.items {
-            // A dot names one write. If a malicious member gave one dot two contents, owners must still agree.
+            // A dot names one write. If a malicious member gave one dot two contents,
+            // owners must still agree.
             let ours = joined.items.entry(*dot).or_insert_with(|| theirs.clone());
             if theirs < ours {
                 *ours = theirs.clone();
@@ -138,14 +146,14 @@ impl Cell {
         }
     }
 
-    /// Whether the cell exceeds the limit for client puts, which ignores signatures. Cells joined by owners may be larger
-    /// ([`JOINED_CELL_BYTES_MAX`]).
+    /// Whether the cell exceeds the limit for client puts, which ignores signatures.
+    /// Cells joined by owners may be larger ([`JOINED_CELL_BYTES_MAX`]).
     pub fn is_too_large(&self) -> bool {
         self.items.len() > CELL_ITEMS_MAX || self.unsigned_weight() > RECORD_BYTES_MAX
     }
 
-    /// Returns the tombstone of an expired cell: only its removals, so that an older value on another owner can't
-    /// return. `None` if the cell has no removals.
+    /// Returns the tombstone of an expired cell: only its removals, so that an older value on another owner
+    /// can't return. `None` if the cell has no removals.
     pub fn to_tombstone(&self) -> Option<Cell> {
         let has_replaced = !self.removals.is_empty();
         has_replaced.then(|| Cell { items: BTreeMap::new(), removals: self.removals.clone() })
@@ -167,9 +175,9 @@ impl Cell {
         self.items.keys().any(|dot| !seen.contains(*dot))
     }
 
-    /// The cell without items put at the same time as `change`, by the writers' clocks: up to a quarter of a second
-    /// after it. Older items stay, and so do items with timestamps further ahead, which come from a wrong clock. Items
-    /// created or seen by `change` stay too.
+    /// The cell without items put at the same time as `change`, by the writers' clocks: up to a quarter of a
+    /// second after it. Older items stay, and so do items with timestamps further ahead, which come from a
+    /// wrong clock. Items created or seen by `change` stay too.
     pub fn without_concurrent_values(&self, change: &Cell) -> Cell {
         let Some(latest) = change.latest() else { return self.clone() };
         let seen = change.context();

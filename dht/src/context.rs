@@ -1,4 +1,5 @@
-//! The context that every component of the DHT receives: time, settings, ids for requests, and the queue of outputs.
+//! The context that every component of the DHT receives: time, settings, ids for requests,
+//! and the queue of outputs.
 
 use crate::distance::Id;
 use crate::event::Event;
@@ -107,7 +108,8 @@ impl Context {
         self.wall = (wall, self.now);
     }
 
-    /// Returns the monotonic time at which the wall clock will show `wall`, assuming that the clock isn't set meanwhile.
+    /// Returns the monotonic time at which the wall clock will show `wall`,
+    /// assuming that the clock isn't set meanwhile.
     pub(crate) fn moment_of(&self, wall: WallTime) -> Moment {
         let (reading, at) = self.wall;
         at + Duration::from_millis(wall.unix_ms().saturating_sub(reading.unix_ms()))
@@ -143,7 +145,8 @@ impl Context {
         self.output(Output::Load { load, id });
     }
 
-    /// Marks the open reads of deleted blobs. Such a read may find no bytes, although the blob is stored again by then.
+    /// Marks the open reads of deleted blobs.
+    /// Such a read may find no bytes, although the blob is stored again by then.
     pub(crate) fn outdate_loads(&mut self, is_deleted: impl Fn(&Id) -> bool) {
         let outdated = self.loads.iter().filter(|(_, (id, _))| is_deleted(id));
         self.outdated_loads.extend(outdated.map(|(load, _)| *load));

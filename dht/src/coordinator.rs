@@ -1,11 +1,13 @@
 //! The coordinator's side of the DHT: runs each put, get and find from the first request to the last answer.
 //!
-//! An operation asks the owners, all at once or, for a blob, one after the other. For each one that exceeds its RTO, is
-//! suspected or can't be reached, the next member by XOR distance (a *stand-in*) is asked as well. The client is answered as
-//! soon as there is a quorum. The operation stays open a little longer, so that a read can repair owners with outdated records.
+//! An operation asks the owners, all at once or, for a blob, one after the other. For each one that exceeds
+//! its RTO, is suspected or can't be reached, the next member by XOR distance (a *stand-in*) is asked as
+//! well. The client is answered as soon as there is a quorum. The operation stays open a little longer, so
+//! that a read can repair owners with outdated records.
 //!
 //! This node may be an owner itself, and then often answers at once. So inputs only schedule [`Step`]s, and
-//! [`Coordinator::poll`] runs them until one needs the local store. The caller serves that request and polls again.
+//! [`Coordinator::poll`] runs them until one needs the local store.
+//! The caller serves that request and polls again.
 
 mod attempts;
 mod cell_cache;
@@ -135,8 +137,8 @@ impl Coordinator {
         self.steps.push(Step::Advance(number));
     }
 
-    /// Handles a disconnected client: the operation continues, because owners may already hold the record, but there is
-    /// no reply.
+    /// Handles a disconnected client: the operation continues, because owners may already hold the record,
+    /// but there is no reply.
     pub(crate) fn cancel(&mut self, request: RequestId) {
         if let Some(operation) = self.requests.remove(&request).and_then(|number| self.open.get_mut(&number))
         {
@@ -276,7 +278,8 @@ impl Coordinator {
 
 /// Running the queued steps.
 impl Coordinator {
-    /// Runs the scheduled steps until a step needs this node's store. Call this after every input, until it returns `None`.
+    /// Runs the scheduled steps until a step needs this node's store.
+    /// Call this after every input, until it returns `None`.
     pub(crate) fn poll(&mut self, cx: &mut Context, members: &Members) -> Option<LocalRequest> {
         loop {
             match self.steps.pop()? {
@@ -291,8 +294,8 @@ impl Coordinator {
         }
     }
 
-    /// Sends the request to the next member by distance from the key. If that member is unreachable or suspected, also asks the
-    /// one after it.
+    /// Sends the request to the next member by distance from the key. If that member is unreachable or
+    /// suspected, also asks the one after it.
     fn ask_next(&mut self, cx: &mut Context, members: &Members, number: u64) {
         let Some(operation) = self.open.get_mut(&number) else { return };
         let Some(node) = operation.next_member() else { return };
@@ -411,7 +414,8 @@ impl Coordinator {
         }
     }
 
-    /// Sends the result to the client, or stores a repaired blob. The operation stays open for the remaining answers.
+    /// Sends the result to the client, or stores a repaired blob.
+    /// The operation stays open for the remaining answers.
     fn finish(
         &mut self,
         cx: &mut Context,
@@ -449,7 +453,8 @@ impl Coordinator {
         }
     }
 
-    /// Closes the oldest operation that is answered and only waits for late owners, to make room for a new one.
+    /// Closes the oldest operation that is answered and only waits for late owners,
+    /// to make room for a new one.
     fn close_oldest_lingering(&mut self, cx: &mut Context) {
         while let Some(number) = self.lingering.pop_front() {
             if self.open.contains_key(&number) {
@@ -458,7 +463,8 @@ impl Coordinator {
         }
     }
 
-    /// Removes the operation, and sends the result of a get to the owners with outdated records (read repair).
+    /// Removes the operation, and sends the result of a get to the owners with outdated records (read
+    /// repair).
     fn close(&mut self, cx: &mut Context, number: u64) {
         let Some(operation) = self.open.remove(&number) else { return };
         self.bytes -= operation.bytes();

@@ -1,4 +1,5 @@
-//! The top-level [`Dht`]: routes each input to the coordinator, the owner or the handoff, and passes results between them.
+//! The top-level [`Dht`]: routes each input to the coordinator, the owner or the handoff,
+//! and passes results between them.
 
 use crate::context::{Context, LoadPurpose};
 use crate::coordinator::{Coordinator, LocalRequest};
@@ -39,7 +40,8 @@ impl Dht {
         seed: u64,
         now: Moment,
     ) -> Self {
-        // Random offset, so that daemons started together don't compare digests and check blobs at the same time.
+        // Random offset, so that daemons started together don't compare digests and check blobs at the same
+        // time.
         let jitter = |every: Duration| every.mul_f64((seed % 1_000) as f64 / 1_000.0);
         let compare_at = now + jitter(config.compare_every);
         let scrub_at = now + config.scrub_every + jitter(config.scrub_every);
@@ -63,7 +65,8 @@ impl Dht {
         self
     }
 
-    /// Returns this node's uptime and the members' last sync times, which the driver stores for the next process.
+    /// Returns this node's uptime and the members' last sync times,
+    /// which the driver stores for the next process.
     pub fn ages(&self, now: Moment) -> Ages {
         self.owner.ages(&self.cx, now)
     }
@@ -78,18 +81,21 @@ impl Dht {
         self.members.online_owners(&key.id(), key.kind())
     }
 
-    /// Number of owners that a record has while every member is online. [`Self::owners_of`] lists fewer if too few are.
+    /// Number of owners that a record has while every member is online.
+    /// [`Self::owners_of`] lists fewer if too few are.
     pub fn full_owner_count(&self, key: &RecordKey) -> usize {
         self.members.full_owner_count(key.kind())
     }
 
-    /// The bytes of further blobs that a member accepts, as it last announced them; `None` if it hasn't done so since this node
-    /// started. Includes the blobs of removed files. Exact for this node, and to one blob for others.
+    /// The bytes of further blobs that a member accepts, as it last announced them; `None` if it hasn't done
+    /// so since this node started. Includes the blobs of removed files.
+    /// Exact for this node, and to one blob for others.
     pub fn free_bytes(&self, member: &NodeId) -> Option<u64> {
         self.members.space(member).map(|space| space.free_bytes)
     }
 
-    /// The members, online or not, that had no room for a blob of the largest size when they last announced their space.
+    /// The members, online or not, that had no room for a blob of the largest size when they last announced
+    /// their space.
     pub fn full_members(&self) -> impl Iterator<Item = NodeId> + '_ {
         self.members.ids().filter(|member| self.members.is_full(member) && !self.members.is_reader(member))
     }
@@ -114,8 +120,9 @@ impl Dht {
         self.check.progress(&self.members, self.handoff.valid_since(since))
     }
 
-    /// Number of records on this node that no other member has confirmed storing since [`Input::Leaving`]; before that
-    /// input, all records. The node may leave at 0, but the number rises again when the owners change.
+    /// Number of records on this node that no other member has confirmed storing since [`Input::Leaving`];
+    /// before that input, all records. The node may leave at 0,
+    /// but the number rises again when the owners change.
     pub fn sole_copies(&self) -> usize {
         self.durable_sole_copies() + self.owner.store().staged_records()
     }
@@ -125,16 +132,17 @@ impl Dht {
         self.handoff.durable_sole_copies(&self.members, self.owner.store())
     }
 
-    /// Why [`Dht::sole_copies`] has stopped falling, once every online owner has answered: a member, and the reason for which
-    /// it can't store a record. The member is this node if its own disk fails.
+    /// Why [`Dht::sole_copies`] has stopped falling, once every online owner has answered: a member, and the
+    /// reason for which it can't store a record. The member is this node if its own disk fails.
     pub fn leave_refusal(&self) -> Option<(NodeId, Refusal)> {
         self.handoff.leave_refusal(&self.members, self.owner.store())
     }
 
-    /// Members that may hold records and can't be asked as owners: the offline ones, and those that are leaving.
+    /// Members that may hold records and can't be asked as owners: the offline ones,
+    /// and those that are leaving.
     ///
-    /// Records are placed among the online members, so any member may have stored any record while the other members
-    /// were offline.
+    /// Records are placed among the online members, so any member may have stored any record while the other
+    /// members were offline.
     pub fn unavailable_members(&self) -> impl Iterator<Item = NodeId> + '_ {
         self.members.unavailable_members()
     }

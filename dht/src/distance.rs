@@ -1,5 +1,6 @@
-//! Kademlia's id space: 256-bit ids (section 2 of Maymounkov and Mazières, 2002). Their distance is the XOR of two ids, read as
-//! a number (section 2.1). [`Placement`](crate::placement::Placement) doesn't compute it, but compares ids bit by bit.
+//! Kademlia's id space: 256-bit ids (section 2 of Maymounkov and Mazières, 2002). Their distance is the XOR
+//! of two ids, read as a number (section 2.1). [`Placement`](crate::placement::Placement) doesn't compute it,
+//! but compares ids bit by bit.
 
 use chinwag_base::{NodeId, hex};
 use serde::{Deserialize, Serialize};
@@ -19,7 +20,8 @@ impl Id {
         Id(Sha256::digest(preimage).into())
     }
 
-    /// A member's position in the id space: the hash of its binary `PeerId`, as in other Kademlia implementations.
+    /// A member's position in the id space: the hash of its binary `PeerId`, as in other Kademlia
+    /// implementations.
     pub fn of_node(node: &NodeId) -> Self {
         Id::hash(&node.to_peer_id_bytes())
     }

@@ -8,7 +8,8 @@ use std::time::Duration;
 /// A notable outcome in the DHT.
 #[derive(Debug, Clone, PartialEq)]
 pub enum Event {
-    /// A change of a cell is durable on this node. `from` is the member that sent it; `None` for a client of this node.
+    /// A change of a cell is durable on this node.
+    /// `from` is the member that sent it; `None` for a client of this node.
     Stored { key: Key, is_deleted: bool, from: Option<NodeId> },
     /// A blob that another member has sent is durable on this node, and is new for the file with this pin.
     ChunkReceived { pin: Dot, bytes: usize },
@@ -22,8 +23,8 @@ pub enum Event {
     },
     /// A damaged blob was repaired.
     Repaired { key: RecordKey },
-    /// No other owner could supply the bytes of a damaged blob. A later digest comparison between owners may still restore the
-    /// blob.
+    /// No other owner could supply the bytes of a damaged blob. A later digest comparison between owners may
+    /// still restore the blob.
     Irreparable { key: RecordKey },
     /// A read found owners with an outdated record, and sent them the merged record.
     ReadRepaired {
@@ -35,7 +36,8 @@ pub enum Event {
     HandedOff { to: NodeId, records: usize, bytes: usize, after: Duration },
     /// Records that this node no longer owns were deleted, because every owner has them.
     Dropped { records: usize },
-    /// Blobs were deleted, because their files are purged or have expired, or are removed and the space is needed.
+    /// Blobs were deleted, because their files are purged or have expired,
+    /// or are removed and the space is needed.
     Collected {
         /// Number of blobs.
         records: usize,

@@ -1,24 +1,28 @@
 //! Synchronising owners: comparisons, offers and handoff.
 //!
-//! Two members *share* the records that both own. For each other member, a node maintains the sum of the digests of the
-//! shared records, so that one small message shows whether both hold the same. Sums are updated with every change. When
-//! members join or leave, ownership moves, and the sums are recomputed in slices.
+//! Two members *share* the records that both own. For each other member, a node maintains the sum of the
+//! digests of the shared records, so that one small message shows whether both hold the same. Sums are
+//! updated with every change. When members join or leave, ownership moves,
+//! and the sums are recomputed in slices.
 //!
-//! After a change of the set of members has settled, and regularly, a node sends its sums ([`Message::Compare`]). A receiver
-//! with a different sum offers its shared records by id and digest ([`Message::Offer`]); the other side lists the missing ones
-//! ([`Message::Missing`]) and receives them. Both sides do this, so both end with the join. No iterative lookup and no
-//! publisher is needed: one exchange per pair of owners synchronises all records between them.
+//! After a change of the set of members has settled, and regularly, a node sends its sums
+//! ([`Message::Compare`]). A receiver with a different sum offers its shared records by id and digest
+//! ([`Message::Offer`]); the other side lists the missing ones ([`Message::Missing`]) and receives them. Both
+//! sides do this, so both end with the join. No iterative lookup and no publisher is needed: one exchange per
+//! pair of owners synchronises all records between them.
 //!
-//! A record on a node that isn't one of its owners is a *stray*: its owners were late when it was put, or the set of members
-//! has changed. Strays are offered to every owner, and deleted once all owners have them. An owner has a blob only if it
-//! has just read it from disk and checked its hash ([`Want::Verified`](crate::Want::Verified)).
+//! A record on a node that isn't one of its owners is a *stray*: its owners were late when it was put, or the
+//! set of members has changed. Strays are offered to every owner, and deleted once all owners have them. An
+//! owner has a blob only if it has just read it from disk and checked its hash
+//! ([`Want::Verified`](crate::Want::Verified)).
 //!
 //! # Leaving
-//! A leaving node removes itself from its placement, so all its records, hidden ones too, become strays and are offered to their next owners.
-//! Its comparisons and offers announce the departure. Their receivers remove it from their placements too, and so keep the
-//! records as owners instead of handing them back.
+//! A leaving node removes itself from its placement, so all its records, hidden ones too, become strays and
+//! are offered to their next owners. Its comparisons and offers announce the departure. Their receivers
+//! remove it from their placements too, and so keep the records as owners instead of handing them back.
 //!
-//! A leaving node neither accepts nor confirms records. Otherwise two nodes that leave together could rely on each other.
+//! A leaving node neither accepts nor confirms records.
+//! Otherwise two nodes that leave together could rely on each other.
 
 mod session;
 mod strays;
@@ -44,8 +48,8 @@ use sums::{DigestSum, DigestSums};
 const SESSIONS_MAX: usize = 4;
 /// Pause of the handoff to an owner that refused records because of a failed write or a quota.
 const OWNER_FULL_BACKOFF: Duration = Duration::from_secs(30);
-/// Delay before a difference of digest sums in a regular comparison is checked again, because its cause may be a put in
-/// progress.
+/// Delay before a difference of digest sums in a regular comparison is checked again, because its cause may
+/// be a put in progress.
 const RECHECK_DELAY: Duration = Duration::from_secs(1);
 
 /// The content of a peer's [`Message::Compare`].
@@ -70,7 +74,8 @@ pub(crate) struct Handoff {
     sums: DigestSums,
     strays: Strays,
     compare_at: Moment,
-    /// Commits after which the sums are sent again, because they lacked records that were on their way to the disk.
+    /// Commits after which the sums are sent again, because they lacked records that were on their way to the
+    /// disk.
     commits_until_compare: u8,
     /// Members whose digest sum differs from this node's, and when to compare again.
     recheck_at: BTreeMap<NodeId, Moment>,
@@ -144,7 +149,8 @@ impl Handoff {
         since.max(self.changed_at)
     }
 
-    /// Queues a session for each online owner that has had none since `since`, also during its back-off. Returns this node's progress.
+    /// Queues a session for each online owner that has had none since `since`, also during its back-off.
+    /// Returns this node's progress.
     pub(crate) fn check(&mut self, members: &Members, since: Moment) -> HandoffProgress {
         let me = members.me();
         let since = self.valid_since(since);
@@ -168,10 +174,11 @@ impl Handoff {
         progress
     }
 
-    /// Returns the strays (records held but not owned) that all their owners confirmed at least a grace period ago.
+    /// Returns the strays (records held but not owned) that all their owners confirmed at least a grace
+    /// period ago.
     pub(crate) fn deletable_strays(&mut self, cx: &Context, members: &Members) -> Vec<Id> {
-        // Until the digest sums are recomputed, a stray may be a record that this node owns again. A leaving node deletes
-        // nothing, because it owns its records again if the leave is cancelled.
+        // Until the digest sums are recomputed, a stray may be a record that this node owns again.
+        // A leaving node deletes nothing, because it owns its records again if the leave is cancelled.
         if self.sums.is_ready() && !members.is_leaving() {
             self.strays.deletable_ids(cx.now())
         } else {
@@ -192,7 +199,8 @@ impl Handoff {
 
     /// Announces that this node starts or cancels its departure.
     pub(crate) fn on_leaving_changed(&mut self, cx: &mut Context, members: &Members) {
-        // Also needed for a reader, whose placement doesn't change: confirmations from before the departure must not count.
+        // Also needed for a reader, whose placement doesn't change:
+        // confirmations from before the departure must not count.
         self.on_placement_changed(cx, members);
         self.backoff_until.clear();
         for peer in members.peers() {
@@ -229,15 +237,16 @@ impl Handoff {
         self.sessions.get(&peer)?.last_rpc()
     }
 
-    /// Handles a full bulk lane: the last message was lost. The session starts again after the next comparison.
+    /// Handles a full bulk lane: the last message was lost.
+    /// The session starts again after the next comparison.
     pub(crate) fn on_send_refused(&mut self, cx: &Context, peer: NodeId) {
         if self.sessions.remove(&peer).is_some() {
             self.recheck_at.insert(peer, cx.now() + RECHECK_DELAY);
         }
     }
 
-    /// Updates the digest sums and the strays (records held but not owned), unless the running recomputation of the sums will
-    /// still visit the record.
+    /// Updates the digest sums and the strays (records held but not owned), unless the running recomputation
+    /// of the sums will still visit the record.
     pub(crate) fn on_digest_changed(&mut self, members: &Members, change: DigestChange) {
         if self.sums.covers(change.id) {
             self.apply_to_sums_and_strays(members, change);
@@ -262,8 +271,8 @@ impl Handoff {
 
 /// Comparing digest sums.
 impl Handoff {
-    /// Continues the recomputation of the digest sums, and sends the sums after it and at the regular interval. Returns whether
-    /// it sent the regular ones.
+    /// Continues the recomputation of the digest sums, and sends the sums after it and at the regular
+    /// interval. Returns whether it sent the regular ones.
     pub(crate) fn compare_if_due(&mut self, cx: &mut Context, members: &Members, store: &Store) -> bool {
         if self.sums.start_recount_if_due(cx.now()) {
             self.strays.clear();
@@ -288,7 +297,8 @@ impl Handoff {
         self.sums.is_ready()
     }
 
-    /// Sends the sums again once the puts from before a change of the members are durable. Their new owners have not received them.
+    /// Sends the sums again once the puts from before a change of the members are durable.
+    /// Their new owners have not received them.
     pub(crate) fn on_persisted(&mut self, cx: &mut Context, members: &Members, store: &Store) {
         let Some(left) = self.commits_until_compare.checked_sub(1) else { return };
         self.commits_until_compare = if store.staged_records() > 0 { left } else { 0 };
@@ -297,8 +307,8 @@ impl Handoff {
         }
     }
 
-    /// Sends every connected member the digest sum of the records shared with it. Unconnected members receive their sum
-    /// when they connect.
+    /// Sends every connected member the digest sum of the records shared with it.
+    /// Unconnected members receive their sum when they connect.
     fn send_all_sums(&self, cx: &mut Context, members: &Members, urgent: bool) {
         for member in self.sums.sharing_members() {
             members.request_connection(cx, member);
@@ -315,8 +325,8 @@ impl Handoff {
         cx.send(to, Message::Compare { strays, records, digest, urgent, answer, leaving });
     }
 
-    /// Queues a handoff session if the peer's digest sum differs. Returns whether the peer is in sync: an equal sum, and no
-    /// strays.
+    /// Queues a handoff session if the peer's digest sum differs. Returns whether the peer is in sync: an
+    /// equal sum, and no strays.
     pub(crate) fn on_compare(
         &mut self,
         cx: &mut Context,
@@ -366,8 +376,8 @@ impl Handoff {
         self.run_sessions(cx, members, store);
     }
 
-    /// Returns the next queued member for which a session can start. A member with a running session stays queued until
-    /// that session ends.
+    /// Returns the next queued member for which a session can start. A member with a running session stays
+    /// queued until that session ends.
     fn next_in_queue(&self) -> Option<NodeId> {
         let is_ready =
             |peer: &&NodeId| !self.sessions.contains_key(peer) && !self.backoff_until.contains_key(peer);
@@ -529,7 +539,8 @@ impl Handoff {
                 self.strays.confirm(cx.now(), members, store, id, digest, from)
             }
             Some(PutOutcome::RecordRefused) => {}
-            // Keep the owner queued, so that the handoff resumes after the back-off and doesn't depend on a later comparison.
+            // Keep the owner queued, so that the handoff resumes after the back-off and doesn't depend on a
+            // later comparison.
             Some(PutOutcome::OwnerUnavailable) => {
                 // The other refusals last, so a client doesn't wait for their end.
                 if !matches!(result, PutResult::Refused(Refusal::Busy | Refusal::Leaving)) {

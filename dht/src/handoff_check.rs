@@ -1,15 +1,18 @@
 //! Checks, for a client that waits, that all online members have handed off their records.
 //!
-//! The last comparison of two owners proves nothing: it may predate a put or a partition, it doesn't cover strays, and the sums of
-//! a full owner always differ. So the waiting node asks each online member, and each runs a session with every online owner of its
-//! records. A member is *finished* once all these sessions began after the start of the wait and have ended. When all are, every
-//! record that an online member held at the start is on all its online owners, except for those that refuse it.
+//! The last comparison of two owners proves nothing: it may predate a put or a partition, it doesn't cover
+//! strays, and the sums of a full owner always differ. So the waiting node asks each online member, and each
+//! runs a session with every online owner of its records. A member is *finished* once all these sessions
+//! began after the start of the wait and have ended. When all are, every record that an online member held at
+//! the start is on all its online owners, except for those that refuse it.
 //!
 //! - Later puts don't delay the result.
-//! - A change of the owners starts the check again. A report counts only if its sender sees the same members online.
+//! - A change of the owners starts the check again.
+//!   A report counts only if its sender sees the same members online.
 //! - An asked member keeps no state for a wait: the query says how long ago the wait began.
 //! - Nothing is sent unless a client waits.
-//! - In a partial mesh, the query is flooded over the existing connections, and each report returns along its query's path.
+//! - In a partial mesh, the query is flooded over the existing connections,
+//!   and each report returns along its query's path.
 
 use crate::context::Context;
 use crate::members::Members;
@@ -30,12 +33,14 @@ pub struct HandoffQuery {
     pub since_ns: u64,
     /// How long ago that was.
     pub age_ns: u64,
-    /// The members that a flooded query has passed, from the waiting node to the sender. Empty if only the receiver is asked.
+    /// The members that a flooded query has passed, from the waiting node to the sender.
+    /// Empty if only the receiver is asked.
     pub path: Vec<NodeId>,
 }
 
 impl HandoffQuery {
-    /// The start of the wait on this node's clock. The query's travel time makes it later than the true start, never earlier.
+    /// The start of the wait on this node's clock. The query's travel time makes it later than the true
+    /// start, never earlier.
     pub(crate) fn since(&self, now: Moment) -> Moment {
         now - Duration::from_nanos(self.age_ns)
     }
@@ -127,7 +132,8 @@ impl HandoffCheck {
         }
     }
 
-    /// Passes a query on to the peers, unless one of the same waiting node has passed within `spacing`. Returns whether it is new.
+    /// Passes a query on to the peers, unless one of the same waiting node has passed within `spacing`.
+    /// Returns whether it is new.
     fn flood(
         &mut self,
         cx: &mut Context,
@@ -193,7 +199,8 @@ impl HandoffCheck {
     }
 }
 
-/// A digest of the online members that may write. It includes leaving members, because only their peers know that they leave.
+/// A digest of the online members that may write. It includes leaving members, because only their peers know
+/// that they leave.
 fn view_digest(members: &Members) -> Digest {
     let writers: Vec<NodeId> = online(members).filter(|id| !members.is_reader(id)).collect();
     Digest::of("chinwag dht members", &codec::encode(&writers))

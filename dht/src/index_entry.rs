@@ -100,7 +100,8 @@ impl IndexEntry {
         self.cell().is_some_and(Cell::is_deleted)
     }
 
-    /// Joins a newly received entry of the same key into this entry. The resulting retention covers every remaining value.
+    /// Joins a newly received entry of the same key into this entry. The resulting retention covers every
+    /// remaining value.
     ///
     /// # Errors
     /// If the joined cell would be too large; the entry is unchanged.

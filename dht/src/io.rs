@@ -24,8 +24,8 @@ pub struct LoadId(pub u64);
 
 #[derive(Debug, Clone, PartialEq)]
 pub struct Config {
-    /// Number of owners per record. All members of an overlay should use the same; otherwise the largest number
-    /// applies.
+    /// Number of owners per record. All members of an overlay should use the same;
+    /// otherwise the largest number applies.
     pub owners: usize,
     pub limits: StoreLimits,
     /// Interval at which owners compare the digest sums of their shared records.
@@ -83,8 +83,8 @@ pub enum Input {
         /// The peer's new role.
         role: Role,
     },
-    /// The nodes that have or once had a grant to write. If such a node is a reader now, its earlier writes are still
-    /// accepted from peers that may write.
+    /// The nodes that have or once had a grant to write. If such a node is a reader now, its earlier writes
+    /// are still accepted from peers that may write.
     Writers(BTreeSet<NodeId>),
     /// The last connection to a peer closed; open requests to it stay unanswered.
     PeerDown {
@@ -104,30 +104,35 @@ pub enum Input {
         /// Nodes that are no longer members.
         removed: Vec<NodeId>,
     },
-    /// Whether the member list is complete; assumed until this input says otherwise. While the list is incomplete, no
-    /// tombstone counts as seen by all members.
+    /// Whether the member list is complete; assumed until this input says otherwise.
+    /// While the list is incomplete, no tombstone counts as seen by all members.
     MembersKnown(bool),
-    /// Starts (`true`) or cancels (`false`) the handoff before a permanent leave: this node stops being an owner, and
-    /// copies all its records to their next owners. [`Dht::sole_copies`](crate::Dht::sole_copies) shows the progress.
+    /// Starts (`true`) or cancels (`false`) the handoff before a permanent leave: this node stops being an
+    /// owner, and copies all its records to their next owners. [`Dht::sole_copies`](crate::Dht::sole_copies)
+    /// shows the progress.
     Leaving(bool),
-    /// Makes all online members hand off their records now, and asks for their progress since the start of a client's wait.
-    /// Repeat this input until [`Dht::handoffs_since`](crate::Dht::handoffs_since) lists no unfinished member.
+    /// Makes all online members hand off their records now, and asks for their progress since the start of a
+    /// client's wait. Repeat this input until [`Dht::handoffs_since`](crate::Dht::handoffs_since) lists no
+    /// unfinished member.
     CheckHandoffs {
         since: Moment,
     },
     /// Round-trip times of peers, as measured by membership.
     RoundTrips(Vec<(NodeId, Duration)>),
-    /// The states of the pins, from a replica whose cells agree with its clock. Until the first such input, all pins are held.
+    /// The states of the pins, from a replica whose cells agree with its clock.
+    /// Until the first such input, all pins are held.
     Pins(PinStates),
-    /// A measurement of the disk, taken after all batches that were reported before. From the first one on, the node
-    /// announces its [`Space`](crate::Space).
+    /// A measurement of the disk, taken after all batches that were reported before.
+    /// From the first one on, the node announces its [`Space`](crate::Space).
     DiskSpace {
         /// Bytes that further blobs may take; negative if the blobs should shrink.
         usable_bytes: i64,
     },
-    /// The blobs that the disk has without an index entry, with their sizes. They take room until they are stored or deleted.
+    /// The blobs that the disk has without an index entry, with their sizes.
+    /// They take room until they are stored or deleted.
     Unindexed(BTreeMap<Id, usize>),
-    /// Stores a blob of a file on this node, owner or not, with the file's pin. The [`Output::Reply`] is an error if that fails.
+    /// Stores a blob of a file on this node, owner or not, with the file's pin.
+    /// The [`Output::Reply`] is an error if that fails.
     Adopt {
         request: RequestId,
         blob: Blob,
@@ -158,7 +163,8 @@ pub enum Input {
         batch: BatchId,
         why: String,
     },
-    /// A blob's bytes as read from disk; `None` if missing. The core compares their hash with the blob's name.
+    /// A blob's bytes as read from disk; `None` if missing.
+    /// The core compares their hash with the blob's name.
     Loaded {
         /// The id of the disk read.
         load: LoadId,
@@ -169,7 +175,8 @@ pub enum Input {
 
 /// A client's operation on one record.
 ///
-/// A put doesn't wait for members that go offline or fall silent, so it may be stored on fewer than its quorum.
+/// A put doesn't wait for members that go offline or fall silent,
+/// so it may be stored on fewer than its quorum.
 #[derive(Debug, Clone, PartialEq)]
 pub enum RecordOp {
     Put {
@@ -188,17 +195,20 @@ pub enum RecordOp {
         /// Number of owners that must store the record durably before the reply; `None` for a majority.
         quorum: Option<usize>,
     },
-    /// Store a blob of a file under its hash, until `pin` is released. An owner that has the blob adds the pin to it.
+    /// Store a blob of a file under its hash, until `pin` is released.
+    /// An owner that has the blob adds the pin to it.
     PutChunk {
         bytes: Blob,
         /// The pin of the file's upload.
         pin: Dot,
-        /// Number of owners that must store the blob and the pin durably before the reply; `None` for a majority.
+        /// Number of owners that must store the blob and the pin durably before the reply;
+        /// `None` for a majority.
         quorum: Option<usize>,
     },
     Get {
         key: RecordKey,
-        /// Number of owners of a cell that must answer; `None` for a majority. For a blob, one holder is enough.
+        /// Number of owners of a cell that must answer; `None` for a majority.
+        /// For a blob, one holder is enough.
         quorum: Option<usize>,
     },
     /// Ask every owner for the digest of its copy.
@@ -213,7 +223,8 @@ pub enum Output {
         to: NodeId,
         message: Message,
     },
-    /// Write these changes durably and atomically, then answer `Persisted` or `PersistFailed`. One batch at a time.
+    /// Write these changes durably and atomically, then answer `Persisted` or `PersistFailed`.
+    /// One batch at a time.
     Persist {
         batch: BatchId,
         /// The changes by id.
@@ -243,8 +254,8 @@ pub struct Reply {
     pub result: Result<Outcome, DhtError>,
     /// The members asked, in order.
     pub trace: Vec<Attempt>,
-    /// If the request found no record or element: the members that may have the record and didn't answer. "Not found"
-    /// is certain only if this list is empty.
+    /// If the request found no record or element: the members that may have the record and didn't answer.
+    /// "Not found" is certain only if this list is empty.
     pub unasked: Vec<NodeId>,
 }
 
@@ -254,14 +265,15 @@ pub enum Outcome {
     /// The put is durable on enough members.
     Stored {
         key: RecordKey,
-        /// Number of members that have stored the record durably so far, including non-owners that were asked in place of late
-        /// owners.
+        /// Number of members that have stored the record durably so far, including non-owners that were asked
+        /// in place of late owners.
         holders: usize,
         owners: usize,
     },
     /// The merged record of the owners; `None` if nothing is live. See [`Reply::unasked`].
     Found(Option<Record>),
-    /// A search for the record's holders has finished. [`Reply::trace`] lists the members that have the record.
+    /// A search for the record's holders has finished.
+    /// [`Reply::trace`] lists the members that have the record.
     Traced,
 }
 

@@ -1,53 +1,55 @@
 //! The distributed hash table: large records on a few owners each, chosen by XOR distance. Pure.
 //!
-//! Every daemon holds the replicated state. A *record* is held only by its *owners*: the k members whose ids are
-//! nearest to the record's. The distance is that of Kademlia (Maymounkov and Mazières, "Kademlia: A Peer-to-peer
-//! Information System Based on the XOR Metric", IPTPS 2002):
+//! Every daemon holds the replicated state. A *record* is held only by its *owners*: the k members whose ids
+//! are nearest to the record's. The distance is that of Kademlia (Maymounkov and Mazières, "Kademlia: A
+//! Peer-to-peer Information System Based on the XOR Metric", IPTPS 2002):
 //!
-//! - **Ids** (section 2). Nodes and keys share one 256-bit id space. An [`Id`] is the SHA-256 of a node's `PeerId` or
-//!   of a key's bytes, as in other Kademlia implementations, so an external program that uses iterative lookups and a
-//!   member that uses its own view find the same owners.
-//! - **Distance** (section 2.1). d(x, y) = x XOR y, read as a number. It is a metric: d(x, x) = 0, it is symmetric, and
-//!   d(x, z) <= d(x, y) + d(y, z). It is *unidirectional*: for a given x and distance there is exactly one y, so no two
-//!   members are equally near, and nodes with equal views list the same owners in the same order. A longer common
-//!   prefix always means a smaller distance.
-//! - **Owners** (section 2.3: "the k closest nodes"). The Kademlia paper finds them by an iterative lookup, because a node
-//!   knows only O(log n) others in its k-buckets (section 2.2). Here membership provides the complete view, so `Placement`
-//!   answers from memory, and an operation takes one hop. Where the view may be incomplete, the daemon runs a lookup first,
-//!   which adds the nearest members to the view.
-//! - **Expiry** (section 2.5). A record may expire. Records without an expiry are kept by their owners, which hand them
-//!   off when members join or leave; they needn't be republished.
+//! - **Ids** (section 2). Nodes and keys share one 256-bit id space. An [`Id`] is the SHA-256 of a node's
+//!   `PeerId` or of a key's bytes, as in other Kademlia implementations, so an external program that uses
+//!   iterative lookups and a member that uses its own view find the same owners.
+//! - **Distance** (section 2.1). d(x, y) = x XOR y, read as a number. It is a metric: d(x, x) = 0, it is
+//!   symmetric, and d(x, z) <= d(x, y) + d(y, z). It is *unidirectional*: for a given x and distance there is
+//!   exactly one y, so no two members are equally near, and nodes with equal views list the same owners in
+//!   the same order. A longer common prefix always means a smaller distance.
+//! - **Owners** (section 2.3: "the k closest nodes"). The Kademlia paper finds them by an iterative lookup,
+//!   because a node knows only O(log n) others in its k-buckets (section 2.2). Here membership provides the
+//!   complete view, so `Placement` answers from memory, and an operation takes one hop. Where the view may be
+//!   incomplete, the daemon runs a lookup first, which adds the nearest members to the view.
+//! - **Expiry** (section 2.5). A record may expire. Records without an expiry are kept by their owners, which
+//!   hand them off when members join or leave; they needn't be republished.
 //!
 //! # Content of a record
-//! A *blob* is named by its hash: it can't be forged and never changes. A *cell* is a register or a set under a chosen
-//! key; concurrent puts merge, because the cell carries its own causal context (`cell.rs`). Its values and removals are
-//! signed by the members that put them. A deleted cell leaves a tombstone that outlives outdated copies. The blobs of files carry
-//! *pins*, and are deleted once the replicated state shows that all of these are released (`pins.rs`).
+//! A *blob* is named by its hash: it can't be forged and never changes. A *cell* is a register or a set under
+//! a chosen key; concurrent puts merge, because the cell carries its own causal context (`cell.rs`). Its
+//! values and removals are signed by the members that put them. A deleted cell leaves a tombstone that
+//! outlives outdated copies. The blobs of files carry *pins*, and are deleted once the replicated state shows
+//! that all of these are released (`pins.rs`).
 //!
 //! # Operations
-//! - **Quorums** (Gifford, "Weighted Voting for Replicated Data", SOSP 1979; DeCandia and others, "Dynamo", SOSP 2007,
-//!   section 4.5). A put is sent to all owners at once and succeeds when w of them hold it durably; a read succeeds
-//!   when r of them have answered, and returns the join of their values. With w + r > k, a read sees every put that the
-//!   owners alone have acknowledged.
-//! - **Stand-ins** (Dynamo, section 4.6: sloppy quorum and hinted handoff). When an owner exceeds its RTO, the next
-//!   member in the ranking is asked as well. It counts towards the quorum of a put, and towards that of a read if it
-//!   holds the record. It hands its records off when the owners are back. Until then, a read answered by owners only
-//!   may miss that put. A read that finds nothing waits for the late owners.
-//! - **Read repair** (Dynamo, section 5). Owners that answer a read with an outdated record are sent the join.
-//! - **Handoff**. Each pair of owners compares one sum of digests after a change of the membership, and regularly;
-//!   only if the sums differ do they list their records (`handoff.rs`).
-//! - **Offline members** stay members, but own nothing and count in no quorum, so one of two laptops can work alone. They may
-//!   hold any record, so a "not found" names them ([`Reply::unasked`]).
-//! - **Suspects** still own their records, and are asked. Once one has been silent for three seconds, no quorum waits for it,
-//!   except a read that would otherwise find nothing.
-//! - **Full members** keep their blobs, and the next members store new ones in their place (`space.rs`). The blobs of an offline
-//!   member are copied only after a day (`members/owners.rs`).
+//! - **Quorums** (Gifford, "Weighted Voting for Replicated Data", SOSP 1979; DeCandia and others, "Dynamo",
+//!   SOSP 2007, section 4.5). A put is sent to all owners at once and succeeds when w of them hold it
+//!   durably; a read succeeds when r of them have answered, and returns the join of their values.
+//!   With w + r > k, a read sees every put that the owners alone have acknowledged.
+//! - **Stand-ins** (Dynamo, section 4.6: sloppy quorum and hinted handoff). When an owner exceeds its RTO,
+//!   the next member in the ranking is asked as well. It counts towards the quorum of a put, and towards that
+//!   of a read if it holds the record. It hands its records off when the owners are back. Until then, a read
+//!   answered by owners only may miss that put. A read that finds nothing waits for the late owners.
+//! - **Read repair** (Dynamo, section 5). Owners that answer a read with an outdated record are sent the
+//!   join.
+//! - **Handoff**. Each pair of owners compares one sum of digests after a change of the membership, and
+//!   regularly; only if the sums differ do they list their records (`handoff.rs`).
+//! - **Offline members** stay members, but own nothing and count in no quorum, so one of two laptops can work
+//!   alone. They may hold any record, so a "not found" names them ([`Reply::unasked`]).
+//! - **Suspects** still own their records, and are asked. Once one has been silent for three seconds, no
+//!   quorum waits for it, except a read that would otherwise find nothing.
+//! - **Full members** keep their blobs, and the next members store new ones in their place (`space.rs`).
+//!   The blobs of an offline member are copied only after a day (`members/owners.rs`).
 //! - **Leaving**. A node hands off all its records before it leaves permanently (`handoff.rs`).
 //!
 //! # Components
-//! [`Dht`] routes inputs to three components: the `Coordinator` runs the operations of this node's clients, the `Owner` stores
-//! records and answers requests, and `Handoff` synchronises them with the other owners. All three read `Members`.
-//! They never call each other: `Dht` passes the results of one to the next.
+//! [`Dht`] routes inputs to three components: the `Coordinator` runs the operations of this node's clients,
+//! the `Owner` stores records and answers requests, and `Handoff` synchronises them with the other owners.
+//! All three read `Members`. They never call each other: `Dht` passes the results of one to the next.
 //!
 //! | component | owns | returns | file |
 //! |---|---|---|---|
@@ -71,10 +73,11 @@
 //! # Invariants
 //! - A [`Store`] accepts only a [`ValidRecord`], which only [`Record::validate`] creates.
 //! - A store never exceeds its [`StoreLimits`], whatever its peers send.
-//! - A cell contains only what members have signed that may write it: the node refuses messages with invalid signatures, and
-//!   `members.rs` decides about the authors.
+//! - A cell contains only what members have signed that may write it: the node refuses messages with invalid
+//!   signatures, and `members.rs` decides about the authors.
 //! - An owner acknowledges a record only once it is durable.
-//! - A node deletes a record that it doesn't own only after every owner has confirmed that it holds the record.
+//! - A node deletes a record that it doesn't own only after every owner has confirmed that it holds the
+//!   record.
 //! - A blob with a pin is deleted only on causal evidence of its files' removal, or as a stray.
 //! - The wall clock hides records, and deletes none (`owner/expiry.rs`).
 //! - Time is an argument. There is no I/O here, and iteration order depends on the ids alone.

@@ -1,5 +1,5 @@
-//! The members and connected peers, their roles, and the resulting placement of records on owners. The other components of the
-//! DHT only read this state.
+//! The members and connected peers, their roles, and the resulting placement of records on owners.
+//! The other components of the DHT only read this state.
 
 mod absences;
 mod owners;
@@ -75,8 +75,8 @@ impl Members {
         has_changed
     }
 
-    /// Starts the grace periods of the `members` that are offline, and ends those of the other and of the `removed` ones.
-    /// Returns whether the owners of blobs have changed.
+    /// Starts the grace periods of the `members` that are offline, and ends those of the other and of the
+    /// `removed` ones. Returns whether the owners of blobs have changed.
     pub(crate) fn update_absences(
         &mut self,
         members: &[Member],
@@ -147,8 +147,8 @@ impl Members {
         self.update_placement(node, could_own)
     }
 
-    /// Adds `node` to the placement or removes it if its ability to own records has changed. Returns whether the
-    /// placement has changed.
+    /// Adds `node` to the placement or removes it if its ability to own records has changed.
+    /// Returns whether the placement has changed.
     fn update_placement(&mut self, node: NodeId, could_own: bool) -> bool {
         match (could_own, self.can_own(&node)) {
             (false, true) => self.placement.insert(node),
@@ -189,7 +189,8 @@ impl Members {
         &self.placement
     }
 
-    /// Whether a member can own records: it is online, may write, and isn't leaving. This node is always online.
+    /// Whether a member can own records: it is online, may write, and isn't leaving.
+    /// This node is always online.
     pub(crate) fn can_own(&self, node: &NodeId) -> bool {
         let is_available = if *node == self.me {
             !self.is_leaving
@@ -234,11 +235,12 @@ impl Members {
         member.or_else(|| self.peers.get(node).map(|peer| peer.role))
     }
 
-    /// Whether an item or removal that `author` has signed is accepted from `peer`. All decisions about an author's
-    /// rights are made here.
+    /// Whether an item or removal that `author` has signed is accepted from `peer`.
+    /// All decisions about an author's rights are made here.
     ///
-    /// Most unknown authors are former members, whose values stay valid, or new ones, whose member record hasn't arrived. Their
-    /// values are accepted from peers that may write themselves, and so are those of a reader that once could write.
+    /// Most unknown authors are former members, whose values stay valid, or new ones, whose member record
+    /// hasn't arrived. Their values are accepted from peers that may write themselves, and so are those of a
+    /// reader that once could write.
     fn may_write(&self, author: &NodeId, peer: &NodeId) -> bool {
         match self.role_of(author) {
             Some(role) if role.may_write() => true,
@@ -247,8 +249,8 @@ impl Members {
         }
     }
 
-    /// Removes the items and removals whose authors may not write from a peer's record; `None` if nothing is left.
-    /// Blobs pass unchanged.
+    /// Removes the items and removals whose authors may not write from a peer's record; `None` if nothing is
+    /// left. Blobs pass unchanged.
     pub(crate) fn strip_unauthorized(&self, mut record: Record, from: &NodeId) -> Option<Record> {
         if let Content::Cell(cell) = &mut record.content {
             cell.retain(|author| self.may_write(author, from));

@@ -22,7 +22,8 @@ pub enum Message {
         rpc: RpcId,
         /// A record, or a change of a cell.
         record: Record,
-        /// Whether an owner forwards the record in a handoff or read repair. Otherwise the sender is the record's publisher.
+        /// Whether an owner forwards the record in a handoff or read repair.
+        /// Otherwise the sender is the record's publisher.
         forwarded: bool,
     },
     PutReply {
@@ -41,15 +42,17 @@ pub enum Message {
         /// The record, if any.
         result: GetResult,
     },
-    /// The digest sum of all records that both sender and receiver own. A receiver with a different sum offers its records.
+    /// The digest sum of all records that both sender and receiver own. A receiver with a different sum
+    /// offers its records.
     Compare {
         records: u64,
         /// The sum of their digests.
         digest: Digest,
-        /// Whether the set of members has just changed. Otherwise a difference may be a put in progress, and is checked again
-        /// first.
+        /// Whether the set of members has just changed. Otherwise a difference may be a put in progress, and
+        /// is checked again first.
         urgent: bool,
-        /// Whether this message answers a `Compare` with a different sum. Such an answer isn't answered again.
+        /// Whether this message answers a `Compare` with a different sum.
+        /// Such an answer isn't answered again.
         answer: bool,
         /// Whether the sender is leaving, and therefore no owner.
         leaving: bool,
@@ -94,8 +97,8 @@ impl Message {
 pub enum PutResult {
     /// The put is durable, and the owner's cell contains nothing that the put hadn't seen.
     Durable,
-    /// The put is durable, but the owner's cell has values that the put hadn't seen. Contains the whole cell, so that
-    /// the writer can replace those values too.
+    /// The put is durable, but the owner's cell has values that the put hadn't seen.
+    /// Contains the whole cell, so that the writer can replace those values too.
     Merged(Record),
     Refused(Refusal),
 }
@@ -103,7 +106,8 @@ pub enum PutResult {
 /// Why an owner refuses a request.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 pub enum Refusal {
-    /// The record is invalid or exceeds a limit. The reason is text, because the two members may run different versions.
+    /// The record is invalid or exceeds a limit. The reason is text, because the two members may run
+    /// different versions.
     #[error("{0}")]
     Record(Text),
     /// Too many pending disk operations.
@@ -120,7 +124,8 @@ pub enum Refusal {
     /// The owner is leaving the overlay, and the record would be lost when it is gone.
     #[error("it is leaving the overlay")]
     Leaving,
-    /// The owner has no room for the blob. Also reported for an owner that wasn't asked, because it has announced that.
+    /// The owner has no room for the blob. Also reported for an owner that wasn't asked,
+    /// because it has announced that.
     #[error("its storage for files is full")]
     Full,
     #[error("by its clock the record has expired")]
@@ -162,7 +167,8 @@ pub enum Want {
     Record,
     /// The record's digest, without a blob's bytes.
     Digest,
-    /// A blob's digest, once the owner has read its bytes from disk and checked their hash. Hidden blobs are checked too.
+    /// A blob's digest, once the owner has read its bytes from disk and checked their hash.
+    /// Hidden blobs are checked too.
     Verified,
 }
 

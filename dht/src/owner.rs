@@ -1,7 +1,8 @@
 //! The owner's side of the DHT: stores records durably, serves gets, and deletes expired records.
 //!
-//! Every blob that is read from disk is checked against its hash. A blob whose bytes have changed or are missing is *damaged*:
-//! it is removed from the index, so that this node doesn't claim to hold it, fetched from the other owners, and written again.
+//! Every blob that is read from disk is checked against its hash. A blob whose bytes have changed or are
+//! missing is *damaged*: it is removed from the index, so that this node doesn't claim to hold it, fetched
+//! from the other owners, and written again.
 
 mod commit;
 mod expiry;
@@ -86,8 +87,8 @@ impl Owner {
         scrub.into_iter().chain(self.expiry.next_deadline(cx, &self.store)).min()
     }
 
-    /// Checks the next blob's hash and expires records. Returns the digest changes of the records that have expired, or are
-    /// valid again because the clock was set back.
+    /// Checks the next blob's hash and expires records. Returns the digest changes of the records that have
+    /// expired, or are valid again because the clock was set back.
     pub(crate) fn on_tick(&mut self, cx: &mut Context) -> Vec<DigestChange> {
         if self.scrub_at <= cx.now() {
             self.scrub_at = cx.now() + cx.config().scrub_every;
@@ -129,8 +130,8 @@ impl Owner {
         cx.send(from, Message::PutReply { rpc, result: PutResult::Refused(refusal) });
     }
 
-    /// Stages a record for the next batch. If the put is refused or changes nothing, acknowledges it at once and
-    /// returns the result of [`Owner::acknowledge`].
+    /// Stages a record for the next batch. If the put is refused or changes nothing, acknowledges it at once
+    /// and returns the result of [`Owner::acknowledge`].
     pub(crate) fn put(
         &mut self,
         cx: &mut Context,
@@ -162,7 +163,8 @@ impl Owner {
         self.acknowledge(cx, Completion { source, delta, result })
     }
 
-    /// Deletes blobs of removed files if `record` needs their space. The deletions are written before the record.
+    /// Deletes blobs of removed files if `record` needs their space.
+    /// The deletions are written before the record.
     fn make_room_for(&mut self, cx: &mut Context, record: &ValidRecord) {
         let deleted = self.store.make_room_for(record);
         if !deleted.is_empty() {
@@ -198,7 +200,8 @@ impl Owner {
         None
     }
 
-    /// Stages the deletion of records that this node doesn't own and that all their owners have confirmed, or of unindexed blobs.
+    /// Stages the deletion of records that this node doesn't own and that all their owners have confirmed, or
+    /// of unindexed blobs.
     pub(crate) fn delete_strays(&mut self, cx: &mut Context, mut strays: Vec<Id>) {
         strays.retain(|id| self.store.stage_delete(*id));
         if !strays.is_empty() {
@@ -227,7 +230,8 @@ impl Owner {
     }
 }
 
-/// The reply to a durable put: it includes the stored cell if that has values that the put's `delta` hadn't seen.
+/// The reply to a durable put: it includes the stored cell if that has values that the put's `delta` hadn't
+/// seen.
 fn put_result(stored: Option<&Arc<IndexEntry>>, delta: Option<&Cell>) -> PutResult {
     match (stored, delta) {
         // An added set element replaces nothing, so the rest of the set needn't be sent.
@@ -275,7 +279,8 @@ impl Owner {
     ) -> (GetResult, Option<DamagedBlob>) {
         // The record may have been deleted meanwhile, or another read found it damaged.
         let Some(entry) = self.store.row(&id).cloned() else { return (GetResult::Absent, None) };
-        // The disk removes a blob's bytes before it reports the batch. A staged write with bytes may follow such a deletion.
+        // The disk removes a blob's bytes before it reports the batch. A staged write with bytes may follow
+        // such a deletion.
         let is_being_replaced =
             matches!(self.store.staged(&id), Some(Change::Delete | Change::Write { blob: Some(_), .. }));
         match blob.map(|blob| verify_blob(&entry, blob)) {
@@ -284,7 +289,8 @@ impl Owner {
             Ok(Ok(record)) => (GetResult::Record(record), None),
             Ok(Err(_)) if is_being_replaced => (GetResult::Absent, None),
             Ok(Err(why)) => {
-                // Repair the blob with its newest entry, even one that isn't durable yet: a pending put may have added a pin.
+                // Repair the blob with its newest entry, even one that isn't durable yet: a pending put may
+                // have added a pin.
                 let entry = self.store.newest(&id, cx.wall()).cloned().unwrap_or(entry);
                 let change = self.store.remove_damaged(id);
                 cx.event(Event::Damaged { key: entry.key.clone(), why });
@@ -307,7 +313,8 @@ impl Owner {
     }
 }
 
-/// Returns the blob's record if `blob` matches the hash in the entry's key, and otherwise describes the damage.
+/// Returns the blob's record if `blob` matches the hash in the entry's key,
+/// and otherwise describes the damage.
 fn verify_blob(entry: &IndexEntry, blob: Option<Blob>) -> Result<Record, String> {
     let bytes = blob.ok_or("its bytes are not on the disk")?;
     match entry.key {

@@ -1,13 +1,13 @@
 //! Pins: the reasons for which owners keep the blobs of files.
 //!
-//! A *pin* is the dot of the write that begins an upload in the replicated state. Each blob of the file carries it, and a blob
-//! that several files share carries the union of their pins. A pin is *released* once a replica covers its dot and no longer
-//! has a value for it. That is the rule by which an observed-remove set tells a removed element from one that hasn't arrived
-//! (Almeida, Shoker, Baquero: *Delta state replicated data types*, 2018, section 7). Owners drop released pins, and delete a blob
-//! with its last pin.
+//! A *pin* is the dot of the write that begins an upload in the replicated state. Each blob of the file
+//! carries it, and a blob that several files share carries the union of their pins. A pin is *released* once
+//! a replica covers its dot and no longer has a value for it. That is the rule by which an observed-remove
+//! set tells a removed element from one that hasn't arrived (Almeida, Shoker, Baquero: *Delta state
+//! replicated data types*, 2018, section 7). Owners drop released pins, and delete a blob with its last pin.
 //!
-//! So a name that is merely absent deletes nothing: a newcomer, a restored backup or a member behind a partition doesn't cover
-//! the dot.
+//! So a name that is merely absent deletes nothing: a newcomer, a restored backup or a member behind a
+//! partition doesn't cover the dot.
 
 use chinwag_base::limits::BLOB_PINS_MAX;
 use chinwag_crdt::{Clock, Dot};
@@ -59,7 +59,8 @@ impl<'de> Deserialize<'de> for Pins {
 pub enum PinState {
     /// The file is purged or has expired, or its upload was abandoned.
     Released,
-    /// The file is removed, and the removal can be undone. Owners keep the blobs while they have room, and don't hand them off.
+    /// The file is removed, and the removal can be undone. Owners keep the blobs while they have room, and
+    /// don't hand them off.
     Removed,
     /// The file has a name or is being uploaded, or the replica doesn't know the pin yet.
     Held,
@@ -73,8 +74,8 @@ pub struct PinStates {
 }
 
 impl PinStates {
-    /// `present` must have each pin for which the replica with this `clock` has a value: all others that `clock` covers are
-    /// released.
+    /// `present` must have each pin for which the replica with this `clock` has a value: all others that
+    /// `clock` covers are released.
     pub fn new(clock: Clock, present: BTreeMap<Dot, PinState>) -> Self {
         PinStates { clock, present }
     }

@@ -1,9 +1,10 @@
-//! Placement: the owners of a record are its k nearest members (Kademlia, section 2.3), found without a lookup.
+//! Placement: the owners of a record are its k nearest members (Kademlia, section 2.3),
+//! found without a lookup.
 //!
-//! The sorted ids form a binary tree: ids that share their first bits with a target are consecutive. Members in order
-//! of XOR distance result from descending first into the half with the target's next bit, then into the other one. This
-//! finds the k nearest of n members in O(k + log n) steps on average; sorting by distance would hash and compare all n
-//! for each key.
+//! The sorted ids form a binary tree: ids that share their first bits with a target are consecutive. Members
+//! in order of XOR distance result from descending first into the half with the target's next bit, then into
+//! the other one. This finds the k nearest of n members in O(k + log n) steps on average; sorting by distance
+//! would hash and compare all n for each key.
 
 use crate::distance::{ID_BITS, Id};
 use chinwag_base::NodeId;
@@ -12,7 +13,8 @@ use chinwag_base::limits::{MEMBERS_MAX, OWNERS_MAX};
 /// Default number of owners per record. A majority survives the loss of two of five.
 pub const OWNERS_DEFAULT: usize = 5;
 
-/// A member with its position in Kademlia's id space. Sorted by position; the node id only resolves a collision.
+/// A member with its position in Kademlia's id space.
+/// Sorted by position; the node id only resolves a collision.
 type PlacedMember = (Id, NodeId);
 
 /// The positions of all members in Kademlia's id space. Each node id is hashed once, when it is added.
@@ -55,7 +57,8 @@ impl Placement {
         self.nearest_where(target, k, &|_| true)
     }
 
-    /// The `k` members nearest to `target` (at most [`OWNERS_MAX`]) for which `is_eligible` holds, nearest first.
+    /// The `k` members nearest to `target` (at most [`OWNERS_MAX`]) for which `is_eligible` holds,
+    /// nearest first.
     pub(crate) fn nearest_where(
         &self,
         target: &Id,
@@ -106,8 +109,8 @@ fn split<'a>(run: &'a [PlacedMember], depth: u32, target: &Id) -> (&'a [PlacedMe
     if target.bit(depth) { (ones, zeros) } else { (zeros, ones) }
 }
 
-/// Appends the members of `run`, which share `depth` bits, in order of distance, until there are `k`. Two members that
-/// share all bits would be a collision of SHA-256; `depth` ends the descent in any case.
+/// Appends the members of `run`, which share `depth` bits, in order of distance, until there are `k`.
+/// Two members that share all bits would be a collision of SHA-256; `depth` ends the descent in any case.
 fn collect_nearest(
     run: &[PlacedMember],
     depth: u32,
@@ -208,8 +211,8 @@ mod tests {
 
     #[test]
     fn keys_are_spread_evenly_over_members() {
-        // 64 members, 20,000 keys, k = 5: 1,562 keys per member on average. Kademlia ids are random, so shares differ, but no
-        // member has more than a few times the mean.
+        // 64 members, 20,000 keys, k = 5: 1,562 keys per member on average.
+        // Kademlia ids are random, so shares differ, but no member has more than a few times the mean.
         let members: Vec<_> = (0..64).map(|n| NodeId::from_bytes([n; 32])).collect();
         let placement: Placement = members.iter().copied().collect();
         let mut load = std::collections::BTreeMap::<NodeId, u32>::new();

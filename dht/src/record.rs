@@ -1,20 +1,22 @@
 //! Records: a key, a value, the publisher, and the expiry.
 //!
 //! # Joining two records
-//! Owners receive records in different orders, so two records of one key are *joined*. The join is commutative,
-//! associative and idempotent, which makes owners converge:
+//! Owners receive records in different orders, so two records of one key are *joined*.
+//! The join is commutative, associative and idempotent, which makes owners converge:
 //!
 //! - Cells merge ([`crate::cell`]). A cell without live items is a tombstone.
 //! - Blobs are equal, because their name is their hash. Their pins are united.
 //! - The later expiry wins. A tombstone has none: `owner/expiry.rs` says when it is deleted.
 //!
-//! No request deletes a blob, because other members may have put the same bytes. A blob stays until it has expired and has no pin.
+//! No request deletes a blob, because other members may have put the same bytes.
+//! A blob stays until it has expired and has no pin.
 //!
 //! # Validation
-//! [`Record::validate`] checks a blob's hash, sizes, and the expiry. The signatures in a cell are checked before a record
-//! reaches the DHT ([`Record::verify`]), and the cell's publisher is one of their authors. The publisher of a blob is only a
-//! claim: a receiver knows the sender by its connection, and refuses a put that names another publisher; a handoff between
-//! owners contains blobs of many publishers, and blobs use no publisher's quota.
+//! [`Record::validate`] checks a blob's hash, sizes, and the expiry. The signatures in a cell are checked
+//! before a record reaches the DHT ([`Record::verify`]), and the cell's publisher is one of their authors.
+//! The publisher of a blob is only a claim: a receiver knows the sender by its connection, and refuses a put
+//! that names another publisher; a handoff between owners contains blobs of many publishers, and blobs use no
+//! publisher's quota.
 
 mod encoding;
 
@@ -60,8 +62,8 @@ fn without_fields<'de, D: serde::Deserializer<'de>>(deserializer: D) -> Result<K
 }
 
 impl RecordKey {
-    /// The key as external Kademlia programs see it: `/chinwag/blob/` and 64 hexadecimal digits, or `/chinwag/cell/`
-    /// and the name.
+    /// The key as external Kademlia programs see it: `/chinwag/blob/` and 64 hexadecimal digits, or
+    /// `/chinwag/cell/` and the name.
     pub fn to_bytes(&self) -> Vec<u8> {
         match self {
             RecordKey::Blob(hash) => [BLOB_PREFIX, hash.to_string().as_bytes()].concat(),
@@ -69,9 +71,8 @@ impl RecordKey {
         }
     }
 
-    /// Parses a key; `None` if the key isn't a chinwag record key. The inverse of [`RecordKey::to_bytes`]: each key has
-    /// one spelling,
-    /// so upper-case digits are invalid.
+    /// Parses a key; `None` if the key isn't a chinwag record key. The inverse of [`RecordKey::to_bytes`]:
+    /// each key has one spelling, so upper-case digits are invalid.
     pub fn from_bytes(bytes: &[u8]) -> Option<Self> {
         if let Some(name) = bytes.strip_prefix(CELL_PREFIX) {
             return std::str::from_utf8(name).ok()?.parse().ok().map(RecordKey::Cell);
@@ -109,9 +110,11 @@ pub enum Content {
 pub struct Record {
     pub key: RecordKey,
     pub content: Content,
-    /// For a blob, the member that put it. For a cell, the member whose quota it uses: see [`Cell::publisher`].
+    /// For a blob, the member that put it. For a cell, the member whose quota it uses: see
+    /// [`Cell::publisher`].
     pub publisher: NodeId,
-    /// When each holder treats the record as expired, by its own wall clock; `None` for never, and for a tombstone.
+    /// When each holder treats the record as expired, by its own wall clock; `None` for never,
+    /// and for a tombstone.
     pub expires: Option<WallTime>,
     /// The minimum time for which the receiver keeps the record, regardless of its wall clock.
     pub ttl_ms: u64,
@@ -170,7 +173,8 @@ impl Record {
         self.expires.filter(|_| self.pins.is_empty())
     }
 
-    /// A record for a cell or a change of one. Without live items it is a tombstone; otherwise it expires with the cell.
+    /// A record for a cell or a change of one.
+    /// Without live items it is a tombstone; otherwise it expires with the cell.
     pub fn cell(key: Key, cell: Cell, now: WallTime) -> Self {
         let publisher = cell.publisher();
         let expires = cell.expires();
@@ -198,8 +202,8 @@ impl Record {
         self.content.cell().is_some_and(Cell::is_deleted)
     }
 
-    /// Whether the members named in a cell have signed their items and removals for this key and overlay. A blob has no
-    /// signatures.
+    /// Whether the members named in a cell have signed their items and removals for this key and overlay.
+    /// A blob has no signatures.
     pub fn verify(&self, verifier: &Verifier, overlay: OverlayId) -> bool {
         match (&self.key, &self.content) {
             (RecordKey::Cell(key), Content::Cell(cell)) => cell.verify(key, verifier, overlay),
@@ -208,7 +212,8 @@ impl Record {
         }
     }
 
-    /// Checks the record's kind, size, expiry at `now` and hash. It hashes nothing: a [`Blob`] knows its hash.
+    /// Checks the record's kind, size, expiry at `now` and hash.
+    /// It hashes nothing: a [`Blob`] knows its hash.
     ///
     /// # Errors
     /// The first [`RecordError`] that applies.
@@ -363,8 +368,8 @@ mod tests {
     }
 
     proptest! {
-        /// Decoding arbitrary bytes, or a real record with one byte changed, either fails or gives a record that
-        /// survives a round trip.
+        /// Decoding arbitrary bytes, or a real record with one byte changed, either fails or gives a record
+        /// that survives a round trip.
         #[test]
         fn arbitrary_bytes_decode_to_a_record_that_round_trips_or_are_refused(
             noise in proptest::collection::vec(prop_oneof![any::<u8>(), 0..4_u8], 0..150),

@@ -1,8 +1,8 @@
 //! The members' room for blobs, and when this node announces its own.
 //!
-//! A *full* member keeps the blobs that it has, and stays their owner. If it left the placement instead, it would hand all of
-//! them off, have room again, and receive them back. So only new blobs skip it: the coordinator asks the next member in its place,
-//! which keeps the blob as a stray until the owner has room.
+//! A *full* member keeps the blobs that it has, and stays their owner. If it left the placement instead, it
+//! would hand all of them off, have room again, and receive them back. So only new blobs skip it: the
+//! coordinator asks the next member in its place, which keeps the blob as a stray until the owner has room.
 //!
 //! A member that may store no blobs at all, and holds none, is not in the placement of blobs.
 
@@ -37,8 +37,8 @@ pub(crate) struct SpaceAnnouncer {
 }
 
 impl SpaceAnnouncer {
-    /// Returns whether peers need to learn `space` now, and if so records it as announced. Outdated news of too little room
-    /// makes peers refuse files, so more room is announced at once.
+    /// Returns whether peers need to learn `space` now, and if so records it as announced.
+    /// Outdated news of too little room makes peers refuse files, so more room is announced at once.
     pub(crate) fn announce_if_due(&mut self, space: Space, now: Moment) -> bool {
         let is_due = self.last.is_none_or(|(last, at)| {
             let differs = space.free_bytes.abs_diff(last.free_bytes) >= BLOB_BYTES_MAX as u64

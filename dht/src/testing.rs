@@ -42,8 +42,8 @@ pub(crate) fn change(cell: &Cell, edit: &Edit, n: u8, counter: u64) -> Cell {
     change
 }
 
-/// A cell after some edits by three coordinators, each of which has seen some of the others' changes. Each dot names
-/// one write, because the edit is derived from the dot.
+/// A cell after some edits by three coordinators, each of which has seen some of the others' changes.
+/// Each dot names one write, because the edit is derived from the dot.
 pub(crate) fn any_cell() -> impl Strategy<Value = Cell> {
     let edit = |(writer, counter): (u8, u64)| {
         let value = Value::new([writer, counter as u8 % 3].as_slice()).unwrap();

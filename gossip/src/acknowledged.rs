@@ -1,8 +1,8 @@
 //! The last acknowledged clock of each member, kept across disconnects.
 //!
-//! These clocks answer "which writes are only on this machine?" while members are offline. They never satisfy a wait and
-//! never shorten the log, because a member may return with an older disk. A returning member's first complete report
-//! replaces its stored clock.
+//! These clocks answer "which writes are only on this machine?" while members are offline. They never satisfy
+//! a wait and never shorten the log, because a member may return with an older disk.
+//! A returning member's first complete report replaces its stored clock.
 
 use crate::peer::Peer;
 use chinwag_base::NodeId;
@@ -25,15 +25,16 @@ impl AcknowledgedClocks {
         self.clocks.is_empty()
     }
 
-    /// Returns the clock of the writes that `member` has acknowledged. `peer` is the member's current connection, and `ours`
-    /// is the local clock.
+    /// Returns the clock of the writes that `member` has acknowledged. `peer` is the member's current
+    /// connection, and `ours` is the local clock.
     pub(crate) fn clock(&self, member: NodeId, peer: Option<&Peer>, ours: &Clock) -> Clock {
         let mut clock = self.clock_unless_superseded(member, peer).cloned().unwrap_or_default();
         if let Some(peer) = peer {
             clock.merge(peer.clock_at_last_sync());
             clock.merge(peer.known_clock());
         }
-        // A peer can invent replica ids. Drop unknown ids, so that they aren't kept after the peer disconnects.
+        // A peer can invent replica ids. Drop unknown ids, so that they aren't kept after the peer
+        // disconnects.
         if ours.contains_all(&clock) { clock } else { clock.only(ours.replicas()) }
     }
 
@@ -63,7 +64,8 @@ impl AcknowledgedClocks {
         self.clocks.remove(&member);
     }
 
-    /// The member's clock from its last connection, or `None` once the current connection has reported a newer clock.
+    /// The member's clock from its last connection, or `None` once the current connection has reported a
+    /// newer clock.
     fn clock_unless_superseded(&self, member: NodeId, peer: Option<&Peer>) -> Option<&Clock> {
         self.clocks.get(&member).filter(|_| !peer.is_some_and(Peer::is_clock_known))
     }

@@ -1,7 +1,8 @@
-//! Convergence: whether all members are known to have the local state, and for how long some member has lacked a write.
+//! Convergence: whether all members are known to have the local state,
+//! and for how long some member has lacked a write.
 //!
-//! An offline member never counts as agreeing, even if it has acknowledged all local writes: it may have unsent writes of
-//! its own.
+//! An offline member never counts as agreeing, even if it has acknowledged all local writes: it may have
+//! unsent writes of its own.
 
 use crate::Event;
 use crate::context::Context;
@@ -10,7 +11,8 @@ use chinwag_base::{Moment, NodeId};
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-/// Minimum time between two [`Event::Partial`] events. With no other member online, every commit would otherwise emit the event.
+/// Minimum time between two [`Event::Partial`] events. With no other member online, every commit would
+/// otherwise emit the event.
 const PARTIAL_EVENT_SPACING: Duration = Duration::from_secs(1);
 
 /// Which members are currently known to have the same state as this node.
@@ -18,14 +20,16 @@ const PARTIAL_EVENT_SPACING: Duration = Duration::from_secs(1);
 pub enum Convergence {
     /// All members have this node's state. An overlay with a single member counts as converged.
     All,
-    /// All online members have this node's state, but some members are offline. This node may be the only online member.
+    /// All online members have this node's state, but some members are offline.
+    /// This node may be the only online member.
     Online {
         /// The offline members; never empty.
         missing: Vec<NodeId>,
     },
     /// At least one online member is not known to have this node's state.
     Differing {
-        /// The online members that differ, or whose state is unknown. May be empty before the member list has arrived.
+        /// The online members that differ, or whose state is unknown.
+        /// May be empty before the member list has arrived.
         differing: Vec<NodeId>,
         /// The offline members.
         missing: Vec<NodeId>,
@@ -39,8 +43,8 @@ pub(crate) struct Agreement {
     status: Status,
     /// The age of the oldest write that some member may lack.
     oldest_write: Option<WriteAge>,
-    /// The last time at which all members agreed, which caps the age of later writes. `None` after a restart, because a
-    /// write may then have been missing for days.
+    /// The last time at which all members agreed, which caps the age of later writes.
+    /// `None` after a restart, because a write may then have been missing for days.
     converged_at: Option<Moment>,
     /// Whether the local state has changed since the last `Converged` or `Partial` event.
     has_unreported_change: bool,
@@ -62,8 +66,8 @@ enum Status {
     Converged,
 }
 
-/// A write's age: `was` is the age measured at the moment `at`. The time of the write can't be stored as a [`Moment`], because it
-/// may lie before the machine's start.
+/// A write's age: `was` is the age measured at the moment `at`. The time of the write can't be stored as a
+/// [`Moment`], because it may lie before the machine's start.
 #[derive(Debug, Clone, Copy)]
 struct WriteAge {
     was: Duration,
@@ -77,8 +81,8 @@ impl WriteAge {
 }
 
 impl Agreement {
-    /// Creates the tracker. `is_newcomer` means that this node has never synchronised with a member, so writes from before
-    /// `now` don't count as missing.
+    /// Creates the tracker. `is_newcomer` means that this node has never synchronised with a member, so
+    /// writes from before `now` don't count as missing.
     pub(crate) fn new(is_newcomer: bool, now: Moment) -> Self {
         Agreement {
             in_sync: BTreeSet::new(),
@@ -113,7 +117,8 @@ impl Agreement {
         }
     }
 
-    /// Compares each of `peers` with the local state, and updates the set of peers that are in sync. Returns whether it has gained one.
+    /// Compares each of `peers` with the local state, and updates the set of peers that are in sync.
+    /// Returns whether it has gained one.
     pub(crate) fn compare_peers(
         &mut self,
         state: &mut State,
@@ -131,8 +136,8 @@ impl Agreement {
         has_grown
     }
 
-    /// Records that some member has lacked a write for `age`. The age comes from two wall clocks that may differ, so it is
-    /// capped at the time since the last convergence.
+    /// Records that some member has lacked a write for `age`. The age comes from two wall clocks that may
+    /// differ, so it is capped at the time since the last convergence.
     pub(crate) fn record_missing_write(&mut self, age: Duration, now: Moment) {
         let age = self.converged_at.map_or(age, |at| age.min(now.since(at)));
         if self.oldest_write.is_none_or(|oldest| oldest.at(now) < age) {
@@ -140,8 +145,8 @@ impl Agreement {
         }
     }
 
-    /// Updates the convergence status and emits `Converged`, `Partial` or `Diverged`. `has_changed` means that the local
-    /// state has changed since the last check.
+    /// Updates the convergence status and emits `Converged`, `Partial` or `Diverged`.
+    /// `has_changed` means that the local state has changed since the last check.
     pub(crate) fn update_status(&mut self, cx: &mut Context, state: &State, has_changed: bool) {
         let now = cx.now();
         let members = state.members();

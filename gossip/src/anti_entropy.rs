@@ -1,8 +1,8 @@
-//! Anti-entropy: finds and removes the differences to each peer. It tries three increasingly expensive steps, and stops at the
-//! first that suffices.
+//! Anti-entropy: finds and removes the differences to each peer. It tries three increasingly expensive steps,
+//! and stops at the first that suffices.
 //!
-//! Step 1 compares digests, step 2 clocks (`exchange`), after which missing entries are fetched from the peer's log (`pull`).
-//! Step 3 is a state transfer (`transfer`) of the differing cells or of all cells.
+//! Step 1 compares digests, step 2 clocks (`exchange`), after which missing entries are fetched from the
+//! peer's log (`pull`). Step 3 is a state transfer (`transfer`) of the differing cells or of all cells.
 //!
 //! ```text
 //! 1  digests    Compare -> Same             30 bytes; ends most exchanges
@@ -62,7 +62,8 @@ impl AntiEntropy {
         others.into_iter().flatten().fold(self.exchanges.next_deadline(cx), Moment::min)
     }
 
-    /// Handles timeouts, and starts the exchanges that are due. Returns whether a new anti-entropy round has begun.
+    /// Handles timeouts, and starts the exchanges that are due.
+    /// Returns whether a new anti-entropy round has begun.
     pub(crate) fn on_tick(&mut self, cx: &mut Context, state: &mut State) -> bool {
         self.pull.mark_planning_due();
         let late: BTreeSet<NodeId> =
@@ -91,8 +92,9 @@ impl AntiEntropy {
         is_round
     }
 
-    /// Asks for a connection to a random writer if a reader's entry has been missing for a whole round. A reader can pass on
-    /// neither a state transfer nor the entries of former members, and in a partial mesh all peers may be readers.
+    /// Asks for a connection to a random writer if a reader's entry has been missing for a whole round. A
+    /// reader can pass on neither a state transfer nor the entries of former members, and in a partial mesh
+    /// all peers may be readers.
     fn dial_writer_if_behind_reader(&mut self, cx: &mut Context, state: &State) {
         let readers = state.peers().iter().filter(|(id, _)| !state.may_send_cells(**id));
         let lacked = readers.filter(|_| self.transfer.peer().is_none()).find_map(|(id, peer)| {
@@ -112,8 +114,9 @@ impl AntiEntropy {
         self.lacked_of_reader = lacked;
     }
 
-    /// Requests missing entries, or a state transfer if no log has them, and completes exchanges. `pending` has the received
-    /// dots that aren't durable yet, and `queued` counts the entries and writes in the disk queue.
+    /// Requests missing entries, or a state transfer if no log has them, and completes exchanges. `pending`
+    /// has the received dots that aren't durable yet, and `queued` counts the entries and writes in the disk
+    /// queue.
     pub(crate) fn request_missing_and_finish_exchanges(
         &mut self,
         cx: &mut Context,
@@ -128,7 +131,8 @@ impl AntiEntropy {
             transfer.plan(cx, state, |cx| pull.transfer_source(cx, state, pending));
         }
         if pull.is_catching_up() {
-            // While this node catches up, every peer's clock differs, and further exchanges would find the same missing entries.
+            // While this node catches up, every peer's clock differs, and further exchanges would find the
+            // same missing entries.
             exchanges.postpone(cx);
         }
         exchanges.finish_completed(cx, |peer| {
@@ -145,8 +149,8 @@ impl AntiEntropy {
         if self.exchanges.on_peer_connected(peer) && !self.pull.has_open_requests() {
             return self.begin_exchange(cx, state, peer);
         }
-        // Delay the exchange, because data from other peers may make it unnecessary. After a partition, half of the overlay
-        // reconnects at once, mostly with equal state.
+        // Delay the exchange, because data from other peers may make it unnecessary.
+        // After a partition, half of the overlay reconnects at once, mostly with equal state.
         self.exchanges.plan(peer, cx.now() + cx.config().difference_timeout);
         self.summaries.send(cx, state, [peer], true);
     }
@@ -188,8 +192,8 @@ impl AntiEntropy {
         self.pull.on_known_clock_advanced(peer);
     }
 
-    /// Reports that entries from the peer `from` were dropped because the disk queue was full, and schedules an exchange to
-    /// fetch them again.
+    /// Reports that entries from the peer `from` were dropped because the disk queue was full, and schedules
+    /// an exchange to fetch them again.
     pub(crate) fn on_queue_overflow(&mut self, cx: &mut Context, from: NodeId, entries: usize) {
         if entries > 0 {
             cx.event(Event::Overflow { from, entries });
@@ -198,8 +202,8 @@ impl AntiEntropy {
         }
     }
 
-    /// Schedules an exchange with each peer whose pushed entries, now durable, left a gap in `clock`. The missing push may
-    /// be lost or only delayed.
+    /// Schedules an exchange with each peer whose pushed entries, now durable, left a gap in `clock`.
+    /// The missing push may be lost or only delayed.
     pub(crate) fn plan_exchanges_for_gaps(
         &mut self,
         cx: &Context,
@@ -220,7 +224,8 @@ impl AntiEntropy {
         self.pull.is_refused(dot)
     }
 
-    /// Pauses fetching after a failed disk write. `transferred` means that the failed batch had rows of a state transfer.
+    /// Pauses fetching after a failed disk write.
+    /// `transferred` means that the failed batch had rows of a state transfer.
     pub(crate) fn disk_failed(&mut self, cx: &mut Context, state: &mut State, transferred: bool) {
         if transferred {
             // The transfer session resumes later from its last durable position.
@@ -230,8 +235,8 @@ impl AntiEntropy {
         self.pull.pause(cx.now());
     }
 
-    /// Whether `announced` covers entries that are neither applied nor queued for the disk. Always false during a state
-    /// transfer, when many entries are missing anyway.
+    /// Whether `announced` covers entries that are neither applied nor queued for the disk.
+    /// Always false during a state transfer, when many entries are missing anyway.
     pub(crate) fn lacks_announced_entries(
         &self,
         state: &State,
@@ -260,8 +265,8 @@ impl AntiEntropy {
         self.exchanges.has_exchanged_since(peer, since)
     }
 
-    /// Schedules an exchange with each peer that hasn't completed an exchange that began after `since`, and asks for
-    /// connections to the other online members, unless they are too many.
+    /// Schedules an exchange with each peer that hasn't completed an exchange that began after `since`, and
+    /// asks for connections to the other online members, unless they are too many.
     pub(crate) fn compare_all(&mut self, cx: &mut Context, state: &State, since: Moment) {
         if state.members().can_connect_to_all() {
             let unconnected = state.members().online().filter(|id| !state.peers().contains_key(id));
@@ -322,7 +327,8 @@ impl AntiEntropy {
                 self.on_compare(cx, state, from, number, both, unsettled);
             }
             Message::Same { exchange, unsettled } => {
-                // The peer has the state that this node had when it sent `Compare`. The local state may have advanced since.
+                // The peer has the state that this node had when it sent `Compare`.
+                // The local state may have advanced since.
                 if let Some((clock, version)) = self.exchanges.finish_as_equal(from, exchange, cx)
                     && state.record_equal_clock(from, &clock, version)
                 {
@@ -396,8 +402,8 @@ impl AntiEntropy {
         FetchedBundles::default()
     }
 
-    /// Abandons the state transfer because the peer can't send cells now, or this node refused the peer's transfer context.
-    /// Entries from the peer's log are still requested.
+    /// Abandons the state transfer because the peer can't send cells now, or this node refused the peer's
+    /// transfer context. Entries from the peer's log are still requested.
     fn on_context_failed(&mut self, cx: &mut Context, state: &mut State, from: NodeId, why: AbandonReason) {
         self.pull.retry_log_of(from);
         self.abandon_transfer(cx, state, why);
@@ -449,15 +455,16 @@ impl AntiEntropy {
         match state.compare(from, theirs, cx.now(), cx.config().peer_backoff) {
             Comparison::Outdated => return,
             Comparison::OtherClock => {
-                // The peer may have entries that this node lacks, unless the peer's clock equals a recent local clock.
+                // The peer may have entries that this node lacks,
+                // unless the peer's clock equals a recent local clock.
                 if !state.versions().had_recent_digest(theirs.clock) {
                     self.exchanges.plan_for_difference(from, cx);
                 }
                 return;
             }
             Comparison::Same if !theirs.unsettled && state.replica().session().is_none() => {
-                // The local state is settled (contains only writes that its clock covers) if it equals the state of a settled
-                // peer with the same clock.
+                // The local state is settled (contains only writes that its clock covers) if it equals the
+                // state of a settled peer with the same clock.
                 state.replica_mut().settle_cells();
             }
             Comparison::Unsettled { is_lasting: true } => self.transfer.schedule_transfer_from(from),
@@ -525,8 +532,8 @@ impl AntiEntropy {
         self.transfer.next_rows(replica)
     }
 
-    /// Applies durable transfer rows. Returns each change with its sender, and whether the session has ended, in which case
-    /// the caller must call [`AntiEntropy::end_transfer`].
+    /// Applies durable transfer rows. Returns each change with its sender, and whether the session has ended,
+    /// in which case the caller must call [`AntiEntropy::end_transfer`].
     pub(crate) fn apply_transfer_rows(
         &mut self,
         cx: &mut Context,

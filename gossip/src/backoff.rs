@@ -14,7 +14,8 @@ pub(crate) struct Backoff {
 }
 
 impl Backoff {
-    /// Adds a refused dot; the first dot sets the shared deadline. A full set is cleared, so its dots are requested again early.
+    /// Adds a refused dot; the first dot sets the shared deadline. A full set is cleared, so its dots are
+    /// requested again early.
     pub(crate) fn insert(&mut self, dot: Dot, now: Moment, delay: Duration) {
         if self.dots.runs() >= REFUSED_DOT_RANGES_MAX {
             self.dots = Spans::default();

@@ -1,29 +1,32 @@
-//! The broadcast of new entries: direct pushes, or a tree if the overlay is large or the writer isn't connected to all members.
+//! The broadcast of new entries: direct pushes, or a tree if the overlay is large or the writer isn't
+//! connected to all members.
 //!
-//! In Plumtree (Leitão, Pereira, Rodrigues, *Epidemic broadcast trees*, SRDS 2007) every node divides its connections
-//! into two groups. On *eager* connections, new entries are forwarded at once ([`Message::Relay`]); on *lazy* ones they
-//! are only announced. At first too many connections are eager, and entries arrive twice; the receiver of a duplicate
-//! makes the connection that delivered it lazy ([`Message::Prune`]). The remaining eager connections, the faster ones,
-//! form a tree. An entry that was announced but doesn't arrive is fetched from its announcer, and that connection
-//! becomes eager ([`Message::Graft`]), which repairs the tree after a lost node or frame.
+//! In Plumtree (Leitão, Pereira, Rodrigues, *Epidemic broadcast trees*, SRDS 2007) every node divides its
+//! connections into two groups. On *eager* connections, new entries are forwarded at once
+//! ([`Message::Relay`]); on *lazy* ones they are only announced. At first too many connections are eager, and
+//! entries arrive twice; the receiver of a duplicate makes the connection that delivered it lazy
+//! ([`Message::Prune`]). The remaining eager connections, the faster ones, form a tree. An entry that was
+//! announced but doesn't arrive is fetched from its announcer, and that connection becomes eager
+//! ([`Message::Graft`]), which repairs the tree after a lost node or frame.
 //!
 //! # Departures from the Plumtree paper
 //!
-//! - **The clock is the duplicate filter**, where the paper stores the ids of all received messages. An entry that the
-//!   clock covers, or that is being written to disk, is a duplicate. Only the senders of the latest entries are recorded.
-//! - **An announcement is an acknowledgement** ([`Message::Ack`]): it means "durable here", which also serves clients that wait
-//!   for replication. Forwarding an entry doesn't wait for the disk, announcing it does.
-//! - **Announced entries are fetched as in anti-entropy**, with [`Message::Want`] on the reliable lane and within the
-//!   same limits. A graft follows only if the entry still hadn't arrived by then, and makes the connection eager. So a
-//!   slow branch of the tree isn't replaced.
-//! - **A connection is pruned only if the first copy arrived along the tree too.** A copy from an exchange doesn't show
-//!   which connections are fast.
-//! - **Two paths after a loss**: a node that had to fetch an entry keeps two paths for some minutes, and a peer that
-//!   received its graft keeps forwarding for as long, despite duplicates. While packets are lost, a stalled stream would
-//!   interrupt a single tree at every write.
+//! - **The clock is the duplicate filter**, where the paper stores the ids of all received messages. An entry
+//!   that the clock covers, or that is being written to disk, is a duplicate.
+//!   Only the senders of the latest entries are recorded.
+//! - **An announcement is an acknowledgement** ([`Message::Ack`]): it means "durable here", which also serves
+//!   clients that wait for replication. Forwarding an entry doesn't wait for the disk, announcing it does.
+//! - **Announced entries are fetched as in anti-entropy**, with [`Message::Want`] on the reliable lane and
+//!   within the same limits. A graft follows only if the entry still hadn't arrived by then, and makes the
+//!   connection eager. So a slow branch of the tree isn't replaced.
+//! - **A connection is pruned only if the first copy arrived along the tree too.** A copy from an exchange
+//!   doesn't show which connections are fast.
+//! - **Two paths after a loss**: a node that had to fetch an entry keeps two paths for some minutes, and a
+//!   peer that received its graft keeps forwarding for as long, despite duplicates.
+//!   While packets are lost, a stalled stream would interrupt a single tree at every write.
 //! - **A writer that is connected to all members, as in a full mesh, pushes to all of them**
-//!   ([`Message::Push`]), and receivers don't forward: one hop is faster than any tree, and concurrent writers
-//!   would prune each other's branches.
+//!   ([`Message::Push`]), and receivers don't forward: one hop is faster than any tree, and concurrent
+//!   writers would prune each other's branches.
 
 use crate::context::Context;
 use crate::message::{fits, frames, parts};
@@ -45,7 +48,8 @@ pub(crate) struct Broadcast {
     grafts: BTreeMap<NodeId, Moment>,
     /// When each peer last sent a graft.
     grafted: BTreeMap<NodeId, Moment>,
-    /// Until this time, duplicates along a second tree path aren't pruned. Set when a missing entry had to be fetched.
+    /// Until this time, duplicates along a second tree path aren't pruned.
+    /// Set when a missing entry had to be fetched.
     dual_path_until: Option<Moment>,
     /// Number of received `Push` and `Relay` messages that contained no new entry.
     unproductive: u64,
@@ -114,13 +118,14 @@ impl Broadcast {
         }
     }
 
-    /// Whether a bundle was already forwarded. If the disk refuses a bundle, only this check stops the bundle from circulating.
+    /// Whether a bundle was already forwarded. If the disk refuses a bundle, only this check stops the bundle
+    /// from circulating.
     pub(crate) fn was_forwarded(&self, bundle: &Bundle) -> bool {
         self.copies.contains_key(&bundle.first())
     }
 
-    /// Acknowledges and announces durable entries: to their writers and senders, and, for entries that travel along the
-    /// tree, to the peers on lazy connections.
+    /// Acknowledges and announces durable entries: to their writers and senders, and, for entries that travel
+    /// along the tree, to the peers on lazy connections.
     pub(crate) fn announce(
         &self,
         cx: &mut Context,
@@ -172,8 +177,9 @@ pub(crate) fn acknowledge(cx: &mut Context, state: &State, to: NodeId, replicas:
 
 /// Maintaining the tree.
 impl Broadcast {
-    /// Makes a new connection eager or lazy. Beyond the first [`INITIAL_EAGER_PEERS`], eager peers are chosen by reservoir
-    /// sampling, so that in a full mesh the tree doesn't become a star around the node that all members joined through.
+    /// Makes a new connection eager or lazy. Beyond the first [`INITIAL_EAGER_PEERS`], eager peers are chosen
+    /// by reservoir sampling, so that in a full mesh the tree doesn't become a star around the node that all
+    /// members joined through.
     pub(crate) fn on_peer_connected(&mut self, cx: &mut Context, state: &State, peer: NodeId) {
         self.on_peer_disconnected(peer);
         let connected = state.peers().len();
@@ -181,7 +187,8 @@ impl Broadcast {
             if cx.random(connected) >= INITIAL_EAGER_PEERS {
                 return;
             }
-            // Only an eager connection that has never been useful is replaced, so a tree that has formed stays intact.
+            // Only an eager connection that has never been useful is replaced,
+            // so a tree that has formed stays intact.
             let unproved = self.eager.iter().copied().filter(|id| !self.useful.contains_key(id));
             let unproved: Vec<NodeId> = unproved.collect();
             if !unproved.is_empty() && self.eager.len() >= INITIAL_EAGER_PEERS {
@@ -200,8 +207,8 @@ impl Broadcast {
         self.grafted.remove(&peer);
     }
 
-    /// Makes a connection eager. Above the limit, prunes a connection to a dead member, or else the least recently useful
-    /// connection.
+    /// Makes a connection eager. Above the limit, prunes a connection to a dead member, or else the least
+    /// recently useful connection.
     fn make_eager(&mut self, cx: &mut Context, state: &State, id: NodeId) {
         self.eager.insert(id);
         if self.eager.len() > EAGER_PEERS_MAX {
@@ -231,7 +238,8 @@ impl Broadcast {
         self.make_eager(cx, state, from);
     }
 
-    /// Makes the connection to `from` eager, because that peer was the first to deliver an entry along the tree.
+    /// Makes the connection to `from` eager, because that peer was the first to deliver an entry along the
+    /// tree.
     pub(crate) fn on_first_delivery(&mut self, cx: &mut Context, state: &State, from: NodeId) {
         self.useful.insert(from, cx.now());
         if !self.eager.contains(&from) {
@@ -239,7 +247,8 @@ impl Broadcast {
         }
     }
 
-    /// Handles a relay from `from` that had only duplicates. Prunes the connection if other connections delivered enough copies.
+    /// Handles a relay from `from` that had only duplicates. Prunes the connection if other connections
+    /// delivered enough copies.
     pub(crate) fn on_duplicate_relay(&mut self, cx: &mut Context, from: NodeId, dots: &[Dot]) {
         let wanted = if self.dual_path_until.is_some_and(|until| until > cx.now()) { 2 } else { 1 };
         let mut is_superfluous = false;
@@ -256,8 +265,8 @@ impl Broadcast {
         }
     }
 
-    /// Schedules a fetch of the missing entries that `from` has announced. The fetch is delayed, because the path along the
-    /// tree is usually slower than the announcement.
+    /// Schedules a fetch of the missing entries that `from` has announced.
+    /// The fetch is delayed, because the path along the tree is usually slower than the announcement.
     pub(crate) fn on_announcement(&mut self, cx: &Context, from: NodeId) {
         self.grafts.entry(from).or_insert(cx.now() + cx.config().graft_timeout);
     }
@@ -273,7 +282,8 @@ impl Broadcast {
         overdue
     }
 
-    /// Grafts the peer `from` after an entry that it announced had to be fetched, so that the peer forwards future entries.
+    /// Grafts the peer `from` after an entry that it announced had to be fetched,
+    /// so that the peer forwards future entries.
     pub(crate) fn graft_after_fetch(&mut self, cx: &mut Context, state: &State, from: NodeId) {
         self.dual_path_until = Some(cx.now() + cx.config().dual_path_duration);
         if self.eager.contains(&from) {

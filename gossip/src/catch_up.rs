@@ -1,8 +1,9 @@
 //! Counts the writes received and sent when members reconnect.
 //!
-//! The entries of one exchange don't give these numbers. A returning member fetches its missing writes from the first peer
-//! that it reaches, and that peer forwards the member's own writes to the remaining members, often before they have
-//! reconnected. So a *catch-up* compares clocks instead, and covers all peers that return together:
+//! The entries of one exchange don't give these numbers. A returning member fetches its missing writes from
+//! the first peer that it reaches, and that peer forwards the member's own writes to the remaining members,
+//! often before they have reconnected. So a *catch-up* compares clocks instead, and covers all peers that
+//! return together:
 //!
 //! - *received* are the writes that anti-entropy has fetched from any peer since the catch-up began;
 //! - *sent* are the writes that this node held and a returning peer lacked, whichever member delivered them.
@@ -17,14 +18,14 @@ use chinwag_crdt::{Clock, Dot};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-/// Time for which a catch-up waits for further returning members. After a partition, members reconnect when they learn of
-/// the first new connection, which takes a few membership periods.
+/// Time for which a catch-up waits for further returning members. After a partition, members reconnect when
+/// they learn of the first new connection, which takes a few membership periods.
 const RETURNING_PEERS_WINDOW: Duration = Duration::from_secs(4);
 
 #[derive(Debug, Default)]
 pub(crate) struct CatchUp {
-    /// Members that were online, but missed the last catch-up and have sent nothing since. Other members have forwarded the
-    /// local writes to them, so their last acknowledged clock is outdated.
+    /// Members that were online, but missed the last catch-up and have sent nothing since.
+    /// Other members have forwarded the local writes to them, so their last acknowledged clock is outdated.
     indirect: BTreeSet<NodeId>,
     open: Option<ActiveCatchUp>,
 }
@@ -44,7 +45,8 @@ struct ActiveCatchUp {
     sent: u64,
     by_cells: bool,
     open_until: Moment,
-    /// When progress is checked next. `progress` has the counts of received and unsent writes at the last check.
+    /// When progress is checked next. `progress` has the counts of received and unsent writes at the last
+    /// check.
     check_at: Moment,
     progress: Option<(u64, u64)>,
 }
@@ -58,7 +60,8 @@ struct ReturningPeer {
     has_reported: bool,
 }
 
-/// Counts the writes in `ours` that `theirs`, an earlier clock of `peer`, lacks. The peer's own writes don't count.
+/// Counts the writes in `ours` that `theirs`, an earlier clock of `peer`, lacks.
+/// The peer's own writes don't count.
 fn count_lacked_writes(ours: &Clock, theirs: &Clock, peer: NodeId) -> u64 {
     ours.only(ours.replicas().filter(|replica| replica.node != peer)).count_minus(theirs)
 }
@@ -70,8 +73,8 @@ impl CatchUp {
         }
     }
 
-    /// Begins a catch-up if the offline member `id` is reported alive, or a write by that member arrives. Such a member is
-    /// about to connect, and its writes may arrive first.
+    /// Begins a catch-up if the offline member `id` is reported alive, or a write by that member arrives.
+    /// Such a member is about to connect, and its writes may arrive first.
     pub(crate) fn expect_return(&mut self, cx: &mut Context, state: &State, id: NodeId) {
         if !state.is_alive(id) && state.last_clock(id).is_some() && !state.peers().contains_key(&id) {
             self.begin(cx, state);
@@ -114,8 +117,8 @@ impl CatchUp {
         self.indirect.remove(&id);
     }
 
-    /// Counts the writes that a returning peer lacks, once its first complete clock arrives. The peer may lack more than its
-    /// stored clock suggests, because it may be new or have lost its disk.
+    /// Counts the writes that a returning peer lacks, once its first complete clock arrives.
+    /// The peer may lack more than its stored clock suggests, because it may be new or have lost its disk.
     pub(crate) fn on_known_clock_advanced(&mut self, state: &State, id: NodeId) {
         let returning = self.open.as_mut().and_then(|open| open.waiting.get_mut(&id));
         let Some((returning, peer)) = returning.zip(state.peers().get(&id)) else { return };
@@ -125,8 +128,8 @@ impl CatchUp {
         }
     }
 
-    /// Records the source peer of an applied write that anti-entropy has fetched. Any other write is added to the `baseline`
-    /// clock, so that it doesn't count as received.
+    /// Records the source peer of an applied write that anti-entropy has fetched.
+    /// Any other write is added to the `baseline` clock, so that it doesn't count as received.
     pub(crate) fn on_write_applied(&mut self, dot: Option<Dot>, path: Path) {
         let Some(open) = &mut self.open else { return };
         match path {
@@ -142,7 +145,8 @@ impl CatchUp {
         }
     }
 
-    /// Ends the catch-up if it is complete or makes no progress. No timer is needed, because every round calls this method.
+    /// Ends the catch-up if it is complete or makes no progress. No timer is needed, because every round
+    /// calls this method.
     pub(crate) fn finish_if_over(&mut self, cx: &mut Context, state: &State) {
         let Some(mut open) = self.open.take_if(|open| open.is_over(cx, state)) else { return };
         self.indirect = state.members().online().filter(|id| !open.has_synced(state, *id)).collect();
@@ -162,7 +166,8 @@ impl CatchUp {
 
 impl ActiveCatchUp {
     fn is_over(&mut self, cx: &Context, state: &State) -> bool {
-        // Stop at the first peer that hasn't caught up, so that each input to `Gossip` costs only one clock comparison.
+        // Stop at the first peer that hasn't caught up, so that each input to `Gossip` costs only one clock
+        // comparison.
         while let Some(first) = self.waiting.first_entry()
             && first.get().has_caught_up(state, *first.key())
         {
@@ -194,7 +199,8 @@ impl ActiveCatchUp {
         self.sent = self.sent.max(returning.lacked);
     }
 
-    /// Whether no write was received from or delivered to a returning peer between the last two progress checks.
+    /// Whether no write was received from or delivered to a returning peer between the last two progress
+    /// checks.
     fn is_stuck(&mut self, cx: &Context, state: &State) -> bool {
         if cx.now() < self.check_at || state.replica().session().is_some() {
             return false;
@@ -212,7 +218,8 @@ impl ActiveCatchUp {
 }
 
 impl ReturningPeer {
-    /// Whether the peer has all writes that this node had at the reconnect, and this node has all writes that the peer reported.
+    /// Whether the peer has all writes that this node had at the reconnect, and this node has all writes that
+    /// the peer reported.
     fn has_caught_up(&self, state: &State, id: NodeId) -> bool {
         let Some(peer) = state.peers().get(&id).filter(|_| self.has_reported) else { return false };
         state.is_in_sync(peer)

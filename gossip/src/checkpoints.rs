@@ -6,8 +6,8 @@ use chinwag_base::{Key, Moment};
 use chinwag_crdt::Replica;
 use std::time::Duration;
 
-/// Delay before a failed checkpoint is retried. A full disk usually stays full for a while, and small writes that would
-/// still fit must not queue behind the checkpoint.
+/// Delay before a failed checkpoint is retried. A full disk usually stays full for a while, and small writes
+/// that would still fit must not queue behind the checkpoint.
 const RETRY_DELAY: Duration = Duration::from_secs(10);
 
 #[derive(Debug)]
@@ -23,8 +23,8 @@ pub(crate) struct Checkpoints {
 }
 
 impl Checkpoints {
-    /// Creates the schedule. A replica that has lost log rows requests a checkpoint at once, so that its repair survives a
-    /// restart.
+    /// Creates the schedule. A replica that has lost log rows requests a checkpoint at once, so that its
+    /// repair survives a restart.
     pub(crate) fn new(replica: &Replica, now: Moment) -> Self {
         Checkpoints { logged: 0, from: now, is_requested: replica.has_lost_rows(), writing: None }
     }

@@ -1,5 +1,5 @@
-//! The commit path: writes and received entries are queued, staged and written to disk, one batch at a time. Only then
-//! does `gossip` make them visible, acknowledge them and send them to peers.
+//! The commit path: writes and received entries are queued, staged and written to disk, one batch at a time.
+//! Only then does `gossip` make them visible, acknowledge them and send them to peers.
 
 use crate::context::Context;
 use crate::queue::{Batch, CommitDelay, Queue, ReceivedBundle, Write};
@@ -15,13 +15,13 @@ use chinwag_crdt::{Bundle, Dot, Refusal, Replica, Row, Staged};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Group-commit delay: how long the next commit waits for clients that were just answered. One local round trip, at
-/// timer resolution.
+/// Group-commit delay: how long the next commit waits for clients that were just answered.
+/// One local round trip, at timer resolution.
 const COMMIT_DELAY: Duration = Duration::from_millis(1);
 /// The group-commit delay applies only after a commit that took at least this long.
 const COMMIT_DELAY_THRESHOLD: Duration = Duration::from_millis(4);
-/// Group-commit delay for writes that wait for other members: how long they wait for the clients of earlier batches. It covers
-/// a peer's fsync and the round trip on a LAN.
+/// Group-commit delay for writes that wait for other members: how long they wait for the clients of earlier
+/// batches. It covers a peer's fsync and the round trip on a LAN.
 const REPLICATED_COMMIT_DELAY: Duration = Duration::from_millis(5);
 /// Delay before a process may write, if its node has more than [`UNTHROTTLED_GENERATIONS_MAX`] generations.
 const CRASH_LOOP_DELAY: Duration = Duration::from_secs(60);
@@ -41,7 +41,8 @@ pub(crate) struct Commits {
     delay: Option<CommitDelay>,
     /// Clients that wait for other members to store their write.
     waits: Waits,
-    /// Earliest time at which this process may write. It is later than the start only if the node seems to be in a crash loop.
+    /// Earliest time at which this process may write. It is later than the start only if the node seems to be
+    /// in a crash loop.
     writes_from: Moment,
 }
 
@@ -121,8 +122,8 @@ impl Commits {
         }
     }
 
-    /// Schedules the deletion of these expired values in the next batch. Values that don't fit are collected again in the
-    /// next round.
+    /// Schedules the deletion of these expired values in the next batch. Values that don't fit are collected
+    /// again in the next round.
     pub(crate) fn delete_expired(&mut self, expired: Vec<(Key, Dot)>) {
         self.expired = expired;
     }
@@ -132,8 +133,8 @@ impl Commits {
         cx.now() >= self.writes_from && self.expired.is_empty()
     }
 
-    /// Answers the clients of a durable batch, or lets them wait until other members have stored their writes. Then decides
-    /// whether to delay the next writes for these clients' next writes.
+    /// Answers the clients of a durable batch, or lets them wait until other members have stored their
+    /// writes. Then decides whether to delay the next writes for these clients' next writes.
     pub(crate) fn answer_clients(&mut self, cx: &mut Context, state: &State, batch: Batch) {
         for (request, error) in batch.refusals {
             cx.reply_to_write(request, Err(error.into()));
@@ -238,8 +239,8 @@ impl Commits {
         Batch::new(id, cx.now())
     }
 
-    /// Stages queued entries, up to the size of a commit, and sends them to the disk. Returns the batch only if it is
-    /// already finished, because every entry was refused or a duplicate.
+    /// Stages queued entries, up to the size of a commit, and sends them to the disk.
+    /// Returns the batch only if it is already finished, because every entry was refused or a duplicate.
     pub(crate) fn commit(&mut self, cx: &mut Context, state: &mut State) -> Option<Batch> {
         if self.queue.entries() == 0 && self.expired.is_empty() {
             return None;
@@ -291,8 +292,8 @@ impl Commits {
         }
     }
 
-    /// Stages received bundles of about `CHUNK_ENTRIES_MAX` entries at most, because applying an entry blocks the node for about
-    /// two microseconds.
+    /// Stages received bundles of about `CHUNK_ENTRIES_MAX` entries at most, because applying an entry blocks
+    /// the node for about two microseconds.
     fn stage_received(&mut self, cx: &mut Context, state: &mut State, batch: &mut Batch) {
         let wall = cx.wall();
         while state.replica().staged().len() < COMMIT_ENTRIES_MAX && batch.paths.len() < CHUNK_ENTRIES_MAX {

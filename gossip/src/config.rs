@@ -9,28 +9,29 @@ use std::time::Duration;
 /// Timings and limits. Members may use different values.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Config {
-    /// Interval of anti-entropy rounds, jittered by a fifth either way; each round compares state with one peer. It bounds
-    /// how long a lost entry stays undetected, and a round without a difference costs 30 bytes. The rounds of an idle node
-    /// are five times as long.
+    /// Interval of anti-entropy rounds, jittered by a fifth either way; each round compares state with one
+    /// peer. It bounds how long a lost entry stays undetected, and a round without a difference costs 30
+    /// bytes. The rounds of an idle node are five times as long.
     pub round: Duration,
-    /// Time without a change of the state after which its digests (a summary) are sent to the peers. Up to `summary_spacing`
-    /// after writes that came at longer intervals.
+    /// Time without a change of the state after which its digests (a summary) are sent to the peers.
+    /// Up to `summary_spacing` after writes that came at longer intervals.
     pub settle: Duration,
     /// Minimum time between two summaries to the same peers.
     pub summary_spacing: Duration,
-    /// Delay before an exchange with a peer whose pushed entry left a gap in the local clock. Reordered pushes close the gap by
-    /// themselves.
+    /// Delay before an exchange with a peer whose pushed entry left a gap in the local clock.
+    /// Reordered pushes close the gap by themselves.
     pub gap_timeout: Duration,
-    /// With up to this many peers, a writer pushes to each peer directly. With more peers, or if some members aren't
-    /// connected, entries travel along the broadcast tree.
+    /// With up to this many peers, a writer pushes to each peer directly. With more peers, or if some members
+    /// aren't connected, entries travel along the broadcast tree.
     pub push_peers_max: usize,
-    /// Timeout after which an announced entry is fetched, if it hasn't arrived along the tree. It must exceed the extra
-    /// latency of the tree path over the announcement, or the tree never stabilises.
+    /// Timeout after which an announced entry is fetched, if it hasn't arrived along the tree.
+    /// It must exceed the extra latency of the tree path over the announcement, or the tree never stabilises.
     pub graft_timeout: Duration,
     /// Time for which a node keeps two paths in the tree after it had to fetch an entry.
     pub dual_path_duration: Duration,
-    /// Delay before an additional exchange with a peer whose clock differs; entries in flight make clocks differ for a round
-    /// trip and two fsyncs. The delay doubles, up to three times, with each exchange that found nothing new.
+    /// Delay before an additional exchange with a peer whose clock differs; entries in flight make clocks
+    /// differ for a round trip and two fsyncs. The delay doubles, up to three times, with each exchange that
+    /// found nothing new.
     pub difference_timeout: Duration,
     /// Minimum time between two exchanges outside the regular anti-entropy rounds.
     pub exchange_spacing: Duration,
@@ -38,14 +39,16 @@ pub struct Config {
     pub exchange_timeout: Duration,
     /// Timeout after which entries requested from one peer may also be requested from another peer.
     pub chunk_retry_timeout: Duration,
-    /// How long a peer gets no requests after it failed to deliver entries that its clock covers, or after its bulk lane was
-    /// full.
+    /// How long a peer gets no requests after it failed to deliver entries that its clock covers, or after
+    /// its bulk lane was full.
     pub peer_backoff: Duration,
-    /// Maximum size of the log in bytes. Beyond it the oldest entries are dropped, even if members still lack them.
+    /// Maximum size of the log in bytes. Beyond it the oldest entries are dropped,
+    /// even if members still lack them.
     pub log_bytes_max: usize,
     /// Maximum size of a slice of a state transfer in bytes. A slice contains at least one part of a cell.
     pub slice_bytes_max: usize,
-    /// Number of log entries between two checkpoints. A higher number makes commits cheaper and the start slower.
+    /// Number of log entries between two checkpoints.
+    /// A higher number makes commits cheaper and the start slower.
     pub checkpoint_rows: u64,
 }
 

@@ -1,4 +1,5 @@
-//! The context that every component of `Gossip` receives: time, settings, random numbers, and the output queue.
+//! The context that every component of `Gossip` receives: time, settings, random numbers,
+//! and the output queue.
 
 use crate::state::State;
 use crate::{Config, Event, Message, Output, Refusal, Reply, RequestId, WriteError, Written};
@@ -91,7 +92,8 @@ impl Context {
         self.rng.random_range(0..bound)
     }
 
-    /// Returns `interval` with up to 20% of jitter either way, so that members that started together don't act in lockstep.
+    /// Returns `interval` with up to 20% of jitter either way, so that members that started together don't
+    /// act in lockstep.
     pub(crate) fn jittered(&mut self, interval: Duration) -> Duration {
         let nanos = interval.as_nanos() as u64;
         Duration::from_nanos(nanos - nanos / 5 + self.rng.random_range(0..=nanos * 2 / 5))
@@ -138,7 +140,8 @@ impl Context {
         }
     }
 
-    /// Emits `EntryRefused` for a bundle whose author is a reader. Call it once per message, for the first such bundle.
+    /// Emits `EntryRefused` for a bundle whose author is a reader.
+    /// Call it once per message, for the first such bundle.
     pub(crate) fn refuse_readers_entry(&mut self, from: NodeId, dot: Dot) {
         let why = "its author is a reader".to_owned();
         self.event(Event::EntryRefused { from, dot, why });

@@ -4,7 +4,8 @@ use crate::state::State;
 use chinwag_base::{Digest, Key, NodeId};
 use std::collections::BTreeMap;
 
-/// The difference between a peer and this node. It is based on the peer's *known* clock, which may lag slightly behind the peer.
+/// The difference between a peer and this node. It is based on the peer's *known* clock, which may lag
+/// slightly behind the peer.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Diff {
     /// Whether the peer is known to have exactly this node's state.
@@ -21,7 +22,8 @@ pub struct Diff {
     pub beyond_log: u64,
     /// Number of writes that the peer has and this node lacks, by author.
     pub we_lack: BTreeMap<NodeId, u64>,
-    /// Whether the peer's clock exceeded the size limit, so that this node may lack more than `we_lack` shows.
+    /// Whether the peer's clock exceeded the size limit, so that this node may lack more than `we_lack`
+    /// shows.
     pub is_truncated: bool,
 }
 

@@ -13,17 +13,20 @@ pub enum Event {
         change: Change,
         /// The path by which the entry arrived.
         path: Path,
-        /// The entry's age in milliseconds, by the writer's and the local wall clock; zero if the writer's clock is ahead.
+        /// The entry's age in milliseconds, by the writer's and the local wall clock;
+        /// zero if the writer's clock is ahead.
         age_ms: u64,
     },
-    /// Values of a cell may have been hidden or shown again, because a lease has expired or their writer went down or came back.
+    /// Values of a cell may have been hidden or shown again, because a lease has expired or their writer went
+    /// down or came back.
     VisibilityChanged {
         key: Key,
         /// The cell contents that a watcher may have inferred from earlier changes: see
         /// [`chinwag_crdt::Replica::take_keys_hidden_or_shown_by_leases`].
         stored: Vec<KeyContent>,
     },
-    /// An anti-entropy exchange that this node started is complete: this node has every entry that the peer reported.
+    /// An anti-entropy exchange that this node started is complete:
+    /// this node has every entry that the peer reported.
     ExchangeDone {
         peer: NodeId,
         /// Whether both sides were equal from the start.
@@ -35,17 +38,18 @@ pub enum Event {
         /// Duration of the exchange.
         after: Duration,
     },
-    /// A peer has connected, or an offline member is about to. [`Event::CaughtUp`] follows, and counts all entries that
-    /// arrive by [`Path::Synced`] or [`Path::Transferred`] until then.
+    /// A peer has connected, or an offline member is about to. [`Event::CaughtUp`] follows, and counts all
+    /// entries that arrive by [`Path::Synced`] or [`Path::Transferred`] until then.
     CatchUpBegan,
-    /// This node and the peers that have connected since [`Event::CatchUpBegan`] have each other's writes, or have stopped
-    /// making progress.
+    /// This node and the peers that have connected since [`Event::CatchUpBegan`] have each other's writes, or
+    /// have stopped making progress.
     CaughtUp {
         /// The peers that have caught up; if none has, the peers that delivered the writes.
         peers: Vec<NodeId>,
         /// Writes that this node lacked and has fetched, from any peer.
         received: u64,
-        /// Number of local writes that a returning peer lacked, whichever member delivered them; the maximum over the peers.
+        /// Number of local writes that a returning peer lacked, whichever member delivered them;
+        /// the maximum over the peers.
         sent: u64,
         /// Whether a state transfer was needed.
         by_cells: bool,
@@ -54,18 +58,19 @@ pub enum Event {
     },
     /// An anti-entropy exchange, or a request for entries or cells, was abandoned.
     ExchangeAbandoned { peer: NodeId, why: AbandonReason },
-    /// All members are online and known to have this node's state; emitted once per change. It requires a connection to
-    /// every member, because unconnected members send no summaries.
+    /// All members are online and known to have this node's state; emitted once per change.
+    /// It requires a connection to every member, because unconnected members send no summaries.
     Converged {
         /// The shared digest.
         digest: Digest,
         /// Number of members, including this node.
         members: usize,
-        /// Time since the first write that some member lacked; without such a write, since a member's state became unknown.
+        /// Time since the first write that some member lacked; without such a write,
+        /// since a member's state became unknown.
         after: Duration,
     },
-    /// All online members have this node's state, but some members are offline. Emitted after a state change or the return
-    /// of a member, at most once a second.
+    /// All online members have this node's state, but some members are offline.
+    /// Emitted after a state change or the return of a member, at most once a second.
     Partial {
         /// The shared digest.
         digest: Digest,
@@ -90,15 +95,15 @@ pub enum Event {
         /// Our current digest.
         digest: Digest,
     },
-    /// A peer's clock shows that the peer lacks local entries, which it will request. Emitted once until the peer is in sync
-    /// again; [`Gossip::peers`](crate::Gossip::peers) has the current number.
+    /// A peer's clock shows that the peer lacks local entries, which it will request. Emitted once until the
+    /// peer is in sync again; [`Gossip::peers`](crate::Gossip::peers) has the current number.
     Behind {
         peer: NodeId,
         /// Number of missing entries.
         ops: u64,
     },
-    /// A peer has applied exactly the same entries as this node but has a different state. Either side's memory or disk is
-    /// corrupt, or the two nodes run incompatible versions.
+    /// A peer has applied exactly the same entries as this node but has a different state.
+    /// Either side's memory or disk is corrupt, or the two nodes run incompatible versions.
     Corrupt {
         peer: NodeId,
         /// Our digest.
@@ -157,14 +162,14 @@ pub enum Event {
         /// The reason, as human-readable text.
         why: String,
     },
-    /// A malicious member has signed two versions of one write. Members that have accepted different versions have different
-    /// states.
+    /// A malicious member has signed two versions of one write. Members that have accepted different versions
+    /// have different states.
     Forked {
         /// The write, with its author.
         dot: Dot,
     },
-    /// This node has skipped some of its own dot counters. Misled by a malicious member, other members had removed or
-    /// covered these dots before this node used them.
+    /// This node has skipped some of its own dot counters. Misled by a malicious member, other members had
+    /// removed or covered these dots before this node used them.
     Skipped {
         /// The last counter used.
         from: u64,
@@ -180,9 +185,11 @@ pub enum Event {
     },
     /// A message was refused because it violates the protocol.
     MessageRefused { from: NodeId, why: Refusal },
-    /// Received entries were dropped, because the queue for the disk is full. Anti-entropy will fetch them again.
+    /// Received entries were dropped, because the queue for the disk is full.
+    /// Anti-entropy will fetch them again.
     Overflow { from: NodeId, entries: usize },
-    /// Writing a batch failed. The batch's clients have received an error, and its received entries will be requested again.
+    /// Writing a batch failed. The batch's clients have received an error, and its received entries will be
+    /// requested again.
     StorageFailed {
         /// Number of entries, or of rows of a state transfer, that aren't durable.
         entries: usize,

@@ -1,11 +1,13 @@
 //! Anti-entropy exchanges: with which peer, when, and for how long.
 //!
-//! In every round, each node compares its state with one peer (Demers et al., PODC 1987). Additional exchanges follow first
-//! contact, gaps in pushed entries, and differences that last longer than entries need to arrive. An exchange is complete
-//! when the peer has sent its clock and has no more entries that this node lacks.
+//! In every round, each node compares its state with one peer (Demers et al., PODC 1987). Additional
+//! exchanges follow first contact, gaps in pushed entries, and differences that last longer than entries need
+//! to arrive. An exchange is complete when the peer has sent its clock and has no more entries that this node
+//! lacks.
 //!
-//! Rounds are rarer while nothing changes and all members agree, as in Trickle (Levis and others, RFC 6206). That delays no
-//! write: a node that has one differs from its peers, and keeps the short rounds until they have it too.
+//! Rounds are rarer while nothing changes and all members agree, as in Trickle (Levis and others, RFC 6206).
+//! That delays no write: a node that has one differs from its peers,
+//! and keeps the short rounds until they have it too.
 
 use crate::context::Context;
 use crate::versions::Version;
@@ -115,7 +117,8 @@ impl Exchanges {
         picked.into_iter().min_by_key(|id| self.last_exchange(*id))
     }
 
-    /// Returns the peer of the most overdue additional exchange, if `exchange_spacing` allows an exchange now.
+    /// Returns the peer of the most overdue additional exchange,
+    /// if `exchange_spacing` allows an exchange now.
     pub(crate) fn next_planned(&mut self, cx: &Context) -> Option<NodeId> {
         let due = self
             .planned
@@ -131,8 +134,8 @@ impl Exchanges {
         self.postponed_until.clamp(at, at + cx.config().round).max(self.spaced_until)
     }
 
-    /// Postpones each additional exchange by at most a round. The cap guards against a peer that claims many entries and
-    /// delivers few.
+    /// Postpones each additional exchange by at most a round. The cap guards against a peer that claims many
+    /// entries and delivers few.
     pub(crate) fn postpone(&mut self, cx: &Context) {
         self.postponed_until = cx.now() + cx.config().difference_timeout;
     }
@@ -144,8 +147,8 @@ impl Exchanges {
         }
     }
 
-    /// Schedules an exchange with a peer whose clock differs. The delay doubles after each exchange that fetched nothing,
-    /// because under constant writes clocks always differ by entries in flight.
+    /// Schedules an exchange with a peer whose clock differs. The delay doubles after each exchange that
+    /// fetched nothing, because under constant writes clocks always differ by entries in flight.
     pub(crate) fn plan_for_difference(&mut self, with: NodeId, cx: &Context) {
         const DOUBLINGS_MAX: u32 = 3;
         let empty_in_a_row = self.history.get(&with).map_or(0, |history| history.empty_in_a_row);
@@ -157,8 +160,8 @@ impl Exchanges {
         self.planned.remove(&with);
     }
 
-    /// Registers a newly connected peer, and returns whether an exchange may start at once. Of several new peers only the
-    /// first is asked at once, because it may deliver the entries of the rest too.
+    /// Registers a newly connected peer, and returns whether an exchange may start at once. Of several new
+    /// peers only the first is asked at once, because it may deliver the entries of the rest too.
     pub(crate) fn on_peer_connected(&mut self, peer: NodeId) -> bool {
         self.on_peer_disconnected(peer);
         let is_busy = self.open.keys().any(|id| self.last_exchange(*id).is_none());
@@ -197,8 +200,8 @@ impl Exchanges {
             .insert(with, Exchange { number, clock, version, began, answered, has_reported, received, sent });
     }
 
-    /// Finishes exchange `number` after the peer answered `Same`. Returns the local clock and its version from the start of
-    /// the exchange.
+    /// Finishes exchange `number` after the peer answered `Same`. Returns the local clock and its version
+    /// from the start of the exchange.
     pub(crate) fn finish_as_equal(
         &mut self,
         peer: NodeId,
@@ -231,7 +234,8 @@ impl Exchanges {
         }
     }
 
-    /// Completes each exchange whose peer has sent its clock, unless `has_more` says that the peer still has entries to fetch.
+    /// Completes each exchange whose peer has sent its clock, unless `has_more` says that the peer still has
+    /// entries to fetch.
     pub(crate) fn finish_completed(&mut self, cx: &mut Context, mut has_more: impl FnMut(NodeId) -> bool) {
         let reported = self.open.iter().filter(|(_, exchange)| exchange.has_reported);
         for peer in reported.map(|(id, _)| *id).collect::<Vec<_>>() {

@@ -1,13 +1,14 @@
 //! Deleting expired leases.
 //!
-//! An expired lease hides its value from all readers at once, each by its own clock ([`chinwag_crdt::lease`]). Once the ttl has
-//! elapsed in monotonic time, the value's writer deletes the value. If the writer is down or may no longer write, the live
-//! writing member with the lowest id does. If membership views differ, two members may delete the value at the same time, which
-//! is harmless: both remove the same dots.
+//! An expired lease hides its value from all readers at once, each by its own clock
+//! ([`chinwag_crdt::lease`]). Once the ttl has elapsed in monotonic time, the value's writer deletes the
+//! value. If the writer is down or may no longer write, the live writing member with the lowest id does. If
+//! membership views differ, two members may delete the value at the same time, which is harmless:
+//! both remove the same dots.
 //!
-//! An ephemeral value is deleted once its writer's generation has ended: the process has shut down, or its node has
-//! restarted or is no longer a member. While the node is merely down, the value is hidden, and is shown again if the process
-//! returns.
+//! An ephemeral value is deleted once its writer's generation has ended: the process has shut down, or its
+//! node has restarted or is no longer a member. While the node is merely down, the value is hidden, and is
+//! shown again if the process returns.
 
 use crate::context::Context;
 use crate::state::State;
@@ -30,7 +31,8 @@ pub(crate) fn next_deadline(cx: &Context, state: &State) -> Option<Moment> {
     by_wall.into_iter().chain(by_ttl).min()
 }
 
-/// Expired values that this node should delete, at most as many as fit one commit. `began` is the start of this process.
+/// Expired values that this node should delete, at most as many as fit one commit.
+/// `began` is the start of this process.
 pub(crate) fn values_to_delete(cx: &Context, state: &State, began: Moment) -> Vec<(Key, Dot)> {
     let me = cx.me();
     let members = state.members();

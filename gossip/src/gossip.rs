@@ -29,8 +29,8 @@ use std::time::Duration;
 
 /// The replica of one node, and its protocol with other replicas. See the crate documentation.
 ///
-/// Each component owns its state and calls no other component. This type passes inputs to the components, and results
-/// between them.
+/// Each component owns its state and calls no other component. This type passes inputs to the components, and
+/// results between them.
 pub struct Gossip {
     cx: Context,
     state: State,
@@ -81,8 +81,8 @@ impl Gossip {
         }
     }
 
-    /// Resumes the ttls of the recovered leases from an earlier process's [`Replica::lease_ages`]. Call this before the
-    /// first input.
+    /// Resumes the ttls of the recovered leases from an earlier process's [`Replica::lease_ages`].
+    /// Call this before the first input.
     #[must_use]
     pub fn with_lease_ages(mut self, ages: &LeaseAges) -> Self {
         self.cx.resume_uptime(ages.uptime());
@@ -214,7 +214,8 @@ impl Core for Gossip {
 }
 
 impl Gossip {
-    /// Runs the follow-up work of all components after an input, in the order in which they produce work for each other.
+    /// Runs the follow-up work of all components after an input,
+    /// in the order in which they produce work for each other.
     fn run_follow_up_work(&mut self) {
         self.propagate_peer_updates();
         self.commit();
@@ -308,8 +309,8 @@ impl Gossip {
         })
     }
 
-    /// For each connected peer, the number of writes in `clock` that the peer isn't known to have; `None` before the peer's
-    /// first report.
+    /// For each connected peer, the number of writes in `clock` that the peer isn't known to have; `None`
+    /// before the peer's first report.
     pub fn missing_per_peer<'a>(
         &'a self,
         clock: &'a Clock,
@@ -320,19 +321,20 @@ impl Gossip {
         })
     }
 
-    /// The other members, online or not, in id order from the id `first`, each with whether it is known to have the write `dot`.
+    /// The other members, online or not, in id order from the id `first`, each with whether it is known to
+    /// have the write `dot`.
     pub fn holders(&self, dot: Dot, first: NodeId) -> impl Iterator<Item = (NodeId, bool)> + '_ {
         self.state.members().others_from(first).map(move |id| (id, self.state.holds(id, dot)))
     }
 
-    /// Number of writes that no other member has made or acknowledged, now or on an earlier connection. If this node is the
-    /// only member, every write counts.
+    /// Number of writes that no other member has made or acknowledged, now or on an earlier connection.
+    /// If this node is the only member, every write counts.
     pub fn writes_only_here(&self) -> u64 {
         self.state.writes_only_here()
     }
 
-    /// Whether `peer` has acknowledged all durable local writes on its current connection. False for an unconnected peer, and for
-    /// one with the same writes and another state, which may have damaged cells.
+    /// Whether `peer` has acknowledged all durable local writes on its current connection. False for an
+    /// unconnected peer, and for one with the same writes and another state, which may have damaged cells.
     pub fn has_acknowledged_all(&self, peer: NodeId) -> bool {
         self.state.peers().get(&peer).is_some_and(|peer| match peer.summary() {
             Some(theirs) if theirs.clock == self.replica().clock_digest() => self.state.is_in_sync(peer),
@@ -340,12 +342,14 @@ impl Gossip {
         })
     }
 
-    /// Each other member's last acknowledged clock. The driver stores these clocks periodically, for [`Recovered::acknowledged`].
+    /// Each other member's last acknowledged clock. The driver stores these clocks periodically, for
+    /// [`Recovered::acknowledged`].
     pub fn acknowledged(&self) -> BTreeMap<NodeId, Clock> {
         self.state.acknowledged_clocks().collect()
     }
 
-    /// The connected peers with which sync is stuck ([`Event::Stuck`]), each with the time since sync last advanced.
+    /// The connected peers with which sync is stuck ([`Event::Stuck`]),
+    /// each with the time since sync last advanced.
     pub fn stuck(&self) -> impl Iterator<Item = (NodeId, Duration)> + '_ {
         self.differences.stuck_peers(&self.state)
     }
@@ -380,9 +384,10 @@ impl Gossip {
         self.agreement.convergence(&self.state)
     }
 
-    /// Like [`Gossip::convergence`], but an online member agrees only after an exchange that began after `since`, because
-    /// its last summary may predate a write or a partition. [`Input::CompareAll`] starts these exchanges. In an overlay that
-    /// is too large for connections to all members, the reports of peers count for the unconnected ones.
+    /// Like [`Gossip::convergence`], but an online member agrees only after an exchange that began after
+    /// `since`, because its last summary may predate a write or a partition. [`Input::CompareAll`] starts
+    /// these exchanges. In an overlay that is too large for connections to all members, the reports of peers
+    /// count for the unconnected ones.
     pub fn convergence_since(&self, since: Moment) -> Convergence {
         let members = self.state.members();
         let known = self.convergence();
@@ -396,7 +401,8 @@ impl Gossip {
         }
     }
 
-    /// Whether `member` is online and known to have this node's state. In a partial mesh it needn't be connected.
+    /// Whether `member` is online and known to have this node's state.
+    /// In a partial mesh it needn't be connected.
     pub fn agrees_with(&self, member: NodeId) -> bool {
         self.state.agrees(member)
     }
@@ -426,8 +432,9 @@ impl Gossip {
         self.anti_entropy.transfer_progress()
     }
 
-    /// The number of received messages that cost work and brought no new entry: requests for entries or cells, and duplicate
-    /// or refused bundles. A peer can repeat such messages for free, so the driver limits the time spent on them.
+    /// The number of received messages that cost work and brought no new entry: requests for entries or
+    /// cells, and duplicate or refused bundles. A peer can repeat such messages for free, so the driver
+    /// limits the time spent on them.
     pub fn unproductive_messages(&self) -> u64 {
         self.anti_entropy.received_request_count() + self.broadcast.unproductive_message_count()
     }
@@ -460,8 +467,8 @@ impl Gossip {
             self.anti_entropy.transfer_progress().map(|transfer_progress| transfer_progress.cells),
         );
         if self.agreement.online_peers_agree() && state.replica().session().is_none() {
-            // Every online member has applied all writes that the local cells contain, so the cells are settled: the clock covers
-            // their content.
+            // Every online member has applied all writes that the local cells contain, so the cells are
+            // settled: the clock covers their content.
             state.replica_mut().settle_cells();
         }
         if commits.may_delete(cx) {
@@ -480,7 +487,8 @@ impl Gossip {
         self.commits.members_changed(&mut self.cx, &self.state);
     }
 
-    /// Makes the reported time until convergence start at the oldest recovered write that some member still lacks.
+    /// Makes the reported time until convergence start at the oldest recovered write that some member still
+    /// lacks.
     fn record_recovered_write_age(&mut self, wall: WallTime) {
         if let Some(entry) = self.state.oldest_unacknowledged() {
             let age = Duration::from_millis(wall.unix_ms().saturating_sub(entry.hlc.millis()));
@@ -586,7 +594,8 @@ impl Gossip {
                     }
                 }
                 has_new = true;
-                // Don't forward an entry that will be refused: it never enters the clock, so it could circulate forever.
+                // Don't forward an entry that will be refused: it never enters the clock, so it could
+                // circulate forever.
                 let is_forwarded = is_relayed
                     && !self.broadcast.was_forwarded(&bundle)
                     && self.replica().would_accept(&bundle);
@@ -660,7 +669,8 @@ impl Gossip {
 
 /// Completed commits.
 impl Gossip {
-    /// Commits a durable batch: applies its entries, sends and acknowledges them to peers, and answers its clients.
+    /// Commits a durable batch: applies its entries, sends and acknowledges them to peers,
+    /// and answers its clients.
     fn on_durable(&mut self, mut batch: Batch) {
         let Gossip { cx, state, .. } = self;
         if let Some(rows) = batch.transferred.take() {
@@ -705,8 +715,9 @@ impl Gossip {
     fn on_change_applied(&mut self, change: Change, path: Path) {
         let wall = self.cx.wall();
         let age_ms = change.hlc.map_or(0, |hlc| wall.unix_ms().saturating_sub(hlc.millis()));
-        // Cap the write's age at the time since the last complete exchange with its writer, because a slow writer's clock
-        // would inflate the age. Writes from a state transfer may be very old, so they count with age zero.
+        // Cap the write's age at the time since the last complete exchange with its writer, because a slow
+        // writer's clock would inflate the age.
+        // Writes from a state transfer may be very old, so they count with age zero.
         let now = self.cx.now();
         let met = change.dot.and_then(|dot| self.anti_entropy.last_exchange(dot.replica.node));
         let age = Duration::from_millis(if matches!(path, Path::Transferred { .. }) { 0 } else { age_ms });

@@ -1,11 +1,13 @@
 //! Agreement with members that aren't connected, in a partial mesh.
 //!
-//! Summaries travel one hop. So peers that have the same state also gossip the set of members that are known to have that
-//! state, as a bitmap, and each merges the bitmaps by union. The set is complete on all members after as many steps as the
-//! mesh has hops. (Guo, Hayden, van Renesse, Vogels, Birman, *GSGC: An efficient gossip-style garbage collection scheme for
-//! scalable reliable multicast*, 1997, section 3, detects stability with such a bitmap.)
+//! Summaries travel one hop. So peers that have the same state also gossip the set of members that are known
+//! to have that state, as a bitmap, and each merges the bitmaps by union. The set is complete on all members
+//! after as many steps as the mesh has hops. (Guo, Hayden, van Renesse, Vogels, Birman, *GSGC: An efficient
+//! gossip-style garbage collection scheme for scalable reliable multicast*, 1997, section 3, detects
+//! stability with such a bitmap.)
 //!
-//! A peer can set any bit. So a bitmap never satisfies a client's wait: it ends in a log line, a status, and a shorter log.
+//! A peer can set any bit. So a bitmap never satisfies a client's wait: it ends in a log line, a status,
+//! and a shorter log.
 
 use crate::Message;
 use crate::context::Context;
@@ -18,8 +20,8 @@ use std::collections::BTreeMap;
 /// The online members that are known to have one state.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AgreementBitmap {
-    /// A digest of the state, and of the ids and generations of the online members. Bitmaps with different subjects say
-    /// nothing about each other.
+    /// A digest of the state, and of the ids and generations of the online members.
+    /// Bitmaps with different subjects say nothing about each other.
     subject: Digest,
     /// One bit for each online member, in id order.
     bits: Vec<u8>,
@@ -74,8 +76,8 @@ impl IndirectAgreement {
         self.due
     }
 
-    /// Schedules a step, because the local state, a member or a peer's state has changed. A node in a full mesh takes part only
-    /// for peers that don't have one: the thresholds of two members may differ.
+    /// Schedules a step, because the local state, a member or a peer's state has changed. A node in a full
+    /// mesh takes part only for peers that don't have one: the thresholds of two members may differ.
     pub(crate) fn plan(&mut self, cx: &Context, state: &State) {
         if state.members().has_partial_mesh() || !self.links.is_empty() {
             self.due.get_or_insert(cx.now() + cx.config().summary_spacing);
@@ -111,7 +113,8 @@ impl IndirectAgreement {
         self.links.remove(&peer);
     }
 
-    /// If a step is due: merges the peers' bitmaps into `state`, and sends the result to the peers that lack a part of it.
+    /// If a step is due: merges the peers' bitmaps into `state`,
+    /// and sends the result to the peers that lack a part of it.
     pub(crate) fn on_tick(&mut self, cx: &mut Context, state: &mut State) {
         if self.due.take_if(|due| *due <= cx.now()).is_none() {
             return;
@@ -143,7 +146,8 @@ impl IndirectAgreement {
         }
     }
 
-    /// Records the members that a peer reports to have the local state, and returns all that are known to have it.
+    /// Records the members that a peer reports to have the local state,
+    /// and returns all that are known to have it.
     fn merge_into(&self, state: &mut State, me: NodeId) -> AgreementBitmap {
         let mut subject = state.summary().both().to_bytes().to_vec();
         let mut online = Vec::new();

@@ -34,11 +34,11 @@ pub enum Input {
         /// The peer's new role.
         role: Role,
     },
-    /// The nodes that have or once had a grant to write. If such a node is a reader now, its earlier writes are still
-    /// accepted from peers that may write.
+    /// The nodes that have or once had a grant to write. If such a node is a reader now, its earlier writes
+    /// are still accepted from peers that may write.
     Writers(BTreeSet<NodeId>),
-    /// The last connection to a peer closed. The peer's clock no longer counts for waits, because the peer may return with
-    /// another disk.
+    /// The last connection to a peer closed. The peer's clock no longer counts for waits, because the peer
+    /// may return with another disk.
     PeerDown {
         peer: NodeId,
     },
@@ -52,11 +52,11 @@ pub enum Input {
         /// Nodes that are no longer members.
         gone: Vec<NodeId>,
     },
-    /// Whether the member list given so far is complete; initially true. While it is false, as on a newcomer, no wait for
-    /// other members succeeds and no convergence is reported.
+    /// Whether the member list given so far is complete; initially true. While it is false, as on a newcomer,
+    /// no wait for other members succeeds and no convergence is reported.
     MembersKnown(bool),
-    /// A wall-clock reading. The driver sends a reading regularly, for example every second; in between, the monotonic clock
-    /// extrapolates.
+    /// A wall-clock reading. The driver sends a reading regularly, for example every second; in between, the
+    /// monotonic clock extrapolates.
     Wall(WallTime),
     /// A write request of a client.
     Write {
@@ -66,9 +66,9 @@ pub enum Input {
         ops: Vec<Op>,
         /// The members that must store the write durably before the reply.
         wait: Wait,
-        /// The client's deadline, until which even offline members are awaited. With `None`, the wait ends as soon as the
-        /// online members can't satisfy it, and after [`WAIT_DEFAULT_MS`](chinwag_base::limits::WAIT_DEFAULT_MS) at the
-        /// latest.
+        /// The client's deadline, until which even offline members are awaited. With `None`, the wait ends as
+        /// soon as the online members can't satisfy it, and after
+        /// [`WAIT_DEFAULT_MS`](chinwag_base::limits::WAIT_DEFAULT_MS) at the latest.
         wait_until: Option<Moment>,
     },
     /// A client asks how and when the last write to a key reached each member. Answered by [`Reply::Traced`].
@@ -78,13 +78,14 @@ pub enum Input {
         key: Key,
     },
     /// Starts an exchange with each peer that has had no exchange after `since`, for
-    /// [`Gossip::convergence_since`](crate::Gossip::convergence_since). Repeat this input while waiting, because an exchange
-    /// may fail.
+    /// [`Gossip::convergence_since`](crate::Gossip::convergence_since). Repeat this input while waiting,
+    /// because an exchange may fail.
     CompareAll {
         /// Earlier exchanges don't count.
         since: Moment,
     },
-    /// Whether this node is connected to only some of the online members by design; assumed not until this input says so.
+    /// Whether this node is connected to only some of the online members by design;
+    /// assumed not until this input says so.
     PartialMesh(bool),
     /// The newest protocol version that all members have announced, offline ones too.
     CommonProtocol(u16),
@@ -95,14 +96,15 @@ pub enum Input {
     Persisted {
         batch: BatchId,
     },
-    /// A batch is certainly *not* durable. If the driver can't tell whether the batch is durable, it must end the process
-    /// instead.
+    /// A batch is certainly *not* durable. If the driver can't tell whether the batch is durable, it must end
+    /// the process instead.
     PersistFailed {
         batch: BatchId,
         /// The reason, as human-readable text.
         why: String,
     },
-    /// Write a checkpoint now, and drop unneeded rows from the log. [`Gossip::is_checkpoint_done`] reports the completion.
+    /// Write a checkpoint now, and drop unneeded rows from the log.
+    /// [`Gossip::is_checkpoint_done`] reports the completion.
     ///
     /// [`Gossip::is_checkpoint_done`]: crate::Gossip::is_checkpoint_done
     RequestCheckpoint,
@@ -112,7 +114,8 @@ pub enum Input {
         /// The reason, as human-readable text.
         why: String,
     },
-    /// A message couldn't be queued for a peer. Needed for bulk frames only: gossip frames may be dropped silently.
+    /// A message couldn't be queued for a peer.
+    /// Needed for bulk frames only: gossip frames may be dropped silently.
     SendRefused {
         to: NodeId,
         /// The lane that was full.
@@ -132,7 +135,8 @@ pub struct Member {
     pub role: Role,
 }
 
-/// The members that must store a write durably before the client is answered. This node counts as one of the members.
+/// The members that must store a write durably before the client is answered.
+/// This node counts as one of the members.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum Wait {
     /// This node only.
@@ -144,7 +148,8 @@ pub enum Wait {
     Majority,
     /// All members, online or not.
     All,
-    /// Every member that was online when the write became durable here, unless it goes offline or falls silent.
+    /// Every member that was online when the write became durable here,
+    /// unless it goes offline or falls silent.
     Online,
 }
 
@@ -158,20 +163,21 @@ pub enum Output {
         lane: Lane,
         message: Message,
     },
-    /// Write these rows durably, in this order, atomically; then answer `Persisted` or `PersistFailed`. The next batch
-    /// follows only after that answer.
+    /// Write these rows durably, in this order, atomically; then answer `Persisted` or `PersistFailed`.
+    /// The next batch follows only after that answer.
     Persist {
         batch: BatchId,
         /// The log position of the batch's first row.
         first: u64,
         /// The log rows to write.
         rows: Vec<Row>,
-        /// The values that these rows delete or overwrite on the authority of a single peer. Save the values durably
-        /// *before* the rows; if saving fails, the batch has failed.
+        /// The values that these rows delete or overwrite on the authority of a single peer.
+        /// Save the values durably *before* the rows; if saving fails, the batch has failed.
         replaced: Vec<Replaced>,
     },
-    /// Write this checkpoint atomically, after all earlier batches; then answer `Checkpointed` or `CheckpointFailed`. The
-    /// next checkpoint follows only after that answer. Later batches may become durable first.
+    /// Write this checkpoint atomically, after all earlier batches; then answer `Checkpointed` or
+    /// `CheckpointFailed`. The next checkpoint follows only after that answer.
+    /// Later batches may become durable first.
     Checkpoint {
         /// The cells that have changed since the last checkpoint.
         checkpoint: Box<Checkpoint>,
@@ -211,8 +217,8 @@ pub struct Written {
     pub of: usize,
     /// Whether enough members confirmed the write. If not, the write is still applied and keeps replicating.
     pub met: bool,
-    /// If too few members confirmed the write, the members that haven't, in id order. Otherwise those for which
-    /// [`Wait::Online`] has stopped waiting.
+    /// If too few members confirmed the write, the members that haven't, in id order.
+    /// Otherwise those for which [`Wait::Online`] has stopped waiting.
     pub lacking: Vec<NodeId>,
     /// Time since the request.
     pub after: Duration,
@@ -248,7 +254,8 @@ pub enum WriteError {
     /// This node is a reader: other members would refuse its writes.
     #[error("this member is a reader, so it cannot write")]
     ReadOnly,
-    /// This node has written in more than [`UNTHROTTLED_GENERATIONS_MAX`] generations, and hasn't run for a minute yet.
+    /// This node has written in more than [`UNTHROTTLED_GENERATIONS_MAX`] generations,
+    /// and hasn't run for a minute yet.
     #[error(
         "this node has restarted more than {UNTHROTTLED_GENERATIONS_MAX} times; it takes writes after running for a minute"
     )]

@@ -1,76 +1,82 @@
 //! Replication: eager push and anti-entropy between replicas, as a pure state machine.
 //!
-//! A [`Gossip`] owns this node's [`Replica`](chinwag_crdt::Replica) and decides when a write is durable and how it
-//! spreads. It is a [`Core`](chinwag_base::Core) without I/O.
+//! A [`Gossip`] owns this node's [`Replica`](chinwag_crdt::Replica) and decides when a write is durable and
+//! how it spreads. It is a [`Core`](chinwag_base::Core) without I/O.
 //!
 //! # Writes: from a client to the disk
 //!
-//! Client writes and received entries share a bounded queue. Whenever the disk is free, the whole queue becomes one batch
-//! (group commit), which is staged in the replica, invisible to readers, and emitted as [`Output::Persist`]. Once durable,
-//! the batch is committed in one step: made visible, acknowledged, and sent to peers. If the disk write fails, the state is
-//! unchanged and the batch's clients receive an error. An invalid operation fails only its own request. After several
-//! clients were answered together, the next batch waits a moment, so that their next writes share a batch again.
+//! Client writes and received entries share a bounded queue. Whenever the disk is free, the whole queue
+//! becomes one batch (group commit), which is staged in the replica, invisible to readers, and emitted as
+//! [`Output::Persist`]. Once durable, the batch is committed in one step: made visible, acknowledged, and
+//! sent to peers. If the disk write fails, the state is unchanged and the batch's clients receive an error.
+//! An invalid operation fails only its own request. After several clients were answered together, the next
+//! batch waits a moment, so that their next writes share a batch again.
 //!
-//! *Only durable writes are claimed* in acknowledgements, clocks and digests, and our own writes are sent only when
-//! durable. That makes an acknowledgement from a peer worth waiting for ([`Wait`]). Entries of other writers are
-//! forwarded at once.
+//! *Only durable writes are claimed* in acknowledgements, clocks and digests, and our own writes are sent
+//! only when durable. That makes an acknowledgement from a peer worth waiting for ([`Wait`]).
+//! Entries of other writers are forwarded at once.
 //!
 //! # Dissemination: from one node to all
 //!
-//! Demers et al., *Epidemic algorithms for replicated database maintenance* (PODC 1987), distinguish *rumor mongering*,
-//! which is fast and may fail, from *anti-entropy*, which is slow and reliable. Here:
+//! Demers et al., *Epidemic algorithms for replicated database maintenance* (PODC 1987), distinguish *rumor
+//! mongering*, which is fast and may fail, from *anti-entropy*, which is slow and reliable. Here:
 //!
-//! - **Push.** A durable write is sent at once to all peers on the gossip lane, which may drop it. They acknowledge it
-//!   when it is durable there. If not all members are one hop away, or there are many, it travels along a
-//!   self-repairing tree (`broadcast`).
-//! - **Summaries.** Shortly after a change, a node sends its peers the digests of its clock and its state. From these each node
-//!   knows which peers hold the same state: all members ([`Event::Converged`]), or all that are online ([`Event::Partial`]). A
-//!   peer whose clock differs for longer than entries need to arrive gets an additional exchange. A difference that makes no
-//!   progress is reported ([`Event::Stuck`]).
-//! - **Partial meshes.** Peers gossip which other members have their state (`indirect_agreement`). A client's wait needs each
-//!   member's own acknowledgement, so it asks for the connections that it lacks ([`Output::Connect`]).
-//! - **Anti-entropy.** In every round, at first contact, and after a gap in pushed entries, two replicas run an exchange of up to
-//!   three steps, as few as needed. *Step 1* compares the digests, which costs 30 bytes and ends most exchanges. *Step 2*:
-//!   each side sends the changes of its clock since its last report, and fetches exactly the missing entries from the other's
-//!   log. *Step 3*: entries that are in no log any more arrive by a state transfer of the cells (`transfer`).
+//! - **Push.** A durable write is sent at once to all peers on the gossip lane, which may drop it. They
+//!   acknowledge it when it is durable there. If not all members are one hop away, or there are many, it
+//!   travels along a self-repairing tree (`broadcast`).
+//! - **Summaries.** Shortly after a change, a node sends its peers the digests of its clock and its state.
+//!   From these each node knows which peers hold the same state: all members ([`Event::Converged`]), or all
+//!   that are online ([`Event::Partial`]). A peer whose clock differs for longer than entries need to arrive
+//!   gets an additional exchange. A difference that makes no progress is reported ([`Event::Stuck`]).
+//! - **Partial meshes.** Peers gossip which other members have their state (`indirect_agreement`). A client's
+//!   wait needs each member's own acknowledgement, so it asks for the connections that it lacks
+//!   ([`Output::Connect`]).
+//! - **Anti-entropy.** In every round, at first contact, and after a gap in pushed entries, two replicas run
+//!   an exchange of up to three steps, as few as needed. *Step 1* compares the digests, which costs 30 bytes
+//!   and ends most exchanges. *Step 2*: each side sends the changes of its clock since its last report, and
+//!   fetches exactly the missing entries from the other's log. *Step 3*: entries that are in no log any more
+//!   arrive by a state transfer of the cells (`transfer`).
 //!
-//! The clock is the duplicate filter: an entry that it covers is a duplicate, and no other record of received entries
-//! is needed. (Scuttlebutt reconciliation, van Renesse et al., LADIS 2008, does the same with version vectors. Explicit
-//! gaps let push and exchange overlap freely, because an entry received out of order doesn't imply the earlier ones.)
+//! The clock is the duplicate filter: an entry that it covers is a duplicate, and no other record of received
+//! entries is needed. (Scuttlebutt reconciliation, van Renesse et al., LADIS 2008, does the same with version
+//! vectors. Explicit gaps let push and exchange overlap freely, because an entry received out of order
+//! doesn't imply the earlier ones.)
 //!
 //! # Flow control
 //!
-//! The side that *lacks* entries requests them by dot, one chunk at a time ([`Message::Want`]), and requests the next
-//! chunk when the last one is durable. The sender keeps no state, a node that has missed much can fetch from several
-//! peers without duplicates, and unsolicited entries are recognised.
+//! The side that *lacks* entries requests them by dot, one chunk at a time ([`Message::Want`]), and requests
+//! the next chunk when the last one is durable. The sender keeps no state, a node that has missed much can
+//! fetch from several peers without duplicates, and unsolicited entries are recognised.
 //!
 //! # Retention
 //!
-//! Entries that every member is known to hold durably are dropped from the log; a single node keeps none. Beyond a size
-//! limit the oldest are dropped in any case, so an absent member can't make the log grow without bound: it gets a state
-//! transfer when it returns. On disk, a checkpoint ([`Output::Checkpoint`]) regularly replaces the log rows before it
-//! ([`MemoryStore`]).
+//! Entries that every member is known to hold durably are dropped from the log; a single node keeps none.
+//! Beyond a size limit the oldest are dropped in any case, so an absent member can't make the log grow
+//! without bound: it gets a state transfer when it returns. On disk, a checkpoint ([`Output::Checkpoint`])
+//! regularly replaces the log rows before it ([`MemoryStore`]).
 //!
 //! # Knowledge about peers
 //!
-//! `known` is a clock that never covers more than the peer has stored durably. This clock decides when a `--wait` is
-//! satisfied and which peers are behind. It is dropped with the connection, since the peer may return with another disk. A
-//! clock that covers writes that this node never made is refused, and a peer that doesn't deliver the entries that its clock
-//! covers gets no requests for a while. If a clock exceeds the size limits, the excess is processed after the accepted part
-//! has been fetched.
+//! `known` is a clock that never covers more than the peer has stored durably. This clock decides when a
+//! `--wait` is satisfied and which peers are behind. It is dropped with the connection, since the peer may
+//! return with another disk. A clock that covers writes that this node never made is refused, and a peer that
+//! doesn't deliver the entries that its clock covers gets no requests for a while.
+//! If a clock exceeds the size limits, the excess is processed after the accepted part has been fetched.
 //!
-//! Each member's last acknowledged clock outlives the connection, only to count the writes that are on this machine alone
-//! ([`Gossip::writes_only_here`]).
+//! Each member's last acknowledged clock outlives the connection, only to count the writes that are on this
+//! machine alone ([`Gossip::writes_only_here`]).
 //!
-//! Entries travel in bundles, which their authors have signed ([`chinwag_crdt::bundle`]). `node` checks the signatures before
-//! a message arrives here. Every receiver checks the role of the *author*: writes of a reader are refused, whichever peer
-//! sends them, and are never requested. Roles are known for members only. Entries of other authors, which are mostly former
-//! members, are accepted from peers that may write themselves, and so are those of a reader that once could write.
+//! Entries travel in bundles, which their authors have signed ([`chinwag_crdt::bundle`]). `node` checks the
+//! signatures before a message arrives here. Every receiver checks the role of the *author*: writes of a
+//! reader are refused, whichever peer sends them, and are never requested. Roles are known for members only.
+//! Entries of other authors, which are mostly former members, are accepted from peers that may write
+//! themselves, and so are those of a reader that once could write.
 //!
 //! # Components
 //!
-//! [`Gossip`] owns the components. They never call each other: `Gossip::handle` changes one, then `Gossip::run_follow_up_work` lets
-//! all of them continue. Each changes its own fields, and adds outputs to the `Context` (time, settings, random numbers).
+//! [`Gossip`] owns the components. They never call each other: `Gossip::handle` changes one, then
+//! `Gossip::run_follow_up_work` lets all of them continue. Each changes its own fields, and adds outputs to
+//! the `Context` (time, settings, random numbers).
 //!
 //! | component | owns | may also change | file |
 //! |---|---|---|---|
@@ -90,8 +96,8 @@
 //! | · `Transfer` | incoming state transfers, and repair of damaged cells | the replica: applies durable cells | `transfer.rs` |
 //! | · `CellServer` | outgoing state transfers | | `transfer/server.rs` |
 //!
-//! Entries that `Pull` has requested go to `Commits`, like any received entry. The intervals are in `config.rs`, and the contract of
-//! the disk is in `store.rs`.
+//! Entries that `Pull` has requested go to `Commits`, like any received entry.
+//! The intervals are in `config.rs`, and the contract of the disk is in `store.rs`.
 
 mod acknowledged;
 mod agreement;

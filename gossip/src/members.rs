@@ -14,7 +14,8 @@ const CLOCK_AHEAD_EVENT_SPACING: Duration = Duration::from_secs(10);
 pub(crate) struct Members {
     me: NodeId,
     all: BTreeMap<NodeId, Member>,
-    /// Whether `all` is the overlay's member list, and not just the first records that a newcomer has received.
+    /// Whether `all` is the overlay's member list, and not just the first records that a newcomer has
+    /// received.
     are_known: bool,
     /// See [`Input::PartialMesh`](crate::Input::PartialMesh).
     has_partial_mesh: bool,
@@ -154,8 +155,8 @@ impl Members {
         writers.next().is_none_or(|lowest| lowest.node >= self.me)
     }
 
-    /// Whether to report this writer's clock skew now, within the rate limit. Only members are reported, because peers could
-    /// fill the memory with invented ids.
+    /// Whether to report this writer's clock skew now, within the rate limit.
+    /// Only members are reported, because peers could fill the memory with invented ids.
     pub(crate) fn should_report_skew(&mut self, node: NodeId, now: Moment) -> bool {
         let is_recent = |at: &Moment| *at + CLOCK_AHEAD_EVENT_SPACING > now;
         let is_due = self.all.contains_key(&node) && !self.clock_reported.get(&node).is_some_and(is_recent);

@@ -12,15 +12,15 @@ use std::sync::Arc;
 /// Digests of a replica's durable state. Comparing them is the first and cheapest step of anti-entropy.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Summary {
-    /// Increases with every summary that the node sends, so that a receiver can ignore a summary that was overtaken on
-    /// another lane.
+    /// Increases with every summary that the node sends, so that a receiver can ignore a summary that was
+    /// overtaken on another lane.
     pub number: u32,
     /// Digest of the clock: the applied entries.
     pub clock: Digest,
     /// Digest of the live state.
     pub state: Digest,
-    /// Whether the state may contain writes that the clock doesn't cover, after a state transfer. Two replicas with equal
-    /// clocks may then have different states.
+    /// Whether the state may contain writes that the clock doesn't cover, after a state transfer.
+    /// Two replicas with equal clocks may then have different states.
     pub unsettled: bool,
 }
 
@@ -31,7 +31,8 @@ impl Summary {
     }
 }
 
-/// A message between two replicas. [`Message::lane`] gives the message's lane, and the message fits one frame of that lane.
+/// A message between two replicas. [`Message::lane`] gives the message's lane,
+/// and the message fits one frame of that lane.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub enum Message {
     /// Gossip lane: entries written by the sender, as soon as they are durable.
@@ -39,7 +40,8 @@ pub enum Message {
         #[serde(with = "packed::bundles")]
         bundles: Vec<Arc<Bundle>>,
     },
-    /// Gossip lane: the durable clock of the sender for some replicas, as an acknowledgement or an announcement.
+    /// Gossip lane: the durable clock of the sender for some replicas,
+    /// as an acknowledgement or an announcement.
     Ack {
         /// The sender's clock, restricted to the acknowledged replicas.
         clock: Clock,
@@ -47,11 +49,12 @@ pub enum Message {
     /// Gossip lane: a summary of the sender's durable state, sent shortly after a change.
     Summary {
         summary: Summary,
-        /// Whether the sender requests the receiver's summary, because it doesn't know whether the two states are equal.
+        /// Whether the sender requests the receiver's summary,
+        /// because it doesn't know whether the two states are equal.
         ask: bool,
     },
-    /// Bulk lane, digest comparison: opens an exchange. Usually both sides have the same state, so the message carries only one
-    /// combined digest.
+    /// Bulk lane, digest comparison: opens an exchange. Usually both sides have the same state, so the
+    /// message carries only one combined digest.
     Compare {
         /// Number of the sender's summary; identifies the exchange.
         number: u32,
@@ -68,8 +71,8 @@ pub enum Message {
     },
     /// Bulk lane, clock exchange: the sender's whole clock, or the changes since the sender's last report.
     Report(Report),
-    /// Bulk lane, clock exchange: requests the receiver's whole clock. Sent when a report of changes refers to a base clock that
-    /// the sender lacks.
+    /// Bulk lane, clock exchange: requests the receiver's whole clock. Sent when a report of changes refers
+    /// to a base clock that the sender lacks.
     WantClock,
     /// Bulk lane: requests entries, at most one chunk.
     Want {
@@ -85,7 +88,8 @@ pub enum Message {
         /// The bundles that contain the requested entries.
         #[serde(with = "packed::bundles")]
         bundles: Vec<Arc<Bundle>>,
-        /// Whether some of the requested entries are no longer in the log, so that a state transfer is needed.
+        /// Whether some of the requested entries are no longer in the log,
+        /// so that a state transfer is needed.
         cut: bool,
     },
     /// Bulk lane, state transfer: opens the transfer by requesting the receiver's causal context.
@@ -93,17 +97,17 @@ pub enum Message {
         number: u32,
         /// Number of sketch symbols requested as well; 0 if all cells are to be sent.
         symbols: u32,
-        /// Whether the sender needs only cells that were lost on its own disk. The receiver then answers even if it has
-        /// damaged cells too.
+        /// Whether the sender needs only cells that were lost on its own disk.
+        /// The receiver then answers even if it has damaged cells too.
         repair: bool,
     },
-    /// Bulk lane, state transfer: the answer to an `Open`. A sender that can't provide cells, because some are damaged, also
-    /// answers any other transfer request with this message.
+    /// Bulk lane, state transfer: the answer to an `Open`. A sender that can't provide cells, because some
+    /// are damaged, also answers any other transfer request with this message.
     Context {
         /// The `number` of the request that this message answers.
         number: u32,
-        /// The causal context of the cells (clock, pending removals and reset baselines); `None` if the sender can't provide
-        /// cells.
+        /// The causal context of the cells (clock, pending removals and reset baselines); `None` if the
+        /// sender can't provide cells.
         #[serde(with = "compact_context")]
         context: Option<TransferContext>,
         /// Number of cells, for progress reports.
@@ -118,7 +122,8 @@ pub enum Message {
         /// Cells of the receiver, by id.
         #[serde(with = "packed::ids")]
         ids: BTreeSet<CellId>,
-        /// Keys that the sender has. The receiver returns its own cell for each key, even if the cell is empty.
+        /// Keys that the sender has. The receiver returns its own cell for each key,
+        /// even if the cell is empty.
         keys: BTreeSet<Key>,
     },
     /// Bulk lane, transfer of all cells: requests the next cells of the whole state.
@@ -133,8 +138,8 @@ pub enum Message {
         number: u32,
         #[serde(with = "packed::slice")]
         slice: Slice,
-        /// Requested keys whose cells didn't fit. If no cell fits, the first cell exceeds a frame, and the transfer falls
-        /// back to sending all cells.
+        /// Requested keys whose cells didn't fit. If no cell fits, the first cell exceeds a frame, and the
+        /// transfer falls back to sending all cells.
         left: BTreeSet<Key>,
         /// Whether some requested cell ids are unknown to the sender. Then all cells must be sent.
         stale: bool,
@@ -150,29 +155,31 @@ pub enum Message {
         /// How and when the write arrived, if the sender still has that record.
         arrival: Option<Arrival>,
     },
-    /// Gossip lane: entries of any author that travel along the broadcast tree. A receiver forwards the entries that it hasn't
-    /// seen before.
+    /// Gossip lane: entries of any author that travel along the broadcast tree.
+    /// A receiver forwards the entries that it hasn't seen before.
     Relay {
         #[serde(with = "packed::bundles")]
         bundles: Vec<Arc<Bundle>>,
     },
     /// Gossip lane: a forwarded entry was a duplicate; the connection becomes lazy in both directions.
     Prune,
-    /// Gossip lane: an announced entry didn't arrive along the tree; the connection becomes eager in both directions.
+    /// Gossip lane: an announced entry didn't arrive along the tree;
+    /// the connection becomes eager in both directions.
     Graft,
     /// Bulk lane, transfer of differing cells: requests more symbols of a sketch.
     MoreSymbols {
         number: u32,
         /// Number of symbols already received.
         have: u32,
-        /// The first symbol received, which sums all cells. If the receiver's first symbol differs, its cells have changed,
-        /// and it sends a new context with all symbols.
+        /// The first symbol received, which sums all cells. If the receiver's first symbol differs, its cells
+        /// have changed, and it sends a new context with all symbols.
         #[serde(with = "packed::symbols::one")]
         first: Symbol,
         /// Total number of symbols wanted.
         symbols: u32,
     },
-    /// Bulk lane, transfer of differing cells: the answer to `MoreSymbols`, if the sender's cells haven't changed.
+    /// Bulk lane, transfer of differing cells: the answer to `MoreSymbols`,
+    /// if the sender's cells haven't changed.
     Symbols {
         /// The `number` of the request that this message answers.
         number: u32,
@@ -180,8 +187,8 @@ pub enum Message {
         #[serde(with = "packed::symbols")]
         symbols: Vec<Symbol>,
     },
-    /// Bulk lane, state transfer: one part (piece) of a transfer context that doesn't fit one frame. The last piece is sent as a
-    /// `Context` message.
+    /// Bulk lane, state transfer: one part (piece) of a transfer context that doesn't fit one frame.
+    /// The last piece is sent as a `Context` message.
     Piece {
         /// The `number` of the request that this message answers.
         number: u32,
@@ -198,7 +205,8 @@ pub enum Message {
     },
 }
 
-/// One part of a report of the sender's clock. Clocks only grow within a connection, so each part is valid by itself.
+/// One part of a report of the sender's clock.
+/// Clocks only grow within a connection, so each part is valid by itself.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct Report {
     /// The sender's summary. Its clock digest is the digest of the complete reported clock.
@@ -338,8 +346,9 @@ pub(crate) fn fits(bundle: &Bundle, lane: Lane) -> bool {
     packed::bundles::weight(bundle) <= lane.frame_bytes_max() - FRAME_OVERHEAD_BYTES
 }
 
-/// Groups bundles so that each group fits a frame of `lane` and doesn't exceed a chunk, unless it is a single bundle.
-/// Bundles too large for the lane are omitted; those too large for the gossip lane travel by anti-entropy.
+/// Groups bundles so that each group fits a frame of `lane` and doesn't exceed a chunk, unless it is a single
+/// bundle. Bundles too large for the lane are omitted; those too large for the gossip lane travel by
+/// anti-entropy.
 pub(crate) fn frames(bundles: impl IntoIterator<Item = Arc<Bundle>>, lane: Lane) -> Vec<Vec<Arc<Bundle>>> {
     let frame_max = lane.frame_bytes_max() - FRAME_OVERHEAD_BYTES;
     let chunk_max = frame_max.min(CHUNK_BYTES_MAX);
@@ -363,8 +372,8 @@ pub(crate) fn frames(bundles: impl IntoIterator<Item = Arc<Bundle>>, lane: Lane)
     frames
 }
 
-/// Splits `clock`, restricted to `replicas`, into parts of at most about `bytes_max` bytes. Returns at least one part, which
-/// may be empty.
+/// Splits `clock`, restricted to `replicas`, into parts of at most about `bytes_max` bytes.
+/// Returns at least one part, which may be empty.
 pub(crate) fn parts(clock: &Clock, replicas: &[ReplicaId], bytes_max: usize) -> Vec<Clock> {
     /// Worst-case encoded size of a replica's id, base and lengths, and of one gap.
     const REPLICA_BYTES: usize = 32 + 9 + 9 + 9;

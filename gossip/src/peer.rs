@@ -1,5 +1,5 @@
-//! What this node knows about a connected peer: the peer's clock and summary, and the last report sent to the peer. Dropped
-//! with the connection, since the peer may return with another disk.
+//! What this node knows about a connected peer: the peer's clock and summary, and the last report sent to the
+//! peer. Dropped with the connection, since the peer may return with another disk.
 
 use crate::Summary;
 use crate::message::parts;
@@ -10,7 +10,8 @@ use chinwag_base::{Digest, Generation, Moment, NodeId, ReplicaId, Role};
 use chinwag_crdt::{Clock, Dot, Replica};
 use std::time::Duration;
 
-/// Minimum time between two full clock reports to a peer. A correct peer never needs two full reports in a row.
+/// Minimum time between two full clock reports to a peer.
+/// A correct peer never needs two full reports in a row.
 const FULL_REPORT_SPACING: Duration = Duration::from_millis(100);
 
 #[derive(Debug, Default)]
@@ -21,12 +22,13 @@ pub(crate) struct Peer {
     known: Clock,
     /// The number of the last local commit at which the peer was known to cover the whole local clock.
     covered_all_at: Option<u64>,
-    /// The local clock when the peer last had exactly the local state. `known` may be behind this clock, if the peer's
-    /// summary arrived before the entries.
+    /// The local clock when the peer last had exactly the local state. `known` may be behind this clock, if
+    /// the peer's summary arrived before the entries.
     in_sync_at: Clock,
     /// Whether the peer's state differed from the local state when the two clocks were last equal.
     has_other_state: bool,
-    /// The clock digest of the peer's last complete report, which the peer's next report of changes refers to.
+    /// The clock digest of the peer's last complete report,
+    /// which the peer's next report of changes refers to.
     reported: Option<Digest>,
     /// Whether a part of the peer's clock has exceeded the size limits since the last complete report.
     is_truncated: bool,
@@ -39,8 +41,8 @@ pub(crate) struct Peer {
     generation: Option<Generation>,
     /// Whether `Event::Behind` was emitted for the peer, and the peer hasn't been in sync since.
     behind_emitted: bool,
-    /// Since when the peer has had the local clock but a different state, while either state is unsettled (may contain writes
-    /// that its clock doesn't cover).
+    /// Since when the peer has had the local clock but a different state, while either state is unsettled
+    /// (may contain writes that its clock doesn't cover).
     differs_since: Option<Moment>,
     /// The local state digest when `Event::Corrupt` was last emitted for the peer.
     corrupt_at: Option<Digest>,
@@ -108,12 +110,14 @@ impl Peer {
         self.summary.is_some() || self.reported.is_some() || !self.known.is_empty()
     }
 
-    /// Whether the peer's whole clock has arrived, so that a write missing from `known` is really missing on the peer.
+    /// Whether the peer's whole clock has arrived, so that a write missing from `known` is really missing on
+    /// the peer.
     pub(crate) fn has_reported_all(&self) -> bool {
         self.reported.is_some()
     }
 
-    /// Whether the peer's whole clock is known from this connection, by a report or by a comparison of digests.
+    /// Whether the peer's whole clock is known from this connection,
+    /// by a report or by a comparison of digests.
     pub(crate) fn is_clock_known(&self) -> bool {
         self.reported.is_some() || self.covered_all_at.is_some() || !self.in_sync_at.is_empty()
     }
@@ -134,8 +138,8 @@ impl Peer {
         self.generation
     }
 
-    /// Records the generation of a pushed entry, and returns whether it is the peer's newest. The peer may have restarted
-    /// unnoticed, but its generation never decreases.
+    /// Records the generation of a pushed entry, and returns whether it is the peer's newest.
+    /// The peer may have restarted unnoticed, but its generation never decreases.
     pub(crate) fn is_of_newest_generation(&mut self, dot: Dot) -> bool {
         self.generation = self.generation.max(Some(dot.replica.generation));
         self.generation == Some(dot.replica.generation)
@@ -149,23 +153,25 @@ impl Peer {
         self.is_truncated |= !merge_bounded(&mut self.known, clock, ours);
     }
 
-    /// Merges the clock of an acknowledgement or a transfer context into the known clock. `ours` is the local clock.
+    /// Merges the clock of an acknowledgement or a transfer context into the known clock.
+    /// `ours` is the local clock.
     pub(crate) fn merge_acknowledged_clock(&mut self, clock: &Clock, ours: &Clock) {
         merge_bounded(&mut self.known, clock, ours);
     }
 
-    /// Handles the last part of a report of the clock with this `digest`. Returns false if the report has only the changes
-    /// `since` a clock that this node doesn't have.
+    /// Handles the last part of a report of the clock with this `digest`. Returns false if the report has
+    /// only the changes `since` a clock that this node doesn't have.
     pub(crate) fn completes_report(&mut self, since: Option<Digest>, digest: Digest) -> bool {
         let fits = since.is_none() || since == self.reported;
-        // After a truncated report, the next report of changes is rejected, so that the peer sends its whole clock again.
+        // After a truncated report, the next report of changes is rejected,
+        // so that the peer sends its whole clock again.
         let is_complete = !std::mem::take(&mut self.is_truncated);
         self.reported = (fits && is_complete).then_some(digest);
         fits
     }
 
-    /// Records that both sides have confirmed having `clock`, the local clock at `version`. The next reports are relative to
-    /// that clock.
+    /// Records that both sides have confirmed having `clock`, the local clock at `version`.
+    /// The next reports are relative to that clock.
     pub(crate) fn record_equal_clock(&mut self, clock: &Clock, version: Version) {
         self.known.merge(clock);
         self.reported = Some(version.digest);
@@ -194,7 +200,8 @@ impl Peer {
         self.has_other_state = false;
     }
 
-    /// Returns the number of writes in `ours` that the peer lacks; `None` if it lacks none or was already reported as behind.
+    /// Returns the number of writes in `ours` that the peer lacks; `None` if it lacks none or was already
+    /// reported as behind.
     pub(crate) fn newly_behind(&mut self, ours: &Clock) -> Option<u64> {
         let ops = ours.count_minus(&self.known);
         let was_behind = std::mem::replace(&mut self.behind_emitted, ops > 0);
@@ -208,7 +215,8 @@ impl Peer {
         self.covers_to
     }
 
-    /// Like [`Peer::advance_covered_log_position`], given that the peer has all entries up to the position `after`.
+    /// Like [`Peer::advance_covered_log_position`], given that the peer has all entries up to the position
+    /// `after`.
     pub(crate) fn covered_log_position_from(&self, after: u64, replica: &Replica, now: Version) -> u64 {
         if self.covered_all_at == Some(now.commit) {
             return replica.position();
@@ -220,8 +228,8 @@ impl Peer {
 
 /// Comparing the peer's state with the local state.
 impl Peer {
-    /// Stores the peer's summary `theirs`, and compares it with the local summary `ours`. The clocks are equal unless the
-    /// result is `OtherClock` or `Outdated`.
+    /// Stores the peer's summary `theirs`, and compares it with the local summary `ours`.
+    /// The clocks are equal unless the result is `OtherClock` or `Outdated`.
     pub(crate) fn compare(
         &mut self,
         theirs: Summary,
@@ -243,17 +251,18 @@ impl Peer {
             return Comparison::Same;
         }
         if ours.unsettled || theirs.unsettled {
-            // An unsettled state may contain more than its clock covers. The difference disappears as the entries arrive,
-            // unless the peer that sent the cells is gone.
+            // An unsettled state may contain more than its clock covers. The difference disappears as the
+            // entries arrive, unless the peer that sent the cells is gone.
             let is_lasting = *self.differs_since.get_or_insert(now) + settle_timeout <= now;
             return Comparison::Unsettled { is_lasting };
         }
-        // It is unknown which side is right, and joining cells would spread either side's loss to both. So the mismatch is
-        // only reported, for an operator to resolve.
+        // It is unknown which side is right, and joining cells would spread either side's loss to both.
+        // So the mismatch is only reported, for an operator to resolve.
         Comparison::Corrupt { is_new: self.corrupt_at.replace(ours.state) != Some(ours.state) }
     }
 
-    /// Records the local summary `ours` as the peer's summary, after the peer has confirmed that the two states are equal.
+    /// Records the local summary `ours` as the peer's summary, after the peer has confirmed that the two
+    /// states are equal.
     pub(crate) fn record_equal_state(&mut self, ours: Summary, unsettled: bool) {
         let number = self.summary.map_or(0, |newest| newest.number);
         self.summary = Some(Summary { number, unsettled, ..ours });
@@ -262,8 +271,9 @@ impl Peer {
 
 /// Reporting the local clock to the peer.
 impl Peer {
-    /// Builds the next report, either changes or the whole clock, and returns the digest that the changes refer to, and the
-    /// parts. A clock that exceeds one report is sent over successive reports, cycling through its replicas.
+    /// Builds the next report, either changes or the whole clock, and returns the digest that the changes
+    /// refer to, and the parts. A clock that exceeds one report is sent over successive reports, cycling
+    /// through its replicas.
     pub(crate) fn next_report(&mut self, clock: &Clock, versions: &Versions) -> (Option<Digest>, Vec<Clock>) {
         let (since, replicas): (_, Vec<ReplicaId>) = match self.last_report {
             LastReport::Whole(version) => (Some(version.digest), versions.changed_since(version).collect()),
@@ -284,7 +294,8 @@ impl Peer {
         (since.filter(|_| !is_truncated), parts)
     }
 
-    /// Handles the peer's request for the whole local clock. Returns whether the rate limit allows a full report now.
+    /// Handles the peer's request for the whole local clock.
+    /// Returns whether the rate limit allows a full report now.
     pub(crate) fn requests_full_report(&mut self, now: Moment) -> bool {
         let is_due = self.full_report_requested.is_none_or(|at| at + FULL_REPORT_SPACING <= now);
         if is_due {

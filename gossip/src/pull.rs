@@ -1,8 +1,9 @@
 //! Fetching, in chunks, the entries that a peer's clock covers and the local clock doesn't.
 //!
-//! The side that lacks entries requests them by dot, so the sender keeps no state between chunks. The sender answers with
-//! whole bundles, which may include entries that weren't requested. The next chunk is requested once the previous chunk is
-//! durable, which limits the data in flight. Entries requested from one peer aren't requested from another.
+//! The side that lacks entries requests them by dot, so the sender keeps no state between chunks. The sender
+//! answers with whole bundles, which may include entries that weren't requested. The next chunk is requested
+//! once the previous chunk is durable, which limits the data in flight. Entries requested from one peer
+//! aren't requested from another.
 
 use crate::backoff::Backoff;
 use crate::context::Context;
@@ -21,8 +22,8 @@ use std::time::Duration;
 const CONSECUTIVE_TRANSFER_TIME: Duration = Duration::from_secs(30);
 /// Back-off before a refused dot is requested again.
 const REFUSED_BACKOFF: Duration = Duration::from_secs(60);
-/// The shorter back-off for an entry that arrived too early: it depends on missing entries, on counters that this node
-/// must skip first, or on its author's promotion from reader.
+/// The shorter back-off for an entry that arrived too early: it depends on missing entries, on counters that
+/// this node must skip first, or on its author's promotion from reader.
 const EARLY_ENTRY_BACKOFF: Duration = Duration::from_secs(1);
 /// Delay after a failed commit before entries are requested again. A full disk stays full for a while.
 const RETRY_DELAY: Duration = Duration::from_secs(1);
@@ -32,13 +33,13 @@ const RETRY_DELAY: Duration = Duration::from_secs(1);
 pub(crate) struct Pull {
     /// Peers whose clock may cover entries that this node lacks.
     ahead: BTreeSet<NodeId>,
-    /// Peers whose missing entries have all been requested already, so asking these peers is pointless. Cleared when a
-    /// request fails.
+    /// Peers whose missing entries have all been requested already, so asking these peers is pointless.
+    /// Cleared when a request fails.
     exhausted: BTreeSet<NodeId>,
     open: BTreeMap<NodeId, BTreeMap<u32, Chunk>>,
     next_chunk: u32,
-    /// Peers whose log no longer has entries that this node needs, each with the time of that answer. A state transfer is
-    /// needed then.
+    /// Peers whose log no longer has entries that this node needs, each with the time of that answer.
+    /// A state transfer is needed then.
     cut: BTreeMap<NodeId, Moment>,
     /// The end of the last state transfer.
     transferred_at: Option<Moment>,
@@ -122,7 +123,8 @@ impl Pull {
         !self.open.is_empty()
     }
 
-    /// Whether a full-size chunk is requested and not overdue, which suggests that many more entries are missing.
+    /// Whether a full-size chunk is requested and not overdue,
+    /// which suggests that many more entries are missing.
     pub(crate) fn is_catching_up(&self) -> bool {
         let mut chunks = self.open.values().flat_map(BTreeMap::values);
         chunks.any(|chunk| {
@@ -157,8 +159,8 @@ impl Pull {
         self.is_due = true;
     }
 
-    /// Allows requests to `peer` again after its known clock has advanced. Nothing is requested yet, because new entries
-    /// usually arrive by push.
+    /// Allows requests to `peer` again after its known clock has advanced.
+    /// Nothing is requested yet, because new entries usually arrive by push.
     pub(crate) fn on_known_clock_advanced(&mut self, peer: NodeId) {
         self.exhausted.remove(&peer);
     }
@@ -169,7 +171,8 @@ impl Pull {
         self.is_due = true;
     }
 
-    /// Drops the open requests to `peer`, and sends no more before the peer's next report. Returns whether any request was open.
+    /// Drops the open requests to `peer`, and sends no more before the peer's next report.
+    /// Returns whether any request was open.
     pub(crate) fn abandon(&mut self, peer: NodeId) -> bool {
         self.ahead.remove(&peer);
         self.reconsider_all_peers();
@@ -189,7 +192,8 @@ impl Pull {
         was_open
     }
 
-    /// Puts the dot of an entry that the replica refused into back-off, so that it isn't requested again for a while.
+    /// Puts the dot of an entry that the replica refused into back-off,
+    /// so that it isn't requested again for a while.
     pub(crate) fn back_off_refused_dot(&mut self, dot: Dot, why: &chinwag_crdt::Refusal, now: Moment) {
         match why {
             chinwag_crdt::Refusal::Busy => {}
@@ -218,7 +222,8 @@ impl Pull {
         self.cut.remove(&peer);
     }
 
-    /// Treats every peer with a known clock as a possible source of entries again. Called after a state transfer ends.
+    /// Treats every peer with a known clock as a possible source of entries again.
+    /// Called after a state transfer ends.
     pub(crate) fn reset(&mut self, now: Moment, state: &State) {
         self.transferred_at = Some(now);
         self.reconsider_all_peers();
@@ -230,8 +235,8 @@ impl Pull {
 
 /// Sending requests for entries.
 impl Pull {
-    /// Requests missing entries within the flow-control limits. `pending` has the received dots that aren't durable yet, and
-    /// `queued` counts the entries and writes in the disk queue.
+    /// Requests missing entries within the flow-control limits. `pending` has the received dots that aren't
+    /// durable yet, and `queued` counts the entries and writes in the disk queue.
     pub(crate) fn plan(&mut self, cx: &mut Context, state: &State, pending: &Spans, queued: usize) {
         if !std::mem::take(&mut self.is_due) {
             return;
@@ -259,8 +264,8 @@ impl Pull {
                 }
                 let spans = self.dots_to_request_from(from, state, &[&asked, pending], remaining);
                 if spans.is_empty() {
-                    // If the peer has no missing entries, it leaves `ahead`. If they are all requested already, skip the
-                    // peer until a request fails.
+                    // If the peer has no missing entries, it leaves `ahead`.
+                    // If they are all requested already, skip the peer until a request fails.
                     if self.peer_has_missing_entries(from, state) {
                         self.exhausted.insert(from);
                     }
@@ -280,8 +285,8 @@ impl Pull {
         cx.send(from, Message::Want { chunk: number, spans });
     }
 
-    /// Requests the latest local entries from a peer with the same clock and a different state, to detect an author that
-    /// signed two versions of one write.
+    /// Requests the latest local entries from a peer with the same clock and a different state, to detect an
+    /// author that signed two versions of one write.
     pub(crate) fn request_latest_to_detect_fork(&mut self, cx: &mut Context, state: &State, from: NodeId) {
         let replica = state.replica();
         let after = replica.position().saturating_sub(CHUNK_ENTRIES_MAX as u64 / 2);
@@ -292,8 +297,8 @@ impl Pull {
         }
     }
 
-    /// Requests entries that a peer has announced and that didn't arrive along the tree. Does nothing while this node is
-    /// catching up, because missing entries then don't indicate a broken tree.
+    /// Requests entries that a peer has announced and that didn't arrive along the tree. Does nothing while
+    /// this node is catching up, because missing entries then don't indicate a broken tree.
     pub(crate) fn request_announced_entries(
         &mut self,
         cx: &mut Context,
@@ -324,8 +329,9 @@ impl Pull {
         asked
     }
 
-    /// The dots that must not be requested from a second peer: those of [`Pull::awaited_dots`], except graft requests below
-    /// `GRAFTS_AT_ONCE_MAX`. A graft may go to several peers, since a frame or a peer was already lost.
+    /// The dots that must not be requested from a second peer: those of [`Pull::awaited_dots`], except graft
+    /// requests below `GRAFTS_AT_ONCE_MAX`. A graft may go to several peers,
+    /// since a frame or a peer was already lost.
     fn requested_exclusively(&self) -> Spans {
         let mut asked = Spans::default();
         let mut times = BTreeMap::<Dot, usize>::new();
@@ -342,8 +348,8 @@ impl Pull {
         asked
     }
 
-    /// Up to `max` dots that the peer `id` covers and that aren't applied, in `excluded`, refused, or already requested from
-    /// that peer.
+    /// Up to `max` dots that the peer `id` covers and that aren't applied, in `excluded`, refused, or already
+    /// requested from that peer.
     fn dots_to_request_from(&self, id: NodeId, state: &State, excluded: &[&Spans], max: usize) -> Spans {
         let Some(peer) = state.peers().get(&id) else { return Spans::default() };
         let chunks = self.open.get(&id).into_iter().flat_map(BTreeMap::values);
@@ -376,12 +382,13 @@ impl Pull {
         !state.missing_dots(peer, clock, &[pending, self.refused.dots(), self.early.dots()], 1).is_empty()
     }
 
-    /// Picks a peer for a state transfer, if missing entries are in no log any more. Logs are cheaper and are tried first,
-    /// but only for one round, because a peer that writes constantly is always ahead.
+    /// Picks a peer for a state transfer, if missing entries are in no log any more. Logs are cheaper and are
+    /// tried first, but only for one round, because a peer that writes constantly is always ahead.
     ///
-    /// The most trusted peer is picked first. If entries are still missing after its transfer, they are scattered over several
-    /// members, and the next peers are random. With a fixed order all members would wait until the same peer has collected
-    /// everything, one transfer after the other (Demers and others 1987, section 1.3).
+    /// The most trusted peer is picked first. If entries are still missing after its transfer, they are
+    /// scattered over several members, and the next peers are random. With a fixed order all members would
+    /// wait until the same peer has collected everything, one transfer after the other (Demers and others
+    /// 1987, section 1.3).
     pub(crate) fn transfer_source(
         &mut self,
         cx: &mut Context,
@@ -487,8 +494,8 @@ impl Pull {
         ChunkOutcome::Entries(FetchedBundles { bundles: taken, is_graft })
     }
 
-    /// Moves each omitted dot to the open request that has the preceding dot. A bundle is sent with its first entry, so that
-    /// request's answer may include the omitted entry.
+    /// Moves each omitted dot to the open request that has the preceding dot.
+    /// A bundle is sent with its first entry, so that request's answer may include the omitted entry.
     fn move_to_adjacent_chunks(&mut self, omitted: Vec<Dot>) {
         for dot in omitted {
             let is_next = |chunk: &&mut Chunk| {
@@ -514,7 +521,8 @@ impl Pull {
         }
     }
 
-    /// Closes the received chunks that have no entries left in the disk queue, so that further chunks can be requested.
+    /// Closes the received chunks that have no entries left in the disk queue,
+    /// so that further chunks can be requested.
     pub(crate) fn close_durable(&mut self, pending: &Spans) {
         let is_open = |chunk: &Chunk| chunk.state != ChunkState::Arrived || chunk.spans.intersects(pending);
         for chunks in self.open.values_mut() {
@@ -525,7 +533,8 @@ impl Pull {
         self.open.retain(|_, chunks| !chunks.is_empty());
     }
 
-    /// Marks overdue requests as late, so that other peers may be asked too. Returns the peers whose request has timed out.
+    /// Marks overdue requests as late, so that other peers may be asked too.
+    /// Returns the peers whose request has timed out.
     pub(crate) fn expire(&mut self, cx: &Context) -> Vec<NodeId> {
         let now = cx.now();
         let config = cx.config();
@@ -546,8 +555,8 @@ impl Pull {
     }
 }
 
-/// Answers a peer's `Want` with as many bundles as fit a frame; the peer requests the rest again. Returns the number of
-/// entries sent.
+/// Answers a peer's `Want` with as many bundles as fit a frame; the peer requests the rest again.
+/// Returns the number of entries sent.
 pub(crate) fn on_want(cx: &mut Context, state: &State, from: NodeId, chunk: u32, spans: &Spans) -> usize {
     if spans.dots().is_none_or(|dots| dots > CHUNK_ENTRIES_MAX as u64) {
         cx.refuse(from, Refusal::MalformedWant);
@@ -555,8 +564,8 @@ pub(crate) fn on_want(cx: &mut Context, state: &State, from: NodeId, chunk: u32,
     }
     let replica = state.replica();
     let cut = dots(spans).any(|dot| replica.bundle(dot).is_none() && replica.clock().covers(dot));
-    // A bundle is sent only if its first entry is requested, so that two requests for parts of a bundle don't fetch it
-    // twice. If no first entry is requested, one bundle is sent anyway.
+    // A bundle is sent only if its first entry is requested, so that two requests for parts of a bundle don't
+    // fetch it twice. If no first entry is requested, one bundle is sent anyway.
     let first = |dot: Dot| replica.bundle(dot).filter(|bundle| bundle.first() == dot).cloned();
     let mut bundles: Vec<Arc<Bundle>> = dots(spans).filter_map(first).collect();
     if bundles.is_empty() {

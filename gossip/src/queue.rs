@@ -1,12 +1,13 @@
 //! Bounded in-memory queues of the client writes and received bundles that wait to be written to disk.
 //!
-//! Group commit (DeWitt et al. 1984): while one batch is being written, everything that arrives forms the next one. A
-//! commit costs one fsync regardless of its size, and a single client isn't delayed: only after several were answered
-//! together does the next batch wait for them.
+//! Group commit (DeWitt et al. 1984): while one batch is being written, everything that arrives forms the
+//! next one. A commit costs one fsync regardless of its size, and a single client isn't delayed: only after
+//! several were answered together does the next batch wait for them.
 //!
-//! A batch also costs a signature, and on each peer a verification, an fsync and an acknowledgement. So writes that wait for
-//! other members are grouped by the round trip instead of the fsync: they wait for the clients of the previous batch, as small
-//! segments wait for an acknowledgement in Nagle's algorithm (RFC 896).
+//! A batch also costs a signature, and on each peer a verification, an fsync and an acknowledgement. So
+//! writes that wait for other members are grouped by the round trip instead of the fsync: they wait for the
+//! clients of the previous batch, as small segments wait for an acknowledgement in Nagle's algorithm (RFC
+//! 896).
 
 use crate::transfer::TransferRows;
 use crate::{BatchId, Path, RequestId, Wait};
@@ -33,8 +34,8 @@ pub(crate) struct ReceivedBundle {
     pub(crate) path: Path,
 }
 
-/// The in-memory queues of client writes and of received bundles that wait for a commit. Their total number of entries and bytes
-/// is bounded.
+/// The in-memory queues of client writes and of received bundles that wait for a commit.
+/// Their total number of entries and bytes is bounded.
 #[derive(Debug, Default)]
 pub(crate) struct Queue {
     writes: VecDeque<Write>,
@@ -144,12 +145,13 @@ fn ops_bytes(ops: &[Op]) -> usize {
 
 /// Group-commit delay: the next batch waits for clients that are likely to write again.
 ///
-/// Without the delay, each commit contains only half of the clients: a batch starts as soon as the previous batch ends, so
-/// the clients just answered miss it by a round trip. (Compare `binlog_group_commit_sync_delay` in MySQL and `commit_delay`
-/// in PostgreSQL.)
+/// Without the delay, each commit contains only half of the clients: a batch starts as soon as the previous
+/// batch ends, so the clients just answered miss it by a round trip. (Compare
+/// `binlog_group_commit_sync_delay` in MySQL and `commit_delay` in PostgreSQL.)
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct CommitDelay {
-    /// Number of expected writes: one per client that was just answered or soon will be, plus the writes already queued.
+    /// Number of expected writes: one per client that was just answered or soon will be,
+    /// plus the writes already queued.
     pub(crate) writes: usize,
     /// When the batch starts at the latest.
     pub(crate) until: Moment,
@@ -158,8 +160,8 @@ pub(crate) struct CommitDelay {
 }
 
 impl CommitDelay {
-    /// Whether the queued writes keep waiting. A write that needs only this disk never waits for a round trip, and joins any
-    /// commit of received entries.
+    /// Whether the queued writes keep waiting. A write that needs only this disk never waits for a round
+    /// trip, and joins any commit of received entries.
     pub(crate) fn holds(&self, now: Moment, queue: &Queue) -> bool {
         let is_worth_it = || match self.is_replicated {
             true => queue.writes.iter().all(|write| write.wait != Wait::Local),
@@ -180,7 +182,8 @@ pub(crate) struct Batch {
     pub(crate) submitted: Moment,
     /// The client writes in the batch.
     pub(crate) writes: Vec<(Write, StagedWrite)>,
-    /// Writes that were refused in view of the batch's entries. A reader must see these entries before the refusal arrives.
+    /// Writes that were refused in view of the batch's entries. A reader must see these entries before the
+    /// refusal arrives.
     pub(crate) refusals: Vec<(RequestId, OpError)>,
     /// Requests cancelled after staging: the write is still committed, but gets no reply.
     pub(crate) cancelled: BTreeSet<RequestId>,

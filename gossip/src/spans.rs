@@ -5,8 +5,8 @@ use chinwag_crdt::Dot;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
-/// Runs `first..=last` of counters per replica. The dots of one writer are consecutive, so thousands of entries need
-/// only a few runs.
+/// Runs `first..=last` of counters per replica. The dots of one writer are consecutive, so thousands of
+/// entries need only a few runs.
 ///
 /// Decoded spans may be malformed: code that reads a peer's spans checks each run.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
@@ -27,8 +27,8 @@ impl Spans {
         self.0.iter().flat_map(|(replica, runs)| runs.iter().map(|(first, last)| (*replica, *first, *last)))
     }
 
-    /// The number of dots, if every run is well-formed: it starts above zero and after the previous run, and doesn't
-    /// end before it starts.
+    /// The number of dots, if every run is well-formed: it starts above zero and after the previous run, and
+    /// doesn't end before it starts.
     pub fn dots(&self) -> Option<u64> {
         let mut dots = 0_u64;
         for runs in self.0.values() {

@@ -1,5 +1,5 @@
-//! The shared state: this node's replica, the members, and the clock of each connected peer. All components of `Gossip` read
-//! it, and those that change it take `&mut State`.
+//! The shared state: this node's replica, the members, and the clock of each connected peer.
+//! All components of `Gossip` read it, and those that change it take `&mut State`.
 
 use crate::Spans;
 use crate::acknowledged::AcknowledgedClocks;
@@ -20,11 +20,13 @@ pub(crate) struct State {
     members: Members,
     peers: BTreeMap<NodeId, Peer>,
     acknowledged: AcknowledgedClocks,
-    /// In a partial mesh: online members that have had the local state, as this node has seen or a peer has reported.
+    /// In a partial mesh: online members that have had the local state,
+    /// as this node has seen or a peer has reported.
     indirectly_agreeing: BTreeSet<NodeId>,
     /// Peers that get no requests until the given time, because they failed to deliver.
     backoffs: BTreeMap<NodeId, Moment>,
-    /// Nodes whose clock, summary, connection or membership has changed since the last [`State::take_updated`].
+    /// Nodes whose clock, summary, connection or membership has changed since the last
+    /// [`State::take_updated`].
     updated: BTreeSet<NodeId>,
     /// The highest counter of this node's own dots that other members have removed or covered.
     claimed: u64,
@@ -78,7 +80,8 @@ impl State {
         self.versions.commit(replicas, self.replica.clock_digest());
     }
 
-    /// Whether the local state may differ from a peer's state with the same clock, after a state transfer or disk damage.
+    /// Whether the local state may differ from a peer's state with the same clock,
+    /// after a state transfer or disk damage.
     pub(crate) fn is_unsettled(&self) -> bool {
         self.replica.is_unsettled() || !self.replica.is_intact()
     }
@@ -89,8 +92,8 @@ impl State {
         bundle.entries().iter().find(is_other).map(|entry| entry.dot)
     }
 
-    /// Records that other members have removed or covered this node's dots up to `counter`, so that unused counters are
-    /// skipped. An implausibly high counter is ignored.
+    /// Records that other members have removed or covered this node's dots up to `counter`, so that unused
+    /// counters are skipped. An implausibly high counter is ignored.
     pub(crate) fn record_claimed_counter(&mut self, counter: u64) {
         let last = self.replica.clock().last(self.replica.me());
         if counter <= last.saturating_add(2 * COUNTER_AHEAD_MAX) {
@@ -103,14 +106,16 @@ impl State {
         Some(self.claimed).filter(|claimed| *claimed > self.replica.clock().last(self.replica.me()))
     }
 
-    /// Whether the clock of a running state transfer covers the entry `dot`, which is then neither requested nor accepted.
+    /// Whether the clock of a running state transfer covers the entry `dot`,
+    /// which is then neither requested nor accepted.
     pub(crate) fn is_in_transfer(&self, dot: Dot) -> bool {
         self.replica.session().is_some_and(|session| session.clock.covers(dot))
     }
 
-    /// Up to `max` dots that `theirs`, the clock of `peer`, covers and the local clock lacks. Dots in `excluded` and dots
-    /// that would be refused are left out. A writer's clock counts in full, even a reader's dots that a malicious state
-    /// transfer has put there: only another state transfer makes the clocks equal again.
+    /// Up to `max` dots that `theirs`, the clock of `peer`, covers and the local clock lacks. Dots in
+    /// `excluded` and dots that would be refused are left out. A writer's clock counts in full, even a
+    /// reader's dots that a malicious state transfer has put there: only another state transfer makes the
+    /// clocks equal again.
     pub(crate) fn missing_dots(
         &self,
         peer: NodeId,
@@ -161,7 +166,8 @@ impl State {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Acceptance {
     Accepted,
-    /// The author is unknown or a former writer, and the peer may not write. Another peer can deliver the entries.
+    /// The author is unknown or a former writer, and the peer may not write.
+    /// Another peer can deliver the entries.
     NotFromThisPeer,
     /// The author is a reader, and never could write.
     ByReader,
@@ -203,11 +209,12 @@ impl State {
         self.members.is_alive(node)
     }
 
-    /// Whether an author's entries are accepted from this peer. All decisions about an author's rights are made here.
+    /// Whether an author's entries are accepted from this peer.
+    /// All decisions about an author's rights are made here.
     ///
-    /// Most unknown authors are former members, whose entries stay valid, or new members, whose record hasn't arrived. Their
-    /// entries are accepted only from peers that may write, so a reader can't write under an invented key. The same rule
-    /// applies to an author that is a reader now but once could write.
+    /// Most unknown authors are former members, whose entries stay valid, or new members, whose record hasn't
+    /// arrived. Their entries are accepted only from peers that may write, so a reader can't write under an
+    /// invented key. The same rule applies to an author that is a reader now but once could write.
     pub(crate) fn accepts(&self, author: NodeId, peer: NodeId) -> Acceptance {
         match self.role_of(author) {
             Some(role) if role.may_write() => Acceptance::Accepted,
@@ -217,15 +224,15 @@ impl State {
         }
     }
 
-    /// A node's role, if it is known. A connected peer whose member record hasn't arrived has the role that admission
-    /// verified.
+    /// A node's role, if it is known. A connected peer whose member record hasn't arrived has the role that
+    /// admission verified.
     pub(crate) fn role_of(&self, node: NodeId) -> Option<Role> {
         let member = self.members.get(node).map(|member| member.role);
         member.or_else(|| self.peers.get(&node).map(Peer::role))
     }
 
-    /// Whether a state transfer is accepted from `peer`. A transfer has the same effect as writes, so it needs the right to
-    /// write.
+    /// Whether a state transfer is accepted from `peer`. A transfer has the same effect as writes, so it
+    /// needs the right to write.
     pub(crate) fn may_send_cells(&self, peer: NodeId) -> bool {
         self.role_of(peer).is_none_or(Role::may_write)
     }
@@ -284,8 +291,8 @@ impl State {
         self.peers.contains_key(&id) && !self.is_backed_off(id) && self.may_send_cells(id)
     }
 
-    /// Peers from which a state transfer may be requested, most trusted first: admins, then peers whose state another peer
-    /// shares, then the rest.
+    /// Peers from which a state transfer may be requested, most trusted first: admins, then peers whose state
+    /// another peer shares, then the rest.
     pub(crate) fn transfer_sources(&self) -> Vec<(NodeId, &Peer)> {
         let state = |peer: &Peer| peer.summary().map(|summary| summary.both());
         let mut states: BTreeMap<Option<Digest>, usize> = BTreeMap::new();
@@ -318,7 +325,8 @@ impl State {
         peer.summary().is_some_and(|theirs| theirs.clock == clock && theirs.state == state)
     }
 
-    /// Whether the member `id` is alive and has exactly the local state. Its own summary outweighs the reports of other peers.
+    /// Whether the member `id` is alive and has exactly the local state. Its own summary outweighs the
+    /// reports of other peers.
     pub(crate) fn agrees(&self, id: NodeId) -> bool {
         match self.peers.get(&id).filter(|peer| peer.summary().is_some()) {
             Some(peer) => self.is_alive(id) && self.is_in_sync(peer),
@@ -361,22 +369,23 @@ impl State {
     }
 
     fn check_clock(&mut self, from: NodeId, clock: &Clock) -> Result<(), Refusal> {
-        // No peer can have a write of this node that isn't durable locally, because writes are sent only once durable.
+        // No peer can have a write of this node that isn't durable locally,
+        // because writes are sent only once durable.
         let me = self.replica.me();
         let claimed = clock.last(me);
         if claimed <= self.replica.clock().last(me) {
             return Ok(());
         }
-        // A malicious member may have misled the peer, which would then ignore future writes with these counters. So skip
-        // the counters.
+        // A malicious member may have misled the peer, which would then ignore future writes with these
+        // counters. So skip the counters.
         if self.may_send_cells(from) {
             self.record_claimed_counter(claimed);
         }
         Err(Refusal::BogusClock)
     }
 
-    /// Merges a part of a peer's clock report. Returns false if the report is complete but refers to a base clock that this
-    /// node lacks.
+    /// Merges a part of a peer's clock report. Returns false if the report is complete but refers to a base
+    /// clock that this node lacks.
     ///
     /// # Errors
     /// If the reported clock covers writes that this node never made.
@@ -388,7 +397,8 @@ impl State {
         Ok(report.more || peer.completes_report(report.since, report.summary.clock))
     }
 
-    /// Returns the number of local writes that `peer` lacks; `None` if it lacks none or was already reported as behind.
+    /// Returns the number of local writes that `peer` lacks;
+    /// `None` if it lacks none or was already reported as behind.
     pub(crate) fn newly_behind(&mut self, peer: NodeId) -> Option<u64> {
         self.peers.get_mut(&peer)?.newly_behind(self.replica.clock())
     }
@@ -413,8 +423,8 @@ impl State {
         comparison
     }
 
-    /// Records that the peer `id` has confirmed having `clock`, the local clock at `version`. Returns whether that version
-    /// is still current.
+    /// Records that the peer `id` has confirmed having `clock`, the local clock at `version`.
+    /// Returns whether that version is still current.
     pub(crate) fn record_equal_clock(&mut self, id: NodeId, clock: &Clock, version: Version) -> bool {
         if let Some(peer) = self.peers.get_mut(&id) {
             self.updated.insert(id);
@@ -431,7 +441,8 @@ impl State {
         }
     }
 
-    /// Builds the next report of the local clock for the peer `to`. Returns the digest that the changes refer to, and the parts.
+    /// Builds the next report of the local clock for the peer `to`. Returns the digest that the changes refer
+    /// to, and the parts.
     pub(crate) fn next_report(&mut self, to: NodeId) -> Option<(Option<Digest>, Vec<Clock>)> {
         Some(self.peers.get_mut(&to)?.next_report(self.replica.clock(), &self.versions))
     }
@@ -486,8 +497,9 @@ impl State {
         self.drop_reset_baselines();
     }
 
-    /// The log position up to which every member is known to have all entries. An unconnected member counts as having none,
-    /// so the log is kept for its return, unless it is online and reported to have the local state.
+    /// The log position up to which every member is known to have all entries. An unconnected member counts
+    /// as having none, so the log is kept for its return, unless it is online and reported to have the local
+    /// state.
     fn log_position_covered_by_all(&mut self) -> u64 {
         if !self.members.are_known() {
             return 0;
@@ -511,9 +523,9 @@ impl State {
         self.members.others().map(|member| member.node).filter(lacks).collect()
     }
 
-    /// Drops the reset baselines of replicas that can't deliver an increment from before the reset any more: this
-    /// node, or the current generation of a peer that is in sync. Baselines of earlier generations stay, because a long-absent
-    /// member may still have writes of those generations.
+    /// Drops the reset baselines of replicas that can't deliver an increment from before the reset any more:
+    /// this node, or the current generation of a peer that is in sync. Baselines of earlier generations stay,
+    /// because a long-absent member may still have writes of those generations.
     fn drop_reset_baselines(&mut self) {
         if !self.replica.has_baselines_without_increments() {
             return;

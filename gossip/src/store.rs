@@ -1,8 +1,8 @@
 //! The storage model of a [`Gossip`](crate::Gossip), with an implementation in memory.
 //!
-//! A store has a log of numbered rows and a checkpoint with the cells as of one log position. A commit only appends
-//! rows, which takes one sequential write; changed cells follow later in bulk. Opening a store reads the checkpoint and
-//! replays the rows after it.
+//! A store has a log of numbered rows and a checkpoint with the cells as of one log position. A commit only
+//! appends rows, which takes one sequential write; changed cells follow later in bulk.
+//! Opening a store reads the checkpoint and replays the rows after it.
 
 use crate::Recovered;
 use chinwag_base::{Key, NodeId};
@@ -70,7 +70,8 @@ impl MemoryStore {
         self.cells.len()
     }
 
-    /// Damages each log row, and then each cell, for which `is_bad` returns true. Recovery detects the damage.
+    /// Damages each log row, and then each cell, for which `is_bad` returns true.
+    /// Recovery detects the damage.
     pub fn damage(&mut self, mut is_bad: impl FnMut() -> bool) {
         self.rows.values_mut().filter(|_| is_bad()).for_each(|row| *row = Row::Lost);
         let bad: Vec<Key> = self.cells.keys().filter(|_| is_bad()).cloned().collect();

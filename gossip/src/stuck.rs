@@ -1,12 +1,13 @@
 //! Detects that sync with a connected peer has stopped making progress, whatever the cause.
 //!
-//! Under load two replicas are never equal, and new writes may flow past a write that is stuck. So neither "the states
-//! differ" nor "something arrives" is a usable test. Instead, both clocks are recorded when a difference is first seen, and
-//! each round counts the recorded writes that either side still lacks. Progress means that this count falls. At zero, the
-//! clocks are recorded again.
+//! Under load two replicas are never equal, and new writes may flow past a write that is stuck. So neither
+//! "the states differ" nor "something arrives" is a usable test. Instead, both clocks are recorded when a
+//! difference is first seen, and each round counts the recorded writes that either side still lacks.
+//! Progress means that this count falls. At zero, the clocks are recorded again.
 //!
-//! Two other signs also count as progress: transferred cells that arrive on either side, and peer summaries that follow
-//! recent local clocks. While the clocks are equal and the states differ, only transferred cells count.
+//! Two other signs also count as progress: transferred cells that arrive on either side, and peer summaries
+//! that follow recent local clocks. While the clocks are equal and the states differ,
+//! only transferred cells count.
 
 use crate::Event;
 use crate::context::Context;
@@ -20,8 +21,8 @@ use std::time::Duration;
 
 const STUCK_AFTER: Duration = Duration::from_millis(SYNC_STUCK_MS);
 
-/// The open state differences with online members. A difference survives a reconnect, because reconnects may be a symptom of
-/// stuck sync.
+/// The open state differences with online members. A difference survives a reconnect, because reconnects may
+/// be a symptom of stuck sync.
 #[derive(Debug)]
 pub(crate) struct StuckSyncDetector {
     open: BTreeMap<NodeId, Difference>,
@@ -57,10 +58,11 @@ impl StuckSyncDetector {
         idle.filter(|(id, idle)| *idle >= STUCK_AFTER && state.peers().contains_key(id))
     }
 
-    /// Checks sync progress with all peers; call this once per round. `cells` is the number of cells received in the running
-    /// state transfer, if any.
+    /// Checks sync progress with all peers; call this once per round. `cells` is the number of cells received
+    /// in the running state transfer, if any.
     pub(crate) fn check_progress(&mut self, cx: &mut Context, state: &State, cells: Option<usize>) {
-        // Count at most two rounds: a longer gap between checks means that this process was paused or the machine slept.
+        // Count at most two rounds: a longer gap between checks means that this process was paused or the
+        // machine slept.
         let elapsed = cx.now().since(self.checked).min(cx.config().round * 2);
         let has_new_cells = cells > self.cells && cells > Some(0);
         self.checked = cx.now();

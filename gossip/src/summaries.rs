@@ -30,8 +30,9 @@ impl Summaries {
         Summary { number: self.number, ..state.summary() }
     }
 
-    /// Schedules a summary after a change of the local state, for the moment at which the changes seem to have ended. Each
-    /// member would send it to every other, and it would be outdated on arrival. While changes go on, the rounds send summaries.
+    /// Schedules a summary after a change of the local state, for the moment at which the changes seem to
+    /// have ended. Each member would send it to every other, and it would be outdated on arrival. While
+    /// changes go on, the rounds send summaries.
     pub(crate) fn plan(&mut self, cx: &Context, peers: usize) {
         let now = cx.now();
         let config = cx.config();

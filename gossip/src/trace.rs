@@ -1,7 +1,8 @@
-//! Tracing writes: each replica records how and when its latest writes arrived, and answers requests for these records.
+//! Tracing writes: each replica records how and when its latest writes arrived,
+//! and answers requests for these records.
 //!
-//! All times are by the clock of the member that reports them. Clocks differ, so the times of two members aren't
-//! directly comparable.
+//! All times are by the clock of the member that reports them. Clocks differ, so the times of two members
+//! aren't directly comparable.
 
 use crate::context::Context;
 use crate::state::State;
@@ -90,7 +91,8 @@ struct OpenTrace {
     until: Moment,
 }
 
-/// Recorded arrivals of writes, and open traces. They serve diagnosis only, and replication doesn't depend on them.
+/// Recorded arrivals of writes, and open traces.
+/// They serve diagnosis only, and replication doesn't depend on them.
 #[derive(Debug, Default)]
 pub(crate) struct Traces {
     records: BTreeMap<CounterFirstDot, Record>,
@@ -102,7 +104,8 @@ pub(crate) struct Traces {
 
 /// Recording the arrival of writes.
 impl Traces {
-    /// Records the arrival of a write. An earlier record of the same dot is replaced only if the write never became durable.
+    /// Records the arrival of a write. An earlier record of the same dot is replaced only if the write never
+    /// became durable.
     pub(crate) fn record_arrival(&mut self, dot: Dot, path: Path, arrived: WallTime) {
         let new = Arrival { path, arrived, durable: None };
         let arrival = &mut self.record_or_insert(dot, new).arrival;

@@ -1,17 +1,19 @@
 //! Step 3 of anti-entropy: a state transfer, for a replica that lacks entries that are in no log any more.
 //!
-//! The replica that is behind opens a *session* ([`Message::Open`]). The peer answers with a transfer context: its clock, and
-//! the removals that this clock doesn't cover. Once the context is durable, the replica requests cells, merges
-//! each with its own under both clocks, and extends its clock when the whole state has been compared. The rules and
-//! their reasons are in `chinwag_crdt`'s `transfer`.
+//! The replica that is behind opens a *session* ([`Message::Open`]). The peer answers with a transfer
+//! context: its clock, and the removals that this clock doesn't cover. Once the context is durable, the
+//! replica requests cells, merges each with its own under both clocks, and extends its clock when the whole
+//! state has been compared. The rules and their reasons are in `chinwag_crdt`'s `transfer`.
 //!
-//! - *By sketch*: unless the replica is empty, the context comes with a sketch of the peer's cells (rateless IBLT). Subtracting
-//!   our own cells leaves the ids of the differing ones, and only these are sent. The required length of the sketch is
-//!   unknown, so it is sent in pieces ([`Message::MoreSymbols`]) until it can be decoded.
-//! - *All cells*: if much differs, or the sketch can't be decoded, all cells are sent in slices, in key order.
+//! - *By sketch*: unless the replica is empty, the context comes with a sketch of the peer's cells (rateless
+//!   IBLT). Subtracting our own cells leaves the ids of the differing ones, and only these are sent. The
+//!   required length of the sketch is unknown, so it is sent in pieces ([`Message::MoreSymbols`]) until it
+//!   can be decoded.
+//! - *All cells*: if much differs, or the sketch can't be decoded, all cells are sent in slices,
+//!   in key order.
 //!
-//! The answering side (`server`) keeps no session, and any peer that covers the context's clock can send the next slice. So
-//! a session survives the loss of its first peer, and a restart.
+//! The answering side (`server`) keeps no session, and any peer that covers the context's clock can send the
+//! next slice. So a session survives the loss of its first peer, and a restart.
 
 mod differing;
 mod repair;
@@ -36,10 +38,12 @@ use std::time::Duration;
 
 /// Timeout after which a transfer session is abandoned if no peer can continue it.
 const SESSION_TIMEOUT: Duration = Duration::from_secs(30);
-/// Number of anti-entropy rounds after which a transfer session is abandoned if no connected peer's clock covers the transfer
-/// context. By then, entries in flight have arrived, so no peer will ever cover the context.
+/// Number of anti-entropy rounds after which a transfer session is abandoned if no connected peer's clock
+/// covers the transfer context. By then, entries in flight have arrived,
+/// so no peer will ever cover the context.
 const ROUNDS_WITHOUT_PEER_MAX: u32 = 3;
-/// Minimum time between two skips of this node's own dot counters. Each skip costs every member a comparison of all cells.
+/// Minimum time between two skips of this node's own dot counters.
+/// Each skip costs every member a comparison of all cells.
 const COUNTER_SKIP_SPACING: Duration = Duration::from_millis(100);
 /// Minimum time between two progress events.
 const PROGRESS_SPACING: Duration = Duration::from_secs(1);
@@ -55,7 +59,8 @@ pub(crate) struct Transfer {
     is_writing: bool,
     /// Peers that have had the local clock but a different state for too long.
     differing: BTreeSet<NodeId>,
-    /// Peers for which `Corrupt` was emitted (same clock, different state), and whose pending removals are still to be fetched.
+    /// Peers for which `Corrupt` was emitted (same clock, different state), and whose pending removals are
+    /// still to be fetched.
     corrupt: BTreeSet<NodeId>,
     repair: Repair,
     /// Whether the open session started in an earlier generation.
@@ -82,7 +87,8 @@ struct Request {
     of: Option<usize>,
     progress_emitted: Moment,
     method: TransferMethod,
-    /// The merged clock of the parts received so far, while a large transfer context arrives in several messages.
+    /// The merged clock of the parts received so far, while a large transfer context arrives in several
+    /// messages.
     pieces: Option<Clock>,
     /// The saved content of the last key from which this session deleted values.
     replaced: Option<Replaced>,
@@ -98,8 +104,8 @@ impl Request {
 /// The method of finding the differing cells.
 #[derive(Debug)]
 enum TransferMethod {
-    /// Waits for the requested context. `is_repair` asks only for cells damaged on the local disk, and `symbols` is the
-    /// requested sketch length.
+    /// Waits for the requested context. `is_repair` asks only for cells damaged on the local disk, and
+    /// `symbols` is the requested sketch length.
     Opening { is_repair: bool, symbols: usize },
     /// The peer's sketch as far as received, and the number of symbols requested.
     BySketch { symbols: Vec<Symbol>, requested: usize },
@@ -116,7 +122,8 @@ pub struct TransferProgress {
     pub from: NodeId,
     /// Cells received.
     pub cells: usize,
-    /// Expected number of cells, if known; at least `cells`. Fewer may arrive, because equal cells needn't be sent.
+    /// Expected number of cells, if known; at least `cells`.
+    /// Fewer may arrive, because equal cells needn't be sent.
     pub of: Option<usize>,
 }
 
@@ -171,9 +178,9 @@ impl Transfer {
         self.differing.insert(peer);
     }
 
-    /// Schedules a fetch of the pending removals of `peer`, which has applied the same entries as this node but has a different
-    /// state. Two versions of one write may have left different pending removals, which no client can overwrite, so each side
-    /// takes the other side's.
+    /// Schedules a fetch of the pending removals of `peer`, which has applied the same entries as this node
+    /// but has a different state. Two versions of one write may have left different pending removals, which
+    /// no client can overwrite, so each side takes the other side's.
     pub(crate) fn schedule_pending_removals_fetch_from(&mut self, peer: NodeId) {
         self.corrupt.insert(peer);
     }
@@ -186,8 +193,8 @@ impl Transfer {
 
 /// Sending transfer requests.
 impl Transfer {
-    /// Continues the open session, or opens a session with a peer whose state differs. `needed` returns a peer whose log no
-    /// longer has the missing entries, if any.
+    /// Continues the open session, or opens a session with a peer whose state differs.
+    /// `needed` returns a peer whose log no longer has the missing entries, if any.
     pub(crate) fn plan(
         &mut self,
         cx: &mut Context,
@@ -222,8 +229,9 @@ impl Transfer {
         }
     }
 
-    /// Requests locally damaged cells by key from a peer that can repair them, or accepts the damage once all members have
-    /// failed. Until then this node sends no cells, because its missing values would look deleted.
+    /// Requests locally damaged cells by key from a peer that can repair them, or accepts the damage once all
+    /// members have failed. Until then this node sends no cells,
+    /// because its missing values would look deleted.
     fn repair(&mut self, cx: &mut Context, state: &State) {
         if let Some(peer) = self.repair.next_source_peer(cx, state) {
             self.open(cx, peer, true, 0);
@@ -236,7 +244,8 @@ impl Transfer {
     fn resume(&mut self, cx: &mut Context, state: &State) {
         let Some(session) = state.replica().session() else { return };
         if self.session_is_old && !state.replica().is_intact() {
-            // The session predates the restart, and cells damaged since may already have been compared. So start over.
+            // The session predates the restart, and cells damaged since may already have been compared.
+            // So start over.
             return self.rows.push((cx.me().node, Row::TransferAborted));
         }
         let covers = |peer: &Peer| peer.known_clock().contains_all(&session.clock);
@@ -248,8 +257,8 @@ impl Transfer {
         self.without_peer_since = is_without_peer.then(|| self.without_peer_since.unwrap_or(cx.now()));
         let timeout = cx.config().round * ROUNDS_WITHOUT_PEER_MAX;
         let has_timed_out = self.without_peer_since.is_some_and(|since| since + timeout <= cx.now());
-        // Counters are skipped only between sessions. Until then this node refuses the clocks that cover those counters, so
-        // it would wait in vain for a peer that covers the context.
+        // Counters are skipped only between sessions. Until then this node refuses the clocks that cover
+        // those counters, so it would wait in vain for a peer that covers the context.
         let blocks_skip = sources.is_none() && state.counter_to_skip_to().is_some();
         if waits_since + SESSION_TIMEOUT <= cx.now() || has_timed_out || blocks_skip {
             self.rows.push((cx.me().node, Row::TransferAborted));
@@ -361,7 +370,8 @@ impl Transfer {
 
 /// Handling the peer's answers. An error ends the request; another peer may continue the session.
 impl Transfer {
-    /// Whether the message `number` from the peer `from` answers the open request. Refuses a number that was never sent.
+    /// Whether the message `number` from the peer `from` answers the open request.
+    /// Refuses a number that was never sent.
     fn is_answer(&self, cx: &mut Context, from: NodeId, number: u32) -> bool {
         if number >= self.next_number {
             cx.refuse(from, Refusal::Unsolicited);
@@ -370,8 +380,8 @@ impl Transfer {
         self.request.as_ref().is_some_and(is_open) && !self.waits_for_disk()
     }
 
-    /// Handles one part (piece) of a large transfer context: stores its pending removals and reset baselines at once, and keeps
-    /// its clock in memory until the last part.
+    /// Handles one part (piece) of a large transfer context: stores its pending removals and reset baselines
+    /// at once, and keeps its clock in memory until the last part.
     pub(crate) fn on_piece(
         &mut self,
         cx: &mut Context,
@@ -519,8 +529,8 @@ impl Transfer {
             (Extent::Keys, TransferMethod::ByKey { differing, is_repair }) => {
                 let is_too_large = slice.cells.is_empty() && !left.is_empty();
                 if stale || is_too_large {
-                    // The local clock doesn't cover the received cells yet, so the transfer can safely fall back to
-                    // requesting all cells.
+                    // The local clock doesn't cover the received cells yet, so the transfer can safely fall
+                    // back to requesting all cells.
                     self.request_by_range(cx, replica, from);
                     return Ok(());
                 }
@@ -551,7 +561,8 @@ impl Transfer {
         AbandonReason::Undelivered
     }
 
-    /// Takes the counter of this node that a refused answer covered, although this node hasn't used the counter yet.
+    /// Takes the counter of this node that a refused answer covered,
+    /// although this node hasn't used the counter yet.
     pub(crate) fn take_claimed_counter(&mut self) -> Option<u64> {
         self.claimed.take()
     }
@@ -575,14 +586,16 @@ impl Transfer {
             if let Some(saved) = &request.replaced {
                 replaced.retain(|replaced| !is_already_saved(saved, replaced, &rows));
             }
-            // Remember only deleted values as saved: the driver may skip saving overwritten values when disk space is short.
+            // Remember only deleted values as saved: the driver may skip saving overwritten values when disk
+            // space is short.
             let deleted = replaced.iter().rfind(|replaced| !replaced.is_overwritten);
             request.replaced = deleted.cloned().or(request.replaced.take());
         }
         Some(TransferRows { rows, replaced })
     }
 
-    /// Handles a failed disk write of transfer rows. The session resumes later from its last durable position.
+    /// Handles a failed disk write of transfer rows.
+    /// The session resumes later from its last durable position.
     pub(crate) fn on_write_failed(&mut self) {
         self.is_writing = false;
     }

@@ -3,7 +3,8 @@
 use chinwag_base::{Digest, ReplicaId};
 use std::collections::{BTreeMap, VecDeque};
 
-/// Number of recent clock digests kept, enough for some seconds of commits. A peer that is further behind gets an exchange.
+/// Number of recent clock digests kept, enough for some seconds of commits.
+/// A peer that is further behind gets an exchange.
 const RECENT_DIGESTS_MAX: usize = 128;
 
 /// Identifies the local clock as of one commit.
@@ -16,7 +17,8 @@ pub(crate) struct Version {
 #[derive(Debug)]
 pub(crate) struct Versions {
     now: Version,
-    /// The commit at which each replica's part of the local clock last changed. Replicas unchanged since the start are absent.
+    /// The commit at which each replica's part of the local clock last changed.
+    /// Replicas unchanged since the start are absent.
     changed: BTreeMap<ReplicaId, u64>,
     recent: VecDeque<Digest>,
 }
@@ -27,7 +29,8 @@ impl Versions {
         Versions { now, changed: BTreeMap::new(), recent: VecDeque::from([digest]) }
     }
 
-    /// Starts a new version with the clock digest `digest`, after a commit that changed the clock for `replicas`.
+    /// Starts a new version with the clock digest `digest`,
+    /// after a commit that changed the clock for `replicas`.
     pub(crate) fn commit(&mut self, replicas: impl IntoIterator<Item = ReplicaId>, digest: Digest) {
         self.now = Version { commit: self.now.commit + 1, digest };
         self.changed.extend(replicas.into_iter().map(|replica| (replica, self.now.commit)));
@@ -45,8 +48,8 @@ impl Versions {
         self.changed.iter().filter(move |(_, commit)| **commit > version.commit).map(|(replica, _)| *replica)
     }
 
-    /// Whether the local clock recently had this digest. A peer with such a clock is merely behind, and has no entries that
-    /// this node lacks.
+    /// Whether the local clock recently had this digest. A peer with such a clock is merely behind, and has
+    /// no entries that this node lacks.
     pub(crate) fn had_recent_digest(&self, digest: Digest) -> bool {
         self.recent.contains(&digest)
     }

@@ -1,17 +1,18 @@
 //! Clients that wait until other members have stored their write durably.
 //!
-//! A wait counts all current members, online or not, and ends when enough have confirmed the write or at the client's
-//! timeout. Without a timeout, a wait that the online members can't satisfy ends once they have all confirmed, so that the
-//! answer names exactly the offline members. [`Wait::Online`] is met without a member that goes offline or falls silent, and
-//! names it.
+//! A wait counts all current members, online or not, and ends when enough have confirmed the write or at the
+//! client's timeout. Without a timeout, a wait that the online members can't satisfy ends once they have all
+//! confirmed, so that the answer names exactly the offline members. [`Wait::Online`] is met without a member
+//! that goes offline or falls silent, and names it.
 //!
-//! A number and a majority count only members that may write. Once the writer is gone, no member accepts its entries from a
-//! reader, so a reader's copy can't be passed on.
+//! A number and a majority count only members that may write. Once the writer is gone, no member accepts its
+//! entries from a reader, so a reader's copy can't be passed on.
 //!
-//! A write that changed nothing, such as a repeated delete, has no dots. It waits for all writes that this node has, because one
-//! of them made it unnecessary.
+//! A write that changed nothing, such as a repeated delete, has no dots. It waits for all writes that this
+//! node has, because one of them made it unnecessary.
 //!
-//! Only a connected member can confirm. A wait that needs more members than are connected asks for connections.
+//! Only a connected member can confirm. A wait that needs more members than are connected asks for
+//! connections.
 
 use crate::context::Context;
 use crate::members::Members;
@@ -45,8 +46,8 @@ struct OpenWait {
     holder_count: usize,
     /// The counted members that are online and haven't confirmed the write yet.
     expected: BTreeSet<NodeId>,
-    /// For [`Wait::Online`]: the members that were online at the start, are still awaited, and haven't confirmed. `None` before
-    /// the member list is known.
+    /// For [`Wait::Online`]: the members that were online at the start, are still awaited, and haven't
+    /// confirmed. `None` before the member list is known.
     required: Option<BTreeSet<NodeId>>,
     /// The members that [`Wait::Online`] has stopped waiting for.
     skipped: BTreeSet<NodeId>,
@@ -105,7 +106,8 @@ impl Waits {
         self.answer_or_keep(cx, members, write.request, wait)
     }
 
-    /// Counts `member` as a holder of each write that its clock `known` covers, and answers the waits that end as a result.
+    /// Counts `member` as a holder of each write that its clock `known` covers, and answers the waits that
+    /// end as a result.
     pub(crate) fn count_confirmations(
         &mut self,
         cx: &mut Context,
@@ -164,7 +166,8 @@ impl Waits {
         self.take(request).is_some()
     }
 
-    /// Answers the client if the wait is over, and otherwise keeps the wait open. Returns whether the client was answered.
+    /// Answers the client if the wait is over, and otherwise keeps the wait open.
+    /// Returns whether the client was answered.
     fn answer_or_keep(
         &mut self,
         cx: &mut Context,
@@ -197,7 +200,8 @@ impl Waits {
 }
 
 impl OpenWait {
-    /// Recomputes from the current member list which confirmations are still expected, and whether the wait can succeed.
+    /// Recomputes from the current member list which confirmations are still expected,
+    /// and whether the wait can succeed.
     fn recount(&mut self, members: &Members, now: Moment) {
         if self.wait == Wait::Local {
             return;
@@ -223,7 +227,8 @@ impl OpenWait {
         }
     }
 
-    /// Counts `member` as a holder if its clock `known` covers the write. Returns whether the member is a new holder.
+    /// Counts `member` as a holder if its clock `known` covers the write.
+    /// Returns whether the member is a new holder.
     fn confirm(&mut self, members: &Members, member: NodeId, known: &Clock) -> bool {
         if self.confirmed.contains(&member) || !self.is_covered_by(known) {
             return false;
@@ -236,8 +241,8 @@ impl OpenWait {
         self.confirmed.insert(member)
     }
 
-    /// As many unconnected members as the connected ones fall short of the wait, and as many more for each second that it has
-    /// lasted, because a dial may fail.
+    /// As many unconnected members as the connected ones fall short of the wait, and as many more for each
+    /// second that it has lasted, because a dial may fail.
     fn members_to_connect(&self, state: &State, now: Moment) -> impl Iterator<Item = NodeId> {
         let candidates = self.required.as_ref().unwrap_or(&self.expected);
         let connected = state.peers().keys().filter(|id| candidates.contains(id)).count();
@@ -251,7 +256,8 @@ impl OpenWait {
         if let Some(awaited) = &self.awaited {
             return known.contains_all(awaited);
         }
-        // The dots of a write are consecutive, so it is usually enough to compare the last dot with the clock's gap-free prefix.
+        // The dots of a write are consecutive, so it is usually enough to compare the last dot with the
+        // clock's gap-free prefix.
         let by_base = self.token.last().is_some_and(|dot| known.base(dot.replica) >= dot.counter);
         by_base || self.token.iter().all(|dot| known.covers(*dot))
     }

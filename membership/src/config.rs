@@ -72,12 +72,14 @@ pub struct Config {
     pub phi_down: f64,
     /// Offline time after which a member is dialled rarely.
     pub long_absence: Duration,
-    /// Largest overlay with a full mesh; above it each member has about 2K + 8 connections, for K = 8 observer rings.
+    /// Largest overlay with a full mesh; above it each member has about 2K + 8 connections,
+    /// for K = 8 observer rings.
     pub mesh_max: usize,
-    /// K, the number of observer rings in use, from 1 to 8. Tests lower it, so that a few dozen members form a sparse mesh.
+    /// K, the number of observer rings in use, from 1 to 8. Tests lower it,
+    /// so that a few dozen members form a sparse mesh.
     pub rings: usize,
-    /// For tests of Kademlia lookups: ignore what peers send about unknown members, so that the view has only the members that
-    /// this node has been connected to.
+    /// For tests of Kademlia lookups: ignore what peers send about unknown members, so that the view has only
+    /// the members that this node has been connected to.
     pub ignores_unknown_members: bool,
     /// The oldest and the newest wire protocol that this node advertises.
     pub protocols: (u16, u16),

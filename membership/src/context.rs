@@ -1,8 +1,9 @@
-//! The context that every component of `Membership` receives: time, settings, random numbers, timers, connections and outputs.
+//! The context that every component of `Membership` receives: time, settings, random numbers, timers,
+//! connections and outputs.
 //!
 //! A component (detector, view, dialer, ...) never calls another one. It reports an [`Effect`], which
-//! [`Membership`](crate::Membership) routes to the components that it concerns. Outputs queue up behind pending effects, so
-//! they leave in the order in which they were caused.
+//! [`Membership`](crate::Membership) routes to the components that it concerns.
+//! Outputs queue up behind pending effects, so they leave in the order in which they were caused.
 
 use crate::config::Config;
 use crate::connect::connections::Connections;
@@ -28,8 +29,8 @@ pub(crate) enum Effect {
     Probe(NodeId, Purpose),
     /// Ping this member if it is connected.
     Ping(NodeId),
-    /// Send this member the version that we hold for it, so that it can refute an accusation. The state overrides the one in
-    /// our view.
+    /// Send this member the version that we hold for it, so that it can refute an accusation.
+    /// The state overrides the one in our view.
     SendBelief(NodeId, Option<State>),
     /// Dial this member at once, ignoring its back-off.
     Dial(NodeId),
@@ -44,7 +45,8 @@ pub(crate) enum Effect {
 
     /// An indirect probe has reached this member.
     Confirmed(NodeId),
-    /// The detector declares a member suspect or down, by its own evidence or by a claim that it has confirmed.
+    /// The detector declares a member suspect or down, by its own evidence or by a claim that it has
+    /// confirmed.
     Verdict { id: NodeId, state: State, by: NodeId, phi: f64 },
     /// The detector declares a member suspect or down by its own phi, without the NACKs to gossip that.
     UnverifiedVerdict { id: NodeId, state: Unverified, silent: Duration, phi: f64 },
@@ -158,7 +160,8 @@ impl Context {
 
 /// Timers.
 impl Context {
-    /// Sets a timer. A deadline in the past becomes the present, because a late timer is taken for a stall of this process.
+    /// Sets a timer. A deadline in the past becomes the present,
+    /// because a late timer is taken for a stall of this process.
     pub(crate) fn set_timer(&mut self, timer: Timer, at: Moment) {
         self.timers.set(timer, at.max(self.now));
     }

@@ -1,7 +1,8 @@
 //! The failure detector: measures the paths to peers, and decides which members are suspect or down.
 //!
-//! As in SWIM (Das, Gupta, Motivala 2002, section 3), members are pinged in turn, and a timeout is verified through other
-//! members before it counts. [`Detector`] chooses the subjects and pings them, and composes these modules:
+//! As in SWIM (Das, Gupta, Motivala 2002, section 3), members are pinged in turn, and a timeout is verified
+//! through other members before it counts. [`Detector`] chooses the subjects and pings them,
+//! and composes these modules:
 //!
 //! - `links`: round trips, loss and unanswered pings per peer;
 //! - `schedule`: the ping slots of the members that observe this node;
@@ -47,8 +48,8 @@ use std::time::Duration;
 const PING_DELAY_PERIODS_MAX: u32 = 32;
 /// Periods without any answer to our pings after which our own network may have failed.
 const OUTAGE_PERIODS: u32 = 3;
-/// Periods without a ping of any observer after which this node pings its subjects out of turn. One missing observer leaves a gap
-/// of two.
+/// Periods without a ping of any observer after which this node pings its subjects out of turn.
+/// One missing observer leaves a gap of two.
 const UNOBSERVED_PERIODS: f64 = 2.5;
 
 #[derive(Debug)]
@@ -90,7 +91,8 @@ impl Detector {
         for new in subjects.difference(&self.subjects) {
             // Ring neighbours change in both directions, so our observers have changed too.
             self.schedule.reset(cx.now());
-            // An old unanswered ping, sent for another reason, doesn't show since when this subject is silent.
+            // An old unanswered ping, sent for another reason,
+            // doesn't show since when this subject is silent.
             if !self.investigations.contains(new) {
                 self.links.forget_overdue_pings(cx, new);
             }
@@ -123,7 +125,8 @@ impl Detector {
         cx.set_timer_earlier(Timer::SlowDial(id), cx.now() + self.links.rto(cx, &id) * DIAL_TIMEOUT_RTOS);
     }
 
-    /// Investigates a subject or a connecting member that is still unconnected. The dial of a host that has vanished would take ten seconds to fail.
+    /// Investigates a subject or a connecting member that is still unconnected.
+    /// The dial of a host that has vanished would take ten seconds to fail.
     pub(crate) fn on_slow_dial(&mut self, cx: &mut Context, view: &View, id: NodeId) {
         let is_connecting = view.get(&id).is_some_and(Entry::is_connecting);
         if self.links.is_overloaded(cx) && !is_connecting {
@@ -134,8 +137,8 @@ impl Detector {
         }
     }
 
-    /// Pings the subjects that have been silent since our observers stopped pinging. If many members have vanished, the turn of
-    /// the few remaining observers may be eight periods away.
+    /// Pings the subjects that have been silent since our observers stopped pinging.
+    /// If many members have vanished, the turn of the few remaining observers may be eight periods away.
     pub(crate) fn on_unobserved(&self, cx: &mut Context, view: &View) {
         let gap = cx.period().mul_f64(UNOBSERVED_PERIODS);
         for subject in self.subjects.iter().filter(|id| !self.is_investigating(id) && !view.has_stopped()) {
@@ -158,7 +161,8 @@ impl Detector {
         self.links.on_ping_sent(cx, to)
     }
 
-    /// Whether to send a peer the version that we hold for it now, outside the regular pings: at most once per RTO.
+    /// Whether to send a peer the version that we hold for it now, outside the regular pings:
+    /// at most once per RTO.
     pub(crate) fn may_prompt_refutation(&mut self, cx: &Context, to: NodeId) -> bool {
         cx.is_connected(&to) && self.links.may_prompt_refutation(cx, to)
     }
@@ -170,7 +174,8 @@ impl Detector {
         u32::try_from(next.as_millis()).unwrap_or(u32::MAX)
     }
 
-    /// Measures the path to `from`. If `from` is a subject, schedules its next ping at the time that the ack names.
+    /// Measures the path to `from`. If `from` is a subject,
+    /// schedules its next ping at the time that the ack names.
     pub(crate) fn on_ack(&mut self, cx: &mut Context, from: NodeId, sequence: u64, next_ms: Option<u32>) {
         self.links.on_ack(cx, from, sequence);
         if let Some(next_ms) = next_ms.filter(|_| self.subjects.contains(&from)) {
@@ -189,8 +194,8 @@ impl Detector {
         self.on_probe_failed(cx, view, peer, sent);
     }
 
-    /// Counts our own failed probe in the peer's investigation. If none is open and the peer is a subject, opens an
-    /// investigation.
+    /// Counts our own failed probe in the peer's investigation. If none is open and the peer is a subject,
+    /// opens an investigation.
     fn on_probe_failed(&mut self, cx: &mut Context, view: &View, peer: NodeId, sent: Moment) {
         if self.investigations.contains(&peer) {
             self.investigations.count_own_failure(cx, view, &self.links, peer);
@@ -256,13 +261,15 @@ impl Detector {
         self.isolation.on_dial_failed(cx, view, &peer, why);
         if let Some(state) = view.state(&peer) {
             self.links.set_refused(peer, *why == DialFailure::Refused);
-            // Logged even for a member that is down: a refusal or a timeout shows whether its process or its machine is gone.
+            // Logged even for a member that is down: a refusal or a timeout shows whether its process or its
+            // machine is gone.
             if state != State::Stopped {
                 cx.log_evidence(peer, Evidence::DialFailed(why.clone()));
             }
         }
         self.indirect_probes.on_dial_failed(cx, peer, why);
-        // A handshake can fail after a prober has closed the investigation, and a new one would dial again at once, in a loop.
+        // A handshake can fail after a prober has closed the investigation, and a new one would dial again at
+        // once, in a loop.
         if self.is_investigating(&peer) || matches!(why, DialFailure::Refused | DialFailure::TimedOut) {
             self.on_probe_failed(cx, view, peer, cx.now());
         }
@@ -337,7 +344,8 @@ impl Detector {
         }
     }
 
-    /// Stores a claim that a connected member is down as pending, until our own probes confirm or contradict the claim.
+    /// Stores a claim that a connected member is down as pending,
+    /// until our own probes confirm or contradict the claim.
     pub(crate) fn on_down_claimed(&mut self, cx: &mut Context, view: &View, id: NodeId, claim: PendingClaim) {
         if self.investigations.add_claim(id, claim) {
             cx.log_evidence(id, Evidence::DownClaimed { by: claim.by, phi: claim.phi });
@@ -378,7 +386,8 @@ impl Detector {
     pub(crate) fn on_down(&mut self, cx: &mut Context, id: NodeId) {
         self.investigations.close(cx, &id);
         self.links.forget_pings(&id);
-        // Close a silent connection, which would stay half-open for minutes. A connection that still carries frames is kept.
+        // Close a silent connection, which would stay half-open for minutes.
+        // A connection that still carries frames is kept.
         let is_silent = self.links.last_heard(&id).is_none_or(|heard| cx.now().since(heard) > cx.period());
         if is_silent && cx.is_connected(&id) {
             cx.output(Output::Close { peer: id });
@@ -390,7 +399,8 @@ impl Detector {
         self.forget(cx, &id);
     }
 
-    /// Drops the evidence about a node that isn't a member. Its link measurements are kept while it is connected.
+    /// Drops the evidence about a node that isn't a member.
+    /// Its link measurements are kept while it is connected.
     fn forget(&mut self, cx: &mut Context, id: &NodeId) {
         cx.forget_evidence(id);
         if !cx.is_connected(id) {
@@ -422,7 +432,8 @@ impl Detector {
         self.isolation.on_stalled(cx, view, &self.links, stall.unreported());
         self.links.on_stalled(cx, stall);
         if stall.lasted() < cx.period() {
-            // A busy machine stalls again and again, and would never reach a verdict if it began anew each time.
+            // A busy machine stalls again and again, and would never reach a verdict if it began anew each
+            // time.
             self.indirect_probes.on_short_stall();
             self.investigations.postpone_all(cx, stall.unreported());
             self.links.reset_pings(cx);
@@ -455,7 +466,8 @@ impl Detector {
         self.schedule.is_observer(peer) || self.is_investigating(peer) || self.indirect_probes.contains(peer)
     }
 
-    /// Whether this node is probing `id`, directly and through other members, after a timeout or an accusation.
+    /// Whether this node is probing `id`, directly and through other members,
+    /// after a timeout or an accusation.
     pub(crate) fn is_investigating(&self, id: &NodeId) -> bool {
         self.investigations.contains(id)
     }

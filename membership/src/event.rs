@@ -53,8 +53,8 @@ pub enum Event {
         /// The signer of the eviction: an admin, or the overlay's root.
         by: NodeId,
     },
-    /// A node is a member although an admin has evicted it: the eviction is void, or its signer doesn't outrank the node.
-    /// Repeated at each start, until an admin evicts or pardons the member.
+    /// A node is a member although an admin has evicted it: the eviction is void, or its signer doesn't
+    /// outrank the node. Repeated at each start, until an admin evicts or pardons the member.
     EvictionUnsettled {
         id: NodeId,
         name: Name,
@@ -85,9 +85,9 @@ pub enum Event {
         /// The other process's generation.
         generation: Generation,
     },
-    /// Peers ignore this process, because they remember a higher generation with our key: our clock is behind, or the
-    /// data directory was restored after a run with the clock ahead. The node must restart with a generation above the
-    /// remembered one.
+    /// Peers ignore this process, because they remember a higher generation with our key: our clock is
+    /// behind, or the data directory was restored after a run with the clock ahead.
+    /// The node must restart with a generation above the remembered one.
     Outdated {
         /// The remembered generation.
         generation: Generation,

@@ -28,7 +28,8 @@ pub enum Evidence {
         /// A sign of life, silence, or a refused connection.
         result: ProbeResult,
     },
-    /// A peer claims that the member is down. This node is connected to the member, so it checks the claim first.
+    /// A peer claims that the member is down.
+    /// This node is connected to the member, so it checks the claim first.
     DownClaimed {
         /// The claimant.
         by: NodeId,
@@ -44,14 +45,16 @@ pub enum Evidence {
         /// Phi of the accusation.
         phi: f64,
     },
-    /// The member was silent for so long that this node alone considers it down, because too few indirect probers exist.
+    /// The member was silent for so long that this node alone considers it down,
+    /// because too few indirect probers exist.
     SilenceTimeout {
         /// Duration of the silence.
         silent: Duration,
     },
     /// This process stalled, so the evidence collected until then was discarded.
     LocalStall,
-    /// No member answered this node, as if its network had failed, so the evidence collected until then was discarded.
+    /// No member answered this node, as if its network had failed,
+    /// so the evidence collected until then was discarded.
     LocalOutage,
     /// A frame from the member arrived during the investigation.
     FrameReceived,
@@ -64,7 +67,8 @@ pub enum Evidence {
 }
 
 impl Evidence {
-    /// Whether this evidence ends a round of probing. Later repetitions of earlier evidence are then listed separately.
+    /// Whether this evidence ends a round of probing.
+    /// Later repetitions of earlier evidence are then listed separately.
     fn ends_round(&self) -> bool {
         !matches!(
             self,

@@ -12,8 +12,8 @@ use std::time::Duration;
 /// An input of [`Membership`](crate::Membership).
 #[derive(Debug, Clone, PartialEq)]
 pub enum Input {
-    /// The time that `next_deadline` returned has passed. Only this input runs timers, so after a stall the driver should pass
-    /// the queued frames first.
+    /// The time that `next_deadline` returned has passed. Only this input runs timers, so after a stall the
+    /// driver should pass the queued frames first.
     Tick,
     /// A frame from a member that the transport has authenticated and admitted.
     Message { from: NodeId, message: Message },
@@ -21,8 +21,8 @@ pub enum Input {
     FrameReceived { peer: NodeId },
     /// The first connection to this member opened.
     Connected { peer: NodeId },
-    /// The route of a peer's connection, reported after `Connected` and when a new connection to the peer replaces the old one.
-    /// The default is [`Route::Local`].
+    /// The route of a peer's connection, reported after `Connected` and when a new connection to the peer
+    /// replaces the old one. The default is [`Route::Local`].
     Route { peer: NodeId, route: Route },
     /// A network interface of this machine has gained or lost an address.
     NetworkChanged,
@@ -30,15 +30,17 @@ pub enum Input {
     Disconnected { peer: NodeId, reason: DisconnectCause },
     /// A dial requested by [`Output::Dial`] failed.
     DialFailed { peer: NodeId, why: DialFailure },
-    /// Another protocol has a frame for this member. The member is dialled at once, even if the mesh would include it only later
-    /// or never, and the connection is kept for a while.
+    /// Another protocol has a frame for this member. The member is dialled at once, even if the mesh would
+    /// include it only later or never, and the connection is kept for a while.
     ConnectionNeeded { peer: NodeId },
-    /// A Kademlia lookup wants to ask this node: dial it once, unless it is known to be offline or removed, or too many dials
-    /// are running. [`Membership::is_dialling`](crate::Membership::is_dialling) shows the decision.
+    /// A Kademlia lookup wants to ask this node: dial it once, unless it is known to be offline or removed,
+    /// or too many dials are running. [`Membership::is_dialling`](crate::Membership::is_dialling) shows the
+    /// decision.
     LookupDial {
         /// The node, which another member has named.
         peer: NodeId,
-        /// The addresses that the other member has named, unverified. They are used only if the node isn't in the view.
+        /// The addresses that the other member has named, unverified.
+        /// They are used only if the node isn't in the view.
         addresses: Vec<Address>,
     },
     /// Our listen addresses changed.
@@ -49,7 +51,8 @@ pub enum Input {
     Seed { peer: NodeId, addresses: Vec<Address> },
     /// A member is dialling this node now, from addresses that its record lacks: dial it at once.
     Rendezvous { peer: NodeId, addresses: Vec<Address> },
-    /// A client has waited for this member since that time. If no frame has arrived meanwhile, it is probed out of turn.
+    /// A client has waited for this member since that time.
+    /// If no frame has arrived meanwhile, it is probed out of turn.
     Awaited { peer: NodeId, since: Moment },
     /// The driver measured that this process didn't run.
     Stalled {
@@ -63,22 +66,26 @@ pub enum Input {
         /// Request id, repeated in the answer.
         request: RequestId,
     },
-    /// Access changes (evictions, leaves, grants) that were signed on this node, or that a peer showed when it refused us.
+    /// Access changes (evictions, leaves, grants) that were signed on this node,
+    /// or that a peer showed when it refused us.
     AccessChanges(Vec<Arc<AccessChange>>),
     /// The snapshot of [`Output::Store`] with this serial number is durable.
     Stored {
         /// The serial number of the snapshot of members and access list.
         serial: u64,
     },
-    /// Takes a scheduled snapshot now, for a client that waits until the view [is stored](crate::Membership::is_stored).
+    /// Takes a scheduled snapshot now, for a client that waits until the view [is
+    /// stored](crate::Membership::is_stored).
     Flush,
-    /// Asks the connected peers for a [receipt](crate::Membership::has_receipt). Repeat it until they have answered.
+    /// Asks the connected peers for a [receipt](crate::Membership::has_receipt).
+    /// Repeat it until they have answered.
     RequestReceipts,
     /// Begins or cancels an attempt to leave: peers are asked whether they are leaving too.
     Leaving(bool),
     /// Stores this node's signed leave as [`StoredMembers::own_leave`], without sending it.
     StoreLeave(Arc<AccessChange>),
-    /// Sends this node's signed leave to its peers, during an attempt to leave. [`Event::Left`] follows once a peer has stored it.
+    /// Sends this node's signed leave to its peers, during an attempt to leave.
+    /// [`Event::Left`] follows once a peer has stored it.
     Leave(Arc<AccessChange>),
     /// Announces a shutdown, because the process ends. The node stays a member.
     Stop,
@@ -88,11 +95,13 @@ pub enum Input {
 pub enum DisconnectCause {
     /// The peer reset the connection; the peer's process may be dead.
     Reset,
-    /// The peer closed the connection. Its process may be dead, because the kernel closes the connections of a killed process.
+    /// The peer closed the connection. Its process may be dead, because the kernel closes the connections of
+    /// a killed process.
     Closed,
     TimedOut,
-    /// This node closed the connection: on [`Output::Close`], over a limit, or in favour of another connection to the
-    /// same peer. Also used for a relayed connection, whose end proves nothing about the peer.
+    /// This node closed the connection: on [`Output::Close`], over a limit, or in favour of another
+    /// connection to the same peer. Also used for a relayed connection,
+    /// whose end proves nothing about the peer.
     Local,
 }
 
@@ -134,15 +143,15 @@ pub enum Output {
         lane: Lane,
         message: Message,
     },
-    /// Open a direct connection, in place of a running dial to other addresses. The driver answers with `Connected` or
-    /// `DialFailed`; if the member is connected through a relay, with `Route` or not at all.
+    /// Open a direct connection, in place of a running dial to other addresses. The driver answers with
+    /// `Connected` or `DialFailed`; if the member is connected through a relay, with `Route` or not at all.
     Dial {
         peer: NodeId,
         /// The member's addresses, best first.
         addresses: Vec<Address>,
     },
-    /// Open a connection through the first of these relays that reaches the member, replacing any relayed connection.
-    /// Answered by `Connected`, or not at all.
+    /// Open a connection through the first of these relays that reaches the member, replacing any relayed
+    /// connection. Answered by `Connected`, or not at all.
     DialThrough {
         peer: NodeId,
         /// Directly connected members, best first.
@@ -150,8 +159,8 @@ pub enum Output {
     },
     /// Close all connections to a member that is down, is removed, or isn't needed.
     Close { peer: NodeId },
-    /// Store this snapshot atomically in place of the previous one, then answer with `Stored`. A snapshot that still waits for the
-    /// disk may be skipped.
+    /// Store this snapshot atomically in place of the previous one, then answer with `Stored`.
+    /// A snapshot that still waits for the disk may be skipped.
     Store {
         /// The serial number of the snapshot of members and access list.
         serial: u64,

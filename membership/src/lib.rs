@@ -1,48 +1,56 @@
-//! Failure detection and membership: SWIM on ring observers with phi-accrual suspicion, as a pure state machine.
+//! Failure detection and membership: SWIM on ring observers with phi-accrual suspicion,
+//! as a pure state machine.
 //!
-//! SWIM (Das, Gupta, Motivala, "SWIM: scalable weakly-consistent infection-style process group membership", 2002)
-//! separates failure detection, at constant cost per member, from the dissemination of its results. It probes a given
-//! pair only once in N periods, so an accrual detector (Hayashibara and others, 2004), which needs an arrival history
-//! per pair, has no data to work with; all-to-all heartbeats cost O(N) bytes per member. This crate combines the two:
+//! SWIM (Das, Gupta, Motivala, "SWIM: scalable weakly-consistent infection-style process group
+//! membership", 2002) separates failure detection, at constant cost per member, from the dissemination of its
+//! results. It probes a given pair only once in N periods, so an accrual detector (Hayashibara and others,
+//! 2004), which needs an arrival history per pair, has no data to work with; all-to-all heartbeats cost O(N)
+//! bytes per member. This crate combines the two:
 //!
 //! **Failure detection** (`detector/`)
 //! - Each member observes its successors on eight hash rings (`view/rings`), so pairs are few and long-lived.
 //! - The *subject* schedules its observers (`schedule`), so it is pinged about once a period, evenly.
-//! - A timeout opens an *investigation*. Each round sends one probe of our own and asks three new members for an indirect
-//!   probe. A sign of life ends it. Phi decides suspicion and verdict; they are gossiped only with NACKs from distinct
-//!   members. So two members detect as fast as ten, and a node that was itself cut off accuses no member.
-//! - Phi is `-log10(p^n + S(t))`, from the measured loss and the stalls that the subject advertises (`estimate`).
-//! - A refused connection is evidence of a dead process: the host answers that nothing listens, which it doesn't do for
-//!   a suspended one. A killed process is down within a second; a suspended one gets the full time.
+//! - A timeout opens an *investigation*. Each round sends one probe of our own and asks three new members for
+//!   an indirect probe. A sign of life ends it. Phi decides suspicion and verdict; they are gossiped only
+//!   with NACKs from distinct members. So two members detect as fast as ten, and a node that was itself cut
+//!   off accuses no member.
+//! - Phi is `-log10(p^n + S(t))`, from the measured loss and the stalls that the subject advertises
+//!   (`estimate`).
+//! - A refused connection is evidence of a dead process: the host answers that nothing listens, which it
+//!   doesn't do for a suspended one. A killed process is down within a second;
+//!   a suspended one gets the full time.
 //! - A claim that a connected member is down is checked before it is accepted (`claims`).
-//! - A process that didn't run discards the evidence it was collecting, and advertises repeated short stalls (`stall`). If no member on another machine
-//!   answers, this machine is probably offline (`isolation`).
+//! - A process that didn't run discards the evidence it was collecting, and advertises repeated short stalls
+//!   (`stall`). If no member on another machine answers, this machine is probably offline (`isolation`).
 //!
 //! **The view** (`view/`)
-//! - Only a member's own signature can announce, change or retire it, or refute an accusation (`record`, `local`).
+//! - Only a member's own signature can announce, change or retire it, or refute an accusation (`record`,
+//!   `local`).
 //! - [`rumour`] decides which records and claims are accepted, as pure functions; `merge` applies them.
-//! - Other protocols and clients see one [`MemberState`](chinwag_base::MemberState), and wait three seconds for a member that is
-//!   connecting or suspect (`deadlines`).
-//! - A node is a member until an admin signs its eviction or it signs its leave (`access`). No timer removes a member.
-//!   All members store these access changes, and the records (`snapshots`).
+//! - Other protocols and clients see one [`MemberState`](chinwag_base::MemberState), and wait three seconds
+//!   for a member that is connecting or suspect (`deadlines`).
+//! - A node is a member until an admin signs its eviction or it signs its leave (`access`).
+//!   No timer removes a member. All members store these access changes, and the records (`snapshots`).
 //!
 //! **Dissemination** (`dissemination/`)
 //! - Updates are piggybacked on pings and pushed while they are new (`broadcast`).
 //! - Digests find what the broadcast has missed (`view_sync`, `access_sync`).
 //!
 //! **Connections** (`connect/`)
-//! - A small overlay is a full mesh; in a large one each member has about 2K + 8 connections (`view/topology`, `mesh`).
-//! - An offline member is redialled after one second to one minute, and up to ten minutes after three days (`dialer`).
-//!   On reconnecting it learns of the verdict and refutes it.
+//! - A small overlay is a full mesh; in a large one each member has about 2K + 8 connections
+//!   (`view/topology`, `mesh`).
+//! - An offline member is redialled after one second to one minute, and up to ten minutes after three days
+//!   (`dialer`). On reconnecting it learns of the verdict and refutes it.
 //! - A member behind a NAT is reached by hole punching or through a relay (`nat`).
 //! - An operator's reach query asks every member which others it hears (`reach`).
 //!
 //! # Components
 //!
-//! [`Membership`] owns the components. Each takes the `Context` (time, settings, random numbers, timers, open connections, outputs)
-//! and the `View`, and never calls another component: it reports an `Effect` (`context.rs`), which `Membership::apply` routes to
-//! the components that it concerns. Only three of them change the `View`: `LocalMember` our own entry, `ViewSync` whether it is
-//! complete, and `AccessSync` the access list. Others may read the detector's `Links` (round trips, last frames).
+//! [`Membership`] owns the components. Each takes the `Context` (time, settings, random numbers, timers, open
+//! connections, outputs) and the `View`, and never calls another component: it reports an `Effect`
+//! (`context.rs`), which `Membership::apply` routes to the components that it concerns. Only three of them
+//! change the `View`: `LocalMember` our own entry, `ViewSync` whether it is complete, and `AccessSync` the
+//! access list. Others may read the detector's `Links` (round trips, last frames).
 //!
 //! | component | owns | file |
 //! |---|---|---|
@@ -61,11 +69,14 @@
 //!
 //! # Usage
 //!
-//! [`Membership`] is a [`Core`](chinwag_base::Core). Pass frames that have arrived before a late [`Input::Tick`]: only
-//! `Tick` runs timers, so a process that was suspended reads its queued frames before it judges peers.
+//! [`Membership`] is a [`Core`](chinwag_base::Core). Pass frames that have arrived before a late
+//! [`Input::Tick`]: only `Tick` runs timers, so a process that was suspended reads its queued frames before
+//! it judges peers.
 //!
-//! - `Connected` reports the first connection to a peer, `Disconnected` the loss of the last; in between, `Send` works.
-//! - `Dial` ends in `Connected`, or in `DialFailed` with the *host's* response: [`DialFailure::Refused`] is evidence.
+//! - `Connected` reports the first connection to a peer, `Disconnected` the loss of the last; in between,
+//!   `Send` works.
+//! - `Dial` ends in `Connected`, or in `DialFailed` with the *host's* response:
+//!   [`DialFailure::Refused`] is evidence.
 //! - Frames of other protocols are signs of life too: pass [`Input::FrameReceived`].
 //!
 //! ```

@@ -1,4 +1,5 @@
-//! The top-level [`Membership`]: routes inputs, timers and effects to the detector, the view, dissemination and the dialer.
+//! The top-level [`Membership`]: routes inputs, timers and effects to the detector, the view,
+//! dissemination and the dialer.
 
 use crate::config::{Config, Identity};
 use crate::connect::connections::Route;
@@ -35,11 +36,11 @@ use std::time::Duration;
 
 const HOUSEKEEPING_INTERVAL: Duration = Duration::from_secs(10);
 
-/// The members of an overlay, as one node sees them. See the crate documentation for the algorithm and the order of
-/// calls.
+/// The members of an overlay, as one node sees them.
+/// See the crate documentation for the algorithm and the order of calls.
 ///
-/// Each component (detector, view, dialer, ...) owns its state and knows no other component. This type passes inputs to them,
-/// and routes the effects that they report.
+/// Each component (detector, view, dialer, ...) owns its state and knows no other component.
+/// This type passes inputs to them, and routes the effects that they report.
 #[derive(Debug)]
 pub struct Membership {
     cx: Context,
@@ -58,8 +59,8 @@ pub struct Membership {
 }
 
 impl Membership {
-    /// Creates the state machine with this node and the `stored` members, which are dialled. One that doesn't answer
-    /// is down, unless it had stopped. `seed` seeds the random choices.
+    /// Creates the state machine with this node and the `stored` members, which are dialled.
+    /// One that doesn't answer is down, unless it had stopped. `seed` seeds the random choices.
     pub fn new(config: Config, mut me: Identity, stored: StoredMembers, seed: u64, now: Moment) -> Self {
         let id = me.keypair.id();
         // A node without stored members has a partial view, unless it is the overlay's founder.
@@ -348,13 +349,14 @@ impl Membership {
             cx.peers().into_iter().for_each(|peer| cx.output(Output::Close { peer }));
             self.dialer.on_network_changed(cx, view, self.detector.links());
         } else if stall.lasted() >= estimate::silence_at(cx.config().phi_down, floor) {
-            // Peers may have declared this node down. Shorter stalls repeat on an overloaded machine, and would disable the back-off.
+            // Peers may have declared this node down. Shorter stalls repeat on an overloaded machine, and
+            // would disable the back-off.
             self.dialer.reset_backoffs(cx);
         }
     }
 
-    /// Runs after each input: updates the subjects (the members that this node pings) and the topology to match the view, and
-    /// schedules pushes and dials.
+    /// Runs after each input: updates the subjects (the members that this node pings) and the topology to
+    /// match the view, and schedules pushes and dials.
     fn run_after_input(&mut self) {
         self.apply_effects();
         let Membership { cx, view, .. } = self;
@@ -506,7 +508,8 @@ impl Membership {
         }
     }
 
-    /// Sends a ping to a connected peer. `state` replaces the peer's state in the version that the ping carries.
+    /// Sends a ping to a connected peer. `state` replaces the peer's state in the version that the ping
+    /// carries.
     fn ping(&mut self, to: NodeId, purpose: Purpose, state: Option<State>) {
         if !self.cx.is_connected(&to) {
             return;
@@ -545,8 +548,8 @@ impl Membership {
         self.view_sync.on_digest(&mut self.cx, &self.view, from, ack.digest);
     }
 
-    /// Handles the version (generation, incarnation, state) that a peer holds for this node. Returns whether the peer needs our
-    /// record.
+    /// Handles the version (generation, incarnation, state) that a peer holds for this node.
+    /// Returns whether the peer needs our record.
     fn on_belief(&mut self, from: NodeId, belief: Option<Version>) -> bool {
         let Some(belief) = belief else { return true };
         let Membership { cx, view, .. } = self;
@@ -681,14 +684,14 @@ impl Membership {
         self.cx.is_timer_set(Timer::Connecting) && self.view.iter().any(|(_, entry)| entry.is_connecting())
     }
 
-    /// Whether the view has all members, except for those that have joined since the last contact. False for a newcomer
-    /// until a peer has sent its whole view; a count of members is too low until then.
+    /// Whether the view has all members, except for those that have joined since the last contact.
+    /// False for a newcomer until a peer has sent its whole view; a count of members is too low until then.
     pub fn knows_all_members(&self) -> bool {
         !self.view.is_partial()
     }
 
-    /// Whether the view is complete and current: since this process started, a peer has sent its whole view or has shown an
-    /// equal one. A view from disk lacks the members that joined while this node was offline.
+    /// Whether the view is complete and current: since this process started, a peer has sent its whole view
+    /// or has shown an equal one. A view from disk lacks the members that joined while this node was offline.
     pub fn has_exchanged_views(&self) -> bool {
         self.knows_all_members() && self.view_sync.has_finished_exchange()
     }
@@ -698,8 +701,8 @@ impl Membership {
         self.view.digest()
     }
 
-    /// Whether the last snapshot of the view is durable. That snapshot has the whole access list, because access changes are
-    /// stored at once.
+    /// Whether the last snapshot of the view is durable. That snapshot has the whole access list, because
+    /// access changes are stored at once.
     pub fn is_stored(&self) -> bool {
         self.snapshots.is_durable()
     }
@@ -716,7 +719,8 @@ impl Membership {
         self.cx.is_connected(peer)
     }
 
-    /// Whether this node connects to only some of the online members, and to others on [`Input::ConnectionNeeded`].
+    /// Whether this node connects to only some of the online members, and to others on
+    /// [`Input::ConnectionNeeded`].
     pub fn has_partial_mesh(&self) -> bool {
         self.view.has_partial_mesh()
     }
@@ -750,12 +754,14 @@ impl Membership {
         self.cx.evidence().of_member(id)
     }
 
-    /// `Some` if all members on other machines have been silent for longer than it takes to detect that one is down.
+    /// `Some` if all members on other machines have been silent for longer than it takes to detect that one
+    /// is down.
     pub fn isolation(&self, now: Moment) -> Option<Isolation> {
         self.detector.isolation(&self.cx, &self.view, now)
     }
 
-    /// The mean length of this process's stalls (pauses), which it advertises so that the members that ping it wait longer.
+    /// The mean length of this process's stalls (pauses), which it advertises so that the members that ping
+    /// it wait longer.
     pub fn stall_mean(&self) -> Duration {
         self.local.stall_mean()
     }
@@ -778,12 +784,14 @@ impl Membership {
         self.access_list().admits(record.grant())
     }
 
-    /// The current role of the node that presented the verified grant `shown`; `None` if the node isn't a member.
+    /// The current role of the node that presented the verified grant `shown`;
+    /// `None` if the node isn't a member.
     pub fn role(&self, shown: &Grant) -> Option<Role> {
         self.view.access().role(shown)
     }
 
-    /// Whether a connected peer has confirmed that its disk has this node as a member, and our current access list.
+    /// Whether a connected peer has confirmed that its disk has this node as a member,
+    /// and our current access list.
     pub fn has_receipt(&self, peer: &NodeId) -> bool {
         self.access_sync.has_receipt(&self.view, peer)
     }
@@ -798,8 +806,8 @@ impl Membership {
         self.leaves.is_leaving_too(peer)
     }
 
-    /// Signs this node's leave. The leave has no effect until it is passed to [`Input::Leave`], or to [`Input::AccessChanges`] to
-    /// leave without a peer's confirmation.
+    /// Signs this node's leave. The leave has no effect until it is passed to [`Input::Leave`], or to
+    /// [`Input::AccessChanges`] to leave without a peer's confirmation.
     pub fn sign_leave(&self, at: WallTime) -> Arc<AccessChange> {
         self.local.sign_leave(at)
     }

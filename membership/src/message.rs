@@ -1,8 +1,8 @@
 //! The membership protocol's messages.
 //!
-//! Pings, acks, indirect probes and hole punching use the probe lane, pushed updates the gossip lane, view exchange the
-//! bulk lane. The transport authenticates the sender; statements about third members are either signed by them (a
-//! [`Record`]) or a claim of the sender.
+//! Pings, acks, indirect probes and hole punching use the probe lane, pushed updates the gossip lane, view
+//! exchange the bulk lane. The transport authenticates the sender; statements about third members are either
+//! signed by them (a [`Record`]) or a claim of the sender.
 
 use crate::view::record::Record;
 use crate::view::version::{State, Version};
@@ -30,7 +30,8 @@ pub enum Message {
     Want(Vec<NodeId>),
     /// The first frame on a connection: the sender's record and view digest. Bulk lane.
     Hello(Hello),
-    /// Digests of the parts (id-prefix ranges) of the sender's view; answered with the parts that differ. Bulk lane.
+    /// Digests of the parts (id-prefix ranges) of the sender's view; answered with the parts that differ.
+    /// Bulk lane.
     Summary(Summary),
     /// Versions of all members in the parts (id-prefix ranges) of the view whose digests differ. Bulk lane.
     ViewParts(ViewParts),
@@ -88,8 +89,8 @@ pub struct Ping {
     pub sequence: u64,
     /// Whether this is an observer's regular ping.
     pub purpose: Purpose,
-    /// The receiver's version (generation, incarnation, state) in the sender's view, so that an accused member can refute at
-    /// once.
+    /// The receiver's version (generation, incarnation, state) in the sender's view, so that an accused
+    /// member can refute at once.
     pub belief: Option<Version>,
     /// Digest of the sender's view and access list.
     pub digest: Digest,
@@ -101,7 +102,8 @@ pub struct Ping {
 pub struct Ack {
     /// Sequence number of the ping.
     pub sequence: u64,
-    /// Milliseconds until this observer's next ping: the pinged member spreads the pings of its observers evenly over time.
+    /// Milliseconds until this observer's next ping: the pinged member spreads the pings of its observers
+    /// evenly over time.
     pub next_ms: Option<u32>,
     /// The receiver's version (generation, incarnation, state) in the sender's view.
     pub belief: Option<Version>,
@@ -149,7 +151,8 @@ pub enum Update {
     Version(MemberVersion),
     /// An accusation of a member.
     Claim(Claim),
-    /// The signed record of a member that the sender doesn't know to be alive. It proves membership, and is no sign of life.
+    /// The signed record of a member that the sender doesn't know to be alive.
+    /// It proves membership, and is no sign of life.
     Offline(Arc<Record>),
 }
 
@@ -161,7 +164,8 @@ pub struct MemberVersion {
     pub version: Version,
 }
 
-/// An accusation that a member is suspect or down. The receiver accepts it only for the incarnation whose record it has.
+/// An accusation that a member is suspect or down.
+/// The receiver accepts it only for the incarnation whose record it has.
 #[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
 pub struct Claim {
     /// The accused.
@@ -205,9 +209,11 @@ pub struct Hello {
     pub record: Arc<Record>,
     /// Digest of the sender's view and access list.
     pub digest: Digest,
-    /// Digest of the sender's access list. If the receiver's digest differs, each side sends the other its access changes.
+    /// Digest of the sender's access list. If the receiver's digest differs,
+    /// each side sends the other its access changes.
     pub access_list: Digest,
-    /// Whether the sender knows no other live member, or may lack members; the sender is then sent the whole view.
+    /// Whether the sender knows no other live member, or may lack members;
+    /// the sender is then sent the whole view.
     pub newcomer: bool,
 }
 
@@ -259,7 +265,8 @@ pub struct ReachReport {
     pub heard: u32,
     /// Members that the author expects frames from, but receives none.
     pub unreachable: Vec<UnreachablePeer>,
-    /// Number of further unreachable members that didn't fit into the report, not counting members that are down.
+    /// Number of further unreachable members that didn't fit into the report,
+    /// not counting members that are down.
     pub more: u32,
 }
 
@@ -282,7 +289,8 @@ pub enum UnreachableReason {
     Down,
 }
 
-/// Maximum number of leading id bits that select a part of the view: enough for ten thousand members with about ten per part.
+/// Maximum number of leading id bits that select a part of the view: enough for ten thousand members with
+/// about ten per part.
 pub const PARTS_BITS_MAX: u8 = 10;
 
 impl Update {
@@ -322,7 +330,8 @@ const PROBE_HEADER_BYTES: usize = 1 + 9 + 6 + 20 + 19 + 3;
 pub(crate) const PIGGYBACK_BYTES_MAX: usize = PROBE_FRAME_BYTES_MAX - PROBE_HEADER_BYTES;
 
 impl Message {
-    /// The message's key in a send queue that keeps only the newest frame per key: frames with equal slots replace each other.
+    /// The message's key in a send queue that keeps only the newest frame per key: frames with equal slots
+    /// replace each other.
     pub fn slot(&self) -> u8 {
         // Six bits of the subject's id, so that concurrent investigations don't replace each other's frames.
         let subject = |id: &NodeId| id.as_bytes()[31] % 64;

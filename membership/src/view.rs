@@ -1,7 +1,8 @@
 //! The view: all members, as this node sees them.
 //!
-//! A member stays in the view, alive or not, for as long as a grant admits it. Every component reads the [`View`]. It changes
-//! through `merge` (other members), `local` (this node) and `access` (roles and removals), and `snapshots` stores it.
+//! A member stays in the view, alive or not, for as long as a grant admits it. Every component reads the
+//! [`View`]. It changes through `merge` (other members), `local` (this node) and `access` (roles and
+//! removals), and `snapshots` stores it.
 
 pub(crate) mod access;
 pub(crate) mod deadlines;
@@ -70,8 +71,8 @@ impl View {
         }
     }
 
-    /// Stores a verified, newer record; the caller then updates the role. `offline_for` is `None` if the record is a
-    /// sign of life, and otherwise the time for which the member has been offline already.
+    /// Stores a verified, newer record; the caller then updates the role. `offline_for` is `None` if the
+    /// record is a sign of life, and otherwise the time for which the member has been offline already.
     fn insert(&mut self, record: Arc<Record>, offline_for: Option<Duration>, now: Moment) {
         let id = record.id();
         self.former.remove(&id);

@@ -36,8 +36,8 @@ impl AdmittedPeers {
         self.0.get(peer).is_some_and(|peer| peer.role.is_none())
     }
 
-    /// Derives all roles again, and returns the peers whose role has changed. An excluded peer stays excluded until it
-    /// reconnects.
+    /// Derives all roles again, and returns the peers whose role has changed.
+    /// An excluded peer stays excluded until it reconnects.
     pub(crate) fn update_roles(
         &mut self,
         role_of: impl Fn(&Grant, u16) -> Option<Role>,

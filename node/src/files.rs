@@ -1,7 +1,7 @@
 //! Files: their names in the replicated state, and the writes that put, remove and purge them.
 //!
-//! Each *version* of a file is one register, `_files/NAME/NONCE`, so concurrent puts of one name keep both files. The register
-//! passes through these values:
+//! Each *version* of a file is one register, `_files/NAME/NONCE`, so concurrent puts of one name keep both
+//! files. The register passes through these values:
 //!
 //! ```text
 //! begin ──► Uploading ──finish──► Named ──remove, or the next finish──► Removed
@@ -11,14 +11,15 @@
 //!               └───────────────────┴───────► deleted ◄────────────────────┘
 //! ```
 //!
-//! The dot of the first write is the version's *pin*. Each blob of the file carries it, and owners keep the blob until they have
-//! seen the register's deletion ([`chinwag_dht::PinStates`]). Name and pin are one register, so no order of delivery shows a
-//! name whose pin is released.
+//! The dot of the first write is the version's *pin*. Each blob of the file carries it, and owners keep the
+//! blob until they have seen the register's deletion ([`chinwag_dht::PinStates`]).
+//! Name and pin are one register, so no order of delivery shows a name whose pin is released.
 //!
-//! A version never returns to an earlier value, because some owner may have acted on the later one. Undoing a removal is a new
-//! [`Upload`], whose blobs are read from the DHT.
+//! A version never returns to an earlier value, because some owner may have acted on the later one.
+//! Undoing a removal is a new [`Upload`], whose blobs are read from the DHT.
 //!
-//! The functions here only read a replica and return operations, so the daemon and the simulator follow the same rules.
+//! The functions here only read a replica and return operations,
+//! so the daemon and the simulator follow the same rules.
 
 mod abandoned;
 mod review;
@@ -83,15 +84,17 @@ pub fn named_by(key: &Key, value: &Value) -> Option<(FileName, u64)> {
     Some((name_in(key)?, size))
 }
 
-/// The batch that removes the versions of this name, so that the removal can be undone. Empty if there is no such file.
+/// The batch that removes the versions of this name, so that the removal can be undone.
+/// Empty if there is no such file.
 pub fn remove(replica: &Replica, name: &FileName) -> Vec<Op> {
-    // The newest version is written last, so that an undo finds it first. One operation is left for `Upload::finish`.
+    // The newest version is written last, so that an undo finds it first. One operation is left for
+    // `Upload::finish`.
     let versions = shown(replica, &prefix_of(name), false);
     versions.iter().rev().take(BATCH_OPS_MAX - 1).map(StoredVersion::removal).collect()
 }
 
-/// A batch that deletes named and removed versions of this name, so that the owners delete their blobs. Repeat it until it is
-/// empty. Running uploads stay.
+/// A batch that deletes named and removed versions of this name, so that the owners delete their blobs.
+/// Repeat it until it is empty. Running uploads stay.
 pub fn purge(replica: &Replica, name: &FileName) -> Vec<Op> {
     let prefix = prefix_of(name);
     let mut ops = Vec::new();

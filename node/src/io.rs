@@ -17,7 +17,8 @@ pub struct Config {
     pub membership: chinwag_membership::Config,
     pub gossip: chinwag_gossip::Config,
     pub dht: chinwag_dht::Config,
-    /// Checks the signatures of received entries. Clones share a cache, so another thread can verify frames in advance.
+    /// Checks the signatures of received entries.
+    /// Clones share a cache, so another thread can verify frames in advance.
     pub verifier: Verifier,
 }
 
@@ -33,8 +34,8 @@ pub struct Recovered {
     pub ages: Ages,
 }
 
-/// The ages of the values that expire, summed over all processes of this node. The ages needn't be durable: an outdated or
-/// missing copy only delays deletions.
+/// The ages of the values that expire, summed over all processes of this node.
+/// The ages needn't be durable: an outdated or missing copy only delays deletions.
 #[derive(Debug, Clone, Default, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub struct Ages {
     /// The ages of leases in the replicated state.
@@ -55,13 +56,14 @@ pub enum Input {
         /// The frame's bytes, without the length prefix.
         bytes: Vec<u8>,
     },
-    /// Like [`Input::Frame`], for a frame that [`wire::verify_ahead`](crate::wire::verify_ahead) has returned.
+    /// Like [`Input::Frame`], for a frame that [`wire::verify_ahead`](crate::wire::verify_ahead) has
+    /// returned.
     DecodedFrame { from: NodeId, lane: Lane, frame: Box<crate::wire::Frame> },
     /// The first connection to a peer opened.
     Connected {
         peer: NodeId,
-        /// The peer's grant, verified by admission. The node derives the peer's role from this grant for as long as the peer
-        /// is connected.
+        /// The peer's grant, verified by admission. The node derives the peer's role from this grant for as
+        /// long as the peer is connected.
         grant: Box<Grant>,
         /// The protocol version that admission has agreed on.
         version: u16,
@@ -73,7 +75,8 @@ pub enum Input {
         to: NodeId,
         /// The lane that was full.
         lane: Lane,
-        /// The frame's `slot` from `Output::Send`, which tells whether membership, gossip or the DHT sent the frame.
+        /// The frame's `slot` from `Output::Send`, which tells whether membership,
+        /// gossip or the DHT sent the frame.
         slot: u8,
     },
     /// A wall-clock reading. The node needs one each second, and checks the pins of files then.
@@ -87,19 +90,22 @@ pub enum Input {
         /// Latest time of the reply.
         until: Moment,
     },
-    /// A client asks this node to hand its data over and leave the overlay permanently. Local writes are refused meanwhile.
-    /// Answered by [`Reply::Left`]; after a success the driver stops the node and erases its key.
+    /// A client asks this node to hand its data over and leave the overlay permanently. Local writes are
+    /// refused meanwhile. Answered by [`Reply::Left`]; after a success the driver stops the node and erases
+    /// its key.
     Leave {
         /// Request id, repeated in the reply.
         request: RequestId,
         /// Leave even if the handoff fails, or no peer confirms the leave.
         force: bool,
-        /// Deadline for handing the data over to other members; with `None` the handoff lasts as long as it makes progress.
+        /// Deadline for handing the data over to other members;
+        /// with `None` the handoff lasts as long as it makes progress.
         until: Option<Moment>,
     },
     /// Cancels the request of a client that disconnected, in whichever core has the request.
     Cancel { request: RequestId },
-    /// An input for the membership core: a client's request, addresses, tags, a failed dial or a stall of this process.
+    /// An input for the membership core: a client's request, addresses, tags,
+    /// a failed dial or a stall of this process.
     #[from]
     Membership(chinwag_membership::Input),
     /// An input for the replication core: a client's request, or the end of a commit or of a checkpoint.
@@ -127,8 +133,8 @@ pub enum Output {
         /// The member's addresses, best first.
         addresses: Vec<Address>,
     },
-    /// Open a connection through the first of these relays that reaches the member, replacing any existing relayed
-    /// connection. Answered by `Connected`, or not at all.
+    /// Open a connection through the first of these relays that reaches the member, replacing any existing
+    /// relayed connection. Answered by `Connected`, or not at all.
     DialThrough {
         peer: NodeId,
         /// Directly connected members, best first.
@@ -143,8 +149,8 @@ pub enum Output {
         first: u64,
         /// The log rows to write.
         rows: Vec<Row>,
-        /// Values that these rows delete on a single peer's authority. Save the values durably *before* the rows; if saving
-        /// fails, the batch has failed.
+        /// Values that these rows delete on a single peer's authority. Save the values durably *before* the
+        /// rows; if saving fails, the batch has failed.
         replaced: Vec<Replaced>,
     },
     /// Write this checkpoint atomically, after all earlier batches; then answer gossip with `Checkpointed` or
@@ -155,7 +161,8 @@ pub enum Output {
         /// Log rows up to this position are no longer needed, once the checkpoint includes them.
         cut: u64,
     },
-    /// Write these record changes durably and atomically, then answer the DHT with `Persisted` or `PersistFailed`.
+    /// Write these record changes durably and atomically, then answer the DHT with `Persisted` or
+    /// `PersistFailed`.
     PersistRecords {
         batch: chinwag_dht::BatchId,
         /// The changes to DHT records, by id.
@@ -167,8 +174,8 @@ pub enum Output {
         load: chinwag_dht::LoadId,
         id: chinwag_dht::Id,
     },
-    /// Atomically replace the stored snapshot of members and access list, then answer the membership with `Stored`. An older
-    /// snapshot that still waits for the disk may be skipped.
+    /// Atomically replace the stored snapshot of members and access list, then answer the membership with
+    /// `Stored`. An older snapshot that still waits for the disk may be skipped.
     Store { serial: u64, members: Arc<StoredMembers> },
     /// The access list has changed, which may change the set of peers that are allowed to connect.
     AccessChanged,

@@ -25,8 +25,8 @@ pub struct LaneQueues {
 pub struct BulkFull;
 
 impl LaneQueues {
-    /// Queues a frame. On the probe lane it replaces a frame with the same slot; on the gossip lane the oldest frames
-    /// are dropped if necessary.
+    /// Queues a frame. On the probe lane it replaces a frame with the same slot; on the gossip lane the
+    /// oldest frames are dropped if necessary.
     ///
     /// # Errors
     /// [`BulkFull`].

@@ -1,9 +1,10 @@
 //! Leaving the overlay permanently, without losing data of which this node has the only copy.
 //!
-//! The node first hands over: a connected writer that isn't leaving must acknowledge all entries of the replica, and the next
-//! owners must confirm all DHT records, and verify their copies of all chunks. Only then does it send its signed leave (`chinwag_membership`, `dissemination/leave.rs`).
-//! From that moment it sends no acknowledgement, so no peer counts on a copy that is about to be deleted. It stores the
-//! leave first: peers that have the leave confirm no handoff any more, so a restarted node couldn't repeat it.
+//! The node first hands over: a connected writer that isn't leaving must acknowledge all entries of the
+//! replica, and the next owners must confirm all DHT records, and verify their copies of all chunks. Only
+//! then does it send its signed leave (`chinwag_membership`, `dissemination/leave.rs`). From that moment it
+//! sends no acknowledgement, so no peer counts on a copy that is about to be deleted. It stores the leave
+//! first: peers that have the leave confirm no handoff any more, so a restarted node couldn't repeat it.
 
 use chinwag_base::{Moment, NodeId, RequestId, Role};
 use chinwag_dht::{Dht, Refusal};
@@ -13,12 +14,15 @@ use std::time::Duration;
 
 /// Handing the data over to other members fails after this long without progress.
 const STALL_TIMEOUT: Duration = Duration::from_secs(30);
-/// A refusal ends the leave only after this long without progress. Members take a second or so to delete the chunks of a purged
-/// file: meanwhile this node offers chunks that its successor drops, or the successor lacks the room that they take.
+/// A refusal ends the leave only after this long without progress. Members take a second or so to delete the
+/// chunks of a purged file: meanwhile this node offers chunks that its successor drops, or the successor
+/// lacks the room that they take.
 const REFUSAL_DELAY: Duration = Duration::from_secs(3);
-/// Time for the local disk to store the leave. After that the leave is sent anyway, so that a full disk doesn't prevent it.
+/// Time for the local disk to store the leave. After that the leave is sent anyway, so that a full disk
+/// doesn't prevent it.
 const STORE_TIMEOUT: Duration = Duration::from_secs(2);
-/// Time for a peer to store the leave and confirm it, including one redial if the confirmation is lost with the connection.
+/// Time for a peer to store the leave and confirm it, including one redial if the confirmation is lost with
+/// the connection.
 const CONFIRM_TIMEOUT: Duration = Duration::from_secs(4);
 
 /// Counts of the writes and records that no other member is known to have.
@@ -39,8 +43,8 @@ impl SoleCopies {
 /// The result of a successful leave. The node's key may now be erased.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Left {
-    /// Whether another member has stored the leave. If not, the remaining members count this node as a member until an admin
-    /// evicts it.
+    /// Whether another member has stored the leave. If not, the remaining members count this node as a member
+    /// until an admin evicts it.
     pub is_confirmed: bool,
     /// The data that was not handed over: none, unless the leave was forced.
     pub lost: SoleCopies,
@@ -55,8 +59,8 @@ pub enum LeaveError {
     Refused { lost: SoleCopies, by: NodeId, why: Refusal },
     /// The handoff made no progress, or ran out of time.
     Timeout(SoleCopies),
-    /// The data is handed over and the leave is sent, but no peer has confirmed the leave. The leave may still take effect,
-    /// so the node refuses writes from now on.
+    /// The data is handed over and the leave is sent, but no peer has confirmed the leave.
+    /// The leave may still take effect, so the node refuses writes from now on.
     Unconfirmed,
     /// Another request to leave is running.
     InProgress,
@@ -71,7 +75,8 @@ pub(crate) struct Leave {
 
 #[derive(Debug)]
 enum Phase {
-    /// The data is being handed over. `best` has the lowest remaining counts so far, which last fell at `since`.
+    /// The data is being handed over. `best` has the lowest remaining counts so far,
+    /// which last fell at `since`.
     HandingOver { best: RemainingCounts, since: Moment, until: Option<Moment> },
     /// The data is handed over, and the signed leave is being written to the local disk.
     Storing { until: Moment },
@@ -135,8 +140,8 @@ impl Leave {
         Leave { request: RequestId(0), is_forced: false, phase: Phase::Unconfirmed }
     }
 
-    /// Attaches a new request to an unconfirmed leave, to wait for the confirmation again. Returns false if the earlier
-    /// request is still running.
+    /// Attaches a new request to an unconfirmed leave, to wait for the confirmation again.
+    /// Returns false if the earlier request is still running.
     pub(crate) fn retry(&mut self, request: RequestId, is_forced: bool, now: Moment) -> bool {
         let Phase::Unconfirmed = self.phase else { return false };
         // Only a forced leave loses data, and that never ends unconfirmed.

@@ -1,11 +1,12 @@
 //! One overlay node as a single state machine.
 //!
-//! The node composes `membership` (live members), `gossip` with `crdt` (replicated state) and `dht` (records). These crates
-//! don't import each other: this crate passes information between them, and encodes all their messages with the common codec
-//! [`wire`]. [`files`] builds on two of them: names are in the replicated state, and chunks in the DHT.
+//! The node composes `membership` (live members), `gossip` with `crdt` (replicated state) and `dht`
+//! (records). These crates don't import each other: this crate passes information between them, and encodes
+//! all their messages with the common codec [`wire`]. [`files`] builds on two of them: names are in the
+//! replicated state, and chunks in the DHT.
 //!
-//! A node is itself a [`Core`](chinwag_base::Core). The daemon runs it with sockets, a disk and a clock; the simulator
-//! runs the same type without them.
+//! A node is itself a [`Core`](chinwag_base::Core). The daemon runs it with sockets, a disk and a clock; the
+//! simulator runs the same type without them.
 //!
 //! ```text
 //! bytes in ──► wire ──► membership ──► live members ──► gossip ──► wire ──► bytes out

@@ -33,7 +33,8 @@ impl MemberFeed {
         let converted = membership.members(now).map(convert);
         let (members, owners): (Vec<_>, Vec<_>) = converted.unzip();
         self.knows_all_members = membership.knows_all_members();
-        // Clear `MembersKnown` before passing the list and set it afterwards, so that no core treats a partial list as complete.
+        // Clear `MembersKnown` before passing the list and set it afterwards, so that no core treats a
+        // partial list as complete.
         if !self.knows_all_members {
             gossip.handle(now, chinwag_gossip::Input::MembersKnown(false));
         }
@@ -69,7 +70,8 @@ impl MemberFeed {
         }
     }
 
-    /// Passes only the changed members to gossip and the DHT, which in a large overlay is much cheaper than the whole list.
+    /// Passes only the changed members to gossip and the DHT,
+    /// which in a large overlay is much cheaper than the whole list.
     fn pass_changed_members(
         &self,
         now: Moment,
@@ -113,7 +115,8 @@ fn convert(member: Member) -> (chinwag_gossip::Member, chinwag_dht::Member) {
     )
 }
 
-/// Passes on the newest protocol version that all members have announced, as long as that decides which entries may be written.
+/// Passes on the newest protocol version that all members have announced, as long as that decides which
+/// entries may be written.
 fn pass_common_protocol(now: Moment, membership: &Membership, gossip: &mut Gossip) {
     let in_use = gossip.replica().protocol_min().max(PROTOCOL_VERSION_MIN);
     if in_use < PROTOCOL_VERSION {

@@ -38,20 +38,21 @@ pub struct Node {
     leave: Option<Leave>,
     overlay: OverlayId,
     verifier: Verifier,
-    /// The peers that connected before [`Node::recover`]; `None` afterwards. Until then `gossip` is empty, and must not
-    /// exchange state with any peer.
+    /// The peers that connected before [`Node::recover`]; `None` afterwards.
+    /// Until then `gossip` is empty, and must not exchange state with any peer.
     waiting: Option<BTreeMap<NodeId, WaitingPeer>>,
 }
 
 /// A peer that connected before the replicated state was recovered.
 struct WaitingPeer {
     role: Role,
-    /// The peer's latest `Compare` message, replayed after recovery. Its other gossip messages are dropped, because anti-entropy
-    /// later fetches what they contained.
+    /// The peer's latest `Compare` message, replayed after recovery. Its other gossip messages are dropped,
+    /// because anti-entropy later fetches what they contained.
     compare: Option<Message>,
 }
 
-/// Time after which a member that keeps a write waiting is probed. The turn of its next observer may be seconds away.
+/// Time after which a member that keeps a write waiting is probed.
+/// The turn of its next observer may be seconds away.
 const AWAITED_PROBE_DELAY: Duration = Duration::from_millis(500);
 /// Mixed into gossip's random seed, so that gossip and membership don't draw the same jitter.
 const GOSSIP_SEED_MASK: u64 = 0x9e37_79b9_7f4a_7c15;
@@ -101,8 +102,8 @@ impl Node {
     }
 
     /// Creates a node that takes part in membership and DHT while its replicated state is still being read;
-    /// `recovered.state` must be empty. The returned function builds the argument of [`Node::recover`] on any thread. Until
-    /// `recover` is called, the node must not be given reads or writes of keys.
+    /// `recovered.state` must be empty. The returned function builds the argument of [`Node::recover`] on any
+    /// thread. Until `recover` is called, the node must not be given reads or writes of keys.
     pub fn without_state(
         config: Config,
         me: Identity,
@@ -258,13 +259,14 @@ impl Node {
         &self.dht
     }
 
-    /// The oldest protocol version that a peer may have. It rises for good when this node stores a newer kind of entry, and
-    /// [`Output::AccessChanged`] reports that.
+    /// The oldest protocol version that a peer may have. It rises for good when this node stores a newer kind
+    /// of entry, and [`Output::AccessChanged`] reports that.
     pub fn protocol_min(&self) -> u16 {
         self.protocol_min
     }
 
-    /// Counts the data that no other member is known to have. All local DHT records count until a leave has started.
+    /// Counts the data that no other member is known to have.
+    /// All local DHT records count until a leave has started.
     pub fn sole_copies(&self) -> SoleCopies {
         SoleCopies::of(&self.gossip, &self.dht)
     }
@@ -312,8 +314,8 @@ impl Node {
                 if let Ok(Left { is_confirmed: false, .. }) = result {
                     self.membership.handle(now, chinwag_membership::Input::AccessChanges(vec![signed()]));
                 }
-                // After a success, keep the cores in the leaving state, so that peers that ask still learn that this node is
-                // leaving.
+                // After a success, keep the cores in the leaving state, so that peers that ask still learn
+                // that this node is leaving.
                 match result {
                     Ok(_) => self.leave = None,
                     Err(LeaveError::Unconfirmed) => {}
@@ -325,14 +327,15 @@ impl Node {
         self.drain(now);
     }
 
-    /// Whether this node has sent its signed leave. From then on, no peer may count this node as a holder of any data.
+    /// Whether this node has sent its signed leave.
+    /// From then on, no peer may count this node as a holder of any data.
     fn has_sent_leave(&self) -> bool {
         self.leave.as_ref().is_some_and(Leave::is_sent)
             || self.membership.access_list().leave(&self.membership.me()).is_some()
     }
 
-    /// The ages to store for the next process, periodically and at shutdown; `None` until the replicated state is recovered.
-    /// The cost is linear in the number of leases.
+    /// The ages to store for the next process, periodically and at shutdown; `None` until the replicated
+    /// state is recovered. The cost is linear in the number of leases.
     pub fn ages(&self, now: Moment) -> Option<Ages> {
         let is_recovered = self.waiting.is_none();
         is_recovered.then(|| Ages { leases: self.gossip.replica().lease_ages(), records: self.dht.ages(now) })
@@ -411,7 +414,8 @@ impl Node {
         }
     }
 
-    /// Drains the outputs of the cores until all cores are idle. One core's output may be another core's input.
+    /// Drains the outputs of the cores until all cores are idle.
+    /// One core's output may be another core's input.
     fn drain(&mut self, now: Moment) {
         loop {
             let mut is_idle = true;

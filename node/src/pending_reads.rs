@@ -20,8 +20,8 @@ struct PendingRead {
 }
 
 impl PendingReads {
-    /// Registers a read that waits for the write `token`. Returns the reply at once if the write is already visible, or if
-    /// too many reads wait.
+    /// Registers a read that waits for the write `token`. Returns the reply at once if the write is already
+    /// visible, or if too many reads wait.
     pub(crate) fn add(
         &mut self,
         replica: &Replica,

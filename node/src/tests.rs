@@ -152,8 +152,8 @@ impl World {
         }
     }
 
-    /// Connects two running nodes if each admits the other. As in the daemon, a refused dialler is sent the record of its
-    /// own removal.
+    /// Connects two running nodes if each admits the other. As in the daemon, a refused dialler is sent the
+    /// record of its own removal.
     fn dial(&mut self, from: NodeId, to: NodeId) {
         let admits =
             |at: NodeId, peer: NodeId| self.node(at).membership().role(&self.grants[&peer]).is_some();
@@ -170,7 +170,8 @@ impl World {
         }
     }
 
-    /// Connects the node `at` to a fake peer that never sends its member record. The test forges the peer's frames.
+    /// Connects the node `at` to a fake peer that never sends its member record.
+    /// The test forges the peer's frames.
     fn admit(&mut self, at: NodeId, peer: NodeId, role: Role) {
         self.input(
             at,
@@ -205,7 +206,8 @@ impl World {
         is_accepted
     }
 
-    /// Delivers a bundle from `from` to `to`: as a `Push` if `from` is the author, and otherwise as a `Relay`.
+    /// Delivers a bundle from `from` to `to`: as a `Push` if `from` is the author,
+    /// and otherwise as a `Relay`.
     fn send(&mut self, to: NodeId, from: NodeId, bundle: Arc<Bundle>) {
         use chinwag_gossip::Message::{Push, Relay};
         let author = bundle.author();
@@ -416,7 +418,8 @@ fn forged_bundles_are_refused_and_close_the_senders_connection() {
     let mut changed = valid.clone();
     *changed.iter_mut().rev().find(|byte| **byte == b'v').unwrap() = b'w';
     let elsewhere = Signer::new(Keypair::from_secret([3; 32]), OverlayId::from_bytes([7; 16]));
-    // Forge a bundle in the name of another member, a bundle in the receiver's name, and a bundle of another overlay.
+    // Forge a bundle in the name of another member, a bundle in the receiver's name,
+    // and a bundle of another overlay.
     let forged = [
         world.signed(b, entry.clone()),
         world.signed(b, entry_by(a)),
@@ -476,7 +479,8 @@ fn the_longest_probe_frames_fit_their_lane() {
         let ack = Ack { sequence, next_ms: Some(u32::MAX), belief, digest, updates };
         for message in [Message::Ping(ping), Message::Ack(ack)] {
             if message.weight() <= max {
-                // However full the frame is, the message's size estimate reserves enough space for the version byte and the tag.
+                // However full the frame is, the message's size estimate reserves enough space for the
+                // version byte and the tag.
                 let bytes = wire::encode(&wire::Frame::Membership(message.clone()));
                 assert!(bytes.len() <= message.weight(), "{} {}", bytes.len(), message.weight());
                 longest = longest.max(bytes.len());
@@ -528,8 +532,8 @@ fn a_read_that_awaits_two_writes_is_answered_as_soon_as_both_are_applied() {
     assert_eq!(world.replies.get(&(a, RequestId(7))), Some(&Reply::Visible(Some(true))), "without a tick");
 }
 
-/// A sole member keeps no log, so a newcomer receives a state transfer. The awaited write is a delete, which leaves no cell
-/// and so causes no event.
+/// A sole member keeps no log, so a newcomer receives a state transfer. The awaited write is a delete, which
+/// leaves no cell and so causes no event.
 #[test]
 fn a_read_sees_a_write_from_a_state_transfer_whose_peer_disconnected() {
     let mut world = World::new();
@@ -669,7 +673,8 @@ fn a_peer_sees_a_node_that_shuts_down_as_stopped() {
 }
 
 proptest! {
-    /// No bytes from a peer make the decoder panic, on any lane, and every decoded frame survives re-encoding.
+    /// No bytes from a peer make the decoder panic, on any lane,
+    /// and every decoded frame survives re-encoding.
     #[test]
     fn random_bytes_round_trip_or_are_refused(bytes in prop::collection::vec(any::<u8>(), 0..200), lane in 0usize..3) {
         let lane = Lane::ALL[lane];

@@ -1,10 +1,11 @@
 //! The wire codec between nodes: a version byte, then a [`Frame`] in bincode.
 //!
-//! The transport splits the stream into frames and limits their size per lane; this module strictly converts between
-//! bytes and typed frames ([`chinwag_base::codec`]). It is pure, so the simulator's frames pass through the same code.
+//! The transport splits the stream into frames and limits their size per lane; this module strictly converts
+//! between bytes and typed frames ([`chinwag_base::codec`]). It is pure, so the simulator's frames pass
+//! through the same code.
 //!
-//! bincode writes a variant's position and no names. So a message never changes once it is released: a new one is appended to its
-//! enum, and [`MESSAGE_COUNTS`] keeps it from peers that don't know it.
+//! bincode writes a variant's position and no names. So a message never changes once it is released: a new
+//! one is appended to its enum, and [`MESSAGE_COUNTS`] keeps it from peers that don't know it.
 
 use chinwag_base::codec::{self, DecodeError};
 use chinwag_base::{Blob, Lane, OverlayId, PROTOCOL_0_1, PROTOCOL_VERSION, PROTOCOL_VERSION_MIN};
@@ -43,7 +44,8 @@ pub const MESSAGE_COUNTS: &[(u16, [u8; 3])] = &[(PROTOCOL_0_1, [19, 24, 10])];
 
 const VERSION: u8 = PROTOCOL_VERSION as u8;
 
-/// Encodes a frame for the newest protocol version. The cores keep frames within the size limit of their lane.
+/// Encodes a frame for the newest protocol version.
+/// The cores keep frames within the size limit of their lane.
 pub fn encode(frame: &Frame) -> Vec<u8> {
     /// Room for the fields around a blob, so that its bytes are copied once.
     const BLOB_MARGIN_BYTES: usize = 512;
@@ -53,7 +55,8 @@ pub fn encode(frame: &Frame) -> Vec<u8> {
     bytes
 }
 
-/// Converts an encoded frame for a connection with this protocol version; `None` if the version lacks its message.
+/// Converts an encoded frame for a connection with this protocol version;
+/// `None` if the version lacks its message.
 pub(crate) fn for_version(mut bytes: Vec<u8>, version: u16) -> Option<Vec<u8>> {
     let (_, counts) = MESSAGE_COUNTS.iter().rfind(|(since, _)| *since <= version)?;
     let [first, core, message, ..] = bytes.as_mut_slice() else { return None };
@@ -63,16 +66,17 @@ pub(crate) fn for_version(mut bytes: Vec<u8>, version: u16) -> Option<Vec<u8>> {
 
 /// Does the costly checks of a received frame in advance, off the node's thread.
 ///
-/// The node finds the results for signatures in the verifier's cache. Decoding a blob hashes it, so a frame with a blob is
-/// returned, to be passed as [`Input::DecodedFrame`](crate::Input::DecodedFrame). Other frames stay encoded, because they may take
-/// many times their size when decoded.
+/// The node finds the results for signatures in the verifier's cache. Decoding a blob hashes it, so a frame
+/// with a blob is returned, to be passed as [`Input::DecodedFrame`](crate::Input::DecodedFrame).
+/// Other frames stay encoded, because they may take many times their size when decoded.
 pub fn verify_ahead(lane: Lane, bytes: &[u8], verifier: &Verifier, overlay: OverlayId) -> Option<Frame> {
     let frame = decode(lane, bytes).ok()?;
     frame.verify(verifier, overlay);
     frame.blob().is_some().then_some(frame)
 }
 
-/// Whether an encoded frame is of a kind that carries authors' signatures. Reads only the enum tags, without decoding the frame.
+/// Whether an encoded frame is of a kind that carries authors' signatures.
+/// Reads only the enum tags, without decoding the frame.
 pub fn may_be_signed(bytes: &[u8]) -> bool {
     const GOSSIP: u8 = 1;
     const DHT: u8 = 2;
@@ -101,7 +105,8 @@ pub fn decode(lane: Lane, bytes: &[u8]) -> Result<Frame, WireError> {
 }
 
 impl Frame {
-    /// The frame's replacement slot on the probe lane. On the bulk lane, the slot identifies which core sent a refused frame.
+    /// The frame's replacement slot on the probe lane. On the bulk lane, the slot identifies which core sent
+    /// a refused frame.
     pub fn slot(&self) -> u8 {
         match self {
             Frame::Membership(message) => message.slot(),

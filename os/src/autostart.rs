@@ -1,7 +1,8 @@
 //! Starts a daemon at login: by a systemd user unit, a LaunchAgent, or a value in the user's `Run` key.
 //!
-//! The three formats are pure functions in [`systemd`], [`launchd`] and [`run_key`], which build on every system. Only the
-//! installation differs. An entry names the program and the directories, and no setting: those are in `config.toml`.
+//! The three formats are pure functions in [`systemd`], [`launchd`] and [`run_key`], which build on every
+//! system. Only the installation differs. An entry names the program and the directories, and no setting:
+//! those are in `config.toml`.
 
 #[cfg(unix)]
 mod files;
@@ -18,12 +19,12 @@ use chinwag_base::Digest;
 use std::io;
 use std::path::{Path, PathBuf};
 
-/// The name of this system's service manager, which runs the daemon of an entry. `None` on Windows, where an entry only runs
-/// `chinwag up` at login.
+/// The name of this system's service manager, which runs the daemon of an entry.
+/// `None` on Windows, where an entry only runs `chinwag up` at login.
 pub const MANAGER: Option<&str> = imp::MANAGER;
 
-/// The environment of a managed daemon. It rotates its log file like any daemon in the background. The manager sends TERM at
-/// each logout, which must not end the membership.
+/// The environment of a managed daemon. It rotates its log file like any daemon in the background.
+/// The manager sends TERM at each logout, which must not end the membership.
 const ENVIRONMENT: [(&str, &str); 2] = [(DETACHED_ENV, "1"), ("CHINWAG_LEAVE_ON_TERMINATE", "off")];
 
 /// The daemon that an entry starts. All paths are absolute.
@@ -49,7 +50,8 @@ impl Job {
     }
 }
 
-/// A path as the text of an entry. XML has no way to write most control characters, and a unit's paths have no escapes.
+/// A path as the text of an entry. XML has no way to write most control characters,
+/// and a unit's paths have no escapes.
 fn text(path: &Path) -> io::Result<&str> {
     path.to_str().filter(|text| !text.contains(char::is_control)).ok_or_else(|| {
         let why = format!("the path {path:?} has a control character, or is not UTF-8");
@@ -70,12 +72,14 @@ pub fn check_manager() -> io::Result<()> {
     imp::check_manager()
 }
 
-/// What to do on a machine where [`check_manager`] fails, as hints. `up` is the shell command that starts the daemon.
+/// What to do on a machine where [`check_manager`] fails, as hints.
+/// `up` is the shell command that starts the daemon.
 pub fn alternatives(up: &str) -> Vec<String> {
     imp::alternatives(up)
 }
 
-/// A sentence about a limit of autostart for this user, such as a daemon that ends at logout; `None` if there is none.
+/// A sentence about a limit of autostart for this user, such as a daemon that ends at logout;
+/// `None` if there is none.
 pub fn caveat() -> Option<String> {
     imp::caveat()
 }

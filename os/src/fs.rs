@@ -1,10 +1,11 @@
-//! Private files and directories, atomic replacement, and the properties of files that `std` has no portable call for.
+//! Private files and directories, atomic replacement, and the properties of files that `std` has no portable
+//! call for.
 //!
-//! *Private* means accessible only to the user of this process: mode 0600 or 0700 on Unix, and on Windows an access
-//! control list without other users. Root and the administrators have access anyway.
+//! *Private* means accessible only to the user of this process: mode 0600 or 0700 on Unix, and on Windows an
+//! access control list without other users. Root and the administrators have access anyway.
 //!
-//! Under `sudo`, a file's directory may belong to the daemon's user. So root writes through no link that another user has made.
-//! [`follow_links`] has the rule.
+//! Under `sudo`, a file's directory may belong to the daemon's user. So root writes through no link that
+//! another user has made. [`follow_links`] has the rule.
 
 #[cfg_attr(unix, path = "fs/unix.rs")]
 #[cfg_attr(windows, path = "fs/windows.rs")]
@@ -35,7 +36,8 @@ pub fn open_private(path: &Path) -> io::Result<File> {
     private_options().read(true).write(true).create(true).truncate(false).open(path)
 }
 
-/// Opens a path that another program may have prepared, for reading. Doesn't follow a symbolic link or block on a pipe.
+/// Opens a path that another program may have prepared, for reading.
+/// Doesn't follow a symbolic link or block on a pipe.
 pub fn open_untrusted(path: &Path) -> io::Result<File> {
     imp::open_untrusted(path)
 }
@@ -75,8 +77,8 @@ pub fn replace(path: &Path, bytes: &[u8]) -> io::Result<()> {
     rename(temporary, path)
 }
 
-/// Like [`std::fs::rename`]. On Windows it retries for two seconds while another program, such as a virus scanner, holds one of
-/// the files open.
+/// Like [`std::fs::rename`]. On Windows it retries for two seconds while another program, such as a virus
+/// scanner, holds one of the files open.
 pub fn rename(from: impl AsRef<Path>, to: impl AsRef<Path>) -> io::Result<()> {
     let deadline = Instant::now() + RENAME_TIMEOUT;
     loop {
@@ -99,19 +101,20 @@ pub fn is_device_name(name: &str) -> bool {
     imp::is_device_name(name)
 }
 
-/// These bytes as the name of an entry in a directory; `None` if this system would refuse them, or take them for something else.
+/// These bytes as the name of an entry in a directory; `None` if this system would refuse them, or take them
+/// for something else.
 pub fn entry_name(bytes: &[u8]) -> Option<&OsStr> {
     imp::entry_name(bytes).filter(|_| !matches!(bytes, b"" | b"." | b"..") && !bytes.contains(&b'/'))
 }
 
-/// Whether a file or directory that will get this Unix mode must be created private. On Unix it is private until it gets the mode;
-/// Windows keeps only that difference.
+/// Whether a file or directory that will get this Unix mode must be created private.
+/// On Unix it is private until it gets the mode; Windows keeps only that difference.
 pub fn starts_private(mode: u32) -> bool {
     cfg!(unix) || mode & 0o077 == 0
 }
 
-/// Sets the time of the last change and, on Unix, the mode without its setuid, setgid and sticky bits. A file system that lacks them,
-/// such as FAT, keeps its own.
+/// Sets the time of the last change and, on Unix, the mode without its setuid, setgid and sticky bits.
+/// A file system that lacks them, such as FAT, keeps its own.
 pub fn set_attributes(file: &File, mode: Option<u32>, modified_unix_s: Option<u64>) -> io::Result<()> {
     let modified = modified_unix_s.and_then(|seconds| UNIX_EPOCH.checked_add(Duration::from_secs(seconds)));
     let results =
@@ -127,7 +130,8 @@ pub fn open_dir(dir: &Path) -> io::Result<File> {
     imp::open_dir(dir)
 }
 
-/// Creates a symbolic link. On Windows that needs a privilege, and a directory must exist before a link to it.
+/// Creates a symbolic link. On Windows that needs a privilege,
+/// and a directory must exist before a link to it.
 pub fn symlink(target: &Path, link: &Path) -> io::Result<()> {
     imp::symlink(target, link)
 }
@@ -137,7 +141,8 @@ pub fn remove_tree(dir: &Path) -> io::Result<()> {
     imp::make_removable(dir).and_then(|()| std::fs::remove_dir_all(dir))
 }
 
-/// Closes one of many new files. It is durable after [`sync_batch`], which on Unix is far quicker than a sync of each file.
+/// Closes one of many new files. It is durable after [`sync_batch`],
+/// which on Unix is far quicker than a sync of each file.
 pub fn close_in_batch(file: File) -> io::Result<()> {
     if cfg!(unix) { Ok(()) } else { file.sync_all() }
 }
@@ -147,13 +152,15 @@ pub fn sync_batch(dir: &File) -> io::Result<()> {
     imp::sync_batch(dir)
 }
 
-/// Like [`File::try_lock`], but other processes can still read the file on every system. Closing the file releases the lock.
+/// Like [`File::try_lock`], but other processes can still read the file on every system.
+/// Closing the file releases the lock.
 pub fn try_lock(file: &File) -> Result<(), TryLockError> {
     imp::try_lock(file)
 }
 
-/// Replaces a file that a person maintains, atomically and durably. Follows a symbolic link, and keeps the file's permissions
-/// and, on Unix, its owner. A missing file is created private, for the owner of its directory.
+/// Replaces a file that a person maintains, atomically and durably. Follows a symbolic link, and keeps the
+/// file's permissions and, on Unix, its owner.
+/// A missing file is created private, for the owner of its directory.
 ///
 /// If writing fails, the file is unchanged and no temporary file is left.
 pub fn replace_keeping_access(path: &Path, bytes: &[u8]) -> io::Result<()> {
@@ -248,8 +255,8 @@ impl FileId {
     }
 }
 
-/// The id and the length of the file at `path`. It doesn't read the file's times: after that, Linux gives the next write a time of
-/// its own, and so the next fsync a changed inode to store.
+/// The id and the length of the file at `path`. It doesn't read the file's times: after that, Linux gives the
+/// next write a time of its own, and so the next fsync a changed inode to store.
 pub fn id_and_len(path: &Path) -> io::Result<(FileId, u64)> {
     #[cfg(target_os = "linux")]
     {
@@ -263,7 +270,8 @@ pub fn id_and_len(path: &Path) -> io::Result<(FileId, u64)> {
     Ok((FileId::of(path, &about)?, about.len()))
 }
 
-/// The owner and the permissions of a file or directory. Displays the permissions, for example `mode 644` or `shared with Users`.
+/// The owner and the permissions of a file or directory. Displays the permissions, for example `mode 644` or
+/// `shared with Users`.
 #[derive(Debug, Clone, PartialEq, Eq, derive_more::Display)]
 pub struct Access(imp::Access);
 

@@ -1,4 +1,5 @@
-//! The commands and settings that hints suggest, for this system. Commands are for a POSIX shell, or on Windows for PowerShell.
+//! The commands and settings that hints suggest, for this system. Commands are for a POSIX shell, or on
+//! Windows for PowerShell.
 
 use std::ffi::OsStr;
 use std::net::IpAddr;

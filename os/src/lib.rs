@@ -3,8 +3,8 @@
 //! Each module covers one concern. `NAME.rs` has the interface and the portable code, and `NAME/unix.rs` or
 //! `NAME/windows.rs`, imported as `imp`, has the system calls. `unix.rs` serves Linux and macOS.
 //!
-//! The files named `windows.rs` have the workspace's only `unsafe` code: `std` has no calls for access control lists, job objects
-//! and the inheritance of handles.
+//! The files named `windows.rs` have the workspace's only `unsafe` code: `std` has no calls for access
+//! control lists, job objects and the inheritance of handles.
 
 pub mod autostart;
 pub mod clock;

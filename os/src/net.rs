@@ -20,8 +20,8 @@ pub struct InterfaceAddress {
     pub is_bridge: bool,
 }
 
-/// The addresses of all interfaces in this thread's network namespace. This call blocks and reads several files for each
-/// interface: don't call it per packet or per connection.
+/// The addresses of all interfaces in this thread's network namespace. This call blocks and reads several
+/// files for each interface: don't call it per packet or per connection.
 pub fn interface_addresses() -> Vec<InterfaceAddress> {
     let mut all = Vec::new();
     for interface in netdev::get_interfaces() {
@@ -42,8 +42,8 @@ pub fn default_gateway() -> Option<Ipv4Addr> {
     netdev::get_default_gateway().ok()?.ipv4.first().copied()
 }
 
-/// Binds a UDP socket so that it receives the multicasts to `group`, and shares the port with other programs. The
-/// caller joins the group.
+/// Binds a UDP socket so that it receives the multicasts to `group`, and shares the port with other programs.
+/// The caller joins the group.
 ///
 /// # Errors
 /// The system's error.
@@ -78,7 +78,8 @@ pub fn is_port_taken(error: &io::Error) -> bool {
     imp::is_port_taken(error)
 }
 
-/// Whether a receive failed only because the datagram exceeded the buffer. Unix truncates such a datagram without an error.
+/// Whether a receive failed only because the datagram exceeded the buffer.
+/// Unix truncates such a datagram without an error.
 pub fn is_datagram_too_long(error: &io::Error) -> bool {
     imp::is_datagram_too_long(error)
 }

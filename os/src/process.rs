@@ -18,7 +18,8 @@ pub const DETACHED_ENV: &str = "CHINWAG_DETACHED";
 /// Whether other users can read the command line of a process.
 pub const IS_COMMAND_LINE_PUBLIC: bool = imp::IS_COMMAND_LINE_PUBLIC;
 
-/// The number of open files that [`raise_open_files_limit`] asks for: several times a daemon's peers and clients.
+/// The number of open files that [`raise_open_files_limit`] asks for:
+/// several times a daemon's peers and clients.
 const OPEN_FILES_WANTED: u64 = 4_096;
 
 /// A signal to another process. None asks it to exit, because Windows has no such signal.
@@ -54,16 +55,17 @@ pub fn new_group(command: &mut Command) {
 
 /// Replaces this process with `command`, and keeps the process id. Returns only on failure.
 ///
-/// On Windows `command` becomes a child with a new id, and this process exits when the child does. A [detached](detach) process
-/// waits for only about a minute, which is enough to show that the start has failed. Close all files and sockets first.
+/// On Windows `command` becomes a child with a new id, and this process exits when the child does. A
+/// [detached](detach) process waits for only about a minute, which is enough to show that the start has
+/// failed. Close all files and sockets first.
 pub fn exec(command: &mut Command) -> io::Error {
     imp::exec(command)
 }
 
 /// Prepares `command` to outlive this process in the background. The child must call [`leave_terminal`].
 ///
-/// The child inherits only the standard streams: an inherited lock would stay locked, a pipe open, and a disk busy. Nor does
-/// the child report to this process's service manager.
+/// The child inherits only the standard streams: an inherited lock would stay locked, a pipe open, and a disk
+/// busy. Nor does the child report to this process's service manager.
 pub fn detach(command: &mut Command) {
     imp::detach(command);
     command.env(DETACHED_ENV, "1");

@@ -1,8 +1,9 @@
 //! The duties of process 1 in a container.
 //!
-//! An orphaned process becomes a child of process 1, and stays a zombie until process 1 waits for it. The daemon can't wait for
-//! arbitrary children: it would take the exit status of its own `on-member` commands. So, like tini and `docker run --init`,
-//! process 1 only starts the daemon, forwards signals to it, reaps orphans, and exits with the daemon's exit code.
+//! An orphaned process becomes a child of process 1, and stays a zombie until process 1 waits for it. The
+//! daemon can't wait for arbitrary children: it would take the exit status of its own `on-member` commands.
+//! So, like tini and `docker run --init`, process 1 only starts the daemon, forwards signals to it, reaps
+//! orphans, and exits with the daemon's exit code.
 
 #[cfg_attr(unix, path = "reaper/unix.rs")]
 #[cfg_attr(windows, path = "reaper/windows.rs")]
@@ -16,7 +17,8 @@ pub fn is_needed() -> bool {
     std::process::id() == 1
 }
 
-/// Runs this process's command line again as a child, reaps orphans until it exits, and returns its exit code.
+/// Runs this process's command line again as a child, reaps orphans until it exits,
+/// and returns its exit code.
 pub fn run() -> io::Result<ExitCode> {
     let mut command = Command::new(std::env::current_exe()?);
     command.args(std::env::args_os().skip(1));

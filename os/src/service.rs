@@ -6,7 +6,8 @@ mod imp;
 
 use std::time::Duration;
 
-/// The environment variables of the service manager. A child that inherits them would report its state as the service's.
+/// The environment variables of the service manager.
+/// A child that inherits them would report its state as the service's.
 pub const VARIABLES: &[&str] = imp::VARIABLES;
 
 /// A message to the service manager.
@@ -34,12 +35,14 @@ pub fn notify(notification: Notification<'_>) {
     imp::notify(notification);
 }
 
-/// The time without [`Notification::Alive`] after which the manager kills this process; `None` without a watchdog.
+/// The time without [`Notification::Alive`] after which the manager kills this process;
+/// `None` without a watchdog.
 pub fn watchdog_timeout() -> Option<Duration> {
     imp::watchdog_timeout()
 }
 
-/// The shell command that applies `verb` (`stop` or `restart`) to this process, if it is the main process of a service.
+/// The shell command that applies `verb` (`stop` or `restart`) to this process,
+/// if it is the main process of a service.
 ///
 /// Such a process must not exit by itself: the manager would report a failure, or start it again.
 pub fn control_command(verb: &str) -> Option<String> {

@@ -15,7 +15,8 @@ pub enum ProcessSignal {
     Interrupt,
     /// A request to exit (`SIGTERM`). On Windows: Ctrl-Break, the closing of the console, or a shutdown.
     Terminate,
-    /// The terminal was closed; for a daemon, a request to reload its configuration (`SIGHUP`). Windows has none.
+    /// The terminal was closed; for a daemon, a request to reload its configuration (`SIGHUP`).
+    /// Windows has none.
     Hangup,
 }
 
@@ -23,7 +24,8 @@ pub enum ProcessSignal {
 pub struct Signals(Vec<imp::Listener>);
 
 impl Signals {
-    /// Starts to listen. These signals lose their default action for the rest of the process. Panics outside a tokio runtime.
+    /// Starts to listen. These signals lose their default action for the rest of the process.
+    /// Panics outside a tokio runtime.
     pub fn listen(signals: &[ProcessSignal]) -> io::Result<Self> {
         signals.iter().copied().map(imp::listen).collect::<io::Result<_>>().map(Signals)
     }

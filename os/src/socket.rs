@@ -14,7 +14,8 @@ use std::path::Path;
 /// The maximum length of a socket's path on this system.
 pub const PATH_BYTES_MAX: usize = imp::PATH_BYTES_MAX;
 
-/// Whether a process listens at `path`. Never blocks. A suspended process with a full backlog still listens, except on macOS.
+/// Whether a process listens at `path`. Never blocks. A suspended process with a full backlog still listens,
+/// except on macOS.
 pub fn is_listening(path: &Path) -> bool {
     imp::is_listening(path)
 }

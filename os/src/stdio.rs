@@ -12,12 +12,14 @@ pub fn stdin_file() -> io::Result<File> {
     imp::stdin_file()
 }
 
-/// Makes `file` the standard output and error of this process. Does nothing on Windows, or if the system refuses.
+/// Makes `file` the standard output and error of this process.
+/// Does nothing on Windows, or if the system refuses.
 pub fn redirect_output(file: &File) {
     imp::redirect_output(file);
 }
 
-/// Blocks until the reader of standard output closes its pipe, socket or terminal. Blocks forever if the output is a file.
+/// Blocks until the reader of standard output closes its pipe, socket or terminal. Blocks forever if the
+/// output is a file.
 ///
 /// # Errors
 /// If the system can't tell, as on Windows.
@@ -25,7 +27,8 @@ pub fn wait_for_stdout_close() -> io::Result<()> {
     imp::wait_for_stdout_close()
 }
 
-/// Makes the terminal interpret the escape sequences for colours, which the classic console of Windows doesn't by default.
+/// Makes the terminal interpret the escape sequences for colours, which the classic console of Windows
+/// doesn't by default.
 pub fn enable_escape_sequences() {
     imp::enable_escape_sequences();
 }

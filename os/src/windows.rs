@@ -58,7 +58,8 @@ struct LocalMemory(*mut c_void);
 
 impl Drop for LocalMemory {
     fn drop(&mut self) {
-        // SAFETY: The pointer is null or comes from a call that requires `LocalFree`, and this is its only owner.
+        // SAFETY: The pointer is null or comes from a call that requires `LocalFree`,
+        // and this is its only owner.
         unsafe { LocalFree(self.0) };
     }
 }
@@ -77,14 +78,15 @@ pub(crate) unsafe fn sid_to_string(sid: PSID) -> io::Result<String> {
     Ok(String::from_utf16_lossy(&units.collect::<Vec<_>>()))
 }
 
-/// Calls `create` with attributes that make this process's user the owner of a new object, and admit only the entries of `dacl`.
-/// `dacl` is in the security descriptor definition language (SDDL), with `USER` for the user's SID.
+/// Calls `create` with attributes that make this process's user the owner of a new object, and admit only the
+/// entries of `dacl`. `dacl` is in the security descriptor definition language (SDDL),
+/// with `USER` for the user's SID.
 pub(crate) fn with_dacl<T>(
     dacl: &str,
     create: impl FnOnce(&mut SECURITY_ATTRIBUTES) -> io::Result<T>,
 ) -> io::Result<T> {
-    // The owner is explicit, because the objects of an elevated process belong to the administrators by default. `P` keeps out
-    // the entries of the parent directory.
+    // The owner is explicit, because the objects of an elevated process belong to the administrators by
+    // default. `P` keeps out the entries of the parent directory.
     let sddl = wide(format!("O:USERD:P{dacl}").replace("USER", User::current().sid()))?;
     let mut descriptor = LocalMemory(null_mut());
     // SAFETY: `sddl` ends with a zero, the descriptor's pointer is writable, and the size is optional.
@@ -134,7 +136,8 @@ impl Security {
         if code != 0 {
             return Err(io::Error::from_raw_os_error(code.cast_signed()));
         }
-        // A file system without permissions, such as FAT, has neither an owner nor a list, and admits all users.
+        // A file system without permissions, such as FAT, has neither an owner nor a list,
+        // and admits all users.
         let owner = match owner.is_null() {
             true => EVERYONE.to_owned(),
             // SAFETY: The SID is part of `descriptor`, which is still allocated.

@@ -1,4 +1,5 @@
-//! Checks conventions of the whole repository: documented limits, inherited lints, paths, events and skipped tests.
+//! Checks conventions of the whole repository: documented limits, inherited lints, paths,
+//! events and skipped tests.
 
 use crate::scan::Source;
 use crate::{repo_relative_path, repo_root, tree};
@@ -8,7 +9,8 @@ pub(crate) fn inherits_lints(manifest: &toml::Table) -> bool {
     inherits.and_then(|value| value.as_bool()) == Some(true)
 }
 
-/// Returns the constants in `source` that lack a doc comment (attributes may be in between), and the total number of constants.
+/// Returns the constants in `source` that lack a doc comment (attributes may be in between), and the total
+/// number of constants.
 fn undocumented_constants(source: &str) -> (Vec<&str>, usize) {
     let mut missing = Vec::new();
     let mut count = 0;
@@ -53,7 +55,8 @@ fn the_lints_of_os_differ_only_for_unsafe_code() {
     assert_eq!(tree::manifest(&repo_root().join("os/Cargo.toml"))["lints"], expected);
 }
 
-/// The lines with the keyword `unsafe`, each with whether a comment on its safety precedes it in the same paragraph.
+/// The lines with the keyword `unsafe`, each with whether a comment on its safety precedes it in the same
+/// paragraph.
 fn unsafe_lines(text: &str) -> Vec<(usize, bool)> {
     let lines: Vec<&str> = text.lines().collect();
     let is_explained = |line: usize| {

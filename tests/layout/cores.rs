@@ -1,5 +1,5 @@
-//! A core (the top-level struct of a protocol without I/O) consists of parts: each part owns its state, and only the
-//! core's own file connects them.
+//! A core (the top-level struct of a protocol without I/O) consists of parts: each part owns its state, and
+//! only the core's own file connects them.
 
 use crate::{repo_relative_path, repo_root, tree};
 

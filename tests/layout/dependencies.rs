@@ -1,11 +1,11 @@
-//! Crate dependencies form a directed graph; membership, gossip and dht never depend on each other, and communicate
-//! through node.
+//! Crate dependencies form a directed graph; membership, gossip and dht never depend on each other, and
+//! communicate through node.
 
 use crate::scan::Source;
 use crate::{fixtures, repo_relative_path, tree};
 
-/// For each crate, the workspace crates that it may import, including dev-dependencies. `world` and `fake` are for
-/// tests only; a new crate needs a row.
+/// For each crate, the workspace crates that it may import, including dev-dependencies.
+/// `world` and `fake` are for tests only; a new crate needs a row.
 const ALLOWED_DEPENDENCIES: [(&str, &[&str]); 14] = [
     ("base", &[]),
     ("world", &["base"]),
@@ -23,8 +23,8 @@ const ALLOWED_DEPENDENCIES: [(&str, &[&str]); 14] = [
     ("cli", &["base", "os", "api", "daemon", "fake"]),
 ];
 
-/// Third-party crates that a pure crate may depend on. None has I/O, a clock or threads, and none uses entropy except
-/// through calls that the source rules forbid.
+/// Third-party crates that a pure crate may depend on. None has I/O, a clock or threads, and none uses
+/// entropy except through calls that the source rules forbid.
 const PURE_DEPENDENCIES: [&str; 14] = [
     "base64",
     "bincode",

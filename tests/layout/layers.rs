@@ -1,5 +1,5 @@
-//! The modules of `daemon` and `cli` are layers: each imports only lower layers. HTTP code and OS-specific code are
-//! each confined to their own modules.
+//! The modules of `daemon` and `cli` are layers: each imports only lower layers.
+//! HTTP code and OS-specific code are each confined to their own modules.
 
 use crate::scan::{Aliases, Source};
 use crate::{repo_relative_path, repo_root, tree};
@@ -49,10 +49,12 @@ const LAYERS: [(&str, &[&str]); 2] = [
 /// The modules that serve HTTP: the daemon's API, and the web page of the CLI.
 const HTTP_LAYERS: [&str; 2] = ["daemon/src/http", "cli/src/web"];
 
-/// The crates that do I/O but must stay portable. They reach OS-specific features only through the `os` crate.
+/// The crates that do I/O but must stay portable.
+/// They reach OS-specific features only through the `os` crate.
 const PORTABLE_CRATES: [&str; 3] = ["api", "daemon", "cli"];
 
-/// Paths that exist on some operating systems only, and calls that need more care on Windows: `os` has `rename` and `real_path`.
+/// Paths that exist on some operating systems only, and calls that need more care on Windows: `os` has
+/// `rename` and `real_path`.
 const OS_PATHS: [&str; 18] = [
     "std::fs::rename",
     "std::fs::canonicalize",
@@ -81,7 +83,8 @@ fn module_of(file: &Path) -> Vec<String> {
     segments.filter(|segment| !["lib", "main"].contains(&segment.as_str())).collect()
 }
 
-/// The lines of `module` that name a higher layer, or an item of the crate's root, which could re-export a higher layer.
+/// The lines of `module` that name a higher layer, or an item of the crate's root,
+/// which could re-export a higher layer.
 fn upward_imports(layers: &[&str], module: &[String], source: &Source) -> Vec<usize> {
     let Some(own) = module.first() else { return Vec::new() };
     let rank = |name: &str| layers.iter().position(|layer| *layer == name);

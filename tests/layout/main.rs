@@ -1,8 +1,9 @@
-//! Rules for the code layout, as tests: allowed dependencies between crates, and names forbidden in pure crates.
+//! Rules for the code layout, as tests: allowed dependencies between crates,
+//! and names forbidden in pure crates.
 //!
-//! The checks parse manifests as tables and sources as tokens (so comments and strings are ignored, and macros are
-//! included). Each check also runs on `fixtures/`: the first line of each file there names the expected finding, and a
-//! rule without a fixture is an error too.
+//! The checks parse manifests as tables and sources as tokens (so comments and strings are ignored, and
+//! macros are included). Each check also runs on `fixtures/`: the first line of each file there names the
+//! expected finding, and a rule without a fixture is an error too.
 
 mod conventions;
 mod cores;
@@ -21,7 +22,8 @@ fn repo_root() -> PathBuf {
     std::env::var_os("CARGO_MANIFEST_DIR").map_or_else(|| env!("CARGO_MANIFEST_DIR").into(), PathBuf::from)
 }
 
-/// Returns the fixtures whose file name ends in `extension`, each as (name, expected finding or "" for none, text).
+/// Returns the fixtures whose file name ends in `extension`, each as (name, expected finding or "" for none,
+/// text).
 fn fixtures(extension: &str) -> Vec<(String, String, String)> {
     let mut fixtures = Vec::new();
     for path in tree::files(&repo_root().join("tests/layout/fixtures")) {

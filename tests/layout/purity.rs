@@ -1,5 +1,5 @@
-//! Names forbidden in pure (deterministic, I/O-free) crates: sockets, files, threads, clocks, entropy, hash tables with a
-//! random order, and the terminal. Two runs of one seed must have equal trace hashes.
+//! Names forbidden in pure (deterministic, I/O-free) crates: sockets, files, threads, clocks, entropy, hash
+//! tables with a random order, and the terminal. Two runs of one seed must have equal trace hashes.
 
 use crate::dependencies::PURE_CRATES;
 use crate::scan::{Aliases, Source};
@@ -33,7 +33,8 @@ const RULES: [Rule; 15] = [
     Rule { name: "std::net", in_tests: true, patterns: &[Path("std::net")] },
     Rule { name: "std::fs", in_tests: true, patterns: &[Path("std::fs")] },
     Rule { name: "std::thread", in_tests: true, patterns: &[Path("std::thread")] },
-    // Forbid the types themselves, not only their `now`: pure crates represent time as `Moment` or `WallTime`.
+    // Forbid the types themselves, not only their `now`: pure crates represent time as `Moment` or
+    // `WallTime`.
     Rule { name: "Instant", in_tests: true, patterns: &[Path("std::time::Instant"), Suffix("Instant::now")] },
     Rule {
         name: "SystemTime",
@@ -99,7 +100,8 @@ const RULES: [Rule; 15] = [
     },
 ];
 
-/// The name of the rule against imports that could hide a forbidden name: a glob or a re-export of a parent path.
+/// The name of the rule against imports that could hide a forbidden name:
+/// a glob or a re-export of a parent path.
 const HIDING_IMPORT_RULE: &str = "hidden";
 
 fn is_below(path: &[String], parent: &str) -> bool {
@@ -122,8 +124,8 @@ fn is_parent_of_forbidden(path: &[String]) -> bool {
         .any(|pattern| matches!(pattern, Path(p) if p.starts_with(&joined)))
 }
 
-/// The violations in `source`, with their lines. `aliases` are those of the whole crate, since `use super::*` imports
-/// the private aliases of another file.
+/// The violations in `source`, with their lines. `aliases` are those of the whole crate, since `use super::*`
+/// imports the private aliases of another file.
 fn violations(source: &Source, aliases: &Aliases, whole_file_is_test: bool) -> Vec<(&'static str, usize)> {
     let mut found = Vec::new();
     for import in &source.imports {
@@ -153,7 +155,8 @@ fn violations(source: &Source, aliases: &Aliases, whole_file_is_test: bool) -> V
 /// The simulator's program, which reads files and runs seeds on several threads.
 const PROGRAM: &str = "verify/sim/src/tool/";
 
-/// The simulator, except its program, is as pure as the code that it runs: a seed gives the same run in every process.
+/// The simulator, except its program, is as pure as the code that it runs:
+/// a seed gives the same run in every process.
 #[test]
 fn pure_crates_use_no_io_clock_or_entropy() {
     let mut failures = Vec::new();

@@ -1,5 +1,5 @@
-//! Lists the paths used in a Rust source. It works on tokens, so comments and strings are ignored, and the contents of
-//! macro calls are included.
+//! Lists the paths used in a Rust source. It works on tokens, so comments and strings are ignored, and the
+//! contents of macro calls are included.
 
 use proc_macro2::{Delimiter, LexError, TokenStream, TokenTree};
 use std::collections::{BTreeMap, BTreeSet};

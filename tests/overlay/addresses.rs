@@ -5,7 +5,8 @@ use crate::support::{TestEnv, ensure, eventually, register, set, wait_converged}
 use chinwag_base::Address;
 use chinwag_base::address::Transport;
 
-/// Checks that two daemons listening on `listen` connect and reconnect. Separate runtime directories rule out local discovery.
+/// Checks that two daemons listening on `listen` connect and reconnect. Separate runtime directories rule out
+/// local discovery.
 async fn check_pair(listen: &str) {
     let here = TestEnv::new();
     let there = TestEnv::new();

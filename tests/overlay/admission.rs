@@ -114,7 +114,8 @@ async fn invite_for_another_overlay_is_refused() {
     let yankee = y.start("yankee").await;
     let solo = y.start("solo").await;
 
-    // An invite for one overlay with the addresses of another overlay's daemon, which doesn't know the invite.
+    // An invite for one overlay with the addresses of another overlay's daemon,
+    // which doesn't know the invite.
     let mut token: Invite = alpha.invite().await.parse().unwrap();
     token.addresses = yankee.status().await.addresses;
     let output = y.cli(["-n", "solo", "join", &token.to_string()]).await.exits(4);
@@ -163,8 +164,8 @@ async fn local_daemons_of_different_overlays_do_not_connect() {
     let alpha = env.start("alpha").await;
     let overlay = read_overlay_id(&env, "yankee");
 
-    // A forged entry in the runtime directory, where local daemons list themselves: alpha's addresses with the id of
-    // yankee's overlay.
+    // A forged entry in the runtime directory, where local daemons list themselves: alpha's addresses with
+    // the id of yankee's overlay.
     let socket = env.runtime().join("liar.sock");
     let _listener = UnixListener::bind(&socket).unwrap();
     let forged = Entry {

@@ -99,7 +99,8 @@ async fn sudo_reaches_the_calling_users_daemon() {
     std::fs::set_permissions(env.path(), std::os::unix::fs::PermissionsExt::from_mode(0o755)).unwrap();
     // Another user may be unable to read the build directory.
     let program = env.path().join("chinwag");
-    // Another process copies it: a child that a parallel test forks would inherit the open file, which then can't be run.
+    // Another process copies it: a child that a parallel test forks would inherit the open file,
+    // which then can't be run.
     let mut install = process::command("install");
     assert!(
         install.args(["-m", "755", env!("CARGO_BIN_EXE_chinwag")]).arg(&program).status().unwrap().success()

@@ -1,4 +1,5 @@
-//! `chinwag autostart` with a script in place of `systemctl`, and the entries as the systems' own parsers read them.
+//! `chinwag autostart` with a script in place of `systemctl`,
+//! and the entries as the systems' own parsers read them.
 
 use crate::support::settings::{is_root_in_ci, skip};
 use crate::support::{KillOnDrop, TestEnv, ensure, eventually};

@@ -20,8 +20,8 @@ fn with_ttl(ms: u64, op: impl Into<Operation>) -> Operation {
     Operation { ttl_ms: Some(ms), ..op.into() }
 }
 
-/// Returns all cells (keys with their values) of a daemon, without versions and with expiries as whole hours from now, so
-/// that they can be compared.
+/// Returns all cells (keys with their values) of a daemon, without versions and with expiries as whole hours
+/// from now, so that they can be compared.
 async fn comparable_cells(daemon: &Daemon) -> Vec<Cell> {
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_millis() as u64;
     let in_hours = |at: &mut Option<u64>| *at = at.map(|at| (at + HOUR_MS / 2 - now) / HOUR_MS);
@@ -48,7 +48,8 @@ async fn export_and_import(env: &TestEnv, from: &str, to: &str, flags: &str) -> 
     env.run(&format!("-n {to} data import keys {flags}")).await
 }
 
-/// Writes random operations of every type to a few keys and fields, so that the operations overwrite each other.
+/// Writes random operations of every type to a few keys and fields,
+/// so that the operations overwrite each other.
 async fn write_at_random(daemon: &Daemon, rng: &mut Rng) {
     for _ in 0..60 {
         let key = format!("k{}", rng.number_below(8));
@@ -73,7 +74,8 @@ async fn write_at_random(daemon: &Daemon, rng: &mut Rng) {
     }
 }
 
-/// Each round starts from the state that the previous round left, so every CRDT type is restored over every other type.
+/// Each round starts from the state that the previous round left,
+/// so every CRDT type is restored over every other type.
 #[tokio::test]
 #[ignore = "slow"]
 async fn every_state_survives_export_and_import_and_snapshot_and_restore() {

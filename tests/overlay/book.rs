@@ -1,7 +1,7 @@
 //! Runs every console block of docs/ and of the README with real daemons, and compares the output.
 //!
-//! `CHINWAG_BLESS=1 cargo test --test overlay book` writes the actual output into the pages instead, and regenerates
-//! the command reference. Review the diff before you commit it.
+//! `CHINWAG_BLESS=1 cargo test --test overlay book` writes the actual output into the pages instead, and
+//! regenerates the command reference. Review the diff before you commit it.
 
 mod matching;
 mod page;
@@ -17,7 +17,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::sync::LazyLock;
 
-/// Each reason for which a console block is skipped, with the expected number of such blocks. Update it when you add one.
+/// Each reason for which a console block is skipped, with the expected number of such blocks.
+/// Update it when you add one.
 const NOT_RUN: [(&str, usize); 13] = [
     ("not run: it builds the program that all other transcripts run", 1),
     ("not run: it is what runs this", 1),

@@ -54,7 +54,8 @@ fn lab_button(member: &str, n: usize) -> String {
     format!("tr:has(a[href='#/member/{member}']) button:nth-of-type({n})")
 }
 
-/// Waits until the rows of the lab's page read as `rows`: each a member, its `greeting` and its `visits`, or the cut.
+/// Waits until the rows of the lab's page read as `rows`: each a member, its `greeting` and its `visits`,
+/// or the cut.
 async fn wait_for_rows(browser: &mut Browser, rows: &[&str]) {
     let row = "(row) => row.matches('.cut') ? 'cut' : \
                [row.querySelector('th bdi'), ...row.querySelectorAll('.held bdi')].map((e) => e.textContent).join(', ')";
@@ -177,7 +178,8 @@ async fn check_small_screens(browser: &mut Browser) {
     }
 }
 
-/// Stopping a lab removes its daemons and its directory. The lab must resume a paused daemon, or that daemon can't exit.
+/// Stopping a lab removes its daemons and its directory.
+/// The lab must resume a paused daemon, or that daemon can't exit.
 async fn check_shutdown_with_paused_daemon(env: &TestEnv, lab: WebServer) {
     let running = || Runtime::at(env.runtime()).list().unwrap().live;
     let pids: Vec<Pid> = running().iter().map(|entry| Pid::from_raw(entry.pid as i32).unwrap()).collect();
@@ -214,8 +216,8 @@ async fn daemon_page_escapes_values_and_reports_disconnects() {
     assert_eq!(browser.close().await, [""; 0], "errors in the browser");
 }
 
-/// Checks that the page escapes markup in member names. Daemons refuse such names, so a proxy injects them into the
-/// daemon's replies.
+/// Checks that the page escapes markup in member names. Daemons refuse such names, so a proxy injects them
+/// into the daemon's replies.
 async fn check_escaping(browser: &mut Browser, env: &TestEnv, daemon: &Daemon) {
     let socket = daemon.client.socket().to_owned();
     let name = hostile_text(NAME_BYTES_MAX);

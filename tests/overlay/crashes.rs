@@ -1,9 +1,9 @@
-//! The crash test, after "How SQLite Is Tested": each command that changes something is cut at each of its fsyncs in turn, and
-//! just after its answer. Then the daemon must start by itself, the change must be there wholly or not at all, it must be there
-//! if it was acknowledged, and repeating the command must complete it.
+//! The crash test, after "How SQLite Is Tested": each command that changes something is cut at each of its
+//! fsyncs in turn, and just after its answer. Then the daemon must start by itself, the change must be there
+//! wholly or not at all, it must be there if it was acknowledged, and repeating the command must complete it.
 //!
-//! `crashes/scenes.toml` has the commands and their checks, as shell scripts. `CHINWAG_SCENE=NAME,NAME` selects scenes of the slow
-//! test, and `CHINWAG_LONG=1` adds a third kind of [`Loss`].
+//! `crashes/scenes.toml` has the commands and their checks, as shell scripts. `CHINWAG_SCENE=NAME,NAME`
+//! selects scenes of the slow test, and `CHINWAG_LONG=1` adds a third kind of [`Loss`].
 
 mod disk;
 
@@ -138,8 +138,8 @@ impl<'a> Machines<'a> {
         Ok(has_stalled)
     }
 
-    /// Runs `command` until it ends or the disk has stalled. Then kills all members, so that `a` recovers without help.
-    /// Returns whether the command has succeeded, and whether the disk has stalled.
+    /// Runs `command` until it ends or the disk has stalled. Then kills all members, so that `a` recovers
+    /// without help. Returns whether the command has succeeded, and whether the disk has stalled.
     fn cut(&self, command: &str) -> Result<(bool, bool), String> {
         let mut child = self.spawn(command);
         let mut stalled = None;
@@ -174,7 +174,8 @@ impl<'a> Machines<'a> {
             .args(["bash", "-ec"])
             .arg(format!("{}\n{script}", self.scenes.prelude));
         shell.env("CRASH_DISK", self.env.path().join(SOCKET)).env("IP", &self.ip);
-        // `kill_all` misses a process that is in the middle of an exec. The library ends it, if its script began before the cut.
+        // `kill_all` misses a process that is in the middle of an exec. The library ends it, if its script
+        // began before the cut.
         let cut_file = self.env.path().join(CUT_FILE);
         if !cut_file.exists() {
             shell.env("CRASH_CUT_FILE", cut_file);

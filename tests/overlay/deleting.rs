@@ -13,7 +13,8 @@ fn words(command: &str) -> Vec<&str> {
     command.split(' ').map(|word| word.trim_matches('\'').trim_matches('"')).collect()
 }
 
-/// Runs `del` with these arguments, then the undo command that it prints, and checks that all keys are as before.
+/// Runs `del` with these arguments, then the undo command that it prints,
+/// and checks that all keys are as before.
 async fn assert_undoes(env: &TestEnv, args: &[&str]) {
     let keys = async || env.run("keys -l").await.exits(0).out;
     let before = keys().await;

@@ -1,4 +1,5 @@
-//! DHT records on real daemons: written through one member and read through another, with members killed in between.
+//! DHT records on real daemons: written through one member and read through another,
+//! with members killed in between.
 
 use crate::support::machine::MachineLock;
 use crate::support::settings::is_long_run;
@@ -154,7 +155,8 @@ async fn concurrent_puts_are_both_kept() {
 #[tokio::test]
 #[ignore = "slow"]
 async fn every_request_of_a_burst_succeeds() {
-    // Take the machine-wide test lock exclusively, because each request has only the daemon's default timeout.
+    // Take the machine-wide test lock exclusively, because each request has only the daemon's default
+    // timeout.
     let env = TestEnv::with_lock(MachineLock::exclusive().into());
     let daemons = env.overlay(["alpha", "beta", "gamma"]).await;
     const BURST: usize = 400;
@@ -264,7 +266,8 @@ async fn corrupt_blob_is_detected_logged_and_repaired() {
     eventually("gamma logs the damage and the repair", async || {
         let damaged = gamma.events("record.damaged").len();
         let repaired = gamma.events("record.repaired").len();
-        // A read detects the damage. If another owner answers first, the background check of stored blobs detects it.
+        // A read detects the damage. If another owner answers first,
+        // the background check of stored blobs detects it.
         let _ = gamma.client.dht_blob(hash, None).await;
         ensure(damaged > 0 && repaired > 0, || format!("damaged {damaged}, repaired {repaired}"))
     })

@@ -1,4 +1,5 @@
-//! DNS names as addresses. The members have separate runtime directories and no mDNS, so only a dial connects them.
+//! DNS names as addresses. The members have separate runtime directories and no mDNS,
+//! so only a dial connects them.
 
 use crate::support::{Daemon, TestEnv, ensure, eventually, wait_converged};
 use chinwag_api::CheckStatus;

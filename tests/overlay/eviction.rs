@@ -8,7 +8,8 @@ pub(crate) fn evict_request(member: &str) -> EvictRequest {
     EvictRequest { member: member.into(), root: None, renew: None, readmit: Vec::new(), dry_run: false }
 }
 
-/// Waits until `daemon` has the grant of the member `name`, and its eviction if `is_evicted`. Equal digests show neither.
+/// Waits until `daemon` has the grant of the member `name`, and its eviction if `is_evicted`.
+/// Equal digests show neither.
 async fn wait_for_grant(daemon: &Daemon, name: &str, is_evicted: bool) {
     eventually(&format!("{} has the grant of {name}", daemon.name), async || {
         let grants = daemon.client.grants().await.map_err(|error| error.to_string())?.grants;

@@ -1,5 +1,5 @@
-//! Real daemons with real faults, while clients write. The simulator tests a node's logic; these tests add processes,
-//! sockets, disks and the kernel.
+//! Real daemons with real faults, while clients write. The simulator tests a node's logic; these tests add
+//! processes, sockets, disks and the kernel.
 //!
 //! - [`kills`]: kill -9 at random moments under load and during startup
 //! - [`many_kills`]: one daemon, ten times or a thousand, and its store checked after each
@@ -7,13 +7,14 @@
 //! - [`pauses`]: SIGSTOP and SIGCONT
 //! - [`disks`]: a deleted data directory, a full disk, a store with flipped bits
 //! - [`garbage_connections`]: a thousand connections that send garbage
-//! - [`cuts`]: five machines in namespaces of their own, joined by a [`router`] that delays, loses and cuts in one
-//!   direction; needs root and `/dev/net/tun`
+//! - [`cuts`]: five machines in namespaces of their own, joined by a [`router`] that delays, loses and cuts
+//!   in one direction; needs root and `/dev/net/tun`
 //! - [`partition_log`]: three such machines, whose default logs must each show a partition and its repair
 //!
-//! Each other test compares the clients' answers with the daemons' state (`history.rs`). Except for disk faults, the
-//! simulator's checkers are used too: the daemons' logs are [converted](log) into observations, and a [`recorder`] adds
-//! the actions of the test. `CHINWAG_LONG=1` selects the long versions, with more than 300 kill -9 and long cuts.
+//! Each other test compares the clients' answers with the daemons' state (`history.rs`). Except for disk
+//! faults, the simulator's checkers are used too: the daemons' logs are [converted](log) into observations,
+//! and a [`recorder`] adds the actions of the test. `CHINWAG_LONG=1` selects the long versions, with more
+//! than 300 kill -9 and long cuts.
 
 mod cuts;
 mod disks;

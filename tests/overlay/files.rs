@@ -1,4 +1,5 @@
-//! Files on real daemons: names, removal, full and absent members, damage, and kills in the middle of a transfer.
+//! Files on real daemons: names, removal, full and absent members, damage,
+//! and kills in the middle of a transfer.
 
 use crate::dht::random_bytes;
 use crate::eviction::evict_request;
@@ -57,7 +58,8 @@ async fn assert_gets(env: &TestEnv, member: &str, name: &str, expected: &[u8]) {
     assert!(fs::read(env.path().join("copy")).unwrap() == expected, "{member} gets other bytes for {name}");
 }
 
-/// Repeats a command until it prints `text`. Copies are counted within a time limit, which a busy machine may miss.
+/// Repeats a command until it prints `text`.
+/// Copies are counted within a time limit, which a busy machine may miss.
 async fn wait_for_output(env: &TestEnv, line: &str, text: &str) {
     eventually(&format!("{line} prints {text:?}"), async || {
         let output = env.run(line).await;
@@ -362,7 +364,8 @@ async fn an_acknowledged_file_survives_kills_during_and_after_its_put() {
     assert_gets(&env, "ada", "film", &film).await;
 }
 
-/// Forwards connections to a daemon's socket, but only `limit` bytes of each reply until the returned sender is dropped.
+/// Forwards connections to a daemon's socket, but only `limit` bytes of each reply until the returned sender
+/// is dropped.
 fn stalling_proxy(path: &Path, daemon: &Daemon, limit: u64) -> watch::Sender<()> {
     let listener = UnixListener::bind(path).unwrap();
     let socket = daemon.client.socket().to_owned();

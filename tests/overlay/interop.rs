@@ -1,7 +1,7 @@
 //! Programs in other languages at the Kademlia gateway of a real daemon: see `tests/interop/`.
 //!
-//! These tests install packages from npm and PyPI, which takes minutes: they run with `CI=true` only, and are reported
-//! as SKIPPED elsewhere. With `CI=true` a missing node, python3 or registry is a failure.
+//! These tests install packages from npm and PyPI, which takes minutes: they run with `CI=true` only, and are
+//! reported as SKIPPED elsewhere. With `CI=true` a missing node, python3 or registry is a failure.
 
 use crate::support::settings::{is_ci, skip};
 use crate::support::{Daemon, TestEnv, ensure, eventually, process, wait_converged};
@@ -26,7 +26,8 @@ async fn gateway(daemon: &Daemon) -> KadGatewayStatus {
     daemon.status().await.gateway.expect("--open is set")
 }
 
-/// Checks that the client in `language` can fetch a blob through a member's Kademlia gateway but can't put records.
+/// Checks that the client in `language` can fetch a blob through a member's Kademlia gateway but can't put
+/// records.
 async fn client_gets_a_blob_and_cannot_put(language: &str) {
     if !is_ci() {
         return skip(&format!("the {language} program installs packages; CI=true runs it"), false);
@@ -51,7 +52,8 @@ async fn client_gets_a_blob_and_cannot_put(language: &str) {
 
     // The peer id survives a restart.
     alpha.terminate();
-    // Keep alpha's standard input open until it exits: closing it would be a second stop request, which skips the clean shutdown.
+    // Keep alpha's standard input open until it exits: closing it would be a second stop request, which skips
+    // the clean shutdown.
     alpha.wait_exit().await;
     alpha.restart().await;
     wait_converged(&[&alpha, &beta]).await;

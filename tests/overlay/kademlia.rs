@@ -103,8 +103,8 @@ async fn a_lookup_runs_on_request_before_a_doubtful_miss_and_with_an_incomplete_
 const MEMBERS: usize = 40;
 const KEYS: usize = 100;
 const BUCKET_SIZE: usize = 4;
-/// Each member dials two subjects and one neighbour, and has buckets of four. It uses TCP, because QUIC's idle timeout closes
-/// connections on an overloaded machine.
+/// Each member dials two subjects and one neighbour, and has buckets of four.
+/// It uses TCP, because QUIC's idle timeout closes connections on an overloaded machine.
 const SPARSE: [&str; 10] = [
     "--sparse-rings",
     "2",
@@ -117,7 +117,8 @@ const SPARSE: [&str; 10] = [
     "--log-format",
     "json",
 ];
-/// The most connections that a member has on average before the lookups: three that it dials, three that others dial, and slack.
+/// The most connections that a member has on average before the lookups: three that it dials, three that
+/// others dial, and slack.
 const CONNECTIONS_MEAN_MAX: usize = 8;
 /// Daemons that start at once.
 const WAVE: usize = 4;
@@ -223,7 +224,8 @@ async fn settle(machines: &[Machine]) {
     }
 }
 
-/// Waits until the members have closed the connections that they needed only for the joins. Returns each one's number.
+/// Waits until the members have closed the connections that they needed only for the joins.
+/// Returns each one's number.
 async fn wait_for_few_connections(machines: &[Machine]) -> Vec<usize> {
     eventually_with_timeout(SETTLE_TIMEOUT, "the members have few connections", async || {
         // Forty daemons answer each poll, so frequent polls would slow them down.
@@ -314,7 +316,8 @@ async fn get_with_an_incomplete_list(machines: &[Machine], lock: &Arc<MachineLoc
         async || {
             let members = newcomer.client.members().await.unwrap().members;
             let known: BTreeSet<String> = members.into_iter().map(|member| member.name).collect();
-            // A majority of unknown owners means that no quorum of known members has the record. The newcomer must not own it.
+            // A majority of unknown owners means that no quorum of known members has the record.
+            // The newcomer must not own it.
             let is_far = |key: &String| {
                 let is_in_other_half =
                     distance(&RecordKey::Cell(key.parse().unwrap()).id(), &position)[0] >= 128;

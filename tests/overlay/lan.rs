@@ -17,7 +17,8 @@ pub(crate) struct Lan {
 }
 
 impl Lan {
-    /// Creates a switch with this many machines, without addresses. Returns `None` and prints the reason if that fails.
+    /// Creates a switch with this many machines, without addresses.
+    /// Returns `None` and prints the reason if that fails.
     pub(crate) fn new(machines: usize) -> Option<Self> {
         let made = Self::build(machines);
         if let Err(why) = &made {
@@ -57,7 +58,8 @@ impl Lan {
         namespace.ip(&add).unwrap();
     }
 
-    /// From now on the switch drops packets of more than `bytes` and reports nothing, as some VPN and PPPoE links do.
+    /// From now on the switch drops packets of more than `bytes` and reports nothing,
+    /// as some VPN and PPPoE links do.
     fn drop_larger_than(&self, bytes: u32) {
         for (n, machine) in self.machines.iter().enumerate() {
             self.switch.ip(&["link", "set", &format!("port{n}"), "mtu", &bytes.to_string()]).unwrap();
@@ -71,7 +73,8 @@ impl Lan {
     }
 }
 
-/// Starts two members without mDNS and joins them. Separate environments prevent discovery by runtime directory.
+/// Starts two members without mDNS and joins them.
+/// Separate environments prevent discovery by runtime directory.
 async fn start_pair(lan: &Lan, envs: [&TestEnv; 2]) -> [Daemon; 2] {
     envs[0].init("alpha", "home").await;
     let alpha = envs[0].start_under(&lan.command_prefix(0), "alpha", &["--mdns=off"], &[]).await;
@@ -119,7 +122,8 @@ async fn mdns_finds_moved_members_and_ignores_other_overlays() {
     alpha.kill_9();
     beta.kill_9();
 
-    // With mDNS the members reconnect, even if one machine gets its address only after its daemon has started.
+    // With mDNS the members reconnect, even if one machine gets its address only after its daemon has
+    // started.
     lan.machines[1].ip(&["addr", "flush", "dev", "eth0"]).unwrap();
     let alpha = here.start_under(&lan.command_prefix(0), "alpha", &[], &[]).await;
     let beta = there.start_under(&lan.command_prefix(1), "beta", &[], &[]).await;
@@ -131,8 +135,8 @@ async fn mdns_finds_moved_members_and_ignores_other_overlays() {
     alpha.write_everywhere(vec![set("from", "alpha")]).await;
     assert_eq!(beta.get("from").await, Ok(register("alpha")));
 
-    // `doctor` reports working multicast on both members. A member that was dialled before it received any mDNS packet
-    // needs the next query, some seconds later.
+    // `doctor` reports working multicast on both members. A member that was dialled before it received any
+    // mDNS packet needs the next query, some seconds later.
     for daemon in [&alpha, &beta] {
         eventually("multicast is seen to work", async || {
             let report = daemon.client.doctor().await.unwrap();

@@ -1,4 +1,5 @@
-//! The clients of one daemon see a key as one register: their history is linearizable (Herlihy and Wing 1990).
+//! The clients of one daemon see a key as one register: their history is linearizable (Herlihy and Wing
+//! 1990).
 
 use crate::faults::rng::Rng;
 use crate::support::{TestEnv, set};
@@ -8,7 +9,8 @@ use std::sync::{Arc, Mutex};
 use tokio::task::JoinSet;
 
 const CLIENTS: usize = 6;
-/// The tester's time is exponential in the length of a history, so there are many short ones. Every second one has a new key.
+/// The tester's time is exponential in the length of a history, so there are many short ones.
+/// Every second one has a new key.
 const HISTORIES: usize = 40;
 
 #[derive(Debug, Clone)]

@@ -1,5 +1,5 @@
-//! The data that `chinwag top` and the web page show: the members' health history, the latest writes, and a partition of
-//! the local test overlay (`chinwag lab`).
+//! The data that `chinwag top` and the web page show: the members' health history, the latest writes, and a
+//! partition of the local test overlay (`chinwag lab`).
 
 use crate::support::{Daemon, TestEnv, ensure, eventually, incr, set, wait_converged};
 use chinwag_api::{History, Kind, MemberState, WholeHistory};

@@ -6,14 +6,17 @@ use regex_lite::Regex;
 use std::process::Stdio;
 use tokio::io::{AsyncBufReadExt as _, BufReader};
 
-/// Flags that log only errors to standard error, so the events that these tests expect can't come from that log.
+/// Flags that log only errors to standard error, so the events that these tests expect can't come from that
+/// log.
 const ERROR_LOG_FLAGS: [&str; 6] = ["--listen", "127.0.0.1:0", "--log-format", "text", "--log", "error"];
 
-/// Flags for the default log, and for a history so short that a few large writes make a state transfer necessary.
+/// Flags for the default log, and for a history so short that a few large writes make a state transfer
+/// necessary.
 const DEFAULT_LOG_FLAGS: [&str; 8] =
     ["--listen", "127.0.0.1:0", "--log-format", "text", "--history-max", "64KiB", "--checkpoint-every", "64"];
 
-/// Waits until the daemon's text log matches each of the regular expressions, in which a space stands for several.
+/// Waits until the daemon's text log matches each of the regular expressions,
+/// in which a space stands for several.
 async fn wait_for_lines(daemon: &Daemon, patterns: &[&str]) {
     for pattern in patterns {
         let regex = Regex::new(&pattern.replace(' ', " +")).unwrap();
@@ -21,7 +24,8 @@ async fn wait_for_lines(daemon: &Daemon, patterns: &[&str]) {
     }
 }
 
-/// Freezes bob until ada has declared him down, and has written keys, records and files. Checks what bob logs after waking up.
+/// Freezes bob until ada has declared him down, and has written keys, records and files.
+/// Checks what bob logs after waking up.
 async fn check_log_after_a_sleep(needs_state_transfer: bool) {
     let env = TestEnv::new();
     let [ada, bob] = env.overlay_with(["ada", "bob"], &DEFAULT_LOG_FLAGS).await;

@@ -1,5 +1,5 @@
-//! Offline members still count: in writes that wait for other members, `status`, `top`, `trace`, the web page's data and
-//! the metrics.
+//! Offline members still count: in writes that wait for other members, `status`, `top`, `trace`, the web
+//! page's data and the metrics.
 
 use crate::requests::{get, post, send_request};
 use crate::support::{Daemon, TestEnv, ensure, eventually, set, wait_converged};
@@ -57,7 +57,8 @@ async fn stopped_members_count_in_waits_status_and_metrics() {
     wait_converged(&[&ada, &bob, &cleo]).await;
     env.run("-n ada set k w --wait all --timeout 60").await.exits(0);
     assert_eq!(ada.status().await.only_here, 0);
-    // The replication log wasn't truncated, so bob received the first write as a log entry, and knows the write's delay.
+    // The replication log wasn't truncated, so bob received the first write as a log entry,
+    // and knows the write's delay.
     eventually("bob knows that all have the first write", async || {
         let writes = bob.client.writes(9).await.unwrap().writes;
         let after = writes.iter().rfind(|write| write.key == "k").and_then(|write| write.after_ms);

@@ -1,4 +1,5 @@
-//! A daemon is independent of the shell that started it: its open files, directory, environment, session and program.
+//! A daemon is independent of the shell that started it: its open files, directory, environment,
+//! session and program.
 
 use crate::support::settings::{is_root_in_ci, skip};
 use crate::support::{TestEnv, ensure, eventually, process};
@@ -124,7 +125,8 @@ async fn paths_that_are_not_utf8_are_refused_and_never_panic() {
     );
 }
 
-/// A daemon that outlived a logout has its socket in `/tmp`, while the user's next session has a new runtime directory.
+/// A daemon that outlived a logout has its socket in `/tmp`,
+/// while the user's next session has a new runtime directory.
 #[test]
 fn the_up_command_finds_the_daemon_of_an_earlier_login_session() {
     if !rustix::process::geteuid().is_root() {

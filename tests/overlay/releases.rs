@@ -1,4 +1,5 @@
-//! The data directories of all releases, from `tests/releases/`, and a restart into a program that would not start.
+//! The data directories of all releases, from `tests/releases/`,
+//! and a restart into a program that would not start.
 
 use crate::support::{TestEnv, eventually};
 use serde_json::Value;

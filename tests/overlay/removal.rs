@@ -1,4 +1,5 @@
-//! A node is a member until a signed removal: `leave`, `evict`, and the members file that stores the removals.
+//! A node is a member until a signed removal: `leave`, `evict`,
+//! and the members file that stores the removals.
 
 use crate::support::{Daemon, TestEnv, ensure, eventually, register, set, wait_converged};
 use chinwag_api::{MemberState, RemovalReason};

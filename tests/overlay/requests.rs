@@ -127,7 +127,8 @@ async fn invalid_writes_are_refused_with_a_reason() {
     }
     assert_eq!(alpha.status().await.digest, digest, "refused commands write nothing");
 
-    // Values may contain control characters. Messages escape these characters, and a pipe gets the exact bytes.
+    // Values may contain control characters.
+    // Messages escape these characters, and a pipe gets the exact bytes.
     let output = env.cli(["set", "k", "a\u{1b}[2Jb"]).await.exits(0);
     assert!(output.out.starts_with("k = \"a\\u{1b}[2Jb\""), "{output:?}");
     assert_eq!(env.run("get k").await.out, "a\u{1b}[2Jb");
@@ -187,8 +188,8 @@ async fn slow_watcher_gets_a_reset_for_missed_changes() {
                 count = count.max(now);
             }
             WatchItem::Reset(_) => resets += 1,
-            // A watch's reset (its notice of missed changes) is followed by the current cells: all keys with their
-            // values. Later changes may repeat their content, but none is lost.
+            // A watch's reset (its notice of missed changes) is followed by the current cells: all keys with
+            // their values. Later changes may repeat their content, but none is lost.
             WatchItem::Cell(cell) => {
                 let Content::Counter { count: now } = cell.content else { panic!("{cell:?}") };
                 count = count.max(now);
@@ -201,8 +202,8 @@ async fn slow_watcher_gets_a_reset_for_missed_changes() {
     assert_eq!(alpha.status().await.keys, 1);
 }
 
-/// After a reset, changes are sent between the cells. Otherwise a watcher of many cells would miss some again, and start over
-/// forever.
+/// After a reset, changes are sent between the cells. Otherwise a watcher of many cells would miss some
+/// again, and start over forever.
 #[tokio::test]
 #[ignore = "slow"]
 async fn watch_reset_completes_under_concurrent_writes() {
@@ -247,7 +248,8 @@ async fn watch_reset_completes_under_concurrent_writes() {
     assert!(last > Count(4_096), "{last:?}");
 }
 
-/// A hundred clients open watches or request large replies, and never read. The daemon's memory must stay bounded.
+/// A hundred clients open watches or request large replies, and never read.
+/// The daemon's memory must stay bounded.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "slow"]
 async fn clients_that_do_not_read_cost_little_memory() {

@@ -1,4 +1,5 @@
-//! Daemons started by other programs: service managers, and containers that start together. Also shell completion.
+//! Daemons started by other programs: service managers, and containers that start together.
+//! Also shell completion.
 
 use crate::support::{TIMEOUT, TestEnv, ensure, eventually, process};
 use chinwag_api::runtime::Runtime;

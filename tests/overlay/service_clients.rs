@@ -1,7 +1,8 @@
 //! Programs that were written for Consul, against real daemons: Prometheus, HAProxy, dig and py-consul.
 //!
-//! Each machine is a network namespace, so the configurations in `examples/services/` run unchanged, with their fixed ports.
-//! The slow tests need root and the programs, which `.ci/run` installs. `.ci/consul` covers Traefik and Consul's own command.
+//! Each machine is a network namespace, so the configurations in `examples/services/` run unchanged, with
+//! their fixed ports. The slow tests need root and the programs, which `.ci/run` installs.
+//! `.ci/consul` covers Traefik and Consul's own command.
 
 use crate::lan::Lan;
 use crate::support::machine::MachineLock;
@@ -92,7 +93,8 @@ impl Machines {
         Ok(String::from_utf8_lossy(&output.stdout).trim().to_owned())
     }
 
-    /// Starts a web server that answers with its machine's name and has one metric, and registers it as `web`.
+    /// Starts a web server that answers with its machine's name and has one metric,
+    /// and registers it as `web`.
     async fn start_web_service(&self, machine: usize) -> Background {
         let name = NAMES[machine];
         let site = self.env.path().join(format!("{name}-site"));

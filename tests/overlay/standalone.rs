@@ -1,4 +1,5 @@
-//! A daemon without valid credentials: before `init` and `join`, after its eviction, or after the loss of `overlay.toml`.
+//! A daemon without valid credentials: before `init` and `join`, after its eviction,
+//! or after the loss of `overlay.toml`.
 
 use crate::eviction::evict_request;
 use crate::support::{Daemon, KillOnDrop, TestEnv, del, ensure, eventually, register, set, wait_converged};
@@ -31,8 +32,8 @@ async fn a_daemon_without_an_overlay_refuses_every_write_and_opens_no_port() {
     assert!(!solo.data.join("store-before-join.redb").exists(), "an unused store is not set aside");
 }
 
-/// Returns alpha, which runs, and beta, which has ended. Beta has two keys that alpha lacks: `own`, and `relayed` by a third member.
-/// Alpha has deleted `old`, which beta still has.
+/// Returns alpha, which runs, and beta, which has ended. Beta has two keys that alpha lacks: `own`, and
+/// `relayed` by a third member. Alpha has deleted `old`, which beta still has.
 async fn overlay_with_unsent_keys(env: &TestEnv) -> [Daemon; 2] {
     let [mut alpha, mut beta, gamma] = env.overlay(["alpha", "beta", "gamma"]).await;
     beta.write_everywhere(vec![set("sent", "1"), set("old", "1")]).await;
@@ -107,7 +108,8 @@ async fn a_join_after_lost_credentials_saves_the_keys_that_the_overlay_lacks_unt
     assert!(beta.data.join("overlay.toml").exists());
 }
 
-/// A daemon first binds its port when it joins, so a port conflict ends the join after the keys were set aside.
+/// A daemon first binds its port when it joins, so a port conflict ends the join after the keys were set
+/// aside.
 #[tokio::test]
 async fn an_interrupted_join_loses_no_key_and_is_completed_later() {
     let env = TestEnv::new();

@@ -1,4 +1,5 @@
-//! The replicated state as a client sees it: batches, conditional writes, read-your-writes tokens, export and import.
+//! The replicated state as a client sees it: batches, conditional writes, read-your-writes tokens,
+//! export and import.
 
 use crate::support::transcript::assert_transcript;
 use crate::support::{TIMEOUT, TestEnv, add, del, incr, register, rm, set, wait_converged};
@@ -429,8 +430,8 @@ async fn invalid_import_line_is_reported_and_aborts_its_batch() {
     .await;
 }
 
-/// A write through one daemon is visible on another to a client with its token: at once, repeatedly, and for every kind
-/// of read.
+/// A write through one daemon is visible on another to a client with its token: at once, repeatedly, and for
+/// every kind of read.
 #[tokio::test]
 async fn a_client_with_a_token_reads_its_own_writes_through_any_daemon() {
     let env = TestEnv::new();
@@ -630,7 +631,8 @@ async fn concurrent_increments_return_distinct_counts() {
     assert_eq!(sums, (1..=100).collect::<Vec<i128>>());
 }
 
-/// A member was offline for longer than its peers' logs reach. The state transfer deletes keys, and saves them to a file.
+/// A member was offline for longer than its peers' logs reach.
+/// The state transfer deletes keys, and saves them to a file.
 #[tokio::test]
 async fn keys_deleted_by_a_state_transfer_can_be_imported_again() {
     let env = TestEnv::new();

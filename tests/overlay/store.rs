@@ -172,7 +172,8 @@ pub(crate) fn copy_dir(from: &Path, to: &Path) {
     }
 }
 
-/// A machine restored from a backup: its newer writes return from other members, and its new writes have new dots.
+/// A machine restored from a backup: its newer writes return from other members,
+/// and its new writes have new dots.
 #[tokio::test]
 async fn data_directory_restored_from_a_backup_loses_no_write() {
     let env = TestEnv::new();

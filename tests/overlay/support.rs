@@ -123,7 +123,8 @@ impl TestEnv {
         &self.runtime
     }
 
-    /// The first directory in `PATH`, for scripts that stand in for the machine's programs. A test creates it.
+    /// The first directory in `PATH`, for scripts that stand in for the machine's programs.
+    /// A test creates it.
     pub(crate) fn stubs(&self) -> PathBuf {
         self.path().join("stubs")
     }
@@ -217,7 +218,8 @@ impl TestEnv {
 
     /// Starts a daemon that may refuse to start.
     pub(crate) async fn try_start(&self, name: &str) -> Result<Daemon, CmdOutput> {
-        // A refused start is quick and changes nothing, so the daemon is run a second time to capture its error message.
+        // A refused start is quick and changes nothing, so the daemon is run a second time to capture its
+        // error message.
         let mut daemon = self.spawn(name, &["--listen", LOOPBACK], &[]);
         match daemon.wait_ready().await {
             Ok(()) => Ok(daemon),
@@ -258,7 +260,8 @@ impl TestEnv {
         flags: &[&str],
         first_start_flags: &[&str],
     ) -> Daemon {
-        // Log JSON at debug level, unless the test chooses a log format; that test gets the default log that users see.
+        // Log JSON at debug level, unless the test chooses a log format;
+        // that test gets the default log that users see.
         if !flags.contains(&"--log-format") {
             command.args(["--log-format", "json", "--log", "warn,chinwag=debug", "--log-private"]);
         }
@@ -266,7 +269,8 @@ impl TestEnv {
         Daemon::spawn(self, name, command, first_start_flags)
     }
 
-    /// Starts an overlay of daemons with these names, and waits until it has converged. The first daemon creates the overlay.
+    /// Starts an overlay of daemons with these names, and waits until it has converged.
+    /// The first daemon creates the overlay.
     pub(crate) async fn overlay<const N: usize>(&self, names: [&str; N]) -> [Daemon; N] {
         self.overlay_with(names, &["--listen", LOOPBACK]).await
     }
@@ -280,7 +284,8 @@ impl TestEnv {
             daemons.push(self.start_with(name, flags, &["--join", &token]).await);
         }
         wait_converged(&daemons.iter().collect::<Vec<_>>()).await;
-        // Empty replicas have equal digests before a newcomer has compared them, and until then it has no catalog.
+        // Empty replicas have equal digests before a newcomer has compared them,
+        // and until then it has no catalog.
         for daemon in &daemons {
             let has_catalog = async || daemon.client.services().await.map(drop).map_err(|e| e.to_string());
             eventually("a newcomer has the overlay's state", has_catalog).await;
@@ -289,7 +294,8 @@ impl TestEnv {
     }
 }
 
-/// On drop, kills every detached daemon in the test's runtime directory, so that a failed test leaves no process behind.
+/// On drop, kills every detached daemon in the test's runtime directory,
+/// so that a failed test leaves no process behind.
 pub(crate) struct KillOnDrop<'a>(pub(crate) &'a TestEnv);
 
 impl Drop for KillOnDrop<'_> {

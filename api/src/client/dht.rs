@@ -21,7 +21,8 @@ impl Client {
     /// Writes a DHT cell.
     ///
     /// # Errors
-    /// `timeout` if no owner confirmed the write in time (some may have it); an error reply; or a transport error.
+    /// `timeout` if no owner confirmed the write in time (some may have it); an error reply;
+    /// or a transport error.
     pub async fn dht_write(&self, request: &DhtWrite) -> Result<DhtWritten, Failure> {
         self.post(paths::DHT_WRITE, request, self.timeout_for(request.timeout_ms)).await
     }
@@ -66,8 +67,8 @@ impl Client {
     /// Stores a blob on a quorum of its owners.
     ///
     /// # Errors
-    /// `too_large`; `refused` if the owners reject the blob; `timeout` if too few of them stored it in time; another error reply;
-    /// or a transport error.
+    /// `too_large`; `refused` if the owners reject the blob; `timeout` if too few of them stored it in time;
+    /// another error reply; or a transport error.
     pub async fn dht_put_blob(
         &self,
         bytes: impl Into<Bytes>,

@@ -1,4 +1,5 @@
-//! Client methods for files. The daemon cuts, hashes and verifies them, so a file is one stream on one connection.
+//! Client methods for files. The daemon cuts, hashes and verifies them,
+//! so a file is one stream on one connection.
 
 use super::request::{JSON, connection_lost, parse, read_body, with_timeout};
 use super::{Client, REPLY_BYTES_MAX};
@@ -44,8 +45,8 @@ impl Client {
     /// Stores the bytes of `reader` under `name`, and calls `progress` with the number of bytes sent so far.
     ///
     /// # Errors
-    /// `storage` if the file doesn't fit, another error reply, an error of `reader`, or a transport error. Only after a transport
-    /// error may the file have been stored.
+    /// `storage` if the file doesn't fit, another error reply, an error of `reader`, or a transport error.
+    /// Only after a transport error may the file have been stored.
     pub async fn put_file(
         &self,
         name: &str,
@@ -58,7 +59,8 @@ impl Client {
         self.upload(Method::PUT, &path, reader, stall, progress).await
     }
 
-    /// Sends the bytes of `reader` as a request's body. `stall` limits the wait for the daemon to accept a piece, and to reply.
+    /// Sends the bytes of `reader` as a request's body. `stall` limits the wait for the daemon to accept a
+    /// piece, and to reply.
     pub(super) async fn upload<T: Schema + DeserializeOwned>(
         &self,
         method: Method,
@@ -114,7 +116,8 @@ impl Client {
         Ok(FileStream { client: self.clone(), hash, timeout_ms, body, opened_at: offset, offset, len })
     }
 
-    /// Returns the number of bytes at the start of `partial` that are verified chunks of the file with this hash.
+    /// Returns the number of bytes at the start of `partial` that are verified chunks of the file with this
+    /// hash.
     ///
     /// # Errors
     /// If a manifest can't be fetched, or `partial` can't be read.
@@ -160,7 +163,8 @@ impl Client {
     /// Brings back the file of this name that was removed last, or the removed file with this hash.
     ///
     /// # Errors
-    /// `no_such_key` if it is gone, and the errors of [`put_file`](Self::put_file) and [`get_file`](Self::get_file).
+    /// `no_such_key` if it is gone, and the errors of [`put_file`](Self::put_file) and
+    /// [`get_file`](Self::get_file).
     pub async fn restore_file(&self, name: &str, query: &FilePutQuery) -> Result<FileStored, Failure> {
         // The daemon itself ends a restore that makes no progress.
         const RESTORE_TIMEOUT: Duration = Duration::from_secs(7 * 24 * 3_600);
@@ -168,7 +172,8 @@ impl Client {
         self.call(Method::POST, &path, Bytes::new(), JSON, RESTORE_TIMEOUT).await
     }
 
-    /// The time after which a transfer without progress has failed. The daemon tries each chunk twice, and others may be ahead of it.
+    /// The time after which a transfer without progress has failed. The daemon tries each chunk twice, and
+    /// others may be ahead of it.
     fn stall_timeout(&self, chunk_timeout_ms: Option<u64>) -> Duration {
         self.timeout_for(Some(chunk_timeout_ms.unwrap_or(CHUNK_TIMEOUT_MS).saturating_mul(3)))
     }
@@ -217,8 +222,8 @@ impl FileStream {
     }
 }
 
-/// Reads on a thread of its own, which may block on a pipe for good without keeping the runtime from ending. An empty piece is the
-/// last, and stands for the end of the file.
+/// Reads on a thread of its own, which may block on a pipe for good without keeping the runtime from ending.
+/// An empty piece is the last, and stands for the end of the file.
 fn read_in_background(mut reader: impl Read + Send + 'static) -> mpsc::Receiver<io::Result<Bytes>> {
     let (sender, pieces) = mpsc::channel(2);
     std::thread::spawn(move || {
@@ -235,8 +240,8 @@ fn read_in_background(mut reader: impl Read + Send + 'static) -> mpsc::Receiver<
     pieces
 }
 
-/// A request body that ends at an empty piece. If its sender goes before that, the body breaks off, so that the daemon doesn't take
-/// a part for the whole file.
+/// A request body that ends at an empty piece. If its sender goes before that, the body breaks off, so that
+/// the daemon doesn't take a part for the whole file.
 struct UploadBody {
     pieces: mpsc::Receiver<Bytes>,
 }

@@ -117,7 +117,8 @@ impl Client {
         let (mut sender, connection) = hyper::client::conn::http1::handshake(TokioIo::new(stream))
             .await
             .map_err(|e| connection_lost(&e))?;
-        // The connection task ends when the reply is read or dropped. Connection errors surface when the reply is read.
+        // The connection task ends when the reply is read or dropped.
+        // Connection errors surface when the reply is read.
         tokio::spawn(connection);
         let mut request =
             Request::builder().method(method).uri(path).header(HOST, "chinwag").header(ACCEPT, accept);

@@ -17,7 +17,8 @@ impl Client {
         self.get(paths::SERVICES, self.timeout).await
     }
 
-    /// Registers a service of this daemon, or replaces the one with this id. The reply has the first results of its checks.
+    /// Registers a service of this daemon, or replaces the one with this id.
+    /// The reply has the first results of its checks.
     ///
     /// # Errors
     /// `bad_request`, `too_large`, `read_only`, `storage`, or a transport error.

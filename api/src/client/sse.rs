@@ -1,12 +1,12 @@
-//! Server-sent events, as a daemon sends them: the HTML standard's format ("9.2.6 Interpreting an event stream"), in
-//! which a daemon ends each line with a line feed.
+//! Server-sent events, as a daemon sends them: the HTML standard's format ("9.2.6 Interpreting an event
+//! stream"), in which a daemon ends each line with a line feed.
 //!
-//! An event is lines of `field: text` up to an empty line; several `data` lines are joined by line feeds; a line that
-//! starts with a colon is a comment, which keeps a stream alive. `id` and `retry` are ignored: a broken stream is an
-//! error, and the caller decides whether to reconnect.
+//! An event is lines of `field: text` up to an empty line; several `data` lines are joined by line feeds; a
+//! line that starts with a colon is a comment, which keeps a stream alive.
+//! `id` and `retry` are ignored: a broken stream is an error, and the caller decides whether to reconnect.
 
-/// The maximum size of one event in bytes, including comments. The largest real event is a change with a few concurrent
-/// values of 64 KiB.
+/// The maximum size of one event in bytes, including comments. The largest real event is a change with a few
+/// concurrent values of 64 KiB.
 pub const EVENT_BYTES_MAX: usize = 8 * 1024 * 1024;
 
 /// A parsed server-sent event.
@@ -29,8 +29,8 @@ pub struct Parser {
     line: Vec<u8>,
     name: String,
     data: Vec<String>,
-    /// Bytes read since the last event. The count is limited, so that neither a very long line nor very many lines exhaust
-    /// memory.
+    /// Bytes read since the last event. The count is limited, so that neither a very long line nor very many
+    /// lines exhaust memory.
     size: usize,
 }
 

@@ -36,7 +36,8 @@ impl Client {
         self.post(&path, &serde_json::Map::new(), self.timeout.max(STORE_TIMEOUT)).await
     }
 
-    /// Writes all keys to a snapshot in the daemon's data directory, unless the newest snapshot has the same content.
+    /// Writes all keys to a snapshot in the daemon's data directory,
+    /// unless the newest snapshot has the same content.
     ///
     /// # Errors
     /// `storage` if the disk is full, or a transport error.
@@ -44,11 +45,12 @@ impl Client {
         self.post(paths::SNAPSHOT, &serde_json::Map::new(), self.timeout.max(STORE_TIMEOUT)).await
     }
 
-    /// Imports the export in `reader`. To restore the snapshot that `query` names, pass [`std::io::empty`]. Dropping the future ends
-    /// the import after its current batch.
+    /// Imports the export in `reader`. To restore the snapshot that `query` names, pass [`std::io::empty`].
+    /// Dropping the future ends the import after its current batch.
     ///
     /// # Errors
-    /// An error reply, which says how many keys were written; an error of `reader`, after which none are; or a transport error.
+    /// An error reply, which says how many keys were written; an error of `reader`, after which none are; or
+    /// a transport error.
     pub async fn import(
         &self,
         reader: impl Read + Send + 'static,
@@ -77,7 +79,8 @@ impl Client {
         self.post(paths::CONFIG_RELOAD, &serde_json::Map::new(), self.timeout).await
     }
 
-    /// Makes a daemon of `chinwag lab` drop all traffic with the members `ids`, which replace those of any earlier call.
+    /// Makes a daemon of `chinwag lab` drop all traffic with the members `ids`,
+    /// which replace those of any earlier call.
     ///
     /// # Errors
     /// `refused` if `chinwag lab` didn't start the daemon, or a transport error.

@@ -95,8 +95,8 @@ impl Client {
         self.events_with_query(EventsQuery::default()).await
     }
 
-    /// Like [`Client::events`], but `query` can set a minimum level and request past events. Past events precede
-    /// [`EventItem::Ready`].
+    /// Like [`Client::events`], but `query` can set a minimum level and request past events.
+    /// Past events precede [`EventItem::Ready`].
     ///
     /// # Errors
     /// An error reply, or a transport error.

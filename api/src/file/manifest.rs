@@ -1,7 +1,7 @@
 //! The encoding of manifests.
 //!
-//! A manifest is a blob: the line [`MAGIC`], and then, encoded by [`chinwag_base::codec`] (bincode's standard form:
-//! integers of variable length, least significant byte first):
+//! A manifest is a blob: the line [`MAGIC`], and then, encoded by [`chinwag_base::codec`] (bincode's standard
+//! form: integers of variable length, least significant byte first):
 //!
 //! | field | type | |
 //! |---|---|---|
@@ -9,10 +9,11 @@
 //! | `len` | `u64` | file bytes below it |
 //! | `children` | list of (32 bytes, `u64`) | of each child the hash of its blob, and the bytes below it |
 //!
-//! The encoding is canonical. All children but the last are full: [`CHUNK_BYTES`] for a chunk, and [`CHILDREN_MAX`] times as
-//! much with each height above. The last child has at least one byte, and `len` is the sum of all children. Only an empty
-//! file has a manifest without children. Of the several encodings of an integer, only the shortest is accepted. So each file
-//! has exactly one tree, whose depth is bounded by [`HEIGHT_MAX`].
+//! The encoding is canonical. All children but the last are full: [`CHUNK_BYTES`] for a chunk, and
+//! [`CHILDREN_MAX`] times as much with each height above. The last child has at least one byte, and `len` is
+//! the sum of all children. Only an empty file has a manifest without children. Of the several encodings of
+//! an integer, only the shortest is accepted.
+//! So each file has exactly one tree, whose depth is bounded by [`HEIGHT_MAX`].
 
 use super::CHUNK_BYTES;
 use chinwag_base::BlobHash;
@@ -22,8 +23,8 @@ use serde::{Deserialize, Serialize};
 
 /// The first line of every manifest.
 pub const MAGIC: &[u8] = b"chinwag file 1\n";
-/// The maximum number of children of a manifest. At up to 41 bytes per child, a manifest fits one blob and covers 2 GiB
-/// of chunks.
+/// The maximum number of children of a manifest. At up to 41 bytes per child, a manifest fits one blob and
+/// covers 2 GiB of chunks.
 pub const CHILDREN_MAX: usize = 4_096;
 /// The maximum height of a manifest, enough for any file length that fits a `u64`.
 pub const HEIGHT_MAX: u8 = 3;
@@ -37,7 +38,8 @@ pub struct Child {
     pub len: u64,
 }
 
-/// An inner node of a file's hash tree. A `Manifest` is always in the canonical form that the module's docs define.
+/// An inner node of a file's hash tree. A `Manifest` is always in the canonical form that the module's docs
+/// define.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Manifest {
     height: u8,
@@ -107,7 +109,8 @@ impl Manifest {
         if manifest.len != len {
             return Err(ManifestError::Shape("its length is not the sum of its children's"));
         }
-        // The decoder also accepts a small integer in a long form. Refuse that form, because one file must not have two hashes.
+        // The decoder also accepts a small integer in a long form. Refuse that form, because one file must
+        // not have two hashes.
         if manifest.to_blob() != blob {
             return Err(ManifestError::Shape("it is not written in the shortest form"));
         }

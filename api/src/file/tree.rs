@@ -1,4 +1,5 @@
-//! Builds a file's hash tree from its chunks, and finds the chunk at an offset. Both keep one manifest of each height in memory.
+//! Builds a file's hash tree from its chunks, and finds the chunk at an offset.
+//! Both keep one manifest of each height in memory.
 
 use super::manifest::{CHILDREN_MAX, Child, Manifest, ManifestError, full_child_bytes};
 use chinwag_base::{Blob, BlobHash};
@@ -38,7 +39,8 @@ impl TreeBuilder {
         }
     }
 
-    /// A full level becomes a manifest only when another child follows, because the last manifest may be the root.
+    /// A full level becomes a manifest only when another child follows,
+    /// because the last manifest may be the root.
     fn append(&mut self, height: u8, child: Child, manifests: &mut Vec<Blob>) -> Result<(), ManifestError> {
         if self.level(height).len() == CHILDREN_MAX {
             let closed = self.close(height, manifests)?;
@@ -84,7 +86,8 @@ pub enum Seek {
 }
 
 impl TreeCursor {
-    /// A cursor in the file whose root is `blob`, with this `hash`. A blob that is no manifest counts as a file of one chunk.
+    /// A cursor in the file whose root is `blob`, with this `hash`. A blob that is no manifest counts as a
+    /// file of one chunk.
     ///
     /// # Errors
     /// If `blob` is longer than a chunk.
@@ -108,7 +111,8 @@ impl TreeCursor {
         }
     }
 
-    /// Adds the manifest that [`seek`](Self::seek) has requested for `offset`. The caller has verified the blob's hash.
+    /// Adds the manifest that [`seek`](Self::seek) has requested for `offset`.
+    /// The caller has verified the blob's hash.
     ///
     /// # Errors
     /// If the blob is not the manifest that its parent describes.
@@ -125,7 +129,8 @@ impl TreeCursor {
         }
     }
 
-    /// The lowest known child that contains `offset`, after the height of its parent and the offset of its first byte.
+    /// The lowest known child that contains `offset`, after the height of its parent and the offset of its
+    /// first byte.
     fn child_at(&mut self, offset: u64) -> Option<(u8, u64, Child)> {
         self.path
             .retain(|(start, manifest)| offset.checked_sub(*start).is_some_and(|at| at < manifest.len()));

@@ -11,23 +11,24 @@ use std::fs::File;
 use std::io::{self, Write as _};
 use std::path::{Path, PathBuf};
 
-/// This process's exclusive claim on a daemon name. Dropping the claim frees the name, and removes the entry and the socket.
+/// This process's exclusive claim on a daemon name.
+/// Dropping the claim frees the name, and removes the entry and the socket.
 #[derive(Debug)]
 pub struct Claim {
     name: Name,
     file: PathBuf,
     socket: PathBuf,
-    /// The lock file, locked for as long as the claim lives. The operating system unlocks it whenever the process ends, so a
-    /// dead process never keeps a name and a slow process never loses its name.
+    /// The lock file, locked for as long as the claim lives. The operating system unlocks it whenever the
+    /// process ends, so a dead process never keeps a name and a slow process never loses its name.
     _lock: File,
 }
 
 impl Runtime {
-    /// Claims the name `wanted`, or the first free name of `wanted-2`, `wanted-3`, …. Removes stale files of that name, and
-    /// creates the directory if it is missing.
+    /// Claims the name `wanted`, or the first free name of `wanted-2`, `wanted-3`, ….
+    /// Removes stale files of that name, and creates the directory if it is missing.
     ///
-    /// The file system decides which names are equal: on macOS and Windows `Ada` takes `ada` too. A name that Windows reserves
-    /// for a device, such as `con`, counts as taken.
+    /// The file system decides which names are equal: on macOS and Windows `Ada` takes `ada` too.
+    /// A name that Windows reserves for a device, such as `con`, counts as taken.
     ///
     /// # Errors
     /// If the directory is not usable, or all suffixes are taken.
@@ -61,8 +62,8 @@ impl Runtime {
         }
         let file = self.path().join(format!("{name}.json"));
         let socket = self.socket_of(&name)?;
-        // The lock is free, so the name's files are stale, unless a temp-file cleaner has deleted the lock file of a running
-        // daemon.
+        // The lock is free, so the name's files are stale, unless a temp-file cleaner has deleted the lock
+        // file of a running daemon.
         if read(&file).is_ok_and(|e| process::is_running(e.pid) && socket::is_listening(&e.socket)) {
             return Ok(None);
         }
@@ -99,13 +100,14 @@ impl Claim {
         self.file.exists()
     }
 
-    /// Removes the entry, so that clients don't connect to a daemon that is shutting down. The name stays claimed.
+    /// Removes the entry, so that clients don't connect to a daemon that is shutting down.
+    /// The name stays claimed.
     pub fn withdraw(&self) {
         let _ = remove(&self.file);
     }
 
-    /// Writes or replaces the entry file atomically. Call this only once the socket listens, because a client that finds the
-    /// entry connects at once.
+    /// Writes or replaces the entry file atomically. Call this only once the socket listens, because a client
+    /// that finds the entry connects at once.
     ///
     /// # Errors
     /// If the file cannot be written.
@@ -122,8 +124,9 @@ impl Claim {
 
 impl Drop for Claim {
     fn drop(&mut self) {
-        // Remove the entry first, so that no client connects to a socket that is about to be removed. Keep the lock file:
-        // removing it while another process opens it would let two processes lock the same name.
+        // Remove the entry first, so that no client connects to a socket that is about to be removed. Keep
+        // the lock file: removing it while another process opens it would let two processes lock the same
+        // name.
         let _ = remove(&self.file);
         let _ = remove(&self.socket);
     }
@@ -136,7 +139,8 @@ fn remove(path: &Path) -> io::Result<()> {
     }
 }
 
-/// Appends `-NUMBER` to the name, truncating the name to stay within the length limit. Number 1 leaves the name unchanged.
+/// Appends `-NUMBER` to the name, truncating the name to stay within the length limit.
+/// Number 1 leaves the name unchanged.
 fn suffixed(name: &Name, number: u32) -> Name {
     if number == 1 {
         return name.clone();

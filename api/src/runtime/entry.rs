@@ -72,8 +72,8 @@ impl Runtime {
         Ok(listing)
     }
 
-    /// Lists the running daemons per runtime directory: this directory first, then the [other directories](Self::elsewhere)
-    /// that this user may read.
+    /// Lists the running daemons per runtime directory: this directory first, then the [other
+    /// directories](Self::elsewhere) that this user may read.
     ///
     /// # Errors
     /// As [`list`](Self::list), for this directory.
@@ -91,7 +91,8 @@ impl Runtime {
         Ok(self.entries()?.into_iter().find(|entry| entry.pid == pid))
     }
 
-    /// All valid entries, also those of daemons that have crashed. Unlike [`list`](Self::list), it wakes no daemon.
+    /// All valid entries, also those of daemons that have crashed.
+    /// Unlike [`list`](Self::list), it wakes no daemon.
     ///
     /// # Errors
     /// If the directory is not the user's own, or cannot be read.

@@ -1,21 +1,24 @@
-//! The access list: all evictions and leaves of an overlay, and the grants that admins have signed for nodes that are
-//! members already.
+//! The access list: all evictions and leaves of an overlay, and the grants that admins have signed for nodes
+//! that are members already.
 //!
-//! Every member holds the same access list. It only grows and is merged by union, so its changes may arrive in any
-//! order. Ordinary grants are not in it: each member presents its own ([`Grant`]).
+//! Every member holds the same access list. It only grows and is merged by union, so its changes may arrive
+//! in any order. Ordinary grants are not in it: each member presents its own ([`Grant`]).
 //!
-//! **The rule.** The root has rank 0. An admin that the root appointed has rank 1, one that this admin appointed has rank 2, and
-//! so on; other members rank below all admins. Evictions are applied by their signer's rank, the root's first. An eviction is
-//! valid if its signer's own grant still is, and it voids every grant that ranks the evicted node *below the signer*. A grant is
-//! valid if neither its node nor an admin in its chain of signers is evicted like this.
+//! **The rule.** The root has rank 0. An admin that the root appointed has rank 1, one that this admin
+//! appointed has rank 2, and so on; other members rank below all admins. Evictions are applied by their
+//! signer's rank, the root's first. An eviction is valid if its signer's own grant still is, and it voids
+//! every grant that ranks the evicted node *below the signer*. A grant is valid if neither its node nor an
+//! admin in its chain of signers is evicted like this.
 //!
-//! So neither the order of arrival nor a clock decides, two admins can't evict each other, and one stolen admin key can't evict
-//! admins of higher or equal rank. `verify/model/src/access_list.rs` checks this rule for every small set of changes.
+//! So neither the order of arrival nor a clock decides, two admins can't evict each other, and one stolen
+//! admin key can't evict admins of higher or equal rank. `verify/model/src/access_list.rs` checks this rule
+//! for every small set of changes.
 //!
-//! An eviction can therefore be void, or miss its node because of rank. If that node still has rights, the eviction is
-//! *unsettled* until an admin evicts the node again or signs a [`Pardon`].
+//! An eviction can therefore be void, or miss its node because of rank. If that node still has rights, the
+//! eviction is *unsettled* until an admin evicts the node again or signs a [`Pardon`].
 //!
-//! A leave removes only its signer. It voids nothing that the signer has signed as an admin, and that key can still be evicted.
+//! A leave removes only its signer. It voids nothing that the signer has signed as an admin, and that key can
+//! still be evicted.
 
 use super::grant::{Grant, GrantError};
 use super::pardon::Pardon;
@@ -84,8 +87,8 @@ impl AccessChange {
         }
     }
 
-    /// The order in which the access list keeps valid changes if there are too many: by the rank of the signer, and evictions
-    /// first. So a hostile admin can't displace changes that higher admins have signed.
+    /// The order in which the access list keeps valid changes if there are too many: by the rank of the
+    /// signer, and evictions first. So a hostile admin can't displace changes that higher admins have signed.
     pub fn priority(&self) -> Priority {
         let (rank, is_grant) = match self {
             AccessChange::Removal(eviction) => (eviction.admins().count(), false),
@@ -98,7 +101,8 @@ impl AccessChange {
     }
 }
 
-/// The sort key of a change: the signer's rank, whether the change is a grant or a pardon, and the change's digest.
+/// The sort key of a change: the signer's rank, whether the change is a grant or a pardon,
+/// and the change's digest.
 pub type Priority = (usize, bool, Digest);
 
 /// The evicted nodes, each with the rank of the highest admin that has evicted it.
@@ -112,15 +116,15 @@ impl<N> Default for Evicted<N> {
 }
 
 impl<N: Ord + Copy> Evicted<N> {
-    /// Computes the evicted nodes. Each eviction is given as the chain of admins from the root to its signer, and the node
-    /// that it evicts.
+    /// Computes the evicted nodes. Each eviction is given as the chain of admins from the root to its signer,
+    /// and the node that it evicts.
     pub fn read(evictions: impl IntoIterator<Item = (Vec<N>, N)>) -> Self {
         let mut evictions: Vec<(Vec<N>, N)> = evictions.into_iter().collect();
         evictions.sort_by_key(|(admins, _)| admins.len());
         let mut evicted = Evicted::default();
         for (admins, node) in evictions {
-            // An eviction doesn't count if an admin in its signer's chain is evicted. Only an admin nearer the root can void
-            // that grant, and the sort puts its evictions first.
+            // An eviction doesn't count if an admin in its signer's chain is evicted.
+            // Only an admin nearer the root can void that grant, and the sort puts its evictions first.
             if !evicted.has_evicted_admin(&admins) {
                 evicted.0.entry(node).or_insert(admins.len());
             }
@@ -138,7 +142,8 @@ impl<N: Ord + Copy> Evicted<N> {
         (1..).zip(admins).any(|(rank, admin)| self.by(admin).is_some_and(|by| by < rank))
     }
 
-    /// Whether a grant of `node` with this chain of admins is still valid. If `node` is an admin, the chain ends with `node`.
+    /// Whether a grant of `node` with this chain of admins is still valid.
+    /// If `node` is an admin, the chain ends with `node`.
     pub fn allows(&self, admins: &[N], node: N) -> bool {
         !self.has_evicted_admin(admins) && (admins.last() == Some(&node) || self.by(&node).is_none())
     }
@@ -181,7 +186,8 @@ impl AccessList {
         list
     }
 
-    /// Whether the list lacks `change`. If a node signed two leaves, all members keep the leave whose priority sorts first.
+    /// Whether the list lacks `change`. If a node signed two leaves, all members keep the leave whose
+    /// priority sorts first.
     fn is_new(&self, priority: &Priority, change: &AccessChange) -> bool {
         if change.is_leave() {
             self.leaves.get(&change.node()).is_none_or(|(known, _)| priority < known)
@@ -226,7 +232,8 @@ impl AccessList {
         self.changes.extend(new.iter().map(|(priority, change)| (*priority, change.clone())));
         self.evicted = self.read_evictions();
         if self.changes.len() > ACCESS_CHANGES_MAX {
-            // Void changes are dropped first, or those of an evicted admin would displace the evictions of lower admins.
+            // Void changes are dropped first, or those of an evicted admin would displace the evictions of
+            // lower admins.
             let mut order: Vec<(bool, Priority)> =
                 self.changes.iter().map(|(priority, change)| (self.is_void(change), *priority)).collect();
             order.sort_unstable();
@@ -248,8 +255,8 @@ impl AccessList {
         Evicted::read(evictions.map(|eviction| (eviction.admins().collect(), eviction.node())))
     }
 
-    /// An eviction of `presented`'s node that has no effect and no pardon. A leave settles it, unless the node is an admin,
-    /// whose key can still sign.
+    /// An eviction of `presented`'s node that has no effect and no pardon.
+    /// A leave settles it, unless the node is an admin, whose key can still sign.
     pub fn unsettled_eviction(&self, presented: &Grant) -> Option<&Removal> {
         let node = presented.node();
         let role = self.unevicted_grant(presented)?.role();
@@ -261,8 +268,8 @@ impl AccessList {
         (!is_pardoned && (role == Role::Admin || self.leave(&node).is_none())).then_some(eviction)
     }
 
-    /// Signs a pardon for all evictions of `node`. Returns `None` if it has none, if `own` is not an admin's grant, or if
-    /// `node` ranks below 1 and is this admin or has appointed it.
+    /// Signs a pardon for all evictions of `node`. Returns `None` if it has none, if `own` is not an admin's
+    /// grant, or if `node` ranks below 1 and is this admin or has appointed it.
     pub fn sign_pardon(&self, admin: &Keypair, own: Grant, node: NodeId) -> Option<AccessChange> {
         self.evictions_of(node).next()?;
         Pardon::sign(admin, own, node, self.pardon_digest(node)).map(AccessChange::Pardon)
@@ -277,16 +284,18 @@ impl AccessList {
         grants_first(self.changes.values()).chain(self.leaves.values().map(|(_, leave)| leave))
     }
 
-    /// Whether the list still has room for an eviction or leave of every possible member. Without that room, invites are refused.
+    /// Whether the list still has room for an eviction or leave of every possible member.
+    /// Without that room, invites are refused.
     pub fn has_capacity(&self) -> bool {
-        // Void changes are not counted, so that an evicted admin's changes and invented members can't block all invites.
+        // Void changes are not counted, so that an evicted admin's changes and invented members can't block
+        // all invites.
         let changes = self.changes.values().filter(|change| !self.is_void(change)).count();
         let leaves = self.leaves.values().filter(|(_, leave)| !self.is_void(leave)).count();
         changes + MEMBERS_MAX < ACCESS_CHANGES_MAX && leaves + MEMBERS_MAX < LEAVES_MAX
     }
 
-    /// Whether each further change displaces one, which may be an eviction. Invites are refused long before, so only a hostile
-    /// admin fills the list.
+    /// Whether each further change displaces one, which may be an eviction.
+    /// Invites are refused long before, so only a hostile admin fills the list.
     pub fn is_full(&self) -> bool {
         self.changes.len() >= ACCESS_CHANGES_MAX
     }
@@ -341,13 +350,15 @@ impl AccessList {
         evictions.fold(Digest::EMPTY, |sum, ((.., digest), _)| sum + *digest)
     }
 
-    /// Whether the node of `presented` has a grant that no removal voids: `presented` itself, or a grant in the access list.
+    /// Whether the node of `presented` has a grant that no removal voids: `presented` itself, or a grant in
+    /// the access list.
     pub fn admits(&self, presented: &Grant) -> bool {
         self.leave(&presented.node()).is_none() && self.unevicted_grant(presented).is_some()
     }
 
-    /// Returns the grant that determines a node's role: among its valid grants, the one with the highest role, then the one with
-    /// the highest signer. Every decision about a role is made here; the node's own grant, `presented`, must have been verified.
+    /// Returns the grant that determines a node's role: among its valid grants, the one with the highest
+    /// role, then the one with the highest signer. Every decision about a role is made here; the node's own
+    /// grant, `presented`, must have been verified.
     ///
     /// # Errors
     /// If all of the node's grants are void: the eviction or leave that voids them.
@@ -356,7 +367,8 @@ impl AccessList {
         grant.ok_or_else(|| self.removal_that_voids(presented))
     }
 
-    /// Like [`AccessList::grant`], but ignores a leave: a copy of the node's key can still sign with this grant.
+    /// Like [`AccessList::grant`], but ignores a leave: a copy of the node's key can still sign with this
+    /// grant.
     pub fn unevicted_grant<'a>(&'a self, presented: &'a Grant) -> Option<&'a Grant> {
         // `presented` comes last, so `max_by_key` prefers it to an equally good grant.
         let grants = self.listed_grants(presented.node()).chain([presented]);
@@ -373,8 +385,8 @@ impl AccessList {
         })
     }
 
-    /// The nodes to which a grant in the access list gives, or gave, write access. Their writes stay valid when that grant
-    /// is voided.
+    /// The nodes to which a grant in the access list gives, or gave, write access.
+    /// Their writes stay valid when that grant is voided.
     pub fn writers(&self) -> impl Iterator<Item = NodeId> + '_ {
         self.by_node
             .keys()
@@ -399,8 +411,8 @@ impl AccessList {
     }
 }
 
-/// Orders grants and pardons before evictions. A member whose inviter is evicted gets a new grant, which peers must receive
-/// before the eviction.
+/// Orders grants and pardons before evictions. A member whose inviter is evicted gets a new grant, which
+/// peers must receive before the eviction.
 fn grants_first<'a>(
     changes: impl Iterator<Item = &'a Arc<AccessChange>> + Clone,
 ) -> impl Iterator<Item = &'a Arc<AccessChange>> {

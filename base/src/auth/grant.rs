@@ -1,12 +1,14 @@
 //! Grants: certificates that admit a node to an overlay.
 //!
-//! A grant names an overlay, a node's public key and a role. The overlay's root key signs the first admin's grant. Admins sign
-//! all others, and each grant carries those of its signers up to the root, so that it can be verified alone. The transport
-//! proves that a peer holds the key that its grant names, so a stolen grant is useless without that key. An admin also signs
-//! the [`Removal`](crate::Removal) of a member; [`AccessList`](crate::AccessList) decides which grants and removals are valid.
+//! A grant names an overlay, a node's public key and a role. The overlay's root key signs the first admin's
+//! grant. Admins sign all others, and each grant carries those of its signers up to the root, so that it can
+//! be verified alone. The transport proves that a peer holds the key that its grant names, so a stolen grant
+//! is useless without that key. An admin also signs the [`Removal`](crate::Removal) of a member;
+//! [`AccessList`](crate::AccessList) decides which grants and removals are valid.
 //!
-//! **Grants don't expire.** An overlay has no server that could renew grants: the expiry of an admin's grant would disable the
-//! whole overlay at once, and a machine that founds an overlay, or starts, with a wrong clock would lock itself out.
+//! **Grants don't expire.** An overlay has no server that could renew grants: the expiry of an admin's grant
+//! would disable the whole overlay at once, and a machine that founds an overlay, or starts, with a wrong
+//! clock would lock itself out.
 
 use super::role::Role;
 use crate::identity::{Keypair, NodeId, OverlayId, Signature};
@@ -42,8 +44,8 @@ struct Signed {
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Grant {
     signed: Signed,
-    /// The chain of admins' grants from this grant's signer up to the admin that the root appointed. Empty if the root signed
-    /// this grant directly.
+    /// The chain of admins' grants from this grant's signer up to the admin that the root appointed.
+    /// Empty if the root signed this grant directly.
     admins: Vec<Signed>,
     root: NodeId,
 }
@@ -76,8 +78,8 @@ impl Grant {
     /// A grant signed by an admin, whose own grant is `own`.
     ///
     /// # Errors
-    /// [`GrantError::Forged`] if `own` is not an admin's grant, or is not for `admin`, and [`GrantError::TooDeep`]: no member
-    /// would accept the new grant.
+    /// [`GrantError::Forged`] if `own` is not an admin's grant, or is not for `admin`, and
+    /// [`GrantError::TooDeep`]: no member would accept the new grant.
     pub fn by_admin(admin: &Keypair, own: &Grant, node: NodeId, role: Role) -> Result<Self, GrantError> {
         if own.role() != Role::Admin || own.node() != admin.id() {
             return Err(GrantError::Forged);
@@ -118,14 +120,15 @@ impl Grant {
         self.root
     }
 
-    /// The chain of admins from the one that the root appointed (rank 1) down to this grant's signer. Ends with the grant's
-    /// own node if that node is an admin.
+    /// The chain of admins from the one that the root appointed (rank 1) down to this grant's signer.
+    /// Ends with the grant's own node if that node is an admin.
     pub fn admins(&self) -> impl Iterator<Item = NodeId> + '_ {
         let subject = (self.role() == Role::Admin).then_some(&self.signed);
         self.admins.iter().rev().chain(subject).map(|admin| admin.terms.node)
     }
 
-    /// Verifies that this grant admits `node`, whose key the transport has authenticated, to `overlay`. Returns the node's role.
+    /// Verifies that this grant admits `node`, whose key the transport has authenticated, to `overlay`.
+    /// Returns the node's role.
     ///
     /// # Errors
     /// The first [`GrantError`] that applies.
@@ -133,8 +136,8 @@ impl Grant {
         self.verify_given(None, overlay, node)
     }
 
-    /// Like [`Grant::verify`], but skips the signatures that this grant shares with `verified`, which must have passed that check.
-    /// The grants of one inviter share all but the last.
+    /// Like [`Grant::verify`], but skips the signatures that this grant shares with `verified`, which must
+    /// have passed that check. The grants of one inviter share all but the last.
     ///
     /// # Errors
     /// As for [`Grant::verify`].

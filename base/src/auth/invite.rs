@@ -4,14 +4,16 @@
 //! cw2home-7QX4-M2KD-9ZTA-8FJ2-C0A8-0114-0G3B-N5WR
 //! ```
 //!
-//! `cw2`, the overlay's name, and 32 characters or more in Crockford's base 32, which has no I, L, O or U. They hold a
-//! one-time secret of 80 bits, 16 bits of the overlay's id, the inviter's addresses, and a checksum of 20 bits. Case,
-//! spaces and the dashes between groups do not matter. If the inviter has a DNS name, it follows the addresses.
+//! `cw2`, the overlay's name, and 32 characters or more in Crockford's base 32, which has no I, L, O or U.
+//! They hold a one-time secret of 80 bits, 16 bits of the overlay's id, the inviter's addresses, and a
+//! checksum of 20 bits. Case, spaces and the dashes between groups do not matter.
+//! If the inviter has a DNS name, it follows the addresses.
 //!
-//! The token has neither the inviter's key nor its own expiry. The inviter knows the expiry, and the secret authenticates the
-//! inviter: both sides of a join send a keyed hash over their two public keys ([`InviteKey`]), and the transport has
-//! authenticated these keys. A node that answers in the inviter's place has another key. It cannot make the inviter's proof, and
-//! the joiner's proof that it gets is not accepted by the inviter.
+//! The token has neither the inviter's key nor its own expiry. The inviter knows the expiry, and the secret
+//! authenticates the inviter: both sides of a join send a keyed hash over their two public keys
+//! ([`InviteKey`]), and the transport has authenticated these keys. A node that answers in the inviter's
+//! place has another key. It cannot make the inviter's proof, and the joiner's proof that it gets is not
+//! accepted by the inviter.
 
 use crate::address::{Address, Transport};
 use crate::codec;
@@ -26,16 +28,20 @@ use std::fmt;
 use std::str::FromStr;
 
 const PREFIX: &str = "cw2";
-/// The command that `chinwag invite` prints before the token. People may paste the command along with the token.
+/// The command that `chinwag invite` prints before the token.
+/// People may paste the command along with the token.
 const COMMAND: &str = "chinwagjoin";
 const ALPHABET: &[u8; 32] = b"0123456789ABCDEFGHJKMNPQRSTVWXYZ";
 pub(super) const CHECKSUM_CHARS: usize = 4;
-/// A token with every address that an inviter may list is shorter than this many bytes; longer texts are refused unread.
+/// A token with every address that an inviter may list is shorter than this many bytes;
+/// longer texts are refused unread.
 const TOKEN_BYTES_MAX: usize = 2_048;
-/// The port that the shortest tokens leave out. It is part of the token format, so it stays fixed if the default port changes.
+/// The port that the shortest tokens leave out. It is part of the token format, so it stays fixed if the
+/// default port changes.
 const USUAL_PORT: u16 = 7171;
 
-/// The one-time secret of an invite: 80 random bits, too many to guess before the invite expires, online or offline.
+/// The one-time secret of an invite: 80 random bits, too many to guess before the invite expires,
+/// online or offline.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize, derive_more::Debug)]
 #[debug("Secret(…)")]
 pub struct Secret([u8; 10]);
@@ -121,13 +127,14 @@ pub struct Invite {
 }
 
 impl Invite {
-    /// Whether this invite is for `overlay`. One in 65,536 invites to other overlays passes this check; the inviter then
-    /// refuses the join.
+    /// Whether this invite is for `overlay`. One in 65,536 invites to other overlays passes this check; the
+    /// inviter then refuses the join.
     pub fn is_to(&self, overlay: OverlayId) -> bool {
         self.overlay == OverlayHint::of(overlay)
     }
 
-    /// The addresses at which to dial the inviter once it has `answered` at one, which may be an address of its DNS name.
+    /// The addresses at which to dial the inviter once it has `answered` at one,
+    /// which may be an address of its DNS name.
     pub fn addresses_with(&self, answered: Address) -> Vec<Address> {
         let new = Some(answered).filter(|address| !self.addresses.contains(address));
         new.into_iter().chain(self.addresses.iter().copied()).collect()
@@ -268,14 +275,16 @@ impl FromStr for Invite {
                 .map(|payload| (payload, None))
                 .or_else(|_| with_host().map(|(payload, host)| (payload, Some(host))))
                 .map_err(|_| InviteError::Mistyped)?;
-        // A token may list a socket twice. Merging them, as `Display` does, makes the invite equal to its printed form.
+        // A token may list a socket twice. Merging them, as `Display` does,
+        // makes the invite equal to its printed form.
         let addresses = endpoints.addresses().and_then(|listed| Endpoints::of(&listed).addresses());
         Ok(Invite { overlay_name, overlay, secret, addresses: addresses.ok_or(InviteError::Mistyped)?, host })
     }
 }
 
-/// The token in lower case, without the additions of terminals, mail programs and chats: line breaks, quotation marks
-/// of either kind, invisible characters, dashes of other lengths, and the command before the token.
+/// The token in lower case, without the additions of terminals, mail programs and chats: line breaks,
+/// quotation marks of either kind, invisible characters, dashes of other lengths,
+/// and the command before the token.
 fn clean_up(text: &str) -> String {
     let is_dash = |c: char| c == '-' || ('\u{2010}'..='\u{2015}').contains(&c) || "−﹣－".contains(c);
     let kept = text.chars().filter_map(|c| match c {

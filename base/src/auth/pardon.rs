@@ -6,8 +6,8 @@ use crate::digest::Digest;
 use crate::identity::{Keypair, NodeId, OverlayId, Signature};
 use serde::{Deserialize, Serialize};
 
-/// A signed statement that an admin has seen the evictions of a node, and accepts the node as a member. It ends the
-/// warning about these evictions, and changes no node's rights.
+/// A signed statement that an admin has seen the evictions of a node, and accepts the node as a member.
+/// It ends the warning about these evictions, and changes no node's rights.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Pardon {
     node: NodeId,
@@ -26,8 +26,8 @@ impl Pardon {
         pardon.is_authorized().then_some(pardon)
     }
 
-    /// A stolen admin must not end the warning about itself, not even through an admin that it appoints. An admin of rank 1
-    /// is exempt, because the overlay may have no admin that it hasn't appointed.
+    /// A stolen admin must not end the warning about itself, not even through an admin that it appoints.
+    /// An admin of rank 1 is exempt, because the overlay may have no admin that it hasn't appointed.
     fn is_authorized(&self) -> bool {
         self.by.role() == Role::Admin && self.by.admins().skip(1).all(|admin| admin != self.node)
     }

@@ -7,8 +7,8 @@ use crate::name::Name;
 use crate::time::WallTime;
 use serde::{Deserialize, Serialize};
 
-/// A signed statement that a node is permanently out of the overlay. It is an *eviction* if an admin or the root signed
-/// it, and a *leave* if the node itself did.
+/// A signed statement that a node is permanently out of the overlay. It is an *eviction* if an admin or the
+/// root signed it, and a *leave* if the node itself did.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Removal {
     node: NodeId,
@@ -38,8 +38,8 @@ impl Removal {
         Ok(Removal { node, name, at, by: own, signature })
     }
 
-    /// Signs the leave of the node with `keypair` and the grant `own`. A leave voids nothing that the node has signed as an
-    /// admin.
+    /// Signs the leave of the node with `keypair` and the grant `own`. A leave voids nothing that the node
+    /// has signed as an admin.
     pub fn leave(keypair: &Keypair, own: Grant, name: Name, at: WallTime) -> Self {
         let node = keypair.id();
         let signature = keypair.sign(&Self::signed_bytes(own.overlay(), node, &name, at));
@@ -84,13 +84,14 @@ impl Removal {
         self.by.node()
     }
 
-    /// The chain of admins down to the removal's signer, as [`Grant::admins`] lists them. Empty if the root signed the
-    /// removal.
+    /// The chain of admins down to the removal's signer, as [`Grant::admins`] lists them.
+    /// Empty if the root signed the removal.
     pub fn admins(&self) -> impl Iterator<Item = NodeId> + '_ {
         self.by.admins().filter(|admin| *admin != self.by.root())
     }
 
-    /// Verifies that an admin of `overlay`, its root key, or the removed member itself has signed this removal.
+    /// Verifies that an admin of `overlay`, its root key, or the removed member itself has signed this
+    /// removal.
     ///
     /// # Errors
     /// The first [`GrantError`] that applies.

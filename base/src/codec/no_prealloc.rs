@@ -1,9 +1,9 @@
 //! A wrapper around bincode's deserializer that allocates no memory based on encoded lengths.
 //!
-//! bincode passes the encoded length of a sequence to the visitor as a size hint, and serde allocates accordingly, up
-//! to a megabyte per open sequence. For a text, bincode allocates the whole length before it checks that the bytes
-//! exist. A frame of a few bytes could thus allocate a megabyte. Here the size hint is withheld, so lists grow as their
-//! elements are read, and texts and bytes are borrowed from the input.
+//! bincode passes the encoded length of a sequence to the visitor as a size hint, and serde allocates
+//! accordingly, up to a megabyte per open sequence. For a text, bincode allocates the whole length before it
+//! checks that the bytes exist. A frame of a few bytes could thus allocate a megabyte. Here the size hint is
+//! withheld, so lists grow as their elements are read, and texts and bytes are borrowed from the input.
 
 use serde::de::{
     Deserialize, DeserializeOwned, DeserializeSeed, Deserializer, EnumAccess, Error, MapAccess, SeqAccess,

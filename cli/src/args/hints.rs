@@ -1,4 +1,5 @@
-//! Hints for commands and flags that have another name in other tools. The commonest of those names are aliases instead.
+//! Hints for commands and flags that have another name in other tools. The commonest of those names are
+//! aliases instead.
 
 use crate::invocation::Invocation;
 use clap::error::{ContextKind, ContextValue, ErrorKind};
@@ -97,7 +98,8 @@ const GUESSES: [(&str, &Guesses); 6] = [
 
 const SET_USAGE: &str = "chinwag set KEY VALUE    or: chinwag set KEY - < FILE    or: chinwag file put PATH";
 
-/// The commands that take a name and one value, each with its usage, and with how to write a value of several words.
+/// The commands that take a name and one value, each with its usage,
+/// and with how to write a value of several words.
 const SETTERS: [(&str, &str, &str); 3] = [
     ("set", SET_USAGE, "quote a value with spaces: chinwag set KEY \"TWO WORDS\""),
     ("dht put", "chinwag dht put KEY VALUE", "quote a value with spaces: chinwag dht put KEY \"TWO WORDS\""),
@@ -173,7 +175,8 @@ fn hint_for_usage_error(error: &clap::Error) -> Option<(String, &'static str)> {
     }
 }
 
-/// The command in a usage line: `config set` in `Usage: chinwag config set <SETTING> <VALUE>`. Empty for the top level.
+/// The command in a usage line: `config set` in `Usage: chinwag config set <SETTING> <VALUE>`.
+/// Empty for the top level.
 fn command_of(usage: &str) -> String {
     let is_name = |word: &&str| word.starts_with(|c: char| c.is_ascii_lowercase());
     usage.split_whitespace().skip(2).take_while(is_name).collect::<Vec<_>>().join(" ")

@@ -14,8 +14,8 @@ use std::path::PathBuf;
 
 /// Start the daemon at each login
 ///
-/// Uses a systemd user unit on Linux, a LaunchAgent on macOS, and the user's Run key on Windows. Each data directory has its
-/// own entry. The daemon reads its settings from config.toml.
+/// Uses a systemd user unit on Linux, a LaunchAgent on macOS, and the user's Run key on Windows.
+/// Each data directory has its own entry. The daemon reads its settings from config.toml.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Examples:\n  chinwag autostart on\n  chinwag autostart status")]
 pub(crate) struct AutostartArgs {
@@ -30,8 +30,8 @@ pub(crate) struct AutostartArgs {
 enum Action {
     /// Start the daemon now and at each login
     ///
-    /// Prints the entry that it writes. A running daemon restarts under the service manager. Repeat it after you move the
-    /// program.
+    /// Prints the entry that it writes. A running daemon restarts under the service manager.
+    /// Repeat it after you move the program.
     #[command(after_help = "Examples:\n  chinwag autostart on\n  chinwag autostart on --data work")]
     On,
     /// Don't start the daemon at login
@@ -61,7 +61,8 @@ impl AutostartArgs {
         Ok(Exit::Yes)
     }
 
-    /// `--data`, else the directory of the selected daemon, whether it runs or not, else the default directory.
+    /// `--data`, else the directory of the selected daemon, whether it runs or not,
+    /// else the default directory.
     fn data_dir(&self, context: &Context) -> Result<PathBuf, Failure> {
         if let Some(data) = &self.data {
             return Ok(data.clone());

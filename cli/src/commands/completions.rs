@@ -33,7 +33,8 @@ impl CompletionsArgs {
     }
 }
 
-/// Returns the program that the completion script runs: `chinwag` from `PATH`, unless this process was invoked by a path.
+/// Returns the program that the completion script runs: `chinwag` from `PATH`, unless this process was
+/// invoked by a path.
 fn program_to_run(called: &str) -> String {
     if !called.contains('/') {
         return PROGRAM.into();

@@ -1,4 +1,5 @@
-//! The daemon's settings. This process edits the file, because a daemon may be stopped, or unable to write to it.
+//! The daemon's settings. This process edits the file, because a daemon may be stopped,
+//! or unable to write to it.
 
 pub(crate) mod root_code;
 mod save;
@@ -18,7 +19,8 @@ use std::path::{Path, PathBuf};
 
 /// Show and change the daemon's settings
 ///
-/// Settings are saved in config.toml in the data directory. These commands also work while the daemon is stopped.
+/// Settings are saved in config.toml in the data directory.
+/// These commands also work while the daemon is stopped.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Examples:
   chinwag config show

@@ -6,7 +6,8 @@ use std::process::ExitCode;
 
 /// Run the daemon in the foreground
 ///
-/// For containers and system services. It logs to standard error, and runs until `chinwag down`, TERM or Ctrl-C.
+/// For containers and system services. It logs to standard error, and runs until `chinwag down`,
+/// TERM or Ctrl-C.
 ///
 /// Flags apply to this run only; `chinwag config` saves settings. Of the global options it takes only --name.
 #[derive(Debug, clap::Args)]

@@ -26,13 +26,13 @@ const LISTED_KEYS_MAX: usize = 20;
 
 /// Delete keys
 ///
-/// Saves the values first, and prints the command that undoes the delete. They are saved in a file in the data directory,
-/// which keeps the last 100 such files for 30 days, up to 2 GiB in all.
+/// Saves the values first, and prints the command that undoes the delete. They are saved in a file in the
+/// data directory, which keeps the last 100 such files for 30 days, up to 2 GiB in all.
 ///
 /// `chinwag data snapshots` lists recent deletes, each with its undo.
 ///
-/// A key that doesn't exist is not an error. Many keys are deleted in several writes; after an error, the same command
-/// continues.
+/// A key that doesn't exist is not an error. Many keys are deleted in several writes; after an error, the
+/// same command continues.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Examples:
   chinwag del greeting
@@ -143,7 +143,8 @@ impl DelArgs {
             }
         }
         if ops.is_empty() {
-            // A write that can't change anything. With `--wait`, it waits until the members have the earlier deletes.
+            // A write that can't change anything.
+            // With `--wait`, it waits until the members have the earlier deletes.
             ops.push(Operation { condition: Some(Condition::Absent), ..del(self.keys[0].as_str(), None) });
         }
         ops

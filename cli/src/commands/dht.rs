@@ -16,8 +16,8 @@ use chinwag_api::Exit;
 
 /// Store records on a few members each
 ///
-/// Every member has every key. A record in the distributed hash table (DHT) is stored on only five members, its owners, so
-/// the DHT suits data that is too large to copy everywhere.
+/// Every member has every key. A record in the distributed hash table (DHT) is stored on only five members,
+/// its owners, so the DHT suits data that is too large to copy everywhere.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Examples:
   chinwag dht put motto hello

@@ -17,9 +17,10 @@ const REPLY_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Find problems and suggest a fix for each
 ///
-/// Checks the data directory, the disk and this member's credentials. If the daemon is running, also checks its ports, its
-/// connections, UDP, multicast and the clocks. Problems come first: ✗ is broken, ! needs attention soon, ✓ is fine, and – was
-/// not checked. i is information, such as members that are offline. Exits with 1 if there is a problem.
+/// Checks the data directory, the disk and this member's credentials. If the daemon is running, also checks
+/// its ports, its connections, UDP, multicast and the clocks. Problems come first: ✗ is broken, ! needs
+/// attention soon, ✓ is fine, and – was not checked. i is information, such as members that are offline.
+/// Exits with 1 if there is a problem.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Examples:
   chinwag doctor
@@ -31,8 +32,8 @@ pub(crate) struct DoctorArgs {
     data: Option<PathBuf>,
     /// Verify the store on disk instead
     ///
-    /// Verifies every checksum, and compares the result with the running daemon's keys. Changes nothing. Needs as much time and
-    /// memory as starting the daemon.
+    /// Verifies every checksum, and compares the result with the running daemon's keys. Changes nothing.
+    /// Needs as much time and memory as starting the daemon.
     #[arg(long)]
     store: bool,
     /// With --store, also verify every blob of the DHT against its hash
@@ -40,7 +41,8 @@ pub(crate) struct DoctorArgs {
     blobs: bool,
     /// Test which members can reach each other instead
     ///
-    /// Every online member pings the members that it is connected to, and reports those that don't answer. Takes up to 4 seconds.
+    /// Every online member pings the members that it is connected to, and reports those that don't answer.
+    /// Takes up to 4 seconds.
     #[arg(long, conflicts_with = "store")]
     reach: bool,
 }
@@ -96,7 +98,8 @@ impl DoctorArgs {
     }
 }
 
-/// Finds the daemon that `-n` or `--socket` selects, else the daemon that runs on `data`, else the default one.
+/// Finds the daemon that `-n` or `--socket` selects, else the daemon that runs on `data`,
+/// else the default one.
 fn find_daemon(context: &Context, data: Option<&Path>) -> Result<Option<Client>, Failure> {
     let is_selected = context.global.name.is_some() || context.global.socket.is_some();
     match data {

@@ -21,14 +21,16 @@ const AFTER_ROOT_EVICTION: [&str; 5] = [
 
 /// Remove a member from the overlay permanently
 ///
-/// Use this for a machine that was stolen or should no longer have access. All members disconnect from it, including those
-/// that are offline now. Its copy of the data is not erased, and its earlier writes stay. All open invites are revoked.
+/// Use this for a machine that was stolen or should no longer have access. All members disconnect from it,
+/// including those that are offline now. Its copy of the data is not erased, and its earlier writes stay.
+/// All open invites are revoked.
 ///
-/// Only an admin can evict, and it cannot evict an admin with the same or a lower rank number (see `chinwag members -l`).
-/// When an admin is evicted, the members that it invited stay, but lose the admin role.
+/// Only an admin can evict, and it cannot evict an admin with the same or a lower rank number (see
+/// `chinwag members -l`). When an admin is evicted, the members that it invited stay,
+/// but lose the admin role.
 ///
-/// An eviction ends if its admin is evicted with --drop, or by an admin that hasn't received it. In the second case
-/// `chinwag status` warns each admin.
+/// An eviction ends if its admin is evicted with --drop, or by an admin that hasn't received it.
+/// In the second case `chinwag status` warns each admin.
 ///
 /// A machine that is found again can be invited anew, and joins as a new member.
 #[derive(Debug, clap::Args)]
@@ -87,7 +89,8 @@ impl EvictArgs {
             let is_readmitted = |one: &&Renewed| one.evicted && self.drop.contains(&one.name);
             request.readmit = plan.renewed.iter().filter(is_readmitted).map(|one| one.id).collect();
             plan.renewed.retain(|one| !self.drop.contains(&one.name));
-            // Renew only the grants and evictions that were displayed: a stolen admin key may sign more meanwhile.
+            // Renew only the grants and evictions that were displayed:
+            // a stolen admin key may sign more meanwhile.
             request.renew = Some(plan.renewed.iter().map(|one| one.id).collect());
             if self.dry_run {
                 if !context.out.json(&plan)? {

@@ -12,10 +12,12 @@ use serde::Serialize;
 
 /// Show why a member is up or down, and whether it is in sync
 ///
-/// The first line is the conclusion. The evidence of the latest incident follows, oldest first: which members could not reach
-/// the member, which were asked to check, and what they found. Another daemon may have more evidence than this one.
+/// The first line is the conclusion. The evidence of the latest incident follows, oldest first: which members
+/// could not reach the member, which were asked to check, and what they found.
+/// Another daemon may have more evidence than this one.
 ///
-/// If the member is connected, the last lines show the writes that either side was missing when the two last compared.
+/// If the member is connected, the last lines show the writes that either side was missing when the two last
+/// compared.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Examples:
   chinwag explain bob

@@ -14,7 +14,8 @@ use chinwag_api::Exit;
 
 /// Share files and folders of any size
 ///
-/// Every member sees every file's name. The content is stored on up to five members, and fetched when it is needed.
+/// Every member sees every file's name. The content is stored on up to five members,
+/// and fetched when it is needed.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Examples:
   chinwag file put film.mkv photos/

@@ -13,8 +13,8 @@ use std::path::{Path, PathBuf};
 
 /// Print the value of a key
 ///
-/// On a terminal, the value is printed as text with a newline. In a pipe or a file it is the exact bytes, without a
-/// newline. Counters, sets, flags and maps are always printed as lines.
+/// On a terminal, the value is printed as text with a newline. In a pipe or a file it is the exact bytes,
+/// without a newline. Counters, sets, flags and maps are always printed as lines.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Examples:
   chinwag get greeting
@@ -34,7 +34,8 @@ pub(crate) struct GetArgs {
     /// Print the exact bytes on a terminal too; fails for a counter, set, flag or map
     #[arg(long, conflicts_with_all = ["siblings", "json"])]
     raw: bool,
-    /// Write the exact bytes to this file, atomically; it keeps its permissions, and is left alone if it has these bytes
+    /// Write the exact bytes to this file, atomically; it keeps its permissions,
+    /// and is left alone if it has these bytes
     ///
     /// A key has no permissions, so a new file gets the usual ones. For a private file, create it first.
     #[arg(short, long, value_name = "FILE", conflicts_with_all = ["siblings", "json"])]
@@ -65,7 +66,8 @@ impl GetArgs {
     }
 }
 
-/// Writes a register, which was read with its siblings, to a file. Returns a line about that; `None` if the file had these bytes.
+/// Writes a register, which was read with its siblings, to a file. Returns a line about that; `None` if the
+/// file had these bytes.
 pub(super) fn write_to(context: &mut Context, cell: &Cell, path: &Path) -> Result<Option<String>, Abort> {
     let (value, siblings) = register(cell)?;
     if siblings.len() > 1 {

@@ -8,8 +8,8 @@ use clap::builder::NonEmptyStringValueParser;
 
 /// Raise a member's role
 ///
-/// Only an admin can do this. A member that is offline gets the change when it returns. To lower a role, evict the member
-/// and invite it again.
+/// Only an admin can do this. A member that is offline gets the change when it returns.
+/// To lower a role, evict the member and invite it again.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Examples:
   chinwag grant bob --role admin

@@ -12,7 +12,8 @@ use std::time::Duration;
 
 /// Create an invite for another machine
 ///
-/// The invite is a secret: any machine that has it can join until it is used up or expires. Only an admin can invite.
+/// The invite is a secret: any machine that has it can join until it is used up or expires.
+/// Only an admin can invite.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Examples:
   chinwag invite

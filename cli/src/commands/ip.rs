@@ -11,8 +11,8 @@ const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Print the IP address at which this machine reaches a member
 ///
-/// Exits with 1 and prints no address if the member is reached only through a relay or a NAT. For an offline member it prints the
-/// last known address, and exits with 1.
+/// Exits with 1 and prints no address if the member is reached only through a relay or a NAT.
+/// For an offline member it prints the last known address, and exits with 1.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Examples:
   chinwag ip bob

@@ -15,7 +15,8 @@ use std::time::{Duration, Instant};
 const JOIN_TIMEOUT: Duration = Duration::from_secs(30);
 /// The interval at which a joining daemon's progress is polled.
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
-/// The wait for the overlay's state ends after this time without progress. The join itself is complete by then.
+/// The wait for the overlay's state ends after this time without progress.
+/// The join itself is complete by then.
 const CATCH_UP_IDLE_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Join an overlay with an invite
@@ -24,8 +25,8 @@ const CATCH_UP_IDLE_TIMEOUT: Duration = Duration::from_secs(3);
 ///
 /// A member can also use an invite to find the others again after all their addresses have changed.
 ///
-/// A machine that was evicted, or has lost its credentials, takes the overlay's keys. Its own keys that the overlay lacks are
-/// saved to a file for `chinwag data import`.
+/// A machine that was evicted, or has lost its credentials, takes the overlay's keys.
+/// Its own keys that the overlay lacks are saved to a file for `chinwag data import`.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Examples:\n  chinwag join cw2home-7QX4-M2KD-9ZTA-8FJ2-C0A8-0114-0G3B-N5WR")]
 pub(crate) struct JoinArgs {
@@ -179,8 +180,8 @@ impl TransferBar {
     }
 }
 
-/// Formats the result: `joined home through ada (192.168.1.20) in 0.4 s: 2 members, 14 keys`. `was_member` means that the node
-/// only reconnected, which also works with an expired invite.
+/// Formats the result: `joined home through ada (192.168.1.20) in 0.4 s: 2 members, 14 keys`.
+/// `was_member` means that the node only reconnected, which also works with an expired invite.
 fn summary(reply: &JoinReply, was_member: bool) -> String {
     let verb = if was_member { "already a member of" } else { "joined" };
     let how = if was_member { ", reconnected" } else { "" };

@@ -7,8 +7,9 @@ use std::path::PathBuf;
 
 /// Run a test overlay of several daemons on this machine
 ///
-/// Each daemon is a separate process on loopback. Kill or pause one to see how the others react. The lab prints
-/// their log, without that of its own start. Ctrl-C stops all daemons and deletes their data, unless --dir is given.
+/// Each daemon is a separate process on loopback. Kill or pause one to see how the others react. The lab
+/// prints their log, without that of its own start.
+/// Ctrl-C stops all daemons and deletes their data, unless --dir is given.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Examples:
   chinwag lab
@@ -44,7 +45,8 @@ impl LabArgs {
                 .into());
         }
         let mut stop = StopSignals::new()?;
-        // With --check the daemons get a private runtime directory, so they don't affect the names or selection of other daemons.
+        // With --check the daemons get a private runtime directory, so they don't affect the names or
+        // selection of other daemons.
         let dir = LabDir::new(self.dir.as_deref(), self.check, &context.runtime)?;
         let mut lab = Lab::new(usize::from(self.daemons), dir, self.profile.clone());
         let result = tokio::select! {

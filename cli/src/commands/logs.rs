@@ -18,9 +18,9 @@ const FOLLOW_PAST_EVENTS: usize = 20;
 
 /// Show the daemon's log
 ///
-/// The daemon keeps its last 10,000 or so events at level info and above, across restarts, and its last 1,000 at debug,
-/// regardless of its `log` setting. Debug events of single writes and requests, and all trace events, appear only with
-/// --follow.
+/// The daemon keeps its last 10,000 or so events at level info and above, across restarts, and its last 1,000
+/// at debug, regardless of its `log` setting. Debug events of single writes and requests, and all trace
+/// events, appear only with --follow.
 ///
 /// If no daemon is running, this shows the log that is saved in the data directory.
 #[derive(Debug, clap::Args)]
@@ -81,7 +81,8 @@ impl LogsArgs {
         match (running, &self.data) {
             (Some(client), _) => self.print_daemon_log(context, &client, since).await?,
             (None, Some(data)) => self.print_stored_log(context, data, since)?,
-            // The flags select a specific daemon, and the default data directory may belong to a different daemon.
+            // The flags select a specific daemon, and the default data directory may belong to a different
+            // daemon.
             (None, None) if is_chosen => self.print_daemon_log(context, &context.client()?, since).await?,
             (None, None) => self.print_stored_log(context, &daemon::default_dir()?, since)?,
         }
@@ -106,7 +107,8 @@ impl LogsArgs {
         }
     }
 
-    /// Prints the events of one connection. `seen` is set once a connection has succeeded, with the last event received.
+    /// Prints the events of one connection. `seen` is set once a connection has succeeded,
+    /// with the last event received.
     async fn print_stream(
         &self,
         context: &mut Context,
@@ -155,7 +157,8 @@ impl LogsArgs {
     }
 }
 
-/// The number of `past` events up to `last`. Times decide only if the daemon hasn't kept that event, because its clock may be set back.
+/// The number of `past` events up to `last`. Times decide only if the daemon hasn't kept that event, because
+/// its clock may be set back.
 fn count_seen(past: &[NodeEvent], last: Option<&NodeEvent>) -> usize {
     let by_time =
         || past.iter().rposition(|event| last.is_some_and(|last| event.at_unix_ms <= last.at_unix_ms));

@@ -11,8 +11,8 @@ use serde::Serialize;
 
 /// List the members and their state
 ///
-/// This daemon comes first, marked with *. BEHIND counts the writes that a member is missing. φ rises while a member is silent,
-/// and at 8 the member is declared down. A dash means not measured.
+/// This daemon comes first, marked with *. BEHIND counts the writes that a member is missing.
+/// φ rises while a member is silent, and at 8 the member is declared down. A dash means not measured.
 ///
 /// Some columns appear only when needed: VIA for relays, HEALTH for a problem such as a full disk, and TAGS.
 /// Exits with 1 if no member matches --state or --tag.
@@ -33,14 +33,16 @@ pub(crate) struct MembersArgs {
     all: bool,
     /// Show more columns
     ///
-    /// The incarnation (INC), the digest of the keys, the ping timeout (RTO), the mean length of stalls, an admin's rank, the admin
-    /// that granted the role, and the id. An admin cannot evict an admin with the same or a lower rank number.
+    /// The incarnation (INC), the digest of the keys, the ping timeout (RTO), the mean length of stalls, an
+    /// admin's rank, the admin that granted the role, and the id. An admin cannot evict an admin with the
+    /// same or a lower rank number.
     #[arg(short, long)]
     long: bool,
     /// Exit with 0 if this member's name sorts first among the live members, else with 1
     ///
-    /// This lets a cron job that is installed on every machine run on only one. It is not a lock: during a partition each side has
-    /// a first member, and a machine that is offline is its own first member after half a minute, and prints a warning.
+    /// This lets a cron job that is installed on every machine run on only one. It is not a lock: during a
+    /// partition each side has a first member, and a machine that is offline is its own first member after
+    /// half a minute, and prints a warning.
     #[arg(long, conflicts_with_all = ["state", "long"])]
     first: bool,
 }
@@ -167,8 +169,8 @@ fn only_admin(grants: &[GrantRow]) -> Option<&GrantRow> {
     }
 }
 
-/// Implements `--all` on a former member. Its view of the members' states is out of date, but its user needs to know who evicted
-/// it, and which admins an eviction with the root code would have to name.
+/// Implements `--all` on a former member. Its view of the members' states is out of date, but its user needs
+/// to know who evicted it, and which admins an eviction with the root code would have to name.
 async fn print_last_known_roles(
     context: &mut Context,
     client: &Client,
@@ -191,9 +193,9 @@ fn warn_if_list_is_unreliable(context: &mut Context, members: &Members) -> std::
     Ok(())
 }
 
-/// Implements `--first`: prints the live member whose name sorts first, and exits 0 if that is this daemon. A suspect counts as
-/// live, because it may still be running the job that `--first` guards, and so does a member for a while after a verdict that no
-/// other member has confirmed.
+/// Implements `--first`: prints the live member whose name sorts first, and exits 0 if that is this daemon. A
+/// suspect counts as live, because it may still be running the job that `--first` guards, and so does a
+/// member for a while after a verdict that no other member has confirmed.
 fn print_first_live_member(context: &mut Context, mut members: Members) -> Result<Exit, Abort> {
     const UNVERIFIED_MS_MIN: u64 = 30_000;
     let may_run = |member: &Member| member.unverified && member.offline_ms < Some(UNVERIFIED_MS_MIN);
@@ -205,8 +207,8 @@ fn print_first_live_member(context: &mut Context, mut members: Members) -> Resul
     if context.out.json(&members)? {
         return Ok(exit);
     }
-    // Print the name only on a terminal, because cron mails any output of a job. Warnings are always printed, because they mean
-    // that another machine may run the job too.
+    // Print the name only on a terminal, because cron mails any output of a job.
+    // Warnings are always printed, because they mean that another machine may run the job too.
     if let Some(first) = first.filter(|_| context.out.is_terminal()) {
         context.out.line(&printable(&first.name))?;
     }

@@ -15,9 +15,11 @@ const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 /// Restart the daemon
 ///
-/// The daemon reads config.toml again, and runs the program that is installed now. It stays a member of its overlay.
+/// The daemon reads config.toml again, and runs the program that is installed now.
+/// It stays a member of its overlay.
 ///
-/// If that program can't use config.toml or the data directory, the daemon keeps running. A stopped member is started.
+/// If that program can't use config.toml or the data directory, the daemon keeps running.
+/// A stopped member is started.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Examples:\n  chinwag restart  # after an upgrade")]
 pub(crate) struct RestartArgs {}

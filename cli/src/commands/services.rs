@@ -15,8 +15,9 @@ use tokio::net::TcpStream;
 
 /// List, add and remove services
 ///
-/// Each member registers its own services, and runs their health checks. The list has the services of all members, with the
-/// addresses at which this machine reaches them. Exits with 1 if NAME has no passing instance.
+/// Each member registers its own services, and runs their health checks. The list has the services of all
+/// members, with the addresses at which this machine reaches them.
+/// Exits with 1 if NAME has no passing instance.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Examples:
   chinwag services add web --port 8080 --check tcp
@@ -62,7 +63,8 @@ struct AddArgs {
     /// Give the service a named value; may be repeated
     #[arg(long, value_name = "KEY=VALUE", value_parser = parse_meta)]
     meta: Vec<(String, String)>,
-    /// Check the service: an http:// URL that must answer with 2xx, or `tcp` to connect to its port; may be repeated
+    /// Check the service: an http:// URL that must answer with 2xx, or `tcp` to connect to its port;
+    /// may be repeated
     #[arg(long = "check", value_name = "URL|tcp")]
     checks: Vec<String>,
     /// The time between two checks, at least 1s

@@ -12,7 +12,8 @@ pub(super) const REMOVAL_PROBLEM: &str = "evicted";
 
 /// Show the daemon's health, version, members, keys and traffic
 ///
-/// Exits with 1 if the daemon is not healthy. A daemon that reaches no other member reports that, but is healthy.
+/// Exits with 1 if the daemon is not healthy.
+/// A daemon that reaches no other member reports that, but is healthy.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Examples:
   chinwag status
@@ -155,7 +156,8 @@ fn network_lines(status: &Status) -> Vec<String> {
     lines
 }
 
-/// Formats the addresses at which other machines can connect, or the loopback addresses if there are no others.
+/// Formats the addresses at which other machines can connect,
+/// or the loopback addresses if there are no others.
 fn shown_addresses(addresses: &[Address]) -> Vec<String> {
     let is_local_only = addresses.iter().all(Address::is_loopback);
     addresses
@@ -165,7 +167,8 @@ fn shown_addresses(addresses: &[Address]) -> Vec<String> {
         .collect()
 }
 
-/// Formats the sync state: `3 of 3 members in sync`, or `1 of 3 online · 2 writes may be only on this machine`.
+/// Formats the sync state: `3 of 3 members in sync`, or
+/// `1 of 3 online · 2 writes may be only on this machine`.
 fn sync_state(status: &Status) -> String {
     let SyncCount { members: in_sync, of } = status.in_sync;
     let online = status.members.online();
@@ -177,7 +180,8 @@ fn sync_state(status: &Status) -> String {
         parts.push(format!("{online} of {of} online"));
     }
     if online > 1 {
-        // The count is based on the peers' last reports, so it is in the past tense while the peers are unreachable.
+        // The count is based on the peers' last reports, so it is in the past tense while the peers are
+        // unreachable.
         let is_cut_off = status.problems.iter().any(|p| ["offline", "silent"].contains(&p.kind.as_str()));
         let were = if is_cut_off { "were " } else { "" };
         parts.push(format!("{in_sync} of {of} members {were}in sync"));

@@ -4,8 +4,8 @@ use chinwag_api::{Exit, Failure, Kind};
 
 /// Show a live dashboard of members and writes
 ///
-/// Each member has a bar chart of its last 15 minutes and its last minute: a full bar is in sync, a flat one is down. Press
-/// ? for the keyboard shortcuts.
+/// Each member has a bar chart of its last 15 minutes and its last minute: a full bar is in sync, a flat one
+/// is down. Press ? for the keyboard shortcuts.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Examples:\n  chinwag top\n  chinwag top --once  # one frame, for a script")]
 pub(crate) struct TopArgs {

@@ -13,9 +13,9 @@ use std::time::Duration;
 
 /// Show how and when a key's last write reached each member
 ///
-/// Each daemon remembers its last 4,096 writes since it started. AFTER compares the writer's clock with the member's, so it
-/// is off by the difference between them, which `chinwag doctor` shows. Exits with 1 if any member, online or not, is
-/// missing the write.
+/// Each daemon remembers its last 4,096 writes since it started. AFTER compares the writer's clock with the
+/// member's, so it is off by the difference between them, which `chinwag doctor` shows.
+/// Exits with 1 if any member, online or not, is missing the write.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Examples:
   chinwag trace greeting
@@ -47,7 +47,8 @@ impl TraceArgs {
     }
 }
 
-/// Returns the rows of the write's delivery tree, in which each member is listed below the member that sent it the write.
+/// Returns the rows of the write's delivery tree, in which each member is listed below the member that sent
+/// it the write.
 fn delivery_tree_rows(trace: &Trace) -> Vec<Vec<String>> {
     let mut rows = Vec::new();
     let mut shown = BTreeSet::new();
@@ -92,7 +93,8 @@ fn append_subtree_rows(
     }
 }
 
-/// Formats the delay from the write until it was durable at `member`. Clock skew between the two can make it negative.
+/// Formats the delay from the write until it was durable at `member`.
+/// Clock skew between the two can make it negative.
 fn format_delay(trace: &Trace, member: &TraceMember) -> String {
     let Some(durable) = member.durable_unix_ms else { return UNKNOWN.to_owned() };
     let ms = i128::from(durable) - i128::from(trace.written_unix_ms);

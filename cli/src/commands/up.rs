@@ -11,9 +11,9 @@ use std::path::PathBuf;
 
 /// Start the daemon in the background
 ///
-/// Waits up to two seconds for the first sync with the other members. Succeeds if the daemon is already running. The log goes
-/// to chinwag.log in the data directory. With autostart on, the service manager runs the daemon.
-/// `chinwag daemon` runs it in the foreground.
+/// Waits up to two seconds for the first sync with the other members. Succeeds if the daemon is already
+/// running. The log goes to chinwag.log in the data directory. With autostart on, the service manager runs
+/// the daemon. `chinwag daemon` runs it in the foreground.
 #[derive(Debug, Default, clap::Args)]
 #[command(
     after_help = "Examples:\n  chinwag up\n  chinwag up --listen 7000 --mdns off  # saved for later starts\n  chinwag up --data work --name atwork  # a second daemon"
@@ -152,7 +152,8 @@ impl UpArgs {
         for problem in problems.iter().filter(|problem| problem.kind == "address") {
             context.out.note(&format!("! {}", printable(&problem.message)))?;
         }
-        // Offline members are normal, and a script that starts the daemon at each login should stay quiet about them.
+        // Offline members are normal, and a script that starts the daemon at each login should stay quiet
+        // about them.
         if synced == Some(false) && context.out.is_terminal() {
             context
                 .out
@@ -161,7 +162,8 @@ impl UpArgs {
         Ok(Exit::Yes)
     }
 
-    /// Returns the error for `up` with `--overlay` or `--socket`, which only select running daemons. `wanted` is the value of `--overlay`.
+    /// Returns the error for `up` with `--overlay` or `--socket`, which only select running daemons.
+    /// `wanted` is the value of `--overlay`.
     fn selector_error(&self, wanted: Option<&OverlayName>) -> Failure {
         let data = self.data.clone().or_else(|| daemon::default_dir().ok());
         let failure = Failure::new(

@@ -12,9 +12,10 @@ const PROGRESS_INTERVAL_MS: u64 = 500;
 
 /// Wait until all members are in sync
 ///
-/// On success, this daemon has every write that any member acknowledged before the command started, and the DHT records and
-/// files that online members held then are on all their online owners that accept them. Members that are full or refuse, and files
-/// that no online member holds, are named. Exits with 1 on a timeout. Members that write continuously may never be in sync.
+/// On success, this daemon has every write that any member acknowledged before the command started, and the
+/// DHT records and files that online members held then are on all their online owners that accept them.
+/// Members that are full or refuse, and files that no online member holds, are named.
+/// Exits with 1 on a timeout. Members that write continuously may never be in sync.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Examples:
   chinwag wait

@@ -13,15 +13,17 @@ use std::time::Duration;
 
 /// Print changes to keys, or act on them
 ///
-/// Each line has the time, the change, the key, the value, the member that wrote it, and the delay until it was visible
-/// here. A `merge` has the value that wins among concurrent ones, and the member whose write has just arrived. If the daemon
-/// stops, the watch ends with exit code 3.
+/// Each line has the time, the change, the key, the value, the member that wrote it, and the delay until it
+/// was visible here. A `merge` has the value that wins among concurrent ones, and the member whose write has
+/// just arrived. If the daemon stops, the watch ends with exit code 3.
 ///
-/// With --json each change has a `position`, and --position continues from it without a gap. A daemon keeps the last 4,096
-/// changes since its start. If the position is older, the watch says so and shows the current value of each key.
+/// With --json each change has a `position`, and --position continues from it without a gap. A daemon keeps
+/// the last 4,096 changes since its start. If the position is older, the watch says so and shows the current
+/// value of each key.
 ///
-/// With --to or a COMMAND the watch acts on the current state instead: once at the start, and again a moment after a change or a
-/// restart of the daemon. One command runs at a time, and a failed one is repeated after 1 s, 2 s, and so on up to a minute.
+/// With --to or a COMMAND the watch acts on the current state instead: once at the start, and again a moment
+/// after a change or a restart of the daemon. One command runs at a time, and a failed one is repeated after
+/// 1 s, 2 s, and so on up to a minute.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Examples:
   chinwag watch
@@ -68,7 +70,8 @@ impl WatchArgs {
                 Err(Abort::Failure(failure)) => failure,
                 Err(end) => return Err(end),
             };
-            // `--reconnect` applies only once the watch has begun, so that a mistyped daemon name fails at once.
+            // `--reconnect` applies only once the watch has begun,
+            // so that a mistyped daemon name fails at once.
             if !(self.reconnect && printer.has_begun && is_away(&failure)) {
                 return Err(failure.into());
             }
@@ -105,7 +108,8 @@ pub(super) async fn wait_for_restart(context: &mut Context, failure: &Failure) -
     Ok(())
 }
 
-/// Prints the items of a watch, and tracks the position in the daemon's stream of changes from which to resume.
+/// Prints the items of a watch, and tracks the position in the daemon's stream of changes from which to
+/// resume.
 struct WatchPrinter {
     /// The number of changes left to print; `None` without `--count`.
     left: Option<u64>,
@@ -131,7 +135,8 @@ impl WatchPrinter {
                     let line = self.widths.line(change, &timestamp_ms(change.at_unix_ms));
                     out.line(&line)?;
                 }
-                // While the daemon resends all current cells (a reset), changes have no stream position; keep the last.
+                // While the daemon resends all current cells (a reset), changes have no stream position;
+                // keep the last.
                 self.position = change.position.clone().or(self.position.take());
                 self.left = self.left.map(|n| n - 1);
             }

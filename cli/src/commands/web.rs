@@ -11,9 +11,9 @@ use std::sync::{Arc, OnceLock};
 
 /// Show the overlay in a browser
 ///
-/// Prints the address of a page that shows the members, the keys and the latest writes, live and for the last 15 minutes.
-/// Runs until Ctrl-C. The page opens only on this machine, and only with the whole address. To open it from another
-/// machine, use --port 7180 here and `ssh -L 7180:127.0.0.1:7180 HOST` there.
+/// Prints the address of a page that shows the members, the keys and the latest writes, live and for the last
+/// 15 minutes. Runs until Ctrl-C. The page opens only on this machine, and only with the whole address.
+/// To open it from another machine, use --port 7180 here and `ssh -L 7180:127.0.0.1:7180 HOST` there.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Examples:\n  chinwag web\n  chinwag web --port 7180")]
 pub(crate) struct WebArgs {
@@ -84,7 +84,8 @@ impl Daemons for SelectedDaemon {
             let data = select::data_of(&client, &self.runtime);
             return Ok(self.found.get_or_init(|| (client, data)).0.clone());
         };
-        // A daemon binds a new socket when its runtime directory is deleted, as at logout, so look it up by its data directory.
+        // A daemon binds a new socket when its runtime directory is deleted, as at logout, so look it up by
+        // its data directory.
         let moved = match data {
             Some(data) if !client.socket().exists() => select::find_at(data, &self.runtime)?,
             _ => None,

@@ -24,15 +24,15 @@ const LOOKUP_TIMEOUT: Duration = Duration::from_secs(3);
 pub(crate) struct WaitArgs {
     /// Wait until this many members have stored the write
     ///
-    /// A number and `majority` don't count readers. `all` and `majority` count offline members too; `online` does not, and waits
-    /// three seconds at most for a member that has fallen silent. If the wait is not met, the write still stands and the exit
-    /// code is 1.
+    /// A number and `majority` don't count readers. `all` and `majority` count offline members too; `online`
+    /// does not, and waits three seconds at most for a member that has fallen silent.
+    /// If the wait is not met, the write still stands and the exit code is 1.
     #[arg(long, value_name = "N|all|majority|online")]
     pub(crate) wait: Option<Wait>,
     /// Wait at most this long, such as 30s or 5m
     ///
-    /// With --timeout, --wait also waits for offline members to return. Without it, --wait gives up after 10s, or at once
-    /// if too few members are online.
+    /// With --timeout, --wait also waits for offline members to return. Without it, --wait gives up after
+    /// 10s, or at once if too few members are online.
     #[arg(long, value_name = "TIME", requires = "wait", value_parser = timeout)]
     pub(crate) timeout: Option<Duration>,
 }
@@ -42,8 +42,8 @@ pub(crate) struct WaitArgs {
 pub(crate) struct IfArgs {
     /// Write only if the key is `absent`, has `value=TEXT`, or has `version=VERSION`
     ///
-    /// Otherwise exit with 6. `get --json` shows the version. Only this daemon checks the condition, so concurrent writes
-    /// on two members can both succeed: this is not a lock.
+    /// Otherwise exit with 6. `get --json` shows the version. Only this daemon checks the condition, so
+    /// concurrent writes on two members can both succeed: this is not a lock.
     #[arg(long = "if", value_name = "CONDITION")]
     condition: Option<Condition>,
 }
@@ -93,7 +93,8 @@ pub(crate) struct ExpiryArgs {
     ttl: Option<Duration>,
     /// Expire when this daemon stops
     ///
-    /// The value is hidden while this daemon is down, and deleted once it has stopped, restarted or been removed.
+    /// The value is hidden while this daemon is down, and deleted once it has stopped,
+    /// restarted or been removed.
     #[arg(long)]
     ephemeral: bool,
 }
@@ -116,7 +117,8 @@ impl WaitArgs {
         WriteRequest { ops, wait: self.wait, timeout_ms: self.timeout.map(to_ms), ..WriteRequest::default() }
     }
 
-    /// Formats how far a write has come: `on 3 of 3 members after 94 ms`, or without `--wait` which members it is sent to.
+    /// Formats how far a write has come: `on 3 of 3 members after 94 ms`,
+    /// or without `--wait` which members it is sent to.
     pub(crate) async fn format_replication(&self, client: &Client, reply: &WriteReply) -> String {
         if reply.changed() { self.format_holders(client, reply).await } else { "nothing changed".to_owned() }
     }
@@ -164,7 +166,8 @@ pub(crate) async fn send(client: &Client, request: &WriteRequest) -> Result<Writ
     }
 }
 
-/// Looks up whether the last operation of an interrupted write is durable on this machine, and on how many members.
+/// Looks up whether the last operation of an interrupted write is durable on this machine,
+/// and on how many members.
 async fn interrupted_write_failure(client: &Client, request: &WriteRequest, begun_unix_ms: u64) -> Failure {
     let Some(last) = request.ops.last() else {
         return Failure::new(Kind::Interrupted, "interrupted");
@@ -188,7 +191,8 @@ struct Replication {
     of: usize,
 }
 
-/// Traces the write that this daemon made for `operation` at or after `begun_unix_ms`. `None` if there is no such write.
+/// Traces the write that this daemon made for `operation` at or after `begun_unix_ms`.
+/// `None` if there is no such write.
 async fn look_up(client: &Client, operation: &Operation, begun_unix_ms: u64) -> Option<Replication> {
     let look_up = async {
         let me = client.status().await.ok()?.id;
@@ -276,7 +280,8 @@ fn format_members_by_state(lacking: &[ReachMember]) -> String {
     groups.into_iter().rev().map(group).collect::<Vec<_>>().join("; ")
 }
 
-/// Formats which members get a write now, and which later: `, sending to cleo; bob is offline and will get it later`.
+/// Formats which members get a write now, and which later:
+/// `, sending to cleo; bob is offline and will get it later`.
 fn format_recipients(online: &[String], offline: &[String]) -> String {
     const NAMED_MAX: usize = 3;
     let names = |names: &[String]| match names.len() {

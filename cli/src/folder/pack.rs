@@ -7,7 +7,8 @@ use tar::{Builder, EntryType, Header};
 
 const BLOCK_BYTES: u64 = 512;
 
-/// Returns the archive of the folder `root`, in which it is called `name`, and the archive's length if no file changes.
+/// Returns the archive of the folder `root`, in which it is called `name`,
+/// and the archive's length if no file changes.
 ///
 /// # Errors
 /// If an entry can't be read, is the key in a data directory, or [`unpack`](super::unpack) would refuse it.

@@ -1,7 +1,7 @@
 //! Unpacks an archive that any member may have forged.
 //!
-//! Each entry is created anew, in a directory that an earlier entry has created. So no entry is written through a link, and two
-//! names that the file system takes for one are an error.
+//! Each entry is created anew, in a directory that an earlier entry has created.
+//! So no entry is written through a link, and two names that the file system takes for one are an error.
 
 use super::{UNSUPPORTED_TYPE, check_depth, check_link};
 use crate::source::at;
@@ -16,7 +16,8 @@ use tar::{Archive, Entry, EntryType};
 /// The longest path or target of a link, as on Linux.
 const PATH_BYTES_MAX: u64 = 4_096;
 
-/// Creates the directory `root` with the folder in `archive`, durably. After an error or a cancellation, a part of it remains.
+/// Creates the directory `root` with the folder in `archive`, durably. After an error or a cancellation, a
+/// part of it remains.
 pub(crate) async fn unpack(mut archive: impl Read + Seek, root: &Path, bar: &ProgressBar) -> io::Result<()> {
     archive.rewind()?;
     check_headers(&mut archive)?;
@@ -31,7 +32,8 @@ pub(crate) async fn unpack(mut archive: impl Read + Seek, root: &Path, bar: &Pro
     unpacker.finish()
 }
 
-/// Refuses the headers that the parser would read into memory, whatever their size, and all unsupported types.
+/// Refuses the headers that the parser would read into memory, whatever their size,
+/// and all unsupported types.
 fn check_headers(archive: impl Read + Seek) -> io::Result<()> {
     Archive::new(archive).entries_with_seek()?.raw(true).try_for_each(|entry| {
         let entry = entry?;
@@ -52,7 +54,8 @@ fn refusal(name: &[u8], mut error: io::Error) -> io::Error {
 
 struct Unpacker<'a> {
     root: &'a Path,
-    /// The directories by their path in the folder, each with the mode and the time that it gets once it is complete.
+    /// The directories by their path in the folder, each with the mode and the time that it gets once it is
+    /// complete.
     dirs: BTreeMap<PathBuf, (u32, u64)>,
     /// The links by their path in the folder, each with its target. Windows needs the targets first.
     links: Vec<(PathBuf, PathBuf)>,

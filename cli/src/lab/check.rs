@@ -1,7 +1,8 @@
-//! The smoke test: seven steps in the life cycle of an overlay, each with its measured duration and its time budget.
+//! The smoke test: seven steps in the life cycle of an overlay,
+//! each with its measured duration and its time budget.
 //!
-//! The exit code depends only on behaviour, with [`STEP_TIMEOUT`] for each step: a slow machine is not a broken overlay.
-//! Steps over their budget are marked.
+//! The exit code depends only on behaviour, with [`STEP_TIMEOUT`] for each step: a slow machine is not a
+//! broken overlay. Steps over their budget are marked.
 
 use super::child::{self, Child};
 use super::{Lab, POLL_INTERVAL, STEP_TIMEOUT};
@@ -79,7 +80,8 @@ struct Check<'a> {
     results: Vec<StepResult>,
 }
 
-/// Runs the steps in order, and stops at the first failure unless `keep_going` is set. The last step stops the lab.
+/// Runs the steps in order, and stops at the first failure unless `keep_going` is set.
+/// The last step stops the lab.
 pub(crate) async fn run(lab: &mut Lab, context: &mut Context, keep_going: bool) -> Result<Exit, Abort> {
     let daemons = lab.count;
     let mut check = Check { lab, context, step: Step::Agree, results: Vec::new() };
@@ -213,7 +215,8 @@ impl Check<'_> {
         Ok([(first.label().to_owned(), first.client()?), (last.label().to_owned(), last.client()?)])
     }
 
-    /// Writes a register, a counter and a set through the first daemon, and reads them through the last daemon.
+    /// Writes a register, a counter and a set through the first daemon,
+    /// and reads them through the last daemon.
     async fn write(&mut self) -> Result<(), Abort> {
         let [(from, writes), (to, reads)] = self.writer_and_reader()?;
         let key = |kind: &str| format!("check/{kind}");
@@ -275,8 +278,8 @@ impl Check<'_> {
         self.record_passed_step(format!("the record found through {to}"), begun.elapsed(), None)
     }
 
-    /// Kills the last daemon, and checks that all other daemons suspect it and then declare it down, without accusing a running
-    /// member. The DHT record must still be readable with one of its owners dead.
+    /// Kills the last daemon, and checks that all other daemons suspect it and then declare it down, without
+    /// accusing a running member. The DHT record must still be readable with one of its owners dead.
     async fn kill(&mut self) -> Result<(), Abort> {
         let victim = self.lab.count - 1;
         let begun = Instant::now();
@@ -363,7 +366,8 @@ impl Check<'_> {
         self.record_passed_step("all stopped".to_owned(), begun.elapsed(), Some(STOP_BUDGET))
     }
 
-    /// Waits until every other daemon sees the member `name` in a wanted state. Fails if a daemon accuses a running member.
+    /// Waits until every other daemon sees the member `name` in a wanted state.
+    /// Fails if a daemon accuses a running member.
     async fn wait_for_state(
         &self,
         name: &str,
@@ -402,7 +406,8 @@ impl Check<'_> {
     }
 }
 
-/// Writes `op` through the client `writes`, and reads the key through `reads` once the write has arrived there.
+/// Writes `op` through the client `writes`, and reads the key through `reads` once the write has arrived
+/// there.
 async fn read_after(writes: &Client, reads: &Client, op: WriteOp) -> Result<Option<Content>, Failure> {
     let key = op.key().to_owned();
     let reply = writes.write(&WriteRequest { ops: vec![op.into()], ..WriteRequest::default() }).await?;

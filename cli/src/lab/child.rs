@@ -23,7 +23,8 @@ pub(super) struct Child {
     name: String,
     process: tokio::process::Child,
     pid: u32,
-    /// Kept open, because the daemon stops when its standard input closes. So the daemon also stops if the lab crashes.
+    /// Kept open, because the daemon stops when its standard input closes.
+    /// So the daemon also stops if the lab crashes.
     stdin: Option<ChildStdin>,
     spawned: Instant,
     entry: Option<Entry>,
@@ -45,7 +46,8 @@ impl Child {
         };
         lab_dir.write_default_config(name)?;
         let mut command = Command::new(crate::daemon::program().map_err(failed)?);
-        // The `CHINWAG_*` variables configure the user's own daemon. Only the log filter applies to a lab's daemons too.
+        // The `CHINWAG_*` variables configure the user's own daemon.
+        // Only the log filter applies to a lab's daemons too.
         for (variable, _) in std::env::vars_os() {
             if variable.as_encoded_bytes().starts_with(b"CHINWAG_") && variable != "CHINWAG_LOG" {
                 command.env_remove(variable);
@@ -60,7 +62,8 @@ impl Child {
         if let Some(invite) = invite.filter(|_| !lab_dir.has_credentials(name)) {
             command.env("CHINWAG_JOIN", invite);
         }
-        // The daemon gets its own process group, so that Ctrl-C reaches only the lab, which then stops the daemons in order.
+        // The daemon gets its own process group, so that Ctrl-C reaches only the lab, which then stops the
+        // daemons in order.
         process::new_group(command.as_std_mut());
         command.kill_on_drop(true);
         // A daemon prints at most its failure to standard output. A pipe takes that without `/dev/null`.
@@ -84,7 +87,8 @@ impl Child {
         Ok(Child { name, process, pid, stdin, spawned, entry: None, ended: None, is_paused: false })
     }
 
-    /// Copies the runtime entry of the `ended` process, so that a restarted daemon keeps its name, id and socket.
+    /// Copies the runtime entry of the `ended` process, so that a restarted daemon keeps its name,
+    /// id and socket.
     #[must_use]
     pub(super) fn with_entry_of(mut self, ended: &Child) -> Self {
         self.entry.clone_from(&ended.entry);
@@ -127,7 +131,8 @@ impl Child {
         format!("  {:<7} {address:<16} {id}  pid {}  {note}", self.name(), self.pid).trim_end().to_owned()
     }
 
-    /// Waits until the daemon has published its entry in the runtime directory, which it does once its API socket listens.
+    /// Waits until the daemon has published its entry in the runtime directory,
+    /// which it does once its API socket listens.
     pub(super) async fn wait_until_up(
         &mut self,
         runtime: &Runtime,
@@ -156,7 +161,8 @@ impl Child {
         Ok(self.has_runtime_entry())
     }
 
-    /// Whether this process's own runtime entry has been found. Until then, a restarted daemon has its previous process's entry.
+    /// Whether this process's own runtime entry has been found. Until then, a restarted daemon has its
+    /// previous process's entry.
     pub(super) fn has_runtime_entry(&self) -> bool {
         self.entry.as_ref().is_some_and(|entry| entry.pid == self.pid)
     }
@@ -166,7 +172,8 @@ impl Child {
         !self.has_runtime_entry() && self.is_running() && self.is_up(runtime).unwrap_or(false)
     }
 
-    /// Waits until the daemon belongs to the overlay and knows another member. Returns the time since the daemon's start.
+    /// Waits until the daemon belongs to the overlay and knows another member.
+    /// Returns the time since the daemon's start.
     pub(super) async fn wait_until_joined(&mut self, timeout: Duration) -> Result<Duration, Failure> {
         let deadline = Instant::now() + timeout;
         let client = self.client()?;
@@ -194,7 +201,8 @@ impl Child {
         }
     }
 
-    /// Polls the process. Returns its exit status the first time that it is found to have exited, and otherwise `None`.
+    /// Polls the process. Returns its exit status the first time that it is found to have exited, and
+    /// otherwise `None`.
     pub(super) fn poll_exit(&mut self) -> Option<ExitStatus> {
         if self.ended.is_some() {
             return None;
@@ -234,8 +242,8 @@ impl Child {
         }
     }
 
-    /// Asks the daemon to stop by closing its standard input, which works on every system. Resumes it in case the lab or another
-    /// program has paused it.
+    /// Asks the daemon to stop by closing its standard input, which works on every system.
+    /// Resumes it in case the lab or another program has paused it.
     pub(super) fn terminate(&mut self) {
         self.stdin = None;
         self.signal(Signal::Resume);

@@ -1,6 +1,7 @@
 //! Carries out the actions of the lab's web page: writes, pauses, kills, restarts and simulated partitions.
 //!
-//! One task owns the lab's daemons. The web server's handlers send closures to that task, which runs them between log lines.
+//! One task owns the lab's daemons. The web server's handlers send closures to that task, which runs them
+//! between log lines.
 
 use super::child::Child;
 use super::{Lab, POLL_INTERVAL};
@@ -60,7 +61,8 @@ impl LabHandle {
         }
     }
 
-    /// Sends the current partition to all daemons, or to the daemon `only`. Each daemon then ignores the other side.
+    /// Sends the current partition to all daemons, or to the daemon `only`.
+    /// Each daemon then ignores the other side.
     async fn apply_partition(&self, only: Option<String>) -> Result<(), Failure> {
         let requests = self.run_job(move |lab| lab.partition_requests(only.as_deref())).await?;
         send_partition_requests(requests).await
@@ -138,7 +140,8 @@ pub(super) async fn send_partition_requests(requests: Vec<PartitionRequest>) -> 
     try_join_all(asked).await.map(drop)
 }
 
-/// Builds the demo write: a counter, whose concurrent increments add up, and a register, which keeps concurrent values.
+/// Builds the demo write: a counter, whose concurrent increments add up, and a register, which keeps
+/// concurrent values.
 fn demo_write_request(name: &str) -> WriteRequest {
     let ops = [
         WriteOp::Incr { key: VISITS.into(), by: 1 },

@@ -8,7 +8,8 @@ use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
 
-/// The most names that are tried for a temporary directory. Only a killed lab with the same process id leaves a name taken.
+/// The most names that are tried for a temporary directory.
+/// Only a killed lab with the same process id leaves a name taken.
 const TEMPORARY_NAME_ATTEMPTS_MAX: u32 = 1_000;
 
 /// A lab's directory, and the runtime directory of its daemons.
@@ -19,7 +20,8 @@ pub(crate) struct LabDir {
 }
 
 impl LabDir {
-    /// Creates or opens `dir`, or else a temporary directory. With `private`, the daemons get a runtime directory of their own.
+    /// Creates or opens `dir`, or else a temporary directory. With `private`, the daemons get a runtime
+    /// directory of their own.
     pub(crate) fn new(dir: Option<&Path>, private: bool, runtime: &Runtime) -> Result<Self, Failure> {
         let (dir, is_temporary) = match dir {
             Some(dir) => {
@@ -59,7 +61,8 @@ impl LabDir {
         daemon::init_overlay(&args, InitRequest { name: overlay, keep_root: true }).map(|_| ())
     }
 
-    /// Writes a daemon's `config.toml` unless the file exists, so that `chinwag daemon --data DIR/NAME` runs the same daemon again.
+    /// Writes a daemon's `config.toml` unless the file exists, so that `chinwag daemon --data DIR/NAME` runs
+    /// the same daemon again.
     pub(super) fn write_default_config(&self, name: &str) -> Result<(), Failure> {
         let data = self.data(name);
         let path = data.join("config.toml");

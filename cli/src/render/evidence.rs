@@ -36,7 +36,8 @@ pub(crate) fn conclusion(explained: &Explanation) -> String {
             SilenceCause::NoDaemon => format!(
                 "{name} is down{heard}: its machine answers, but no daemon runs there (stopped or crashed)."
             ),
-            // Without a third member, the daemon can't determine whether the member or this machine is cut off.
+            // Without a third member, the daemon can't determine whether the member or this machine is cut
+            // off.
             SilenceCause::NoAnswer if member.unverified => format!(
                 "{name} is down{heard}: nothing answers at its address, and no other member could check. It is switched off, asleep or without network, its daemon hangs, or this machine is offline."
             ),
@@ -49,8 +50,8 @@ pub(crate) fn conclusion(explained: &Explanation) -> String {
     }
 }
 
-/// Returns the evidence since the member last became silent. For a live member it starts at the last outage, because single lost
-/// pings since then explain nothing.
+/// Returns the evidence since the member last became silent. For a live member it starts at the last outage,
+/// because single lost pings since then explain nothing.
 pub(crate) fn latest_incident(evidence: &[EvidenceEntry]) -> &[EvidenceEntry] {
     let is_decision = |entry: &EvidenceEntry| {
         matches!(

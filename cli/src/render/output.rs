@@ -123,8 +123,8 @@ impl Output {
         self.is_terminal
     }
 
-    /// Completes when the reader of standard output has closed it, as in `chinwag watch | head -1`. Without this, a command
-    /// that streams would notice only at its next write, which may never come.
+    /// Completes when the reader of standard output has closed it, as in `chinwag watch | head -1`.
+    /// Without this, a command that streams would notice only at its next write, which may never come.
     pub(crate) fn closed(&self) -> impl Future<Output = ()> + use<> {
         let (sender, closed) = tokio::sync::oneshot::channel();
         if self.is_standard {

@@ -1,7 +1,8 @@
 //! Summarises an overlay's state in two parts: a heading with the most important fact, and a line of details.
 //!
-//! `chinwag top` and the web page show the same sentences. `web/page/summaries.json` has a view and its expected sentences for
-//! every case, and is the test fixture of both. Names are not escaped or shortened here; the caller must do that.
+//! `chinwag top` and the web page show the same sentences. `web/page/summaries.json` has a view and its
+//! expected sentences for every case, and is the test fixture of both. Names are not escaped or shortened
+//! here; the caller must do that.
 
 use super::text::{count, format_unreplicated_writes, list, thousands};
 use chinwag_base::{HealthKind, MemberHealth};
@@ -295,7 +296,8 @@ impl<'a> MembersByHealth<'a> {
         format!("{} {cannot} hear {}.", self.view.name, self.names(&self.silent))
     }
 
-    /// Returns a sentence for each member that is behind or about to be declared down, or one sentence if there are many.
+    /// Returns a sentence for each member that is behind or about to be declared down,
+    /// or one sentence if there are many.
     fn details(&self) -> Vec<String> {
         let MembersByHealth { suspect, behind, .. } = self;
         let is = self.tense("is", "was");

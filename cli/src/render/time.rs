@@ -9,7 +9,8 @@ pub(crate) fn now_unix_ms() -> u64 {
     u64::try_from(Timestamp::now().as_millisecond()).unwrap_or_default()
 }
 
-/// A moment in local time, with its date unless that is today: `02:37:13`, `21 Dec 02:37`, `3 Jan 2027 02:37`.
+/// A moment in local time, with its date unless that is today: `02:37:13`, `21 Dec 02:37`,
+/// `3 Jan 2027 02:37`.
 pub(crate) fn timestamp(unix_ms: u64) -> String {
     format_at(unix_ms, &Zoned::now(), false)
 }

@@ -21,7 +21,8 @@ pub(crate) struct Service {
 }
 
 impl Service {
-    /// The service of the canonical directory `data`; `None` if autostart is off, or the system has no manager for it.
+    /// The service of the canonical directory `data`; `None` if autostart is off,
+    /// or the system has no manager for it.
     pub(crate) fn of(data: &Path) -> Option<Self> {
         let manager = MANAGER?;
         let autostart = Autostart::of(data);
@@ -29,7 +30,8 @@ impl Service {
         Some(Service { autostart, manager, program, data: data.to_owned() })
     }
 
-    /// The service whose process is `pid`. A daemon may also run outside its service, for example in a terminal.
+    /// The service whose process is `pid`. A daemon may also run outside its service,
+    /// for example in a terminal.
     pub(crate) fn of_process(data: &Path, pid: u32) -> Option<Self> {
         Service::of(data).filter(|service| service.autostart.pid() == Some(pid))
     }
@@ -49,7 +51,8 @@ impl Service {
     /// Starts the daemon, or restarts its process `running`, and waits until it serves requests.
     ///
     /// # Errors
-    /// The daemon's own error, if it has logged one. The service is stopped then, so that the manager doesn't keep trying.
+    /// The daemon's own error, if it has logged one.
+    /// The service is stopped then, so that the manager doesn't keep trying.
     pub(crate) async fn start(&self, runtime: &Runtime, running: Option<u32>) -> Result<Entry, Failure> {
         let log_offset = daemon::log_len(&self.data);
         let has_logged = || daemon::log_len(&self.data) > log_offset;
@@ -68,7 +71,8 @@ impl Service {
             if let Some(entry) = entries.find(|entry| entry.data == self.data && Some(entry.pid) != running) {
                 return Ok(entry);
             }
-            // launchd doesn't wait for the start, so only the log shows a failure. A restart has no process for a moment.
+            // launchd doesn't wait for the start, so only the log shows a failure.
+            // A restart has no process for a moment.
             let is_due = running.is_none() || Instant::now() > deadline;
             if is_due && has_logged() && self.autostart.pid().is_none() {
                 break logged_failure();
@@ -101,7 +105,8 @@ impl Service {
     }
 }
 
-/// A warning if this process has variables with settings, which a daemon that starts at login doesn't inherit.
+/// A warning if this process has variables with settings, which a daemon that starts at login doesn't
+/// inherit.
 pub(crate) fn ignored_variables_warning() -> Option<String> {
     let command = daemon::DaemonArgs::augment_args(clap::Command::new("daemon"));
     let variables =

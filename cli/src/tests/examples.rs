@@ -12,7 +12,8 @@ const IN_PAGES: [&str; 4] = ["`", "$ ", "| ", "try: "];
 const IN_CODE: [&str; 5] = ["`", "hint(\"", "hint(format!(\"", "or: ", "], \""];
 /// Text that ends a quoted command.
 const ENDS: [&str; 14] = ["`", "\n", "   ", ", ", "; ", ": ", " |", " &", " >", " 2>", " <", " #", "$(", "…"];
-/// Further ends in code: the end of a string literal, an interpolated value, and a remark on where to run the command.
+/// Further ends in code: the end of a string literal, an interpolated value,
+/// and a remark on where to run the command.
 const ENDS_IN_CODE: [&str; 6] = ["\")", "\",", "\\`", "${", "{", " on another "];
 
 /// Splits the command at the start of `text` into words, as a shell would.
@@ -61,7 +62,8 @@ fn with_any_values(command: clap::Command) -> clap::Command {
     command.mut_args(any_value).mut_subcommands(with_any_values)
 }
 
-/// Returns each command in `text` that has an unknown subcommand, flag or argument. Prose may omit required arguments.
+/// Returns each command in `text` that has an unknown subcommand, flag or argument.
+/// Prose may omit required arguments.
 fn unknown_commands(parser: &mut clap::Command, text: &str, starts: &[&str]) -> Vec<String> {
     let is_quoted = |at: usize| starts.iter().any(|start| text[..at].ends_with(start));
     let quoted =

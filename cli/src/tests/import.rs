@@ -43,7 +43,8 @@ async fn export_prints_one_line_per_key_across_pages() {
     assert_eq!(env.chinwag(&["data", "export"]).await, output(0, "", "0 keys exported\n"));
 }
 
-/// Runs `data import` with these flags against a daemon that replies with `reply`. Returns the output and the request.
+/// Runs `data import` with these flags against a daemon that replies with `reply`.
+/// Returns the output and the request.
 async fn import(flags: &[&str], reply: Result<Imported, Failure>) -> (CmdOutput, FakeRequest) {
     let env =
         TestEnv::with_daemon(move |_| reply.as_ref().map_or_else(FakeResponse::error, FakeResponse::ok));

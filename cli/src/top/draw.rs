@@ -33,7 +33,8 @@ pub(crate) fn draw(model: &Model, with_keys: bool, palette: Palette, area: Rect,
     model.column_s
 }
 
-/// Draws the title bar: the overlay, the daemon's name, the traffic and the time. Returns the first free line.
+/// Draws the title bar: the overlay, the daemon's name, the traffic and the time.
+/// Returns the first free line.
 fn draw_title_bar(canvas: &mut Canvas<'_>, model: &Model) -> usize {
     let width = canvas.width();
     let name = short(&model.status.name);

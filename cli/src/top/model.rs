@@ -10,9 +10,11 @@ use jiff::{Timestamp, tz::TimeZone};
 use ratatui::crossterm::event::{KeyCode, KeyEvent, KeyModifiers};
 use std::cmp::Reverse;
 
-/// Up to this many members, each member has its own row. Above it, the members that were always in sync share one row.
+/// Up to this many members, each member has its own row.
+/// Above it, the members that were always in sync share one row.
 const ROWS_MAX: usize = 24;
-/// The most characters of a name in a sentence. Only a name with a suffix that tells duplicates apart can be longer.
+/// The most characters of a name in a sentence.
+/// Only a name with a suffix that tells duplicates apart can be longer.
 const NAME_MAX: usize = 80;
 
 /// The screen that `chinwag top` shows.
@@ -121,7 +123,8 @@ impl Model {
         }
     }
 
-    /// Applies the daemon's replies, fetched at the Unix time `now`, or records that the daemon is unresponsive.
+    /// Applies the daemon's replies, fetched at the Unix time `now`,
+    /// or records that the daemon is unresponsive.
     pub(crate) fn update(&mut self, replies: Result<Replies, Failure>, now: u64) {
         match replies {
             Ok(replies) => {
@@ -140,12 +143,14 @@ impl Model {
         self.lost.is_some()
     }
 
-    /// Returns the displayed past second: the user's selection, or an unresponsive daemon's last reply. `None` if live.
+    /// Returns the displayed past second: the user's selection, or an unresponsive daemon's last reply.
+    /// `None` if live.
     pub(crate) fn past(&self) -> Option<u64> {
         self.at.or(self.lost)
     }
 
-    /// Stores the reply for a detail screen. Returns `Action::Fetch` instead if the user has switched screens since the request.
+    /// Stores the reply for a detail screen. Returns `Action::Fetch` instead if the user has switched screens
+    /// since the request.
     pub(crate) fn set_detail(&mut self, request: &DetailRequest, answer: Result<Detail, Failure>) -> Action {
         if self.request().as_ref() != Some(request) {
             return Action::Fetch;
@@ -175,7 +180,8 @@ impl Model {
         }
     }
 
-    /// Returns the last second of the health strip. While the daemon is unresponsive, the strip advances with blank columns.
+    /// Returns the last second of the health strip.
+    /// While the daemon is unresponsive, the strip advances with blank columns.
     pub(crate) fn end(&self) -> u64 {
         match (self.lost, self.timeline.last()) {
             (None, Some(last)) => last,
@@ -221,7 +227,8 @@ impl Model {
         })
     }
 
-    /// Returns a member's health at the displayed moment. The live view uses the member list, which is newer than the history.
+    /// Returns a member's health at the displayed moment. The live view uses the member list, which is newer
+    /// than the history.
     fn health(&self, member: &Member) -> MemberHealth {
         let row = self.timeline.row(&member.id);
         if let Some(at) = self.at {
@@ -349,7 +356,8 @@ impl Model {
         }
     }
 
-    /// Handles Esc: closes the open key or the detail screen, returns to the present, or clears the selection and the filter.
+    /// Handles Esc: closes the open key or the detail screen, returns to the present,
+    /// or clears the selection and the filter.
     fn handle_escape_key(&mut self) {
         match &mut self.screen {
             Screen::Keys { is_open, .. } if *is_open => *is_open = false,
@@ -381,7 +389,8 @@ impl Model {
         self.selected = rows.get(next).map(|row| row.member.id);
     }
 
-    /// Moves the displayed time by one column of `step` seconds, to the second with the worst health in that column.
+    /// Moves the displayed time by one column of `step` seconds,
+    /// to the second with the worst health in that column.
     fn seek(&mut self, step: u64, is_forward: bool) {
         let now = self.at.unwrap_or(self.end());
         let end = self.end();

@@ -1,4 +1,5 @@
-//! Tests of `chinwag top`, which compare frames as text. `CHINWAG_BLESS=1` rewrites the golden files in `frames/`.
+//! Tests of `chinwag top`, which compare frames as text.
+//! `CHINWAG_BLESS=1` rewrites the golden files in `frames/`.
 
 use super::draw::{Palette, draw};
 use super::fetch::{Detail, DetailRequest, Replies};

@@ -6,7 +6,8 @@ use std::collections::BTreeMap;
 
 /// The length of the kept history, in seconds: a quarter of an hour.
 pub(super) const SPAN_S: u64 = 900;
-/// Outages of several members are merged into one incident if their starts and ends differ by at most this many seconds.
+/// Outages of several members are merged into one incident if their starts and ends differ by at most this
+/// many seconds.
 const INCIDENT_TOLERANCE_S: u64 = 3;
 
 /// The health of all recorded members. A second without a sample is blank.
@@ -48,7 +49,8 @@ impl Timeline {
             }
             History::Since(since) => {
                 let new = since.seconds;
-                // Skip seconds that are already recorded, and fill missing seconds with blanks, as after a pause of the daemon.
+                // Skip seconds that are already recorded, and fill missing seconds with blanks, as after a
+                // pause of the daemon.
                 let skip = usize::try_from(self.end().saturating_sub(new.from_unix_s)).unwrap_or(usize::MAX);
                 let missing = new.from_unix_s.saturating_sub(self.end()).min(SPAN_S);
                 for _ in 0..missing {
@@ -63,7 +65,8 @@ impl Timeline {
                 }
             }
         }
-        // A restarted daemon has no per-second samples from before its start. Drop those blanks, so that `minutes` is used.
+        // A restarted daemon has no per-second samples from before its start.
+        // Drop those blanks, so that `minutes` is used.
         let seconds = self.seconds.others.0.len();
         let is_blank =
             |at: &usize| self.seconds.rows.iter().all(|row| row.0.get(*at).is_none_or(|health| *health == 0));
@@ -75,7 +78,8 @@ impl Timeline {
         }
     }
 
-    /// Returns the cursor for the next history request: the last recorded second, and the revision of the member list.
+    /// Returns the cursor for the next history request: the last recorded second,
+    /// and the revision of the member list.
     pub(super) fn history_cursor(&self) -> Option<(u64, u64)> {
         Some((self.last()?, self.rows_rev))
     }
@@ -94,8 +98,8 @@ impl Timeline {
         self.row_of.get(id).copied()
     }
 
-    /// Returns a row's health at `second`, from the per-minute samples if the per-second samples begin later. A `row` of `None`
-    /// means the worst health of all members that have no row.
+    /// Returns a row's health at `second`, from the per-minute samples if the per-second samples begin later.
+    /// A `row` of `None` means the worst health of all members that have no row.
     pub(super) fn health(&self, row: Option<usize>, second: u64) -> MemberHealth {
         let of = |rows: &HistoryRows, at: u64| {
             let bytes = match row {
@@ -127,7 +131,8 @@ impl Timeline {
         (from..until).map(|second| self.health(row, second)).max().unwrap_or_default()
     }
 
-    /// Returns the second in `from..until` with the worst total health of all members. Ties go to the latest second.
+    /// Returns the second in `from..until` with the worst total health of all members.
+    /// Ties go to the latest second.
     pub(super) fn worst_second(&self, from: u64, until: u64) -> u64 {
         let badness = |second: &u64| -> u32 {
             let samples = (0..self.names.len()).map(|row| self.health(Some(row), *second));
@@ -139,7 +144,8 @@ impl Timeline {
         (from..until).max_by_key(badness).unwrap_or(from)
     }
 
-    /// All incidents within [`SPAN_S`] before `now`, the latest first. An outage of a `former` member ends at its removal.
+    /// All incidents within [`SPAN_S`] before `now`, the latest first.
+    /// An outage of a `former` member ends at its removal.
     pub(super) fn incidents(&self, now: u64, former: &[FormerMember]) -> Vec<Incident> {
         let mut found: Vec<Incident> = Vec::new();
         for (row, name) in self.names.iter().enumerate() {
@@ -173,8 +179,8 @@ impl Timeline {
         found
     }
 
-    /// Returns the outages of one row, with empty `names`. A suspicion and the down state that follows are one outage, and blank
-    /// seconds end an outage only if another state follows them.
+    /// Returns the outages of one row, with empty `names`. A suspicion and the down state that follows are
+    /// one outage, and blank seconds end an outage only if another state follows them.
     fn outages(&self, row: usize, now: u64) -> Vec<Incident> {
         let class = |kind| match kind {
             HealthKind::Silent | HealthKind::Suspect | HealthKind::Down => Some(HealthKind::Down),
@@ -182,7 +188,8 @@ impl Timeline {
             HealthKind::Blank | HealthKind::Indirect | HealthKind::InSync => None,
         };
         let mut found: Vec<Incident> = Vec::new();
-        // The kind of outage in the last non-blank sample (`None` if healthy), and the second after that sample.
+        // The kind of outage in the last non-blank sample (`None` if healthy),
+        // and the second after that sample.
         let mut last = None;
         let mut until = 0;
         for second in now.saturating_sub(SPAN_S - 1)..=now {

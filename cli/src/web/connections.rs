@@ -12,7 +12,8 @@ use tokio_io_timeout::TimeoutStream;
 
 /// The most open connections; further clients wait. A browser opens six for all its tabs.
 const CONNECTIONS_MAX: usize = 64;
-/// The timeout for receiving a request's header, and for an idle connection. Browsers reconnect by themselves.
+/// The timeout for receiving a request's header, and for an idle connection.
+/// Browsers reconnect by themselves.
 const RECEIVE_TIMEOUT: Duration = Duration::from_secs(20);
 /// The timeout for a browser that doesn't read its response.
 const UNREAD_TIMEOUT: Duration = Duration::from_secs(20);

@@ -1,8 +1,9 @@
 //! Origin and token checks for each request.
 //!
-//! Any website can make a browser send requests to `127.0.0.1`, and any user of this machine can connect to that address. To stop
-//! websites, `Host` must name this machine, which defeats DNS rebinding, and a `POST` needs the page's own `Origin`. To stop both
-//! websites and other users, every request except for the page's files needs the token.
+//! Any website can make a browser send requests to `127.0.0.1`, and any user of this machine can connect to
+//! that address. To stop websites, `Host` must name this machine, which defeats DNS rebinding, and a `POST`
+//! needs the page's own `Origin`. To stop both websites and other users, every request except for the page's
+//! files needs the token.
 
 use super::ErrorResponse;
 use axum::extract::{Request, State};

@@ -41,7 +41,8 @@ pub(crate) struct LabState {
     pub(crate) members: Vec<LabProcess>,
 }
 
-/// The actual state of a lab daemon's process, regardless of what the other members' failure detectors report.
+/// The actual state of a lab daemon's process, regardless of what the other members' failure detectors
+/// report.
 #[derive(Debug, Serialize)]
 pub(crate) struct LabProcess {
     pub(crate) name: String,

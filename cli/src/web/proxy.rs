@@ -10,7 +10,8 @@ use chinwag_api::{Client, Failure, Kind, paths};
 use std::future::Future;
 use std::time::Duration;
 
-/// The timeout for a daemon's reply. It is below the 3 s after which the page reports the daemon as unresponsive.
+/// The timeout for a daemon's reply. It is below the 3 s after which the page reports the daemon as
+/// unresponsive.
 const ANSWER_TIMEOUT: Duration = Duration::from_millis(2_500);
 /// The timeout for requests that query other members. The daemon itself waits up to 5 s for those members.
 const MEMBERS_TIMEOUT: Duration = Duration::from_secs(6);
@@ -37,7 +38,8 @@ pub(crate) trait Daemons: Clone + Send + Sync + 'static {
     fn find(&self, name: Option<&str>) -> impl Future<Output = Result<Client, Failure>> + Send;
 }
 
-/// Builds the forwarded routes below `/v1/`. Other API paths, such as `write`, `leave` or `invite`, are not forwarded.
+/// Builds the forwarded routes below `/v1/`.
+/// Other API paths, such as `write`, `leave` or `invite`, are not forwarded.
 pub(crate) fn proxy<D: Daemons>(daemons: D) -> Router {
     let mut router = Router::new();
     for path in FORWARDED_READ_PATHS {

@@ -169,7 +169,8 @@ async fn a_write_with_a_precondition_is_refused_before_any_route() {
     }
 }
 
-/// Lists whether each endpoint of the daemon is forwarded, so a new endpoint fails this test until it is added.
+/// Lists whether each endpoint of the daemon is forwarded, so a new endpoint fails this test until it is
+/// added.
 #[tokio::test]
 async fn the_proxy_forwards_only_allowed_read_endpoints() {
     let server = TestServer::open(echo).await;

@@ -1,5 +1,5 @@
-//! Wire encoding of clocks, for `serde(with)`: each node once, with generations as differences, so that a generation
-//! takes about 13 bytes instead of 45.
+//! Wire encoding of clocks, for `serde(with)`: each node once, with generations as differences, so that a
+//! generation takes about 13 bytes instead of 45.
 
 use super::track::Track;
 use super::{Clock, group_tracks_by_node, sorted};
@@ -7,8 +7,8 @@ use chinwag_base::limits::{CLOCK_GAPS_MAX, CLOCK_REPLICAS_MAX};
 use chinwag_base::{Generation, NodeId, ReplicaId};
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
 
-/// One generation on the wire: its difference to the previous generation, its highest counter without a gap, and its ranges
-/// above gaps as (skipped, length).
+/// One generation on the wire: its difference to the previous generation, its highest counter without a gap,
+/// and its ranges above gaps as (skipped, length).
 type WireTrack = (u64, u64, Vec<(u64, u64)>);
 
 /// Serializes a clock. Like the default encoding, it omits replicas and gaps beyond the limits.

@@ -3,11 +3,11 @@
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 
-/// The covered counters of one replica: `1..=base`, and the ranges above gaps (*islands*). No island is adjacent to the base or
-/// to another one, so equal sets have equal representations.
+/// The covered counters of one replica: `1..=base`, and the ranges above gaps (*islands*).
+/// No island is adjacent to the base or to another one, so equal sets have equal representations.
 ///
-/// Nearly all generations are finished and have no gaps, so the islands are allocated separately: a track without islands takes
-/// 16 bytes.
+/// Nearly all generations are finished and have no gaps, so the islands are allocated separately: a track
+/// without islands takes 16 bytes.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub(super) struct Track {
     base: u64,
@@ -123,7 +123,8 @@ impl Track {
                     missing.push(first..=their_start - 1);
                 }
                 if their_end > end {
-                    // The other track's range may extend into this track's next range, so it isn't consumed yet.
+                    // The other track's range may extend into this track's next range,
+                    // so it isn't consumed yet.
                     from = None;
                 } else {
                     theirs.next();
@@ -147,8 +148,8 @@ impl Track {
         self.islands().take(max).map(skip).collect()
     }
 
-    /// Builds a track from its highest counter without a gap and its ranges above gaps, each as (counters skipped before it,
-    /// counters in it). `None` if a range is empty or exceeds the highest counter.
+    /// Builds a track from its highest counter without a gap and its ranges above gaps, each as (counters
+    /// skipped before it, counters in it). `None` if a range is empty or exceeds the highest counter.
     pub(super) fn from_encoded_islands(
         base: u64,
         encoded_islands: impl IntoIterator<Item = (u64, u64)>,

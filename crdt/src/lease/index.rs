@@ -1,5 +1,5 @@
-//! The index of all leases of a replica, by wall-clock deadline, by ttl and by writer. It decides which dots are hidden from
-//! readers.
+//! The index of all leases of a replica, by wall-clock deadline, by ttl and by writer.
+//! It decides which dots are hidden from readers.
 
 mod ages;
 
@@ -20,7 +20,8 @@ pub(crate) struct LeaseChange {
     pub(super) is_added: bool,
 }
 
-/// All leases of a replica, with the current time and the live members, which determine whether a lease is over.
+/// All leases of a replica, with the current time and the live members,
+/// which determine whether a lease is over.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct LeaseIndex {
     /// This replica's clock, in milliseconds since 1970; zero until it is known.
@@ -34,16 +35,18 @@ pub(crate) struct LeaseIndex {
     until: BTreeSet<(u64, Dot)>,
     /// The leases of `ends` with their keys, sorted by when their ttl elapses.
     due: BTreeMap<(Uptime, Dot), Key>,
-    /// Leases whose ttl has elapsed. They are deleted soon, so this set is smaller and quicker to search than `ends`.
+    /// Leases whose ttl has elapsed. They are deleted soon,
+    /// so this set is smaller and quicker to search than `ends`.
     elapsed: BTreeSet<Dot>,
     /// Ephemeral leases, with their keys.
     ephemeral: BTreeMap<Dot, Key>,
-    /// Keys whose values a lease may have hidden from readers or shown again, which no `Change` reports. Each has the cell's
-    /// contents from before any entry that removed hidden values.
+    /// Keys whose values a lease may have hidden from readers or shown again, which no `Change` reports.
+    /// Each has the cell's contents from before any entry that removed hidden values.
     hidden_or_shown: BTreeMap<Key, Vec<KeyContent>>,
 }
 
-/// The two deadlines of a lease on this replica: its writer's wall-clock time, and its ttl counted from arrival.
+/// The two deadlines of a lease on this replica: its writer's wall-clock time,
+/// and its ttl counted from arrival.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct LeaseExpiry {
     /// The lease's end in milliseconds since 1970, by the writer's wall clock.
@@ -58,7 +61,8 @@ impl LeaseExpiry {
     }
 }
 
-/// Tolerated jitter of the wall clock. A backward step up to this size is ignored, so that expired values don't reappear.
+/// Tolerated jitter of the wall clock. A backward step up to this size is ignored,
+/// so that expired values don't reappear.
 const CLOCK_JITTER_MS: u64 = 1_000;
 
 impl LeaseIndex {
@@ -108,7 +112,8 @@ impl LeaseIndex {
         self.hidden_or_shown.extend(other.hidden_or_shown);
     }
 
-    /// Sets the wall-clock time to `now`, and records the keys whose leases thereby end or become valid again.
+    /// Sets the wall-clock time to `now`, and records the keys whose leases thereby end or become valid
+    /// again.
     pub(crate) fn pass_time(&mut self, now: u64) {
         if now > self.now || self.now - now > CLOCK_JITTER_MS {
             let from = (self.now.min(now).saturating_add(1), LOWEST_DOT);
@@ -148,8 +153,8 @@ impl LeaseIndex {
         }
     }
 
-    /// Records that a lease may have hidden values of `key` from readers, or shown them again. Returns the list to which the
-    /// caller can add the cell's earlier content.
+    /// Records that a lease may have hidden values of `key` from readers, or shown them again.
+    /// Returns the list to which the caller can add the cell's earlier content.
     pub(crate) fn mark_hidden_or_shown(&mut self, key: &Key) -> &mut Vec<KeyContent> {
         self.hidden_or_shown.entry(key.clone()).or_default()
     }
@@ -175,8 +180,9 @@ impl LeaseIndex {
         cell.leases().filter(|(dot, lease)| self.is_lease_over(*dot, *lease)).map(|(dot, _)| dot).collect()
     }
 
-    /// The dots of a cell that one write may delete together with `dot`, whose lease is permanently over. These are all dots
-    /// with an elapsed ttl and, if `dot` is ephemeral and its writer is gone, that writer's other ephemeral dots.
+    /// The dots of a cell that one write may delete together with `dot`, whose lease is permanently over.
+    /// These are all dots with an elapsed ttl and, if `dot` is ephemeral and its writer is gone, that
+    /// writer's other ephemeral dots.
     pub(crate) fn deletable_leased_dots(&self, cell: &Cell, dot: Dot) -> Dots {
         let writer = self
             .ephemeral
@@ -190,7 +196,8 @@ impl LeaseIndex {
         cell.leases().filter(is_deletable).map(|(dot, _)| dot).collect()
     }
 
-    /// When the value of `dot` will be hidden, by this replica's wall clock: at `until`, or earlier if its ttl elapses first.
+    /// When the value of `dot` will be hidden, by this replica's wall clock: at `until`, or earlier if its
+    /// ttl elapses first.
     fn local_expiry_ms(&self, dot: Dot, until: u64) -> u64 {
         let left = self.ends.get(&dot).filter(|_| self.now > 0).map(|end| end.due().since(self.uptime));
         let due = left.map(|left| self.now.saturating_add(left.as_millis() as u64));

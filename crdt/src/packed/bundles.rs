@@ -1,5 +1,5 @@
-//! Wire encoding of bundles: their lengths and signatures, then all entries, each encoded as the difference to the previous
-//! one.
+//! Wire encoding of bundles: their lengths and signatures, then all entries, each encoded as the difference
+//! to the previous one.
 
 use super::{Decoder, Encoder, ReplicaTable, WireDot, WireHlc, WireKey};
 use crate::{Bundle, Dot, Dots, Effect, Entry, IncrementRun, Lease, LeasedContent};
@@ -15,8 +15,8 @@ struct WireEntry<'a> {
     hlc: WireHlc,
     key: WireKey<'a>,
     effect: WireEffect,
-    /// Per replica: its index in the table, the number of dots, and the difference of each counter to the previous one.
-    /// A single flat list, because nested ones would take more memory than encoded bytes.
+    /// Per replica: its index in the table, the number of dots, and the difference of each counter to the
+    /// previous one. A single flat list, because nested ones would take more memory than encoded bytes.
     removed: Vec<i64>,
 }
 
@@ -189,8 +189,8 @@ impl Decoder {
     }
 }
 
-/// Splits the first replica's group off an encoded list of removed dots. Returns its table index and counter differences, and
-/// the rest of the list.
+/// Splits the first replica's group off an encoded list of removed dots. Returns its table index and counter
+/// differences, and the rest of the list.
 #[expect(clippy::type_complexity, reason = "it is taken apart at once")]
 fn split_first_group(wire: &[i64]) -> Result<Option<((u32, &[i64]), &[i64])>, &'static str> {
     const TRUNCATED_DOTS_ERROR: &str = "a set of dots ends too soon";

@@ -1,4 +1,5 @@
-//! Cell ids as fixed eight bytes, which is shorter than a variable-length encoding of uniformly distributed numbers.
+//! Cell ids as fixed eight bytes, which is shorter than a variable-length encoding of uniformly distributed
+//! numbers.
 
 use crate::CellId;
 use serde::{Deserialize, Deserializer, Serializer, de};

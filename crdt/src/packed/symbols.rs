@@ -1,5 +1,5 @@
-//! Sketch symbols: 17 bytes each, regardless of their number of items. Only the part of the count that [`Symbol::truncated`]
-//! keeps is written.
+//! Sketch symbols: 17 bytes each, regardless of their number of items. Only the part of the count that
+//! [`Symbol::truncated`] keeps is written.
 
 use crate::Symbol;
 use serde::{Deserialize, Deserializer, Serializer};

@@ -45,7 +45,8 @@ fn any_hlc() -> impl Strategy<Value = Hlc> {
 }
 
 fn any_key() -> impl Strategy<Value = Key> {
-    // Arbitrary keys: many with equal prefixes, with multi-byte characters, and some longer than the maximum shared prefix.
+    // Arbitrary keys: many with equal prefixes, with multi-byte characters,
+    // and some longer than the maximum shared prefix.
     let long = "k".repeat(SHARED_PREFIX_BYTES_MAX - 2);
     prop_oneof!["[aä]{1,3}/[éèa]{0,4}", ".{1,9}".prop_filter("a key", |k| k.parse::<Key>().is_ok())]
         .prop_flat_map(move |k| prop_oneof![Just(k.clone()), Just(format!("{long}{k}"))])
@@ -136,8 +137,8 @@ fn any_slice() -> impl Strategy<Value = Slice> {
     vec((any_key(), vec(any_part(), 0..4)), 0..6).prop_map(|cells| Slice { extent: Extent::Keys, cells })
 }
 
-/// Truncates the encoding of `value`, and separately changes one of its bytes. The truncated input must be refused; the
-/// changed input must be refused or round-trip without growing.
+/// Truncates the encoding of `value`, and separately changes one of its bytes.
+/// The truncated input must be refused; the changed input must be refused or round-trip without growing.
 fn check_damaged_encodings<T>(value: &T, at: prop::sample::Index, to: u8) -> Result<(), TestCaseError>
 where
     T: Serialize + serde::de::DeserializeOwned + PartialEq + fmt::Debug,
@@ -161,7 +162,8 @@ proptest! {
         let weight: usize = all.iter().map(|bundle| bundles::weight(bundle)).sum();
         let all = Bundles(all);
         let bytes = codec::encode(&all);
-        // The 9 extra bytes are the lengths of the replica table, the list of bundles and the list of entries.
+        // The 9 extra bytes are the lengths of the replica table,
+        // the list of bundles and the list of entries.
         prop_assert!(bytes.len() <= weight + 9, "{} {weight}", bytes.len());
         prop_assert_eq!(decode::<Bundles>(&bytes), Ok(all.clone()));
         check_damaged_encodings(&all, at, to)?;
@@ -261,7 +263,8 @@ fn replica_ids_and_key_prefixes_are_encoded_once_per_message() {
     let bytes = |count| codec::encode(&into_full_bundles((0..count).map(entry).collect())).len();
     // The first entry pays for a signature, two replica ids and a whole key.
     assert!(bytes(1) < 66 + 45 + 45 + 45, "{}", bytes(1));
-    // Bytes per further entry: dot 2, time 2, key 3, value 7, removed dot 4. The 65 bytes are a second signature.
+    // Bytes per further entry: dot 2, time 2, key 3, value 7,
+    // removed dot 4. The 65 bytes are a second signature.
     assert!(bytes(101) - bytes(1) <= 101 * 19 + 65, "{}", bytes(101) - bytes(1));
 }
 
@@ -270,7 +273,8 @@ fn replica_ids_and_key_prefixes_are_encoded_once_per_message() {
 fn a_small_frame_does_not_decode_into_a_large_message() {
     let table: WireTable = vec![(NodeId::from_bytes([1; 32]), vec![1])];
     let flags = |count: usize| {
-        // A key, followed by flags of three bytes each: enum variant, table index 0, counter increased by one.
+        // A key, followed by flags of three bytes each: enum variant, table index 0,
+        // counter increased by one.
         let mut bytes = codec::encode(&(table.clone(), Extent::Keys, count as u64 + 1));
         bytes.extend([0, 0, 1, b'k']);
         bytes.extend([4, 0, 2].repeat(count));
@@ -342,7 +346,8 @@ fn invalid_encodings_are_refused() {
     };
     assert!(reset(vec![(0, [1; 4]), (1, [1; 4])]).is_ok());
     assert!(reset(vec![(1, [1; 4]), (0, [1; 4])]).is_err() && reset(vec![(2, [1; 4])]).is_err());
-    // Bundle headers must match the number of entries that follow, and a bundle's entries must be consecutive.
+    // Bundle headers must match the number of entries that follow,
+    // and a bundle's entries must be consecutive.
     let next = |step| entry((0, step), (0, 0), (0, "k"), vec![]);
     let with = |bundle_headers: Vec<(u8, Signature)>, entries: Vec<WireEntry>| {
         decode::<Bundles>(&codec::encode(&(one(), bundle_headers, entries))).is_ok()

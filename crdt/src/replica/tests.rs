@@ -4,7 +4,8 @@ use super::*;
 use crate::tests::world::*;
 use crate::{Dots, Fault};
 
-/// A replica with cells of all kinds, removals in its log, and a pending removal of a dot that hasn't arrived.
+/// A replica with cells of all kinds, removals in its log, and a pending removal of a dot that hasn't
+/// arrived.
 fn populated_replica() -> Replica {
     let mut world = World::new(2);
     for op in [

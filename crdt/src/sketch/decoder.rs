@@ -1,11 +1,13 @@
-//! Peeling: decoding the difference of two sets from a peer's symbols and our own (Yang et al. 2024, section 4).
+//! Peeling: decoding the difference of two sets from a peer's symbols and our own (Yang et al. 2024,
+//! section 4).
 
 use super::mapping::{KeyedHasher, indices};
 use super::{Sketch, Symbol};
 
 /// The difference of two sets: each item once, ascending.
 ///
-/// With an untrusted peer the result is untrusted too: it may list items that we have as missing, and vice versa.
+/// With an untrusted peer the result is untrusted too: it may list items that we have as missing,
+/// and vice versa.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Difference {
     /// Items that we have and the peer lacks.
@@ -33,13 +35,14 @@ pub enum SketchError {
 
 /// Takes a peer's symbols in order, until the difference is known.
 ///
-/// Yang et al. keep the next index of each decoded item in a heap, because their stream is endless. This stream is finite, so a
-/// decoded item is removed from all symbols at once, received or not. 24 bytes per symbol of our sketch.
+/// Yang et al. keep the next index of each decoded item in a heap, because their stream is endless. This
+/// stream is finite, so a decoded item is removed from all symbols at once, received or not.
+/// 24 bytes per symbol of our sketch.
 #[derive(Debug, Clone)]
 pub struct Decoder {
     keyed: KeyedHasher,
-    /// The peer's symbols minus the local symbols, minus the decoded items. From index `received` on, the peer's symbols are
-    /// not added yet.
+    /// The peer's symbols minus the local symbols, minus the decoded items.
+    /// From index `received` on, the peer's symbols are not added yet.
     symbols: Vec<Symbol>,
     received: usize,
     /// Number of received symbols that aren't empty.
@@ -93,13 +96,15 @@ impl Decoder {
         theirs.into_iter().try_for_each(|symbol| self.push(symbol))
     }
 
-    /// Number of the peer's symbols that were used, not counting those received after the difference was known.
+    /// Number of the peer's symbols that were used, not counting those received after the difference was
+    /// known.
     pub fn received(&self) -> usize {
         self.received
     }
 
-    /// Whether the difference is known: at least one symbol was received, and all are empty. (Yang et al. check only the first
-    /// one, which contains all items. Checking all costs nothing, and a peer may send anything.)
+    /// Whether the difference is known: at least one symbol was received, and all are empty. (Yang et al.
+    /// check only the first one, which contains all items.
+    /// Checking all costs nothing, and a peer may send anything.)
     pub fn is_decoded(&self) -> bool {
         self.received > 0 && self.open == 0 && !self.is_inconsistent
     }
@@ -123,10 +128,11 @@ impl Decoder {
 
     /// Decodes the item in the symbol at `first`, and all items that this reveals.
     ///
-    /// It terminates on every input, because an empty symbol stays empty: an empty symbol of a set contains none of the
-    /// remaining items, so an item that should be in it is a contradiction. Each decoded item therefore empties the
-    /// symbol in which it was found permanently. So there are at most as many items as symbols, and none is decoded twice,
-    /// because it would contradict the symbol that it emptied the first time.
+    /// It terminates on every input, because an empty symbol stays empty: an empty symbol of a set contains
+    /// none of the remaining items, so an item that should be in it is a contradiction. Each decoded item
+    /// therefore empties the symbol in which it was found permanently. So there are at most as many items as
+    /// symbols, and none is decoded twice, because it would contradict the symbol that it emptied the first
+    /// time.
     fn peel(&mut self, first: usize) -> Result<(), SketchError> {
         let mut suspects = vec![first];
         while let Some(found_at) = suspects.pop() {
@@ -154,8 +160,8 @@ impl Decoder {
         Ok(())
     }
 
-    /// The item and its hash, if a symbol of the difference contains a single one. The hash of a sum of several items
-    /// equals the sum of their hashes by chance once in 2^64.
+    /// The item and its hash, if a symbol of the difference contains a single one.
+    /// The hash of a sum of several items equals the sum of their hashes by chance once in 2^64.
     fn sole_item_of(&self, symbol: Symbol) -> Option<(u64, u64)> {
         let (item, hash) = match symbol.truncated().count {
             1 => (symbol.sum, symbol.check),

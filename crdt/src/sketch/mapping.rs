@@ -1,7 +1,7 @@
 //! The symbols of an item: determined by its keyed hash, identically on every machine.
 
-/// The keyed hash of an item: SipHash-2-4 (Aumasson, Bernstein: *SipHash: a fast short-input PRF*, 2012), designed for short
-/// inputs and 128-bit keys, and used by Yang et al. 2024 too (section 4.3).
+/// The keyed hash of an item: SipHash-2-4 (Aumasson, Bernstein: *SipHash: a fast short-input PRF*, 2012),
+/// designed for short inputs and 128-bit keys, and used by Yang et al. 2024 too (section 4.3).
 #[derive(Clone, Copy, PartialEq, Eq, derive_more::Debug)]
 #[debug("Keyed(..)")] // The hash key must not appear in logs.
 pub(super) struct KeyedHasher(u64, u64);
@@ -45,8 +45,9 @@ fn sip_round(v: &mut [u64; 4]) {
     v[2] = v[2].rotate_left(32);
 }
 
-/// The indices below `len` of the symbols that contain an item with this hash, ascending. The first is 0, and index i
-/// is included with probability 1 / (1 + i / 2), independently of the others: about 2 ln(len) of them.
+/// The indices below `len` of the symbols that contain an item with this hash, ascending. The first is 0, and
+/// index i is included with probability 1 / (1 + i / 2), independently of the others:
+/// about 2 ln(len) of them.
 ///
 /// `len` is at most [`SKETCH_SYMBOLS_MAX`](chinwag_base::limits::SKETCH_SYMBOLS_MAX).
 pub(super) fn indices(hash: u64, len: usize) -> impl Iterator<Item = usize> {
@@ -74,13 +75,14 @@ const FRACTION_BITS: u32 = 31;
 
 /// The next index after `index`, at most 65,535, whose symbol contains the item.
 ///
-/// Testing each index would be slow, so Yang et al. draw the next one directly (section 4.2, inverse transform sampling). Index
-/// x is skipped with probability 1 - 1 / (1 + x / 2) = x / (x + 2), so all of i + 1 to x are skipped with (i + 1)(i + 2) / (x +
-/// 1)(x + 2): the product telescopes. The next index is the smallest x at which this doesn't exceed a random fraction.
+/// Testing each index would be slow, so Yang et al. draw the next one directly (section 4.2, inverse
+/// transform sampling). Index x is skipped with probability 1 - 1 / (1 + x / 2) = x / (x + 2), so all of i +
+/// 1 to x are skipped with (i + 1)(i + 2) / (x + 1)(x + 2): the product telescopes.
+/// The next index is the smallest x at which this doesn't exceed a random fraction.
 ///
-/// The decision uses integers, because two machines with different rounding would never agree. The closed form of Yang et al.
-/// needs a power, whose last bit no standard defines; it is also only an approximation. Here, a floating-point square root only
-/// gives the starting point of the search.
+/// The decision uses integers, because two machines with different rounding would never agree. The closed
+/// form of Yang et al. needs a power, whose last bit no standard defines; it is also only an approximation.
+/// Here, a floating-point square root only gives the starting point of the search.
 #[inline]
 fn next_index(index: u64, random: u64) -> u64 {
     // An odd multiple of 2^-31: the middle of one of 2^30 equal parts of (0, 1), and never 0.

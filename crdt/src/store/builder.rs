@@ -1,7 +1,8 @@
 //! Building the cells at start-up, in parallel.
 //!
-//! Start-up spends most of its time building cells and hashing their content. Neither needs the replica. So the storage builds
-//! one [`CellStoreBuilder`] per range of keys, on all processors, and appends them; the replica takes over the result at once
+//! Start-up spends most of its time building cells and hashing their content. Neither needs the replica. So
+//! the storage builds one [`CellStoreBuilder`] per range of keys, on all processors, and appends them; the
+//! replica takes over the result at once
 //! ([`Replica::recover_checkpoint`](crate::Replica::recover_checkpoint)).
 
 use super::DerivedCellData;
@@ -31,7 +32,8 @@ impl CellStoreBuilder {
         (self.runs.into_iter().flatten(), self.derived, self.newest)
     }
 
-    /// Adds the cell of a key with all its parts. Each key may be added once, to one builder; fastest in key order.
+    /// Adds the cell of a key with all its parts.
+    /// Each key may be added once, to one builder; fastest in key order.
     pub fn put(&mut self, key: Key, parts: impl IntoIterator<Item = Part>) {
         let mut cell = Cell::EMPTY;
         self.derived.alter(&key, &mut cell, |cell, delta| {
@@ -70,7 +72,8 @@ impl CellStoreBuilder {
 }
 
 impl Checkpoint<CellStoreBuilder> {
-    /// The digest of the cells and the pending removals. It equals [`Checkpoint::digest`] unless the storage has lost some.
+    /// The digest of the cells and the pending removals.
+    /// It equals [`Checkpoint::digest`] unless the storage has lost some.
     pub fn content_digest(&self) -> Digest {
         let removals = self.pending_removals.iter().map(|(dot, key)| pending_removals::term(key, *dot));
         removals.fold(self.cells.derived.digest, |sum, term| sum + term)

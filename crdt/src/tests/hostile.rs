@@ -36,8 +36,8 @@ fn a_bundle_is_accepted_as_a_whole_or_not_at_all() {
     assert_eq!(refused, Staged::Refused(Refusal::FromOurFuture { counter: 9 }));
     assert!(replica.staged().is_empty() && replica.commit().is_empty());
 
-    // The replica already has one of the entries, and skips it. The bundle is logged whole, because peers need it to check the
-    // signature.
+    // The replica already has one of the entries, and skips it. The bundle is logged whole, because peers
+    // need it to check the signature.
     replica.stage_remote(entry(2, Effect::Enable), NOON);
     replica.commit();
     let good = Arc::new(bundle(entry(3, Effect::Delete)));
@@ -86,8 +86,8 @@ fn malformed_entries_are_refused() {
     assert!(matches!(refusal(entry(5, Effect::Add { element })), Refusal::ElementTooLong { .. }));
 }
 
-/// A replica that accepted this lease would list its dot as removed in the next write to the key, and peers would refuse that
-/// entry.
+/// A replica that accepted this lease would list its dot as removed in the next write to the key, and peers
+/// would refuse that entry.
 #[test]
 fn a_lease_with_counter_zero_is_refused() {
     let replica = Replica::new(replica_id(2));
@@ -108,8 +108,8 @@ fn entries_that_use_or_remove_our_unused_dots_are_refused() {
     assert_eq!(refusal(entry(1, Effect::Reset { baselines })), Refusal::FromOurFuture { counter: u64::MAX });
 }
 
-/// A replica skips its own unused dots that a peer removed, and then accepts the removal. The distance is limited, because the
-/// replica could otherwise run out of dots.
+/// A replica skips its own unused dots that a peer removed, and then accepts the removal. The distance is
+/// limited, because the replica could otherwise run out of dots.
 #[test]
 fn a_replica_covers_its_skipped_dots_and_writes_after_them() {
     let mut replica = Replica::new(replica_id(2));
@@ -195,7 +195,8 @@ fn pending_removals_are_bounded_and_further_entries_wait() {
     // Removing these dots from another key needs additional pending removals.
     let elsewhere = Entry { key: key("elsewhere"), dot: Dot::new(replica_id(4), 1), ..delete(1) };
     assert!(matches!(stage_and_commit(&mut replica, [elsewhere]), (0, Some(_))));
-    // An entry that removes no missing dots is accepted. The refused entries are accepted once they fit the limit.
+    // An entry that removes no missing dots is accepted.
+    // The refused entries are accepted once they fit the limit.
     assert_eq!(stage_and_commit(&mut replica, adds()), (1_000, None));
     assert_eq!(stage_and_commit(&mut replica, [delete(fit + 1)]), (1, None));
     let mut in_order = Replica::new(replica_id(5));
@@ -213,10 +214,11 @@ fn our_own_entry_from_a_peer_is_a_duplicate() {
     assert!(!world.deliver(&mine, 0));
 }
 
-/// Any entry that passes the check: removals of dots under other keys, of counters' dots, of dots that never arrive,
-/// contradictory runs of increments and reset baselines.
+/// Any entry that passes the check: removals of dots under other keys, of counters' dots, of dots that never
+/// arrive, contradictory runs of increments and reset baselines.
 fn any_entry() -> impl Strategy<Value = Entry> {
-    // Counters stay at or below the limit, because the acceptance of higher counters depends on the order of arrival.
+    // Counters stay at or below the limit, because the acceptance of higher counters depends on the order of
+    // arrival.
     let number = prop_oneof![1_u64..6, Just(COUNTER_AHEAD_MAX), Just(COUNTER_AHEAD_MAX - 1)];
     let run = (1_u64..6, 0_u64..3, any::<u64>(), any::<u64>())
         .prop_map(|(start, more, plus, minus)| IncrementRun { start, last: start + more, plus, minus });
@@ -273,8 +275,8 @@ proptest! {
         swaps in vec((any::<prop::sample::Index>(), any::<prop::sample::Index>()), 0..14),
         batch in 1_usize..5,
     ) {
-        // Keep one entry per dot. Two different entries with one dot would mean two processes with one key, which is fatal
-        // elsewhere.
+        // Keep one entry per dot. Two different entries with one dot would mean two processes with one key,
+        // which is fatal elsewhere.
         let unique: BTreeMap<Dot, Entry> = entries.into_iter().map(|e| (e.dot, e)).collect();
         let first: Vec<Entry> = unique.into_values().collect();
         let mut second = first.clone();

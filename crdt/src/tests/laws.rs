@@ -1,5 +1,5 @@
-//! The laws of every CRDT: order and repetition have no effect, replay gives the same state, and readers see what the type's
-//! definition says.
+//! The laws of every CRDT: order and repetition have no effect, replay gives the same state, and readers see
+//! what the type's definition says.
 
 use super::world::*;
 use crate::{Entry, Kind, LeaseDuration, Op, Replica, Staged};
@@ -136,8 +136,8 @@ fn replica_receiving(entries: &[Arc<Entry>], batch: usize) -> Replica {
     replica
 }
 
-/// Any subset of the entries (with gaps, and removals before the removed writes), in any two orders, with repetitions,
-/// in batches of any size.
+/// Any subset of the entries (with gaps, and removals before the removed writes), in any two orders, with
+/// repetitions, in batches of any size.
 fn delivery_order_does_not_affect_the_state(
     steps: Vec<Step>,
     orders: [Vec<prop::sample::Index>; 2],
@@ -177,8 +177,8 @@ fn replay_restores_the_state(steps: Vec<Step>) -> Result<(), TestCaseError> {
     Ok(())
 }
 
-/// A batch has the same effect as its operations one by one. An aborted or invalid batch has no effect, and an invalid batch
-/// keeps the entries staged before it.
+/// A batch has the same effect as its operations one by one. An aborted or invalid batch has no effect, and
+/// an invalid batch keeps the entries staged before it.
 fn batches_are_all_or_nothing(steps: Vec<Step>, ops: Vec<Op>, cut: usize) -> Result<(), TestCaseError> {
     let mut world = run_history(steps, false)?;
     let possible: Vec<Op> = {
@@ -283,6 +283,7 @@ laws!(#[ignore = "slow"] sets, elements(), exact: true);
 laws!(#[ignore = "slow"] flags, flag(), exact: true);
 laws!(#[ignore = "slow"] maps, fields(), exact: false);
 laws!(#[ignore = "slow"] leases, leased(), exact: true);
-// Entries of counters carry sums, so a replica with gaps may already count the increments of entries that it lacks.
+// Entries of counters carry sums, so a replica with gaps may already count the increments of entries that it
+// lacks.
 laws!(#[ignore = "slow"] counters, counter(), exact: false);
 laws!(mixed, every_kind(), exact: false);

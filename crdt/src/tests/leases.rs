@@ -68,7 +68,8 @@ fn expired_elements_do_not_count_towards_a_sets_size_limit() {
     assert_eq!((replica.set_len(&key("s")), replica.expired().count()), (1, SET_ELEMENTS_MAX - gone));
 }
 
-/// Without the limit, a replica would write entries that peers refuse, and that the replica itself refuses after a restart.
+/// Without the limit, a replica would write entries that peers refuse, and that the replica itself refuses
+/// after a restart.
 #[test]
 #[ignore = "slow"]
 fn overwriting_many_expired_dots_stays_within_entry_limits() {
@@ -152,8 +153,9 @@ proptest! {
         prop_assert!(replica.store().lease_index().matches_cells(replica.store().range(..)));
     }
 
-    /// For any clock skew, and whether a lease arrives in an entry or a state transfer, its value is shown for no longer than
-    /// its ttl. The value becomes deletable exactly when the ttl elapses, and all replicas have the same state.
+    /// For any clock skew, and whether a lease arrives in an entry or a state transfer, its value is shown
+    /// for no longer than its ttl. The value becomes deletable exactly when the ttl elapses, and all replicas
+    /// have the same state.
     #[test]
     fn the_wall_clock_hides_a_leased_value_but_only_its_ttl_allows_deletion(
         ahead in prop_oneof![Just(0_i64), -10_000_i64..10_000, Just(200 * 24 * 3_600_000), Just(-3_600_000)],

@@ -1,4 +1,5 @@
-//! Fixed values of everything that replicas compare, send and store: members of different versions must agree on it.
+//! Fixed values of everything that replicas compare, send and store:
+//! members of different versions must agree on it.
 //!
 //! Ids are chosen so that replicas aren't first seen in id order.
 
@@ -11,8 +12,8 @@ fn hex(bytes: &[u8]) -> String {
     bytes.iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
-/// A history with writes, replacements, removals and concurrent writes of every type, which each replica receives in
-/// another order.
+/// A history with writes, replacements, removals and concurrent writes of every type, which each replica
+/// receives in another order.
 fn history() -> (World, Vec<Change>) {
     let mut world = World::new(5);
     let mut changes = Vec::new();

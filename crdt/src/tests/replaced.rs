@@ -16,8 +16,8 @@ fn replica(ops: &[Op]) -> Replica {
     world.replicas.swap_remove(0)
 }
 
-/// Simulates a transfer from a peer that covers everything and claims that `k` has exactly the parts returned by `parts`, and
-/// no fields. Returns the values reported as replaced.
+/// Simulates a transfer from a peer that covers everything and claims that `k` has exactly the parts returned
+/// by `parts`, and no fields. Returns the values reported as replaced.
 fn replaced_by_transfer(replica: &mut Replica, parts: impl FnOnce(Vec<Part>) -> Vec<Part>) -> Vec<Replaced> {
     let mut clock = replica.clock().clone();
     clock.insert(unreceived_dot());

@@ -100,8 +100,8 @@ fn deletes_leave_no_tombstones() {
     }
 }
 
-/// The reason not to cover removed dots: B removes A before A has arrived, and A had removed Z. If the clock already
-/// covered A, A would be dropped as a duplicate, and Z would stay forever.
+/// The reason not to cover removed dots: B removes A before A has arrived, and A had removed Z.
+/// If the clock already covered A, A would be dropped as a duplicate, and Z would stay forever.
 #[test]
 fn an_entry_removed_before_arrival_still_applies_its_removals() {
     let mut world = World::new(3);
@@ -230,7 +230,8 @@ fn a_map_merges_field_by_field() {
     assert_eq!(wrong(&mut world, add("m.address", "x")), ("m[address]".into(), Kind::Map, Kind::Set));
     assert_eq!(wrong(&mut world, increment("m.name", 1)), ("m[name]".into(), Kind::Register, Kind::Counter));
 
-    // One replica deletes the map while the other writes an existing field and a new one, and increments a counter.
+    // One replica deletes the map while the other writes an existing field and a new one,
+    // and increments a counter.
     world.write(0, delete("m", None)).unwrap();
     assert!(world.replicas[0].is_empty() && world.replicas[0].get(&key("m")).is_none());
     for op in [set("m.name", "bob"), set("m.new", "x"), increment("m.visits", 5)] {
@@ -352,8 +353,8 @@ fn a_write_removes_the_expired_values_of_its_key() {
     let leased = world.write(0, with_lease(LeaseDuration::Ms(10), enable("k"))).unwrap();
     world.deliver(&leased, 1);
     world.replicas[1].pass_time(NOON.plus_ms(60_000));
-    // Nothing is visible, so a counter may be written. On the other replica, whose clock is behind, the flag is still
-    // on.
+    // Nothing is visible, so a counter may be written.
+    // On the other replica, whose clock is behind, the flag is still on.
     let counted = world.write(1, increment("k", 3)).unwrap();
     assert!(counted.removed.contains(leased.dot));
     assert_eq!(world.replicas[0].get(&key("k")), Some(KeyContent::Flag));

@@ -1,5 +1,6 @@
-//! A state transfer has the same effect as the entries that led to the state, even if the session is split, delayed, abandoned
-//! or interrupted by a restart. And a checkpoint plus the later rows equals the original state.
+//! A state transfer has the same effect as the entries that led to the state, even if the session is split,
+//! delayed, abandoned or interrupted by a restart.
+//! And a checkpoint plus the later rows equals the original state.
 
 use super::laws::{counter, elements, every_kind, fields, flag, leased, register};
 use super::world::*;
@@ -144,7 +145,8 @@ impl Cluster {
             again.replay(*position, row.clone());
         }
         let alive = &self.world.replicas[at];
-        // Reset baselines dropped since the checkpoint may have returned, so the comparison ignores the state's size.
+        // Reset baselines dropped since the checkpoint may have returned,
+        // so the comparison ignores the state's size.
         let shown = |replica: &Replica| {
             let (reads, digest, clock, _, pending_removals) = state(replica);
             (reads, digest, clock, pending_removals, replica.session().cloned())
@@ -154,8 +156,8 @@ impl Cluster {
         self.world.replicas[at] = again;
     }
 
-    /// Drops the counter reset baselines of replicas whose clock equals the clock of replica `at`, and which therefore have no
-    /// unknown writes.
+    /// Drops the counter reset baselines of replicas whose clock equals the clock of replica `at`, and which
+    /// therefore have no unknown writes.
     fn drop_reset_baselines(&mut self, at: usize) {
         let clocks: BTreeMap<_, Clock> =
             self.world.replicas.iter().map(|replica| (replica.me(), replica.clock().clone())).collect();
@@ -206,8 +208,8 @@ fn replica_from_entries(cluster: &Cluster, replica: &Replica) -> Replica {
     other
 }
 
-/// After the last session all replicas converge, some by cells and some by entries, to the state that the entries alone
-/// produce (which the other laws compare with the definition).
+/// After the last session all replicas converge, some by cells and some by entries, to the state that the
+/// entries alone produce (which the other laws compare with the definition).
 fn state_transfer_equals_applying_the_entries(steps: Vec<Step>) -> Result<(), TestCaseError> {
     let mut cluster = Cluster::new();
     for step in steps {
@@ -378,7 +380,8 @@ fn transfer_slices_of_any_size_contain_each_cell_part_exactly_once() {
     );
 }
 
-/// The lost row had been applied when a later transfer compared cells, so that transfer didn't include the row's effect.
+/// The lost row had been applied when a later transfer compared cells,
+/// so that transfer didn't include the row's effect.
 #[test]
 fn a_transfer_replayed_after_a_lost_log_row_does_not_extend_the_clock() {
     let mut world = World::new(2);
@@ -443,7 +446,8 @@ fn a_transfer_repairs_a_damaged_cell_without_restoring_an_overwritten_value() {
     again.recover_checkpoint(checkpoint);
     assert!(!again.is_intact());
     assert_eq!(again.len(), 1);
-    // A write that arrives now overwrites the damaged cell's value. The repair must not restore the old value.
+    // A write that arrives now overwrites the damaged cell's value.
+    // The repair must not restore the old value.
     let overwritten = write(&mut b, set("lost", "z"));
     take(&mut again, &overwritten);
     again.begin_transfer(a.transfer_context());
@@ -589,7 +593,8 @@ fn a_reset_baseline_in_a_transfer_context_resets_applied_increments() {
     assert_eq!((c.get(&key("n")), c.digest()), (None, a.digest()));
 }
 
-/// A context must include a reset baseline if its sender covers the end of the reset run of increments but not the beginning.
+/// A context must include a reset baseline if its sender covers the end of the reset run of increments but
+/// not the beginning.
 #[test]
 fn a_transfer_context_includes_the_reset_baseline_of_partly_covered_increments() {
     let mut a = Replica::new(replica_id(1));

@@ -95,7 +95,8 @@ impl WrittenContent {
 impl World {
     pub(crate) fn new(count: u8) -> Self {
         World {
-            // Each replica builds its sketch at once, so that every audit checks the sketch's incremental updates.
+            // Each replica builds its sketch at once, so that every audit checks the sketch's incremental
+            // updates.
             replicas: (1..=count)
                 .map(|n| Replica::new(replica_id(n)))
                 .inspect(|replica| _ = replica.sketch())
@@ -107,8 +108,8 @@ impl World {
         }
     }
 
-    /// Commits `op` on replica `at`, and advances time by a millisecond. Returns the first entry; an operation on several
-    /// cells has more.
+    /// Commits `op` on replica `at`, and advances time by a millisecond. Returns the first entry; an
+    /// operation on several cells has more.
     pub(crate) fn write(&mut self, at: usize, op: Op) -> Result<Arc<Entry>, OpError> {
         self.now_ms += 1;
         let wall = NOON.plus_ms(self.now_ms + self.ahead_ms[at]);
@@ -166,7 +167,8 @@ impl World {
                 matches!(other, WrittenContent::Element(other) if other == element)
             }
         };
-        // A write names only the dots that are live on its replica. Dead dots were named by the writes that removed them.
+        // A write names only the dots that are live on its replica.
+        // Dead dots were named by the writes that removed them.
         let dead = self.removed_by(seen);
         let same_key = |dot: &&Dot| self.reference_writes[*dot].key == *op.key() && !dead.contains(*dot);
         let removes =
@@ -179,8 +181,8 @@ impl World {
         self.reference_writes.keys().copied().filter(|&dot| clock.covers(dot)).collect()
     }
 
-    /// The entries that a writer takes into account. For counters, these include earlier increments of a replica whose
-    /// later one has arrived, because entries carry sums.
+    /// The entries that a writer takes into account. For counters, these include earlier increments of a
+    /// replica whose later one has arrived, because entries carry sums.
     fn known(&self, at: usize) -> BTreeSet<Dot> {
         let seen = self.seen(at);
         let is_later = |dot: &Dot, than: &Dot| {
@@ -237,8 +239,9 @@ impl World {
         }
     }
 
-    /// The values that replica `at` must show by the reference definition: written, and not removed by any entry that it has.
-    /// For counters this is exact only on a replica with all entries, because their entries carry sums.
+    /// The values that replica `at` must show by the reference definition: written, and not removed by any
+    /// entry that it has. For counters this is exact only on a replica with all entries, because their
+    /// entries carry sums.
     pub(crate) fn expected(&self, at: usize) -> BTreeMap<Key, KeyContent> {
         let seen = self.seen(at);
         let removed_by = self.removed_by(&seen);
@@ -295,7 +298,8 @@ pub(crate) fn reads(replica: &Replica) -> BTreeMap<Key, KeyContent> {
     reads
 }
 
-/// Audits the replica, and returns its reads, state digest, clock digest, size and number of pending removals.
+/// Audits the replica, and returns its reads, state digest, clock digest,
+/// size and number of pending removals.
 pub(crate) fn state(replica: &Replica) -> (BTreeMap<Key, KeyContent>, Digest, Digest, usize, usize) {
     assert_eq!(replica.audit().faults, []);
     assert!(replica.store().lease_index().matches_cells(replica.store().range(..)));

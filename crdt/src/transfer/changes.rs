@@ -6,7 +6,8 @@ use crate::{Change, ChangeKind, Dot, Hlc, Kind};
 use chinwag_base::{Key, Value};
 use std::collections::BTreeSet;
 
-/// A cell's content before transferred parts are merged into it. For a set, which may be large, only the affected elements.
+/// A cell's content before transferred parts are merged into it. For a set, which may be large, only the
+/// affected elements.
 pub(crate) struct CellBeforeMerge {
     had_counter: bool,
     was_on: bool,

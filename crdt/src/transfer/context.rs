@@ -1,9 +1,11 @@
-//! The causal context of a state transfer, and how a large one is split into pieces that each fit a frame and a log row.
+//! The causal context of a state transfer, and how a large one is split into pieces that each fit a frame and
+//! a log row.
 //!
-//! A context has a clock, pending removals and counter reset baselines. A replica accepts more removals and baselines than fit a
-//! frame or a row of the log, and a newcomer needs all of them. So a large [`TransferContext`] is sent and stored in pieces.
-//! Removals and baselines may be applied before the session opens, as after an abandoned session. The clock counts only as a
-//! whole: a part of it could cover a removal but not the removed write, for which the context has no pending removal.
+//! A context has a clock, pending removals and counter reset baselines. A replica accepts more removals and
+//! baselines than fit a frame or a row of the log, and a newcomer needs all of them. So a large
+//! [`TransferContext`] is sent and stored in pieces. Removals and baselines may be applied before the session
+//! opens, as after an abandoned session. The clock counts only as a whole: a part of it could cover a removal
+//! but not the removed write, for which the context has no pending removal.
 
 use crate::{Clock, Dot, IncrementRun};
 use chinwag_base::limits::TRANSFER_CONTEXT_PIECE_BYTES_MAX;
@@ -15,15 +17,16 @@ use serde::{Deserialize, Serialize};
 pub struct TransferContext {
     /// The clock of one replica at one moment. A peer that sends cells may cover more dots.
     pub clock: Clock,
-    /// The dots, with their keys, that were removed but that this clock doesn't cover. A sender that covers more
-    /// may have applied them meanwhile, so its cells no longer mention them.
+    /// The dots, with their keys, that were removed but that this clock doesn't cover.
+    /// A sender that covers more may have applied them meanwhile, so its cells no longer mention them.
     pub pending_removals: Vec<(Dot, Key)>,
-    /// The reset baselines of counters whose reset increments this clock doesn't fully cover: the key, the replica that made
-    /// the increments, and how much of their sum was reset.
+    /// The reset baselines of counters whose reset increments this clock doesn't fully cover: the key, the
+    /// replica that made the increments, and how much of their sum was reset.
     pub baselines: Vec<(Key, ReplicaId, IncrementRun)>,
 }
 
-/// Upper bounds of encoded sizes: a replica's id with its base and lengths, or a dot with the length of a key.
+/// Upper bounds of encoded sizes: a replica's id with its base and lengths,
+/// or a dot with the length of a key.
 const REPLICA_BYTES: usize = 64;
 const GAP_BYTES: usize = 18;
 const RUN_BYTES: usize = 36;
@@ -34,7 +37,8 @@ impl Clock {
         self.len() * REPLICA_BYTES + self.gaps() * GAP_BYTES
     }
 
-    /// Splits the clock into smaller clocks of at most [`TRANSFER_CONTEXT_PIECE_BYTES_MAX`] each, which share no replica.
+    /// Splits the clock into smaller clocks of at most [`TRANSFER_CONTEXT_PIECE_BYTES_MAX`] each,
+    /// which share no replica.
     pub fn pieces(&self) -> impl Iterator<Item = Clock> + '_ {
         let weight = |replica: &ReplicaId| REPLICA_BYTES + GAP_BYTES * self.gaps_of(*replica);
         groups(self.replicas(), weight).map(|replicas| self.only(replicas))
@@ -52,7 +56,8 @@ impl TransferContext {
         self.clock.weight() + weights.sum::<usize>()
     }
 
-    /// Splits the context into one or more smaller contexts of at most [`TRANSFER_CONTEXT_PIECE_BYTES_MAX`] each.
+    /// Splits the context into one or more smaller contexts of at most [`TRANSFER_CONTEXT_PIECE_BYTES_MAX`]
+    /// each.
     pub fn into_pieces(self) -> Vec<TransferContext> {
         if self.weight() <= TRANSFER_CONTEXT_PIECE_BYTES_MAX {
             return vec![self];

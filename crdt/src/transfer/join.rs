@@ -1,16 +1,17 @@
 //! Joining transferred cells: how a [`Replica`](crate::Replica) receives state without its history.
 //!
-//! `Replica::begin_transfer` opens a session with a clock that all senders cover, `Replica::join` merges slices of the
-//! state, and `Replica::complete_transfer` ends the session once the whole state has been compared. Until then our own clock
-//! doesn't change: an abandoned session leaves cells that contain more than the clock covers, and the entries that
-//! arrive later find their effects already applied.
+//! `Replica::begin_transfer` opens a session with a clock that all senders cover, `Replica::join` merges
+//! slices of the state, and `Replica::complete_transfer` ends the session once the whole state has been
+//! compared. Until then our own clock doesn't change: an abandoned session leaves cells that contain more
+//! than the clock covers, and the entries that arrive later find their effects already applied.
 //!
-//! A sender may cover more than the session's clock when it sends a cell. The cell then contains more here than our clock
-//! covers: a value added since is already present when its entry arrives, and one removed since is absent before its removal
-//! arrives. This is harmless if the session's clock comes with the dots that its entries have removed but that it doesn't
-//! cover, because a sender that has received those meanwhile no longer mentions them. (If the entries never arrive, because the
-//! only disk with them is lost, replicas with equal clocks differ while one of them has cells ahead of its clock; they too
-//! converge through a state transfer.)
+//! A sender may cover more than the session's clock when it sends a cell. The cell then contains more here
+//! than our clock covers: a value added since is already present when its entry arrives, and one removed
+//! since is absent before its removal arrives. This is harmless if the session's clock comes with the dots
+//! that its entries have removed but that it doesn't cover, because a sender that has received those
+//! meanwhile no longer mentions them. (If the entries never arrive, because the only disk with them is lost,
+//! replicas with equal clocks differ while one of them has cells ahead of its clock; they too converge
+//! through a state transfer.)
 
 use super::changes::CellBeforeMerge;
 use crate::counter::Share;
@@ -23,12 +24,14 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// Receiving a state transfer. `ours` is the clock of this replica, `theirs` the one that all senders cover.
 impl CellStore {
-    /// Whether the write `dot` has been applied to `key`: the local clock `ours` covers the dot, and the cell isn't damaged.
+    /// Whether the write `dot` has been applied to `key`: the local clock `ours` covers the dot,
+    /// and the cell isn't damaged.
     pub(crate) fn has_seen(&self, ours: &Clock, key: &Key, dot: Dot) -> bool {
         ours.covers(dot) && !self.damaged().contains(key)
     }
 
-    /// Applies the pending removals and counter reset baselines of a transfer's context. Returns the changes that readers see.
+    /// Applies the pending removals and counter reset baselines of a transfer's context.
+    /// Returns the changes that readers see.
     pub(crate) fn apply_context(&mut self, context: &TransferContext, ours: &Clock) -> Vec<Change> {
         let mut changes = Vec::new();
         for (dot, key) in &context.pending_removals {
@@ -48,7 +51,8 @@ impl CellStore {
         changes
     }
 
-    /// Merges the cells of a slice into the local cells, using both clocks. Returns the changes that readers see.
+    /// Merges the cells of a slice into the local cells, using both clocks.
+    /// Returns the changes that readers see.
     pub(crate) fn join(&mut self, slice: &Slice, ours: &Clock, theirs: &Clock) -> Vec<Change> {
         let mut cells: BTreeMap<&Key, &[Part]> =
             slice.cells.iter().map(|(key, parts)| (key, parts.as_slice())).collect();
@@ -59,7 +63,8 @@ impl CellStore {
         let mut changes = Vec::new();
         for (key, parts) in cells {
             let (removed, new) = self.compare(key, parts, &slice.extent, ours, theirs);
-            // A part from an abandoned session is not covered by our clock, so a peer that is behind could bring it back.
+            // A part from an abandoned session is not covered by our clock,
+            // so a peer that is behind could bring it back.
             let room = PENDING_REMOVALS_MAX.saturating_sub(self.pending_removals().count());
             for dot in removed.iter().filter_map(Part::dot).take(room) {
                 self.add_pending_removal(ours, key, dot);
@@ -70,7 +75,8 @@ impl CellStore {
         changes
     }
 
-    /// The local keys within the key range of a slice. Empty for [`Extent::Keys`], whose slice lists its keys.
+    /// The local keys within the key range of a slice.
+    /// Empty for [`Extent::Keys`], whose slice lists its keys.
     fn keys_within(&self, extent: &Extent) -> Vec<Key> {
         let Extent::Range { after, until } = extent else { return Vec::new() };
         let is_within = |key: &&Key| until.as_ref().is_none_or(|until| **key <= until.key);
@@ -81,8 +87,8 @@ impl CellStore {
         cells.take_while(is_within).chain(damaged.take_while(is_within)).cloned().collect()
     }
 
-    /// Compares a peer's parts of a cell with the local parts, using both clocks. Returns the local parts to remove, and the
-    /// peer's parts to add.
+    /// Compares a peer's parts of a cell with the local parts, using both clocks.
+    /// Returns the local parts to remove, and the peer's parts to add.
     pub(crate) fn compare<'a>(
         &self,
         key: &Key,
@@ -99,8 +105,8 @@ impl CellStore {
 
         // The peer removed a local part if the peer lacks it although the peer's clock covers it.
         let is_removed_there = |part: &Part| match part {
-            // A peer never removes a reset baseline without a run of increments. A run that the peer covers but doesn't have
-            // was reset on the peer.
+            // A peer never removes a reset baseline without a run of increments.
+            // A run that the peer covers but doesn't have was reset on the peer.
             Part::Share { replica, run: Some(run), .. } => {
                 !runs.contains(replica) && theirs.covers(Dot::new(*replica, run.last))
             }
@@ -113,9 +119,9 @@ impl CellStore {
         // A peer's part is new if this replica neither has it nor has removed it.
         let our_ids = ids_of(&our_parts);
         let is_new = |part: &&Part| match part {
-            // If this replica covers the peer's run of increments but doesn't have it, the run was reset here, even if its
-            // reset baseline has been dropped. A baseline can only have been dropped if the local clock covers everything that
-            // it resets.
+            // If this replica covers the peer's run of increments but doesn't have it, the run was reset
+            // here, even if its reset baseline has been dropped. A baseline can only have been dropped if the
+            // local clock covers everything that it resets.
             Part::Share { replica, run, baseline } => {
                 match (cell.counter().and_then(|counter| counter.share(*replica)), run, baseline) {
                     (Some(share), ..) if share.run.is_some() => {
@@ -137,7 +143,8 @@ impl CellStore {
         (removed, new)
     }
 
-    /// Removes the parts `removed` from a cell, adds the parts `new`, and appends what readers see of this to `changes`.
+    /// Removes the parts `removed` from a cell, adds the parts `new`,
+    /// and appends what readers see of this to `changes`.
     fn replace_parts(&mut self, key: &Key, removed: &[Part], new: &[&Part], changes: &mut Vec<Change>) {
         if removed.is_empty() && new.is_empty() {
             return;
@@ -148,8 +155,8 @@ impl CellStore {
             new.iter().for_each(|part| cell.insert(Part::clone(part), delta));
         });
         before.changes(key, removed, new, self.cell(key), changes);
-        // An element or a flag may have one dot whose lease is over and another that readers see. `changes` doesn't report the
-        // loss of either dot, so the key is marked for re-reading.
+        // An element or a flag may have one dot whose lease is over and another that readers see.
+        // `changes` doesn't report the loss of either dot, so the key is marked for re-reading.
         if !self.lease_index().lease_expired_dots(self.cell(key)).is_empty() {
             self.lease_index_mut().mark_hidden_or_shown(key);
         }
@@ -165,8 +172,8 @@ impl CellStore {
         }
     }
 
-    /// Drops the counter reset baselines that have no run of increments and whose replica satisfies `is_over`. Returns the
-    /// number of baselines dropped.
+    /// Drops the counter reset baselines that have no run of increments and whose replica satisfies
+    /// `is_over`. Returns the number of baselines dropped.
     pub(crate) fn drop_reset_baselines(&mut self, is_over: impl Fn(ReplicaId) -> bool) -> usize {
         let over = self.baselines_without_run().filter(|(_, replica, _)| is_over(*replica));
         let over: Vec<(Key, ReplicaId)> = over.map(|(key, replica, _)| (key.clone(), replica)).collect();

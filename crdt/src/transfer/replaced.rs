@@ -1,8 +1,9 @@
 //! The values that a state transfer deletes or overwrites.
 //!
-//! An entry that deletes something names its writer. A state transfer comes from one peer, and absent values count as
-//! removed, so a peer that omits cells deletes them here. Therefore the values that a [`Row`] would remove are known
-//! before it takes effect ([`Replica::replaced_by`](crate::Replica::replaced_by)), and the caller can save them first.
+//! An entry that deletes something names its writer. A state transfer comes from one peer, and absent values
+//! count as removed, so a peer that omits cells deletes them here. Therefore the values that a [`Row`] would
+//! remove are known before it takes effect ([`Replica::replaced_by`](crate::Replica::replaced_by)), and the
+//! caller can save them first.
 
 use crate::counter::{Counter, Share};
 use crate::delta::CellDelta;
@@ -140,8 +141,8 @@ impl Cell {
         let loses_element = self.set().is_some_and(|set| {
             set.iter().any(|(_, element)| !after.set().is_some_and(|after| after.contains(element)))
         });
-        // A replica's share of a counter may only grow: a later run of increments or a higher reset baseline means that it was
-        // reset.
+        // A replica's share of a counter may only grow: a later run of increments or a higher reset baseline
+        // means that it was reset.
         let share_after = |replica| after.counter().and_then(|counter| counter.share(replica));
         let is_reset = |(replica, share): (_, Share)| {
             share.run.is_some_and(|run| {

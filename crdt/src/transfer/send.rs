@@ -1,8 +1,8 @@
 //! Sending a state transfer to a replica that is too far behind for the log.
 //!
-//! Cells are sent by range, in key order and split wherever a slice is full, or by key, once two replicas have determined the
-//! differing ones ([`CellId`], [`crate::sketch`]). Either starts with a context: the clock, pending removals and counter reset
-//! baselines that belong to the cells.
+//! Cells are sent by range, in key order and split wherever a slice is full, or by key, once two replicas
+//! have determined the differing ones ([`CellId`], [`crate::sketch`]). Either starts with a context: the
+//! clock, pending removals and counter reset baselines that belong to the cells.
 
 use crate::index::{CellId, id_of};
 use crate::sketch::Sketch;
@@ -14,7 +14,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// Sending a state transfer.
 impl Replica {
-    /// Whether no cell is damaged. Otherwise no state transfer may be sent, because missing content would read as removed.
+    /// Whether no cell is damaged. Otherwise no state transfer may be sent, because missing content would
+    /// read as removed.
     pub fn is_intact(&self) -> bool {
         self.store().damaged().is_empty()
     }
@@ -28,8 +29,9 @@ impl Replica {
         context
     }
 
-    /// The context for cells sent by key. It includes all counter reset baselines without a run of increments, because cells
-    /// that differ only in a baseline aren't sent: a baseline without a run doesn't affect a cell's id.
+    /// The context for cells sent by key. It includes all counter reset baselines without a run of
+    /// increments, because cells that differ only in a baseline aren't sent: a baseline without a run doesn't
+    /// affect a cell's id.
     pub fn transfer_context_by_key(&self) -> TransferContext {
         let baselines = self
             .store()
@@ -53,7 +55,8 @@ impl Replica {
         self.store().len()
     }
 
-    /// Returns the next slice of the state after the position `after`: at most `bytes_max` bytes, but at least one part.
+    /// Returns the next slice of the state after the position `after`: at most `bytes_max` bytes,
+    /// but at least one part.
     pub fn slice_after(&self, after: Option<&Cursor>, bytes_max: usize) -> Slice {
         let extent = |until| Extent::Range { after: after.cloned(), until };
         let mut cells: Vec<(Key, Vec<Part>)> = Vec::new();
@@ -121,7 +124,8 @@ impl Replica {
         self.store().sketch()
     }
 
-    /// The keys of the cells that have or recently had these ids, and whether every id was found. Scans all cells.
+    /// The keys of the cells that have or recently had these ids, and whether every id was found.
+    /// Scans all cells.
     pub fn keys_of(&self, ids: &BTreeSet<CellId>) -> (BTreeSet<Key>, bool) {
         let id = |cell: &Cell| id_of(cell.sum).filter(|id| ids.contains(id));
         let mut found: BTreeMap<CellId, &Key> =

@@ -25,7 +25,8 @@ pub enum Listen {
 }
 
 impl Listen {
-    /// Parses a value of `--open`. A port alone is refused, so that no gateway listens on every interface by accident.
+    /// Parses a value of `--open`. A port alone is refused,
+    /// so that no gateway listens on every interface by accident.
     ///
     /// # Errors
     /// A message with the expected format, if `text` doesn't parse.
@@ -82,7 +83,8 @@ pub(super) fn deserialize_gateway<'de, D: Deserializer<'de>>(d: D) -> Result<Vec
         .collect()
 }
 
-/// A value of `--announce`. A missing port is 0 until [`Config::from_args`](super::Config::from_args) has chosen one.
+/// A value of `--announce`. A missing port is 0 until [`Config::from_args`](super::Config::from_args) has
+/// chosen one.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(try_from = "String", into = "String")]
 pub enum Announce {

@@ -5,10 +5,11 @@ use chinwag_base::limits::STATE_BYTES_MAX;
 use serde::Serializer;
 use serde::de::{Deserialize, Deserializer, Error};
 
-/// The smallest `history_max`. With less, one large write could be dropped from the write log before any member has received
-/// it.
+/// The smallest `history_max`. With less, one large write could be dropped from the write log before any
+/// member has received it.
 const HISTORY_BYTES_MIN: usize = 64 * 1024;
-/// The largest `history_max`. The write log is kept in memory, and never needs to be larger than the largest state.
+/// The largest `history_max`. The write log is kept in memory,
+/// and never needs to be larger than the largest state.
 const HISTORY_BYTES_MAX: usize = STATE_BYTES_MAX;
 /// The smallest `checkpoint_every`. With fewer writes, checkpoints would write more bytes than the log does.
 const CHECKPOINT_EVERY_MIN: u64 = 64;

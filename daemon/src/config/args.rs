@@ -26,10 +26,12 @@ pub struct DaemonArgs {
         conflicts_with = "init"
     )]
     pub join: Option<String>,
-    /// Stands for CHINWAG_RUNTIME_DIR in an autostart entry, which doesn't have the environment of the user's shell
+    /// Stands for CHINWAG_RUNTIME_DIR in an autostart entry,
+    /// which doesn't have the environment of the user's shell
     #[arg(long, value_name = "DIR", hide = true)]
     pub runtime_dir: Option<PathBuf>,
-    /// Exit with 0 if the daemon would start, and else print the error as JSON. Older releases call this before they restart
+    /// Exit with 0 if the daemon would start, and else print the error as JSON.
+    /// Older releases call this before they restart
     #[arg(long, hide = true)]
     pub check: bool,
     /// Stop when standard input closes, so that the daemon does not outlive its parent
@@ -41,8 +43,8 @@ pub struct DaemonArgs {
 }
 
 impl DaemonArgs {
-    /// The arguments of a daemon that starts in this process's environment, with only the flags `--name` and `--init`, and
-    /// without an invite.
+    /// The arguments of a daemon that starts in this process's environment, with only the flags `--name` and
+    /// `--init`, and without an invite.
     ///
     /// # Errors
     /// If a `CHINWAG_` variable has an invalid value.
@@ -95,7 +97,8 @@ impl Args for Overrides {
     fn augment_args(command: Command) -> Command {
         command.args(flags().into_iter().map(|flag| {
             let variable = format!("CHINWAG_{}", flag.get_id().as_str().to_uppercase());
-            // `CHINWAG_NAME` selects a daemon for the CLI, so it must not rename one. An empty variable counts as unset.
+            // `CHINWAG_NAME` selects a daemon for the CLI, so it must not rename one.
+            // An empty variable counts as unset.
             let is_empty = std::env::var_os(&variable).is_some_and(|value| value.is_empty());
             if flag.is_hide_set() || flag.get_id() == "name" || is_empty { flag } else { flag.env(variable) }
         }))
@@ -128,7 +131,8 @@ impl FromArgMatches for Overrides {
     }
 }
 
-/// The flags of [`Config`], without environment variables. A `bool` takes `on` or `off`, and a list takes commas.
+/// The flags of [`Config`], without environment variables.
+/// A `bool` takes `on` or `off`, and a list takes commas.
 pub(super) fn flags() -> Vec<Arg> {
     let uniform = |flag: Arg| match flag.get_action() {
         ArgAction::SetTrue if !flag.is_hide_set() => flag

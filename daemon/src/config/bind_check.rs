@@ -11,7 +11,8 @@ use std::io;
 use std::net::{Ipv4Addr, Ipv6Addr, UdpSocket};
 
 impl Config {
-    /// Lists the settings, with the addresses that can't be bound. `own_ports` are those that the running daemon would free.
+    /// Lists the settings, with the addresses that can't be bound. `own_ports` are those that the running
+    /// daemon would free.
     pub fn checked_settings(&self, own_ports: &[u16]) -> Settings {
         let mut listing = self.settings();
         for (setting, listen) in self.addresses() {
@@ -36,7 +37,8 @@ impl Config {
         listen.chain(open).chain(servers.filter_map(|(name, at)| Some((name, Listen::Socket(at?.socket())))))
     }
 
-    /// The error for an address of `setting` that can't be bound. Names the daemon that has the port, if there is one.
+    /// The error for an address of `setting` that can't be bound.
+    /// Names the daemon that has the port, if there is one.
     pub(crate) fn bind_failure(&self, setting: &str, address: Address, error: &io::Error) -> Failure {
         let socket = address.socket;
         let ip = address.socket.ip();
@@ -71,7 +73,8 @@ impl Listen {
         }
     }
 
-    /// Binds for a moment the sockets that this value of `setting` needs. `listen` does without QUIC beside TCP.
+    /// Binds for a moment the sockets that this value of `setting` needs.
+    /// `listen` does without QUIC beside TCP.
     pub(crate) fn check_free(self, setting: &str) -> io::Result<()> {
         let Address { transport, socket } = self.first();
         if transport == Transport::Quic {

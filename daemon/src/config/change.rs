@@ -60,7 +60,8 @@ impl Change {
             serde_json::Value::Bool(is_on) => Action::Set((*is_on).into()),
             serde_json::Value::Number(number) => Action::Set(number.as_i64().unwrap_or(i64::MAX).into()),
             serde_json::Value::Array(_) => Action::Set(text.split(',').collect()),
-            // In the file, a relative path would start at the file's directory instead of the working directory.
+            // In the file, a relative path would start at the file's directory instead of the working
+            // directory.
             _ => match config.invite_to.and_then(|path| std::path::absolute(path).ok()) {
                 Some(path) => Action::Set(path.display().to_string().into()),
                 None => Action::Set(text.into()),
@@ -69,7 +70,8 @@ impl Change {
         Ok(Change { name, action })
     }
 
-    /// Removes the setting `key`, or with `tags.NAME` one tag. The key may be a mistyped one that the file contains.
+    /// Removes the setting `key`, or with `tags.NAME` one tag.
+    /// The key may be a mistyped one that the file contains.
     pub fn unset(key: &str) -> Self {
         if let Some(tag) = key.strip_prefix("tags.") {
             return Change { name: TAGS.into(), action: Action::UnsetTag(tag.into()) };
@@ -106,13 +108,14 @@ fn parse_value(flag: &Arg, text: &str) -> Result<Config, String> {
 
 /// The flags of `chinwag up`, `init` and `join` that are saved in `config.toml`.
 ///
-/// They have no environment variables, because only what a person has typed should last. The help omits the settings that have
-/// a heading of their own in `chinwag daemon --help`.
+/// They have no environment variables, because only what a person has typed should last.
+/// The help omits the settings that have a heading of their own in `chinwag daemon --help`.
 #[derive(Debug, Clone, Default)]
 pub struct SettingFlags(Vec<(String, String)>);
 
 impl SettingFlags {
-    /// One change for each flag that was given, and for each tag, because `--tags` adds to the tags in the file.
+    /// One change for each flag that was given, and for each tag,
+    /// because `--tags` adds to the tags in the file.
     ///
     /// # Errors
     /// As for [`Change::set`].
@@ -131,7 +134,8 @@ impl SettingFlags {
         Ok(changes)
     }
 
-    /// The commands have their own `--name`. `--init` is a request for one start, and would conflict with a later join.
+    /// The commands have their own `--name`.
+    /// `--init` is a request for one start, and would conflict with a later join.
     fn flags() -> impl Iterator<Item = Arg> {
         setting_flags().filter(|flag| flag.get_id() != "name" && flag.get_id() != "init")
     }

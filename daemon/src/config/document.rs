@@ -83,7 +83,8 @@ fn tidy(item: &mut Item) {
     }
 }
 
-/// Removes `key`, and moves its comments before the next key of `table`. Returns them if there is no next key.
+/// Removes `key`, and moves its comments before the next key of `table`.
+/// Returns them if there is no next key.
 fn remove(table: &mut Table, key: &str) -> String {
     let Some(index) = table.iter().position(|(name, _)| name == key) else { return String::new() };
     let comments = comments_of(table, key);

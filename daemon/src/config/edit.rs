@@ -17,7 +17,8 @@ pub struct Edit {
     after: String,
 }
 
-/// Applies all `changes` to the file at `path`, or none. Creates the file and its directory if they are missing.
+/// Applies all `changes` to the file at `path`, or none.
+/// Creates the file and its directory if they are missing.
 ///
 /// An invalid file accepts removals, so that its errors can be corrected one by one.
 ///
@@ -81,8 +82,8 @@ impl Edit {
     }
 }
 
-/// Creates the file's directory, and locks it against concurrent edits. Returns `None` where directories have no locks, as on
-/// Windows: of two simultaneous edits, one may be lost there.
+/// Creates the file's directory, and locks it against concurrent edits. Returns `None` where directories have
+/// no locks, as on Windows: of two simultaneous edits, one may be lost there.
 fn lock_dir_of(path: &Path) -> Result<Option<File>, Failure> {
     let dir = path.parent().filter(|dir| !dir.as_os_str().is_empty()).unwrap_or(Path::new("."));
     create_private_dir_all(dir).map_err(|e| write_failure(path, &e))?;

@@ -1,4 +1,5 @@
-//! Reading `config.toml`. Errors have a line, a column and the setting's name, or the nearest name for an unknown key.
+//! Reading `config.toml`. Errors have a line, a column and the setting's name,
+//! or the nearest name for an unknown key.
 
 use super::{Config, setting_names};
 use chinwag_api::{Failure, Kind, text_file};

@@ -1,7 +1,8 @@
 //! The command that runs this daemon again: in the background, after `chinwag restart`, or to hide an invite.
 //!
-//! A daemon outlives the shell that started it, so the command must not depend on that shell. Its paths are absolute, and an
-//! invite is in its environment: all users of a machine can read a command line, but not an environment.
+//! A daemon outlives the shell that started it, so the command must not depend on that shell. Its paths are
+//! absolute, and an invite is in its environment: all users of a machine can read a command line,
+//! but not an environment.
 
 use super::DaemonArgs;
 use crate::store::data_dir;
@@ -16,7 +17,8 @@ use std::process::{Command, Stdio};
 use std::time::Duration;
 use tokio::time::timeout;
 
-/// How long the installed program may take for its check. It is shorter than the client's timeout, so the client gets the reason.
+/// How long the installed program may take for its check. It is shorter than the client's timeout, so the
+/// client gets the reason.
 const CHECK_TIMEOUT: Duration = Duration::from_secs(8);
 /// The environment variable that stands for `--join`.
 const JOIN_ENV: &str = "CHINWAG_JOIN";
@@ -34,8 +36,8 @@ pub(crate) struct Launch {
 }
 
 impl Launch {
-    /// Captures the command of this process, whose parsed flags are `flags`. Call it early, because the working directory may be
-    /// deleted later, and the program replaced.
+    /// Captures the command of this process, whose parsed flags are `flags`.
+    /// Call it early, because the working directory may be deleted later, and the program replaced.
     ///
     /// # Errors
     /// If the program is not found, or a path is relative and the working directory was deleted.
@@ -43,7 +45,8 @@ impl Launch {
         Launch::new(flags, env::args_os().skip(1).collect())
     }
 
-    /// The command `chinwag daemon` with these flags, but without settings: a flag would override later changes of `config.toml`.
+    /// The command `chinwag daemon` with these flags, but without settings: a flag would override later
+    /// changes of `config.toml`.
     ///
     /// # Errors
     /// As [`of_process`](Self::of_process).
@@ -85,7 +88,8 @@ impl Launch {
         command
     }
 
-    /// Asks the program that is installed now whether it would start with these settings and this data directory.
+    /// Asks the program that is installed now whether it would start with these settings and this data
+    /// directory.
     ///
     /// # Errors
     /// Its reason why it would not.
@@ -103,7 +107,8 @@ impl Launch {
         }
     }
 
-    /// The command that starts a background daemon. Its working directory is the data directory, so it keeps no other disk busy.
+    /// The command that starts a background daemon. Its working directory is the data directory, so it keeps
+    /// no other disk busy.
     pub(crate) fn detached(&self) -> Command {
         let mut command = self.command();
         chinwag_os::process::detach(command.current_dir(&self.data));
@@ -117,8 +122,8 @@ pub(crate) fn is_invite_in_args(flags: &DaemonArgs) -> bool {
     is_invite && env::args_os().any(|arg| flag_name(&arg) == b"--join")
 }
 
-/// The path by which this program was called. [`env::current_exe`] follows links, and so names the old version after an upgrade
-/// that changes a link, as Homebrew and Nix do.
+/// The path by which this program was called. [`env::current_exe`] follows links, and so names the old
+/// version after an upgrade that changes a link, as Homebrew and Nix do.
 ///
 /// # Errors
 /// If the system does not reveal the running program.
@@ -140,8 +145,9 @@ fn flag_name(arg: &OsStr) -> &[u8] {
     arg.as_encoded_bytes().split(|byte| *byte == b'=').next().unwrap_or_default()
 }
 
-/// Removes the [`REPLACED_FLAGS`] flags with their values, and `--`, after which no flag could be appended. Another flag's value is
-/// never mistaken for a flag, because clap accepts values that start with `--` only after `=`.
+/// Removes the [`REPLACED_FLAGS`] flags with their values, and `--`, after which no flag could be appended.
+/// Another flag's value is never mistaken for a flag, because clap accepts values that start with `--` only
+/// after `=`.
 fn without_replaced_flags(mut args: impl Iterator<Item = OsString>) -> Vec<OsString> {
     let mut kept = Vec::new();
     while let Some(arg) = args.next() {

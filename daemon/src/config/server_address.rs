@@ -16,7 +16,8 @@ impl ServerAddress {
         self.0
     }
 
-    /// Parses a value of `--dns`. DNS has no tokens, and an open server amplifies attacks, so the IP must not be public.
+    /// Parses a value of `--dns`. DNS has no tokens, and an open server amplifies attacks,
+    /// so the IP must not be public.
     pub(super) fn parse_dns(text: &str) -> Result<Self, String> {
         let address: ServerAddress = text.parse()?;
         match Network::of(address.0.ip()) {

@@ -1,7 +1,8 @@
-//! Decodes a query, and encodes its reply within the size that the client accepts (RFC 1035, section 4; RFC 6891).
+//! Decodes a query, and encodes its reply within the size that the client accepts (RFC 1035, section 4;
+//! RFC 6891).
 //!
-//! simple-dns only encodes here. Its decoder refuses a question of a type that it doesn't know, which must get an empty answer,
-//! and would decode records of any type in a query.
+//! simple-dns only encodes here. Its decoder refuses a question of a type that it doesn't know, which must
+//! get an empty answer, and would decode records of any type in a query.
 
 use chinwag_base::limits::DNS_DATAGRAM_BYTES_MAX;
 use simple_dns::rdata::OPT;
@@ -102,8 +103,8 @@ impl Query {
         matches!(self.type_and_class, [_, _, 0, 1 | 255])
     }
 
-    /// Encodes the reply. One that is too long loses its additional records first, which a client can ask for; then its last
-    /// records, and gets the flag TC (RFC 2181, section 9).
+    /// Encodes the reply. One that is too long loses its additional records first, which a client can ask
+    /// for; then its last records, and gets the flag TC (RFC 2181, section 9).
     pub(super) fn encode_reply(&self, answer: Answer, transport: Transport) -> Vec<u8> {
         let bytes_max = usize::from(match transport {
             Transport::Udp => {
@@ -126,7 +127,8 @@ impl Query {
             if bytes.len() <= bytes_max || packet.answers.is_empty() {
                 bytes[self.name_end..self.name_end + 4].copy_from_slice(&self.type_and_class);
                 if packet.rcode() == RCODE::BADVERS {
-                    // The code's upper bits are the first byte of OPT's TTL (RFC 6891, 6.1.3). simple-dns puts them last.
+                    // The code's upper bits are the first byte of OPT's TTL (RFC 6891, 6.1.3).
+                    // simple-dns puts them last.
                     let ttl = bytes.len() - 6;
                     bytes.swap(ttl, ttl + 3);
                 }
@@ -161,8 +163,8 @@ impl Query {
     }
 }
 
-/// The question's name, and the position after it. `None` if it is cut off, too long, or compressed: no earlier name exists to
-/// point to.
+/// The question's name, and the position after it. `None` if it is cut off, too long, or compressed: no
+/// earlier name exists to point to.
 fn decode_name(bytes: &[u8]) -> Option<(Name<'static>, usize)> {
     let mut labels = Vec::new();
     let mut at = HEADER_BYTES;
@@ -177,8 +179,8 @@ fn decode_name(bytes: &[u8]) -> Option<(Name<'static>, usize)> {
     None
 }
 
-/// A header with this error, for `bytes` that can't be decoded. `None` if they have no header, or are a reply: two servers
-/// could answer each other for ever.
+/// A header with this error, for `bytes` that can't be decoded. `None` if they have no header, or are a
+/// reply: two servers could answer each other for ever.
 pub(super) fn encode_error(bytes: &[u8], code: RCODE) -> Option<Vec<u8>> {
     let header = bytes.get(..HEADER_BYTES).filter(|header| header[2] & RESPONSE == 0)?;
     let mut reply =

@@ -6,7 +6,8 @@ use chinwag_api::{
 use chinwag_base::Keypair;
 use std::net::IpAddr;
 
-/// The overlay `home`: the service `web` with instances of each status and IP version, and `down`, which is critical.
+/// The overlay `home`: the service `web` with instances of each status and IP version, and `down`,
+/// which is critical.
 pub fn catalog() -> Catalog {
     let name = "ada.lan~7f3a";
     let id = Keypair::from_secret([1; 32]).id();
@@ -57,7 +58,8 @@ pub fn catalog() -> Catalog {
     Catalog { overlay_name: "home".into(), members: vec![member], instances }
 }
 
-/// Encodes a query that asks for recursion, as resolvers do. `edns_bytes` adds an OPT record with this size of a datagram.
+/// Encodes a query that asks for recursion, as resolvers do.
+/// `edns_bytes` adds an OPT record with this size of a datagram.
 pub fn query(name: &str, record_type: u16, edns_bytes: Option<u16>) -> Vec<u8> {
     let mut bytes = vec![0xab, 0xcd, 1, 0, 0, 1, 0, 0, 0, 0, 0, u8::from(edns_bytes.is_some())];
     for label in name.split_terminator('.').chain([""]) {

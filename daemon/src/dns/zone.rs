@@ -1,5 +1,5 @@
-//! The records of the zone `consul.`, derived from the catalog. The overlay's name may stand before `consul`, as Consul's
-//! datacenter does.
+//! The records of the zone `consul.`, derived from the catalog. The overlay's name may stand before `consul`,
+//! as Consul's datacenter does.
 //!
 //! | name | records |
 //! |---|---|
@@ -136,8 +136,8 @@ fn address_record(name: Name<'static>, ip: IpAddr) -> ResourceRecord<'static> {
     }
 }
 
-/// Its `minimum` of 0 keeps resolvers from caching that a name doesn't exist. The other numbers are for secondary servers,
-/// of which there are none.
+/// Its `minimum` of 0 keeps resolvers from caching that a name doesn't exist.
+/// The other numbers are for secondary servers, of which there are none.
 fn start_of_authority() -> ResourceRecord<'static> {
     let mname = Name::new_unchecked("ns.consul");
     let rname = Name::new_unchecked("hostmaster.consul");

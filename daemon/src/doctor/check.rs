@@ -100,7 +100,8 @@ fn build_report(
     Check::new(name, dir.to_owned(), Some(examined.counts), records, findings)
 }
 
-/// Reports on the DHT's records. Damaged records are recoverable, because each record's other owners have copies.
+/// Reports on the DHT's records. Damaged records are recoverable,
+/// because each record's other owners have copies.
 fn records_finding(dht: &RecordsResult) -> Finding {
     const REFETCH_HINT: &str =
         "chinwag restart: startup sets damaged rows aside, and the other owners send the records again";

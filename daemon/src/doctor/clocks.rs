@@ -1,7 +1,7 @@
 //! Checks for clock skew, and finds the machine whose clock is wrong.
 //!
-//! Members exchange their wall time when they connect. Two differing clocks don't show which one is right; with three or more,
-//! the majority decides.
+//! Members exchange their wall time when they connect. Two differing clocks don't show which one is right;
+//! with three or more, the majority decides.
 
 use crate::net::transport::ClockOffset;
 use chinwag_api::{CheckStatus, Finding, human};
@@ -9,12 +9,14 @@ use chinwag_base::limits::CLOCK_AHEAD_MS_MAX;
 use chinwag_os::hints::SYNC_CLOCK;
 use std::time::Duration;
 
-/// A clock offset above this is an error instead of a warning, because leases and invites expire at noticeably wrong times.
+/// A clock offset above this is an error instead of a warning, because leases and invites expire at
+/// noticeably wrong times.
 const SEVERE_OFFSET_MS: u64 = 5 * 60 * 1_000;
 /// The maximum number of members that one finding names.
 const LISTED_MEMBERS_MAX: usize = 4;
 
-/// Compares the local clock with the clocks of connected members. `readings` has each member's name and offset.
+/// Compares the local clock with the clocks of connected members.
+/// `readings` has each member's name and offset.
 pub(super) fn compare(readings: &[(String, ClockOffset)]) -> Finding {
     if readings.is_empty() {
         return Finding::unknown("clock", "not compared: no other member has connected yet");
@@ -65,7 +67,8 @@ pub(super) fn compare(readings: &[(String, ClockOffset)]) -> Finding {
     Finding::new("clock", status, message).hint(format!("{SYNC_CLOCK}, on {machine}"))
 }
 
-/// Whether the local clock is wrong: there are at least two other clocks, and all differ from it in the same direction.
+/// Whether the local clock is wrong: there are at least two other clocks,
+/// and all differ from it in the same direction.
 pub(crate) fn is_local_clock_off(offsets: &[ClockOffset]) -> bool {
     let ahead = offsets.iter().filter(|offset| offset.ahead_ms > 0).count();
     offsets.len() > 1 && (ahead == 0 || ahead == offsets.len()) && offsets.iter().all(is_clock_off)
@@ -76,7 +79,8 @@ fn min_offset_ms(offset: &ClockOffset) -> u64 {
     offset.ahead_ms.unsigned_abs().saturating_sub(offset.error_ms.unwrap_or(0))
 }
 
-/// Whether a member's clock differs from ours by more than the tolerance, even allowing for the measurement's error.
+/// Whether a member's clock differs from ours by more than the tolerance,
+/// even allowing for the measurement's error.
 fn is_clock_off(offset: &ClockOffset) -> bool {
     min_offset_ms(offset) > CLOCK_AHEAD_MS_MAX
 }

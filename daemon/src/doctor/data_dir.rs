@@ -31,7 +31,8 @@ pub fn examine_formats(dir: &Path) -> Option<Finding> {
     crate::store::format::check(dir).err().map(|failure| failure_finding("data", &failure))
 }
 
-/// Checks the data directory `dir`, with or without a running daemon. It writes only a temporary file, to time the disk.
+/// Checks the data directory `dir`, with or without a running daemon.
+/// It writes only a temporary file, to time the disk.
 pub fn examine_data_dir(dir: &Path) -> Vec<Finding> {
     let access = match fs::metadata(dir).and_then(|meta| Ok((Access::of(dir, &meta)?, meta))) {
         Ok((access, meta)) if meta.is_dir() => access,

@@ -6,7 +6,8 @@ use chinwag_os::process::{open_files, open_files_limit};
 
 /// File descriptors besides peer connections: store, log, listeners and API clients.
 const NON_PEER_FILES: u64 = 128;
-/// File descriptors at the connection limit. QUIC connections share one socket, so the worst case is TCP only.
+/// File descriptors at the connection limit.
+/// QUIC connections share one socket, so the worst case is TCP only.
 const FILES_NEEDED: u64 = (CONNECTIONS_MAX + ADMISSIONS_MAX) as u64 + NON_PEER_FILES;
 
 /// Checks the limits of the calling process.

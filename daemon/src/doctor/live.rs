@@ -51,7 +51,8 @@ pub(super) async fn examine(state: &State) -> Result<Vec<Finding>, Failure> {
     Ok([findings, hosts?].concat())
 }
 
-/// Whether `finding` says that this node is a former member. The members refuse it, so advice on the network would mislead.
+/// Whether `finding` says that this node is a former member.
+/// The members refuse it, so advice on the network would mislead.
 pub(super) fn is_removal(finding: &Finding) -> bool {
     finding.check == health::ProblemKind::Evicted.as_str()
 }
@@ -136,7 +137,8 @@ async fn examine_node(state: &State) -> Result<Vec<Finding>, Failure> {
             findings.push(members::connections_finding(&peers, &gauges));
         }
         if is_offline {
-            // Further network findings would only be symptoms of being offline, and their hints would mislead.
+            // Further network findings would only be symptoms of being offline,
+            // and their hints would mislead.
             return Ok(findings);
         }
     } else {

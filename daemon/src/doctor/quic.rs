@@ -1,7 +1,8 @@
 //! Probes whether UDP reaches a peer's QUIC port and returns.
 //!
-//! A QUIC server replies to an unknown version with a Version Negotiation packet (RFC 9000, section 6.1; section 15 reserves the
-//! versions `?a?a?a?a` for this). That needs no connection and no state on the server, and tests both directions.
+//! A QUIC server replies to an unknown version with a Version Negotiation packet (RFC 9000, section 6.1;
+//! section 15 reserves the versions `?a?a?a?a` for this). That needs no connection and no state on the
+//! server, and tests both directions.
 
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
@@ -9,7 +10,8 @@ use std::time::{Duration, Instant};
 use tokio::net::UdpSocket;
 use tokio::time::timeout;
 
-/// The size of a probe. A QUIC server ignores shorter datagrams, to prevent amplification (RFC 9000, section 14.1).
+/// The size of a probe. A QUIC server ignores shorter datagrams, to prevent amplification (RFC 9000,
+/// section 14.1).
 const DATAGRAM_BYTES: usize = 1_200;
 /// The payload of a full Ethernet packet of 1,500 bytes, less the headers of IP and UDP.
 const FULL_DATAGRAM_V4_BYTES: usize = 1_472;
@@ -26,8 +28,8 @@ pub(super) async fn probe(to: SocketAddr) -> io::Result<Option<Duration>> {
     probe_with_size(DATAGRAM_BYTES, to).await
 }
 
-/// Probes with a packet of 1,500 bytes. If an interface or a router reports a smaller MTU, the kernel fragments it. So a missing
-/// reply means that the path silently drops large packets.
+/// Probes with a packet of 1,500 bytes. If an interface or a router reports a smaller MTU, the kernel
+/// fragments it. So a missing reply means that the path silently drops large packets.
 pub(super) async fn probe_full_size(to: SocketAddr) -> io::Result<Option<Duration>> {
     probe_with_size(if to.is_ipv4() { FULL_DATAGRAM_V4_BYTES } else { FULL_DATAGRAM_V6_BYTES }, to).await
 }
@@ -66,7 +68,8 @@ fn probe_datagram(
     destination_id: &[u8; CONNECTION_ID_BYTES],
     datagram_bytes: usize,
 ) -> Vec<u8> {
-    // A long header with the fixed bit. In an unknown version, the bytes after the connection ids have no meaning.
+    // A long header with the fixed bit. In an unknown version,
+    // the bytes after the connection ids have no meaning.
     let mut bytes = vec![0xc0];
     bytes.extend_from_slice(&RESERVED_VERSION);
     bytes.push(CONNECTION_ID_BYTES as u8);

@@ -95,8 +95,8 @@ fn check_member(access_list: &AccessList, credentials: &Credentials) -> Result<(
     })
 }
 
-/// Formats an eviction's signer and age, for the end of a sentence: ` by ada 3m10s ago`. Empty for a leave. `signer` is
-/// the signer's name.
+/// Formats an eviction's signer and age, for the end of a sentence: ` by ada 3m10s ago`. Empty for a leave.
+/// `signer` is the signer's name.
 pub(crate) fn format_eviction(removal: &Removal, signer: &str) -> String {
     let ago = Duration::from_millis(clock::wall().unix_ms().saturating_sub(removal.at().unix_ms()));
     match removal.admins().next() {
@@ -106,8 +106,9 @@ pub(crate) fn format_eviction(removal: &Removal, signer: &str) -> String {
     }
 }
 
-/// Returns why the node of a data directory is no longer a member, according to its members file. Returns `None` for a member,
-/// and also for an unreadable file, which the daemon's start and `chinwag doctor` report.
+/// Returns why the node of a data directory is no longer a member, according to its members file. Returns
+/// `None` for a member, and also for an unreadable file, which the daemon's start and `chinwag doctor`
+/// report.
 pub(crate) fn stored_exclusion(data_dir: &DataDir) -> Option<Failure> {
     let credentials = data_dir.credentials().ok()??;
     let stored = members::read(&data_dir.members_path(), credentials.overlay()).ok()??;
@@ -161,8 +162,8 @@ impl Admission for Authorizer {
             if lock(&authorizer.access_list).eviction(&peer).is_some() {
                 return Err(RefusalReason::Revoked);
             }
-            // The invite is durably bound to the joiner's key before the grant is sent, so a crash in between doesn't let a
-            // second key use it.
+            // The invite is durably bound to the joiner's key before the grant is sent, so a crash in between
+            // doesn't let a second key use it.
             let redeemed = authorizer.storage.redeem(presented, authorizer.now()).await.map_err(|why| {
                 authorizer.events.emit(LogEvent::new(Level::Error, "storage.failed").with("why", why));
                 RefusalReason::Busy

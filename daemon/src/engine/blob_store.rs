@@ -1,8 +1,9 @@
 //! The [`BlobStore`] behind Kademlia: this daemon's DHT records, and a small cache.
 //!
-//! A Kademlia lookup asks each peer only once, so `get` reads the disk synchronously, although that blocks the swarm's task. Such
-//! reads are limited to [`KAD_READS_PER_SECOND_MAX`], and never happen while the database is being reopened. Other reads, and
-//! retries of failed reads, run in the background and fill the cache for the next `get`.
+//! A Kademlia lookup asks each peer only once, so `get` reads the disk synchronously, although that blocks
+//! the swarm's task. Such reads are limited to [`KAD_READS_PER_SECOND_MAX`], and never happen while the
+//! database is being reopened. Other reads, and retries of failed reads, run in the background and fill the
+//! cache for the next `get`.
 
 use crate::engine::Command;
 use crate::net::kad::BlobStore;
@@ -63,7 +64,8 @@ impl Cache {
         *count <= KAD_READS_PER_SECOND_MAX
     }
 
-    /// Registers a background read or a fetch. Returns false if the blob is already loading, or too many loads are running.
+    /// Registers a background read or a fetch. Returns false if the blob is already loading, or too many
+    /// loads are running.
     fn start_load(&mut self, hash: BlobHash) -> bool {
         self.in_flight.len() < KAD_FETCHES_MAX && self.in_flight.insert(hash)
     }
@@ -79,7 +81,8 @@ impl OverlayBlobStore {
 
     /// Reads a blob into the cache on a blocking thread.
     fn load_in_background(&self, hash: BlobHash) {
-        // Without a tokio runtime there is no swarm that would request the blob again, so loading it is pointless.
+        // Without a tokio runtime there is no swarm that would request the blob again,
+        // so loading it is pointless.
         let Ok(runtime) = Handle::try_current() else { return };
         if !lock(&self.cache).start_load(hash) {
             return;

@@ -61,7 +61,8 @@ pub(crate) enum StopReason {
     Superseded,
     /// A fatal error.
     Failed(String),
-    /// Peers know this higher generation of the node, and ignore the node until it restarts with a still higher generation.
+    /// Peers know this higher generation of the node, and ignore the node until it restarts with a still
+    /// higher generation.
     Outdated(Generation),
 }
 

@@ -1,8 +1,8 @@
 //! The saved addresses that can't be bound now.
 //!
-//! A laptop starts on another network, a bridge comes up after the daemon, or another program has the port. The member then runs
-//! without that address, reports it, and binds it later. An address from a flag, a variable or the library is meant for this
-//! start, so its failure ends the start.
+//! A laptop starts on another network, a bridge comes up after the daemon, or another program has the port.
+//! The member then runs without that address, reports it, and binds it later.
+//! An address from a flag, a variable or the library is meant for this start, so its failure ends the start.
 
 use crate::config::{Config, Listen};
 use crate::events::{EventSink, LogEvent};
@@ -25,7 +25,8 @@ impl DeferredAddresses {
         DeferredAddresses { problems: Mutex::default(), events }
     }
 
-    /// Records the result of binding an address of `setting`, and logs a change. Returns `None` if the address is deferred.
+    /// Records the result of binding an address of `setting`, and logs a change.
+    /// Returns `None` if the address is deferred.
     ///
     /// # Errors
     /// If the bind has failed, and the address is not a saved one.

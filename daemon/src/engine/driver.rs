@@ -1,8 +1,8 @@
-//! The driver: the one task that owns the node. It passes inputs in, drains the outputs, and sleeps until the next input or
-//! deadline.
+//! The driver: the one task that owns the node. It passes inputs in, drains the outputs, and sleeps until the
+//! next input or deadline.
 //!
-//! The order matters after a stall: the node first learns how long it didn't run, then gets the queued frames, and only then
-//! do its timers fire. Otherwise a laptop that wakes up would suspect all members.
+//! The order matters after a stall: the node first learns how long it didn't run, then gets the queued
+//! frames, and only then do its timers fire. Otherwise a laptop that wakes up would suspect all members.
 
 mod budgets;
 mod connections;
@@ -39,7 +39,8 @@ const STALL_MIN: Duration = Duration::from_millis(100);
 const SUSPEND_MIN: Duration = Duration::from_secs(1);
 /// The maximum number of frames, and of commands, that one turn of the driver's loop handles.
 const BATCH_MAX: usize = 256;
-/// The time of a turn for gossip and bulk frames during a flood, which then hardly delays clients and commits. Probes are exempt.
+/// The time of a turn for gossip and bulk frames during a flood, which then hardly delays clients and
+/// commits. Probes are exempt.
 const FRAME_SLICE_MIN: Duration = Duration::from_micros(100);
 /// The time for these frames after a pause, and so the longest delay that a burst of them causes.
 const FRAME_SLICE_MAX: Duration = Duration::from_millis(10);
@@ -48,7 +49,8 @@ const GOODBYE_TIMEOUT: Duration = Duration::from_secs(2);
 /// The interval of [`Driver::housekeeping`].
 const HOUSEKEEPING_INTERVAL: Duration = Duration::from_secs(1);
 
-/// The node and the resources that the driver owns, as [`Engine::start`](super::Engine::start) has set them up.
+/// The node and the resources that the driver owns, as [`Engine::start`](super::Engine::start) has set them
+/// up.
 pub(super) struct DriverResources {
     pub(super) node: Node,
     pub(super) connections: Connections,
@@ -210,7 +212,8 @@ impl Driver {
         }
     }
 
-    /// Passes the wall clock to the node, samples gauges and history for the API, and does the other periodic work.
+    /// Passes the wall clock to the node, samples gauges and history for the API,
+    /// and does the other periodic work.
     async fn housekeeping(&mut self, now: Moment) {
         self.handle(now, Input::Wall(clock::wall()));
         self.update_gauges(now);
@@ -248,7 +251,8 @@ impl Driver {
         self.handle_own_change(now, Membership::Addresses(addresses).into());
     }
 
-    /// Handles an input that may change our member record. No event reports that, and the catalog has its addresses and tags.
+    /// Handles an input that may change our member record. No event reports that, and the catalog has its
+    /// addresses and tags.
     fn handle_own_change(&mut self, now: Moment, input: Input) {
         let before = self.node.membership().record().clone();
         self.handle(now, input);
@@ -259,7 +263,8 @@ impl Driver {
 
     fn report_stall(&mut self, lasted: Duration) {
         if lasted >= STALL_MIN {
-            // `Instant` stops during a suspend on Linux and macOS. On Windows only the length of a pause shows a sleep.
+            // `Instant` stops during a suspend on Linux and macOS.
+            // On Windows only the length of a pause shows a sleep.
             let now = clock::now();
             let awake = Instant::now();
             let (then, awake_then) = std::mem::replace(&mut self.clocks, (now, awake));
@@ -280,7 +285,8 @@ impl Driver {
         };
         tokio::select! {
             biased;
-            // Results of writing the members file are rare, and polled first so that a flood of frames can't delay them.
+            // Results of writing the members file are rare,
+            // and polled first so that a flood of frames can't delay them.
             result = members => Wakeup::Members(result),
             event = self.connections.next() => Wakeup::Network(event),
             event = self.disks.next() => Wakeup::Disk(event),
@@ -311,8 +317,8 @@ impl Driver {
 
     /// Handles a batch of queued frames. Returns whether more may be queued.
     fn handle_frames(&mut self, began: Moment) -> bool {
-        // Frames get as much time as has passed since their last batch. So a busy or stalled daemon handles many at once, and its
-        // answers to one peer share a packet.
+        // Frames get as much time as has passed since their last batch. So a busy or stalled daemon handles
+        // many at once, and its answers to one peer share a packet.
         let until = began + began.since(self.frames_ended).clamp(FRAME_SLICE_MIN, FRAME_SLICE_MAX);
         for _ in 0..BATCH_MAX {
             let Some(event) = self.connections.try_next() else { return false };
@@ -489,7 +495,8 @@ impl Driver {
             Output::PersistRecords { batch, changes } => self.disks.records().commit(batch, changes),
             Output::LoadBlob { load, id } => self.disks.records().load(load, id),
             Output::Reply { request, reply } => {
-                // Record a successful leave even if its client has disconnected, because the leave has taken effect.
+                // Record a successful leave even if its client has disconnected,
+                // because the leave has taken effect.
                 self.exit.has_left |= matches!(reply, Reply::Left(Ok(_)));
                 if let Some(client) = self.clients.remove(&request) {
                     let _ = client.send(reply);

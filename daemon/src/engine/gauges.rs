@@ -13,7 +13,8 @@ pub(crate) struct Gauges {
     pub(crate) out_bytes: u64,
     /// The error of the last write to the replicated state's store, until one succeeds.
     pub(crate) storage_fault: Option<String>,
-    /// The time and error of the last state transfer that was refused because the replaced values couldn't be saved.
+    /// The time and error of the last state transfer that was refused because the replaced values couldn't be
+    /// saved.
     pub(crate) transfer_fault: Option<(Moment, String)>,
     /// The error of the last write of DHT records, until one succeeds.
     pub(crate) records_fault: Option<String>,
@@ -27,11 +28,14 @@ pub(crate) struct Gauges {
     pub(crate) rates: Option<Rates>,
     /// The route and address of each peer's connection.
     pub(crate) connections: BTreeMap<NodeId, Path>,
-    /// Anti-entropy exchanges that timed out since the last complete one, by peer. Bounded by the number of members.
+    /// Anti-entropy exchanges that timed out since the last complete one, by peer.
+    /// Bounded by the number of members.
     pub(crate) stuck_exchanges: BTreeMap<NodeId, u32>,
-    /// The connected members with which sync makes no progress: each member's name, and the time since the last progress.
+    /// The connected members with which sync makes no progress: each member's name,
+    /// and the time since the last progress.
     pub(crate) stuck_peers: Vec<(String, Duration)>,
-    /// The oldest and newest protocol version of each member that admission has refused for them, until an exchange with it succeeds.
+    /// The oldest and newest protocol version of each member that admission has refused for them, until an
+    /// exchange with it succeeds.
     pub(crate) refused_versions: BTreeMap<NodeId, (u16, u16)>,
     /// Members that have signed two versions of one write.
     pub(crate) forked: BTreeSet<NodeId>,

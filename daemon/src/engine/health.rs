@@ -1,9 +1,10 @@
 //! Health problems: the conditions that make a daemon unhealthy, and their reporting.
 //!
-//! The absence of errors proves nothing: a hung disk returns no error, it never returns. So the daemon's tasks and threads
-//! record when their current step began ([`Progress`]), and a step that exceeds its timeout is a problem like a failed one.
-//! Background tasks add their own failures to [`Problems`], such as an invite file that can't be written. `/healthz`, `/readyz`,
-//! `chinwag status`, `chinwag doctor`, the service manager and the metric `chinwag_healthy` all read [`State::problems`].
+//! The absence of errors proves nothing: a hung disk returns no error, it never returns. So the daemon's
+//! tasks and threads record when their current step began ([`Progress`]), and a step that exceeds its timeout
+//! is a problem like a failed one. Background tasks add their own failures to [`Problems`], such as an invite
+//! file that can't be written. `/healthz`, `/readyz`, `chinwag status`, `chinwag doctor`, the service manager
+//! and the metric `chinwag_healthy` all read [`State::problems`].
 
 use super::State;
 use super::gauges::Gauges;
@@ -27,9 +28,11 @@ pub(crate) const FREE_SPACE_HINT: &str = "free space on the disk; the daemon nee
 /// The hint for a problem that only a bug in the daemon can cause.
 pub(super) const RESTART_HINT: &str = "restart the daemon, and report this with its log";
 
-/// How long a refused state transfer counts as a problem. Transfers are retried within seconds, so a lasting cause renews it.
+/// How long a refused state transfer counts as a problem. Transfers are retried within seconds, so a lasting
+/// cause renews it.
 const TRANSFER_FAULT_TTL: Duration = Duration::from_secs(60);
-/// How long the member list may be incomplete before that is a problem. It usually arrives within a few round trips.
+/// How long the member list may be incomplete before that is a problem.
+/// It usually arrives within a few round trips.
 const MEMBER_LIST_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// The cause of a [`Problem`]. The book's chapter on monitoring describes each kind.
@@ -94,7 +97,8 @@ impl Problem {
         Problem { kind, message: message.into(), hint: hint.into(), is_stuck: false }
     }
 
-    /// The problem of a step that has exceeded its timeout, if `progress` has one. The duration is appended to `message`.
+    /// The problem of a step that has exceeded its timeout, if `progress` has one.
+    /// The duration is appended to `message`.
     pub(super) fn if_stuck(
         kind: ProblemKind,
         progress: &Progress,
@@ -170,7 +174,8 @@ impl Problems {
         }
     }
 
-    /// Adds the problem of a panicked task. Logs `daemon.unhealthy` at once, because the health task itself may have panicked.
+    /// Adds the problem of a panicked task. Logs `daemon.unhealthy` at once, because the health task itself
+    /// may have panicked.
     pub(super) fn report_panic(&self, task: &'static str, message: &str, events: &EventSink) {
         let problem =
             Problem::new(ProblemKind::Task, format!("the task `{task}` panicked: {message}"), RESTART_HINT);
@@ -181,7 +186,8 @@ impl Problems {
         events.emit(event);
     }
 
-    /// Logs `daemon.unhealthy` or `daemon.healthy` if the health has changed. `all` is the result of [`State::problems`].
+    /// Logs `daemon.unhealthy` or `daemon.healthy` if the health has changed.
+    /// `all` is the result of [`State::problems`].
     pub(crate) fn log_change(&self, all: &[Problem], events: &EventSink) {
         let mut inner = lock(&self.inner);
         // A task may have panicked since `all` was read.
@@ -214,7 +220,8 @@ fn unhealthy_event(problems: &[Problem]) -> LogEvent {
     LogEvent::new(Level::Warn, "daemon.unhealthy").with("problems", messages.join("; "))
 }
 
-/// Converts the problems and the deferred addresses to findings of `chinwag doctor`, except for what the doctor checks itself.
+/// Converts the problems and the deferred addresses to findings of `chinwag doctor`, except for what the
+/// doctor checks itself.
 pub(crate) async fn findings(state: &State) -> Vec<Finding> {
     let problems = state.problems().await.into_iter();
     let deferred = state.deferred().problems().into_iter();
@@ -225,7 +232,8 @@ pub(crate) async fn findings(state: &State) -> Vec<Finding> {
         .collect()
 }
 
-/// Returns the `health` tag of the most important problem: a full disk, which causes most other problems, or else the first.
+/// Returns the `health` tag of the most important problem: a full disk, which causes most other problems,
+/// or else the first.
 pub(crate) fn health_tag(problems: &[Problem]) -> Option<&'static str> {
     let disk_full = problems.iter().find(|problem| problem.kind == ProblemKind::Space);
     disk_full.into_iter().chain(problems).find_map(Problem::health_tag)

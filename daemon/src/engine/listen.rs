@@ -88,7 +88,8 @@ pub(super) struct Started {
     pub(super) udp_fault: Option<String>,
 }
 
-/// Starts the transport. It goes on by TCP where UDP fails, unless the settings name that QUIC address itself.
+/// Starts the transport. It goes on by TCP where UDP fails,
+/// unless the settings name that QUIC address itself.
 pub(super) async fn start_transport(
     state: &State,
     keypair: &Keypair,
@@ -98,13 +99,14 @@ pub(super) async fn start_transport(
     let config = state.config();
     let usable = usable(state, "listen")?;
     let mut candidates: VecDeque<Vec<Address>> = if config.listen.is_empty() {
-        // Prefer the previous port, so that the addresses which other members have stored stay valid. Fall back to the default
-        // port, and then to any free port.
+        // Prefer the previous port, so that the addresses which other members have stored stay valid.
+        // Fall back to the default port, and then to any free port.
         let mut ports: Vec<u16> = state.data_dir().last_port().into_iter().chain([PORT, 0]).collect();
         ports.dedup();
         ports.into_iter().map(wildcard_addresses).collect()
     } else {
-        // Another program can take a free port between its choice and the bind, so port 0 gets several candidates.
+        // Another program can take a free port between its choice and the bind,
+        // so port 0 gets several candidates.
         let has_port_zero = usable.iter().any(|listen| listen.first().socket.port() == 0);
         let count = if has_port_zero { FREE_PORT_CANDIDATES } else { 1 };
         let candidate = |_| usable.iter().copied().flat_map(addresses_to_bind).collect();
@@ -154,7 +156,8 @@ fn is_optional(config: &Config, address: Address) -> bool {
     address.transport == Transport::Quic && !config.listen.contains(&Listen::Multiaddr(address))
 }
 
-/// Returns the addresses to bind for one `--listen`: TCP and QUIC on the same port, unless a multiaddr names one transport.
+/// Returns the addresses to bind for one `--listen`: TCP and QUIC on the same port,
+/// unless a multiaddr names one transport.
 pub(super) fn addresses_to_bind(listen: Listen) -> Vec<Address> {
     match listen {
         Listen::Socket(mut socket) => {

@@ -17,8 +17,8 @@ use chinwag_node::Node;
 use chinwag_os::clock;
 use std::path::PathBuf;
 
-/// Reads the files whose damage would stop a start, while another daemon may be using the directory. Nothing is written. Of the
-/// databases, and of files that a start would convert first, only the format is checked.
+/// Reads the files whose damage would stop a start, while another daemon may be using the directory. Nothing
+/// is written. Of the databases, and of files that a start would convert first, only the format is checked.
 pub(crate) fn check_files(config: &Config) -> Result<(), Failure> {
     format::check(&config.data)?;
     let data_dir = DataDir::read_only(&config.data);
@@ -88,7 +88,8 @@ pub(super) fn thread_start_failure(error: std::io::Error) -> Failure {
     Failure::new(Kind::Storage, "cannot start the storage thread").because(error.to_string())
 }
 
-/// Returns one log event for each run of rows with the same damage, because a lost journal has thousands of bad rows.
+/// Returns one log event for each run of rows with the same damage,
+/// because a lost journal has thousands of bad rows.
 pub(super) fn quarantine_events(bad_rows: &[QuarantinedRow]) -> impl Iterator<Item = LogEvent> {
     bad_rows.chunk_by(QuarantinedRow::eq).map(|same| {
         let event = LogEvent::new(Level::Error, "store.row_quarantined").with("table", same[0].table);

@@ -1,11 +1,13 @@
-//! The daemon's name, socket path and entry in the runtime directory, by which local clients and daemons find it.
+//! The daemon's name, socket path and entry in the runtime directory,
+//! by which local clients and daemons find it.
 
 use chinwag_api::runtime::{Claim, Entry};
 use chinwag_os::lock;
 use std::path::PathBuf;
 use std::sync::Mutex;
 
-/// The daemon's claim on its name. It is empty for a daemon without an API, and after [`Registration::release`].
+/// The daemon's claim on its name. It is empty for a daemon without an API, and after
+/// [`Registration::release`].
 pub(crate) struct Registration(Mutex<Option<ClaimedName>>);
 
 struct ClaimedName {
@@ -41,8 +43,8 @@ impl Registration {
         lock(&self.0).take();
     }
 
-    /// Writes the entry that `entry` builds for the socket's path, if it has changed or its file was deleted. Returns whether it
-    /// was written.
+    /// Writes the entry that `entry` builds for the socket's path, if it has changed or its file was deleted.
+    /// Returns whether it was written.
     pub(super) fn publish(&self, entry: impl FnOnce(PathBuf) -> Entry) -> Result<bool, String> {
         let mut claimed = lock(&self.0);
         let Some(ClaimedName { claim, published }) = claimed.as_mut() else { return Ok(false) };
@@ -55,13 +57,15 @@ impl Registration {
         Ok(true)
     }
 
-    /// Whether the entry's file must be written again, for example after a cleaner of temporary directories ran.
+    /// Whether the entry's file must be written again, for example after a cleaner of temporary directories
+    /// ran.
     pub(crate) fn is_entry_deleted(&self) -> bool {
         lock(&self.0).as_ref().is_some_and(|claimed| is_entry_deleted(&claimed.claim))
     }
 }
 
-/// Whether the entry's file is missing while the socket exists. Without the socket, a new entry would mislead clients.
+/// Whether the entry's file is missing while the socket exists.
+/// Without the socket, a new entry would mislead clients.
 fn is_entry_deleted(claim: &Claim) -> bool {
     !claim.is_published() && claim.socket().exists()
 }

@@ -48,7 +48,8 @@ impl Services {
     /// Reads the registrations from `path`, if it exists.
     ///
     /// # Errors
-    /// If the file is unreadable or invalid. Starting without it would delete this member's services on all members.
+    /// If the file is unreadable or invalid.
+    /// Starting without it would delete this member's services on all members.
     pub(super) fn open(path: PathBuf) -> Result<Self, Failure> {
         let registry = match std::fs::read(&path) {
             Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(Registry::default()),
@@ -76,7 +77,8 @@ impl Services {
         })
     }
 
-    /// Locks the registry. The holder also publishes its change, so that keys are written in the order of the changes.
+    /// Locks the registry. The holder also publishes its change,
+    /// so that keys are written in the order of the changes.
     pub(crate) async fn lock(&self) -> RegistryGuard {
         self.registry.clone().lock_owned().await
     }
@@ -133,7 +135,8 @@ impl Services {
         self.withdrawals.load(Ordering::SeqCst) > 0
     }
 
-    /// Returns the cached catalog, or the result of `derive` if that is outdated. Concurrent callers share one derivation.
+    /// Returns the cached catalog, or the result of `derive` if that is outdated.
+    /// Concurrent callers share one derivation.
     pub(crate) async fn catalog(
         &self,
         derive: impl Future<Output = Result<Catalog, Failure>>,
@@ -163,7 +166,8 @@ impl Services {
         self.version.subscribe()
     }
 
-    /// Outdates the cached catalog. It wakes only the subscribers, so it costs next to nothing without services.
+    /// Outdates the cached catalog. It wakes only the subscribers,
+    /// so it costs next to nothing without services.
     pub(crate) fn invalidate_catalog(&self) {
         self.version.send_modify(|version| *version += 1);
     }

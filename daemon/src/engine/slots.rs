@@ -25,8 +25,9 @@ impl<const N: usize> Slots<N> {
         self.0.clone().acquire_owned().await.expect("a permit, because the semaphore is never closed")
     }
 
-    /// Waits for a slot, and keeps it while `prepare` collects the data, and while the work that it returns runs on a blocking
-    /// thread. So a waiting caller holds no data, and occupies neither the driver nor the runtime's thread.
+    /// Waits for a slot, and keeps it while `prepare` collects the data, and while the work that it returns
+    /// runs on a blocking thread. So a waiting caller holds no data, and occupies neither the driver nor the
+    /// runtime's thread.
     pub(crate) async fn run<T: Send + 'static, W: FnOnce() -> T + Send + 'static>(
         &self,
         prepare: impl Future<Output = Result<W, Failure>>,

@@ -195,7 +195,8 @@ impl State {
         Supervisor::new(self.reported.clone(), self.events.clone())
     }
 
-    /// All current problems; empty if the daemon is healthy. It returns even while the disk or the node hangs.
+    /// All current problems; empty if the daemon is healthy.
+    /// It returns even while the disk or the node hangs.
     pub(crate) async fn problems(&self) -> Vec<Problem> {
         match timeout(RESTART_TIMEOUT, self.engine()).await {
             Ok(Ok(engine)) => [engine.problems(), self.reported.list()].concat(),
@@ -225,7 +226,8 @@ impl State {
     /// The engine, for a request that only a member may serve.
     ///
     /// # Errors
-    /// `not_member` if this node no longer belongs to its overlay: its state is out of date, and its writes reach no member.
+    /// `not_member` if this node no longer belongs to its overlay: its state is out of date, and its writes
+    /// reach no member.
     pub(crate) async fn member_engine(&self) -> Result<Arc<Engine>, Failure> {
         let engine = self.engine().await?;
         engine.check_member()?;
@@ -267,12 +269,12 @@ impl State {
         reason.ok().flatten().expect("a reason, because `self` owns the sender")
     }
 
-    /// Stops the engine, applies `change` to the data directory, and starts another engine. Dropping the future doesn't interrupt
-    /// the restart.
+    /// Stops the engine, applies `change` to the data directory, and starts another engine.
+    /// Dropping the future doesn't interrupt the restart.
     ///
     /// # Errors
-    /// The error of `change`, after which the daemon keeps running. If the new engine doesn't start, the daemon stops with that
-    /// error.
+    /// The error of `change`, after which the daemon keeps running. If the new engine doesn't start, the
+    /// daemon stops with that error.
     pub(crate) async fn restart<T: Send + 'static>(
         self: &Arc<Self>,
         seed: Option<Seed>,
@@ -331,8 +333,8 @@ impl State {
         Engine::start(self, &config, seed, self.addresses.clone()).await.map(Arc::new)
     }
 
-    /// Updates the daemon's entry in the runtime directory. A member publishes no entry until its addresses are known
-    /// or deferred.
+    /// Updates the daemon's entry in the runtime directory. A member publishes no entry until its addresses
+    /// are known or deferred.
     pub(crate) async fn publish(&self) {
         let Ok(engine) = self.engine().await else { return };
         let credentials = engine.credentials();
@@ -381,7 +383,8 @@ impl State {
         Ok(self.engine().await?.send(Command::Input(tags.into()))?)
     }
 
-    /// Returns the operator's tags plus the health tag. The health tag overrides an operator's tag of the same name.
+    /// Returns the operator's tags plus the health tag.
+    /// The health tag overrides an operator's tag of the same name.
     fn all_tags(&self) -> Tags {
         let mut tags = lock(&self.tags).clone();
         if let Some(health) = *lock(&self.health_tag) {
@@ -400,7 +403,8 @@ impl State {
         self.addresses.subscribe()
     }
 
-    /// Waits until the sockets are open, and returns their addresses. Returns an empty list after [`LISTEN_TIMEOUT`].
+    /// Waits until the sockets are open, and returns their addresses. Returns an empty list after
+    /// [`LISTEN_TIMEOUT`].
     pub(crate) async fn wait_for_listen_addresses(&self) -> Vec<Address> {
         let mut addresses = self.addresses.subscribe();
         let opened = timeout(LISTEN_TIMEOUT, addresses.wait_for(|known| !known.is_empty())).await;

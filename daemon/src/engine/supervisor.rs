@@ -1,8 +1,8 @@
 //! Named tasks whose panics are reported.
 //!
-//! tokio ends a panicking task and nothing else, so the daemon would look healthy with a part of it dead. Here a panic becomes a
-//! health problem that lasts until the process ends. The panicked task reports the panic itself, so the report depends on no
-//! other task.
+//! tokio ends a panicking task and nothing else, so the daemon would look healthy with a part of it dead.
+//! Here a panic becomes a health problem that lasts until the process ends.
+//! The panicked task reports the panic itself, so the report depends on no other task.
 
 use super::health::Problems;
 use crate::events::EventSink;
@@ -110,7 +110,8 @@ impl PanicMonitor {
                 }
             }
         };
-        // Unwinding is safe: the state that tasks share is behind locks, and is valid between any two statements.
+        // Unwinding is safe: the state that tasks share is behind locks,
+        // and is valid between any two statements.
         let Err(panic) = AssertUnwindSafe(task).catch_unwind().await else { return Outcome::Returned };
         self.problems.report_panic(name, panic_message(&*panic), &self.events);
         Outcome::Panicked

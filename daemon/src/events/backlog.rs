@@ -1,8 +1,8 @@
 //! The backlog: past events, for `chinwag logs`.
 //!
-//! The log itself goes to standard error, which may be a terminal, a pipe or a service manager's journal. So the daemon keeps
-//! the latest events on its own, and those from `info` up also in a file with one JSON object a line. The file is never synced,
-//! and the daemon works without it.
+//! The log itself goes to standard error, which may be a terminal, a pipe or a service manager's journal. So
+//! the daemon keeps the latest events on its own, and those from `info` up also in a file with one JSON
+//! object a line. The file is never synced, and the daemon works without it.
 
 use crate::events::bus::EncodedEvent;
 use chinwag_api::NodeEvent;
@@ -18,7 +18,8 @@ use std::path::{Path, PathBuf};
 /// The size at which the file is rewritten from the events in memory.
 const FILE_BYTES_MAX: usize = 2 * BACKLOG_BYTES_MAX;
 
-/// The latest events. Debug events have a separate budget, so that they don't displace events of higher levels.
+/// The latest events. Debug events have a separate budget, so that they don't displace events of higher
+/// levels.
 #[derive(Debug, Default)]
 pub(super) struct Backlog {
     persistent: Queue,
@@ -99,8 +100,8 @@ impl BacklogFile {
         (BacklogFile { path, next: backlog.next, bytes }, backlog)
     }
 
-    /// Appends the unsaved events to the file; `events_from(n)` must return the events from serial number `n` on. After a
-    /// failure the next call rewrites the file.
+    /// Appends the unsaved events to the file; `events_from(n)` must return the events from serial number `n`
+    /// on. After a failure the next call rewrites the file.
     pub(super) fn save(&mut self, events_from: impl Fn(u64) -> Vec<Entry>) {
         let new = events_from(self.next);
         if new.is_empty() {

@@ -1,10 +1,12 @@
 //! Fan-out of key changes and log events to clients. Each item is encoded once and stored once.
 //!
-//! A [`Ring`] holds the latest items, bounded in number and in bytes. A [`Subscription`] is an offset into it, so a client
-//! that doesn't read costs no memory. If the ring overtakes a subscription, the subscription returns the number of missed items.
+//! A [`Ring`] holds the latest items, bounded in number and in bytes. A [`Subscription`] is an offset into
+//! it, so a client that doesn't read costs no memory. If the ring overtakes a subscription, the subscription
+//! returns the number of missed items.
 //!
-//! Each change has a *position*: the id of this run of the daemon, and a counter. A client that reconnects with a position
-//! resumes after that position if the ring still has the later changes, and otherwise starts over.
+//! Each change has a *position*: the id of this run of the daemon, and a counter. A client that reconnects
+//! with a position resumes after that position if the ring still has the later changes,
+//! and otherwise starts over.
 
 use bytes::Bytes;
 use chinwag_api::event::{CHANGE, EVENT, Level, Position};
@@ -71,7 +73,8 @@ impl EncodedEvent {
 #[derive(Debug, Clone)]
 enum BufferedEvent {
     Encoded(EncodedEvent),
-    /// A change that had no subscriber, with the parts of its position. It is encoded only if a client resumes.
+    /// A change that had no subscriber, with the parts of its position.
+    /// It is encoded only if a client resumes.
     Unencoded {
         change: Arc<Change>,
         run_id: u64,
@@ -128,7 +131,8 @@ pub(crate) struct Subscription {
     next: u64,
 }
 
-/// The number of items that were dropped before the subscriber read them. Reading continues at the oldest remaining item.
+/// The number of items that were dropped before the subscriber read them.
+/// Reading continues at the oldest remaining item.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error("this client reads too slowly, and has missed {0} events")]
 pub(crate) struct Missed(pub(crate) u64);
@@ -231,7 +235,8 @@ pub(crate) struct EventBus {
 pub(crate) type Resumption = Result<Subscription, String>;
 
 impl EventBus {
-    /// Creates an empty bus. `run_id` must differ at each start of the daemon, so that positions of an earlier run are detected.
+    /// Creates an empty bus. `run_id` must differ at each start of the daemon, so that positions of an
+    /// earlier run are detected.
     pub(crate) fn new(run_id: u64) -> Self {
         EventBus {
             run_id,
@@ -240,7 +245,8 @@ impl EventBus {
         }
     }
 
-    /// Publishes an event to the current subscribers of its level. Only [`EventSink`](super::EventSink) calls it.
+    /// Publishes an event to the current subscribers of its level.
+    /// Only [`EventSink`](super::EventSink) calls it.
     pub(crate) fn publish(&self, level: Level, event: &EncodedEvent) {
         for ring in &self.events[..=level as usize] {
             if ring.has_subscribers() {

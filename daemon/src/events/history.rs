@@ -1,8 +1,8 @@
 //! The history: each member's state by second for the last 15 minutes, and by minute for the last day.
 //!
-//! The history is recorded whether or not a client reads it, so a page that is opened after an incident shows the incident. All
-//! members are sampled once a second, and the node's events mark faults that end between two samples. While the process is
-//! stalled, the history for that time stays empty.
+//! The history is recorded whether or not a client reads it, so a page that is opened after an incident shows
+//! the incident. All members are sampled once a second, and the node's events mark faults that end between
+//! two samples. While the process is stalled, the history for that time stays empty.
 
 mod file;
 mod ring;
@@ -30,14 +30,18 @@ use tokio::time::sleep;
 const SILENT_AFTER: Duration = Duration::from_secs(5);
 /// φ from which a member is shown as silent: one false alarm in a thousand.
 const SILENT_PHI: f64 = 3.0;
-/// φ from which `SILENT_AFTER` applies. In a large overlay this node pings each member rarely, so a long silence can be normal.
+/// φ from which `SILENT_AFTER` applies. In a large overlay this node pings each member rarely, so a long
+/// silence can be normal.
 const UNUSUAL_PHI: f64 = 1.0;
-/// A longer gap between two samples means that this process stalled, so its copies of the peers' vector clocks are out of date.
+/// A longer gap between two samples means that this process stalled, so its copies of the peers' vector
+/// clocks are out of date.
 const SAMPLE_GAP_MAX: Duration = Duration::from_millis(1_500);
-/// Delay between the end of a minute and writing that minute to the file, so that its last sample is included.
+/// Delay between the end of a minute and writing that minute to the file,
+/// so that its last sample is included.
 const WRITE_DELAY: Duration = Duration::from_secs(2);
 
-/// The history of member health: the in-memory ring and its file. Clones share both, and they survive a restart of the engine.
+/// The history of member health: the in-memory ring and its file. Clones share both, and they survive a
+/// restart of the engine.
 #[derive(Clone)]
 pub(crate) struct History {
     inner: Arc<Inner>,
@@ -173,8 +177,8 @@ impl Recorder {
     }
 }
 
-/// The health mark of another member, which lacks `missing` writes (`None` if unknown). `is_new` means that this process
-/// has just started or resumed, and then no member counts as silent.
+/// The health mark of another member, which lacks `missing` writes (`None` if unknown).
+/// `is_new` means that this process has just started or resumed, and then no member counts as silent.
 fn health_mark(member: &Liveness, missing: Option<u64>, is_new: bool) -> MemberHealth {
     let is_silent = || {
         let is_long = member.heard.is_some_and(|heard| heard > SILENT_AFTER);

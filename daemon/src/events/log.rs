@@ -1,8 +1,9 @@
-//! The log: lines such as `2026-12-18T14:03:22.118Z INFO  member.suspect name=gamma phi=1.2 by=alpha`, or JSON objects.
+//! The log: lines such as `2026-12-18T14:03:22.118Z INFO  member.suspect name=gamma phi=1.2 by=alpha`,
+//! or JSON objects.
 //!
-//! The log is written to standard error. For a background daemon that is a file, which is rotated by copying it to
-//! `chinwag.log.1` and truncating it. The file is opened by its path for each line, because a person or logrotate may have
-//! moved or removed it.
+//! The log is written to standard error. For a background daemon that is a file, which is rotated by copying
+//! it to `chinwag.log.1` and truncating it. The file is opened by its path for each line, because a person or
+//! logrotate may have moved or removed it.
 
 mod line;
 
@@ -31,8 +32,8 @@ use tracing_subscriber::layer::SubscriberExt;
 use tracing_subscriber::registry::LookupSpan;
 use tracing_subscriber::{Registry, reload};
 
-/// Maximum number of lines buffered for a slow reader, such as a paused terminal. Further lines are dropped: a daemon that
-/// waited for its log would look dead to the other members.
+/// Maximum number of lines buffered for a slow reader, such as a paused terminal. Further lines are dropped:
+/// a daemon that waited for its log would look dead to the other members.
 const BUFFERED_LINES_MAX: usize = 8_192;
 /// The size at which the log file is rotated: weeks of a quiet daemon, or an hour of `--log debug`.
 const FILE_BYTES_MAX: u64 = 8 * 1024 * 1024;
@@ -60,7 +61,8 @@ static FILTER: OnceLock<reload::Handle<Targets, Registry>> = OnceLock::new();
 /// Replaces the log's filter.
 ///
 /// # Errors
-/// If the filter doesn't parse, or the embedding program has installed its own subscriber. The old filter stays.
+/// If the filter doesn't parse, or the embedding program has installed its own subscriber.
+/// The old filter stays.
 pub(crate) fn set_filter(filter: &str) -> Result<(), Failure> {
     let filter = parse(filter)?;
     let replaced = FILTER.get().and_then(|handle| handle.reload(filter).ok());
@@ -71,8 +73,8 @@ pub(crate) fn parse(filter: &str) -> Result<Targets, Failure> {
     log_filter::parse(filter).map_err(|why| Failure::new(Kind::BadRequest, why))
 }
 
-/// Sends the log to standard error, through a separate thread. `file` is the path of standard error, if that is a file.
-/// Later calls in the same process change nothing.
+/// Sends the log to standard error, through a separate thread. `file` is the path of standard error, if that
+/// is a file. Later calls in the same process change nothing.
 ///
 /// # Errors
 /// If the filter doesn't parse.
@@ -95,7 +97,8 @@ pub(crate) fn install(filter: &str, format: LogFormat, file: Option<PathBuf>) ->
     Ok(Guard { writer: guard })
 }
 
-/// Standard error, with rotation if it is a file. Write errors are ignored, so that the daemon survives a closed pipe.
+/// Standard error, with rotation if it is a file.
+/// Write errors are ignored, so that the daemon survives a closed pipe.
 struct Stderr(Option<PathBuf>);
 
 impl Write for Stderr {
@@ -190,7 +193,8 @@ where
     }
 }
 
-/// Collects the fields of a `tracing` event. chinwag's fields arrive as one JSON object, those of libraries one by one.
+/// Collects the fields of a `tracing` event.
+/// chinwag's fields arrive as one JSON object, those of libraries one by one.
 #[derive(Default)]
 struct FieldVisitor {
     event: Option<String>,

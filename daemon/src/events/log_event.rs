@@ -9,8 +9,8 @@ use serde_json::{Map, Value};
 /// Maximum number of members that one field names. The field `others` has the number of the rest.
 const LISTED_MEMBERS_MAX: usize = 8;
 
-/// An event with a level, a stable name and fields. Durations are milliseconds, in fields whose names end in `_ms`: see
-/// [`line`](super::log::line).
+/// An event with a level, a stable name and fields. Durations are milliseconds, in fields whose names end in
+/// `_ms`: see [`line`](super::log::line).
 #[derive(Debug)]
 pub(crate) struct LogEvent {
     level: Level,
@@ -87,7 +87,8 @@ impl LogEvent {
         self.with_some(name, Some(labels).filter(|labels| !labels.is_empty())).with_some("others", others)
     }
 
-    /// Adds `events` to the count of occurrences that this event stands for but that aren't logged separately.
+    /// Adds `events` to the count of occurrences that this event stands for but that aren't logged
+    /// separately.
     pub(crate) fn with_suppressed(self, events: u64) -> Self {
         LogEvent { suppressed: self.suppressed + events, ..self }
     }

@@ -1,7 +1,8 @@
 //! Display names of members and keys, and the lookup of a member by name or id.
 //!
-//! Two members that are both named `raspberrypi` are labelled `raspberrypi~q7Vf` and `raspberrypi~m2Xk`, with the end of
-//! their ids, in every table, log and event. Commands accept that label, and any unambiguous part of a name or id.
+//! Two members that are both named `raspberrypi` are labelled `raspberrypi~q7Vf` and `raspberrypi~m2Xk`, with
+//! the end of their ids, in every table, log and event. Commands accept that label, and any unambiguous part
+//! of a name or id.
 
 use crate::store::convert::{ID_SUFFIX_CHARS, id_suffix};
 use chinwag_api::{Failure, Kind};
@@ -33,7 +34,8 @@ impl Names {
         self.members_by_name.entry(name.clone()).or_default().insert(id);
     }
 
-    /// Records that a node is no longer a member, so that a remaining member of the same name needs no id suffix.
+    /// Records that a node is no longer a member, so that a remaining member of the same name needs no id
+    /// suffix.
     pub(crate) fn mark_removed(&mut self, id: &NodeId) {
         let Some(name) = self.by_id.get(id) else { return };
         if let Some(members_by_name) = self.members_by_name.get_mut(name) {
@@ -44,7 +46,8 @@ impl Names {
         }
     }
 
-    /// The node's name, with the end of its id if another member has the same name. A short id if the name is unknown.
+    /// The node's name, with the end of its id if another member has the same name.
+    /// A short id if the name is unknown.
     pub(crate) fn label(&self, id: &NodeId) -> String {
         let Some(name) = self.by_id.get(id) else { return id.short() };
         match self.members_by_name.get(name).map_or(0, BTreeSet::len) {
@@ -54,8 +57,8 @@ impl Names {
     }
 }
 
-/// Finds the member that `query` selects among `members`, given by id and label. An exact label, name or id wins over a
-/// partial match.
+/// Finds the member that `query` selects among `members`, given by id and label.
+/// An exact label, name or id wins over a partial match.
 ///
 /// # Errors
 /// `no_such_member` if none matches; `bad_request` with the candidates if several do.

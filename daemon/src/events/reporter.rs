@@ -28,8 +28,8 @@ use latest::LatestWrites;
 use records::RecordLog;
 use writes::{WriteLog, author};
 
-/// Converts the node's events to log events and changes, and publishes them. Also stores the members' display names, and
-/// tracks the latest writes.
+/// Converts the node's events to log events and changes, and publishes them.
+/// Also stores the members' display names, and tracks the latest writes.
 #[derive(Debug)]
 pub(crate) struct Reporter {
     names: Names,
@@ -39,8 +39,8 @@ pub(crate) struct Reporter {
     absences: Absences,
     writes: WriteLog,
     records: RecordLog,
-    /// Whether events include values and generations, which the history checkers of tests need. A generation would help an
-    /// attacker to guess a short value from two digests.
+    /// Whether events include values and generations, which the history checkers of tests need.
+    /// A generation would help an attacker to guess a short value from two digests.
     is_private: bool,
 }
 
@@ -107,7 +107,8 @@ impl Reporter {
                     changes.iter().for_each(|seen| self.latest.push(dot, seen, &change.what, *age_ms));
                 }
                 self.events.bus().publish_changes(changes);
-                // Without debug logging the event is only counted, because building it takes longer than applying the write.
+                // Without debug logging the event is only counted, because building it takes longer than
+                // applying the write.
                 if self.events.is_enabled(Level::Debug) {
                     self.events.emit_at(at, self.describe(event));
                 } else {
@@ -167,7 +168,8 @@ impl Reporter {
         lines.into_iter().for_each(|line| self.writes.log((now, at), line));
     }
 
-    /// Logs the deferred lines that are due. Call it after the node's outputs, and at [`Reporter::next_deadline`].
+    /// Logs the deferred lines that are due. Call it after the node's outputs, and at
+    /// [`Reporter::next_deadline`].
     pub(crate) fn flush(&mut self, now: Moment, at: impl FnOnce() -> WallTime, node: &Node) {
         if self.writes.is_due(now) {
             self.writes.flush((now, at()), node.gossip().replica(), &self.names);
@@ -205,7 +207,8 @@ impl Reporter {
     }
 }
 
-/// Whether a member has left of its own accord. Its last dials are refused like those of an evicted one, but deserve no warning.
+/// Whether a member has left of its own accord. Its last dials are refused like those of an evicted one, but
+/// deserve no warning.
 pub(crate) fn has_left(node: &Node, id: &NodeId) -> bool {
     node.membership().access_list().removal(id).is_some_and(|removal| removal.is_leave())
 }

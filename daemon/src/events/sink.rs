@@ -13,7 +13,8 @@ use std::path::PathBuf;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-/// Maximum warnings of one name logged per second. The next logged warning counts the dropped ones in its field `suppressed`.
+/// Maximum warnings of one name logged per second. The next logged warning counts the dropped ones in its
+/// field `suppressed`.
 const WARNINGS_PER_SECOND: u64 = 5;
 /// How long a logged refusal is not logged again. An evicted machine keeps dialling for as long as it runs.
 const REFUSAL_INTERVAL_MS: u64 = 600_000;
@@ -82,7 +83,8 @@ impl EventSink {
         let mut inner = lock(&self.inner);
         let Some(event) = inner.apply_rate_limit(at, event) else { return };
         let event = event.into_event(at);
-        // Published under the lock, so that a new subscriber gets each event once: from the backlog or from the bus.
+        // Published under the lock, so that a new subscriber gets each event once:
+        // from the backlog or from the bus.
         if event.level > Level::Trace || self.bus.has_event_subscribers(event.level) {
             let encoded = EncodedEvent::from_event(&event);
             self.bus.publish(event.level, &encoded);
@@ -102,7 +104,8 @@ impl EventSink {
         lock(&self.inner).counts.clone()
     }
 
-    /// Returns the backlog from `level` up and from `since` on, oldest first, and a subscription to all later events.
+    /// Returns the backlog from `level` up and from `since` on, oldest first,
+    /// and a subscription to all later events.
     pub(crate) fn subscribe(
         &self,
         level: Level,
@@ -134,7 +137,8 @@ impl EventSink {
 }
 
 impl Inner {
-    /// Drops warnings beyond [`WARNINGS_PER_SECOND`], and refusals that repeat within [`REFUSAL_INTERVAL_MS`].
+    /// Drops warnings beyond [`WARNINGS_PER_SECOND`], and refusals that repeat within
+    /// [`REFUSAL_INTERVAL_MS`].
     fn apply_rate_limit(&mut self, at: WallTime, event: LogEvent) -> Option<LogEvent> {
         let is_limited = match event.name() {
             // Limited although it is no warning, because a peer decides how often it changes its tags.

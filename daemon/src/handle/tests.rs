@@ -81,7 +81,8 @@ async fn the_api_is_restarted_after_a_panic_and_reports_it() {
     timeout(DEADLINE, assert_panic_is_reported("api")).await.unwrap();
 }
 
-// The test needs several threads: on a single thread, a busy loop in the daemon would also block the deadline.
+// The test needs several threads: on a single thread, a busy loop in the daemon would also block the
+// deadline.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_driver_panic_stops_the_daemon_with_an_error() {
     let (_dir, daemon) = start().await;

@@ -6,8 +6,9 @@
 //! | every other read | the read token or the write token |
 //! | every other method | the write token |
 //!
-//! Any local user can connect to a loopback port, and any website can make a browser send requests to it. A website can't read
-//! the answers, because there are no CORS headers. DNS rebinding would get around that, but leaves the website's name in `Host`.
+//! Any local user can connect to a loopback port, and any website can make a browser send requests to it. A
+//! website can't read the answers, because there are no CORS headers. DNS rebinding would get around that,
+//! but leaves the website's name in `Host`.
 
 use super::consul::KV_PATH;
 use super::extract::{Daemon, parse_query};

@@ -1,7 +1,8 @@
-//! Bounds the memory that clients can make the daemon hold: request bodies, and responses that they don't read.
+//! Bounds the memory that clients can make the daemon hold: request bodies,
+//! and responses that they don't read.
 //!
-//! Requests and responses each have one budget for all clients. A request that exceeds a budget fails with `busy` instead of
-//! waiting, because a waiting request would keep its part of the budget reserved.
+//! Requests and responses each have one budget for all clients. A request that exceeds a budget fails with
+//! `busy` instead of waiting, because a waiting request would keep its part of the budget reserved.
 
 use super::response::ApiError;
 use axum::body::{BodyDataStream, Bytes, HttpBody as _};
@@ -29,7 +30,8 @@ impl ByteBudget {
         ByteBudget { available: Arc::new(Semaphore::new(bytes_max)), bytes_max }
     }
 
-    /// Reserves `bytes` until the permit is dropped. A request for more than the whole budget reserves all of it.
+    /// Reserves `bytes` until the permit is dropped.
+    /// A request for more than the whole budget reserves all of it.
     pub(super) fn try_reserve(&self, bytes: usize) -> Option<Permit> {
         let bytes = u32::try_from(bytes.min(self.bytes_max)).ok()?;
         self.available.clone().try_acquire_many_owned(bytes).ok()
@@ -48,7 +50,8 @@ impl AsRef<[u8]> for ChargedBytes {
     }
 }
 
-/// Ties `permit` to `bytes`. The permit is released with the last clone of the bytes, that is, once a client has read a response.
+/// Ties `permit` to `bytes`. The permit is released with the last clone of the bytes, that is, once a client
+/// has read a response.
 pub(super) fn with_permit(bytes: Bytes, permit: Permit) -> Bytes {
     Bytes::from_owner(ChargedBytes { bytes, _permit: permit })
 }
@@ -129,7 +132,8 @@ pub(super) fn incomplete_body(error: axum::Error) -> Failure {
     Failure::new(Kind::BadRequest, "the request's body is incomplete").because(error.to_string())
 }
 
-/// Reads the rest of a refused request's body. Closing the connection while the client sends would hide the reply from it.
+/// Reads the rest of a refused request's body.
+/// Closing the connection while the client sends would hide the reply from it.
 pub(super) fn discard(body: BodyDataStream) {
     tokio::spawn(timeout(Duration::from_millis(API_RECEIVE_MS_MAX), body.count()));
 }

@@ -32,7 +32,8 @@ const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(500);
 /// Time in which a client of a crowded server must send each request.
 const CROWDED_IDLE_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Serves `router` to processes of the daemon's user and of root. Aborting the task leaves open connections running.
+/// Serves `router` to processes of the daemon's user and of root.
+/// Aborting the task leaves open connections running.
 pub(super) async fn serve(listener: LocalListener, router: Router, events: EventSink) {
     let connections = Connections::new(router, events);
     loop {

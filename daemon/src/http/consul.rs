@@ -1,11 +1,12 @@
-//! The subset of Consul's HTTP API (<https://developer.hashicorp.com/consul/api-docs>) that one replica can answer.
+//! The subset of Consul's HTTP API (<https://developer.hashicorp.com/consul/api-docs>) that one replica can
+//! answer.
 //!
-//! A request that needs agreement, such as a lock or a compare-and-set, is refused with 501 and the reason. Imitating it would
-//! give one lock to several clients. Parameters and fields that aren't implemented are refused too, because ignoring them would
-//! give wrong answers.
+//! A request that needs agreement, such as a lock or a compare-and-set, is refused with 501 and the reason.
+//! Imitating it would give one lock to several clients. Parameters and fields that aren't implemented are
+//! refused too, because ignoring them would give wrong answers.
 //!
-//! [`request`] parses a request without any state, and [`execute`] calls the operations. A read returns an answer of [`kv`]
-//! or [`catalog`], once [`blocking`] finds that the client doesn't have it yet.
+//! [`request`] parses a request without any state, and [`execute`] calls the operations. A read returns an
+//! answer of [`kv`] or [`catalog`], once [`blocking`] finds that the client doesn't have it yet.
 
 mod blocking;
 mod catalog;
@@ -75,8 +76,8 @@ async fn execute(api: &Api, request: Request) -> Result<Response, ConsulError> {
     Ok(().into_response())
 }
 
-/// The catalog, or 503 while this daemon lacks the overlay's state or is no longer a member. An empty or outdated answer would
-/// make a proxy drop its routes.
+/// The catalog, or 503 while this daemon lacks the overlay's state or is no longer a member.
+/// An empty or outdated answer would make a proxy drop its routes.
 pub(super) async fn current_catalog(state: &State) -> Result<Arc<Catalog>, ConsulError> {
     ops::catalog::current(state).await.map_err(|mut failure| {
         failure.kind = Kind::Busy;

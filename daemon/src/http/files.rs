@@ -1,4 +1,5 @@
-//! The routes of files. Their bodies are streams, so they don't count against the budgets for buffered bodies.
+//! The routes of files. Their bodies are streams, so they don't count against the budgets for buffered
+//! bodies.
 
 use super::extract::{Daemon, Query, Segment};
 use super::response::{ApiResult, json};
@@ -64,7 +65,8 @@ async fn store(
     put.finish().await
 }
 
-/// A failure of the first chunk is an error reply. A later one breaks off the body, and a request from that offset gets the reason.
+/// A failure of the first chunk is an error reply. A later one breaks off the body, and a request from that
+/// offset gets the reason.
 async fn get_file(daemon: Daemon, Segment(name): Segment, Query(query): Query<FileGetQuery>) -> ApiResult {
     let mut download = files::get(&daemon, &name, query).await?;
     let length = download.total_bytes().to_string();

@@ -1,5 +1,5 @@
-//! Prometheus metrics (OpenMetrics 1.0). They are read from the node at each scrape, except for the disk's latencies, which the
-//! store records. Labels are names of members, states and events, never keys.
+//! Prometheus metrics (OpenMetrics 1.0). They are read from the node at each scrape, except for the disk's
+//! latencies, which the store records. Labels are names of members, states and events, never keys.
 
 use super::Api;
 use super::response::ApiResult;

@@ -42,7 +42,8 @@ pub(super) fn json<T: Schema>(result: Result<T, Failure>) -> ApiResult {
     Ok(Json(result?).into_response())
 }
 
-/// Runs `work` on a blocking thread if it `is_large`, because work on the runtime's thread delays the sockets of clients and peers.
+/// Runs `work` on a blocking thread if it `is_large`, because work on the runtime's thread delays the sockets
+/// of clients and peers.
 ///
 /// If all such threads are busy, `work` runs in place: a queued request would hold its data while it waits.
 pub(super) async fn offload<T: Send + 'static>(

@@ -27,7 +27,8 @@ pub(super) async fn wait_until_deleted(state: &State) {
     }
 }
 
-/// Claims the name and binds the socket again: in the same directory, or else in the user's current runtime directory.
+/// Claims the name and binds the socket again: in the same directory,
+/// or else in the user's current runtime directory.
 pub(super) async fn claim_again(state: &State) -> LocalListener {
     state.registration().release();
     loop {

@@ -30,7 +30,8 @@ pub(super) async fn watch(
     headers: HeaderMap,
     Query(mut query): Query<WatchQuery>,
 ) -> ApiResult {
-    // A reconnecting client sends the last watch position that it has read: in the query, or as a browser in `Last-Event-ID`.
+    // A reconnecting client sends the last watch position that it has read: in the query, or as a browser in
+    // `Last-Event-ID`.
     let header = headers.get("last-event-id").and_then(|id| id.to_str().ok()).filter(|id| !id.is_empty());
     query.position = query.position.or_else(|| header.map(|id| Position(id.to_owned())));
     let budget = api.responses;

@@ -1,7 +1,8 @@
-//! The server of `--http`, for other programs: metrics, health, Prometheus's service discovery and Consul's API.
+//! The server of `--http`, for other programs: metrics, health,
+//! Prometheus's service discovery and Consul's API.
 //!
-//! It has its own router, connections and byte budgets. No path of the socket's API exists here, so no token can invite or evict,
-//! and its clients can't lock the CLI out.
+//! It has its own router, connections and byte budgets. No path of the socket's API exists here, so no token
+//! can invite or evict, and its clients can't lock the CLI out.
 
 use super::consul::{self, ConsulError};
 use super::extract::Daemon;
@@ -79,8 +80,8 @@ fn routes(state: &Arc<State>) -> Router {
         .with_state(api)
 }
 
-/// Middleware that starts one request at a time, each after tokio's other ready tasks. Otherwise the driver and the socket's
-/// clients would queue behind hundreds of connections.
+/// Middleware that starts one request at a time, each after tokio's other ready tasks.
+/// Otherwise the driver and the socket's clients would queue behind hundreds of connections.
 async fn admit(extract::State(turn): extract::State<Slots<1>>, request: Request, next: Next) -> Response {
     let slot = turn.take().await;
     tokio::task::yield_now().await;
@@ -94,7 +95,8 @@ async fn readiness(daemon: Daemon) -> Result<Response, ConsulError> {
     Ok(router::health(daemon).await)
 }
 
-/// Lists the instances that have a port, in the format of Prometheus's `http_sd`. Critical ones stay, so that `up == 0` can fire.
+/// Lists the instances that have a port, in the format of Prometheus's `http_sd`.
+/// Critical ones stay, so that `up == 0` can fire.
 async fn prometheus_targets(extract::State(api): extract::State<Api>) -> Result<Response, ConsulError> {
     consul::current_catalog(&api.state).await?;
     let prepare = crate::ops::catalog::settled(&api.state).map_ok(|catalog| move || render_targets(&catalog));
@@ -104,7 +106,8 @@ async fn prometheus_targets(extract::State(api): extract::State<Api>) -> Result<
 fn render_targets(catalog: &Catalog) -> Response {
     let targets = catalog.instances.iter().filter(|instance| instance.service.port != 0).map(|instance| {
         let service = &instance.service;
-        // These labels have the names that Prometheus gives them for Consul, so existing relabelling rules work.
+        // These labels have the names that Prometheus gives them for Consul,
+        // so existing relabelling rules work.
         let tags = format!(",{},", service.tags.join(","));
         let mut labels =
             json!({ "service": service.name, "member": instance.member, "__meta_consul_tags": tags });

@@ -11,7 +11,8 @@ use std::str::FromStr;
 
 /// The settings of a node that is about to start; see [`Node::builder`].
 ///
-/// All other settings come from `config.toml` in the data directory, as for `chinwag daemon`. Environment variables are ignored.
+/// All other settings come from `config.toml` in the data directory, as for `chinwag daemon`.
+/// Environment variables are ignored.
 #[must_use = "call `start`"]
 pub struct Builder {
     data: PathBuf,
@@ -42,7 +43,8 @@ impl Builder {
         self
     }
 
-    /// Creates an overlay with this node as its admin, unless the data directory already belongs to an overlay of this name.
+    /// Creates an overlay with this node as its admin, unless the data directory already belongs to an
+    /// overlay of this name.
     pub fn create(mut self, overlay: impl Into<String>) -> Self {
         self.overlay = Some(overlay.into());
         self
@@ -50,14 +52,15 @@ impl Builder {
 
     /// Joins an overlay with an invite, unless the data directory already belongs to that overlay.
     ///
-    /// The first start returns when this node has the inviter's keys, or ten seconds after the inviter has admitted it.
+    /// The first start returns when this node has the inviter's keys,
+    /// or ten seconds after the inviter has admitted it.
     pub fn join(mut self, invite: impl Into<String>) -> Self {
         self.invite = Some(invite.into());
         self
     }
 
-    /// Listens for other members at `PORT`, `IP`, `IP:PORT` or a multiaddr; port 0 is any free one. May be repeated. The default
-    /// is every interface, with the port of the previous start, 7171 or a free one.
+    /// Listens for other members at `PORT`, `IP`, `IP:PORT` or a multiaddr; port 0 is any free one. May be
+    /// repeated. The default is every interface, with the port of the previous start, 7171 or a free one.
     pub fn listen(mut self, address: impl Into<String>) -> Self {
         self.listen.push(address.into());
         self
@@ -69,7 +72,8 @@ impl Builder {
         self
     }
 
-    /// Also serves the HTTP API on a local socket, so that `chinwag -n NAME status` and the other commands reach this node.
+    /// Also serves the HTTP API on a local socket, so that `chinwag -n NAME status` and the other commands
+    /// reach this node.
     pub fn serve_api(mut self) -> Self {
         self.serves_api = true;
         self
@@ -77,15 +81,18 @@ impl Builder {
 
     /// Starts the node on the current tokio runtime, which needs its I/O and time drivers.
     ///
-    /// Without [`create`](Self::create) and [`join`](Self::join), the node stays a member of the data directory's overlay. If
-    /// there is none, writes fail with `no_overlay` until [`Node::join`] has succeeded.
+    /// Without [`create`](Self::create) and [`join`](Self::join), the node stays a member of the data
+    /// directory's overlay. If there is none, writes fail with `no_overlay` until [`Node::join`] has
+    /// succeeded.
     ///
     /// # Errors
-    /// `bad_request` for an invalid setting, `taken` if another node uses the data directory or the port, `has_overlay` if the
-    /// data directory belongs to another overlay, or the reason why the invite failed. Nothing is left running.
+    /// `bad_request` for an invalid setting, `taken` if another node uses the data directory or the port,
+    /// `has_overlay` if the data directory belongs to another overlay, or the reason why the invite failed.
+    /// Nothing is left running.
     pub async fn start(self) -> Result<Node> {
         let mut config = self.config()?;
-        // A first join runs after the start, as `chinwag join` does, because it then waits for the inviter's keys.
+        // A first join runs after the start, as `chinwag join` does,
+        // because it then waits for the inviter's keys.
         let first_invite = self.invite.filter(|_| overlay_of(&self.data).is_none());
         if first_invite.is_some() {
             config.join = None;

@@ -7,13 +7,14 @@ use chinwag_api::{DhtBlobQuery, DhtCellQuery, DhtOp, DhtWrite};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// The DHT, as one node reaches it; see [`Node::dht`](super::Node::dht). Only a few members, its *owners*, store each record.
+/// The DHT, as one node reaches it; see [`Node::dht`](super::Node::dht). Only a few members, its *owners*,
+/// store each record.
 ///
 /// A write returns when a majority of the owners has stored it durably, and a read asks a majority.
 ///
 /// # Errors
-/// Every method fails with `timeout` if too few owners answer; some may have stored a write then. A method that doesn't find its
-/// record fails with `inconclusive` if a member that may have the record is offline.
+/// Every method fails with `timeout` if too few owners answer; some may have stored a write then. A method
+/// that doesn't find its record fails with `inconclusive` if a member that may have the record is offline.
 #[derive(Clone, Copy)]
 #[must_use]
 pub struct Dht<'a> {

@@ -9,8 +9,8 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 
-/// The overlay's files, like `chinwag file`; see [`Node::files`](super::Node::files). Every member knows their names, and a few members
-/// store each chunk. A transfer holds only a few megabytes in memory.
+/// The overlay's files, like `chinwag file`; see [`Node::files`](super::Node::files). Every member knows
+/// their names, and a few members store each chunk. A transfer holds only a few megabytes in memory.
 #[derive(Clone, Copy)]
 #[must_use]
 pub struct Files<'a> {
@@ -29,7 +29,8 @@ impl<'a> Files<'a> {
         self
     }
 
-    /// Lets a put wait for these owners of each chunk, instead of a majority of those that are online and have room.
+    /// Lets a put wait for these owners of each chunk, instead of a majority of those that are online and
+    /// have room.
     pub fn wait(mut self, owners: Wait) -> Self {
         self.options.wait = Some(owners);
         self
@@ -41,12 +42,12 @@ impl<'a> Files<'a> {
         self
     }
 
-    /// Stores the bytes of `reader`, such as a `&[u8]` or a `tokio::fs::File`, and replaces the file of this name. A put that is
-    /// cancelled keeps nothing.
+    /// Stores the bytes of `reader`, such as a `&[u8]` or a `tokio::fs::File`, and replaces the file of this
+    /// name. A put that is cancelled keeps nothing.
     ///
     /// # Errors
-    /// `storage` if the file doesn't fit; `refused` if too few members are online for [`wait`](Self::wait); `no_overlay`; `bad_request` if
-    /// `name` is a path or looks like a hash.
+    /// `storage` if the file doesn't fit; `refused` if too few members are online for [`wait`](Self::wait);
+    /// `no_overlay`; `bad_request` if `name` is a path or looks like a hash.
     pub async fn put(self, name: &str, mut reader: impl AsyncRead + Unpin) -> Result<FileStored> {
         let mut put = Put::begin(self.state, name, self.options).await?;
         let mut buffer = vec![0; CHUNK_BYTES];
@@ -58,11 +59,12 @@ impl<'a> Files<'a> {
         }
     }
 
-    /// Writes the file with this hash, or the newest file of this name, to `writer`, and returns its length. Every byte is verified first.
+    /// Writes the file with this hash, or the newest file of this name, to `writer`, and returns its length.
+    /// Every byte is verified first.
     ///
     /// # Errors
-    /// `no_such_key` if the file or a part of it doesn't exist; `inconclusive` if only offline members may have it. After an error, the
-    /// written bytes are the start of the file.
+    /// `no_such_key` if the file or a part of it doesn't exist; `inconclusive` if only offline members may
+    /// have it. After an error, the written bytes are the start of the file.
     pub async fn get(self, name_or_hash: &str, mut writer: impl AsyncWrite + Unpin) -> Result<u64> {
         let query = FileGetQuery { offset: None, timeout_ms: self.options.timeout_ms };
         let mut download = files::get(self.state, name_or_hash, query).await?;
@@ -74,7 +76,8 @@ impl<'a> Files<'a> {
         Ok(download.total_bytes())
     }
 
-    /// Lists the files whose names match `pattern`, with their copies. After concurrent puts a name occurs several times.
+    /// Lists the files whose names match `pattern`, with their copies.
+    /// After concurrent puts a name occurs several times.
     ///
     /// # Errors
     /// `bad_request` if the pattern is too long.
@@ -99,7 +102,8 @@ impl<'a> Files<'a> {
         files::remove(self.state, name, FileRemoveQuery { purge: true }).await.map(drop)
     }
 
-    /// Brings back the file of this name that was removed or replaced last, or the removed file with this hash.
+    /// Brings back the file of this name that was removed or replaced last,
+    /// or the removed file with this hash.
     ///
     /// # Errors
     /// As for [`get`](Self::get) and [`put`](Self::put).

@@ -6,7 +6,8 @@ use crate::ops;
 use chinwag_api::InviteRequest;
 use std::time::Duration;
 
-/// An invite that is created when it is awaited. The result is its text, a secret until the invite is used up or has expired.
+/// An invite that is created when it is awaited.
+/// The result is its text, a secret until the invite is used up or has expired.
 ///
 /// # Errors
 /// `no_overlay`, `not_admin`, or `bad_request` for an option beyond its limit.

@@ -19,18 +19,19 @@ use tokio::io::{AsyncRead, AsyncReadExt as _};
 
 /// A member of an overlay, running on the current tokio runtime. Share it between tasks with an [`Arc`].
 ///
-/// Reads return this node's copy of the keys, without asking other members. A *pattern* matches whole keys: `*` is any text, `?`
-/// is any character, and a final slash selects all keys below it.
+/// Reads return this node's copy of the keys, without asking other members. A *pattern* matches whole keys:
+/// `*` is any text, `?` is any character, and a final slash selects all keys below it.
 ///
-/// Besides the errors that it lists, a method fails with `not_member` after this node was evicted, and with `leaving` after it
-/// has stopped. Dropping a node stops it like [`stop`](Self::stop), but without waiting.
+/// Besides the errors that it lists, a method fails with `not_member` after this node was evicted, and with
+/// `leaving` after it has stopped. Dropping a node stops it like [`stop`](Self::stop), but without waiting.
 pub struct Node {
     handle: Handle,
 }
 
 /// Starting and stopping.
 impl Node {
-    /// Prepares a node that keeps its identity and its copy of the keys in the directory `data`, which is created if necessary.
+    /// Prepares a node that keeps its identity and its copy of the keys in the directory `data`, which is
+    /// created if necessary.
     pub fn builder(data: impl Into<PathBuf>) -> Builder {
         Builder::new(data.into())
     }
@@ -47,13 +48,15 @@ impl Node {
         self.handle.state()
     }
 
-    /// Notifies the other members, and closes the data directory. The node stays a member, and can start again.
+    /// Notifies the other members, and closes the data directory.
+    /// The node stays a member, and can start again.
     pub async fn stop(self) {
         // If archiving fails after a client's leave request, the next start reports that the node has left.
         let _ = self.handle.shut_down(StopMode::Stop).await;
     }
 
-    /// Hands over the data that only this node has, leaves the overlay permanently, erases the node's key, and stops.
+    /// Hands over the data that only this node has, leaves the overlay permanently, erases the node's key,
+    /// and stops.
     ///
     /// # Errors
     /// If the handoff fails or doesn't finish within `timeout`. The node is stopped then, and still a member.
@@ -62,8 +65,8 @@ impl Node {
         left.and(self.handle.shut_down(StopMode::Stop).await)
     }
 
-    /// Waits until the node fails, or until a client of [its API](Builder::serve_api) requests a stop. Call [`stop`](Self::stop)
-    /// afterwards.
+    /// Waits until the node fails, or until a client of [its API](Builder::serve_api) requests a stop.
+    /// Call [`stop`](Self::stop) afterwards.
     ///
     /// # Errors
     /// The failure that has stopped the node, such as a disk error.
@@ -71,7 +74,8 @@ impl Node {
         self.handle.stopped().await.map(drop)
     }
 
-    /// The node's problems, such as a full disk; empty if it is healthy. It returns even while the disk hangs.
+    /// The node's problems, such as a full disk; empty if it is healthy.
+    /// It returns even while the disk hangs.
     pub async fn problems(&self) -> Vec<Problem> {
         ops::status::health(self.state()).await.problems
     }
@@ -89,8 +93,8 @@ impl Node {
         Write::new(self.state(), WriteOp::Del { key: key.into(), kind: None })
     }
 
-    /// Adds `by` to a counter, which starts at 0. Concurrent increments all count. [`WriteReply::count`](super::WriteReply::count)
-    /// is the new sum.
+    /// Adds `by` to a counter, which starts at 0. Concurrent increments all count.
+    /// [`WriteReply::count`](super::WriteReply::count) is the new sum.
     pub fn incr(&self, key: impl Into<String>, by: i64) -> Write<'_> {
         Write::new(self.state(), WriteOp::Incr { key: key.into(), by })
     }
@@ -113,7 +117,8 @@ impl Node {
 
     /// Combines writes, so that all or none are applied: `node.batch([node.del("a"), node.incr("n", 1)])`.
     ///
-    /// Other members can see a part of the batch for a moment. Call [`Write::wait`] on the batch, not on its parts.
+    /// Other members can see a part of the batch for a moment.
+    /// Call [`Write::wait`] on the batch, not on its parts.
     pub fn batch<'a>(&'a self, writes: impl IntoIterator<Item = Write<'a>>) -> Write<'a> {
         Write::batch(self.state(), writes)
     }
@@ -121,14 +126,16 @@ impl Node {
 
 /// Bringing keys back.
 impl Node {
-    /// Writes the keys of an export, like `chinwag data import`. `reader` is verified first, and may be a `&[u8]` or a
-    /// `tokio::fs::File`. Some values can't be written again: see [`Imported::is_complete`].
+    /// Writes the keys of an export, like `chinwag data import`. `reader` is verified first, and may be a
+    /// `&[u8]` or a `tokio::fs::File`. Some values can't be written again: see [`Imported::is_complete`].
     ///
-    /// To restore a snapshot, like `chinwag data restore`, name it in `options` and pass `tokio::io::empty()`.
+    /// To restore a snapshot, like `chinwag data restore`, name it in `options` and pass
+    /// `tokio::io::empty()`.
     ///
     /// # Errors
-    /// After `check_failed` (the file is damaged) and `no_such_key` (it has no matching key), nothing is written. After
-    /// `wait_not_met` the import has finished. Any other error of a [`Write`] names its line, and earlier batches stay written.
+    /// After `check_failed` (the file is damaged) and `no_such_key` (it has no matching key), nothing is
+    /// written. After `wait_not_met` the import has finished. Any other error of a [`Write`] names its line,
+    /// and earlier batches stay written.
     pub async fn import(&self, reader: impl AsyncRead + Unpin, options: ImportOptions) -> Result<Imported> {
         const PIECE_BYTES: usize = 256 * 1024;
         let body = futures::stream::try_unfold(reader, |mut reader| async move {
@@ -147,7 +154,8 @@ impl Node {
 
 /// Reads.
 impl Node {
-    /// Reads a key; `None` if it doesn't exist. [`Content::text`], [`Content::count`] and [`Content::elements`] unwrap the result.
+    /// Reads a key; `None` if it doesn't exist. [`Content::text`], [`Content::count`] and
+    /// [`Content::elements`] unwrap the result.
     ///
     /// # Errors
     /// `bad_request` or `too_large` if `key` is not a valid key.
@@ -180,7 +188,8 @@ impl Node {
         }
     }
 
-    /// Reads the keys that match `pattern` with their contents, sorted by key. The result is not an atomic snapshot.
+    /// Reads the keys that match `pattern` with their contents, sorted by key.
+    /// The result is not an atomic snapshot.
     ///
     /// # Errors
     /// As for [`keys`](Self::keys).
@@ -224,7 +233,8 @@ impl Node {
 
 /// The overlay.
 impl Node {
-    /// The member's name. With [`Builder::serve_api`] it has a suffix if another daemon of this user has the same name.
+    /// The member's name. With [`Builder::serve_api`] it has a suffix if another daemon of this user has the
+    /// same name.
     pub fn name(&self) -> &str {
         self.state().name().as_str()
     }
@@ -269,9 +279,9 @@ impl Node {
         InviteBuilder::new(self.state())
     }
 
-    /// Joins the overlay of `invite`, like `chinwag join`. A member only connects to the inviter, which helps if all addresses that
-    /// it knows are out of date. An evicted node joins with a new id; its keys that the overlay lacks are saved to `unsent-*.jsonl` in the
-    /// data directory.
+    /// Joins the overlay of `invite`, like `chinwag join`. A member only connects to the inviter, which helps
+    /// if all addresses that it knows are out of date. An evicted node joins with a new id; its keys that the
+    /// overlay lacks are saved to `unsent-*.jsonl` in the data directory.
     ///
     /// # Errors
     /// `has_overlay` if the node is a member of another overlay, or the reason why the invite failed.
@@ -281,8 +291,9 @@ impl Node {
         self.handle.opened().await
     }
 
-    /// Waits until all members, online or not, have confirmed that they have the same keys as this node, and have handed their
-    /// DHT records and files to all owners that have room. The reply names the full members and the unavailable files.
+    /// Waits until all members, online or not, have confirmed that they have the same keys as this node, and
+    /// have handed their DHT records and files to all owners that have room.
+    /// The reply names the full members and the unavailable files.
     ///
     /// # Errors
     /// `timeout`, with the names of the members that are not in sync; `no_overlay`.

@@ -74,7 +74,8 @@ async fn http_error(node: &Node, method: &str, path: &str, body: &str) -> Option
     chinwag_api::schema::from_json(http(node, method, path, body).await.1.as_bytes()).ok()
 }
 
-/// Asserts that the library has returned an error of `kind`, and that posting `body` to `path` returns the same error.
+/// Asserts that the library has returned an error of `kind`,
+/// and that posting `body` to `path` returns the same error.
 async fn assert_same_error<T>(node: &Node, library: Result<T>, kind: ErrorKind, path: &str, body: &str) {
     let library = library.map(drop).expect_err(path);
     let http = http_error(node, "POST", path, body).await.expect(path);
@@ -318,7 +319,8 @@ fn futures_are_send(builder: Builder) -> impl Future<Output = Result<()>> + Send
     }
 }
 
-/// The endpoints that a former member still serves. A new endpoint must fail on a former member, or be added here.
+/// The endpoints that a former member still serves.
+/// A new endpoint must fail on a former member, or be added here.
 const OPEN_TO_FORMER_MEMBERS: [(&str, &str); 21] = [
     ("GET", paths::ROOT),
     ("GET", paths::V1),

@@ -27,8 +27,8 @@ impl<'a> WatchBuilder<'a> {
         }
     }
 
-    /// Begins with a [`WatchItem::Cell`] for each matching key, and then [`WatchItem::Ready`]. No change is missed, but one that
-    /// happens meanwhile may repeat what a cell already shows.
+    /// Begins with a [`WatchItem::Cell`] for each matching key, and then [`WatchItem::Ready`].
+    /// No change is missed, but one that happens meanwhile may repeat what a cell already shows.
     pub fn current(mut self) -> Self {
         self.query.current = true;
         self
@@ -54,8 +54,8 @@ impl<'a> IntoFuture for WatchBuilder<'a> {
 
 /// The changes to the keys that match a pattern, as they become visible on this node.
 ///
-/// A watch that falls more than 4,096 changes behind returns [`WatchItem::Reset`], then the current cells, then
-/// [`WatchItem::Ready`]. It never slows the node down.
+/// A watch that falls more than 4,096 changes behind returns [`WatchItem::Reset`], then the current cells,
+/// then [`WatchItem::Ready`]. It never slows the node down.
 pub struct Watch {
     watcher: Watcher,
 }
@@ -104,7 +104,8 @@ impl Events {
     /// Waits for the next event. Cancel safe.
     ///
     /// # Errors
-    /// `busy` if the caller was too slow and has missed events; the next call continues. `leaving` after the node has stopped.
+    /// `busy` if the caller was too slow and has missed events; the next call continues.
+    /// `leaving` after the node has stopped.
     pub async fn next(&mut self) -> Result<Event> {
         let event = self.events.next().await.ok_or_else(stopping)?;
         let event: NodeEvent =

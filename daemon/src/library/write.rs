@@ -8,14 +8,16 @@ use chinwag_api::{Operation, WriteOp, WriteRequest};
 use std::path::Path;
 use std::time::Duration;
 
-/// A write that runs when it is awaited. It is durable on this node when it returns, and spreads to the other members by itself.
+/// A write that runs when it is awaited. It is durable on this node when it returns, and spreads to the other
+/// members by itself.
 ///
 /// # Errors
-/// After `wait_not_met` the write **is applied**, but fewer members have confirmed it than [`wait`](Self::wait) requires. It keeps
-/// spreading, so don't repeat it. After `leaving`, the node has stopped during the write, which may be applied.
+/// After `wait_not_met` the write **is applied**, but fewer members have confirmed it than
+/// [`wait`](Self::wait) requires. It keeps spreading, so don't repeat it. After `leaving`, the node has
+/// stopped during the write, which may be applied.
 ///
-/// After any other error nothing is written: `wrong_kind` if the key has another type, `condition_failed`, `read_only` on a node
-/// with the role `reader`, `too_large`, or `storage`.
+/// After any other error nothing is written: `wrong_kind` if the key has another type, `condition_failed`,
+/// `read_only` on a node with the role `reader`, `too_large`, or `storage`.
 #[must_use = "a write does nothing until it is awaited"]
 pub struct Write<'a> {
     state: &'a State,
@@ -47,8 +49,8 @@ impl<'a> Write<'a> {
         self
     }
 
-    /// Waits this long for [`wait`](Self::wait), also for offline members. Without a timeout, the wait fails at once if too few
-    /// members are online, and after ten seconds at the latest.
+    /// Waits this long for [`wait`](Self::wait), also for offline members. Without a timeout, the wait fails
+    /// at once if too few members are online, and after ten seconds at the latest.
     pub fn timeout(mut self, timeout: Duration) -> Self {
         self.request.timeout_ms = Some(to_ms(timeout));
         self
@@ -59,8 +61,8 @@ impl<'a> Write<'a> {
         self.change_ops(|op| op.ttl_ms = Some(to_ms(ttl)))
     }
 
-    /// Binds the value, element or flag to this node: it is hidden while the node is down, and deleted once the node has stopped or
-    /// restarted.
+    /// Binds the value, element or flag to this node: it is hidden while the node is down, and deleted once
+    /// the node has stopped or restarted.
     pub fn ephemeral(self) -> Self {
         self.change_ops(|op| op.ephemeral = true)
     }
@@ -70,7 +72,8 @@ impl<'a> Write<'a> {
         self.change_ops(|op| op.field.push(name.to_owned()))
     }
 
-    /// Lets a delete remove only this type. That resolves a `conflict`: a key that members wrote concurrently with several types.
+    /// Lets a delete remove only this type. That resolves a `conflict`: a key that members wrote concurrently
+    /// with several types.
     pub fn only_kind(self, only: CellKind) -> Self {
         self.change_ops(|operation| {
             if let WriteOp::Del { kind, .. } = &mut operation.op {
@@ -79,13 +82,15 @@ impl<'a> Write<'a> {
         })
     }
 
-    /// Writes only if `condition` holds on this node. Two nodes can both succeed at the same time, so this is no lock.
+    /// Writes only if `condition` holds on this node.
+    /// Two nodes can both succeed at the same time, so this is no lock.
     pub fn only_if(self, condition: Condition) -> Self {
         self.change_ops(|op| op.condition = Some(condition.clone()))
     }
 
-    /// Saves the deleted values first, in a file for [`Node::import`](super::Node::import): [`WriteReply::undo_file`]. Only a
-    /// delete, or a batch of deletes, can have an undo. It fails with `busy` if other clients keep writing the key.
+    /// Saves the deleted values first, in a file for [`Node::import`](super::Node::import):
+    /// [`WriteReply::undo_file`]. Only a delete, or a batch of deletes, can have an undo.
+    /// It fails with `busy` if other clients keep writing the key.
     pub fn with_undo(mut self) -> Self {
         self.request.undo = true;
         self

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-/// Delays that double up to a maximum. Each is shortened at random by up to a half, so that machines that have failed together
-/// don't try again together.
+/// Delays that double up to a maximum. Each is shortened at random by up to a half, so that machines that
+/// have failed together don't try again together.
 #[derive(Debug)]
 pub(crate) struct Backoff {
     next: Duration,

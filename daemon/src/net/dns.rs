@@ -1,8 +1,10 @@
-//! Resolves members' DNS names with the system's resolver. Nothing is cached here, so each dial gets the current address.
+//! Resolves members' DNS names with the system's resolver. Nothing is cached here, so each dial gets the
+//! current address.
 //!
-//! The system's call blocks, and can't be cancelled. So it runs on a thread of its own: on tokio's blocking pool, a resolver that
-//! hangs would delay the end of the runtime. Concurrent lookups of one name share a thread, and a lookup counts against
-//! [`DNS_LOOKUPS_MAX`] until the call returns, even after its caller's timeout.
+//! The system's call blocks, and can't be cancelled. So it runs on a thread of its own: on tokio's blocking
+//! pool, a resolver that hangs would delay the end of the runtime. Concurrent lookups of one name share a
+//! thread, and a lookup counts against [`DNS_LOOKUPS_MAX`] until the call returns,
+//! even after its caller's timeout.
 
 use chinwag_base::limits::DNS_LOOKUPS_MAX;
 use chinwag_base::{Address, HostAddress, HostName};

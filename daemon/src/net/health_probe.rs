@@ -1,6 +1,7 @@
 //! Runs the HTTP and TCP checks of services.
 //!
-//! An output is replicated to all members, so it has neither the URL nor the response's body, which may contain secrets.
+//! An output is replicated to all members, so it has neither the URL nor the response's body, which may
+//! contain secrets.
 
 use super::dns;
 use chinwag_api::{HealthStatus, Probe, human};
@@ -107,7 +108,8 @@ fn http_request(
     Ok((target, request))
 }
 
-/// Parses `HOST:PORT`. Returns `None` for an invalid host or port, and for a user name, which the request would ignore.
+/// Parses `HOST:PORT`. Returns `None` for an invalid host or port, and for a user name,
+/// which the request would ignore.
 fn target(authority: &Authority, default_port: Option<u16>) -> Option<Target> {
     let port = match authority.as_str().strip_prefix(authority.host())? {
         "" => default_port?,

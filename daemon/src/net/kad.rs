@@ -1,17 +1,19 @@
-//! libp2p's Kademlia (Maymounkov and Mazières, IPTPS 2002): iterative lookups among members, and blobs for other programs.
+//! libp2p's Kademlia (Maymounkov and Mazières, IPTPS 2002): iterative lookups among members,
+//! and blobs for other programs.
 //!
 //! ```text
 //!  members ────────── admission ────────── members' swarm ── NoDialKad ── RoutingTable, Lookups
 //!  external clients ─ connection limits ── gateway's swarm ─ NoDialKad ── ReadOnlyStore ── BlobStore
 //! ```
 //!
-//! - **Members** send each other only `FIND_NODE`. The k-buckets hold live members, connected or not (`routing_table`). A lookup
-//!   (`lookups`) asks membership for each connection that it needs, so its dials are bounded and pass admission. Records then
-//!   travel on the DHT's own lane; `ops::dht` decides when a lookup runs.
-//! - **The gateway** (`--open`) is a second swarm with its own key. It serves identify, ping and Kademlia to any libp2p
-//!   program, within limits.
-//! - **The gateway serves only blobs**, as raw bytes under `/chinwag/blob/<BLAKE3 in hexadecimal>`, because the receiver can
-//!   verify them by their hash.
+//! - **Members** send each other only `FIND_NODE`. The k-buckets hold live members, connected or not
+//!   (`routing_table`). A lookup (`lookups`) asks membership for each connection that it needs, so its dials
+//!   are bounded and pass admission. Records then travel on the DHT's own lane;
+//!   `ops::dht` decides when a lookup runs.
+//! - **The gateway** (`--open`) is a second swarm with its own key. It serves identify, ping and Kademlia to
+//!   any libp2p program, within limits.
+//! - **The gateway serves only blobs**, as raw bytes under `/chinwag/blob/<BLAKE3 in hexadecimal>`, because
+//!   the receiver can verify them by their hash.
 //! - **Puts and provider records are refused.** Writes go through the API, which replicates them.
 
 pub(crate) mod blob_store;
@@ -48,8 +50,8 @@ pub(crate) const BUCKET_SIZE: NonZeroUsize = kad::K_VALUE;
 const REPLICATION: NonZeroUsize =
     NonZeroUsize::new(chinwag_dht::OWNERS_DEFAULT).expect("a record has owners");
 
-/// The settings of both swarms. All background jobs are off: the overlay hands off records itself, and membership
-/// fills the routing table.
+/// The settings of both swarms. All background jobs are off: the overlay hands off records itself, and
+/// membership fills the routing table.
 fn config() -> kad::Config {
     let mut config = kad::Config::new(PROTOCOL);
     config

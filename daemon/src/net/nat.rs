@@ -1,12 +1,14 @@
 //! NAT traversal: this node's external addresses.
 //!
-//! - `external_addresses` collects the addresses that peers observe, the router forwards, and the operator announces.
+//! - `external_addresses` collects the addresses that peers observe, the router forwards,
+//!   and the operator announces.
 //! - `mapper` decides when to request a port mapping, and `mapped_port` speaks the router's protocols.
-//! - `rendezvous` encrypts the addresses that members exchange through the BitTorrent DHT when all have moved.
+//! - `rendezvous` encrypts the addresses that members exchange through the BitTorrent DHT when all have
+//!   moved.
 //! - `report` describes the result for `status` and `doctor`.
 //!
-//! Hole punching and the choice of relays are in `chinwag_membership`, circuits in `transport::relay`. The steps, of which none
-//! runs on one LAN:
+//! Hole punching and the choice of relays are in `chinwag_membership`, circuits in `transport::relay`.
+//! The steps, of which none runs on one LAN:
 //!
 //! | when | step | module |
 //! |---|---|---|

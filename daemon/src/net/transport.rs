@@ -7,16 +7,18 @@
 //!                                                     └── Network::send (never waits)
 //! ```
 //!
-//! - **Admission** ([`admission`]) is a step of the transport: on a connection's first substream both sides send their
-//!   grants. The swarm only learns of admitted connections, so no behaviour handles an unauthenticated peer.
-//! - **Lanes** (`handler`): each connection has three long-lived substreams, one per [`Lane`], opened by the dialler. Frames
-//!   have a length prefix, so a probe takes one round trip and never waits behind data.
-//! - **Sending** puts a frame into a queue, from which the connection's task writes it. The queues are bounded; the lane
-//!   determines what happens when one is full.
-//! - **Receiving** goes through [`Inbox`], which delivers connections first, then probes, then the frames of the peer that has
-//!   cost least time. While a lane's queue is full the lane is not read, and the transport's flow control slows the sender down.
-//! - **One connection per peer**: both ends keep the same connection (`links`), and prefer a direct one to a circuit
-//!   through a `relay`.
+//! - **Admission** ([`admission`]) is a step of the transport: on a connection's first substream both sides
+//!   send their grants. The swarm only learns of admitted connections, so no behaviour handles an
+//!   unauthenticated peer.
+//! - **Lanes** (`handler`): each connection has three long-lived substreams, one per [`Lane`], opened by the
+//!   dialler. Frames have a length prefix, so a probe takes one round trip and never waits behind data.
+//! - **Sending** puts a frame into a queue, from which the connection's task writes it.
+//!   The queues are bounded; the lane determines what happens when one is full.
+//! - **Receiving** goes through [`Inbox`], which delivers connections first, then probes, then the frames of
+//!   the peer that has cost least time. While a lane's queue is full the lane is not read, and the
+//!   transport's flow control slows the sender down.
+//! - **One connection per peer**: both ends keep the same connection (`links`), and prefer a direct one to a
+//!   circuit through a `relay`.
 
 mod address;
 pub(crate) mod admission;
@@ -88,17 +90,21 @@ const DRAIN_MS_MAX: u64 = 30_000;
 const CLOSE_MS_MAX: u64 = 500;
 /// Connections established within this time of each other count as dialled at the same time.
 const SIMULTANEOUS_DIAL_WINDOW_MS: u64 = 2 * DIAL_MS_MAX;
-/// QUIC's idle timeout. QUIC reports no resets, so the timeout must not be much longer than SWIM's suspicion timeout.
+/// QUIC's idle timeout. QUIC reports no resets, so the timeout must not be much longer than SWIM's suspicion
+/// timeout.
 const QUIC_IDLE_MS_MAX: u32 = 8_000;
 /// Interval of QUIC keep-alives: short enough that an idle connection survives the loss of one.
 const QUIC_KEEP_ALIVE_MS: u64 = 2_500;
-/// QUIC's receive window per stream: two of the largest frames, so that one can be read while the next arrives.
+/// QUIC's receive window per stream: two of the largest frames,
+/// so that one can be read while the next arrives.
 const QUIC_STREAM_WINDOW_BYTES: u32 = 2 * 1024 * 1024;
-/// QUIC's receive window per connection: the maximum amount of data that a peer, admitted or not, can make this node buffer.
+/// QUIC's receive window per connection: the maximum amount of data that a peer, admitted or not, can make
+/// this node buffer.
 const QUIC_CONNECTION_WINDOW_BYTES: u32 = 4 * 1024 * 1024;
-/// Maximum substreams of one connection: three lanes, identify both ways, one Kademlia request for each lookup and for an
-/// abandoned one in either direction, and some that are closing. Yamux closes a connection that has more, and buffers up to 256
-/// KiB for each, also before admission: with those for circuits, 320 MiB at worst for 32 unauthenticated peers.
+/// Maximum substreams of one connection: three lanes, identify both ways, one Kademlia request for each
+/// lookup and for an abandoned one in either direction, and some that are closing. Yamux closes a connection
+/// that has more, and buffers up to 256 KiB for each, also before admission: with those for circuits, 320 MiB
+/// at worst for 32 unauthenticated peers.
 const STREAMS_MAX: usize = 14 + 2 * (KAD_LOOKUPS_MAX + 1);
 /// Minimum time before a connection can be evicted from a full admission queue.
 const ADMISSION_GRACE_MS: u64 = 1_000;
@@ -168,13 +174,14 @@ pub(crate) struct Network {
 }
 
 impl Network {
-    /// The heartbeat of the task that owns the swarm, from which the health check detects that the task is stuck.
+    /// The heartbeat of the task that owns the swarm, from which the health check detects that the task is
+    /// stuck.
     pub(crate) fn progress(&self) -> &Progress {
         &self.progress
     }
 
-    /// Queues a frame for a peer without waiting. On the probe lane it replaces a queued frame of the same `slot`; a full
-    /// gossip lane drops its oldest frames; a full bulk lane refuses the frame.
+    /// Queues a frame for a peer without waiting. On the probe lane it replaces a queued frame of the same
+    /// `slot`; a full gossip lane drops its oldest frames; a full bulk lane refuses the frame.
     ///
     /// # Errors
     /// See [`SendError`].
@@ -186,21 +193,23 @@ impl Network {
         route.ok_or(SendError::NotConnected)?.push(lane, slot, bytes)
     }
 
-    /// Dials `peer` at these addresses. The result is one [`NetEvent::Connected`] or [`NetEvent::DialFailed`]. For a relayed
-    /// peer the result is [`NetEvent::Rerouted`] or no event. Has no effect while the peer is connected directly, or being
-    /// dialled at the same addresses. Returns false if too many requests are queued.
+    /// Dials `peer` at these addresses. The result is one [`NetEvent::Connected`] or
+    /// [`NetEvent::DialFailed`]. For a relayed peer the result is [`NetEvent::Rerouted`] or no event. Has no
+    /// effect while the peer is connected directly, or being dialled at the same addresses.
+    /// Returns false if too many requests are queued.
     pub(crate) fn dial(&self, peer: NodeId, addresses: Vec<Address>) -> bool {
         self.commands.try_send(Command::Dial(peer, addresses)).is_ok()
     }
 
-    /// Dials `peer` through each of `relays` in turn; success is reported as [`NetEvent::Connected`], failure not at all.
-    /// An existing connection is closed first if it uses an unlisted relay; otherwise it stays, and nothing is dialled.
+    /// Dials `peer` through each of `relays` in turn; success is reported as [`NetEvent::Connected`], failure
+    /// not at all. An existing connection is closed first if it uses an unlisted relay; otherwise it stays,
+    /// and nothing is dialled.
     pub(crate) fn dial_through(&self, peer: NodeId, relays: Vec<NodeId>) {
         let _full = self.commands.try_send(Command::DialThrough(peer, relays));
     }
 
-    /// Closes the connection to a peer after all queued frames and a goodbye are written, or after half a second. Further frames
-    /// are refused.
+    /// Closes the connection to a peer after all queued frames and a goodbye are written, or after half a
+    /// second. Further frames are refused.
     pub(crate) fn close(&self, peer: NodeId) {
         let route = lock(&self.connected_peers).get(&peer).cloned();
         if let Some(peer) = route {
@@ -208,15 +217,16 @@ impl Network {
         }
     }
 
-    /// Partitions this node from exactly these peers, as if their packets were lost: their lanes are neither read nor
-    /// written, dials time out, and their connections stay unanswered. For `chinwag lab` only.
+    /// Partitions this node from exactly these peers, as if their packets were lost: their lanes are neither
+    /// read nor written, dials time out, and their connections stay unanswered. For `chinwag lab` only.
     pub(crate) fn cut(&self, peers: BTreeSet<NodeId>) {
         let connected_peers = lock(&self.connected_peers);
         connected_peers.iter().for_each(|(id, peer)| peer.set_cut(peers.contains(id)));
         self.shared.set_cut(peers);
     }
 
-    /// Also listens on these addresses, as far as they can be bound. Returns false if too many requests are queued.
+    /// Also listens on these addresses, as far as they can be bound.
+    /// Returns false if too many requests are queued.
     pub(crate) fn listen(&self, addresses: Vec<Address>) -> bool {
         self.commands.try_send(Command::Listen(addresses)).is_ok()
     }
@@ -233,9 +243,9 @@ impl Network {
         buckets.await.ok()
     }
 
-    /// Finds the members nearest to a Kademlia key by an iterative lookup, after the lookups that are queued. It reports
-    /// [`NetEvent::LookupDial`] for each connection that it needs. `cause` labels it in the metrics. `None` if it doesn't finish
-    /// within `timeout` or its limit of steps.
+    /// Finds the members nearest to a Kademlia key by an iterative lookup, after the lookups that are queued.
+    /// It reports [`NetEvent::LookupDial`] for each connection that it needs.
+    /// `cause` labels it in the metrics. `None` if it doesn't finish within `timeout` or its limit of steps.
     pub(crate) async fn lookup(&self, key: Vec<u8>, cause: String, timeout: Duration) -> Option<Lookup> {
         *lock(&self.kad_stats).lookups.entry(cause).or_default() += 1;
         let run = async {
@@ -249,7 +259,8 @@ impl Network {
         lookup
     }
 
-    /// Answers a [`NetEvent::LookupDial`] whose peer won't be dialled, so that the lookup doesn't wait for it.
+    /// Answers a [`NetEvent::LookupDial`] whose peer won't be dialled,
+    /// so that the lookup doesn't wait for it.
     pub(crate) fn refuse_lookup_dial(&self, peer: NodeId) {
         let _full = self.commands.try_send(Command::RefuseLookupDial(peer));
     }
@@ -263,7 +274,8 @@ impl Network {
         self.shared.clocks().clone()
     }
 
-    /// Closes all connections with a goodbye and stops listening. Takes about a second at most. The inbox ends.
+    /// Closes all connections with a goodbye and stops listening. Takes about a second at most.
+    /// The inbox ends.
     pub(crate) async fn shutdown(self) {
         let (stopped, done) = oneshot::channel();
         if self.commands.send(Command::Shutdown(stopped)).await.is_ok() {
@@ -272,7 +284,8 @@ impl Network {
     }
 }
 
-/// Starts the network. When this returns, all listeners are bound, and the first event is [`NetEvent::Listening`].
+/// Starts the network. When this returns, all listeners are bound, and the first event is
+/// [`NetEvent::Listening`].
 ///
 /// # Errors
 /// See [`NetworkError`]. No task or listener is left running.

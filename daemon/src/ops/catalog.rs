@@ -1,7 +1,7 @@
 //! The catalog: the services in the replicated state, joined with this daemon's view of the members.
 //!
-//! A member's health and its address are added here and never written. So each side of a partition lists the instances that it
-//! reaches, and a member that moves to another network writes nothing.
+//! A member's health and its address are added here and never written. So each side of a partition lists the
+//! instances that it reaches, and a member that moves to another network writes nothing.
 
 mod address;
 
@@ -24,8 +24,9 @@ use tokio::sync::watch;
 /// Returns the catalog. It is cached until a service, a member or a connection changes.
 ///
 /// # Errors
-/// `not_member` on a former member, `no_overlay` before `init` and `join`, `leaving` during the shutdown, and `busy` while a new
-/// member waits for the overlay's state. None of them may be mistaken for an empty catalog.
+/// `not_member` on a former member, `no_overlay` before `init` and `join`, `leaving` during the shutdown, and
+/// `busy` while a new member waits for the overlay's state.
+/// None of them may be mistaken for an empty catalog.
 pub(crate) async fn current(state: &State) -> Result<Arc<Catalog>, Failure> {
     state.overlay_engine().await?;
     state.services().catalog(derive(state)).await
@@ -34,7 +35,8 @@ pub(crate) async fn current(state: &State) -> Result<Arc<Catalog>, Failure> {
 /// Like [`current`], for an answer that lists instances.
 ///
 /// # Errors
-/// Also `busy` while a member with services is connecting, and not known to have been online: its instances may work.
+/// Also `busy` while a member with services is connecting, and not known to have been online:
+/// its instances may work.
 pub(crate) async fn settled(state: &State) -> Result<Arc<Catalog>, Failure> {
     let catalog = current(state).await?;
     let is_unknown = |member: &&CatalogMember| {
@@ -51,12 +53,14 @@ pub(crate) async fn settled(state: &State) -> Result<Arc<Catalog>, Failure> {
     }
 }
 
-/// Subscribes to possible changes of the catalog. Subscribe before calling [`current`], so that no change is missed.
+/// Subscribes to possible changes of the catalog.
+/// Subscribe before calling [`current`], so that no change is missed.
 pub(crate) fn changes(state: &State) -> watch::Receiver<u64> {
     state.services().watch_catalog()
 }
 
-/// Like [`current`], but also while the overlay's state is arriving. Only the entries of this member are complete then.
+/// Like [`current`], but also while the overlay's state is arriving.
+/// Only the entries of this member are complete then.
 pub(super) async fn current_or_partial(state: &State) -> Result<Arc<Catalog>, Failure> {
     match current(state).await {
         Err(failure) if failure.kind == Kind::Busy => Ok(Arc::new(assemble(state).await?.0)),
@@ -99,7 +103,8 @@ async fn assemble(state: &State) -> Result<(Catalog, bool), Failure> {
     publishers.sort_by(|a, b| a.member.name.cmp(&b.member.name));
     let mut instances: Vec<Instance> =
         publishers.iter().flat_map(Publisher::instances).take(CATALOG_INSTANCES_MAX).collect();
-    // A newcomer may have services of its own. Any other member keeps answering from its state during a transfer.
+    // A newcomer may have services of its own.
+    // Any other member keeps answering from its state during a transfer.
     let is_partial = is_loading && (is_newcomer || instances.is_empty());
     // The sort is stable, and keeps the order of members and ids.
     instances.sort_by(|a, b| a.service.name.cmp(&b.service.name));
@@ -190,8 +195,8 @@ impl Publisher {
     }
 }
 
-/// The check `serfHealth`. Its id and name are Consul's, because clients look for them. A connecting member keeps its last
-/// known status.
+/// The check `serfHealth`. Its id and name are Consul's, because clients look for them.
+/// A connecting member keeps its last known status.
 fn member_check(name: &str, state: MemberState, was_online: bool) -> HealthCheck {
     // One output for all online states, so that a refuted suspicion wakes no client.
     let (status, output) = match was_online {

@@ -1,4 +1,5 @@
-//! Listing and reloading the settings. The log filter and the tags change at once; other settings need a restart.
+//! Listing and reloading the settings. The log filter and the tags change at once;
+//! other settings need a restart.
 
 use crate::config::Config;
 use crate::engine::State;
@@ -68,7 +69,8 @@ async fn read_again(active: &Config) -> Result<Config, Failure> {
     })?
 }
 
-/// Lists the `active` settings, each with its value in `next` if that differs, and checks that `next` could listen.
+/// Lists the `active` settings, each with its value in `next` if that differs,
+/// and checks that `next` could listen.
 fn compare(state: &State, active: &Config, next: &Config) -> Settings {
     let mut listing = active.settings();
     let mut own_ports: Vec<u16> = state.addresses().iter().map(|address| address.socket.port()).collect();

@@ -12,12 +12,13 @@ use chinwag_os::clock;
 use std::time::Duration;
 use tokio::time::sleep;
 
-/// Polling starts fast, because most waits take a few round trips, and slows down to a quarter of the time waited.
+/// Polling starts fast, because most waits take a few round trips,
+/// and slows down to a quarter of the time waited.
 const POLL_INTERVAL_MIN_MS: u64 = 2;
 const POLL_INTERVAL_MAX_MS: u64 = 100;
 
-/// Asks all online members until they agree and have handed off their records. A timeout is not an error: the reply lists the
-/// members that haven't.
+/// Asks all online members until they agree and have handed off their records.
+/// A timeout is not an error: the reply lists the members that haven't.
 pub(crate) async fn wait(state: &State, query: ConvergenceQuery) -> Result<Convergence, Failure> {
     // Whole microseconds, which a client can pass back without loss.
     let began = query.began.unwrap_or(u64::MAX).min(clock::now().as_nanos() / 1_000);

@@ -44,7 +44,8 @@ pub(crate) async fn diff(state: &State, name: String) -> Result<Diff, Failure> {
     state.member_engine().await?.query(compare).await?
 }
 
-/// The error for a member that is not connected. A node knows a peer's vector clock only while that peer is connected.
+/// The error for a member that is not connected.
+/// A node knows a peer's vector clock only while that peer is connected.
 fn not_connected_failure(member: &ReachMember) -> Failure {
     Failure::new(
         Kind::Refused,

@@ -1,8 +1,8 @@
 //! Evicts a member.
 //!
-//! Evicting an admin also voids the grants and evictions that this admin has signed. The evicting node signs them again, unless
-//! the request excludes them. It can't renew those that haven't reached it: their nodes lose their grants, or become members
-//! with an unsettled eviction.
+//! Evicting an admin also voids the grants and evictions that this admin has signed. The evicting node signs
+//! them again, unless the request excludes them. It can't renew those that haven't reached it: their nodes
+//! lose their grants, or become members with an unsettled eviction.
 
 use super::grants::{announced_grants, not_admin_failure};
 use super::member_name::{NamedNode, resolve_with_former};
@@ -23,8 +23,8 @@ use tokio::time::Instant;
 /// Time that an eviction waits for all connected members to store it.
 const ACK_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Signs, broadcasts and stores an eviction. With the root code (the overlay's recovery secret), even a node that is no longer a
-/// member can evict.
+/// Signs, broadcasts and stores an eviction. With the root code (the overlay's recovery secret), even a node
+/// that is no longer a member can evict.
 pub(crate) async fn evict(state: &State, request: EvictRequest) -> Result<Evicted, Failure> {
     let EvictRequest { member, root, renew, readmit, dry_run } = request;
     let engine = state.engine().await?;
@@ -55,7 +55,8 @@ pub(crate) async fn evict(state: &State, request: EvictRequest) -> Result<Evicte
         engine
             .persist_members(&format!("{name} is evicted, but this machine could not store the eviction"))
             .await?;
-        // The catalog ignores the keys of a former member, so the eviction is complete even if this daemon can't write.
+        // The catalog ignores the keys of a former member, so the eviction is complete even if this daemon
+        // can't write.
         let _ = super::services::keys::replace(state, id, Vec::new()).await;
     }
     Ok(Evicted { name, id, renewed, offline, informed, connected, after_ms })
@@ -90,8 +91,8 @@ fn parse_root_code(code: &str, overlay: &Credentials) -> Result<RootCode, Failur
 
 /// Signs the eviction, and signs again the voided grants and evictions that `is_renewed` selects.
 ///
-/// A stolen key may have appointed admins, so a renewed grant has the role `member` at most. The nodes in `readmit`, which the
-/// evicted admin had evicted, become members again, and are pardoned.
+/// A stolen key may have appointed admins, so a renewed grant has the role `member` at most.
+/// The nodes in `readmit`, which the evicted admin had evicted, become members again, and are pardoned.
 fn sign_changes(
     engine: &Engine,
     overlay: &Credentials,
@@ -137,7 +138,8 @@ fn sign_changes(
             renewed.push(Renewed { name: name.to_string(), id: announced.node(), evicted: false });
         }
     }
-    // The evictions of the nodes in `readmit` are void now. So are their grants, if the evicted admin had invited them.
+    // The evictions of the nodes in `readmit` are void now.
+    // So are their grants, if the evicted admin had invited them.
     let is_voided = |node: &&NodeId| before.eviction(node).is_some() && after.removal(node).is_none();
     for node in readmit.iter().filter(is_voided).filter(|node| **node != me.id()) {
         match members.iter().map(|(_, announced)| announced).find(|announced| announced.node() == *node) {
@@ -153,7 +155,8 @@ fn sign_changes(
     changes.extend(root.and_then(|_| after.sign_pardon(me, own.clone(), me.id())));
     let must_evict_again = |evicted: &&Removal| {
         let node = evicted.node();
-        // An eviction that missed because of rank is not renewed, or a stolen admin could have its equals evicted.
+        // An eviction that missed because of rank is not renewed,
+        // or a stolen admin could have its equals evicted.
         let has_ended = unevicted_grant(&before, members, node).is_none() && after.eviction(&node).is_none();
         has_ended && is_renewed(&node) && !readmit.contains(&node) && node != me.id()
     };

@@ -38,7 +38,8 @@ fn with_evidence(node: &Node, reporter: &Reporter, now: Moment, member: Member) 
     let membership = node.membership();
     let evidence =
         membership.evidence(&member.id).map(|entry| describe_evidence(reporter, now, entry)).collect();
-    // A member on this machine is reachable even if the machine is offline, so isolation doesn't explain its state.
+    // A member on this machine is reachable even if the machine is offline,
+    // so isolation doesn't explain its state.
     let is_local = address::is_here(&member.addresses, &membership.record().statement().addresses);
     let problems = isolation_problem(node, reporter, now).filter(|_| !is_local).into_iter().collect();
     Explanation { phi_down: membership.phi_down(), problems, evidence, member }

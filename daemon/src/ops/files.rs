@@ -1,7 +1,8 @@
 //! Puts, gets, lists and removes files.
 //!
-//! [`chinwag_node::files`] has the rules for names and pins, and [`chinwag_api::file`] the format. The operations here move the
-//! bytes: they stream, so a transfer holds a few chunks in memory regardless of the file's size.
+//! [`chinwag_node::files`] has the rules for names and pins, and [`chinwag_api::file`] the format. The
+//! operations here move the bytes: they stream, so a transfer holds a few chunks in memory regardless of the
+//! file's size.
 
 mod adopt;
 mod blobs;
@@ -35,7 +36,8 @@ use chinwag_os::hints::quote;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// How long a change of a name waits for the online members, so that a command that follows on one of them sees the change.
+/// How long a change of a name waits for the online members, so that a command that follows on one of them
+/// sees the change.
 const NAME_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Lists the named files, or the removed ones.
@@ -117,8 +119,8 @@ pub(crate) async fn remove(
     }
 }
 
-/// Brings back the file of this name that was removed last, or the removed file with this hash. Each of its blobs is put again, because
-/// the owners may release the old pin at any time.
+/// Brings back the file of this name that was removed last, or the removed file with this hash.
+/// Each of its blobs is put again, because the owners may release the old pin at any time.
 pub(crate) async fn restore(
     state: &Arc<State>,
     name_or_hash: &str,
@@ -164,7 +166,8 @@ fn parse_name(text: &str) -> Result<FileName, Failure> {
     })
 }
 
-/// The error for a name without a file. It says whether the file was removed, or may be known to offline members only.
+/// The error for a name without a file. It says whether the file was removed,
+/// or may be known to offline members only.
 async fn no_such_file(engine: &Engine, name: FileName) -> Result<Failure, Failure> {
     let failure = engine.query(move |node, reporter, _| {
         let failure = Failure::new(Kind::NoSuchKey, format!("no such file: {name}"));

@@ -20,8 +20,8 @@ pub(super) async fn announced_grants(engine: &Engine) -> Result<Vec<(Name, Grant
     Ok(grants.await?)
 }
 
-/// Lists the admins by rank, then the other members, then the evicted nodes. It also works on a former member, whose user may
-/// need the list before an eviction with the root code.
+/// Lists the admins by rank, then the other members, then the evicted nodes.
+/// It also works on a former member, whose user may need the list before an eviction with the root code.
 pub(crate) async fn list(state: &State) -> Result<Grants, Failure> {
     let engine = state.engine().await?;
     engine.require_overlay()?;
@@ -115,8 +115,8 @@ pub(crate) async fn grant(state: &State, request: GrantRequest) -> Result<GrantR
     Ok(grant_row(name, &grant, if grant.is_by_root() { "root".to_owned() } else { by }))
 }
 
-/// One problem for each unsettled eviction, and one if the access list may have dropped an eviction. Empty unless this node is
-/// an admin.
+/// One problem for each unsettled eviction, and one if the access list may have dropped an eviction.
+/// Empty unless this node is an admin.
 pub(crate) fn eviction_problems(node: &Node, reporter: &Reporter, _: Moment) -> Vec<Problem> {
     let membership = node.membership();
     let mut problems = Vec::new();

@@ -1,8 +1,9 @@
 //! Writes the keys of an export: an import, the restore of a snapshot, and the undo of a delete.
 //!
-//! For each page of the file ([`source`]), the present keys are read, and the writes that turn them into the file's keys are planned
-//! ([`plan`]) and written in batches. A key is written only if it still has the version that was read, so an import never overwrites
-//! a value that it hasn't seen. Planning again after an interruption continues the import.
+//! For each page of the file ([`source`]), the present keys are read, and the writes that turn them into the
+//! file's keys are planned ([`plan`]) and written in batches. A key is written only if it still has the
+//! version that was read, so an import never overwrites a value that it hasn't seen.
+//! Planning again after an interruption continues the import.
 
 mod consul;
 mod plan;
@@ -36,7 +37,8 @@ use tokio::task::spawn_blocking;
 /// [`Imported::is_complete`].
 ///
 /// # Errors
-/// If the file is damaged or has no matching key, nothing is written. After a refused batch, the earlier batches stay written.
+/// If the file is damaged or has no matching key, nothing is written. After a refused batch, the earlier
+/// batches stay written.
 pub(crate) async fn import(
     state: &State,
     query: ImportQuery,
@@ -80,7 +82,8 @@ pub(crate) async fn import(
     Ok(import.done)
 }
 
-/// Deletes a key that can't exist. That is refused like any write, and its wait is for all writes that this daemon has.
+/// Deletes a key that can't exist. That is refused like any write,
+/// and its wait is for all writes that this daemon has.
 async fn write_nothing(
     state: &State,
     query: &ImportQuery,
@@ -163,7 +166,8 @@ impl<'a> Import<'a> {
             wanted.content.types().iter().any(|content| present.content.has_type(content.kind()))
         };
         let is_added = existing == Existing::AddType && !present.as_ref().is_some_and(has_type);
-        // For `Fail`, the key is expected to be absent. The write's condition refuses the batch, and describes the key.
+        // For `Fail`, the key is expected to be absent. The write's condition refuses the batch, and
+        // describes the key.
         let expected = present.as_ref().filter(|_| existing != Existing::Fail);
         let compared = expected.filter(|_| !is_added);
         let mut plan = Plan::new(&wanted, compared, clock::wall().unix_ms());
@@ -198,7 +202,8 @@ impl<'a> Import<'a> {
         Ok(None)
     }
 
-    /// Saves the values that the batch overwrites, and writes it without the keys that other clients have written since the plan.
+    /// Saves the values that the batch overwrites, and writes it without the keys that other clients have
+    /// written since the plan.
     pub(crate) async fn flush(&mut self) -> Result<(), Failure> {
         let mut batch = std::mem::take(&mut self.batch);
         if self.query.undo && batch.iter().any(|write| write.overwritten.is_some()) {

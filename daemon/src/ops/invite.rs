@@ -98,7 +98,8 @@ async fn check_may_invite(engine: &Engine, credentials: &Credentials) -> Result<
         .because("only an admin can invite")
         .hint("run `chinwag invite` on an admin's machine: chinwag members"));
     }
-    // Without the complete member list, this node and its invitee would assume that they are the only members.
+    // Without the complete member list, this node and its invitee would assume that they are the only
+    // members.
     if !engine.query(|node, _, _| node.membership().knows_all_members()).await? {
         return Err(Failure::new(Kind::Busy, "this daemon doesn't have the list of members yet")
             .hint("start another member, which sends the list")

@@ -1,7 +1,8 @@
 //! Joins an overlay with an invite: on a client's request, or at startup.
 //!
-//! A node without valid credentials takes one path, whether it is new, was evicted or has lost `overlay.toml`: it redeems the
-//! invite, and starts with an empty store. [`unsent`] describes what happens to its keys.
+//! A node without valid credentials takes one path, whether it is new, was evicted or has lost
+//! `overlay.toml`: it redeems the invite, and starts with an empty store.
+//! [`unsent`] describes what happens to its keys.
 
 mod left_behind;
 mod redeem;
@@ -103,7 +104,8 @@ impl Join<'_> {
         self.finish(inviter, address).await
     }
 
-    /// Waits until both members have stored each other, and for the inviter's keys. A slow sync doesn't fail the join.
+    /// Waits until both members have stored each other, and for the inviter's keys.
+    /// A slow sync doesn't fail the join.
     async fn finish(&self, inviter: NodeId, address: Address) -> Result<JoinReply, Failure> {
         let engine = self.state.engine().await?;
         if engine.await_receipts(move |_| vec![inviter], SYNC_TIMEOUT).await? != (1, 1) {
@@ -136,7 +138,8 @@ impl Join<'_> {
     }
 }
 
-/// Waits until this node has the keys and the members that `peer` has, or any peer if it is `None`, for [`SYNC_TIMEOUT`] at most.
+/// Waits until this node has the keys and the members that `peer` has, or any peer if it is `None`, for
+/// [`SYNC_TIMEOUT`] at most.
 pub(crate) async fn wait_for_sync(state: &State, peer: Option<NodeId>) -> Result<(), Failure> {
     let is_in_sync = move |node: &Node, _: &Reporter, _| {
         node.membership().knows_all_members()
@@ -149,7 +152,8 @@ pub(crate) async fn wait_for_sync(state: &State, peer: Option<NodeId>) -> Result
     Ok(())
 }
 
-/// Removes the keys that the overlay has from the file of unsent keys, and logs and returns the files that remain.
+/// Removes the keys that the overlay has from the file of unsent keys,
+/// and logs and returns the files that remain.
 pub(crate) async fn review_unsent(state: &Arc<State>) -> Result<Vec<Unsent>, Failure> {
     if unsent::list(state.data_dir().path()).is_empty() {
         return Ok(Vec::new());
@@ -180,11 +184,13 @@ fn overlay_clock(node: &Node, _: &Reporter, _: Moment) -> Clock {
 
 /// The result of `--join` at the daemon's start.
 pub(crate) enum StartupJoin {
-    /// The data directory already belongs to an overlay, so that the same command line can restart the daemon.
+    /// The data directory already belongs to an overlay, so that the same command line can restart the
+    /// daemon.
     WasMember,
     /// The invite was redeemed at this inviter and address.
     Joined(Box<Invite>, NodeId, Address),
-    /// The inviter is unreachable or busy. The daemon starts without an overlay, and tries again in the background.
+    /// The inviter is unreachable or busy. The daemon starts without an overlay,
+    /// and tries again in the background.
     Pending(Failure),
 }
 
@@ -198,11 +204,12 @@ impl StartupJoin {
 
 /// Handles `--join` before the engine starts.
 ///
-/// An evicted node joins again only with an invite that was given directly. The invite in a file is renewed unattended, so each
-/// restart would undo the eviction.
+/// An evicted node joins again only with an invite that was given directly.
+/// The invite in a file is renewed unattended, so each restart would undo the eviction.
 ///
 /// # Errors
-/// If the invite is for another overlay or is refused. A member's invite file isn't checked here, because it may still change.
+/// If the invite is for another overlay or is refused. A member's invite file isn't checked here, because it
+/// may still change.
 pub(crate) async fn join_at_startup(
     data_dir: &DataDir,
     name: &Name,

@@ -10,7 +10,8 @@ use std::time::Duration;
 
 const FORCE_HINT: &str = "to leave without a handoff: chinwag leave --force";
 
-/// Hands over the data that only this node has, and leaves the overlay, within `timeout` if given. On success the driver stops.
+/// Hands over the data that only this node has, and leaves the overlay, within `timeout` if given.
+/// On success the driver stops.
 ///
 /// # Errors
 /// If the daemon has no overlay, or the handoff fails without `force`. The daemon then keeps running.

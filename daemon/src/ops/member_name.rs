@@ -28,7 +28,8 @@ pub(super) struct NamedNode {
     pub(super) id: NodeId,
 }
 
-/// Resolves a member for an irreversible `command`, and refuses a prefix of its name. A full id may name any node.
+/// Resolves a member for an irreversible `command`, and refuses a prefix of its name.
+/// A full id may name any node.
 async fn resolve_exact(engine: &Engine, member: String, command: &str) -> Result<NamedNode, Failure> {
     let typed = member.clone();
     let found = engine.query(move |node, reporter, now| resolve(node, reporter, now, &typed)).await?;
@@ -44,7 +45,8 @@ async fn resolve_exact(engine: &Engine, member: String, command: &str) -> Result
     }
 }
 
-/// Whether `typed` abbreviates `name`. In a script that runs twice, an abbreviation may match another member the second time.
+/// Whether `typed` abbreviates `name`. In a script that runs twice, an abbreviation may match another member
+/// the second time.
 fn is_prefix(typed: &str, name: &str) -> bool {
     name.starts_with(typed) && name != typed && name.split('~').next() != Some(typed)
 }

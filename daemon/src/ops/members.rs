@@ -99,7 +99,8 @@ pub(crate) fn isolation_problem(node: &Node, reporter: &Reporter, now: Moment) -
     Some(Problem { kind: kind.into(), message, hint: None })
 }
 
-/// Returns a problem if a member has no protocol version in common with this node, by its last greeting or else by its record.
+/// Returns a problem if a member has no protocol version in common with this node, by its last greeting or
+/// else by its record.
 pub(crate) fn version_problem(
     node: &Node,
     reporter: &Reporter,
@@ -141,13 +142,14 @@ pub(super) fn describe(
         address::sort(&mut m.addresses, &node.membership().record().statement().addresses);
     }
     if matches!(node.membership().route(&m.id), Some(Route::Relay(_))) {
-        // List public addresses first: the member is on another private network, even if both networks use the same addresses.
+        // List public addresses first: the member is on another private network, even if both networks use
+        // the same addresses.
         m.addresses.sort_by_key(|address| !address.is_public());
     }
     // The daemon's own tag becomes a field. That of an offline member may be long out of date.
     let health = m.tags.remove(tag::HEALTH).filter(|_| m.state.is_online());
-    // A member that is known only from the members file doesn't count as unverified once a peer is connected, because that peer
-    // would have reported the member alive.
+    // A member that is known only from the members file doesn't count as unverified once a peer is connected,
+    // because that peer would have reported the member alive.
     let unverified = m.unverified && (m.heard.is_some() || connections.is_empty());
     let (via, relay) = match node.membership().route(&m.id) {
         None => (None, None),
@@ -188,8 +190,8 @@ pub(super) fn describe(
     }
 }
 
-/// Returns the address of the member's connection, or else the first of `announced`. An inbound connection has an ephemeral
-/// port, so an announced address with the same IP is preferred.
+/// Returns the address of the member's connection, or else the first of `announced`.
+/// An inbound connection has an ephemeral port, so an announced address with the same IP is preferred.
 fn display_address(announced: &[Address], connected: Option<Address>) -> Option<Address> {
     let Some(connected) = connected else { return announced.first().copied() };
     let Address { transport, socket } = connected;

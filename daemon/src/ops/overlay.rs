@@ -74,7 +74,8 @@ pub(crate) async fn stop(state: &State, request: StopRequest) -> Result<StopRepl
     Ok(reply)
 }
 
-/// Fails if an address of the next start can't be bound. Only the running daemon knows which ports it would free.
+/// Fails if an address of the next start can't be bound.
+/// Only the running daemon knows which ports it would free.
 async fn check_addresses(state: &State) -> Result<(), Failure> {
     let next = super::config::list(state).await;
     next.invalid

@@ -73,7 +73,8 @@ pub(crate) async fn check_no_transfer(state: &State) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Returns a register's value, or a counter's sum in decimal digits, and the number of concurrent values that have lost against it.
+/// Returns a register's value, or a counter's sum in decimal digits, and the number of concurrent values that
+/// have lost against it.
 pub(crate) async fn plain_value(
     state: &State,
     key: String,
@@ -174,7 +175,8 @@ pub(crate) async fn cells_of(engine: &Engine, query: CellsQuery) -> Result<Cells
     let is_full = move |page: &Cells, bytes| page.cells.len() == limit || bytes >= CELLS_PAGE_BYTES_MAX;
     let mut page = Cells { cells: Vec::new(), next: cursor };
     let mut bytes = 0;
-    // A page of large maps or sets, or of few matching keys, takes several queries, so that the driver can serve other requests in between.
+    // A page of large maps or sets, or of few matching keys, takes several queries, so that the driver can
+    // serve other requests in between.
     loop {
         let pattern = pattern.clone();
         let fill = move |node: &Node, reporter: &Reporter, _| {
@@ -237,7 +239,8 @@ pub(crate) async fn keys(state: &State, query: KeysQuery) -> Result<Keys, Failur
     Ok(Keys { keys, next })
 }
 
-/// The keys after `after` that may match `pattern`; with `conflicts`, only those with concurrent values or types.
+/// The keys after `after` that may match `pattern`; with `conflicts`,
+/// only those with concurrent values or types.
 fn candidates<'a>(
     node: &'a Node,
     pattern: &'a Pattern,

@@ -1,7 +1,7 @@
 //! This member's own services: registration, maintenance, and the results of checks.
 //!
-//! Each change is stored in `services.json` first, and then published in the member's keys. If the second step fails or is
-//! interrupted, the task `services` repeats it.
+//! Each change is stored in `services.json` first, and then published in the member's keys.
+//! If the second step fails or is interrupted, the task `services` repeats it.
 
 pub(super) mod keys;
 
@@ -32,7 +32,8 @@ pub(crate) async fn register(state: &State, id: String, registration: Registrati
     store_registration(state, &id, registration, Vec::new()).await
 }
 
-/// Like [`register`], but requires a name that DNS can find, runs the checks first, and returns the instance with their results.
+/// Like [`register`], but requires a name that DNS can find, runs the checks first, and returns the instance
+/// with their results.
 pub(crate) async fn probe_and_register(
     state: &State,
     id: String,
@@ -145,8 +146,9 @@ async fn change(
 /// Records a client's report for a TTL check.
 ///
 /// # Errors
-/// `no_such_service` for an unknown check, `bad_request` if it is no TTL check, or why the report can't be stored or published.
-/// It counts until the next start then, so that a full disk doesn't remove a service that works.
+/// `no_such_service` for an unknown check, `bad_request` if it is no TTL check, or why the report can't be
+/// stored or published. It counts until the next start then,
+/// so that a full disk doesn't remove a service that works.
 pub(crate) async fn report_ttl(
     state: &State,
     check_id: &str,
@@ -181,7 +183,8 @@ pub(crate) async fn probe(state: &State, due: DueProbe) -> Option<CheckResult> {
     Some((check, status, output))
 }
 
-/// Records a probe's result, and handles the expired timers. Returns the probes to start, and the time of the next call.
+/// Records a probe's result, and handles the expired timers.
+/// Returns the probes to start, and the time of the next call.
 pub(crate) async fn advance_checks(
     state: &State,
     result: Option<CheckResult>,
@@ -200,7 +203,8 @@ pub(crate) async fn advance_checks(
         let event = service_event(Level::Warn, "service.deregistered", &id);
         state.events().emit(event.with("why", "a check was critical for too long"));
     }
-    // `repair` follows each save, and reports a failure to publish. An outdated file costs only an old status after a restart.
+    // `repair` follows each save, and reports a failure to publish. An outdated file costs only an old status
+    // after a restart.
     let _ = save_and_publish(state, registry).await;
     next
 }
@@ -224,7 +228,8 @@ async fn publish(state: &State, registry: &Registry) -> Result<usize, Failure> {
     keys::replace(state, me, services).await
 }
 
-/// Deletes this member's keys before it leaves. They are written again when the result is dropped, unless the member has left.
+/// Deletes this member's keys before it leaves. They are written again when the result is dropped, unless the
+/// member has left.
 pub(super) async fn withdraw(state: &State) -> Withdrawal {
     let withdrawal = state.services().withdraw();
     // The catalog ignores the keys of a former member, so a failure must not prevent the leave.

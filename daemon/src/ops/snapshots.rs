@@ -1,15 +1,15 @@
 //! Snapshots: files with all keys, from which `chinwag data restore` can undo a mistake.
 //!
-//! `snapshots/2026-12-23-023713.jsonl` in the data directory (the time is UTC) has a line for each key, as `chinwag data export`
-//! prints it. Keys are read page by page while the daemon runs, so a snapshot is not atomic. A snapshot that equals
-//! the previous one is discarded.
+//! `snapshots/2026-12-23-023713.jsonl` in the data directory (the time is UTC) has a line for each key, as
+//! `chinwag data export` prints it. Keys are read page by page while the daemon runs, so a snapshot is not
+//! atomic. A snapshot that equals the previous one is discarded.
 //!
-//! Retention keeps all snapshots of the last 24 hours, then one a day for seven days, then one a week for four weeks, up to
-//! 4 GiB in total. A snapshot is abandoned if less than 1 GiB of the disk is free.
+//! Retention keeps all snapshots of the last 24 hours, then one a day for seven days, then one a week for
+//! four weeks, up to 4 GiB in total. A snapshot is abandoned if less than 1 GiB of the disk is free.
 //!
-//! Retention counts the days that have a snapshot, so a clock that jumps ahead expires no snapshot. A snapshot that is dated in
-//! the future ranks after all other snapshots: either its clock was wrong, or the clock is wrong now and later snapshots look
-//! older.
+//! Retention counts the days that have a snapshot, so a clock that jumps ahead expires no snapshot. A
+//! snapshot that is dated in the future ranks after all other snapshots: either its clock was wrong, or the
+//! clock is wrong now and later snapshots look older.
 
 use crate::engine::State;
 use crate::events::LogEvent;
@@ -44,7 +44,8 @@ const DAILY_SNAPSHOTS: usize = 7;
 /// Number of weekly snapshots kept, in addition to the newer daily snapshots.
 const WEEKLY_SNAPSHOTS: usize = 4;
 
-/// Tolerance for snapshots dated in the future. Names run slightly ahead if several snapshots are taken in one second.
+/// Tolerance for snapshots dated in the future.
+/// Names run slightly ahead if several snapshots are taken in one second.
 const FUTURE_DATE_TOLERANCE_MS: u64 = 3_600_000;
 
 /// Why a daemon may have no snapshot.
@@ -112,7 +113,8 @@ pub fn list(data: &Path) -> io::Result<Vec<Snapshot>> {
     Ok(snapshots)
 }
 
-/// Opens the snapshot that a client names, and returns its full name. `name` only selects from the list, and is never used as a path.
+/// Opens the snapshot that a client names, and returns its full name. `name` only selects from the list, and
+/// is never used as a path.
 pub(super) fn open(data: &Path, name: &str) -> Result<(File, String), Failure> {
     let failed = |error: io::Error| {
         Failure::new(Kind::Storage, format!("cannot read the snapshots in {}", data.display()))
@@ -158,7 +160,8 @@ fn timestamp(at: WallTime) -> Timestamp {
     Timestamp::from_millisecond(at.unix_ms() as i64).unwrap_or_default()
 }
 
-/// Takes a snapshot, unless the newest snapshot has the same content. Dropping the future doesn't interrupt the work.
+/// Takes a snapshot, unless the newest snapshot has the same content.
+/// Dropping the future doesn't interrupt the work.
 ///
 /// # Errors
 /// `storage` if the disk has too little space or fails. No partial file remains.
@@ -274,10 +277,12 @@ fn hash_of(path: &Path) -> io::Result<blake3::Hash> {
     Ok(blake3::Hasher::new().update_reader(File::open(path)?)?.finalize())
 }
 
-/// Selects the snapshots to delete from a list that is sorted newest first; the newest is always kept. Under the size limit,
-/// daily snapshots are kept first, then weekly snapshots, then further snapshots of the last 24 hours.
+/// Selects the snapshots to delete from a list that is sorted newest first; the newest is always kept. Under
+/// the size limit, daily snapshots are kept first, then weekly snapshots,
+/// then further snapshots of the last 24 hours.
 fn select_for_deletion(snapshots: &[Snapshot]) -> Vec<&Snapshot> {
-    // The last 24 hours are counted back from the second newest snapshot, because the newest may have a wrong date.
+    // The last 24 hours are counted back from the second newest snapshot,
+    // because the newest may have a wrong date.
     let end = snapshots.get(1).map(|snapshot| snapshot.at).unwrap_or_default();
     let mut days = BTreeSet::new();
     let mut weeks = BTreeSet::new();

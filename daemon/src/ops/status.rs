@@ -29,7 +29,8 @@ pub(crate) fn version() -> Version {
 /// Returns the daemon's current problems. It responds even while the node or the disk hangs.
 pub(crate) async fn health(state: &State) -> Health {
     let problems: Vec<Problem> = state.problems().await.into_iter().map(Into::into).collect();
-    // Start a probe write, because only a write shows that an idle disk has failed or recovered. The next call sees the result.
+    // Start a probe write, because only a write shows that an idle disk has failed or recovered.
+    // The next call sees the result.
     if let Some(engine) = state.try_engine() {
         engine.storage().probe();
     }

@@ -3,7 +3,8 @@
 use crate::engine::{Command, State};
 use chinwag_api::{CompactQuery, Compacted, Failure, Kind};
 
-/// Writes a checkpoint and shrinks the store's file. If asked, first deletes the chunks that belong to no file.
+/// Writes a checkpoint and shrinks the store's file.
+/// If asked, first deletes the chunks that belong to no file.
 pub(crate) async fn compact(state: &State, query: CompactQuery) -> Result<Compacted, Failure> {
     let chunk_bytes = if query.chunks { Some(super::files::delete_unindexed(state).await?) } else { None };
     let engine = state.engine().await?;

@@ -1,6 +1,7 @@
 //! Write tokens, which give a client read-your-writes consistency on any member.
 //!
-//! A write returns a token that names its dots. A read with that token waits until the local vector clock covers them.
+//! A write returns a token that names its dots.
+//! A read with that token waits until the local vector clock covers them.
 
 use crate::engine::Engine;
 use chinwag_api::{Failure, Kind, Token};

@@ -1,7 +1,8 @@
 //! Watches keys: their changes, preceded by their current values on request or after missed changes.
 //!
-//! The subscription to changes starts before the first value is read, so no change falls between the two. A change may repeat
-//! what a value already shows. That is harmless, because a change carries its result and not only a difference.
+//! The subscription to changes starts before the first value is read, so no change falls between the two. A
+//! change may repeat what a value already shows. That is harmless, because a change carries its result and
+//! not only a difference.
 
 use super::key::{is_listed, parse_pattern};
 use super::read::to_cell;
@@ -16,7 +17,8 @@ use std::time::Duration;
 use tokio::sync::OwnedSemaphorePermit as Permit;
 use tokio::time::{Instant, sleep, timeout_at};
 
-/// The interval at which a watch without changes checks that this node is still a member, and returns [`WatcherOutput::Idle`].
+/// The interval at which a watch without changes checks that this node is still a member, and returns
+/// [`WatcherOutput::Idle`].
 pub(crate) const IDLE_INTERVAL: Duration = Duration::from_secs(5);
 /// Delay before a cell for which no memory could be reserved is read again.
 const RESERVE_RETRY_DELAY: Duration = Duration::from_millis(100);
@@ -27,7 +29,8 @@ pub(crate) type Reserve = Arc<dyn Fn(usize) -> Option<Permit> + Send + Sync>;
 pub(crate) enum WatcherOutput {
     /// All earlier changes or current values were returned.
     Ready(Ready),
-    /// A client can't resume at a change that comes between the current values, because it lacks the remaining ones.
+    /// A client can't resume at a change that comes between the current values,
+    /// because it lacks the remaining ones.
     Change { event: EncodedEvent, is_resumable: bool },
     /// The client has missed changes, for this reason. The current values follow.
     Reset(String),
@@ -53,8 +56,8 @@ enum Phase {
     Changes { ready_at: Option<u64> },
     /// Returns `Reset` with this reason.
     Reset(String),
-    /// Returns all cells, page by page. Each page is followed by the changes up to the offset `changes_to` at which the page was
-    /// read; deferring them until the last page would make the watcher fall behind.
+    /// Returns all cells, page by page. Each page is followed by the changes up to the offset `changes_to` at
+    /// which the page was read; deferring them until the last page would make the watcher fall behind.
     Cells { page: Page, changes_to: u64 },
 }
 
@@ -67,7 +70,8 @@ struct Page {
 }
 
 impl Watcher {
-    /// Subscribes to the changes that `query` selects. Without `reserve`, the memory of large cells is not limited.
+    /// Subscribes to the changes that `query` selects.
+    /// Without `reserve`, the memory of large cells is not limited.
     pub(crate) async fn open(
         state: &Arc<State>,
         query: WatchQuery,

@@ -23,7 +23,8 @@ use std::time::Duration;
 /// Writes `batch` atomically and durably, then waits until the members in its `wait` have it too.
 ///
 /// # Errors
-/// If the write is refused; nothing is written then. A wait that times out is not an error: see [`WriteReply::met`].
+/// If the write is refused; nothing is written then. A wait that times out is not an error: see
+/// [`WriteReply::met`].
 pub(crate) async fn write(state: &State, batch: Batch) -> Result<WriteReply, Failure> {
     let Batch { ops, wait, timeout, has_undo, undo_file, requested } = batch;
     let with_requested_index = |mut failure: Failure| {
@@ -153,7 +154,8 @@ async fn check_enough_members(engine: &Engine, wanted: usize) -> Result<(), Fail
     .hint("--wait all, or --wait majority"))
 }
 
-/// Returns the members' names and states, sorted by name. The write is already durable, so an error yields an empty list.
+/// Returns the members' names and states, sorted by name.
+/// The write is already durable, so an error yields an empty list.
 pub(super) async fn summarize_members(state: &State, ids: Vec<NodeId>) -> Vec<ReachMember> {
     if ids.is_empty() {
         return Vec::new();

@@ -18,8 +18,8 @@ use std::time::{Duration, Instant, SystemTime};
 
 /// The time that the new daemon has to publish its entry in the runtime directory.
 const START_TIMEOUT: Duration = Duration::from_secs(20);
-/// The time that a daemon may lock its data directory without a runtime entry. That happens during its start, and for up to
-/// five seconds after its runtime directory was deleted.
+/// The time that a daemon may lock its data directory without a runtime entry.
+/// That happens during its start, and for up to five seconds after its runtime directory was deleted.
 const MISSING_ENTRY_TIMEOUT: Duration = Duration::from_secs(7);
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
 /// Bytes of the log that are searched for the error of a failed start.
@@ -54,7 +54,8 @@ impl Background {
         &self.config
     }
 
-    /// The daemon that already runs on the data directory. After `None`, the directory exists and is unlocked.
+    /// The daemon that already runs on the data directory.
+    /// After `None`, the directory exists and is unlocked.
     ///
     /// # Errors
     /// If that daemon has another name or overlay than the flags ask for, or the directory can't be locked.
@@ -64,7 +65,8 @@ impl Background {
         Ok(entry)
     }
 
-    /// Runs `chinwag daemon`, and waits until it serves requests. Call [`find_running`](Self::find_running) first.
+    /// Runs `chinwag daemon`, and waits until it serves requests.
+    /// Call [`find_running`](Self::find_running) first.
     ///
     /// # Errors
     /// The daemon's own error if it exits, or `timeout`.
@@ -88,7 +90,8 @@ impl Background {
                 return Ok(entry);
             }
             if let Ok(Some(status)) = child.try_wait() {
-                // The child may have failed because a concurrently started daemon locked the data directory first.
+                // The child may have failed because a concurrently started daemon locked the data directory
+                // first.
                 if let Ok(Some(entry)) = find_running(&self.runtime, &self.config.data) {
                     return check_compatible(&self.args, &self.config, &entry).map(|()| entry);
                 }
@@ -106,7 +109,8 @@ impl Background {
     }
 }
 
-/// Returns the entry of the daemon that runs on the data directory. After `None`, the directory exists and is unlocked.
+/// Returns the entry of the daemon that runs on the data directory.
+/// After `None`, the directory exists and is unlocked.
 fn find_running(runtime: &Runtime, data: &Path) -> Result<Option<Entry>, Failure> {
     let deadline = Instant::now() + MISSING_ENTRY_TIMEOUT;
     loop {

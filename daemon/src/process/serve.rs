@@ -1,7 +1,7 @@
 //! The main task of the process: starts the daemon, handles signals, and shuts it down.
 //!
-//! TERM and INT stop the daemon gracefully, and a second signal exits at once. HUP reloads the configuration, except on a
-//! terminal, where it means that the terminal was closed and stops the daemon.
+//! TERM and INT stop the daemon gracefully, and a second signal exits at once. HUP reloads the configuration,
+//! except on a terminal, where it means that the terminal was closed and stops the daemon.
 
 use super::service;
 use crate::config::{Config, DaemonArgs, InviteSource};

@@ -1,7 +1,7 @@
 //! The status line and the watchdog keep-alive for a service manager.
 //!
-//! A keep-alive needs a reply from the driver task. So the manager restarts a daemon whose driver hangs, even if the rest
-//! of the process works.
+//! A keep-alive needs a reply from the driver task. So the manager restarts a daemon whose driver hangs, even
+//! if the rest of the process works.
 
 use crate::handle::Handle;
 use chinwag_api::Counts;

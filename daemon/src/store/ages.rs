@@ -1,7 +1,7 @@
 //! The file `ages`: the uptime for which this node has stored each expiring value, summed over restarts.
 //!
-//! Values are deleted by these ages, never by the wall clock. The file is written periodically and at a clean shutdown. If
-//! it is outdated, damaged or missing, ages are too low, which only delays deletions.
+//! Values are deleted by these ages, never by the wall clock. The file is written periodically and at a clean
+//! shutdown. If it is outdated, damaged or missing, ages are too low, which only delays deletions.
 
 use crate::store::state::replaced::FileAges;
 use crate::store::state::rows::{Checksummed as _, to_row};
@@ -12,7 +12,8 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 use tokio::task::JoinHandle;
 
-/// The first interval between saves, which then doubles. It is short so that values age even if every process is killed early.
+/// The first interval between saves, which then doubles. It is short so that values age even if every process
+/// is killed early.
 const SAVE_EVERY_MIN: Duration = Duration::from_secs(10);
 /// The longest interval between saves, and so the most time that a crash adds to a value's TTL.
 const SAVE_EVERY_MAX: Duration = Duration::from_secs(600);
@@ -29,7 +30,8 @@ pub(crate) struct AgesFile {
 }
 
 impl AgesFile {
-    /// Reads the file at `path`, which it creates if it is missing, and returns the ages of the node's expiring values.
+    /// Reads the file at `path`, which it creates if it is missing, and returns the ages of the node's
+    /// expiring values.
     pub(crate) fn open(path: PathBuf, now: Moment) -> (Self, Ages) {
         let row = open_private(&path).and_then(|_| std::fs::read(&path));
         let content = row.ok().and_then(|row| <(Ages, FileAges)>::from_row(&row).ok());
@@ -50,8 +52,8 @@ impl AgesFile {
         self.finish().await;
     }
 
-    /// Starts a write, after the previous one has finished. `ages` is `None` until the node is ready, and then nothing is
-    /// written.
+    /// Starts a write, after the previous one has finished. `ages` is `None` until the node is ready, and
+    /// then nothing is written.
     pub(crate) async fn save(&mut self, now: Moment, ages: Option<Ages>) {
         let Some(ages) = ages else { return };
         self.interval = (2 * self.interval).min(SAVE_EVERY_MAX);

@@ -1,4 +1,5 @@
-//! Conversions from the types of the protocol crates to those of the API, for all layers that show stored values.
+//! Conversions from the types of the protocol crates to those of the API,
+//! for all layers that show stored values.
 
 use chinwag_api::{Bytes, Cell, CellKind, Content, Count, Expiry, Sibling};
 use chinwag_base::{Key, NodeId};

@@ -29,9 +29,9 @@
 //! | `migration*` | copies of files while they are converted: see `format.rs` | 0700 |
 //! | `lock` | locked by the process that uses the directory | 0600 |
 //!
-//! Each file is written under a temporary name, synced and renamed, so a crash leaves either the old or the new content.
-//! `history`, `events.jsonl` and `store.end` are written in place and never synced: damaged parts are ignored, and the daemon does
-//! without them.
+//! Each file is written under a temporary name, synced and renamed, so a crash leaves either the old or the
+//! new content. `history`, `events.jsonl` and `store.end` are written in place and never synced: damaged
+//! parts are ignored, and the daemon does without them.
 
 mod archive;
 mod credentials;
@@ -57,7 +57,8 @@ use std::time::{Duration, Instant};
 
 /// The time that the system may need to release the lock of a killed process.
 const LOCK_TIMEOUT: Duration = Duration::from_millis(400);
-/// The size limit of key files and `overlay.toml`. A grant takes less than a kilobyte, so a larger file is damaged.
+/// The size limit of key files and `overlay.toml`.
+/// A grant takes less than a kilobyte, so a larger file is damaged.
 const SMALL_FILE_BYTES_MAX: u64 = 64 * 1024;
 /// A data directory, locked by this process.
 #[derive(Debug)]
@@ -67,8 +68,8 @@ pub(crate) struct DataDir {
     lock: Mutex<Option<File>>,
 }
 
-/// Checks that the path of a directory is UTF-8, also with the working directory and links resolved. The API and `--json`
-/// have paths as text. The directory need not exist.
+/// Checks that the path of a directory is UTF-8, also with the working directory and links resolved.
+/// The API and `--json` have paths as text. The directory need not exist.
 ///
 /// # Errors
 /// A usage error if the path is not UTF-8.
@@ -85,16 +86,18 @@ pub fn check_utf8(dir: &Path) -> Result<(), Failure> {
 }
 
 impl DataDir {
-    /// Opens and locks `dir`. Creates it with mode 0700 if it is missing, and converts the files of an older release.
+    /// Opens and locks `dir`. Creates it with mode 0700 if it is missing,
+    /// and converts the files of an older release.
     ///
     /// # Errors
-    /// If another process holds the lock (the message contains its pid), the directory can't be created or written,
-    /// its path is not UTF-8, or one of its files is newer or can't be converted.
+    /// If another process holds the lock (the message contains its pid), the directory can't be created or
+    /// written, its path is not UTF-8, or one of its files is newer or can't be converted.
     pub(crate) fn open(dir: &Path) -> Result<Self, Failure> {
         DataDir::open_after(dir, format::migrate)
     }
 
-    /// As [`open`](Self::open), but converts no file: the daemon that starts next may be an older program, from an autostart entry.
+    /// As [`open`](Self::open), but converts no file: the daemon that starts next may be an older program,
+    /// from an autostart entry.
     pub(crate) fn open_unconverted(dir: &Path) -> Result<Self, Failure> {
         DataDir::open_after(dir, format::recover)
     }
@@ -198,7 +201,8 @@ impl DataDir {
         read_small(&self.dir.join("port")).ok().flatten()?.trim().parse().ok().filter(|port| *port != 0)
     }
 
-    /// Stores the port for the next start. Without the stored port other members make one failed dial, so errors are ignored.
+    /// Stores the port for the next start. Without the stored port other members make one failed dial, so
+    /// errors are ignored.
     pub(crate) fn save_port(&self, port: u16) {
         if self.last_port() != Some(port) {
             let _ = self.write("port", port.to_string().as_bytes());

@@ -1,4 +1,5 @@
-//! The DHT's records on disk, in a redb database of their own, and a plain file for each blob ([`BlobFiles`]).
+//! The DHT's records on disk, in a redb database of their own, and a plain file for each blob
+//! ([`BlobFiles`]).
 //!
 //! | table | key | value |
 //! |---|---|---|
@@ -7,13 +8,14 @@
 //! | `quarantine` | a record's id | an index row that was damaged, as it was found |
 //! | `lost` | a record's id | the index row of a blob whose file was missing at a start |
 //!
-//! The index is loaded into memory at the start; blobs are read on demand. A blob needs no checksum, because its key is its hash,
-//! which the DHT's state machine verifies at each read. A damaged index row is quarantined and reported. The record's other
-//! owners send it again, and its blob is kept until then. A row without a file moves to `lost`, and returns at a start that finds
-//! the file again, as after a disk was not mounted. `dht/blob_files.rs` describes the files without a row.
+//! The index is loaded into memory at the start; blobs are read on demand. A blob needs no checksum, because
+//! its key is its hash, which the DHT's state machine verifies at each read. A damaged index row is
+//! quarantined and reported. The record's other owners send it again, and its blob is kept until then. A row
+//! without a file moves to `lost`, and returns at a start that finds the file again, as after a disk was not
+//! mounted. `dht/blob_files.rs` describes the files without a row.
 //!
-//! Records have a separate file because they are large and replaceable: other owners can restore a damaged `records.redb`,
-//! but a damaged `store.redb` may lose this node's unsent writes.
+//! Records have a separate file because they are large and replaceable: other owners can restore a damaged
+//! `records.redb`, but a damaged `store.redb` may lose this node's unsent writes.
 //!
 //! One thread commits batches, and another reads and hashes blobs, so a slow disk never blocks the driver.
 //! Readers see the last commit while the next one runs.
@@ -45,7 +47,8 @@ const INDEX: TableDefinition<&[u8], &[u8]> = TableDefinition::new("index");
 const QUARANTINE: TableDefinition<&[u8], &[u8]> = TableDefinition::new("quarantine");
 const LOST: TableDefinition<&[u8], &[u8]> = TableDefinition::new("lost");
 
-/// The cache limit of redb, whose default is a gigabyte. The cache only needs the B-tree's inner pages: the index is in memory.
+/// The cache limit of redb, whose default is a gigabyte. The cache only needs the B-tree's inner pages: the
+/// index is in memory.
 const CACHE_BYTES: usize = 4 * 1024 * 1024;
 
 /// An open database and its index.
@@ -108,8 +111,8 @@ struct LoadedIndex {
     commits: u64,
 }
 
-/// Creates missing tables, reads the index, quarantines its bad rows and moves rows to and from `lost` according to `files`,
-/// in one transaction. Leaves only the files without a row in `files`.
+/// Creates missing tables, reads the index, quarantines its bad rows and moves rows to and from `lost`
+/// according to `files`, in one transaction. Leaves only the files without a row in `files`.
 fn load_index(db: &Database, files: &mut BTreeSet<Id>) -> Result<LoadedIndex, redb::Error> {
     let mut loaded = LoadedIndex::default();
     let mut txn = db.begin_write()?;
@@ -184,7 +187,8 @@ pub(crate) fn read_row(id: &[u8], row: &[u8]) -> Result<IndexEntry, String> {
 /// A record's index entry, and the bytes if it is a blob.
 pub(crate) type StoredRecord = (IndexEntry, Option<Blob>);
 
-/// Reads records from any thread; cheap to clone. It blocks on the disk, so the driver's task must not call it.
+/// Reads records from any thread; cheap to clone.
+/// It blocks on the disk, so the driver's task must not call it.
 #[derive(Debug, Clone)]
 pub(crate) struct RecordReader {
     db: SharedDatabase,
@@ -206,7 +210,8 @@ impl RecordReader {
         self.with_blob(id, self.db.read(|txn| read_entry(txn, id)).flatten())
     }
 
-    /// Like [`RecordReader::get`], but never retries, and returns `None` while the database is being reopened.
+    /// Like [`RecordReader::get`], but never retries, and returns `None` while the database is being
+    /// reopened.
     pub(crate) fn try_get(&self, id: &Id) -> Option<Result<Option<StoredRecord>, String>> {
         Some(self.with_blob(id, self.db.try_read(|txn| read_entry(txn, id))?.flatten()))
     }

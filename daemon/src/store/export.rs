@@ -1,5 +1,5 @@
-//! Writes the data directory's files in the format of [`chinwag_api::export`]: snapshots, undo files, and the values that a state
-//! transfer replaces or a join leaves behind.
+//! Writes the data directory's files in the format of [`chinwag_api::export`]: snapshots, undo files, and the
+//! values that a state transfer replaces or a join leaves behind.
 
 use chinwag_api::Cell;
 use chinwag_api::export::{Encoder, encode};
@@ -41,8 +41,8 @@ impl ExportFile {
         self.bytes
     }
 
-    /// Appends cells to the current export, and ends that export if `is_last`. Returns false, and writes nothing, if the file would
-    /// exceed `bytes_max`.
+    /// Appends cells to the current export, and ends that export if `is_last`.
+    /// Returns false, and writes nothing, if the file would exceed `bytes_max`.
     pub(crate) fn append<'a>(
         &mut self,
         cells: impl IntoIterator<Item = &'a Cell>,
@@ -67,7 +67,8 @@ impl ExportFile {
         self.path.parent().map_or(Ok(()), sync_dir)
     }
 
-    /// Removes all that was appended, and the file if that leaves it empty. If this fails, the extra lines are harmless.
+    /// Removes all that was appended, and the file if that leaves it empty.
+    /// If this fails, the extra lines are harmless.
     pub(crate) fn roll_back(self) {
         let _ = self.file.set_len(self.start);
         if self.start == 0 {

@@ -1,16 +1,17 @@
 //! The format of a data directory, and its migration.
 //!
-//! One number, [`FORMAT`], covers the databases, `overlay.toml`, `members` and `services.json`. Each of these files states it,
-//! because a person may restore one of them from an older backup. A program converts older files at its start, and refuses newer ones.
+//! One number, [`FORMAT`], covers the databases, `overlay.toml`, `members` and `services.json`. Each of these
+//! files states it, because a person may restore one of them from an older backup.
+//! A program converts older files at its start, and refuses newer ones.
 //!
 //! 1. The outdated files are copied to the directory `migration.new`. `blobs` is never copied.
 //! 2. Each copy passes through the [`STEPS`] after its format, and is synced.
 //! 3. The directory is renamed to `migration`. That commits the migration.
 //! 4. The copies replace the files.
 //!
-//! A start removes `migration.new` and finishes `migration`, before it reads any format. So an older program never uses files that
-//! a committed migration is about to replace. (Garage converts each stored value as it is read; here the old program can take over
-//! again after a failure.)
+//! A start removes `migration.new` and finishes `migration`, before it reads any format. So an older program
+//! never uses files that a committed migration is about to replace. (Garage converts each stored value as it
+//! is read; here the old program can take over again after a failure.)
 
 use super::state::database::{file_format, set_format};
 use chinwag_api::{Failure, Kind, human};
@@ -19,8 +20,8 @@ use std::fs::{self, File};
 use std::io;
 use std::path::{Path, PathBuf};
 
-/// Converts a copy of one file to the next format, except for its number. It gets each file, and ignores those whose layout stays.
-/// The journal of a database is beside it.
+/// Converts a copy of one file to the next format, except for its number. It gets each file, and ignores
+/// those whose layout stays. The journal of a database is beside it.
 type MigrationStep = fn(&Path) -> Result<(), Failure>;
 
 /// The format of release 0.1.0.
@@ -38,8 +39,8 @@ const JOURNAL_EXTENSIONS: [&str; 2] = ["journal", "end"];
 const UNCOMMITTED_DIR: &str = "migration.new";
 const COMMITTED_DIR: &str = "migration";
 
-/// Checks, without writing, that this build can open the data directory `dir` and has the space to convert it. A database that a
-/// daemon is using counts as having the format of the other files.
+/// Checks, without writing, that this build can open the data directory `dir` and has the space to convert
+/// it. A database that a daemon is using counts as having the format of the other files.
 pub(crate) fn check(dir: &Path) -> Result<(), Failure> {
     outdated_files(dir, FORMAT).map(drop)
 }
@@ -53,7 +54,8 @@ pub(super) fn recover(dir: &Path) -> Result<(), Failure> {
 /// Converts the data directory `dir`, which this process has locked, to [`FORMAT`].
 ///
 /// # Errors
-/// As [`check`], or if a step or the disk fails. The files are then unchanged, or the next start finishes the migration.
+/// As [`check`], or if a step or the disk fails.
+/// The files are then unchanged, or the next start finishes the migration.
 pub(super) fn migrate(dir: &Path) -> Result<(), Failure> {
     migrate_by(dir, STEPS)
 }
@@ -121,7 +123,8 @@ fn finish(dir: &Path) -> io::Result<()> {
     sync_dir(dir)
 }
 
-/// The files that are older than the format `ours`, with their formats. Damage is left to the code that reads each file.
+/// The files that are older than the format `ours`, with their formats.
+/// Damage is left to the code that reads each file.
 fn outdated_files(dir: &Path, ours: u64) -> Result<Vec<(PathBuf, u64)>, Failure> {
     let mut outdated = Vec::new();
     let mut bytes = 0;

@@ -1,8 +1,9 @@
 //! The file `members`: the members' signed records, and the access list.
 //!
-//! The records and the list decide which nodes may connect and how many members a write must reach, so they are kept beside
-//! the identity and survive the loss of the store. The file is one line with its format, a CRC-32, and the encoded overlay
-//! id and [`StoredMembers`]. Each snapshot replaces the whole file atomically.
+//! The records and the list decide which nodes may connect and how many members a write must reach, so they
+//! are kept beside the identity and survive the loss of the store. The file is one line with its format, a
+//! CRC-32, and the encoded overlay id and [`StoredMembers`].
+//! Each snapshot replaces the whole file atomically.
 
 use crate::store::format::{FORMAT, mismatch_failure, stated_format};
 use chinwag_api::{Failure, Kind};
@@ -113,7 +114,8 @@ impl MembersWriter {
         self.newest.send_replace(Some((serial, members)));
     }
 
-    /// The serial number of the next durable snapshot, or the error of its write. `None` if the task has panicked.
+    /// The serial number of the next durable snapshot, or the error of its write.
+    /// `None` if the task has panicked.
     pub(crate) async fn next_result(&mut self) -> Option<Result<u64, String>> {
         self.results.recv().await
     }

@@ -1,7 +1,7 @@
 //! Files of the data directory that should exist and don't.
 //!
-//! A start creates a missing database, and a running daemon keeps writing to a deleted one. Without these checks, both would
-//! look like a daemon that never had the data.
+//! A start creates a missing database, and a running daemon keeps writing to a deleted one.
+//! Without these checks, both would look like a daemon that never had the data.
 
 use crate::store::data_dir::DataDir;
 use crate::store::state::journal_path;
@@ -15,7 +15,8 @@ pub(super) fn is_missing_or_empty(path: &Path) -> bool {
     }
 }
 
-/// The files of an earlier start that are now missing or empty, each with the consequence. Call it before they are opened.
+/// The files of an earlier start that are now missing or empty, each with the consequence.
+/// Call it before they are opened.
 pub(crate) fn lost_files_at_start(data_dir: &DataDir, is_member: bool) -> Vec<(PathBuf, &'static str)> {
     let store = data_dir.store_path();
     let records = data_dir.records_path();
@@ -29,7 +30,8 @@ pub(crate) fn lost_files_at_start(data_dir: &DataDir, is_member: bool) -> Vec<(P
             "this daemon has run before, and its keys are gone; other members send those that they have",
         ));
     }
-    // An empty journal is not reported: a full disk can cause that, and the file `store.end` shows whether rows were lost.
+    // An empty journal is not reported: a full disk can cause that,
+    // and the file `store.end` shows whether rows were lost.
     if has_store && !journal.exists() {
         lost.push((journal, "unless the daemon was stopped cleanly, its latest writes are gone; other members send those that they have"));
     }
@@ -44,7 +46,8 @@ pub(crate) fn lost_files_at_start(data_dir: &DataDir, is_member: bool) -> Vec<(P
     lost
 }
 
-/// The first file that a running daemon needs for its next start and that has been deleted or emptied: a message, and a hint.
+/// The first file that a running daemon needs for its next start and that has been deleted or emptied: a
+/// message, and a hint.
 pub(crate) fn lost_file_while_running(data_dir: &DataDir, is_member: bool) -> Option<(String, &'static str)> {
     const EXPORT: &str = "chinwag data export > FILE    saves the keys";
     const RESTORE: &str = "restore the file from a backup";

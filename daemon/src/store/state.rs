@@ -10,19 +10,20 @@
 //! | `acknowledged` | 0, 1, 2 … | a member's id, and a part of its last acknowledged clock |
 //! | `quarantine` | table name and key | a row whose checksum was wrong, as it was found |
 //!
-//! A row is a CRC-32 and the encoded value. A commit appends all queued entries to the log with one fsync, and only then
-//! are they acknowledged. A checkpoint later writes the changed cells in bulk and truncates the log, so a start reads the
-//! cells and a short log. A lost entry leaves a gap in the clock, and a lost cell is recorded by its key; peers repair
-//! both. [`MemoryStore`](chinwag_gossip::MemoryStore) is the reference implementation.
+//! A row is a CRC-32 and the encoded value. A commit appends all queued entries to the log with one fsync,
+//! and only then are they acknowledged. A checkpoint later writes the changed cells in bulk and truncates the
+//! log, so a start reads the cells and a short log. A lost entry leaves a gap in the clock, and a lost cell
+//! is recorded by its key; peers repair both.
+//! [`MemoryStore`](chinwag_gossip::MemoryStore) is the reference implementation.
 //!
-//! The latest rows of the log are in a file beside the database, and move into `rows` in bulk: see `journal`. So commits
-//! continue while a second thread writes a checkpoint.
+//! The latest rows of the log are in a file beside the database, and move into `rows` in bulk: see `journal`.
+//! So commits continue while a second thread writes a checkpoint.
 //!
 //! Values that a state transfer deletes are first saved to a file: see `replaced`.
 //!
-//! A failed commit is recoverable only if the disk was full and the reopened database does *not* contain the batch: then
-//! its clients receive an error and the daemon continues. Any other failure ends the process, because the content of the
-//! disk is unknown after a failed fsync.
+//! A failed commit is recoverable only if the disk was full and the reopened database does *not* contain the
+//! batch: then its clients receive an error and the daemon continues. Any other failure ends the process,
+//! because the content of the disk is unknown after a failed fsync.
 
 mod acknowledged;
 mod cells;
@@ -67,8 +68,8 @@ const QUARANTINE: TableDefinition<&[u8], &[u8]> = TableDefinition::new("quaranti
 const GENERATION: &str = "generation";
 const GENERATION_SUM: &str = "generation sum";
 
-/// The size of redb's cache. The store is read only once, at the start, so the cache only needs the pages that a checkpoint
-/// changes.
+/// The size of redb's cache. The store is read only once, at the start, so the cache only needs the pages
+/// that a checkpoint changes.
 const CACHE_BYTES: usize = 8 * 1024 * 1024;
 
 /// An open store. [`Store::load`] reads its replicated state.
@@ -134,8 +135,8 @@ pub(crate) fn read_replica(path: &Path) -> Result<Replica, Failure> {
     })
 }
 
-/// The last generation; `None` if it is missing or damaged. A damaged generation may lie years ahead: peers would keep its member
-/// record, and reject all processes after a replacement of the store as outdated.
+/// The last generation; `None` if it is missing or damaged. A damaged generation may lie years ahead: peers
+/// would keep its member record, and reject all processes after a replacement of the store as outdated.
 fn last_generation(meta: &impl ReadableTable<&'static str, u64>) -> Result<Option<Generation>, redb::Error> {
     let Some(generation) = meta.get(GENERATION)?.map(|v| Generation::new(v.value())) else { return Ok(None) };
     let is_intact =
@@ -148,7 +149,8 @@ fn generation_checksum(generation: Generation) -> u64 {
 }
 
 impl Store {
-    /// Reads the replicated state, and moves damaged rows to the quarantine. Call this before the first commit.
+    /// Reads the replicated state, and moves damaged rows to the quarantine.
+    /// Call this before the first commit.
     ///
     /// # Errors
     /// If the store cannot be read or written, or is corrupt.

@@ -1,7 +1,8 @@
 //! Undo files: exports of the values that a client's request deletes or overwrites.
 //!
-//! `replaced-by-del-TIME.jsonl` and `replaced-by-restore-TIME.jsonl` age like the other `replaced-*.jsonl` files, but have limits
-//! of their own, so that they never keep a state transfer from saving its values. The oldest files make room for a new one.
+//! `replaced-by-del-TIME.jsonl` and `replaced-by-restore-TIME.jsonl` age like the other `replaced-*.jsonl`
+//! files, but have limits of their own, so that they never keep a state transfer from saving its values.
+//! The oldest files make room for a new one.
 
 use super::export::ExportFile;
 use chinwag_api::{Cell, Failure, Kind, human};
@@ -54,16 +55,18 @@ pub fn list(dir: &Path, prefix: &str) -> Vec<UndoFile> {
     files
 }
 
-/// Whether the file is from a delete of one of a key's types. The key still exists, so its undo must not skip existing keys.
+/// Whether the file is from a delete of one of a key's types.
+/// The key still exists, so its undo must not skip existing keys.
 pub fn is_one_type(path: &Path) -> bool {
     path.to_string_lossy().ends_with(ONE_TYPE_SUFFIX)
 }
 
-/// Durably appends `cells` to an undo file in `dir`. The result locks the file against other requests, and against its removal.
+/// Durably appends `cells` to an undo file in `dir`. The result locks the file against other requests, and
+/// against its removal.
 ///
 /// # Errors
-/// `storage` if the disk or [`UNDO_BYTES_MAX`] has no room; `bad_request` if an earlier file is not an undo file in `dir`. The file
-/// is unchanged then.
+/// `storage` if the disk or [`UNDO_BYTES_MAX`] has no room; `bad_request` if an earlier file is not an undo
+/// file in `dir`. The file is unchanged then.
 pub(crate) async fn save(dir: &Path, target: UndoTarget, cells: Vec<Cell>) -> Result<ExportFile, Failure> {
     let dir = dir.to_owned();
     let saved = tokio::task::spawn_blocking(move || save_within(&dir, target, &cells, UNDO_BYTES_MAX));
@@ -108,8 +111,8 @@ fn save_within(
     Ok(file)
 }
 
-/// Keeps `newest`, and the files before it that fit the limits. Deletes and restores are counted apart, so that a script that
-/// deletes keys all day doesn't displace the file of a restore.
+/// Keeps `newest`, and the files before it that fit the limits. Deletes and restores are counted apart, so
+/// that a script that deletes keys all day doesn't displace the file of a restore.
 fn remove_oldest(dir: &Path, newest: &ExportFile, bytes_max: u64) {
     let is_delete =
         |path: &Path| path.file_name().is_some_and(|name| name.to_string_lossy().starts_with(DELETE_PREFIX));

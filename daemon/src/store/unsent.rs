@@ -1,11 +1,12 @@
 //! The keys of an earlier membership that the overlay lacks.
 //!
-//! A node that creates or joins an overlay starts with an empty store: its old entries are signed for another overlay, or may have
-//! been written with a stolen key. The old keys are saved to `unsent-DIGEST.jsonl`, for a person to review and import.
+//! A node that creates or joins an overlay starts with an empty store: its old entries are signed for another
+//! overlay, or may have been written with a stolen key. The old keys are saved to `unsent-DIGEST.jsonl`, for
+//! a person to review and import.
 //!
-//! Only the overlay's clock shows which writes it lacks. So all keys are saved before the join, and the file is reduced after it.
-//! An interrupted join leaves a file with more keys than necessary, never with fewer. The file's name depends only on the old store,
-//! so the next start or join finds the file, and reduces it.
+//! Only the overlay's clock shows which writes it lacks. So all keys are saved before the join, and the file
+//! is reduced after it. An interrupted join leaves a file with more keys than necessary, never with fewer.
+//! The file's name depends only on the old store, so the next start or join finds the file, and reduces it.
 
 use crate::store::convert::{content, to_api_cell};
 use crate::store::{export, matching_paths};
@@ -33,8 +34,8 @@ pub(super) fn save(dir: &Path, old: &Replica) -> Result<(), Failure> {
     write(&path(dir, old), &cells(old, &Clock::default()))
 }
 
-/// Removes the keys whose writes `overlay` covers from the file that [`save`] has written. A file that has changed since is left
-/// alone: a person may have removed lines from it.
+/// Removes the keys whose writes `overlay` covers from the file that [`save`] has written.
+/// A file that has changed since is left alone: a person may have removed lines from it.
 pub(super) fn reduce(dir: &Path, old: &Replica, overlay: &Clock) -> Result<(), Failure> {
     let path = path(dir, old);
     match fs::read(&path) {
@@ -78,8 +79,8 @@ pub(crate) fn list(dir: &Path) -> Vec<Unsent> {
     matching_paths(dir, PREFIX, SUFFIX).into_iter().map(describe).collect()
 }
 
-/// Renames the file of unsent keys that has the same bytes as `imported`, so that [`list`] omits it. An import has no path: a client
-/// sends the bytes.
+/// Renames the file of unsent keys that has the same bytes as `imported`, so that [`list`] omits it.
+/// An import has no path: a client sends the bytes.
 pub(crate) fn mark_imported(dir: &Path, mut imported: &File) -> io::Result<()> {
     let bytes = |file| BufReader::new(file).bytes().map_while(Result::ok);
     for path in matching_paths(dir, PREFIX, SUFFIX) {

@@ -1,6 +1,7 @@
 //! Runs mDNS discovery, and passes the members that it finds to the membership protocol.
 //!
-//! Discovery runs only with `--mdns` on, in an overlay, and with a listener beyond loopback. Otherwise it has no socket.
+//! Discovery runs only with `--mdns` on, in an overlay, and with a listener beyond loopback.
+//! Otherwise it has no socket.
 
 use crate::engine::{Engine, State};
 use crate::net::mdns::{self, Discovery, PeerStatus};
@@ -58,7 +59,8 @@ async fn discover(
     }
 }
 
-/// Returns whether `peer` is connected, a member or unknown. `None` if the driver is busy; the peer will announce itself again.
+/// Returns whether `peer` is connected, a member or unknown. `None` if the driver is busy; the peer will
+/// announce itself again.
 async fn peer_status(engine: &Engine, peer: NodeId) -> Option<PeerStatus> {
     let status = engine.query(move |node, _, now| match node.membership().member(now, &peer) {
         _ if node.membership().is_connected(&peer) => PeerStatus::Connected,

@@ -1,4 +1,5 @@
-//! Handles an engine that stops by itself: restarts it if its generation is outdated, and otherwise stops the daemon.
+//! Handles an engine that stops by itself: restarts it if its generation is outdated,
+//! and otherwise stops the daemon.
 
 use crate::engine::{State, StopReason};
 use chinwag_base::limits::GENERATION_RAISES_MAX;

@@ -36,7 +36,8 @@ pub(super) async fn update_tag(state: Arc<State>) {
     }
 }
 
-/// Waits for the next check. One that comes late is skipped: after a pause of the process, every task seems stuck for a moment.
+/// Waits for the next check. One that comes late is skipped: after a pause of the process, every task seems
+/// stuck for a moment.
 async fn next_check() {
     loop {
         let due = clock::next_tick(clock::now(), CHECK_INTERVAL);
@@ -47,7 +48,8 @@ async fn next_check() {
     }
 }
 
-/// Whether the local clock differs from all other members' clocks. The daemon still works then, so this is not a [`Problem`].
+/// Whether the local clock differs from all other members' clocks. The daemon still works then, so this is
+/// not a [`Problem`].
 fn is_clock_off(state: &State) -> bool {
     state.try_engine().is_some_and(|engine| {
         let differences = engine.clocks().offsets(clock::now(), clock::wall());

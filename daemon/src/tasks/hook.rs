@@ -1,8 +1,9 @@
 //! `--on-member`: runs a shell command for each membership event, like serf's event handlers.
 //!
-//! The command gets the event in its environment (`CHINWAG_EVENT`, `CHINWAG_MEMBER`) and as JSON on standard input.
-//! `CHINWAG_NAME` is set, so that `chinwag` in the command selects this daemon. Commands run one at a time, in the order of the
-//! events. The daemon never waits for a command: events beyond a bounded queue are dropped and logged.
+//! The command gets the event in its environment (`CHINWAG_EVENT`, `CHINWAG_MEMBER`) and as JSON on standard
+//! input. `CHINWAG_NAME` is set, so that `chinwag` in the command selects this daemon. Commands run one at a
+//! time, in the order of the events. The daemon never waits for a command: events beyond a bounded queue are
+//! dropped and logged.
 
 use crate::events::EventSink;
 use crate::events::LogEvent;
@@ -31,8 +32,8 @@ const HOOK_EVENTS: &[&str] = &[
     "member.evicted",
     "member.name_conflict",
 ];
-/// Environment variables that a command doesn't inherit: secrets, the service manager's socket, and settings that would
-/// misconfigure a daemon which the command starts.
+/// Environment variables that a command doesn't inherit: secrets, the service manager's socket, and settings
+/// that would misconfigure a daemon which the command starts.
 const ENV_VARS_NOT_INHERITED: [&str; 7] = [
     "CHINWAG_JOIN",
     "CHINWAG_INIT",

@@ -1,7 +1,7 @@
 //! Repeats a `--join` whose inviter was unreachable or busy at the daemon's start.
 //!
-//! A token doesn't contain its expiry, so only the inviter's answer ends the attempts. Meanwhile the daemon serves its API, so
-//! that `chinwag status` shows the reason, and `down` and `join` work.
+//! A token doesn't contain its expiry, so only the inviter's answer ends the attempts. Meanwhile the daemon
+//! serves its API, so that `chinwag status` shows the reason, and `down` and `join` work.
 
 use crate::config::{InviteSource, parse_invite};
 use crate::engine::State;
@@ -81,7 +81,8 @@ async fn has_overlay(state: &State) -> bool {
     state.engine().await.is_ok_and(|engine| engine.credentials().is_some())
 }
 
-/// The invite; `None` while its file is missing or incomplete. A restarted inviter writes a new one, with its new addresses.
+/// The invite; `None` while its file is missing or incomplete.
+/// A restarted inviter writes a new one, with its new addresses.
 fn current_token(source: &InviteSource) -> Option<String> {
     match source {
         InviteSource::Invite(invite) => Some(invite.to_string()),

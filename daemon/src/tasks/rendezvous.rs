@@ -1,8 +1,9 @@
-//! Rendezvous: members that have all moved exchange their addresses through the BitTorrent DHT. Off by default.
+//! Rendezvous: members that have all moved exchange their addresses through the BitTorrent DHT.
+//! Off by default.
 //!
-//! For each missing member, this node publishes an [item](crate::net::nat::rendezvous) and looks up that member's item, at
-//! growing intervals. No third member can forward a hole-punch request, so both nodes dial when Unix time is a multiple of
-//! [`DIAL_INTERVAL_MS`].
+//! For each missing member, this node publishes an [item](crate::net::nat::rendezvous) and looks up that
+//! member's item, at growing intervals. No third member can forward a hole-punch request, so both nodes dial
+//! when Unix time is a multiple of [`DIAL_INTERVAL_MS`].
 
 use crate::config::RendezvousDht;
 use crate::engine::{Command, Engine, State};
@@ -22,16 +23,18 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::{sleep, timeout};
 
-/// Interval of the simultaneous dials. A NAT mapping stays open for about 30 s after a dial, so clocks may differ by that much.
+/// Interval of the simultaneous dials. A NAT mapping stays open for about 30 s after a dial, so clocks may
+/// differ by that much.
 const DIAL_INTERVAL_MS: u64 = 10_000;
-/// Seconds before each lookup of one member; the last interval repeats. The second interval is short, because two members that
-/// start together both do their first lookup before the other member's item is stored.
+/// Seconds before each lookup of one member; the last interval repeats. The second interval is short, because
+/// two members that start together both do their first lookup before the other member's item is stored.
 const LOOKUP_INTERVALS_S: [u64; 6] = [15, 15, 60, 120, 300, 600];
 /// The maximum number of members that are looked up in one round.
 const MEMBERS_PER_ROUND_MAX: usize = 8;
 /// Timeout of a round, including the bootstrap.
 const ROUND_TIMEOUT: Duration = Duration::from_secs(45);
-/// The interval at which a rendezvous item is published again. The BitTorrent DHT keeps an item for two hours.
+/// The interval at which a rendezvous item is published again.
+/// The BitTorrent DHT keeps an item for two hours.
 const REPUBLISH_INTERVAL: Duration = Duration::from_secs(3_600);
 
 /// The search for one missing member's addresses in the BitTorrent DHT.
@@ -154,8 +157,8 @@ impl Rendezvous {
         join_all(exchanges.collect::<Vec<_>>()).await.into_iter().collect()
     }
 
-    /// Publishes this node's rendezvous item (its encrypted addresses) for `peer` unless that item is current, and looks up the
-    /// peer's item.
+    /// Publishes this node's rendezvous item (its encrypted addresses) for `peer` unless that item is
+    /// current, and looks up the peer's item.
     async fn publish_and_look_up(
         &self,
         dht: &AsyncDht,

@@ -1,4 +1,5 @@
-//! Publishes this daemon in the runtime directory, and finds the members of its overlay that run on the same machine.
+//! Publishes this daemon in the runtime directory, and finds the members of its overlay that run on the same
+//! machine.
 
 use crate::engine::State;
 use chinwag_api::runtime::Runtime;
@@ -9,7 +10,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(5);
-/// The first checks all scan the directory, and later one in this many: a daemon that starts later finds this one by its own scan.
+/// The first checks all scan the directory, and later one in this many: a daemon that starts later finds this
+/// one by its own scan.
 const CHECKS_PER_SCAN: u64 = 6;
 /// Any of these daemons sends the addresses of the others.
 const SEEDS_PER_SCAN_MAX: usize = 16;
@@ -25,7 +27,8 @@ pub(super) async fn publish(state: Arc<State>) {
     }
 }
 
-/// Dials the daemons of the same overlay that have an entry in `dir`, and restores our entry if it was deleted.
+/// Dials the daemons of the same overlay that have an entry in `dir`,
+/// and restores our entry if it was deleted.
 pub(super) async fn scan(state: Arc<State>, dir: PathBuf) {
     for check in 0_u64.. {
         if state.registration().is_entry_deleted() {

@@ -1,6 +1,7 @@
 //! Runs the checks of this member's services, and keeps its keys equal to its registrations.
 //!
-//! Without registrations the task has no timer. It compares the keys once at the start, and after a change of a service's key.
+//! Without registrations the task has no timer. It compares the keys once at the start, and after a change of
+//! a service's key.
 
 use crate::engine::State;
 use crate::events::LogEvent;
@@ -12,7 +13,8 @@ use std::time::Duration;
 use tokio::task::{JoinError, JoinSet};
 use tokio::time::{Instant, sleep_until};
 
-/// The shortest time between two repairs, so that a member that keeps overwriting the keys causes no storm of writes.
+/// The shortest time between two repairs, so that a member that keeps overwriting the keys causes no storm of
+/// writes.
 const REPAIR_INTERVAL: Duration = Duration::from_secs(1);
 /// Delay before a failed write is repeated.
 const RETRY_DELAY: Duration = Duration::from_secs(3);

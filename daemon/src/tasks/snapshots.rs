@@ -11,7 +11,8 @@ use std::time::Duration;
 use tokio::time::sleep;
 
 const SNAPSHOT_INTERVAL: Duration = Duration::from_secs(24 * 3_600);
-/// Interval between checks whether a snapshot is due. It also delays the first check, because a starting daemon has other work.
+/// Interval between checks whether a snapshot is due. It also delays the first check, because a starting
+/// daemon has other work.
 const POLL_INTERVAL: Duration = Duration::from_secs(600);
 /// Delay after a failed snapshot.
 const RETRY_DELAY: Duration = Duration::from_secs(3_600);

@@ -1,8 +1,8 @@
 //! Unattended setup of an overlay, for containers and scripted machines.
 //!
-//! One daemon founds the overlay (`--init`) and maintains a valid invite in a file (`--invite-to`). The other daemons wait for
-//! that file (`--join @FILE`) and keep polling it, because an invite has the inviter's current addresses. If all members restart
-//! with new addresses, they find each other only through the file.
+//! One daemon founds the overlay (`--init`) and maintains a valid invite in a file (`--invite-to`). The other
+//! daemons wait for that file (`--join @FILE`) and keep polling it, because an invite has the inviter's
+//! current addresses. If all members restart with new addresses, they find each other only through the file.
 
 use crate::config::{Config, InviteSource, parse_invite};
 use crate::engine::Engine;
@@ -31,7 +31,8 @@ use tokio::time::{sleep, timeout};
 
 /// The lifetime of an invite in a file, which limits the use of a leaked copy.
 const INVITE_TTL: Duration = Duration::from_secs(3_600);
-/// The interval at which the invite is renewed: half of [`INVITE_TTL`], so that the file's invite is valid for 30 more minutes.
+/// The interval at which the invite is renewed: half of [`INVITE_TTL`], so that the file's invite is valid
+/// for 30 more minutes.
 const RENEW_INTERVAL: Duration = Duration::from_secs(1_800);
 const RETRY_INTERVAL: Duration = Duration::from_secs(5);
 /// Addresses change one by one, so the invite is written this long after a change.
@@ -45,7 +46,8 @@ const BACKOFF_MAX: Duration = Duration::from_secs(300);
 /// Checks `--init`, `--join` and `--invite-to` against the data directory, without writing.
 ///
 /// # Errors
-/// If the node has left its overlay or belongs to another than `--init` names, or the invite's path is unusable.
+/// If the node has left its overlay or belongs to another than `--init` names,
+/// or the invite's path is unusable.
 pub(crate) fn check(data_dir: &DataDir, config: &Config) -> Result<(), Failure> {
     check_not_left(data_dir, config)?;
     if let Some(name) = &config.init {
@@ -54,11 +56,13 @@ pub(crate) fn check(data_dir: &DataDir, config: &Config) -> Result<(), Failure> 
     config.invite_to.as_deref().map_or(Ok(()), check_invite_path)
 }
 
-/// Prevents a service manager's restart from undoing `chinwag leave`: `--join @FILE` would join again, and `--init` would
-/// found a second overlay of the same name. With `--leave-on-terminate`, joining at each start is intended.
+/// Prevents a service manager's restart from undoing `chinwag leave`: `--join @FILE` would join again, and
+/// `--init` would found a second overlay of the same name.
+/// With `--leave-on-terminate`, joining at each start is intended.
 ///
 /// # Errors
-/// A usage error, after which a service is not restarted, if the node has left its overlay and one of these flags is set.
+/// A usage error, after which a service is not restarted, if the node has left its overlay and one of these
+/// flags is set.
 fn check_not_left(data_dir: &DataDir, config: &Config) -> Result<(), Failure> {
     let why = match (&config.init, &config.join) {
         (Some(name), _) => format!("--init would create a new overlay that is also named {name}"),

@@ -1,4 +1,5 @@
-//! Reduces and logs the files of unsent keys at the start: after `--init` or `--join`, or after an interrupted join.
+//! Reduces and logs the files of unsent keys at the start: after `--init` or `--join`, or after an
+//! interrupted join.
 
 use crate::engine::State;
 use crate::ops::join::{find_left_behind, review_unsent, wait_for_sync};

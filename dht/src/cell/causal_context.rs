@@ -1,11 +1,12 @@
 //! Sets of dots, stored as runs of consecutive counters: the causal context of a cell, and its removals.
 //!
-//! Each record has its own context. The replica's clock can't be used, because most members never see the record's
-//! writes, and their clocks would be full of gaps. Preguiça, Baquero and others, "Dotted Version Vectors: Efficient
-//! Causality Tracking for Distributed Key-Value Stores" (2012), give the server that coordinates all writes of a key
-//! one counter, and thus a vector without gaps. Here any member coordinates any put in one round trip, and two of its
-//! puts may overtake each other, so the context is the set itself. A coordinator numbers its puts of one key without
-//! gaps, so that the set has only one or two runs per coordinator.
+//! Each record has its own context. The replica's clock can't be used, because most members never see the
+//! record's writes, and their clocks would be full of gaps. Preguiça, Baquero and others, "Dotted Version
+//! Vectors: Efficient Causality Tracking for Distributed Key-Value Stores" (2012), give the server that
+//! coordinates all writes of a key one counter, and thus a vector without gaps. Here any member coordinates
+//! any put in one round trip, and two of its puts may overtake each other, so the context is the set itself.
+//! A coordinator numbers its puts of one key without gaps, so that the set has only one or two runs per
+//! coordinator.
 
 use chinwag_base::ReplicaId;
 use chinwag_crdt::Dot;

@@ -4,13 +4,14 @@ use chinwag_base::{Signature, Value, WallTime};
 use chinwag_crdt::{Hlc, Kind, UNSIGNED};
 use serde::{Deserialize, Serialize};
 
-/// The content of one live dot, signed by the node that the dot names. If two items have the same dot, the lesser item wins.
+/// The content of one live dot, signed by the node that the dot names. If two items have the same dot, the
+/// lesser item wins.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub(super) struct Item {
     /// The value or element.
     pub(super) payload: Payload,
-    /// The expiry that the item's writer chose; `None` for never. A record is kept as long as any live item requires,
-    /// so the record's expiry doesn't depend on the order in which items arrive.
+    /// The expiry that the item's writer chose; `None` for never. A record is kept as long as any live item
+    /// requires, so the record's expiry doesn't depend on the order in which items arrive.
     pub(super) expires: Option<WallTime>,
     pub(super) signature: Signature,
 }

@@ -1,7 +1,7 @@
 //! The removals of a cell: signed sets of dots whose values were replaced or deleted.
 //!
-//! A removal includes everything that its writer knew to be removed. So it replaces the removals that its writer has seen, and a
-//! cell has several only after concurrent writes.
+//! A removal includes everything that its writer knew to be removed. So it replaces the removals that its
+//! writer has seen, and a cell has several only after concurrent writes.
 
 use crate::cell::CausalContext;
 use chinwag_base::limits::CELL_REMOVALS_MAX;
@@ -34,7 +34,8 @@ impl Removals {
         removals
     }
 
-    /// Adds a removal, unless another one includes it. Of two signatures for the same dots, the lesser is kept.
+    /// Adds a removal, unless another one includes it.
+    /// Of two signatures for the same dots, the lesser is kept.
     pub(super) fn insert(&mut self, dots: &CausalContext, proof: RemovalSignature) {
         if let Some(ours) = self.0.get_mut(dots) {
             *ours = proof.min(*ours);

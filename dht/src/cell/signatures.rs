@@ -10,7 +10,8 @@ use serde::Serialize;
 /// The domain-separation string for signatures of items and removals.
 const DOMAIN: &str = "chinwag dht 1";
 
-/// The content that a signature covers. The key is included, so that an item or removal is valid in one cell only.
+/// The content that a signature covers. The key is included,
+/// so that an item or removal is valid in one cell only.
 #[derive(Serialize)]
 enum SignedContent<'a> {
     Item(&'a Key, &'a Dot, &'a Payload, Option<WallTime>),
@@ -46,8 +47,8 @@ impl Cell {
         self.removals.retain(may_write);
     }
 
-    /// The member whose quota the cell uses: the greatest id that signed a live item, or a removal if no item is live.
-    /// All zeros for an empty cell, which no owner accepts.
+    /// The member whose quota the cell uses: the greatest id that signed a live item, or a removal if no item
+    /// is live. All zeros for an empty cell, which no owner accepts.
     pub fn publisher(&self) -> NodeId {
         let items = self.items.keys().map(|dot| dot.replica.node).max();
         let removals = || self.removals.iter().map(|(_, proof)| proof.signer).max();

@@ -104,7 +104,8 @@ fn verify(cell: &Cell, key: &str) -> bool {
     cell.verify(&key.parse().unwrap(), &Verifier::default(), OVERLAY)
 }
 
-/// A hostile owner alters an item or a removal, signs one with its own key, or copies one from another key or overlay.
+/// A hostile owner alters an item or a removal, signs one with its own key,
+/// or copies one from another key or overlay.
 #[test]
 fn a_forged_value_or_removal_fails_verification() {
     let one = put(1, 1, "one");

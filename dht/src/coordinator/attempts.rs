@@ -17,12 +17,13 @@ struct AttemptState {
     reported_copy: Option<ReportedCopy>,
 }
 
-/// The requests of one operation, in up to two *rounds*, such as a get and then a put. Only the current round counts
-/// towards the quorum.
+/// The requests of one operation, in up to two *rounds*, such as a get and then a put.
+/// Only the current round counts towards the quorum.
 #[derive(Debug)]
 pub(super) struct Attempts {
     started_at: Moment,
-    /// Members with a distance rank below this are owners; the others are stand-ins, asked in place of late owners.
+    /// Members with a distance rank below this are owners; the others are stand-ins,
+    /// asked in place of late owners.
     owners: usize,
     entries: Vec<AttemptState>,
     /// Index of the current round's first entry.
@@ -78,8 +79,8 @@ impl Attempts {
         entry.reported_copy = reported_copy;
     }
 
-    /// Marks the member of attempt `index` as unreachable. Returns the lost request's id and whether the member was
-    /// still on time; `None` if no request was open.
+    /// Marks the member of attempt `index` as unreachable. Returns the lost request's id and whether the
+    /// member was still on time; `None` if no request was open.
     pub(super) fn mark_unreachable(&mut self, index: usize) -> Option<(RpcId, bool)> {
         let entry = &mut self.entries[index];
         let rpc = entry.rpc.take()?;
@@ -169,9 +170,10 @@ impl Attempts {
         self.round().iter().filter(|entry| entry.reported_copy.is_some()).count()
     }
 
-    /// Number of answers that count towards a read quorum. A stand-in without the record doesn't count: otherwise late
-    /// or unreachable owners could be outvoted by members that never received the record. And stand-ins alone don't decide
-    /// while an owner may still answer: they may be former owners, whose copies are outdated.
+    /// Number of answers that count towards a read quorum. A stand-in without the record doesn't count:
+    /// otherwise late or unreachable owners could be outvoted by members that never received the record. And
+    /// stand-ins alone don't decide while an owner may still answer: they may be former owners,
+    /// whose copies are outdated.
     pub(super) fn votes(&self) -> usize {
         let owners = || self.round().iter().filter(|entry| entry.trace.rank < self.owners);
         if owners().all(|owner| owner.reported_copy.is_none()) && owners().any(|owner| owner.rpc.is_some()) {

@@ -1,5 +1,5 @@
-//! The coordinator's cache of recently written or read cells, which allows it to replace a value without reading it
-//! again.
+//! The coordinator's cache of recently written or read cells, which allows it to replace a value without
+//! reading it again.
 
 use crate::cell::Cell;
 use crate::distance::Id;
@@ -15,8 +15,8 @@ pub(super) struct CellCache {
     cells: BTreeMap<Id, (u64, Cell)>,
     by_age: BTreeMap<u64, Id>,
     age: u64,
-    /// The last used dot counter per slot (the first two bytes of a record id). Several keys may share a slot, but each of its
-    /// counters is used once.
+    /// The last used dot counter per slot (the first two bytes of a record id).
+    /// Several keys may share a slot, but each of its counters is used once.
     counters: BTreeMap<u16, u64>,
 }
 
@@ -43,8 +43,8 @@ impl CellCache {
         }
     }
 
-    /// The counter of this node's next dot for a key; the same until [`CellCache::consume_counter`] is called. Counters
-    /// are never reused and usually consecutive, so that a causal context has few runs.
+    /// The counter of this node's next dot for a key; the same until [`CellCache::consume_counter`] is
+    /// called. Counters are never reused and usually consecutive, so that a causal context has few runs.
     pub(super) fn next_counter(&self, id: &Id) -> u64 {
         self.counters.get(&slot(id)).map_or(1, |last| last + 1)
     }

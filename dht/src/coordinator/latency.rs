@@ -1,7 +1,8 @@
 //! Timeouts of peers, from their round-trip times (RFC 6298).
 //!
-//! An owner that hasn't answered within its RTO is *late*: the next member by distance from the key is asked as well, and the
-//! late one may still answer. So a hung owner costs an RTO instead of a time-out, and a wrong guess costs little.
+//! An owner that hasn't answered within its RTO is *late*: the next member by distance from the key is asked
+//! as well, and the late one may still answer. So a hung owner costs an RTO instead of a time-out, and a
+//! wrong guess costs little.
 
 use super::work::RoundKind;
 use chinwag_base::{NodeId, RttEstimator};
@@ -19,11 +20,12 @@ const RTO_MAX: Duration = Duration::from_secs(2);
 /// RFC 6298's G: minimum allowance for variance, so that the jitter of a steady peer doesn't count as late.
 const GRANULARITY: Duration = Duration::from_millis(5);
 
-/// The bytes of a put's blob that add a millisecond to its timeout: two seconds for the largest. A wrong guess would send the blob
-/// to one more member, over the same slow link.
+/// The bytes of a put's blob that add a millisecond to its timeout: two seconds for the largest.
+/// A wrong guess would send the blob to one more member, over the same slow link.
 const BLOB_BYTES_PER_MS: usize = 256;
 
-/// Round-trip estimates of one peer. Puts are measured separately from gets, because they include a write to the peer's disk.
+/// Round-trip estimates of one peer. Puts are measured separately from gets, because they include a write to
+/// the peer's disk.
 #[derive(Debug, Default)]
 struct PeerLatency {
     puts: RttEstimator,

@@ -1,4 +1,5 @@
-//! One operation: its members ranked by distance from the key, its quorum, and the decision after each answer.
+//! One operation: its members ranked by distance from the key, its quorum,
+//! and the decision after each answer.
 
 use super::attempts::Attempts;
 use super::work::{Answer, ReportedCopy, RoundKind};
@@ -16,9 +17,11 @@ use chinwag_base::{MemberState, Moment, NodeId, WallTime};
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-/// Maximum number of stand-ins: members ranked after the owners, which are asked in place of owners that don't answer.
+/// Maximum number of stand-ins: members ranked after the owners,
+/// which are asked in place of owners that don't answer.
 const STAND_INS_MAX: usize = 4;
-/// Number of members ranked after the owners that a find also asks, because they may have been owners recently.
+/// Number of members ranked after the owners that a find also asks,
+/// because they may have been owners recently.
 const FIND_EXTRA_MEMBERS: usize = 2;
 /// Time limit of a find. It is short, because a person waits for the result.
 const FIND_TIMEOUT: Duration = Duration::from_secs(1);
@@ -54,7 +57,8 @@ pub(super) struct Operation {
     deadline: Moment,
     /// All members that may be asked, nearest first.
     ranking: Vec<NodeId>,
-    /// The members of the ranking that have no room for blobs. The members after them may hold the blob in their place.
+    /// The members of the ranking that have no room for blobs.
+    /// The members after them may hold the blob in their place.
     full: BTreeSet<NodeId>,
     owners: usize,
     /// The quorum that the client has chosen; `None` for a majority of the owners that are online.
@@ -148,7 +152,8 @@ impl Operation {
     /// Number of members that a round asks at once.
     pub(super) fn fan_out(&self) -> usize {
         match &self.work {
-            // A blob is requested from one owner at a time. The next owner is asked if the first lacks the blob or is late.
+            // A blob is requested from one owner at a time. The next owner is asked if the first lacks the
+            // blob or is late.
             RoundKind::Get { key: RecordKey::Blob(_), .. } => 1,
             RoundKind::Find { .. } => self.members_max(),
             RoundKind::Get { .. } | RoundKind::Put { .. } => self.owners,
@@ -209,7 +214,8 @@ impl Operation {
 
 /// Quorums.
 impl Operation {
-    /// The answers that are needed now: the chosen quorum or a majority, but none from a member that is offline or silent.
+    /// The answers that are needed now: the chosen quorum or a majority, but none from a member that is
+    /// offline or silent.
     fn quorum(&self, members: &Members) -> usize {
         let awaited = self.ranking.iter().filter(|node| members.is_awaited(node)).count().max(1);
         match self.chosen_quorum {
@@ -246,7 +252,8 @@ impl Operation {
                 self.advance_blob_get(members, found.clone())
             }
             RoundKind::Get { .. } => self.advance_cell_get(cx, members, writer),
-            // This node's own answer arrives before the other members are asked, so the find must keep waiting.
+            // This node's own answer arrives before the other members are asked,
+            // so the find must keep waiting.
             RoundKind::Find { .. } if self.next_member().is_some() || self.attempts.expects_answers() => {
                 NextAction::Wait
             }
@@ -265,8 +272,8 @@ impl Operation {
         let key = record.key.clone();
         let siblings = std::mem::take(siblings);
         writer.observe(cx, &siblings);
-        // The owners had a value that this put hadn't seen. Repeat the put as a new write with a higher timestamp,
-        // which replaces the older values.
+        // The owners had a value that this put hadn't seen. Repeat the put as a new write with a higher
+        // timestamp, which replaces the older values.
         if let (Some(edit), RecordKey::Cell(name), Some(delta)) = (retry.take(), &key, record.content.cell())
             && siblings.has_items_unseen_by(delta)
             && let Ok(record) = writer.write(cx, name, &siblings.without_concurrent_values(delta), &edit)
@@ -280,8 +287,8 @@ impl Operation {
         if self.attempts.votes() < self.quorum(members) {
             return self.next_without_quorum();
         }
-        // "Not found" is final only once all members that are on time or connecting have answered. A minority doesn't report it
-        // before the verdict about the others.
+        // "Not found" is final only once all members that are on time or connecting have answered.
+        // A minority doesn't report it before the verdict about the others.
         let is_minority = self.chosen_quorum.is_none() && self.attempts.votes() < self.majority(members);
         let may_be_found = self.attempts.is_waiting() || self.has_unreached(members, MemberState::Connecting);
         let RoundKind::Get { key: RecordKey::Cell(key), then, found } = &mut self.work else {
@@ -297,7 +304,8 @@ impl Operation {
             Some(Err(why)) => Err(why),
             None => Ok(Outcome::Found(found.clone().filter(|record| !record.is_tombstone()))),
         };
-        // An RTO is a few milliseconds on a LAN, so healthy owners are often late. Without their answers a miss is inconclusive.
+        // An RTO is a few milliseconds on a LAN, so healthy owners are often late.
+        // Without their answers a miss is inconclusive.
         let may_answer = |node: &NodeId| self.attempts.unanswered_requests_to(*node).next().is_some();
         let unasked = self.unasked(members, &result);
         let must_wait = unasked.iter().any(|node| members.is_awaited(node) && may_answer(node));

@@ -29,8 +29,8 @@ pub(super) enum Step {
     Close(u64),
 }
 
-/// A depth-first queue: steps pushed together run in that order, and before all older ones. So the consequences of a step
-/// are complete before the next one starts.
+/// A depth-first queue: steps pushed together run in that order, and before all older ones.
+/// So the consequences of a step are complete before the next one starts.
 #[derive(Debug, Default)]
 pub(super) struct Steps {
     /// Steps pushed since the last `pop`.

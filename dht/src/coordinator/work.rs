@@ -11,7 +11,8 @@ use chinwag_base::WallTime;
 /// A client's edit of a cell, with the expiry of the new value.
 pub(super) type TimedEdit = (Edit, Option<WallTime>);
 
-/// The kind and the data of an operation's current round: a put, a get, or a find (which members hold the record).
+/// The kind and the data of an operation's current round: a put, a get,
+/// or a find (which members hold the record).
 #[derive(Debug)]
 pub(super) enum RoundKind {
     Put {
@@ -105,8 +106,8 @@ impl RoundKind {
         }
     }
 
-    /// Merges a member's answer about the record `id` into this round. Returns the status for the trace, and the
-    /// member's copy of the record if it answered a get.
+    /// Merges a member's answer about the record `id` into this round. Returns the status for the trace, and
+    /// the member's copy of the record if it answered a get.
     pub(super) fn merge(
         &mut self,
         id: Id,
@@ -123,7 +124,8 @@ impl RoundKind {
                     && let Ok(record) = record.validate(wall)
                     && let Content::Cell(cell) = &record.content
                 {
-                    // If the owner's cell is too large to join, its values aren't replaced and stay beside the new value.
+                    // If the owner's cell is too large to join,
+                    // its values aren't replaced and stay beside the new value.
                     let _full = siblings.join(cell);
                 }
                 (AttemptStatus::Stored, None)

@@ -1,11 +1,11 @@
 //! Turning the edits of clients into signed changes of cells.
 //!
 //! # Putting a cell in one round trip
-//! A put names the values that it replaces, so it must have seen them. It uses the state that this node holds as an
-//! owner or saw last. If owners report an older value that the put hadn't seen, it is repeated as a *new* write that
-//! has seen that value. So a put of a new or recently seen key takes one round trip, any other takes two. A value put
-//! within a quarter of a second after it started, by the writers' clocks, isn't replaced: both are kept. Deletes and
-//! removals need the current state, and read first.
+//! A put names the values that it replaces, so it must have seen them. It uses the state that this node holds
+//! as an owner or saw last. If owners report an older value that the put hadn't seen, it is repeated as a
+//! *new* write that has seen that value. So a put of a new or recently seen key takes one round trip, any
+//! other takes two. A value put within a quarter of a second after it started, by the writers' clocks, isn't
+//! replaced: both are kept. Deletes and removals need the current state, and read first.
 
 use super::cell_cache::CellCache;
 use super::work::{RoundKind, TimedEdit};

@@ -15,8 +15,8 @@ use std::time::Duration;
 
 /// A session without progress for this time is abandoned until the next comparison.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(10);
-/// An owner that refuses this many records in a row is full. A single refusal may be caused by a publisher's quota or
-/// by a clock difference, and must not block the other records.
+/// An owner that refuses this many records in a row is full. A single refusal may be caused by a publisher's
+/// quota or by a clock difference, and must not block the other records.
 const REFUSALS_MAX: usize = 16;
 
 /// The result of handing off one record.
@@ -177,7 +177,8 @@ impl Session {
             || !self.is_peer_full && members.has_room(&self.peer, entry.blob_bytes())
     }
 
-    /// Handles the answer to an offer. Returns the offered records that the peer already holds; `None` for an unknown `rpc`.
+    /// Handles the answer to an offer. Returns the offered records that the peer already holds;
+    /// `None` for an unknown `rpc`.
     pub(super) fn on_missing(&mut self, now: Moment, rpc: RpcId, positions: &[u16]) -> Option<Vec<PeerCopy>> {
         let (_, offered) = self.offer.take_if(|(offer, _)| *offer == rpc)?;
         self.last_progress = now;

@@ -26,7 +26,8 @@ struct Stray {
 }
 
 impl Stray {
-    /// The owners that haven't confirmed the stray, except for those that are offline, or full if it is a blob.
+    /// The owners that haven't confirmed the stray, except for those that are offline,
+    /// or full if it is a blob.
     fn awaited_owners(&self, id: &Id, members: &Members) -> Vec<NodeId> {
         let can_take = |owner: &NodeId| {
             members.can_own(owner) && (self.kind == RecordKind::Cell || !members.is_full(owner))
@@ -48,8 +49,8 @@ impl Strays {
         self.strays.is_empty()
     }
 
-    /// The owners to which the first strays are offered again at a regular comparison. A blob may wait for days for a full or
-    /// offline owner, so its other owners are left alone.
+    /// The owners to which the first strays are offered again at a regular comparison.
+    /// A blob may wait for days for a full or offline owner, so its other owners are left alone.
     pub(super) fn owners_to_retry(&self, members: &Members) -> impl Iterator<Item = NodeId> {
         self.strays.iter().take(SCAN_RECORDS_MAX).flat_map(move |(id, stray)| match stray.kind {
             RecordKind::Cell => members.owners(id, stray.kind),
@@ -82,8 +83,9 @@ impl Strays {
         self.strays.clear();
     }
 
-    /// Whether `holder` must read a blob back before its copy counts: this node's copy may be the last good one, and is about to
-    /// be deleted. Blobs that wait for an offline owner aren't read, because each change of the members would repeat that.
+    /// Whether `holder` must read a blob back before its copy counts: this node's copy may be the last good
+    /// one, and is about to be deleted. Blobs that wait for an offline owner aren't read, because each change
+    /// of the members would repeat that.
     pub(super) fn needs_verification(&self, members: &Members, id: &Id, holder: NodeId) -> bool {
         self.strays.get(id).is_some_and(|stray| {
             stray.kind == RecordKind::Blob
@@ -103,7 +105,8 @@ impl Strays {
         digest: Digest,
         holder: NodeId,
     ) {
-        // Ignore the confirmation if the record has changed since, because the holder then has the old version.
+        // Ignore the confirmation if the record has changed since,
+        // because the holder then has the old version.
         let Some(stray) = self.strays.get_mut(&id).filter(|_| store.digest(&id) == Some(digest)) else {
             return;
         };

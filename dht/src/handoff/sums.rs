@@ -7,8 +7,8 @@ use chinwag_base::{Digest, Moment, NodeId};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// Delay between a change of the placement and the recount (recomputation of all sums), because members often join and leave in
-/// bursts.
+/// Delay between a change of the placement and the recount (recomputation of all sums), because members often
+/// join and leave in bursts.
 const RECOUNT_DELAY: Duration = Duration::from_millis(500);
 
 /// Number of shared records, and the sum of their digests.
@@ -51,7 +51,8 @@ impl DigestSums {
         self.sums.iter().filter(|(_, (records, _))| *records > 0).map(|(member, _)| *member)
     }
 
-    /// Whether the sums already include the record `id`, so that a change of the record must be applied to them.
+    /// Whether the sums already include the record `id`, so that a change of the record must be applied to
+    /// them.
     pub(super) fn covers(&self, id: Id) -> bool {
         match self.state {
             RecountState::Outdated { .. } => false,
@@ -93,7 +94,8 @@ impl DigestSums {
         is_due
     }
 
-    /// Advances a running recount by a bounded number of records. Returns the records that the caller must add to the sums.
+    /// Advances a running recount by a bounded number of records. Returns the records that the caller must
+    /// add to the sums.
     pub(super) fn next_slice(&mut self, store: &Store) -> Option<Vec<DigestChange>> {
         let RecountState::Recounting { cursor } = self.state else { return None };
         let records = store.after(cursor).take(SCAN_RECORDS_MAX);

@@ -1,9 +1,10 @@
 //! The owners of a record.
 //!
-//! A cell is small, and belongs to the nearest members that are online. Copying all blobs of a member that is off for a night
-//! would cost far more, so an offline member still owns its blobs for [`Config::absence_grace`](crate::Config::absence_grace).
-//! Meanwhile puts and gets ask the nearest online members, and those that aren't owners keep their blobs as strays. If most owners
-//! of a blob are offline, the next online members become owners as well, so that it stays available.
+//! A cell is small, and belongs to the nearest members that are online. Copying all blobs of a member that is
+//! off for a night would cost far more, so an offline member still owns its blobs for
+//! [`Config::absence_grace`](crate::Config::absence_grace). Meanwhile puts and gets ask the nearest online
+//! members, and those that aren't owners keep their blobs as strays. If most owners of a blob are offline,
+//! the next online members become owners as well, so that it stays available.
 
 use super::Members;
 use crate::distance::Id;
@@ -64,7 +65,8 @@ impl Members {
 
 /// Room for blobs. A member that hasn't announced its space is assumed to have room.
 impl Members {
-    /// Records the space of a connected peer or of this node. Returns whether the owners of blobs have changed.
+    /// Records the space of a connected peer or of this node.
+    /// Returns whether the owners of blobs have changed.
     pub(crate) fn set_space(&mut self, node: NodeId, space: Space) -> bool {
         let stored_blobs = self.stores(&node, RecordKind::Blob);
         if node == self.me || self.is_connected(&node) {

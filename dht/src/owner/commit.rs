@@ -1,6 +1,7 @@
 //! Group commit of an owner's records: staged, made durable, then visible and acknowledged.
 //!
-//! One batch is written at a time; records that arrive meanwhile form the next one, so many puts share an fsync.
+//! One batch is written at a time; records that arrive meanwhile form the next one,
+//! so many puts share an fsync.
 
 use super::store::{Change, DigestChange, Store};
 use crate::cell::Cell;
@@ -169,7 +170,8 @@ impl Commits {
     ) -> Vec<Completion> {
         let Some(batch) = self.finish(batch) else { return Vec::new() };
         for (id, change) in &batch.changes {
-            // If a later change was staged on top of the failed one, it includes the failed one and stays for the next batch.
+            // If a later change was staged on top of the failed one,
+            // it includes the failed one and stays for the next batch.
             if store.staged(id) == Some(change) {
                 store.unstage(id);
             }
@@ -188,7 +190,8 @@ impl Commits {
     }
 }
 
-/// Emits the events for a durable `change` that `store` doesn't show yet. The first of the `puts` has caused it.
+/// Emits the events for a durable `change` that `store` doesn't show yet.
+/// The first of the `puts` has caused it.
 fn report(cx: &mut Context, store: &Store, change: &Change, puts: &[Waiter]) {
     let (Change::Write { entry, .. }, [put, ..]) = (change, puts) else { return };
     let from = match put.source {

@@ -1,12 +1,13 @@
 //! Hiding and deleting expired records, and deleting tombstones.
 //!
-//! A wall clock may be wrong, so it only *hides* an expired record, which is shown again if the clock is set back. The record
-//! is deleted once it is hidden and its ttl has passed in this node's [`Uptime`]. A handoff passes on the remaining ttl.
+//! A wall clock may be wrong, so it only *hides* an expired record, which is shown again if the clock is set
+//! back. The record is deleted once it is hidden and its ttl has passed in this node's [`Uptime`].
+//! A handoff passes on the remaining ttl.
 //!
-//! A tombstone must outlive every outdated copy, also one on a member that is off for months. A member is *in sync* when a
-//! comparison shows that it holds the same shared records as this node, and no strays. A tombstone is kept until every
-//! member has been in sync since its arrival, and for [`TOMBSTONE_TTL_MS`] after that; at most for
-//! [`TOMBSTONE_TTL_MS_MAX`](chinwag_base::limits::TOMBSTONE_TTL_MS_MAX).
+//! A tombstone must outlive every outdated copy, also one on a member that is off for months. A member is *in
+//! sync* when a comparison shows that it holds the same shared records as this node, and no strays. A
+//! tombstone is kept until every member has been in sync since its arrival, and for [`TOMBSTONE_TTL_MS`]
+//! after that; at most for [`TOMBSTONE_TTL_MS_MAX`](chinwag_base::limits::TOMBSTONE_TTL_MS_MAX).
 use super::store::{DigestChange, Store};
 use crate::context::Context;
 use crate::distance::Id;
@@ -25,8 +26,8 @@ const STEP_INTERVAL: Duration = Duration::from_millis(100);
 /// Maximum number of members dialled per regular comparison because a tombstone waits for them to sync.
 const DIALS_MAX: usize = 4;
 
-/// The uptime and the members' last sync times, which the DHT carries across restarts. An outdated or missing copy only
-/// delays deletions.
+/// The uptime and the members' last sync times, which the DHT carries across restarts.
+/// An outdated or missing copy only delays deletions.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Ages {
     uptime: Uptime,
@@ -36,7 +37,8 @@ pub struct Ages {
 /// The changes of the store in one expiry step.
 #[derive(Default)]
 pub(super) struct ExpiryStep {
-    /// Records that have expired or whose files are removed, or that are valid again because the clock was set back.
+    /// Records that have expired or whose files are removed,
+    /// or that are valid again because the clock was set back.
     pub(super) toggled: Vec<DigestChange>,
     /// Records with a newly staged change, which must be committed.
     pub(super) staged: Vec<Id>,
@@ -79,7 +81,8 @@ impl Expiry {
         }
     }
 
-    /// Computes since when all members have been in sync, and dials the members that an old tombstone waits for.
+    /// Computes since when all members have been in sync, and dials the members that an old tombstone waits
+    /// for.
     pub(super) fn update_sync_of_all_members(&mut self, cx: &mut Context, members: &Members, store: &Store) {
         if !self.are_members_known {
             return;
@@ -131,7 +134,8 @@ impl Expiry {
         for id in store.deadlines().to_toggle(wall).take(RECORDS_PER_STEP).collect::<Vec<_>>() {
             step.toggled.push(store.track_digest(id, |store| store.toggle_hidden(id)));
         }
-        // Delete nothing while rows wait to be hidden or shown: a hidden record may be about to be shown again.
+        // Delete nothing while rows wait to be hidden or shown:
+        // a hidden record may be about to be shown again.
         if store.deadlines().to_toggle(wall).next().is_some() {
             return step;
         }
@@ -147,7 +151,8 @@ impl Expiry {
         step
     }
 
-    /// Returns the tombstones that all members have synced since their arrival, except those with a staged change.
+    /// Returns the tombstones that all members have synced since their arrival,
+    /// except those with a staged change.
     fn tombstones_synced_by_all<'a>(&'a self, store: &'a Store) -> impl Iterator<Item = Id> + 'a {
         let synced = store.deadlines().unsynced().take_while(|(since, _)| *since < self.all_synced);
         synced.map(|(_, id)| id).filter(|id| store.staged(id).is_none())

@@ -1,14 +1,15 @@
 //! The records of one owner: an index in memory, staged changes, and the limits of both.
 //!
-//! The store performs no I/O and reads no clock. Cells are kept in memory, because every put joins them. A blob's bytes
-//! are on disk only; the index has their length and hash.
+//! The store performs no I/O and reads no clock. Cells are kept in memory, because every put joins them.
+//! A blob's bytes are on disk only; the index has their length and hash.
 //!
-//! A change is *staged* until its batch is durable. Puts join the staged state, reads see only the durable one, and a
-//! batch that the disk refuses leaves the store unchanged.
+//! A change is *staged* until its batch is durable. Puts join the staged state, reads see only the durable
+//! one, and a batch that the disk refuses leaves the store unchanged.
 //!
-//! An expired row is *hidden* until it is deleted (`owner/expiry.rs`). Readers and other owners then see only its tombstone, if it
-//! has replaced values, and otherwise nothing. A blob of removed files is hidden from other owners only: an undo reads it.
-//! A leaving node hides nothing from other owners, because its clock may be wrong.
+//! An expired row is *hidden* until it is deleted (`owner/expiry.rs`). Readers and other owners then see only
+//! its tombstone, if it has replaced values, and otherwise nothing. A blob of removed files is hidden from
+//! other owners only: an undo reads it. A leaving node hides nothing from other owners,
+//! because its clock may be wrong.
 
 mod capacity;
 mod collect;
@@ -122,7 +123,8 @@ pub enum Change {
     /// Stores this index entry, and a blob's bytes.
     Write {
         entry: Arc<IndexEntry>,
-        /// The bytes of a blob that was put. They replace a copy on disk that differs, so no new pin rests on damaged bytes.
+        /// The bytes of a blob that was put.
+        /// They replace a copy on disk that differs, so no new pin rests on damaged bytes.
         blob: Option<Blob>,
     },
     /// Deletes the index entry and the blob's bytes.
@@ -190,7 +192,8 @@ impl Store {
         Store { limits, ..Store::default() }
     }
 
-    /// Returns the durable entry of `id`, which may be a tombstone. If the entry has expired, returns only its tombstone, if any.
+    /// Returns the durable entry of `id`, which may be a tombstone. If the entry has expired, returns only
+    /// its tombstone, if any.
     pub fn get(&self, id: &Id, now: WallTime) -> Option<&Arc<IndexEntry>> {
         let row = self.rows.get(id)?;
         let shown = row.shown.as_ref().map(|(entry, _)| entry);
@@ -239,9 +242,9 @@ impl Store {
         }
     }
 
-    /// Stages the join of `record` with the latest row. Returns `None` if that changes nothing beyond the durable state. New
-    /// values replace those that have expired at `now`. A client's put must not exceed the size limit of a cell; records handed
-    /// off by owners (`forwarded`) were already acknowledged and may.
+    /// Stages the join of `record` with the latest row. Returns `None` if that changes nothing beyond the
+    /// durable state. New values replace those that have expired at `now`. A client's put must not exceed the
+    /// size limit of a cell; records handed off by owners (`forwarded`) were already acknowledged and may.
     ///
     /// # Errors
     /// [`PutError`]; nothing has changed.
@@ -292,8 +295,8 @@ impl Store {
         drops
     }
 
-    /// Stages the replacement of a row whose retention has ended by its tombstone, or its deletion. Returns false if
-    /// another change is staged for the row.
+    /// Stages the replacement of a row whose retention has ended by its tombstone, or its deletion.
+    /// Returns false if another change is staged for the row.
     pub(super) fn stage_expiry(&mut self, id: Id) -> bool {
         match self.rows.get(&id).and_then(|row| row.entry.to_tombstone(self.uptime)) {
             Some(tombstone) => self.stage_row(id, tombstone),
@@ -301,8 +304,8 @@ impl Store {
         }
     }
 
-    /// Stages the shorter retention of a tombstone that every member has been in sync with. Returns false if another change
-    /// is staged for it.
+    /// Stages the shorter retention of a tombstone that every member has been in sync with.
+    /// Returns false if another change is staged for it.
     pub(super) fn stage_short_retention(&mut self, id: Id) -> bool {
         let Some(row) = self.rows.get(&id) else { return false };
         let ttl_ms = row.entry.retention.left_ms(self.uptime).min(TOMBSTONE_TTL_MS);
@@ -324,7 +327,8 @@ impl Store {
         is_free
     }
 
-    /// Hides a row from readers because it has expired, or shows a hidden one again. The disk is not involved.
+    /// Hides a row from readers because it has expired, or shows a hidden one again.
+    /// The disk is not involved.
     pub(super) fn toggle_hidden(&mut self, id: Id) {
         let Some(is_hidden) = self.rows.get(&id).map(|row| row.is_hidden) else { return };
         if let Some(entry) = self.remove(&id) {

@@ -1,4 +1,5 @@
-//! The encoding of a [`Record`]: its fields in order, with the pins only for a blob. So a received cell never has pins.
+//! The encoding of a [`Record`]: its fields in order, with the pins only for a blob.
+//! So a received cell never has pins.
 
 use super::{Content, Record};
 use crate::pins::Pins;

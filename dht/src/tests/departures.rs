@@ -117,7 +117,8 @@ fn a_not_found_reply_lists_the_offline_members() {
 
 type Miss = (RequestId, Result<Outcome, DhtError>);
 
-/// Three members, of which the third hangs, and each kind of request to the first that finds nothing, with its result.
+/// Three members, of which the third hangs, and each kind of request to the first that finds nothing,
+/// with its result.
 fn misses_with_a_late_owner() -> (World, Vec<Miss>) {
     let mut world = World::with_nodes(3);
     world.put(2, "deleted", "value");
@@ -309,7 +310,8 @@ fn a_stray_is_kept_until_its_owner_has_a_good_copy() {
     }
 }
 
-/// Node 1 alone holds a cell and a blob that expire in an hour, and begins to leave when the clocks are ahead by these hours.
+/// Node 1 alone holds a cell and a blob that expire in an hour,
+/// and begins to leave when the clocks are ahead by these hours.
 fn leave_with_clocks_ahead(hours: [i64; 2]) -> World {
     let mut world = world_without_scrub(2, 5);
     world.stop(2);

@@ -24,7 +24,8 @@ fn put_chunk(world: &mut World, text: &str, counter: u64) -> bool {
     is_stored
 }
 
-/// Gives all running nodes a replica that covers the pins up to `covered`, and has values for those in `present`.
+/// Gives all running nodes a replica that covers the pins up to `covered`,
+/// and has values for those in `present`.
 fn set_pins(world: &mut World, covered: u64, present: &[(u64, PinState)]) {
     let present = present.iter().map(|(counter, state)| (pin(*counter), *state)).collect();
     let states = PinStates::new(Clock::up_to(pin(covered)), present);

@@ -6,7 +6,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 const NODES: u8 = 7;
 
-/// Runs one random scenario, and checks that every acknowledged add survives. Returns the numbers of adds and crashes.
+/// Runs one random scenario, and checks that every acknowledged add survives.
+/// Returns the numbers of adds and crashes.
 fn run_random_scenario(seed: u64) -> (usize, usize) {
     let mut world = World::new(NODES, Config::default(), seed);
     world.loss = [0.0, 0.0, 0.03, 0.1][world.random_below(4) as usize];

@@ -82,7 +82,8 @@ fn puts_of_one_key_are_refused_once_too_many_wait_for_a_slow_disk() {
             Output::Send { message: Message::PutReply { result: PutResult::Refused(_), .. }, .. }
         )
     };
-    // Each put replaces the previous one: the cell stays small, and each put that waits for the disk keeps its own change.
+    // Each put replaces the previous one: the cell stays small,
+    // and each put that waits for the disk keeps its own change.
     let refused = (1..=10_000).any(|n| {
         let cell = testing::put(2, n.max(2) - 1, "");
         let cell = testing::change(&cell, &Edit::Set(big.clone()), 2, n);
@@ -355,7 +356,8 @@ fn adding_existing_elements_does_not_grow_a_set() {
     assert!(weight(&mut world) < before + before / 2, "{before} -> {} bytes", weight(&mut world));
 }
 
-/// The coordinator's own copy satisfies the quorum before all owners were asked. `World` checks each record that is sent.
+/// The coordinator's own copy satisfies the quorum before all owners were asked.
+/// `World` checks each record that is sent.
 #[test]
 fn a_repeated_put_with_a_quorum_of_one_sends_no_empty_record() {
     let mut world = World::with_nodes(3);

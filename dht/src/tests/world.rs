@@ -107,8 +107,8 @@ impl World {
         self.broadcast_members();
     }
 
-    /// Kills the process, losing unwritten state. All nodes notice at once, and remove the node from their members
-    /// unless it was stopped.
+    /// Kills the process, losing unwritten state. All nodes notice at once, and remove the node from their
+    /// members unless it was stopped.
     pub(super) fn kill(&mut self, n: u8) {
         self.hosts.stop(host(n));
         for other in self.running_nodes() {
@@ -230,7 +230,8 @@ impl World {
         self.execute_op(n, put(key, value))
     }
 
-    /// The result of a read through node `n`: the values of a register, the winner first, or a set's elements.
+    /// The result of a read through node `n`: the values of a register, the winner first,
+    /// or a set's elements.
     pub(super) fn get(&mut self, n: u8, key: &str) -> Vec<String> {
         let (reply, _) = self.execute_op(n, get(key));
         values(&reply)

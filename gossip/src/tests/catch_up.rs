@@ -6,7 +6,8 @@ use std::time::Duration;
 
 const SECOND: Duration = Duration::from_secs(1);
 
-/// Returns, for each catch-up of `node` that moved a write, the numbers of peers, of writes received and of writes sent.
+/// Returns, for each catch-up of `node` that moved a write, the numbers of peers,
+/// of writes received and of writes sent.
 fn catch_ups(world: &World, node: usize) -> Vec<(usize, u64, u64)> {
     let events = world.events.iter().filter(|(_, at, _)| *at == node);
     let all = events.filter_map(|(_, _, event)| match event {
@@ -16,7 +17,8 @@ fn catch_ups(world: &World, node: usize) -> Vec<(usize, u64, u64)> {
     all.filter(|(_, received, sent)| received + sent > 0).collect()
 }
 
-/// Builds three nodes, of which node 2 is partitioned and has made five writes. Nodes 0 and 1 have made two writes each.
+/// Builds three nodes, of which node 2 is partitioned and has made five writes.
+/// Nodes 0 and 1 have made two writes each.
 fn partitioned_world(seed: u64) -> World {
     let mut world = World::new(3, seed);
     world.run(5 * SECOND);

@@ -16,8 +16,8 @@ fn damage_cell(world: &mut World, node: usize, n: usize) {
     world.nodes[node].disk.damage(|| rows.next() == Some(nth));
 }
 
-/// Builds a world where node 2's cell `aaa` is damaged. Node 2's only peer, node 1, never got that write; node 0 has it but
-/// isn't connected to node 2.
+/// Builds a world where node 2's cell `aaa` is damaged. Node 2's only peer, node 1, never got that write;
+/// node 0 has it but isn't connected to node 2.
 fn world_with_unrepaired_cell() -> World {
     let mut world = with_short_log(3, 21, 2_000);
     world.write(0, vec![set("old", "x")]);
@@ -55,7 +55,8 @@ fn connect_and_send_only_a_summary(world: &mut World, clock: Digest) {
     world.handle(2, Input::Message { from: id(0), message: Message::Summary { summary, ask: false } });
 }
 
-/// Asserts that node 2's cell is still damaged, then resumes node 0 and asserts that every node gets the cell's value.
+/// Asserts that node 2's cell is still damaged, then resumes node 0 and asserts that every node gets the
+/// cell's value.
 fn assert_repair_completes_after_resume(world: &mut World) {
     assert_eq!(damaged_keys(world, 2), ["aaa"]);
     world.resume(0);
@@ -76,7 +77,8 @@ fn a_cell_is_not_repaired_from_a_peer_that_lacks_its_writes() {
     assert_eq!([0, 1, 2].map(|n| world.read(n, "aaa").is_some()), [true; 3]);
 }
 
-/// All nodes are connected, but node 2 knows only that node 0's clock differs, not which writes the clock covers.
+/// All nodes are connected, but node 2 knows only that node 0's clock differs,
+/// not which writes the clock covers.
 #[test]
 fn a_cell_repair_waits_for_the_clock_of_a_peer_that_sent_only_a_summary() {
     let mut world = world_with_unrepaired_cell();
@@ -101,7 +103,8 @@ fn a_cell_repair_waits_for_a_peer_whose_summary_matches_the_local_clock() {
     assert_repair_completes_after_resume(&mut world);
 }
 
-/// `chinwag doctor --store` compares a replay of the store with the running replica, so the two must be equal after a repair.
+/// `chinwag doctor --store` compares a replay of the store with the running replica,
+/// so the two must be equal after a repair.
 #[test]
 fn the_repair_of_a_lost_log_row_survives_a_restart() {
     let mut world = World::new(2, 1);
@@ -237,7 +240,8 @@ fn a_counter_reset_survives_the_temporary_removal_of_a_member() {
     world.write(2, vec![increment("n", 5)]);
     world.write(0, vec![delete("n")]);
     world.run(5_000 * MS);
-    // Node 2 is removed from the member lists of nodes 0 and 1, as after days offline, while its process lives on.
+    // Node 2 is removed from the member lists of nodes 0 and 1, as after days offline,
+    // while its process lives on.
     let shown: Vec<_> = world.members().into_iter().filter(|m| m.node != id(2)).collect();
     for n in [0, 1] {
         world.handle(n, Input::Members { members: shown.clone() });

@@ -22,7 +22,8 @@ fn queued_writes_share_a_commit() {
     assert_eq!(world.gossip(0).queued_entries(), 0);
 }
 
-/// Each sum comes from the commit itself. Reading the counter after the commit would give several clients the same sum.
+/// Each sum comes from the commit itself. Reading the counter after the commit would give several clients the
+/// same sum.
 #[test]
 fn concurrent_increments_return_distinct_consecutive_sums() {
     let mut world = World::new(3, 46);
@@ -108,8 +109,8 @@ fn an_invalid_write_does_not_fail_other_writes_in_its_batch() {
     assert!(matches!(world.reply(many), Some(Err(WriteError::TooManyOps { .. }))));
 }
 
-/// The first write is committed alone, and the conditional writes are staged together in the next batch. Each condition must
-/// be evaluated against the staged state, which readers can't see yet.
+/// The first write is committed alone, and the conditional writes are staged together in the next batch.
+/// Each condition must be evaluated against the staged state, which readers can't see yet.
 #[test]
 fn two_conditional_writes_in_one_commit_exclude_each_other() {
     let mut world = World::new(1, 45);
@@ -139,7 +140,8 @@ fn two_conditional_writes_in_one_commit_exclude_each_other() {
     assert_eq!((world.read(0, "n"), world.read(0, "lock")), (None, None), "all or nothing");
 }
 
-/// Sends two writes that need the key `lock` to be absent, and runs until the disk has the commit of the first in progress.
+/// Sends two writes that need the key `lock` to be absent, and runs until the disk has the commit of the
+/// first in progress.
 fn race_for_a_lock(world: &mut World) -> [RequestId; 2] {
     world.conditions.fsync_us = 10_000..=10_000;
     let acquire = |owner| vec![Op::If { condition: Condition::Absent, op: Box::new(set("lock", owner)) }];
@@ -327,7 +329,8 @@ fn clients_that_write_again_at_once_share_commits() {
     assert!(world.gossip(0).commits() <= 104, "{} commits", world.gossip(0).commits());
     assert!(took <= 101 * (Duration::from_millis(4) + 2 * CLIENT_TURNAROUND), "{took:?}");
     assert!(alone <= 1, "{alone}");
-    // A client that doesn't write again delays the next commit by a millisecond at most, and a single client is never delayed.
+    // A client that doesn't write again delays the next commit by a millisecond at most, and a single client
+    // is never delayed.
     world.run(Duration::from_millis(20));
     let one = write(&mut world);
     let took = world.run_until(Duration::from_millis(20), "it is answered", |w| w.reply(one).is_some());

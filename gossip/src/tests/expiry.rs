@@ -99,7 +99,8 @@ fn a_lease_ends_although_its_writers_clock_is_set_back() {
     }
 }
 
-/// The reader's clock is two days behind when the value arrives; or the writer's or the reader's jumps ahead for a minute.
+/// The reader's clock is two days behind when the value arrives;
+/// or the writer's or the reader's jumps ahead for a minute.
 #[test]
 fn a_wall_clock_jump_never_deletes_a_value_before_its_ttl_has_passed() {
     const DAY_MS: u64 = 24 * 3_600_000;

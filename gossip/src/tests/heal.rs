@@ -146,7 +146,8 @@ fn a_node_whose_disk_is_lost_gets_its_own_old_writes_back() {
     world.lose_disk(0);
     world.start(0);
     assert_eq!(world.gossip(0).replica().len(), 0);
-    // Node 0 writes before its first exchange. Its generation is new, so the new dot can't collide with a lost write.
+    // Node 0 writes before its first exchange.
+    // Its generation is new, so the new dot can't collide with a lost write.
     world.write(0, vec![increment("n", 1)]);
     world.run(20 * MS);
     world.connect_all();
@@ -191,7 +192,8 @@ fn a_clock_report_with_an_unknown_base_triggers_a_request_for_the_whole_clock() 
     // Node 1 drops what it knows of node 0, which doesn't notice.
     world.handle(1, crate::Input::PeerDown { peer: id(0) });
     world.handle(1, crate::Input::PeerUp { peer: id(0), role: Role::Member });
-    // Reset the peer again, to discard what node 1 learned from the exchange that the first reconnect started.
+    // Reset the peer again, to discard what node 1 learned from the exchange that the first reconnect
+    // started.
     world.handle(1, crate::Input::PeerDown { peer: id(0) });
     world.handle(1, crate::Input::PeerUp { peer: id(0), role: Role::Member });
     world.conditions.loss = 1.0;
@@ -265,7 +267,8 @@ fn a_suspended_node_catches_up_within_two_seconds_of_resuming() {
     }
 }
 
-/// Entries requested from a peer that disconnects are requested from another peer without waiting for a round.
+/// Entries requested from a peer that disconnects are requested from another peer without waiting for a
+/// round.
 #[test]
 #[ignore = "slow"]
 fn requests_to_a_disconnected_peer_move_to_another_peer_at_once() {

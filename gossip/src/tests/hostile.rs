@@ -68,7 +68,8 @@ fn each_invalid_message_is_refused_with_the_matching_reason() {
     world.run(20 * MS);
     use Refusal::*;
     assert_eq!(refusals(&world), [Unsolicited, NotAuthor, NotAuthor, BogusClock, BogusClock, MalformedWant]);
-    // Node 0 skips the one counter that its peer claimed to cover, and ignores the implausible claim of `u64::MAX`.
+    // Node 0 skips the one counter that its peer claimed to cover,
+    // and ignores the implausible claim of `u64::MAX`.
     let ours = Clock::up_to(dot(0, 1, ours.last(dot(0, 1, 1).replica) + 1));
     assert_eq!(world.gossip(0).replica().clock(), &ours);
     // Messages of an unconnected node are ignored.
@@ -415,7 +416,8 @@ fn equal_clocks_with_unequal_states_are_reported_once() {
     assert!(!world.gossip(0).is_converged());
 }
 
-/// Nodes 0 and 2 end up with the same clock, so only comparing their latest entries shows why their states differ.
+/// Nodes 0 and 2 end up with the same clock, so only comparing their latest entries shows why their states
+/// differ.
 #[test]
 fn two_versions_of_one_write_are_reported_as_a_fork() {
     let mut world = World::new(3, 73);

@@ -26,7 +26,8 @@ fn single_node_with_entries(entries: impl IntoIterator<Item = Entry>) -> World {
     world
 }
 
-/// Joins a newcomer and asserts that it receives and keeps the state. `World` also checks the size of every frame and row.
+/// Joins a newcomer and asserts that it receives and keeps the state.
+/// `World` also checks the size of every frame and row.
 fn assert_a_newcomer_gets_the_state(world: &mut World) {
     world.join();
     let newcomer = world.nodes.len() - 1;

@@ -1,4 +1,5 @@
-//! Tests of how waits, convergence and acknowledged clocks count offline members, and of the detection of stuck sync.
+//! Tests of how waits, convergence and acknowledged clocks count offline members,
+//! and of the detection of stuck sync.
 
 use super::world::*;
 use crate::{Convergence, Event, Input, Path, RequestId, TraceStatus, Wait};
@@ -210,7 +211,8 @@ fn the_time_until_convergence_survives_a_restart_of_the_writer() {
 #[test]
 fn writes_from_before_a_join_do_not_lengthen_the_newcomers_convergence_time() {
     let mut world = converged_world(2, 9);
-    // An incomplete member list keeps node 0 from cutting its log, so the newcomer receives entries with their timestamps.
+    // An incomplete member list keeps node 0 from cutting its log, so the newcomer receives entries with
+    // their timestamps.
     world.handle(0, Input::MembersKnown(false));
     world.write(0, vec![set("k", "v")]);
     world.run(100 * S);

@@ -1,4 +1,5 @@
-//! Tests of operators' requests (traces, diffs, immediate checkpoints), and of a wall clock that is an hour ahead.
+//! Tests of operators' requests (traces, diffs, immediate checkpoints),
+//! and of a wall clock that is an hour ahead.
 
 use super::world::*;
 use crate::{Arrival, Diff, Event, Input, Path, RequestId, Trace, TraceError, TraceStatus, Wait};
@@ -226,8 +227,8 @@ fn a_checkpoint_is_written_on_request() {
     assert!(!world.nodes[0].disk.rows().any(lost));
 }
 
-/// Runs causally ordered writes with node 1's clock `skew_ms` ahead. Returns the final values, each write's dots, and
-/// whether each wait succeeded.
+/// Runs causally ordered writes with node 1's clock `skew_ms` ahead. Returns the final values, each write's
+/// dots, and whether each wait succeeded.
 fn run_writes_with_skew(
     seed: u64,
     skew_ms: u64,
@@ -288,7 +289,8 @@ fn clock_skew_does_not_affect_causally_ordered_writes() {
     }
 }
 
-/// Skew only decides which of two concurrent writes a read shows. Both values are kept, and both nodes show the same winner.
+/// Skew only decides which of two concurrent writes a read shows. Both values are kept, and both nodes show
+/// the same winner.
 #[test]
 fn clock_skew_only_decides_which_concurrent_write_wins() {
     for skew_ms in [0, 3_600_000] {

@@ -400,7 +400,8 @@ fn acknowledgements_alone_complete_a_wait_for_all_members() {
     assert_eq!(world.traffic.by_name["ack"], acks + 1);
 }
 
-/// Writes 50 times a second. Returns the bytes of a write for each receiver, and the time from the last write to agreement.
+/// Writes 50 times a second. Returns the bytes of a write for each receiver,
+/// and the time from the last write to agreement.
 fn cost_of_steady_writes(nodes: usize) -> (usize, Duration) {
     const WRITES: usize = 250;
     let mut world = World::new(nodes, 1);

@@ -1,4 +1,5 @@
-//! Any history of writes, crashes, cuts, losses and full disks ends in convergence with every acknowledged write.
+//! Any history of writes, crashes, cuts, losses and full disks ends in convergence with every acknowledged
+//! write.
 
 use super::world::*;
 use crate::{Event, RequestId, Wait};
@@ -122,8 +123,8 @@ fn heal(world: &mut World) {
     }
     world.connect_all();
     world.run(500 * MS);
-    // Allow three rounds, of which a node whose disk has just failed skips one. Short logs need much longer, for a state
-    // transfer slice by slice and possibly a back-off.
+    // Allow three rounds, of which a node whose disk has just failed skips one.
+    // Short logs need much longer, for a state transfer slice by slice and possibly a back-off.
     let is_short = world.config.log_bytes_max < 10_000;
     let timeout = if is_short { 60_000 } else { 4_000 };
     world.run_until(timeout * MS, "equal clocks after healing", |w| w.is_settled());
@@ -213,7 +214,8 @@ fn random_runs_include_crashes_partitions_losses_disk_failures_and_transfers() {
     assert!(sum.lost > 50 && sum.failed_commits > 5, "{sum:?}");
 }
 
-/// The number of proptest cases, 48 by default: `PROPTEST_CASES=10000 cargo test --release -p chinwag-gossip random`.
+/// The number of proptest cases, 48 by default:
+/// `PROPTEST_CASES=10000 cargo test --release -p chinwag-gossip random`.
 fn cases() -> u32 {
     std::env::var("PROPTEST_CASES").ok().and_then(|cases| cases.parse().ok()).unwrap_or(48)
 }

@@ -41,8 +41,8 @@ fn last_cell_request(world: &World) -> u32 {
     world.gossip(0).last_request_numbers().1
 }
 
-/// Impersonates node 3 to erase node 0's state: claims a write, reports a cut log, and transfers a context that covers all
-/// writes but no cells.
+/// Impersonates node 3 to erase node 0's state: claims a write, reports a cut log, and transfers a context
+/// that covers all writes but no cells.
 fn forge_empty_state_transfer(world: &mut World) {
     let mut clock = world.gossip(0).replica().clock().clone();
     clock.insert(dot(3, 1, 1));

@@ -79,8 +79,8 @@ fn a_transfer_of_few_differing_cells_sends_few_bytes() {
     settle(&mut world);
     let bytes = world.traffic.bytes[&Lane::Bulk] - before.1;
     assert_eq!(count_finished_transfers(&world) - before.0, 1, "the other one's log was enough");
-    // 30 values with their keys and dots take 3.3 kB; ten more keys are reported as empty, and 40 differences take
-    // about 100 symbols of 17 bytes.
+    // 30 values with their keys and dots take 3.3 kB; ten more keys are reported as empty, and 40 differences
+    // take about 100 symbols of 17 bytes.
     assert!(bytes < 6_000, "{bytes}");
     assert_eq!(world.gossip(0).replica().len(), 2_991);
 }
@@ -109,7 +109,8 @@ fn a_sketch_finds_many_changed_cells() {
         settle(&mut world);
         let bytes = world.traffic.bytes[&Lane::Bulk] - before.1;
         assert_eq!(count_finished_transfers(&world) - before.0, 1);
-        // A cell, sent once and without its writer's name, takes about 60 bytes, its symbols 50, and its id 8.
+        // A cell, sent once and without its writer's name, takes about 60 bytes, its symbols 50,
+        // and its id 8.
         assert!(bytes < 130 * differ + 2_000, "{bytes} for {differ}");
     }
 }
@@ -149,7 +150,8 @@ fn a_return_with_ten_thousand_changed_cells_costs_the_difference() {
     assert!(bytes < 130 * 10_000, "{bytes}");
 }
 
-/// All symbols of a sketch must describe the same cells. If the sender's cells change meanwhile, the sender makes a new context.
+/// All symbols of a sketch must describe the same cells. If the sender's cells change meanwhile, the sender
+/// makes a new context.
 #[test]
 fn a_sketch_is_extended_while_its_sender_keeps_writing() {
     let mut world = with_short_log(2, 3, usize::MAX);
@@ -223,7 +225,8 @@ fn world_with_one_node_far_behind() -> World {
     world
 }
 
-/// Node 2 refuses the clock of node 1 until it has skipped the counters, and can't skip them during a session.
+/// Node 2 refuses the clock of node 1 until it has skipped the counters,
+/// and can't skip them during a session.
 #[test]
 fn an_interrupted_transfer_does_not_delay_the_skip_of_claimed_counters() {
     let mut world = world_with_one_node_far_behind();
@@ -240,7 +243,8 @@ fn an_interrupted_transfer_does_not_delay_the_skip_of_claimed_counters() {
     world.run_until(20_000 * MS, "a new session ends", |w| w.gossip(2).replica().len() == 2_500);
 }
 
-/// The only peer that covers the context loses its disk. The session is abandoned, and a new session starts with another peer.
+/// The only peer that covers the context loses its disk. The session is abandoned, and a new session starts
+/// with another peer.
 #[test]
 fn a_transfer_that_no_peer_can_continue_is_abandoned_soon() {
     let mut world = world_with_one_node_far_behind();
@@ -267,7 +271,8 @@ fn a_transfer_that_no_peer_can_continue_is_abandoned_soon() {
     assert_eq!(world.gossip(2).replica().len(), 2_500);
 }
 
-/// A reader may cover the whole context, but isn't asked for cells, because unsigned cells would let the reader write.
+/// A reader may cover the whole context, but isn't asked for cells,
+/// because unsigned cells would let the reader write.
 #[test]
 fn a_transfer_is_not_continued_with_a_reader() {
     let mut world = world_with_one_node_far_behind();
@@ -338,8 +343,8 @@ fn a_long_absent_member_keeps_its_writes_and_does_not_revive_deleted_values() {
     }
 }
 
-/// Ten thousand keys are created and deleted, on a single node and on three nodes of which one is often down. Only one
-/// generation's clock entry remains in memory and on disk.
+/// Ten thousand keys are created and deleted, on a single node and on three nodes of which one is often down.
+/// Only one generation's clock entry remains in memory and on disk.
 #[test]
 #[ignore = "slow"]
 fn deleted_keys_leave_nothing_in_memory_or_on_disk() {
@@ -390,7 +395,8 @@ fn deleted_keys_leave_nothing_in_memory_or_on_disk() {
     }
 }
 
-/// An undetected disk fault loses a cell on node 1. The mismatch is reported, and the loss doesn't spread to other members.
+/// An undetected disk fault loses a cell on node 1. The mismatch is reported,
+/// and the loss doesn't spread to other members.
 #[test]
 fn equal_clocks_with_different_states_are_reported_without_further_loss() {
     let mut world = with_short_log(3, 13, 2_000);

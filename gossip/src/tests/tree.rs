@@ -25,7 +25,8 @@ fn connect_some(world: &mut World, links: usize, seed: u64) {
     }
 }
 
-/// Builds `nodes` nodes on links of 5 to 25 ms, and writes until a broadcast tree has formed. `links == 0` means a full mesh.
+/// Builds `nodes` nodes on links of 5 to 25 ms, and writes until a broadcast tree has formed.
+/// `links == 0` means a full mesh.
 fn world_with_formed_tree(nodes: usize, links: usize, seed: u64) -> World {
     let mut world = World::with(nodes, seed, Config { push_peers_max: 0, ..Config::default() });
     world.conditions.link_us = 5_000..=25_000;
@@ -132,7 +133,8 @@ fn the_tree_repairs_itself_around_dead_nodes() {
         world.write(up[i * 7 % up.len()], vec![set("k", &format!("next {i}"))]);
         world.run(350 * MS);
     }
-    // Once the second paths have expired, the eager connections form a tree again, which reaches all running nodes.
+    // Once the second paths have expired, the eager connections form a tree again,
+    // which reaches all running nodes.
     world.run(world.config.dual_path_duration + 2_000 * MS);
     for i in 0..10 {
         world.write(up[i * 11 % up.len()], vec![set("k", &format!("then {i}"))]);
@@ -182,7 +184,8 @@ fn the_tree_delivers_quickly_under_loss_and_recovers_after_it() {
         relays += messages_sent(&world, "relay");
         edges_left += count_tree_edges(&world);
     }
-    // On a very long branch, announcements overtake the entries, so the branch is occasionally replaced and leaves extra edges.
+    // On a very long branch, announcements overtake the entries, so the branch is occasionally replaced and
+    // leaves extra edges.
     assert!((3 * 59..=3 * 62).contains(&edges_left), "{edges_left} edges");
     let duplicates = relays as f64 / (3 * 590) as f64 - 1.0;
     assert!(duplicates <= 0.05, "{duplicates} duplicates a message");
@@ -292,7 +295,8 @@ fn malicious_grafts_prunes_and_announcements_cost_little() {
     }
     world.write(0, vec![set("k", "v")]);
     world.run_until(1_000 * MS, "all have it", |w| w.is_settled());
-    // A peer repeatedly announces an entry that doesn't exist. Node 0 requests the entry, and then backs off from the peer.
+    // A peer repeatedly announces an entry that doesn't exist.
+    // Node 0 requests the entry, and then backs off from the peer.
     world.traffic = Traffic::default();
     for _ in 0..50 {
         let mut clock = Clock::default();

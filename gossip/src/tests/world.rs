@@ -1,7 +1,7 @@
 //! Several replicas in virtual time: a network with latency, loss and cuts, disks with fsync time, crashes.
 //!
-//! The world checks the invariants of every run: frames fit their lanes and survive the codec, messages claim only what
-//! is durable at their sender, each request has one answer.
+//! The world checks the invariants of every run: frames fit their lanes and survive the codec, messages claim
+//! only what is durable at their sender, each request has one answer.
 
 use crate::{
     BatchId, Config, Event, Gossip, Input, Member, MemoryStore, Message, Output, RequestId, Summary, Trace,
@@ -251,7 +251,8 @@ impl World {
         self.hosts.suspend(node);
     }
 
-    /// Resumes a suspended node as SIGCONT would. Of the queued gossip-lane frames, only the newest are delivered.
+    /// Resumes a suspended node as SIGCONT would.
+    /// Of the queued gossip-lane frames, only the newest are delivered.
     pub(super) fn resume(&mut self, node: usize) {
         let mut held = self.hosts.resume(node);
         let is_gossip = |due: &Due<_, _>| match due {
@@ -332,7 +333,8 @@ impl World {
         self.handle(b, Input::PeerUp { peer: id(a), role: Role::Member });
     }
 
-    /// Connects `node` to the crashed node `impostor`. Messages to the impostor are dropped, and the test forges its replies.
+    /// Connects `node` to the crashed node `impostor`. Messages to the impostor are dropped, and the test
+    /// forges its replies.
     pub(super) fn connect_impostor(&mut self, node: usize, impostor: usize) {
         assert!(!self.is_up(impostor));
         self.number += 1;
@@ -426,7 +428,8 @@ impl World {
             Message::Push { .. } | Message::Chunk { .. } => {
                 assert!(dots.all(|dot| durable.covers(dot)), "an entry left before it was durable");
             }
-            // A relayed entry may not be durable at the forwarding node yet, but must be durable at its author.
+            // A relayed entry may not be durable at the forwarding node yet,
+            // but must be durable at its author.
             Message::Relay { .. } => {
                 for dot in dots {
                     let is_durable = self.nodes.iter().any(|node| node.durable.covers(dot));

@@ -1,4 +1,5 @@
-//! State transfer by sketch: finding the cells that differ, with a sketch that is extended until it can be decoded.
+//! State transfer by sketch: finding the cells that differ,
+//! with a sketch that is extended until it can be decoded.
 
 use crate::state::State;
 use chinwag_base::limits::{CELL_SYMBOLS_MAX, REQUESTED_CELLS_MAX};
@@ -16,7 +17,8 @@ const FIRST_SYMBOLS_MAX: usize = 512;
 pub(crate) struct DifferingCells {
     ids: BTreeSet<CellId>,
     keys: BTreeSet<Key>,
-    /// Number of keys that the peer may still postpone because a slice was full. Bounds the number of requests.
+    /// Number of keys that the peer may still postpone because a slice was full.
+    /// Bounds the number of requests.
     left_max: usize,
 }
 
@@ -27,13 +29,14 @@ impl DifferingCells {
         DifferingCells { ids, keys, left_max }
     }
 
-    /// Estimates the number of differing cells. Most ids and keys name the same cells, so the counts aren't added.
+    /// Estimates the number of differing cells.
+    /// Most ids and keys name the same cells, so the counts aren't added.
     pub(crate) fn len(&self) -> usize {
         self.ids.len().max(self.keys.len())
     }
 
-    /// Removes the received `cells`, and adds back the keys `left` that didn't fit the answer. Returns false if the peer has
-    /// postponed too many keys.
+    /// Removes the received `cells`, and adds back the keys `left` that didn't fit the answer.
+    /// Returns false if the peer has postponed too many keys.
     pub(crate) fn record_answer<'a>(
         &mut self,
         cells: impl Iterator<Item = &'a Key>,
@@ -52,7 +55,8 @@ impl DifferingCells {
         self.ids.is_empty() && self.keys.is_empty()
     }
 
-    /// Takes the ids or keys for one request. Ids go first, because their answer usually covers most of the keys too.
+    /// Takes the ids or keys for one request.
+    /// Ids go first, because their answer usually covers most of the keys too.
     pub(crate) fn take_next_request(&mut self) -> (BTreeSet<CellId>, BTreeSet<Key>) {
         let ids: BTreeSet<CellId> =
             std::iter::from_fn(|| self.ids.pop_first()).take(REQUESTED_CELLS_MAX).collect();
@@ -72,8 +76,8 @@ pub(crate) enum SketchResult {
     Undecodable,
 }
 
-/// Number of sketch symbols to request first; 0 for a replica without cells. Each missing write changes at most one cell; a
-/// differing cell has one id or two, one per side; and each id needs 1.35 to 1.72 symbols.
+/// Number of sketch symbols to request first; 0 for a replica without cells. Each missing write changes at
+/// most one cell; a differing cell has one id or two, one per side; and each id needs 1.35 to 1.72 symbols.
 pub(crate) fn initial_symbol_count(state: &State, peer: NodeId) -> usize {
     let clock = state.replica().clock();
     let cells = state.replica().cells();
@@ -84,7 +88,8 @@ pub(crate) fn initial_symbol_count(state: &State, peer: NodeId) -> usize {
 
 /// The longest sketch that is cheaper than all `theirs` cells of the peer, for a replica with `ours` cells.
 pub(crate) fn symbols_max(ours: usize, theirs: usize) -> usize {
-    // The counts alone can show that most cells are new, or more than a sketch decodes. A cell is cheaper than four symbols.
+    // The counts alone can show that most cells are new, or more than a sketch decodes.
+    // A cell is cheaper than four symbols.
     let new = ours.abs_diff(theirs);
     if new > ours.min(CELL_SYMBOLS_MAX * 2 / 3) {
         0
@@ -93,8 +98,8 @@ pub(crate) fn symbols_max(ours: usize, theirs: usize) -> usize {
     }
 }
 
-/// Finds the cells that differ, by decoding the peer's sketch `symbols` against the replica's current sketch. Call this once
-/// the transfer context has been applied.
+/// Finds the cells that differ, by decoding the peer's sketch `symbols` against the replica's current sketch.
+/// Call this once the transfer context has been applied.
 pub(crate) fn compare(replica: &Replica, symbols: &[Symbol]) -> SketchResult {
     let mut decoder = Decoder::new(replica.sketch());
     if decoder.extend(symbols).is_err() {

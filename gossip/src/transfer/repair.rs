@@ -44,8 +44,9 @@ impl Repair {
             && self.began + SESSION_TIMEOUT <= cx.now()
     }
 
-    /// Whether `peer` can repair a damaged cell: the peer must cover the whole local clock, or its cell could lack some of
-    /// the lost writes. The exception is when all members are connected and no peer has the uncovered writes.
+    /// Whether `peer` can repair a damaged cell: the peer must cover the whole local clock, or its cell could
+    /// lack some of the lost writes. The exception is when all members are connected and no peer has the
+    /// uncovered writes.
     fn can_repair(&self, cx: &Context, state: &State, peer: &Peer) -> bool {
         let replica = state.replica();
         // Ignore this process's own writes: they came after the damage, so they aren't lost.
@@ -55,8 +56,8 @@ impl Repair {
         if dots.is_empty() {
             return true;
         }
-        // A summary shows what a peer covers only if its clock digest equals the local digest. Such a peer may cover more
-        // than `known` says, because the local clock caught up after the summary arrived.
+        // A summary shows what a peer covers only if its clock digest equals the local digest. Such a peer
+        // may cover more than `known` says, because the local clock caught up after the summary arrived.
         let ours = replica.clock_digest();
         let is_equal = |peer: &Peer| peer.summary().is_some_and(|summary| summary.clock == ours);
         let is_clock_reported = |peer: &Peer| peer.has_reported_all() || is_equal(peer);

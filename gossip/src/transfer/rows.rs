@@ -5,8 +5,8 @@ use chinwag_base::NodeId;
 use chinwag_crdt::{Extent, KeyContent, Replaced, Row};
 use std::collections::BTreeSet;
 
-/// Received rows on their way to the disk, in batches of their own, because no other entries may be staged when they are
-/// applied.
+/// Received rows on their way to the disk, in batches of their own, because no other entries may be staged
+/// when they are applied.
 #[derive(Debug)]
 pub(crate) struct TransferRows {
     pub(crate) rows: Vec<(NodeId, Row)>,
@@ -24,8 +24,8 @@ impl TransferRows {
     }
 }
 
-/// Whether the copy `saved` already contains the values `now` that `rows` are about to replace. A large cell arrives in
-/// several slices and is saved before the first slice, but may gain values afterwards.
+/// Whether the copy `saved` already contains the values `now` that `rows` are about to replace. A large cell
+/// arrives in several slices and is saved before the first slice, but may gain values afterwards.
 pub(super) fn is_already_saved(saved: &Replaced, now: &Replaced, rows: &[(NodeId, Row)]) -> bool {
     let continues = |(_, row): &(NodeId, Row)| matches!(row, Row::Slice(slice) if matches!(&slice.extent, Extent::Range { after: Some(after), .. } if after.key == now.key));
     saved.key == now.key

@@ -15,7 +15,8 @@ pub(crate) struct CellServer {
     unsent: BTreeMap<NodeId, UnsentContext>,
 }
 
-/// The parts of a large transfer context that a peer hasn't requested yet, and the other fields of the final `Context` message.
+/// The parts of a large transfer context that a peer hasn't requested yet, and the other fields of the final
+/// `Context` message.
 #[derive(Debug)]
 struct UnsentContext {
     pieces: VecDeque<TransferContext>,
@@ -68,15 +69,15 @@ impl CellServer {
     }
 }
 
-/// Builds the context of a state transfer, with the first `symbols` symbols of the cells' sketch. Returns `None` if cells are
-/// damaged (unless `repair` is set), or if the clock can't be encoded exactly.
+/// Builds the context of a state transfer, with the first `symbols` symbols of the cells' sketch.
+/// Returns `None` if cells are damaged (unless `repair` is set), or if the clock can't be encoded exactly.
 fn prepare_context(replica: &Replica, symbols: u32, repair: bool) -> Option<UnsentContext> {
     if !repair && !replica.is_intact() {
         return None;
     }
     let symbols = first_symbols(replica, symbols);
-    // Requests by key need a context with all reset baselines. A large context is worth sending only for a repair;
-    // otherwise omit the sketch.
+    // Requests by key need a context with all reset baselines. A large context is worth sending only for a
+    // repair; otherwise omit the sketch.
     let by_key = (repair || !symbols.is_empty()).then(|| replica.transfer_context_by_key());
     let is_cheap = |context: &TransferContext| {
         context.baselines.is_empty() || context.weight() <= TRANSFER_CONTEXT_PIECE_BYTES_MAX
@@ -91,7 +92,8 @@ fn prepare_context(replica: &Replica, symbols: u32, repair: bool) -> Option<Unse
     is_exact.then(|| UnsentContext { pieces: pieces.into(), cells: replica.cells() as u64, symbols })
 }
 
-/// Returns the sketch symbols from index `have` on; `None` if the local cells have changed, so that the peer needs a new context.
+/// Returns the sketch symbols from index `have` on; `None` if the local cells have changed, so that the peer
+/// needs a new context.
 fn more_symbols(replica: &Replica, have: u32, first: Symbol, symbols: u32) -> Option<Vec<Symbol>> {
     let mut more_symbols = first_symbols(replica, symbols);
     let is_unchanged = replica.is_intact() && more_symbols.first() == Some(&first) && have <= symbols;

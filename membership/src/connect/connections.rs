@@ -26,8 +26,8 @@ pub(crate) struct Connection {
 #[derive(Debug, Default)]
 pub(crate) struct Connections {
     open: BTreeMap<NodeId, Connection>,
-    /// All routes except [`Route::Local`], so the map is empty on one LAN. A route outlives its connection, because the
-    /// next connection is likely to take the same route.
+    /// All routes except [`Route::Local`], so the map is empty on one LAN.
+    /// A route outlives its connection, because the next connection is likely to take the same route.
     routes: BTreeMap<NodeId, Route>,
 }
 

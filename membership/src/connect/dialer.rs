@@ -1,10 +1,10 @@
 //! The dialer: decides which members to dial, and when to retry.
 //!
-//! Every unconnected member has a *plan*, the time of its next dial: it is dialled soon when new, then with a back-off from
-//! one second to one minute. Members that are down or stopped are dialled too, so a healed partition or a reopened laptop
-//! rejoins by itself, also if its own dials don't get through. After a long absence they are dialled up to ten minutes apart,
-//! so no isolation is permanent. Dials for the failure detector ignore the plan. First dials are paced: see
-//! [`pace`](super::pace).
+//! Every unconnected member has a *plan*, the time of its next dial: it is dialled soon when new, then with a
+//! back-off from one second to one minute. Members that are down or stopped are dialled too, so a healed
+//! partition or a reopened laptop rejoins by itself, also if its own dials don't get through. After a long
+//! absence they are dialled up to ten minutes apart, so no isolation is permanent.
+//! Dials for the failure detector ignore the plan. First dials are paced: see [`pace`](super::pace).
 
 use crate::connect::connections::Route;
 use crate::connect::pace::{DIAL_SPACING, DialPace, UNPACED_CONNECTIONS_MAX, UNPACED_MEMBERS_MAX};
@@ -27,8 +27,8 @@ const BACKOFF_MIN: Duration = Duration::from_secs(1);
 const BACKOFF_MAX: Duration = Duration::from_secs(60);
 /// Longest wait for a member that has been offline for [`Config::long_absence`](crate::Config::long_absence).
 const BACKOFF_ABSENT_MAX: Duration = Duration::from_secs(600);
-/// Maximum concurrent dials to long-absent members, so that these dials don't use up the dial limit at the expense of members
-/// that may be back.
+/// Maximum concurrent dials to long-absent members, so that these dials don't use up the dial limit at the
+/// expense of members that may be back.
 const LONG_ABSENT_DIALS_MAX: usize = 2;
 /// Of two members that discover each other, the one with the larger id waits this long for the other's dial.
 const TIE_BREAK_DELAY: Duration = Duration::from_millis(500);
@@ -38,7 +38,8 @@ const DIAL_TIMEOUT: Duration = Duration::from_secs(10);
 const SEEDS_MAX: usize = 64;
 /// Concurrent dials for investigations and indirect probes, in addition to the limit for planned dials.
 const URGENT_DIALS_MAX: usize = INVESTIGATIONS_MAX;
-/// A lookup starts no dial while this many are running, so that the failure detector always has room for its own.
+/// A lookup starts no dial while this many are running, so that the failure detector always has room for its
+/// own.
 const LOOKUP_DIALS_MAX: usize = URGENT_DIALS_MAX / 2;
 
 /// When a peer is dialled next, and how many dials in a row have failed.
@@ -63,7 +64,8 @@ impl Dialer {
         self.plans.set(peer, PlannedDial { due: cx.now(), failures: 0 });
     }
 
-    /// Plans the first dial of a member: at once if our id is the smaller one, otherwise after [`TIE_BREAK_DELAY`].
+    /// Plans the first dial of a member: at once if our id is the smaller one, otherwise after
+    /// [`TIE_BREAK_DELAY`].
     pub(crate) fn plan_first_dial(&mut self, cx: &Context, view: &View, peer: NodeId) {
         if view.should_dial(&peer) && !cx.is_connected(&peer) && !self.is_running(&peer) {
             let due = if cx.me() < peer { cx.now() } else { cx.now() + TIE_BREAK_DELAY };
@@ -172,7 +174,8 @@ impl Dialer {
         }
     }
 
-    /// See [`Input::LookupDial`](crate::Input::LookupDial). A stranger gets no plan, so its failed dial is never repeated.
+    /// See [`Input::LookupDial`](crate::Input::LookupDial).
+    /// A stranger gets no plan, so its failed dial is never repeated.
     pub(crate) fn dial_for_lookup(
         &mut self,
         cx: &mut Context,
@@ -245,7 +248,8 @@ impl Dialer {
         cx.effect(Effect::TraverseNat(peer));
         self.running.insert(peer, cx.now());
         if let Some(plan) = self.plans.get(&peer) {
-            // The dial's outcome sets the time of the next dial; until then no further dial of this peer must become due.
+            // The dial's outcome sets the time of the next dial;
+            // until then no further dial of this peer must become due.
             self.plans.set(peer, PlannedDial { due: cx.now() + BACKOFF_MAX, ..plan });
         }
     }
@@ -310,8 +314,8 @@ impl Dialer {
         cx.now() < self.pace.growing_until()
     }
 
-    /// The time until which a new subject isn't dialled for its regular ping. While the overlay grows, most subjects are replaced
-    /// within moments.
+    /// The time until which a new subject isn't dialled for its regular ping.
+    /// While the overlay grows, most subjects are replaced within moments.
     pub(crate) fn subject_delayed_until(
         &self,
         cx: &Context,
@@ -322,11 +326,12 @@ impl Dialer {
         (cx.now() < until && !cx.is_connected(subject) && self.is_paced(cx, view, subject)).then_some(until)
     }
 
-    /// Whether a dial of `peer` would be a first dial, while this node has enough connections. Across the internet no dial is paced:
-    /// any member may be the relay that another one needs.
+    /// Whether a dial of `peer` would be a first dial, while this node has enough connections.
+    /// Across the internet no dial is paced: any member may be the relay that another one needs.
     fn is_paced(&self, cx: &Context, view: &View, peer: &NodeId) -> bool {
         let unknown_seeds = || self.seeds.keys().filter(|id| !view.contains(id)).count();
-        // Dials of offline members don't count: most of them fail, and must not delay the search for one that is online.
+        // Dials of offline members don't count: most of them fail,
+        // and must not delay the search for one that is online.
         let promising_dials =
             || self.running.keys().filter(|id| view.is_online(id) || !view.contains(id)).count();
         self.failures(peer) == 0
@@ -351,8 +356,9 @@ impl Dialer {
     }
 }
 
-/// Whether `address` is the public address of our own router, while the online member was last connected over the LAN.
-/// Most routers drop such a dial, and the timeout would hide that the member's host refuses connections.
+/// Whether `address` is the public address of our own router, while the online member was last connected over
+/// the LAN. Most routers drop such a dial, and the timeout would hide that the member's host refuses
+/// connections.
 fn is_own_routers_public_address(
     cx: &Context,
     view: &View,

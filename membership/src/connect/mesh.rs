@@ -1,7 +1,7 @@
 //! Connections on demand, in an overlay that is too large for a full mesh.
 //!
-//! The view's topology says which members this node always dials. Members that another protocol needs are dialled too,
-//! and their connections are closed when they are no longer in use.
+//! The view's topology says which members this node always dials. Members that another protocol needs are
+//! dialled too, and their connections are closed when they are no longer in use.
 
 use crate::connect::connections::Connection;
 use crate::context::{Context, Effect};
@@ -16,12 +16,14 @@ use std::time::Duration;
 const IDLE_TIMEOUT: Duration = Duration::from_secs(60);
 /// Minimum age of a connection before it may be closed as unused, so that the view exchange can finish.
 const CONNECTION_AGE_MIN: Duration = Duration::from_secs(5);
-/// Above this number of connections, unused ones are closed at once, to make room for newcomers that know only our address.
+/// Above this number of connections, unused ones are closed at once, to make room for newcomers that know
+/// only our address.
 const CONNECTIONS_HIGH_WATERMARK: usize = CONNECTIONS_MAX / 2;
-/// The minimum age of a connection before it is closed above [`CONNECTIONS_HIGH_WATERMARK`]: enough to send our view of all
-/// members.
+/// The minimum age of a connection before it is closed above [`CONNECTIONS_HIGH_WATERMARK`]: enough to send
+/// our view of all members.
 const CONNECTION_AGE_MIN_ABOVE_WATERMARK: Duration = Duration::from_millis(400);
-/// Replaces [`IDLE_TIMEOUT`] above [`CONNECTIONS_HIGH_WATERMARK`], so that a wait for thousands of members can connect to each in turn.
+/// Replaces [`IDLE_TIMEOUT`] above [`CONNECTIONS_HIGH_WATERMARK`], so that a wait for thousands of members
+/// can connect to each in turn.
 const IDLE_TIMEOUT_ABOVE_WATERMARK: Duration = Duration::from_millis(800);
 /// Maximum number of connections closed per housekeeping run.
 const CLOSES_PER_RUN_MAX: usize = 64;
@@ -33,7 +35,8 @@ pub(crate) struct Mesh {
 }
 
 impl Mesh {
-    /// In a partial mesh, dials a member and keeps the connection for a while. In a full mesh, the dialer has a plan for each member.
+    /// In a partial mesh, dials a member and keeps the connection for a while.
+    /// In a full mesh, the dialer has a plan for each member.
     pub(crate) fn keep_connected(&mut self, cx: &mut Context, view: &View, peer: NodeId) {
         if view.has_partial_mesh() && view.is_online(&peer) && peer != cx.me() {
             self.last_needed.insert(peer, cx.now());

@@ -1,15 +1,17 @@
 //! NAT traversal: connecting to a member that a plain dial doesn't reach.
 //!
-//! A NAT lets in only answers to packets that went out. If two members dial each other at about the same time, each dial
-//! opens the NAT for the other one (Ford, Srisuresh, Kegel: *Peer-to-Peer Communication Across Network Address
-//! Translators*, USENIX 2005, section 3). So when a dial hasn't succeeded after [`DIRECT_DIAL_HEAD_START`], this node:
+//! A NAT lets in only answers to packets that went out. If two members dial each other at about the same
+//! time, each dial opens the NAT for the other one (Ford, Srisuresh, Kegel: *Peer-to-Peer Communication
+//! Across Network Address Translators*, USENIX 2005, section 3). So when a dial hasn't succeeded after
+//! [`DIRECT_DIAL_HEAD_START`], this node:
 //!
-//! - Sends a *hole-punch request* through other members. The peer then dials the addresses in our signed record.
+//! - Sends a *hole-punch request* through other members.
+//!   The peer then dials the addresses in our signed record.
 //! - Dials through a *relay*, a member that is directly connected to both. Hole punching goes on at growing
 //!   intervals, and a direct connection replaces the relayed one.
 //!
-//! A relay in use is pinged every second. If it, or a peer behind it, stops answering, the peer is dialled through
-//! another relay. Meanwhile the peer's silence is no evidence against it: see `indirect_probe`.
+//! A relay in use is pinged every second. If it, or a peer behind it, stops answering, the peer is dialled
+//! through another relay. Meanwhile the peer's silence is no evidence against it: see `indirect_probe`.
 
 use crate::connect::connections::Route;
 use crate::context::{Context, Effect};
@@ -27,25 +29,29 @@ use std::time::Duration;
 const DIRECT_DIAL_HEAD_START: Duration = Duration::from_millis(500);
 /// Interval of dials through relays while a direct dial of an online member runs.
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
-/// Number of best-ranked relays that are tried. One more relay is chosen at random, in case the best ones refuse.
+/// Number of best-ranked relays that are tried.
+/// One more relay is chosen at random, in case the best ones refuse.
 const RELAYS: usize = 2;
 /// Interval of the checks of relayed connections.
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);
 /// A relay that has sent no frame for this long is pinged.
 const RELAY_IDLE_MAX: Duration = Duration::from_millis(750);
-/// Time after a ping's timeout at which a relayed connection is replaced. A congested link delays pings by less.
+/// Time after a ping's timeout at which a relayed connection is replaced.
+/// A congested link delays pings by less.
 const RELAY_TIMEOUT: Duration = Duration::from_secs(1);
-/// If no other relay has reached a peer for this long, the failure of the peer's last relay no longer explains the
-/// peer's silence.
+/// If no other relay has reached a peer for this long, the failure of the peer's last relay no longer
+/// explains the peer's silence.
 const FAILOVER_TIMEOUT: Duration = Duration::from_secs(5);
 /// Seconds between hole-punch requests to one peer. The last interval repeats.
 const PUNCH_INTERVALS_S: [u64; 4] = [5, 30, 120, 600];
-/// The window of the rate limits for dials that peers can trigger. A NAT mapping stays open for longer than this after a dial.
+/// The window of the rate limits for dials that peers can trigger. A NAT mapping stays open for longer than
+/// this after a dial.
 const RATE_WINDOW: Duration = Duration::from_secs(10);
-/// Dials per window in answer to hole-punch requests, so that a member can't aim this node's packets at a host.
+/// Dials per window in answer to hole-punch requests, so that a member can't aim this node's packets at a
+/// host.
 const PUNCH_DIALS_MAX: u32 = 8;
-/// Dials per window to new addresses of one member, so that it can't aim this node's packets at a host. One change of network
-/// changes a member's record twice.
+/// Dials per window to new addresses of one member, so that it can't aim this node's packets at a host.
+/// One change of network changes a member's record twice.
 const NEW_ADDRESS_DIALS_MAX: u32 = 4;
 
 /// The attempts to connect directly to peers behind NATs. Empty in an overlay on one LAN.
@@ -161,7 +167,8 @@ impl NatTraversal {
         cx.output(Output::DialThrough { peer, relays });
     }
 
-    /// Dials a member whose record has a new public address. A running dial is restarted, because it uses the old addresses.
+    /// Dials a member whose record has a new public address.
+    /// A running dial is restarted, because it uses the old addresses.
     pub(crate) fn on_address_changed(&mut self, cx: &mut Context, view: &View, peer: NodeId) {
         if !view.should_dial(&peer) || cx.connections().is_direct(&peer) {
             return;
@@ -192,7 +199,8 @@ impl NatTraversal {
             let is_failing = links.is_overdue(&relay) || links.is_overdue(&peer);
             if self.traversal(peer).failing_for(cx.now(), is_failing) >= RELAY_TIMEOUT {
                 let mut relays = choose_relays(cx, view, links, peer);
-                // Dialling through another relay closes the current connection, so use only relays that the peer can reach too.
+                // Dialling through another relay closes the current connection, so use only relays that the
+                // peer can reach too.
                 relays.retain(|other| *other != relay && view.is_publicly_reachable(other));
                 if !relays.is_empty() {
                     cx.output(Output::DialThrough { peer, relays });
@@ -274,7 +282,8 @@ pub(crate) fn schedule(cx: &mut Context, peer: NodeId) {
     }
 }
 
-/// The members to ask to relay a connection to `peer`, best first: publicly reachable ones, then by round trip.
+/// The members to ask to relay a connection to `peer`, best first: publicly reachable ones,
+/// then by round trip.
 fn choose_relays(cx: &mut Context, view: &View, links: &Links, peer: NodeId) -> Vec<NodeId> {
     let assigned = connect_assigned_relays(cx, view, peer);
     let connections = cx.connections();
@@ -297,8 +306,8 @@ fn choose_relays(cx: &mut Context, view: &View, links: &Links, peer: NodeId) -> 
 
 /// Connects to the relays that are assigned to `member`, and returns them.
 ///
-/// In a partial mesh two members may have no peer in common. So a member behind a NAT stays connected to the publicly
-/// reachable members whose ids follow its own.
+/// In a partial mesh two members may have no peer in common. So a member behind a NAT stays connected to the
+/// publicly reachable members whose ids follow its own.
 pub(crate) fn connect_assigned_relays(cx: &mut Context, view: &View, member: NodeId) -> Vec<NodeId> {
     if !view.has_partial_mesh() || cx.connections().are_all_local() || view.is_publicly_reachable(&member) {
         return Vec::new();

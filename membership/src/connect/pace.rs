@@ -1,9 +1,10 @@
 //! The pace of first dials.
 //!
-//! Knowing a member needs no connection to it: updates cross a few random connections per member in a few hops. If N members
-//! start together and each dials all that it learns of, they make N² handshakes while their views are still incomplete. So a
-//! node of a larger overlay that has a few connections waits until the overlay has stopped growing, and then fills its mesh one
-//! dial at a time. A protocol that needs a member earlier asks for the connection.
+//! Knowing a member needs no connection to it: updates cross a few random connections per member in a few
+//! hops. If N members start together and each dials all that it learns of, they make N² handshakes while
+//! their views are still incomplete. So a node of a larger overlay that has a few connections waits until the
+//! overlay has stopped growing, and then fills its mesh one dial at a time.
+//! A protocol that needs a member earlier asks for the connection.
 
 use crate::view::rings::RINGS;
 use chinwag_base::Moment;
@@ -11,7 +12,8 @@ use std::time::Duration;
 
 /// The largest overlay without a pace: all its members observe each other.
 pub(super) const UNPACED_MEMBERS_MAX: usize = RINGS + 1;
-/// Connections and running dials from which further first dials are paced: for a newcomer, the inviter and three others.
+/// Connections and running dials from which further first dials are paced: for a newcomer,
+/// the inviter and three others.
 pub(super) const UNPACED_CONNECTIONS_MAX: usize = 4;
 /// The overlay has stopped growing if no member has come online for this long.
 const GROWTH_TIMEOUT: Duration = Duration::from_secs(1);

@@ -1,16 +1,16 @@
 //! Reach queries: find out which members answer, and which can't reach each other.
 //!
-//! A query is flooded over all connections. A member that receives it for the first time forwards it, remembers the
-//! sender, checks which of its peers it hears, and returns a report along the path of the query. This is the echo
-//! algorithm (Chang: *Echo Algorithms: Depth Parallel Operations on General Graphs*, IEEE Transactions on Software
-//! Engineering, 1982) with two changes. Reports are forwarded one by one instead of being aggregated, so a dead
-//! neighbour delays no report. And each report takes the first two paths on which the query arrived, in case one of them
-//! is cut in the other direction.
+//! A query is flooded over all connections. A member that receives it for the first time forwards it,
+//! remembers the sender, checks which of its peers it hears, and returns a report along the path of the
+//! query. This is the echo algorithm (Chang: *Echo Algorithms: Depth Parallel Operations on General Graphs*,
+//! IEEE Transactions on Software Engineering, 1982) with two changes. Reports are forwarded one by one
+//! instead of being aggregated, so a dead neighbour delays no report. And each report takes the first two
+//! paths on which the query arrived, in case one of them is cut in the other direction.
 //!
-//! A member reports which peers it *hears* (receives frames from), since that is all it knows for certain; combining the
-//! reports distinguishes a path that is cut one way from one cut both ways. Reports are information for people: no decision
-//! uses them. The pings of a query are ordinary ones, and a failed one may open an investigation as usual. Forwarding members
-//! could alter a report, because it isn't signed.
+//! A member reports which peers it *hears* (receives frames from), since that is all it knows for certain;
+//! combining the reports distinguishes a path that is cut one way from one cut both ways. Reports are
+//! information for people: no decision uses them. The pings of a query are ordinary ones, and a failed one
+//! may open an investigation as usual. Forwarding members could alter a report, because it isn't signed.
 
 use crate::context::{Context, Effect};
 use crate::io::{Output, ReachResult, Reply};
@@ -28,8 +28,8 @@ use std::time::Duration;
 
 /// Interval at which silent peers are pinged again, since a datagram may be lost in either direction.
 const PING_INTERVAL: Duration = Duration::from_millis(150);
-/// Time after which a member reports the peers from which it has received no frame. At 20 % loss each way, all of these pings
-/// fail once in twenty thousand times.
+/// Time after which a member reports the peers from which it has received no frame.
+/// At 20 % loss each way, all of these pings fail once in twenty thousand times.
 pub(crate) const LISTEN_TIMEOUT: Duration = Duration::from_millis(1_500);
 /// Time for which the origin waits for reports: twice `LISTEN_TIMEOUT` plus the travel time.
 pub(crate) const QUERY_TIMEOUT: Duration = Duration::from_secs(4);
@@ -224,7 +224,8 @@ impl ReachQueries {
         self.finish_queries(cx, view);
     }
 
-    /// Answers the clients whose queries are complete or timed out, and drops the expired queries of other members.
+    /// Answers the clients whose queries are complete or timed out,
+    /// and drops the expired queries of other members.
     fn finish_queries(&mut self, cx: &mut Context, view: &View) {
         self.0.retain_mut(|tracked| {
             let after = cx.now().since(tracked.started);
@@ -257,7 +258,8 @@ impl ReachQueries {
     }
 }
 
-/// Whether this node expects frames from a member. It doesn't if the member is offline, or their unused connection was closed.
+/// Whether this node expects frames from a member. It doesn't if the member is offline, or their unused
+/// connection was closed.
 fn expects_frames_from(cx: &Context, view: &View, id: &NodeId) -> bool {
     view.is_online(id) && (cx.is_connected(id) || view.should_dial(id))
 }

@@ -1,11 +1,12 @@
 //! Measurements, and the phi computed from them.
 //!
 //! - Timeouts: RFC 6298 (smoothed round trip plus four deviations, backed off when it proves too short).
-//! - Phi between probes: Hayashibara, Défago, Yared, Katayama, "The phi accrual failure detector" (2004): -log10 of the
-//!   probability that an arrival is later than now, given the arrival history.
-//! - Phi of an investigation, which decides: `max(0, -log10(p^n + S(t)))`. A live member may be silent because n probes
-//!   in a row failed, each with probability p, or because it stalls; S(t) is the probability of a stall longer than t.
-//!   Each prober measures p over its live peers; each member advertises its own mean stall.
+//! - Phi between probes: Hayashibara, Défago, Yared, Katayama, "The phi accrual failure detector" (2004):
+//!   -log10 of the probability that an arrival is later than now, given the arrival history.
+//! - Phi of an investigation, which decides: `max(0, -log10(p^n + S(t)))`. A live member may be silent
+//!   because n probes in a row failed, each with probability p, or because it stalls; S(t) is the probability
+//!   of a stall longer than t. Each prober measures p over its live peers;
+//!   each member advertises its own mean stall.
 
 use chinwag_base::{Moment, RttEstimator};
 use std::time::Duration;
@@ -14,13 +15,15 @@ use std::time::Duration;
 pub(crate) const RTO_MIN: Duration = Duration::from_millis(50);
 /// Upper bound of a ping's timeout. A longer timeout would delay a suspicion by more than a lost probe does.
 pub(crate) const RTO_MAX: Duration = Duration::from_secs(2);
-/// Bounds for the measured loss probability: a few lucky samples prove little, and a very lossy link must not disable
-/// detection.
+/// Bounds for the measured loss probability: a few lucky samples prove little, and a very lossy link must not
+/// disable detection.
 const LOSS_MIN: f64 = 0.01;
 const LOSS_MAX: f64 = 0.5;
-/// A member that stalls repeatedly advertises this multiple of the profile's mean stall, and no member gets more.
+/// A member that stalls repeatedly advertises this multiple of the profile's mean stall,
+/// and no member gets more.
 pub(crate) const STALL_FACTOR_MAX: u32 = 3;
-/// Stalls are repeated if they end within this time of each other. The raised mean stall lasts as long after the last one.
+/// Stalls are repeated if they end within this time of each other.
+/// The raised mean stall lasts as long after the last one.
 const STALL_MEMORY: Duration = Duration::from_secs(600);
 /// Upper bound for a displayed phi.
 const PHI_MAX: f64 = 99.9;
@@ -38,7 +41,8 @@ impl RoundTrip {
         self.backoff = 0;
     }
 
-    /// Doubles the timeout after an ack arrived too late. By Karn's algorithm, such an ack gives no round-trip sample.
+    /// Doubles the timeout after an ack arrived too late. By Karn's algorithm, such an ack gives no
+    /// round-trip sample.
     pub(crate) fn back_off(&mut self) {
         self.backoff = (self.backoff + 1).min(6);
     }
@@ -48,8 +52,8 @@ impl RoundTrip {
     }
 
     /// Retransmission timeout, or `initial` before the first measurement. RFC 6298 adds at least the clock
-    /// granularity; this adds at least one more round trip, because a few similar samples would otherwise give a
-    /// timeout that the next ack misses, and an investigation costs more than the longer wait.
+    /// granularity; this adds at least one more round trip, because a few similar samples would otherwise
+    /// give a timeout that the next ack misses, and an investigation costs more than the longer wait.
     pub(crate) fn rto(&self, initial: Duration) -> Duration {
         let base = self.smoothed().and_then(|smoothed| self.estimator.rto(smoothed)).unwrap_or(initial);
         (base.clamp(RTO_MIN, RTO_MAX) * (1 << self.backoff)).min(RTO_MAX)
@@ -71,7 +75,8 @@ impl LossRate {
     }
 }
 
-/// The recent stalls of this process. One stall says nothing about the next; a second shows a machine that swaps or is overloaded.
+/// The recent stalls of this process. One stall says nothing about the next; a second shows a machine that
+/// swaps or is overloaded.
 #[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct Stalls {
     last: Option<Moment>,
@@ -130,15 +135,17 @@ impl Arrivals {
     }
 }
 
-/// Phi of an investigation: `failures` probes failed, each with probability `loss`; the first was sent `silent` ago.
-/// `stall_mean` is `None` if the subject's host refused connections, which a stalled process doesn't do.
+/// Phi of an investigation: `failures` probes failed, each with probability `loss`; the first was sent
+/// `silent` ago. `stall_mean` is `None` if the subject's host refused connections,
+/// which a stalled process doesn't do.
 pub(crate) fn phi(loss: f64, failures: u32, silent: Duration, stall_mean: Option<Duration>) -> f64 {
     let all_failed = loss.powi(i32::try_from(failures).unwrap_or(i32::MAX));
     let stalls = stall_mean.map_or(0.0, |mean| (-silent.as_secs_f64() / mean.as_secs_f64()).exp());
     clamp(-(all_failed + stalls).log10())
 }
 
-/// The silence after which [`phi`] reaches `threshold` without further failures; `None` if more failures are needed.
+/// The silence after which [`phi`] reaches `threshold` without further failures;
+/// `None` if more failures are needed.
 pub(crate) fn time_to_phi(
     loss: f64,
     failures: u32,

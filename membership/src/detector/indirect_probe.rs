@@ -1,7 +1,8 @@
-//! Indirect probes (SWIM's ping-req): pinging a subject over our own path, for another member's investigation.
+//! Indirect probes (SWIM's ping-req): pinging a subject over our own path,
+//! for another member's investigation.
 //!
-//! If the path leads through a relay, the relay is pinged too. The subject is reported as silent only if the relay
-//! answers; otherwise one failed relay would get all members behind it declared down.
+//! If the path leads through a relay, the relay is pinged too. The subject is reported as silent only if the
+//! relay answers; otherwise one failed relay would get all members behind it declared down.
 
 use crate::context::{Context, Effect};
 use crate::detector::links::Links;
@@ -24,7 +25,8 @@ struct OpenPingReq {
     nonce: u64,
     received: Moment,
     deadline: Moment,
-    /// Whether a stall or outage of this node may explain the subject's silence. It can't explain a refusal or an ack.
+    /// Whether a stall or outage of this node may explain the subject's silence.
+    /// It can't explain a refusal or an ack.
     is_silence_inconclusive: bool,
 }
 
@@ -69,7 +71,8 @@ impl IndirectProbes {
         let deadline = cx.now() + if cx.is_connected(&subject) { rto } else { rto * DIAL_TIMEOUT_RTOS };
         let relay = cx.connections().last_relay(&subject);
         let requests = self.0.entry(subject).or_default();
-        // No failed dial ends the probe of a relayed subject, so a repeated request must not postpone its deadline.
+        // No failed dial ends the probe of a relayed subject,
+        // so a repeated request must not postpone its deadline.
         let earlier =
             requests.iter().find(|r| r.from == from && relay.is_some() && !r.is_silence_inconclusive);
         let (received, deadline) = earlier.map_or((cx.now(), deadline), |r| (r.received, r.deadline));
@@ -138,8 +141,8 @@ impl IndirectProbes {
     }
 }
 
-/// Whether our own ping has just timed out and the connection was closed for it, so that a new probe would have to dial.
-/// A death known only from a claim is no evidence.
+/// Whether our own ping has just timed out and the connection was closed for it, so that a new probe would
+/// have to dial. A death known only from a claim is no evidence.
 fn was_just_closed_for_ping_timeout(cx: &Context, view: &View, links: &Links, subject: &NodeId) -> bool {
     let recent = cx.period() * 2 + links.rto(cx, subject) * 2;
     view.state(subject) == Some(State::Down)

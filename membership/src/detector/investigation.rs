@@ -1,11 +1,12 @@
 //! Investigations: the probing of one subject, from the first timeout to a sign of life or a verdict.
 //!
-//! SWIM asks k members once to ping a silent one, then suspects it. Here rounds repeat, each with one probe of our own
-//! and three *new* indirect probers. Phi decides when the subject is suspect and down. The probers' NACKs decide only whether
-//! that is gossiped; without them it stays *unverified*, so a node that is itself cut off accuses no member at its return.
+//! SWIM asks k members once to ping a silent one, then suspects it. Here rounds repeat, each with one probe
+//! of our own and three *new* indirect probers. Phi decides when the subject is suspect and down. The
+//! probers' NACKs decide only whether that is gossiped; without them it stays *unverified*, so a node that is
+//! itself cut off accuses no member at its return.
 //!
-//! A prober that stays silent too is investigated in turn, unless this node is overloaded. So a node finds many failures at
-//! once, not only those of its subjects.
+//! A prober that stays silent too is investigated in turn, unless this node is overloaded.
+//! So a node finds many failures at once, not only those of its subjects.
 //!
 //! A suspicion or verdict received from a peer starts an investigation too: see `claims`.
 
@@ -25,11 +26,13 @@ use std::time::Duration;
 
 /// Indirect probers asked per round, and distinct NACKs needed for a verdict (fewer if fewer members exist).
 const PROBERS: usize = 3;
-/// Indirect probers asked when checking a claim. More than usual, because a lost frame would cost another round.
+/// Indirect probers asked when checking a claim.
+/// More than usual, because a lost frame would cost another round.
 const PROBERS_FOR_CLAIM: usize = 6;
 /// Number of recent rounds whose replies are still accepted, because a prober that has to dial answers late.
 const OPEN_ROUNDS_MAX: usize = 8;
-/// Periods of silence after which an overloaded node dials probers too: its peers may have no connection to the subject.
+/// Periods of silence after which an overloaded node dials probers too:
+/// its peers may have no connection to the subject.
 const OVERLOAD_DELAY_PERIODS: u32 = 2;
 /// Growth factor of the round interval, up to one period.
 const ROUND_GROWTH: f64 = 1.25;
@@ -86,7 +89,8 @@ pub(super) struct Investigations {
 
 /// Opening and closing investigations.
 impl Investigations {
-    /// Opens an investigation, unless one is open, too many are open, or no verdict about the subject is left to reach.
+    /// Opens an investigation, unless one is open, too many are open,
+    /// or no verdict about the subject is left to reach.
     pub(super) fn open(
         &mut self,
         cx: &mut Context,
@@ -118,8 +122,8 @@ impl Investigations {
         }
     }
 
-    /// Investigates the members again that are down by an unverified verdict, if there are probers now. Other members may have no
-    /// other observer to learn the verdict from.
+    /// Investigates the members again that are down by an unverified verdict, if there are probers now.
+    /// Other members may have no other observer to learn the verdict from.
     pub(super) fn open_for_unverified(&mut self, cx: &mut Context, view: &View, links: &Links) {
         for (id, _) in view.iter().filter(|(_, entry)| entry.unverified() == Some(Unverified::Down)) {
             if self.nacks_needed(cx, view, id) > 0 {
@@ -151,8 +155,8 @@ impl Investigations {
         }
     }
 
-    /// Discards the evidence of all investigations and restarts them. After a stall, the frames of silent subjects may
-    /// still be queued.
+    /// Discards the evidence of all investigations and restarts them. After a stall, the frames of silent
+    /// subjects may still be queued.
     pub(super) fn restart_all(&mut self, cx: &mut Context, reason: &Evidence) {
         for (subject, investigation) in &mut self.open {
             let observers = std::mem::take(&mut investigation.observers);
@@ -171,7 +175,8 @@ impl Investigations {
         }
     }
 
-    /// Keeps the results of the open investigations from being gossiped, because this node's own network may have failed.
+    /// Keeps the results of the open investigations from being gossiped,
+    /// because this node's own network may have failed.
     pub(super) fn on_outage(&mut self, cx: &mut Context) {
         for (subject, investigation) in &mut self.open {
             investigation.spans_outage = true;
@@ -212,14 +217,15 @@ impl Investigations {
             cx.effect(Effect::Investigate(prober));
         }
         let probers = self.choose_probers(cx, view, links, &subject);
-        // Wait half an RTO before dialling probers: an ack that is only late usually arrives by then, and makes the
-        // dials unnecessary.
+        // Wait half an RTO before dialling probers: an ack that is only late usually arrives by then, and
+        // makes the dials unnecessary.
         self.ask_probers(cx, subject, probers, cx.now() + rto / 2);
         self.evaluate(cx, view, links, subject);
     }
 
-    /// The probers that haven't replied, and have been silent for as long as the subject. None before the subject is suspect, or
-    /// while this node is overloaded: each late ack would otherwise start a cascade of investigations.
+    /// The probers that haven't replied, and have been silent for as long as the subject. None before the
+    /// subject is suspect, or while this node is overloaded:
+    /// each late ack would otherwise start a cascade of investigations.
     fn silent_probers(&self, cx: &Context, view: &View, links: &Links, subject: &NodeId) -> BTreeSet<NodeId> {
         let is_suspect = view.get(subject).is_some_and(|entry| entry.last_state() == MemberState::Suspect);
         let Some(investigation) = self.open.get(subject).filter(|_| is_suspect && !links.is_overloaded(cx))
@@ -231,8 +237,9 @@ impl Investigations {
         pending.filter(|id| is_silent(id) && view.is_online(id)).collect()
     }
 
-    /// Chooses the indirect probers of a round, so that they need few handshakes. In a partial mesh, a connected observer of the
-    /// subject needs none. An unconnected observer must be dialled, and most other members must dial the subject.
+    /// Chooses the indirect probers of a round, so that they need few handshakes. In a partial mesh, a
+    /// connected observer of the subject needs none. An unconnected observer must be dialled, and most other
+    /// members must dial the subject.
     fn choose_probers(&self, cx: &mut Context, view: &View, links: &Links, subject: &NodeId) -> Vec<NodeId> {
         let Some(investigation) = self.open.get(subject) else { return Vec::new() };
         let is_asked = |id: &NodeId| investigation.asked.contains(id);
@@ -342,8 +349,8 @@ impl Investigations {
         }
     }
 
-    /// Applies the phi thresholds for suspect and down to the evidence so far, and schedules the time at which silence alone
-    /// changes the result.
+    /// Applies the phi thresholds for suspect and down to the evidence so far, and schedules the time at
+    /// which silence alone changes the result.
     pub(super) fn evaluate(&self, cx: &mut Context, view: &View, links: &Links, subject: NodeId) {
         let now = cx.now();
         let Some(investigation) = self.open.get(&subject) else { return };
@@ -415,8 +422,8 @@ impl Investigations {
         subject: &NodeId,
         investigation: &Investigation,
     ) -> f64 {
-        // A stalled process doesn't refuse connections. So once all needed NACKs are refusals, or our own dial is refused and no
-        // prober exists, phi ignores the possibility of a stall.
+        // A stalled process doesn't refuse connections. So once all needed NACKs are refusals, or our own
+        // dial is refused and no prober exists, phi ignores the possibility of a stall.
         let refusals = investigation.nacks.values().filter(|result| **result == ProbeResult::Refused).count();
         let has_ended = match self.nacks_needed(cx, view, subject) {
             0 => links.is_refused(subject),

@@ -1,9 +1,9 @@
 //! Isolation: detects that this machine has lost its network, as opposed to all other members having failed.
 //!
-//! A node that is cut off sees all members go down, by verdicts that no indirect prober confirms (see `investigation`). The
-//! silence of *every* member on another machine is evidence about this node too.
-//! It ends with a frame from one of them, or with a refused connection, which proves that the network
-//! works. Members on the same machine don't count, since they are reachable without a network.
+//! A node that is cut off sees all members go down, by verdicts that no indirect prober confirms (see
+//! `investigation`). The silence of *every* member on another machine is evidence about this node too. It
+//! ends with a frame from one of them, or with a refused connection, which proves that the network works.
+//! Members on the same machine don't count, since they are reachable without a network.
 
 use crate::context::Context;
 use crate::detector::estimate;
@@ -15,8 +15,8 @@ use crate::view::version::State;
 use chinwag_base::{Address, Moment, NodeId, address};
 use std::time::Duration;
 
-/// Protocol periods that isolation waits beyond the time needed to detect a down member: the last sign of life may have come
-/// just after a ping, and the next ping may have been lost.
+/// Protocol periods that isolation waits beyond the time needed to detect a down member: the last sign of
+/// life may have come just after a ping, and the next ping may have been lost.
 const ISOLATION_MARGIN_PERIODS: u32 = 2;
 
 /// The finding that no member on another machine answers.
@@ -24,8 +24,8 @@ const ISOLATION_MARGIN_PERIODS: u32 = 2;
 pub struct Isolation {
     /// Duration of the silence, without the time in which this process was suspended.
     pub silent: Duration,
-    /// Whether this machine is the cause: several members fell silent at once, or it has only loopback addresses.
-    /// Otherwise the members may as well be down.
+    /// Whether this machine is the cause: several members fell silent at once, or it has only loopback
+    /// addresses. Otherwise the members may as well be down.
     pub is_offline: bool,
     /// Number of members that should answer.
     pub missed: usize,
@@ -56,7 +56,8 @@ impl IsolationMonitor {
         self.contact = (self.last_contact(cx, view, links) + lasted).min(cx.now());
     }
 
-    /// `Some` if all members on other machines have been silent for longer than it takes to detect that one is down.
+    /// `Some` if all members on other machines have been silent for longer than it takes to detect that one
+    /// is down.
     pub(super) fn check(&self, cx: &Context, view: &View, links: &Links, now: Moment) -> Option<Isolation> {
         let silent = now.since(self.last_contact(cx, view, links));
         let detection = estimate::silence_at(cx.config().phi_down, cx.config().profile.stall_floor());

@@ -10,7 +10,8 @@ use std::time::Duration;
 
 /// Unanswered pings remembered per peer; the oldest is dropped first.
 const UNANSWERED_PINGS_MAX: usize = 16;
-/// Ping sequence numbers wrap around here: above the limit of unanswered pings, and small enough for one byte.
+/// Ping sequence numbers wrap around here: above the limit of unanswered pings,
+/// and small enough for one byte.
 const SEQUENCE_MODULUS: u64 = 128;
 /// Periods after a stall in which this node counts as overloaded.
 const OVERLOAD_PERIODS: u32 = 3;
@@ -87,8 +88,9 @@ impl Links {
     pub(super) fn on_ping_timeout(&mut self, cx: &mut Context, peer: NodeId) -> Option<Moment> {
         let rto = self.rto(cx, &peer);
         let link = self.links.get_mut(&peer)?;
-        // A ping isn't investigated again once an indirect probe has reached the peer (`None` sorts before any time).
-        // Otherwise a link that is cut one way would be investigated constantly, until a prober's own ping is late.
+        // A ping isn't investigated again once an indirect probe has reached the peer (`None` sorts before
+        // any time). Otherwise a link that is cut one way would be investigated constantly, until a prober's
+        // own ping is late.
         let alive = link.last_heard.max(link.last_confirmed);
         let &(_, first) = link.unanswered.iter().find(|(_, sent)| alive < Some(*sent))?;
         if cx.now() < first + rto {
@@ -114,7 +116,8 @@ impl Links {
         (0..lost).for_each(|_| self.loss.sample(true));
     }
 
-    /// Rate limit for sending a peer the version that we hold for it, so that it can refute: returns true at most once per RTO.
+    /// Rate limit for sending a peer the version that we hold for it, so that it can refute: returns true at
+    /// most once per RTO.
     pub(super) fn may_prompt_refutation(&mut self, cx: &Context, to: NodeId) -> bool {
         let rto = self.rto(cx, &to);
         let last = &mut self.links.entry(to).or_default().last_belief_sent;
@@ -211,7 +214,8 @@ impl Links {
         self.links.get(peer).and_then(|link| link.last_timeout.filter(|at| Some(*at) > link.last_heard))
     }
 
-    /// Whether a peer has answered the ping that was sent at this time. Other frames may have been in flight for longer.
+    /// Whether a peer has answered the ping that was sent at this time.
+    /// Other frames may have been in flight for longer.
     pub(super) fn has_acked(&self, peer: &NodeId, sent_at: Moment) -> bool {
         self.links.get(peer).is_some_and(|link| {
             link.last_heard > Some(sent_at) && link.unanswered.iter().all(|(_, sent)| *sent > sent_at)
@@ -233,9 +237,9 @@ impl Links {
         self.silent_since.map_or(Duration::ZERO, |since| now.since(since))
     }
 
-    /// Whether this process has recently had to wait for a processor. It then avoids handshakes for indirect probes: they would
-    /// make other acks late, and each late ack starts another investigation. (Lifeguard's local health; Dadgar, Phillips, Currey
-    /// 2018, section IV.)
+    /// Whether this process has recently had to wait for a processor. It then avoids handshakes for indirect
+    /// probes: they would make other acks late, and each late ack starts another investigation.
+    /// (Lifeguard's local health; Dadgar, Phillips, Currey 2018, section IV.)
     pub(super) fn is_overloaded(&self, cx: &Context) -> bool {
         self.overloaded_until.is_some_and(|until| cx.now() < until)
     }

@@ -1,14 +1,15 @@
 //! This node's schedule for the pings of its observers, the members that ping it regularly.
 //!
-//! Each ack names the observer's next ping: the first free slot of a queue with one slot per period. A member is thus
-//! pinged evenly, about once a period, without synchronised clocks and regardless of its number of observers.
+//! Each ack names the observer's next ping: the first free slot of a queue with one slot per period. A member
+//! is thus pinged evenly, about once a period, without synchronised clocks and regardless of its number of
+//! observers.
 
 use chinwag_base::{Moment, NodeId};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// Maximum number of observers with their own time slot for a ping. The rings give about eight; observers beyond the limit get
-/// the longest delay.
+/// Maximum number of observers with their own time slot for a ping. The rings give about eight; observers
+/// beyond the limit get the longest delay.
 const OBSERVERS_MAX: usize = 64;
 
 #[derive(Debug, Default)]
@@ -35,8 +36,9 @@ impl ObserverSchedule {
         slot.since(now)
     }
 
-    /// Frees all ping time slots after a change of the hash rings. Slots of former observers would delay the new ones: during a
-    /// large join, a member is pinged by dozens of observers that soon find a closer subject.
+    /// Frees all ping time slots after a change of the hash rings. Slots of former observers would delay the
+    /// new ones: during a large join, a member is pinged by dozens of observers that soon find a closer
+    /// subject.
     pub(crate) fn reset(&mut self, now: Moment) {
         self.last = now;
     }

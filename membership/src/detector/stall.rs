@@ -1,7 +1,8 @@
 //! Local stalls and sleeps: times in which this process didn't run.
 //!
-//! To a process that didn't run all other members look silent, so it discards the evidence that it was collecting. Repeated
-//! short stalls are advertised, so that its observers allow for them. A sleep is not: it says nothing about the next silence.
+//! To a process that didn't run all other members look silent, so it discards the evidence that it was
+//! collecting. Repeated short stalls are advertised, so that its observers allow for them.
+//! A sleep is not: it says nothing about the next silence.
 
 use crate::context::Context;
 use crate::detector::links::Links;

@@ -1,10 +1,10 @@
 //! Replication of the access list.
 //!
-//! A member sends each access change that is new to it to all connected peers. Members that were away get the whole list when
-//! they connect ([`Hello`](crate::Hello)), and digests on pings reveal a lost frame.
+//! A member sends each access change that is new to it to all connected peers. Members that were away get the
+//! whole list when they connect ([`Hello`](crate::Hello)), and digests on pings reveal a lost frame.
 //!
-//! A change is forwarded before it is stored, so a forwarded change confirms nothing. A member that must know what a peer has
-//! stored asks for a *receipt*.
+//! A change is forwarded before it is stored, so a forwarded change confirms nothing.
+//! A member that must know what a peer has stored asks for a *receipt*.
 
 use crate::context::{Context, Effect};
 use crate::io::Output;
@@ -28,7 +28,8 @@ pub(crate) struct AccessSync {
 }
 
 impl AccessSync {
-    /// Merges access changes that an admin has signed here or that a peer has sent. New changes are forwarded and stored.
+    /// Merges access changes that an admin has signed here or that a peer has sent.
+    /// New changes are forwarded and stored.
     pub(crate) fn merge(
         &mut self,
         cx: &mut Context,
@@ -48,7 +49,8 @@ impl AccessSync {
         }
     }
 
-    /// Sends the whole access list to a peer whose digest differs, unless the peer was sent the list recently.
+    /// Sends the whole access list to a peer whose digest differs,
+    /// unless the peer was sent the list recently.
     pub(crate) fn on_digest(&mut self, cx: &mut Context, view: &View, from: NodeId, digest: Digest) {
         let is_recent = |sent: &Moment| cx.now().since(*sent) < FULL_SYNC_INTERVAL;
         if digest != view.access().digest() && !self.last_full_sync.get(&from).is_some_and(is_recent) {

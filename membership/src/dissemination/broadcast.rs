@@ -1,15 +1,16 @@
 //! The broadcast queue: updates are piggybacked on pings and acks, and pushed while they are new.
 //!
-//! SWIM's infection-style dissemination (section 4.1) piggybacks each update on a number of frames that grows with log N,
-//! least-sent first. In addition, queued updates are pushed at once to three random members (eight
-//! while the overlay grows), and again at each interval, so a
-//! change reaches all members after a few round trips instead of a few periods. The queue holds ids only; a frame carries the
-//! member's version at the time of sending.
+//! SWIM's infection-style dissemination (section 4.1) piggybacks each update on a number of frames that grows
+//! with log N, least-sent first. In addition, queued updates are pushed at once to three random members
+//! (eight while the overlay grows), and again at each interval, so a change reaches all members after a few
+//! round trips instead of a few periods. The queue holds ids only; a frame carries the member's version at
+//! the time of sending.
 //!
-//! An update that peers already have leaves the queue sooner: receiving it counts as [`SENDS_PER_DUPLICATE`] sends
-//! (feedback with a counter: Demers and others, "Epidemic Algorithms for Replicated Database Maintenance", PODC 1987,
-//! section 1.4). When a thousand members join at once, each update is sent a few times per member instead of
-//! 2 log2(N) + 4 times. Accusations are exempt, because members that learn of them late keep sending to a dead peer.
+//! An update that peers already have leaves the queue sooner: receiving it counts as [`SENDS_PER_DUPLICATE`]
+//! sends (feedback with a counter: Demers and others, "Epidemic Algorithms for Replicated Database
+//! Maintenance", PODC 1987, section 1.4). When a thousand members join at once, each update is sent a few
+//! times per member instead of 2 log2(N) + 4 times. Accusations are exempt, because members that learn of
+//! them late keep sending to a dead peer.
 
 use crate::context::Context;
 use crate::message::{Claim, MemberVersion, Message, Update, VERSION_BYTES};
@@ -23,10 +24,11 @@ use std::time::Duration;
 
 /// Number of random members that receive each pushed frame of updates.
 const FANOUT: usize = 3;
-/// The fanout while the overlay grows. Most members then have fewer connections than this, and send each update on all of them.
+/// The fanout while the overlay grows. Most members then have fewer connections than this, and send each
+/// update on all of them.
 const GROWTH_FANOUT: usize = 8;
-/// Number of sends of an update that carry the full record. Later sends carry only the version, and a receiver without
-/// the record requests it.
+/// Number of sends of an update that carry the full record. Later sends carry only the version, and a
+/// receiver without the record requests it.
 const SENDS_WITH_FULL_RECORD: u32 = 4;
 /// Receiving an update that is in our queue counts as this many sends.
 const SENDS_PER_DUPLICATE: u32 = 3;
@@ -36,14 +38,15 @@ const PUSH_BYTES_MAX: usize = 16 * 1024;
 const PUSH_DELAY: Duration = Duration::from_millis(1);
 /// Minimum time between two pushes.
 const PUSH_INTERVAL_MIN: Duration = Duration::from_millis(20);
-/// While the overlay grows, pushes are this far apart for each online member, so that many joins share a frame.
+/// While the overlay grows, pushes are this far apart for each online member,
+/// so that many joins share a frame.
 const GROWTH_PUSH_INTERVAL_PER_MEMBER: Duration = Duration::from_micros(2_500);
 /// The limit of that interval.
 const GROWTH_PUSH_INTERVAL_MAX: Duration = Duration::from_millis(250);
 /// Size of the smallest update, a bare version.
 const UPDATE_BYTES_MIN: usize = 1 + VERSION_BYTES;
-/// Updates too large for the rest of a frame that are skipped before giving up. Without this bound, filling a frame
-/// with two of a thousand new records would scan all of them.
+/// Updates too large for the rest of a frame that are skipped before giving up.
+/// Without this bound, filling a frame with two of a thousand new records would scan all of them.
 const OVERSIZED_UPDATE_SKIPS_MAX: usize = 32;
 
 #[derive(Debug, Default)]
@@ -53,7 +56,8 @@ pub(crate) struct BroadcastQueue {
     /// Whether an update or a peer was added since a push was last scheduled.
     needs_push: bool,
     last_push: Moment,
-    /// Minimum time between the last push and the next. It exceeds [`PUSH_INTERVAL_MIN`] only while a larger overlay grows.
+    /// Minimum time between the last push and the next.
+    /// It exceeds [`PUSH_INTERVAL_MIN`] only while a larger overlay grows.
     spacing: Duration,
 }
 
@@ -68,7 +72,8 @@ impl BroadcastQueue {
         self.sends.remove(id);
     }
 
-    /// Removes the queued updates about the alive members among `ids`, which came with a peer's whole view and need no gossip.
+    /// Removes the queued updates about the alive members among `ids`, which came with a peer's whole view
+    /// and need no gossip.
     pub(crate) fn remove_alive(&mut self, view: &View, ids: &[NodeId]) {
         ids.iter().filter(|id| view.state(id) == Some(State::Alive)).for_each(|id| self.remove(id));
     }
@@ -95,7 +100,8 @@ impl BroadcastQueue {
         self.sends.first().is_some_and(|(sends, _)| sends < sends_max(view))
     }
 
-    /// Selects the least-sent updates that fit into `budget` bytes of a frame to `to`, and counts them as sent.
+    /// Selects the least-sent updates that fit into `budget` bytes of a frame to `to`,
+    /// and counts them as sent.
     pub(crate) fn select(
         &mut self,
         view: &View,
@@ -116,8 +122,8 @@ impl BroadcastQueue {
                 break;
             }
             if id == to && sends < sends_max {
-                // The peer knows its own state best. The send counts anyway, so that the update leaves the queue even
-                // if this is the only peer.
+                // The peer knows its own state best. The send counts anyway, so that the update leaves the
+                // queue even if this is the only peer.
                 sent.push((id, sends + 1));
                 continue;
             }

@@ -1,11 +1,13 @@
 //! Leaving the overlay permanently.
 //!
-//! 1. The node asks each connected peer whether it is leaving too ([`Message::Leaving`]). Of two nodes that leave at the
-//!    same time, the later one receives a yes from the other, so they never both hand their data over to each other.
-//! 2. The caller hands the node's data over to the peers that stay, and stores the signed leave for the next process.
-//! 3. The node sends its signed leave to its peers. A peer adds it to its access list only once it is on disk, and then
-//!    forwards it like any access change. So when the node's own list has the leave, another member has stored it, and
-//!    the key can be erased.
+//! 1. The node asks each connected peer whether it is leaving too ([`Message::Leaving`]). Of two nodes that
+//!    leave at the same time, the later one receives a yes from the other, so they never both hand their data
+//!    over to each other.
+//! 2. The caller hands the node's data over to the peers that stay,
+//!    and stores the signed leave for the next process.
+//! 3. The node sends its signed leave to its peers. A peer adds it to its access list only once it is on
+//!    disk, and then forwards it like any access change. So when the node's own list has the leave, another
+//!    member has stored it, and the key can be erased.
 
 use crate::context::{Context, Effect};
 use crate::message::Message;
@@ -18,7 +20,8 @@ use std::sync::Arc;
 #[derive(Debug, Default)]
 pub(crate) struct PendingLeaves {
     own: Option<LeaveAttempt>,
-    /// For each leaving member: the serial number of the first snapshot that contains its leave, and the leave.
+    /// For each leaving member: the serial number of the first snapshot that contains its leave,
+    /// and the leave.
     unstored: BTreeMap<NodeId, (u64, Arc<AccessChange>)>,
 }
 
@@ -47,7 +50,8 @@ impl PendingLeaves {
         cx.peers().into_iter().for_each(|peer| self.announce(cx, peer));
     }
 
-    /// Sends `peer` our `Leaving` question, or our signed leave once it exists. Does nothing unless this node is leaving.
+    /// Sends `peer` our `Leaving` question, or our signed leave once it exists.
+    /// Does nothing unless this node is leaving.
     pub(crate) fn announce(&self, cx: &mut Context, peer: NodeId) {
         let message = match &self.own {
             None => return,

@@ -1,8 +1,9 @@
 //! Anti-entropy for the view: an exchange when a connection opens, and reconciliation when digests differ.
 //!
-//! A newcomer gets the whole view, offline members included. Other peers compare the digests of the view's *parts* (id-prefix
-//! ranges), then the versions in the parts that differ, and then send only the records that one side lacks, so the cost is
-//! proportional to the difference. Without this, a large join would leave a few views incomplete.
+//! A newcomer gets the whole view, offline members included. Other peers compare the digests of the view's
+//! *parts* (id-prefix ranges), then the versions in the parts that differ, and then send only the records
+//! that one side lacks, so the cost is proportional to the difference. Without this, a large join would leave
+//! a few views incomplete.
 
 use crate::context::{Context, Effect};
 use crate::event::Event;
@@ -21,14 +22,15 @@ const FRAME_BYTES_MAX: usize = 60 * 1024;
 const REQUEST_TIMEOUT: Duration = Duration::from_millis(300);
 /// Time for which digests may differ before reconciliation starts: the difference may be an update in flight.
 const RECONCILE_DELAY: Duration = Duration::from_secs(1);
-/// While the overlay grows, that time is at most this much for each online member: four rounds of pushes. Updates then often miss
-/// a member whose connections are just opening.
+/// While the overlay grows, that time is at most this much for each online member: four rounds of pushes.
+/// Updates then often miss a member whose connections are just opening.
 const GROWTH_RECONCILE_DELAY_PER_MEMBER: Duration = Duration::from_millis(10);
 /// The delay before reconciliation with a newly connected peer, if no update is in flight.
 const RECONCILE_DELAY_FIRST: Duration = Duration::from_millis(50);
 /// Minimum time between two reconciliations. One reconciliation usually transfers everything that is missing.
 const RECONCILE_INTERVAL: Duration = Duration::from_millis(200);
-/// Number of times that updates in flight may postpone a reconciliation, so that constant change doesn't prevent it.
+/// Number of times that updates in flight may postpone a reconciliation,
+/// so that constant change doesn't prevent it.
 const POSTPONEMENTS_MAX: u8 = 1;
 
 /// Requested records, planned reconciliations, and the state of the exchange with each connected peer.
@@ -156,8 +158,8 @@ impl ViewSync {
         self.peers.remove(peer);
     }
 
-    /// Marks a partial view as complete if it equals a peer's view and contains the signer of our grant. Without this,
-    /// two nodes that have both lost their views would wait for each other forever.
+    /// Marks a partial view as complete if it equals a peer's view and contains the signer of our grant.
+    /// Without this, two nodes that have both lost their views would wait for each other forever.
     pub(crate) fn mark_complete_if_digests_match(
         &self,
         cx: &mut Context,
@@ -219,8 +221,9 @@ impl ViewSync {
 
     /// Starts at most one reconciliation; the next one waits for its result.
     ///
-    /// Returns a peer whose reconciliation is postponed because its digest may be outdated. The caller pings it, for a
-    /// current digest, and calls again: during a large join all views differ, and such peers must not delay the others.
+    /// Returns a peer whose reconciliation is postponed because its digest may be outdated. The caller pings
+    /// it, for a current digest, and calls again: during a large join all views differ, and such peers must
+    /// not delay the others.
     pub(crate) fn reconcile(
         &mut self,
         cx: &mut Context,
@@ -249,7 +252,8 @@ impl ViewSync {
         None
     }
 
-    /// Answers a peer's `Summary` with the versions of all members in the parts of the view whose digests differ.
+    /// Answers a peer's `Summary` with the versions of all members in the parts of the view whose digests
+    /// differ.
     pub(crate) fn on_summary(&self, cx: &mut Context, view: &View, from: NodeId, summary: &Summary) {
         if view.part_bits() > summary.bits.saturating_add(2) {
             // Our view is much larger: longer id prefixes give smaller answers.
@@ -269,8 +273,8 @@ impl ViewSync {
         send_parts(cx, from, summary.bits, differing);
     }
 
-    /// Sends the records that the peer lacks in these parts (id-prefix ranges) of the view. Returns the peer's versions that
-    /// our view must merge.
+    /// Sends the records that the peer lacks in these parts (id-prefix ranges) of the view.
+    /// Returns the peer's versions that our view must merge.
     pub(crate) fn on_parts(
         &self,
         cx: &mut Context,
@@ -367,8 +371,8 @@ mod tests {
         let later = now + Duration::from_nanos(1);
         let mut sync = ViewSync::default();
         for (n, id) in ids.iter().enumerate() {
-            // All peers' views differ from ours except the first peer's. The last peer is due last, and has been
-            // postponed before.
+            // All peers' views differ from ours except the first peer's. The last peer is due last, and has
+            // been postponed before.
             let digest = Some(if n == 0 { view.digest() } else { stale });
             let (at, postponements) = if n == 22 { (later, POSTPONEMENTS_MAX) } else { (now, 0) };
             sync.peers.insert(*id, PeerSyncState { last_hello: now, digest });

@@ -160,7 +160,8 @@ fn a_member_that_joined_and_went_offline_during_a_partition_is_known_afterwards(
     }
 }
 
-/// The record of an offline member causes no event, so the verdict is the first event about the new generation.
+/// The record of an offline member causes no event, so the verdict is the first event about the new
+/// generation.
 #[test]
 fn a_verdict_about_a_generation_that_was_never_seen_alive_names_that_generation() {
     let mut network = network_with_two_offline_members(1);
@@ -272,7 +273,8 @@ fn a_false_down_claim_about_a_connected_member_does_not_mark_it_down() {
 #[test]
 #[ignore = "slow"]
 fn many_false_claims_at_once_mark_no_member_down() {
-    // A full mesh, because a node can check only the claims about its peers. It has more of them than investigations.
+    // A full mesh, because a node can check only the claims about its peers.
+    // It has more of them than investigations.
     let mut network = Network::new(Profile::Lan, 1);
     network.config.mesh_max = 80;
     let mut network = network.grow(80, s(20));

@@ -199,7 +199,8 @@ fn a_local_stall_discards_collected_evidence() {
     assert_eq!(network.state(0, 1), Some(MemberState::Down), "collected anew");
 }
 
-/// The resumed node reads a queued claim that a member is down before it reads that member's queued refutation.
+/// The resumed node reads a queued claim that a member is down before it reads that member's queued
+/// refutation.
 #[test]
 fn a_down_claim_queued_during_a_local_stall_is_ignored() {
     let mut network = Network::converged(Profile::Lan, 1, 6, s(10));

@@ -5,8 +5,8 @@ use crate::{DisconnectCause, Event, HolePunch, Input, Message, Output, Profile, 
 use chinwag_base::Core;
 use chinwag_base::MemberState;
 
-/// Creates a network for `open` members with public addresses and `hidden` members behind NATs, with a round trip of 60
-/// ms. No node is started yet.
+/// Creates a network for `open` members with public addresses and `hidden` members behind NATs, with a round
+/// trip of 60 ms. No node is started yet.
 fn network_with_nats(seed: u64, open: usize, hidden: usize, nat: Nat) -> Network {
     let mut network = Network::new(Profile::Lan, seed);
     network.latency_us = 28_000..32_000;

@@ -1,4 +1,5 @@
-//! A small network in virtual time for scenario tests: `Membership` state machines, frames in flight, and faults.
+//! A small network in virtual time for scenario tests: `Membership` state machines, frames in flight,
+//! and faults.
 
 use crate::context::Context;
 use crate::view::access::Access;
@@ -86,8 +87,8 @@ pub(crate) struct Node {
     /// Whether the host's disk refuses snapshots.
     pub(crate) is_disk_full: bool,
     pub(crate) shutdown_at: Option<Moment>,
-    /// Whether the host is unreachable, so that nothing answers. A reachable host without a process resets connections
-    /// and refuses dials.
+    /// Whether the host is unreachable, so that nothing answers. A reachable host without a process resets
+    /// connections and refuses dials.
     is_unplugged: bool,
     /// Time at which the host's process was suspended.
     paused_at: Moment,
@@ -96,7 +97,8 @@ pub(crate) struct Node {
 /// The router in front of a node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Nat {
-    /// The NAT lets in a dial from a peer that the node is dialling, unless that peer is behind a `Nat::Hard`.
+    /// The NAT lets in a dial from a peer that the node is dialling,
+    /// unless that peer is behind a `Nat::Hard`.
     Easy,
     /// The NAT lets in no dial.
     Hard,
@@ -124,7 +126,8 @@ pub(crate) struct Network {
     pub(crate) loss: f64,
     /// Directed links that are cut.
     pub(crate) cut: BTreeSet<(usize, usize)>,
-    /// Pairs of nodes, the lower first, whose handshakes fail at their end, as for releases without a common protocol version.
+    /// Pairs of nodes, the lower first, whose handshakes fail at their end, as for releases without a common
+    /// protocol version.
     pub(crate) incompatible: BTreeMap<(usize, usize), DialFailure>,
     /// The nodes behind NATs. If there are any, the other nodes have public addresses.
     pub(crate) nats: BTreeMap<usize, Nat>,
@@ -353,7 +356,8 @@ impl Network {
         self.hosts.suspend(n);
     }
 
-    /// Resumes `n`: it measures its stall and reads the queued frames, in either order, and then runs its timers.
+    /// Resumes `n`: it measures its stall and reads the queued frames, in either order,
+    /// and then runs its timers.
     pub(crate) fn resume(&mut self, n: usize) {
         let mut due = self.hosts.resume(n);
         let stalled = Due::Input(Input::Stalled { lasted: self.now().since(self.nodes[n].paused_at) });

@@ -51,8 +51,8 @@ fn a_reach_query_is_forwarded_in_a_partial_mesh() {
     assert_eq!((result.asked.len(), result.reports.len()), (59, 60));
     assert_eq!(unreachable_pairs(&network, &result), []);
     assert!(result.after < s(1), "{:?}", result.after);
-    // Upper bound: a query and a ping with its ack on each connection, from both ends, the reports, and five seconds
-    // of other traffic.
+    // Upper bound: a query and a ping with its ack on each connection, from both ends, the reports, and five
+    // seconds of other traffic.
     let frames = network.frames - before;
     assert!(frames < 60 * 40 * 6, "{frames}");
 }

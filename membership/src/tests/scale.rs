@@ -125,7 +125,8 @@ fn a_crash_is_detected_without_a_full_mesh() {
     }
 }
 
-/// Each member is connected to its subjects, observers and neighbours, and to others only while a protocol needs them.
+/// Each member is connected to its subjects, observers and neighbours,
+/// and to others only while a protocol needs them.
 #[test]
 #[ignore = "slow"]
 fn a_partial_mesh_bounds_the_connections_per_member() {
@@ -200,8 +201,8 @@ fn a_join_of_128_members_through_one_seed_completes_in_seconds() {
     assert!((0..128).all(|n| network.accusations(n).is_empty()));
 }
 
-/// Found by `chinwag-sim --seed 1 --nodes 1000 --writes 20 --duration 20s`: a report was lost because both of its
-/// return paths were closed as unused.
+/// Found by `chinwag-sim --seed 1 --nodes 1000 --writes 20 --duration 20s`: a report was lost because both of
+/// its return paths were closed as unused.
 #[test]
 fn unused_connections_stay_open_during_a_reach_query() {
     let mut network = Network::new(Profile::Lan, 4);

@@ -37,8 +37,8 @@ impl Access {
         self.digest
     }
 
-    /// The grant that this node presents to peers: the grant that gives its current rights, or the issued grant if it isn't a
-    /// member.
+    /// The grant that this node presents to peers: the grant that gives its current rights, or the issued
+    /// grant if it isn't a member.
     pub(crate) fn own_grant(&self) -> &Grant {
         self.list.grant(&self.issued).unwrap_or(&self.issued)
     }
@@ -54,8 +54,9 @@ impl Access {
     }
 }
 
-/// Adds changes to the access list, and applies them to all members. Returns the new changes, or `None` if a change has no
-/// valid signature. `on_new` is called with the new changes, if any, before they close connections.
+/// Adds changes to the access list, and applies them to all members. Returns the new changes, or `None` if a
+/// change has no valid signature. `on_new` is called with the new changes, if any,
+/// before they close connections.
 pub(crate) fn merge(
     cx: &mut Context,
     view: &mut View,
@@ -76,7 +77,8 @@ pub(crate) fn merge(
     Some(new)
 }
 
-/// Derives a member's role again, after its record or the access list has changed, and reports an unsettled eviction.
+/// Derives a member's role again, after its record or the access list has changed,
+/// and reports an unsettled eviction.
 pub(super) fn update_role(cx: &mut Context, view: &mut View, id: NodeId, emit_event: bool) {
     let Some(record) = view.get(&id).map(|entry| entry.record().clone()) else { return };
     let access = view.access();
@@ -98,8 +100,8 @@ pub(super) fn update_role(cx: &mut Context, view: &mut View, id: NodeId, emit_ev
     }
 }
 
-/// Updates all roles, and removes the members that no grant admits. Restores former members that are admitted again, after a
-/// new grant or a voided eviction.
+/// Updates all roles, and removes the members that no grant admits. Restores former members that are admitted
+/// again, after a new grant or a voided eviction.
 fn review_members(cx: &mut Context, view: &mut View) {
     let me = cx.me();
     update_role(cx, view, me, true);
@@ -133,8 +135,8 @@ fn report_removal(cx: &mut Context, access: &Access, record: &Record) {
     let event = match access.list.grant(record.grant()) {
         Ok(_) => return,
         Err(removal) if removal.is_leave() => Event::Left { id, name },
-        // An evicted node isn't sent the new grants of the members that its evicted admin had invited, so it can't know
-        // whether they are still members.
+        // An evicted node isn't sent the new grants of the members that its evicted admin had invited, so it
+        // can't know whether they are still members.
         Err(_) if id != cx.me() && access.own_removal().is_some() && access.list.eviction(&id).is_none() => {
             return;
         }

@@ -9,8 +9,8 @@ use chinwag_base::{MemberState, NodeId};
 use std::time::Duration;
 
 const MEMBER_WAIT: Duration = Duration::from_millis(MEMBER_WAIT_MS);
-/// Minimum time from a suspicion until the suspect counts as silent. A live member that this node seldom pings may be unheard for
-/// long, and needs time to refute.
+/// Minimum time from a suspicion until the suspect counts as silent. A live member that this node seldom
+/// pings may be unheard for long, and needs time to refute.
 const REFUTATION_TIME: Duration = Duration::from_millis(800);
 
 /// Marks all other members as connecting, after a start or a sleep.

@@ -19,8 +19,8 @@ use chinwag_base::{
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Up to this many connected peers, all receive the shutdown announcement. With more, only our observers and three
-/// random peers do.
+/// Up to this many connected peers, all receive the shutdown announcement.
+/// With more, only our observers and three random peers do.
 const SHUTDOWN_PEERS_MAX: usize = 16;
 /// Time between the shutdown announcements and the end of the process, so that the frames are sent.
 const SHUTDOWN_DELAY: Duration = Duration::from_millis(100);
@@ -74,7 +74,8 @@ impl LocalMember {
         self.publish(cx, view);
     }
 
-    /// Publishes a new record if the addresses have changed. Returns whether this node has gained a public address.
+    /// Publishes a new record if the addresses have changed.
+    /// Returns whether this node has gained a public address.
     pub(crate) fn set_addresses(&mut self, cx: &mut Context, view: &mut View, mut new: Vec<Address>) -> bool {
         new.truncate(ADDRESSES_MAX);
         if new == self.identity.addresses || view.has_stopped() {
@@ -85,7 +86,8 @@ impl LocalMember {
         has_new_public_address(&old, &self.identity.addresses)
     }
 
-    /// Publishes a new record with these tags. Ignores invalid tags, which the API has already reported as an error.
+    /// Publishes a new record with these tags.
+    /// Ignores invalid tags, which the API has already reported as an error.
     pub(crate) fn set_tags(&mut self, cx: &mut Context, view: &mut View, tags: Tags) {
         if tags != self.identity.tags && !view.has_stopped() && tag::are_valid_in_record(&tags) {
             self.identity.tags = tags;
@@ -103,7 +105,8 @@ impl LocalMember {
         }
     }
 
-    /// Reports a stall or a sleep of this process, and records a stall that is long enough to cause a suspicion.
+    /// Reports a stall or a sleep of this process, and records a stall that is long enough to cause a
+    /// suspicion.
     pub(crate) fn on_stalled(&mut self, cx: &mut Context, view: &mut View, stall: Stall) {
         let lasted = stall.lasted();
         let is_sleep = stall.is_sleep();
@@ -131,7 +134,8 @@ impl LocalMember {
         }
     }
 
-    /// Announces the shutdown to our observers and some other peers. Returns false if it was announced before.
+    /// Announces the shutdown to our observers and some other peers.
+    /// Returns false if it was announced before.
     pub(crate) fn stop(
         &mut self,
         cx: &mut Context,
@@ -155,7 +159,8 @@ impl LocalMember {
 
 /// Updates and versions that peers send about this node.
 impl LocalMember {
-    /// Handles an update about this node. Returns whether the record that the update refers to should be requested.
+    /// Handles an update about this node. Returns whether the record that the update refers to should be
+    /// requested.
     pub(crate) fn on_update(
         &mut self,
         cx: &mut Context,
@@ -172,8 +177,9 @@ impl LocalMember {
         }
     }
 
-    /// Handles the version that a peer holds for this node, and refutes an accusation. Returns whether to request the record:
-    /// that version is of a newer generation, and only a signature proves that another process has used our key.
+    /// Handles the version that a peer holds for this node, and refutes an accusation. Returns whether to
+    /// request the record: that version is of a newer generation, and only a signature proves that another
+    /// process has used our key.
     pub(crate) fn on_belief(
         &mut self,
         cx: &mut Context,
@@ -199,8 +205,8 @@ impl LocalMember {
         false
     }
 
-    /// Refutes the last accusation, now or when [`REFUTATION_INTERVAL`] has passed. So a peer that accuses in a loop
-    /// causes only a few new records a second.
+    /// Refutes the last accusation, now or when [`REFUTATION_INTERVAL`] has passed.
+    /// So a peer that accuses in a loop causes only a few new records a second.
     pub(crate) fn refute(&mut self, cx: &mut Context, view: &mut View) {
         let own = view.own_record().version();
         let Some(next) = self.accused.and_then(|accused| rumour::refutation(own, accused)) else { return };
@@ -217,8 +223,9 @@ impl LocalMember {
 
     /// Handles a record with our key that this process didn't sign.
     ///
-    /// Generations follow the wall clock, so a higher one needn't have started later. The record belongs to a second running
-    /// process only if it has displaced this process in the peers' views, and is neither stopped nor down.
+    /// Generations follow the wall clock, so a higher one needn't have started later. The record belongs to a
+    /// second running process only if it has displaced this process in the peers' views, and is neither
+    /// stopped nor down.
     fn on_record_with_own_key(&self, cx: &mut Context, record: &Record) {
         let Version { generation, state, .. } = record.version();
         if generation <= self.identity.generation || record.verify(cx.config().overlay).is_err() {
@@ -237,7 +244,8 @@ impl LocalMember {
         cx.send(to, Lane::Gossip, Message::Updates(vec![Update::Record(view.own_record().clone())]));
     }
 
-    /// Returns our record if it fits into `budget` bytes of an ack. A record with many tags is sent separately instead.
+    /// Returns our record if it fits into `budget` bytes of an ack. A record with many tags is sent
+    /// separately instead.
     pub(crate) fn piggyback_record(
         &self,
         cx: &mut Context,

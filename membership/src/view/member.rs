@@ -25,18 +25,20 @@ pub struct Member {
     /// Whether another live member has the same name.
     pub name_conflict: bool,
     pub state: MemberState,
-    /// Whether the member is suspect and has been silent for [`MEMBER_WAIT_MS`](chinwag_base::limits::MEMBER_WAIT_MS). Requests
-    /// still ask it, but no longer wait for it.
+    /// Whether the member is suspect and has been silent for
+    /// [`MEMBER_WAIT_MS`](chinwag_base::limits::MEMBER_WAIT_MS).
+    /// Requests still ask it, but no longer wait for it.
     pub is_silent: bool,
-    /// Whether the member is suspect or down by our own phi alone, or wasn't heard since this node started. Such a state is not
-    /// gossiped.
+    /// Whether the member is suspect or down by our own phi alone, or wasn't heard since this node started.
+    /// Such a state is not gossiped.
     pub unverified: bool,
-    /// Time for which the member has been stopped or down, by this node's monotonic clock and summed over this node's
-    /// restarts; `None` if the member is online, or was before it became connecting.
+    /// Time for which the member has been stopped or down, by this node's monotonic clock and summed over
+    /// this node's restarts; `None` if the member is online, or was before it became connecting.
     pub offline_for: Option<Duration>,
     pub generation: Generation,
     pub incarnation: Incarnation,
-    /// Phi, -log10 of the probability that a live member is silent for this long; 0 for members that this node doesn't observe.
+    /// Phi, -log10 of the probability that a live member is silent for this long; 0 for members that this
+    /// node doesn't observe.
     pub phi: f64,
     /// Smoothed round-trip time.
     pub rtt: Option<Duration>,
@@ -49,8 +51,8 @@ pub struct Member {
     /// Timeout of a ping to the member.
     pub rto: Duration,
     pub tags: Tags,
-    /// The member's current role: see [`AccessList::grant`](chinwag_base::AccessList::grant). A removed node sees
-    /// itself as a reader.
+    /// The member's current role: see [`AccessList::grant`](chinwag_base::AccessList::grant).
+    /// A removed node sees itself as a reader.
     pub role: Role,
     /// The accusers of the member: this node, or the author of an accepted claim.
     pub suspected_by: Vec<NodeId>,

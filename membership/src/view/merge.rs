@@ -1,8 +1,8 @@
 //! Merges updates of peers and verdicts of the detector into the view, for members other than this node.
 //!
-//! A record is accepted if it is newer, within bounds and signed by its subject; a claim if it names the incarnation
-//! that we know. A bare version is never accepted, it only causes a request for the record. [`crate::rumour`] has the
-//! rules; this file applies them.
+//! A record is accepted if it is newer, within bounds and signed by its subject; a claim if it names the
+//! incarnation that we know. A bare version is never accepted, it only causes a request for the record.
+//! [`crate::rumour`] has the rules; this file applies them.
 
 use crate::connect::nat::has_new_public_address;
 use crate::context::{Context, Effect};
@@ -51,7 +51,8 @@ pub(crate) fn record(cx: &mut Context, view: &mut View, from: NodeId, record: Ar
     }
 }
 
-/// Accepts the record of a member that is offline for the sender, without treating the record as a sign of life.
+/// Accepts the record of a member that is offline for the sender,
+/// without treating the record as a sign of life.
 fn offline_record(cx: &mut Context, view: &mut View, from: NodeId, new: Arc<Record>) {
     let id = new.id();
     if rumour::on_record(view.version(&id), new.version()) != RecordDecision::Accept {
@@ -134,7 +135,8 @@ fn accept(cx: &mut Context, view: &mut View, from: NodeId, record: Arc<Record>) 
         known.map_or(!statement.tags.is_empty(), |entry| entry.record().statement().tags != statement.tags);
     let has_moved =
         known.is_some_and(|entry| has_new_public_address(entry.addresses(), &statement.addresses));
-    // After a power cut the connection to the member's last process stays half-open, and requests would wait for its timeout.
+    // After a power cut the connection to the member's last process stays half-open, and requests would wait
+    // for its timeout.
     let ended = known.map(|entry| entry.version().generation).filter(|last| *last != version.generation);
     if ended.is_some_and(|ended| cx.connections().leads_to(&id, ended)) {
         cx.output(Output::Close { peer: id });
@@ -165,7 +167,8 @@ fn accept(cx: &mut Context, view: &mut View, from: NodeId, record: Arc<Record>) 
     }
 }
 
-/// Handles a version that arrived without its record or claim. Returns whether the record should be requested.
+/// Handles a version that arrived without its record or claim.
+/// Returns whether the record should be requested.
 fn bare_version(
     cx: &mut Context,
     view: &mut View,
@@ -185,8 +188,8 @@ fn bare_version(
     is_wanted && !reject_accusation_if_heard(cx, links, from, id, version.state)
 }
 
-/// Handles a peer's claim that a member is suspect or down. Returns whether the record that the claim refers to should be
-/// requested.
+/// Handles a peer's claim that a member is suspect or down. Returns whether the record that the claim refers
+/// to should be requested.
 fn claim(cx: &mut Context, view: &mut View, links: &Links, from: NodeId, claim: Claim) -> bool {
     let id = claim.id;
     let state = claim.version().state;
@@ -194,8 +197,8 @@ fn claim(cx: &mut Context, view: &mut View, links: &Links, from: NodeId, claim: 
         ClaimDecision::Ignore => return false,
         ClaimDecision::RequestRecord => return true,
         ClaimDecision::Accept if reject_accusation_if_heard(cx, links, from, id, state) => return false,
-        // The claim was queued while we stalled, and may have been refuted since. If it still stands, the next digest
-        // exchange delivers it again.
+        // The claim was queued while we stalled, and may have been refuted since.
+        // If it still stands, the next digest exchange delivers it again.
         ClaimDecision::Accept if state == State::Down && links.are_missing_acks_inconclusive(cx) => {
             return false;
         }
@@ -218,8 +221,8 @@ fn claim(cx: &mut Context, view: &mut View, links: &Links, from: NodeId, claim: 
     false
 }
 
-/// Rejects an accusation of a member that we currently receive frames from, and forwards the accusation so that the
-/// member can refute it. Returns whether the accusation is rejected.
+/// Rejects an accusation of a member that we currently receive frames from, and forwards the accusation so
+/// that the member can refute it. Returns whether the accusation is rejected.
 fn reject_accusation_if_heard(
     cx: &mut Context,
     links: &Links,

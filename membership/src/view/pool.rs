@@ -1,9 +1,9 @@
 //! A cache of verified records, shared by all nodes of a process.
 //!
-//! Checking a record's signature and grant takes some hundred microseconds. A daemon checks each record once, because
-//! it ignores records that it knows. With many nodes in one process, as in the simulator, each of N nodes would check
-//! the same N records and keep a copy of each. With a shared pool, a record that equals a verified one byte for byte is
-//! accepted and replaced by the shared copy.
+//! Checking a record's signature and grant takes some hundred microseconds. A daemon checks each record once,
+//! because it ignores records that it knows. With many nodes in one process, as in the simulator, each of N
+//! nodes would check the same N records and keep a copy of each. With a shared pool, a record that equals a
+//! verified one byte for byte is accepted and replaced by the shared copy.
 
 use crate::view::record::{Record, RecordError};
 use crate::view::version::Version;
@@ -12,7 +12,8 @@ use chinwag_base::{Grant, NodeId, OverlayId};
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Arc, Mutex, PoisonError};
 
-/// A cache of verified records. The default pool caches nothing; the clones of a shared pool use the same cache.
+/// A cache of verified records. The default pool caches nothing;
+/// the clones of a shared pool use the same cache.
 #[derive(Debug, Clone, Default)]
 pub struct RecordPool(Option<Arc<Mutex<VerifiedRecords>>>);
 
@@ -29,8 +30,8 @@ impl RecordPool {
         RecordPool(Some(Arc::default()))
     }
 
-    /// Verifies a record, unless an equal one is cached. Returns the copy to keep. The signatures of the verified
-    /// grant `known` aren't checked again.
+    /// Verifies a record, unless an equal one is cached. Returns the copy to keep.
+    /// The signatures of the verified grant `known` aren't checked again.
     pub(crate) fn verify(
         &self,
         record: Arc<Record>,
@@ -98,7 +99,8 @@ mod tests {
         assert_ne!(pool, RecordPool::shared());
     }
 
-    /// Tries a changed statement that another member has signed, and a pooled record presented in another overlay.
+    /// Tries a changed statement that another member has signed,
+    /// and a pooled record presented in another overlay.
     #[test]
     fn a_forgery_of_a_pooled_record_is_refused() {
         let pool = RecordPool::shared();

@@ -1,11 +1,11 @@
 //! A member's signed statement about itself.
 //!
-//! A record is signed by its subject and carries the subject's grant, so a relay can't invent, resurrect, rename or
-//! retire a member. Suspicion and death are claims of other members; only the subject can refute them, with a record of
-//! the next incarnation.
+//! A record is signed by its subject and carries the subject's grant, so a relay can't invent, resurrect,
+//! rename or retire a member. Suspicion and death are claims of other members; only the subject can refute
+//! them, with a record of the next incarnation.
 //!
-//! Every release reads the records of every other, so their fields never change. A new fact about a member is a tag whose name
-//! begins with `_`.
+//! Every release reads the records of every other, so their fields never change.
+//! A new fact about a member is a tag whose name begins with `_`.
 
 use crate::config::{Config, Identity};
 use crate::view::version::{State, Version};
@@ -18,7 +18,8 @@ use chinwag_base::{codec, tag};
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
 
-/// Higher incarnations are refused. At one per millisecond, a process would need nine thousand years to get there.
+/// Higher incarnations are refused. At one per millisecond,
+/// a process would need nine thousand years to get there.
 pub const INCARNATION_MAX: u64 = 1 << 48;
 
 /// The state that a member can announce for itself.
@@ -56,7 +57,8 @@ pub struct Statement {
 }
 
 impl Statement {
-    /// The bytes to sign. They include the grant, or a forwarding peer could swap in an older grant of the subject.
+    /// The bytes to sign. They include the grant, or a forwarding peer could swap in an older grant of the
+    /// subject.
     fn to_signed_bytes(&self, grant: &Grant) -> Vec<u8> {
         [b"chinwag member 2\0".as_slice(), &codec::encode(&(self, grant))].concat()
     }
@@ -175,7 +177,8 @@ impl Record {
         &self.statement
     }
 
-    /// The grant that the member presents. It may have expired or be void: the access list decides the member's role.
+    /// The grant that the member presents. It may have expired or be void:
+    /// the access list decides the member's role.
     pub fn grant(&self) -> &Grant {
         &self.grant
     }

@@ -1,9 +1,9 @@
 //! The observer graph: K hash rings.
 //!
-//! On ring r, members are ordered by hash(r, id), and each observes its successor, skipping subjects that it already
-//! has from lower rings. Each member therefore has about K observers and K subjects regardless of churn, and pairs last
-//! long enough for an arrival history. While views differ, a few probes are missing or redundant. (Rapid, Suresh and
-//! others 2018, section 4.1, uses such rings for the same purpose.)
+//! On ring r, members are ordered by hash(r, id), and each observes its successor, skipping subjects that it
+//! already has from lower rings. Each member therefore has about K observers and K subjects regardless of
+//! churn, and pairs last long enough for an arrival history. While views differ, a few probes are missing or
+//! redundant. (Rapid, Suresh and others 2018, section 4.1, uses such rings for the same purpose.)
 
 use chinwag_base::NodeId;
 use std::collections::BTreeSet;
@@ -14,8 +14,8 @@ pub(crate) const RINGS: usize = 8;
 /// Successors kept per ring: enough that most of them may leave before a full scan is needed.
 const SUCCESSORS_MAX: usize = 16;
 
-/// The successors of one member on each ring. Storing eight complete rings of a thousand members, to choose eight
-/// subjects, would take more memory than the rest of the view.
+/// The successors of one member on each ring. Storing eight complete rings of a thousand members, to choose
+/// eight subjects, would take more memory than the rest of the view.
 #[derive(Debug)]
 pub(crate) struct Rings {
     me: NodeId,
@@ -136,8 +136,8 @@ impl Rings {
         self.members
     }
 
-    /// The members that this node pings, one on each of the first `count` rings. Each ring skips at most seven members, so
-    /// eight successors are enough.
+    /// The members that this node pings, one on each of the first `count` rings.
+    /// Each ring skips at most seven members, so eight successors are enough.
     pub(crate) fn subjects(&self, count: usize) -> BTreeSet<NodeId> {
         let mut subjects = BTreeSet::new();
         for ring in self.rings.iter().take(count) {
@@ -147,7 +147,8 @@ impl Rings {
         subjects
     }
 
-    /// Chooses up to `count` neighbours, one per ring: the nearest successor that is neither a subject nor already chosen.
+    /// Chooses up to `count` neighbours, one per ring: the nearest successor that is neither a subject nor
+    /// already chosen.
     pub(crate) fn neighbours(&self, count: usize, subjects: &BTreeSet<NodeId>) -> BTreeSet<NodeId> {
         let mut neighbours = BTreeSet::new();
         for ring in self.rings.iter().take(count) {

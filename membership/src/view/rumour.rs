@@ -1,15 +1,16 @@
 //! The rules for accepting and refuting rumours, as pure functions without timers or signatures.
 //!
-//! SWIM (Das, Gupta, Motivala 2002, section 4.2) has three kinds of rumour about a member: alive, suspect and dead.
-//! Each names an incarnation, and only the member itself creates a new one. Here a member announces itself by a signed
-//! *record*; suspicion and death are *claims* of other members. This gives two rules where SWIM has one order:
+//! SWIM (Das, Gupta, Motivala 2002, section 4.2) has three kinds of rumour about a member: alive, suspect and
+//! dead. Each names an incarnation, and only the member itself creates a new one. Here a member announces
+//! itself by a signed *record*; suspicion and death are *claims* of other members.
+//! This gives two rules where SWIM has one order:
 //!
 //! - a record is accepted if it is newer than the known one, even if it skips incarnations;
-//! - a claim is accepted only for the incarnation whose record is known. For any other one, the receiver requests the
-//!   record first. So no claim can refer to a member or an incarnation that never existed.
+//! - a claim is accepted only for the incarnation whose record is known. For any other one, the receiver
+//!   requests the record first. So no claim can refer to a member or an incarnation that never existed.
 //!
-//! A member stays in the view in every state, so an old rumour never brings it back to life. In the functions below, `known` is
-//! the member's current version in the view, or `None` if it is unknown.
+//! A member stays in the view in every state, so an old rumour never brings it back to life.
+//! In the functions below, `known` is the member's current version in the view, or `None` if it is unknown.
 //!
 //! `merge` and `local` call these functions and then act on the result (timers, dials, events); the
 //! model checker runs the same functions through every order of arrival.
@@ -43,13 +44,14 @@ pub enum SelfDecision {
     Ignore,
     /// Request the record: the version names a newer generation, so another process uses our key.
     NewerGeneration,
-    /// Refuse the version, because this node never had that incarnation. Refuting it would let one liar raise our incarnation
-    /// in steps that peers refuse.
+    /// Refuse the version, because this node never had that incarnation. Refuting it would let one liar raise
+    /// our incarnation in steps that peers refuse.
     UnknownIncarnation,
     Refute,
 }
 
-/// Decides whether to accept a received record. The caller checks its signature and other bounds before accepting it.
+/// Decides whether to accept a received record.
+/// The caller checks its signature and other bounds before accepting it.
 pub fn on_record(known: Option<Version>, received: Version) -> RecordDecision {
     match known {
         Some(version) if version >= received => RecordDecision::Stale,
@@ -79,12 +81,14 @@ pub fn on_claim(known: Option<Version>, received: Version) -> ClaimDecision {
     }
 }
 
-/// Whether to request the record for a version that arrived without one: true if the version is newer than `known`.
+/// Whether to request the record for a version that arrived without one:
+/// true if the version is newer than `known`.
 pub fn is_wanted(known: Option<Version>, received: Version) -> bool {
     known.is_none_or(|version| received > version)
 }
 
-/// Decides how to react to the version that a peer holds for this node; `own` is the version of our newest record.
+/// Decides how to react to the version that a peer holds for this node;
+/// `own` is the version of our newest record.
 pub fn on_self(own: Version, received: Version) -> SelfDecision {
     let is_accused = matches!(received.state, State::Suspect | State::Down);
     if received.generation != own.generation {

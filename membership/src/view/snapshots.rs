@@ -1,8 +1,8 @@
 //! Snapshots of the view for the disk: the members' signed records and the access list.
 //!
-//! Both are security state. Without the records a node counts too few members, and without the access list it admits
-//! evicted nodes. Each snapshot replaces the previous one atomically. Snapshots are rate-limited, so a member that
-//! changes its record in a loop can't cause a disk write each time.
+//! Both are security state. Without the records a node counts too few members, and without the access list it
+//! admits evicted nodes. Each snapshot replaces the previous one atomically. Snapshots are rate-limited, so a
+//! member that changes its record in a loop can't cause a disk write each time.
 
 use crate::context::Context;
 use crate::io::Output;
@@ -16,8 +16,9 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Minimum time between two snapshots if the set of members has changed, for each member of the last snapshot. During a large
-/// join the snapshots thus become rarer as they grow, up to [`RECORD_CHANGE_INTERVAL`].
+/// Minimum time between two snapshots if the set of members has changed, for each member of the last
+/// snapshot. During a large join the snapshots thus become rarer as they grow, up to
+/// [`RECORD_CHANGE_INTERVAL`].
 const MEMBER_SET_CHANGE_INTERVAL_PER_MEMBER: Duration = Duration::from_millis(25);
 /// Minimum time between two snapshots if only a member's record has changed.
 const RECORD_CHANGE_INTERVAL: Duration = Duration::from_secs(1);
@@ -27,13 +28,15 @@ const OFFLINE_TIME_INTERVAL: Duration = Duration::from_secs(6 * 3_600);
 /// A snapshot of the members and the access list. The default is that of a node that has stored nothing.
 #[derive(Debug, Clone, PartialEq, Default, Serialize, Deserialize)]
 pub struct StoredMembers {
-    /// The records of the other members and of former members. The access list and the wall clock decide which are still members.
+    /// The records of the other members and of former members. The access list and the wall clock decide
+    /// which are still members.
     pub members: Vec<StoredMember>,
     /// The changes that make up the access list.
     pub access_changes: Vec<Arc<AccessChange>>,
     /// Whether members may be missing, because no peer has sent its view yet.
     pub is_partial: bool,
-    /// This node's own leave, once its data is handed over. It isn't among the access changes before a peer has stored it.
+    /// This node's own leave, once its data is handed over.
+    /// It isn't among the access changes before a peer has stored it.
     pub own_leave: Option<Arc<AccessChange>>,
 }
 

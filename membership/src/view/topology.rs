@@ -1,12 +1,12 @@
 //! The topology: the online members that this node dials.
 //!
 //! Up to [`Config::mesh_max`] members form a full mesh, where an update is one hop from every
-//! member. Beyond that, a full mesh would cost each daemon hundreds of connections, growing with the square of the
-//! overlay. A member then dials only its K subjects and one more *neighbour* on half of the rings. Its observers and
-//! the members that have it as a neighbour dial it, which gives about 3K connections. The rings are
-//! independent random permutations, and a union of random cycles is an expander: an update crosses it in a few hops.
-//! (HyParView, Leitão, Pereira, Rodrigues 2007, keeps small active views for the same reason and shuffles them; here
-//! they follow from the rings, so members with equal views agree on them.)
+//! member. Beyond that, a full mesh would cost each daemon hundreds of connections, growing with the square
+//! of the overlay. A member then dials only its K subjects and one more *neighbour* on half of the rings. Its
+//! observers and the members that have it as a neighbour dial it, which gives about 3K connections. The rings
+//! are independent random permutations, and a union of random cycles is an expander: an update crosses it in
+//! a few hops. (HyParView, Leitão, Pereira, Rodrigues 2007, keeps small active views for the same reason and
+//! shuffles them; here they follow from the rings, so members with equal views agree on them.)
 
 use crate::config::Config;
 use crate::view::rings::Rings;
@@ -19,14 +19,16 @@ pub(super) enum Topology {
     FullMesh,
     PartialMesh {
         subjects: BTreeSet<NodeId>,
-        /// Dialled besides the subjects, so that updates have paths that don't depend on the failure detector.
+        /// Dialled besides the subjects, so that updates have paths that don't depend on the failure
+        /// detector.
         neighbours: BTreeSet<NodeId>,
     },
 }
 
 impl Topology {
-    /// Follows a change of the rings, and returns the new neighbours. The thresholds for leaving and returning to a
-    /// full mesh differ, so that a single member that joins and leaves doesn't cause mass dialling.
+    /// Follows a change of the rings, and returns the new neighbours. The thresholds for leaving and
+    /// returning to a full mesh differ, so that a single member that joins and leaves doesn't cause mass
+    /// dialling.
     pub(super) fn update(&mut self, rings: &Rings, config: &Config) -> Vec<NodeId> {
         let (threshold, before) = match std::mem::take(self) {
             Topology::FullMesh => (largest_full_mesh(config), BTreeSet::new()),

@@ -1,8 +1,9 @@
 //! A member's version (generation, incarnation, state), and the order of versions.
 //!
-//! SWIM (Das, Gupta, Motivala 2002, section 4.2) orders rumours by incarnation, and at equal incarnation by state. Here a
-//! restart has a new *generation*, which ranks above all incarnations of the previous one. Versions are therefore totally
-//! ordered, merging takes the larger one, and every order of arrival gives the same result.
+//! SWIM (Das, Gupta, Motivala 2002, section 4.2) orders rumours by incarnation, and at equal incarnation by
+//! state. Here a restart has a new *generation*, which ranks above all incarnations of the previous one.
+//! Versions are therefore totally ordered, merging takes the larger one,
+//! and every order of arrival gives the same result.
 
 use chinwag_base::{Generation, Incarnation};
 use serde::{Deserialize, Serialize};

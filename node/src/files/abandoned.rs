@@ -1,12 +1,13 @@
 //! Ends the uploads whose process is gone, so that an interrupted put doesn't keep its blobs for good.
 //!
-//! A node ends the uploads of its own earlier processes. Those of a removed member are ended by the online writer with the lowest
-//! id. No timeout ends an upload: its writer may be slow, or behind a partition.
+//! A node ends the uploads of its own earlier processes. Those of a removed member are ended by the online
+//! writer with the lowest id. No timeout ends an upload: its writer may be slow, or behind a partition.
 //!
-//! An upload that is unfinished here may have finished: this node may be restored from a backup, or the removed member's last
-//! write may have reached only a member that is offline now. So the upload is ended only after *every* member has been in sync
-//! with this node. The members needn't be online at the same time. They also tell it of the members that have joined since a
-//! backup. A node without other members can't learn of those, so it ends no upload.
+//! An upload that is unfinished here may have finished: this node may be restored from a backup, or the
+//! removed member's last write may have reached only a member that is offline now. So the upload is ended
+//! only after *every* member has been in sync with this node. The members needn't be online at the same time.
+//! They also tell it of the members that have joined since a backup. A node without other members can't learn
+//! of those, so it ends no upload.
 
 use super::PinReview;
 use super::upload::abort;
@@ -17,8 +18,8 @@ use chinwag_membership::Membership;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-/// Time for which a member must be connected before its state counts. By then it has learned of the writer's removal, and the
-/// writer's last entries no longer wait for its disk.
+/// Time for which a member must be connected before its state counts. By then it has learned of the writer's
+/// removal, and the writer's last entries no longer wait for its disk.
 const SETTLE_TIME: Duration = Duration::from_secs(10);
 /// Maximum number of members dialled in one run. In a large overlay, most members aren't connected.
 const DIALS_MAX: usize = 4;
@@ -71,7 +72,8 @@ impl AbandonedUploads {
         if self.pins.is_empty() || !knows_others || !self.sync_all(now, membership, gossip) {
             return;
         }
-        // One batch for each upload, so that one that has just turned out to be finished doesn't block the others.
+        // One batch for each upload, so that one that has just turned out to be finished doesn't block the
+        // others.
         for key in self.pins.iter().filter_map(|pin| uploads.get(pin)).take(ABORTS_MAX) {
             let request = PinReview::REQUEST;
             let ops = vec![abort(key.clone())];

@@ -11,8 +11,8 @@ use chinwag_membership::Membership;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// Pause after a scan, for each version that it has read. Reading one takes less than a microsecond, so scans take less than a
-/// hundredth of the time.
+/// Pause after a scan, for each version that it has read. Reading one takes less than a microsecond, so scans
+/// take less than a hundredth of the time.
 const PAUSE_PER_VERSION: Duration = Duration::from_micros(100);
 
 #[derive(Debug, Default)]
@@ -29,7 +29,8 @@ impl PinReview {
     /// The request id of the writes that end abandoned uploads. No client waits for their replies.
     pub(crate) const REQUEST: RequestId = RequestId(u64::MAX);
 
-    /// Passes the pins' states to the DHT if they may have changed, and ends abandoned uploads. Called about once a second.
+    /// Passes the pins' states to the DHT if they may have changed, and ends abandoned uploads.
+    /// Called about once a second.
     pub(crate) fn run(
         &mut self,
         now: Moment,

@@ -8,11 +8,12 @@ use chinwag_crdt::{Condition, Dot, LeaseDuration, Op, Replica};
 /// A running put of one file. Its steps:
 ///
 /// 1. Write [`Upload::begin`]. The dot of that write is the pin.
-/// 2. Put *every* blob of the file with that pin ([`chinwag_dht::RecordOp::PutChunk`]). A blob that the owners already have needs
-///    the pin too, because its other pins may be released at any time.
+/// 2. Put *every* blob of the file with that pin ([`chinwag_dht::RecordOp::PutChunk`]). A blob that the
+///    owners already have needs the pin too, because its other pins may be released at any time.
 /// 3. Once all blobs are stored, write [`Upload::finish`]. After any failure, write [`Upload::abort`].
 ///
-/// If the process ends before step 3, a later process of the node ends the upload, once all other members have been in sync.
+/// If the process ends before step 3, a later process of the node ends the upload, once all other members
+/// have been in sync.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Upload {
     name: FileName,
@@ -21,7 +22,8 @@ pub struct Upload {
 }
 
 impl Upload {
-    /// The batch that begins an upload. `nonce` is a random number, which keeps concurrent uploads of one name apart.
+    /// The batch that begins an upload. `nonce` is a random number,
+    /// which keeps concurrent uploads of one name apart.
     pub fn begin(name: &FileName, nonce: u64) -> Vec<Op> {
         let set = Op::Set { key: key_of(name, nonce), value: Phase::Uploading.encode() };
         vec![Op::If { condition: Condition::Absent, op: Box::new(set) }]
@@ -37,8 +39,8 @@ impl Upload {
         self.pin
     }
 
-    /// The batch that names the file, and removes the versions of that name that `replica` has. It is refused with
-    /// [`OpError::Unmet`](chinwag_crdt::OpError::Unmet) if the upload has ended.
+    /// The batch that names the file, and removes the versions of that name that `replica` has.
+    /// It is refused with [`OpError::Unmet`](chinwag_crdt::OpError::Unmet) if the upload has ended.
     pub fn finish(
         &self,
         replica: &Replica,
@@ -56,8 +58,8 @@ impl Upload {
         std::iter::once(if_uploading(set)).chain(remove(replica, &self.name)).collect()
     }
 
-    /// The batch that releases the pin. It is refused with [`OpError::Unmet`](chinwag_crdt::OpError::Unmet) if the upload has
-    /// finished, so it is safe to write when the result of [`Upload::finish`] is unknown.
+    /// The batch that releases the pin. It is refused with [`OpError::Unmet`](chinwag_crdt::OpError::Unmet)
+    /// if the upload has finished, so it is safe to write when the result of [`Upload::finish`] is unknown.
     pub fn abort(&self) -> Vec<Op> {
         vec![abort(self.key.clone())]
     }

@@ -136,8 +136,8 @@ impl StoredVersion {
         (&self.file.name, other.written).cmp(&(&other.file.name, self.written))
     }
 
-    /// The write that removes this version. Its lease counts the time for an undo, so that all owners delete the blobs together;
-    /// with a timer of its own, each owner would receive them again from the others.
+    /// The write that removes this version. Its lease counts the time for an undo, so that all owners delete
+    /// the blobs together; with a timer of its own, each owner would receive them again from the others.
     pub(super) fn removal(&self) -> Op {
         let FileVersion { pin, hash, size, attributes, added, .. } = self.file;
         let set = Op::Set {
@@ -152,7 +152,8 @@ impl StoredVersion {
 mod tests {
     use super::*;
 
-    /// A phase is a plain value for the replica, so nothing would keep a new one from older members: they would not see the file.
+    /// A phase is a plain value for the replica, so nothing would keep a new one from older members: they
+    /// would not see the file.
     #[test]
     fn the_phases_are_those_of_the_first_release() {
         let mut variants = chinwag_world::examples::Variants::default();

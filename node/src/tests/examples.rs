@@ -1,7 +1,9 @@
-//! Examples of every frame, signed object and stored row, as each release has encoded them. See [`chinwag_world::examples`].
+//! Examples of every frame, signed object and stored row, as each release has encoded them.
+//! See [`chinwag_world::examples`].
 //!
-//! A failure here means that members of two releases would misunderstand each other, or that a release would misread the data
-//! of an earlier one. Don't change an example; CONTRIBUTING.md has the steps for changing a format.
+//! A failure here means that members of two releases would misunderstand each other, or that a release would
+//! misread the data of an earlier one. Don't change an example;
+//! CONTRIBUTING.md has the steps for changing a format.
 
 use crate::wire::{self, Frame, MESSAGE_COUNTS};
 use chinwag_base::{AccessList, Digest, Key, Keypair, Lane, OverlayId, PROTOCOL_VERSION, ReplicaId};
@@ -106,7 +108,8 @@ fn a_message_is_sent_from_the_version_that_brought_it() {
     for (since, frame) in frames {
         let bytes = wire::for_version(wire::encode(&frame), since.max(chinwag_base::PROTOCOL_VERSION_MIN));
         assert_eq!(wire::decode(Lane::Bulk, &bytes.unwrap()).as_ref(), Ok(&frame));
-        // A new variant within an old message must be a kind of entry, which is written only when all members know it.
+        // A new variant within an old message must be a kind of entry,
+        // which is written only when all members know it.
         let is_new_message = wire::for_version(wire::encode(&frame), since - 1).is_none();
         assert!(is_new_message || protocol_of_kinds(&frame) == since, "an older member would get {frame:?}");
     }
@@ -124,7 +127,8 @@ fn protocol_of_kinds(frame: &Frame) -> u16 {
     replica.protocol_min()
 }
 
-/// Members compare these digests, so two releases must compute them alike. `crdt` has more, for its sketches and slices.
+/// Members compare these digests, so two releases must compute them alike.
+/// `crdt` has more, for its sketches and slices.
 #[test]
 fn digests_of_the_first_release_are_unchanged() {
     let is_first = |version: &u16| *version == 10;

@@ -53,7 +53,8 @@ impl World {
         upload
     }
 
-    /// Lets the node review its pins with its wall clock ahead by `ahead_ms`. Returns the size of its chunks afterwards.
+    /// Lets the node review its pins with its wall clock ahead by `ahead_ms`.
+    /// Returns the size of its chunks afterwards.
     fn collect(&mut self, id: NodeId, ahead_ms: u64) -> usize {
         self.input(id, Input::Wall(WALL.plus_ms(self.now().as_millis() + ahead_ms)));
         self.run(Duration::from_secs(1));
@@ -89,7 +90,8 @@ fn a_put_replaces_a_file_and_the_old_version_can_be_restored_until_a_purge() {
     assert_eq!((world.collect(a, 0), world.collect(b, 0)), (0, 0));
 }
 
-/// Members review their pins at different moments. Until the leaving one has, its successor deletes each chunk that it receives.
+/// Members review their pins at different moments. Until the leaving one has, its successor deletes each
+/// chunk that it receives.
 #[test]
 fn a_leave_just_after_a_purge_is_not_refused() {
     let (world, a, b) = pair();
@@ -126,7 +128,8 @@ fn assert_leaves_after_a_purge(mut world: World, a: NodeId, b: NodeId) {
     assert!(matches!(reply, Reply::Left(Ok(_))), "{reply:?}");
 }
 
-/// Collection stages the chunk without the aborted upload's pin, again after each failed commit. That is no progress of the handoff.
+/// Collection stages the chunk without the aborted upload's pin, again after each failed commit.
+/// That is no progress of the handoff.
 #[test]
 fn a_leave_ends_while_collection_fails_on_a_full_disk() {
     for force in [false, true] {
@@ -177,7 +180,8 @@ fn an_upload_either_finishes_or_aborts() {
     assert_eq!(sizes(files::list(world.replica_of(a))), [10]);
 }
 
-/// The node may be restored from a backup that is older than all other members, and one of those may have the file's name.
+/// The node may be restored from a backup that is older than all other members,
+/// and one of those may have the file's name.
 #[test]
 fn a_node_ends_an_upload_of_its_earlier_process_only_if_it_has_another_member() {
     let mut world = World::new();
@@ -231,7 +235,8 @@ fn nothing_is_collected_while_cells_and_clock_may_disagree() {
     let chunk = Record::blob(*b"chunk", writer.node, WALL).pinned(pin).validate(WALL).unwrap();
     let key = Upload::begin(&name(), 1)[0].key().clone();
     for (unsettled, damaged, bytes_left) in [(false, None, 0), (true, None, 5), (false, Some(key), 5)] {
-        // The replica covers the pin and has no value for it. The partial member list keeps the damage from being accepted.
+        // The replica covers the pin and has no value for it.
+        // The partial member list keeps the damage from being accepted.
         let mut recovered =
             Recovered { records: vec![IndexEntry::of(chunk.clone()).0], ..Recovered::default() };
         recovered.members.is_partial = true;

@@ -81,8 +81,8 @@ impl World {
         self.node(at).gossip().replica().get(&key.parse().unwrap())
     }
 
-    /// Forges a state transfer from `from`: claims `clock`, reports a cut log, and sends `cells` as the whole state. The
-    /// request numbers are guessed.
+    /// Forges a state transfer from `from`: claims `clock`, reports a cut log, and sends `cells` as the whole
+    /// state. The request numbers are guessed.
     fn send_false_state(
         &mut self,
         to: NodeId,
@@ -229,8 +229,8 @@ fn a_relay_cannot_swap_the_grant_in_another_members_record() {
     }
 }
 
-/// A state transfer has no signatures. `docs/src/operating/security.md` lists this forgery among the attacks that aren't
-/// prevented.
+/// A state transfer has no signatures. `docs/src/operating/security.md` lists this forgery among the attacks
+/// that aren't prevented.
 #[test]
 fn a_state_transfer_can_contain_a_value_in_another_members_name() {
     let (mut world, a, b) = overlay();

@@ -34,7 +34,8 @@ pub(super) fn remove(path: &Path) -> io::Result<()> {
     }
 }
 
-/// Runs a program, and returns its standard output. The error has the command line and the first line of standard error.
+/// Runs a program, and returns its standard output.
+/// The error has the command line and the first line of standard error.
 pub(super) fn run(program: &str, args: &[&str]) -> io::Result<String> {
     let output = Command::new(program).args(args).stdin(Stdio::null()).output().map_err(|error| {
         io::Error::other(match error.kind() {

@@ -13,7 +13,8 @@ pub fn label(id: &str) -> String {
     format!("{LABEL_PREFIX}{id}")
 }
 
-/// Whether launchd runs this process for an autostart entry. It restarts such a process after every exit code but 0.
+/// Whether launchd runs this process for an autostart entry.
+/// It restarts such a process after every exit code but 0.
 pub fn runs_this_process() -> bool {
     std::env::var("XPC_SERVICE_NAME").is_ok_and(|label| label.starts_with(LABEL_PREFIX))
 }
@@ -31,7 +32,8 @@ pub fn render(id: &str, job: &Job) -> io::Result<String> {
     let log = escape(text(&job.log)?);
     let environment =
         ENVIRONMENT.map(|(name, value)| format!("    <key>{name}</key><string>{value}</string>")).join("\n");
-    // Without `Interactive`, macOS throttles the daemon's disk and timers, and other members would suspect it.
+    // Without `Interactive`, macOS throttles the daemon's disk and timers,
+    // and other members would suspect it.
     Ok(format!(
         r#"<?xml version="1.0" encoding="UTF-8"?>
 <!DOCTYPE plist PUBLIC "-//Apple//DTD PLIST 1.0//EN" "http://www.apple.com/DTDs/PropertyList-1.0.dtd">

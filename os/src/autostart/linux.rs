@@ -17,7 +17,8 @@ fn unit(id: &str) -> String {
     format!("chinwag-{id}.service")
 }
 
-/// The unit's file. An existing one is preferred, because `XDG_CONFIG_HOME` may have been set after it was written.
+/// The unit's file. An existing one is preferred, because `XDG_CONFIG_HOME` may have been set after it was
+/// written.
 fn path(id: &str) -> io::Result<PathBuf> {
     let dirs =
         [files::dir_in_env("XDG_CONFIG_HOME"), files::dir_in_env("HOME").map(|home| home.join(".config"))];
@@ -68,7 +69,8 @@ pub(super) fn read(id: &str) -> io::Result<Option<String>> {
 pub(super) fn install(id: &str, text: &str) -> io::Result<()> {
     let path = path(id)?;
     files::write(&path, text)?;
-    // Given a path, `enable` links the unit if the manager has another `XDG_CONFIG_HOME` than this shell. It also reloads.
+    // Given a path, `enable` links the unit if the manager has another `XDG_CONFIG_HOME` than this shell.
+    // It also reloads.
     systemctl(&["enable", super::text(&path)?]).map(drop)
 }
 

@@ -10,7 +10,8 @@ pub(super) use launchd::{program, render};
 
 pub(super) const MANAGER: Option<&str> = Some("launchd");
 
-/// The longest wait for `launchctl bootout`, which may return before the job is unloaded. launchd kills a job after 20 seconds.
+/// The longest wait for `launchctl bootout`, which may return before the job is unloaded.
+/// launchd kills a job after 20 seconds.
 const UNLOAD_TIMEOUT: Duration = Duration::from_secs(25);
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
@@ -81,8 +82,8 @@ pub(super) fn pid(id: &str) -> Option<u32> {
     job.lines().find_map(|line| line.trim().strip_prefix("pid = ")?.parse().ok())
 }
 
-/// launchd reads a property list only when it loads the job, and starts a loaded job again after a failure. So a stop unloads the
-/// job, and a start loads it anew. The next login loads it too.
+/// launchd reads a property list only when it loads the job, and starts a loaded job again after a failure.
+/// So a stop unloads the job, and a start loads it anew. The next login loads it too.
 pub(super) fn request(id: &str, request: Request) -> io::Result<()> {
     match request {
         Request::Start => {

@@ -1,7 +1,7 @@
 //! The command line of a value in Windows' `Run` key. See Microsoft's "Parsing C command-line arguments".
 //!
-//! Windows opens a console window for the command. So the command is `chinwag up`, which starts the daemon without a console
-//! and exits, and the window closes again.
+//! Windows opens a console window for the command. So the command is `chinwag up`, which starts the daemon
+//! without a console and exits, and the window closes again.
 
 use super::{Job, text};
 use std::io;

@@ -1,10 +1,12 @@
-//! The text of a systemd user unit. See systemd.service(5), "Command lines", and systemd.syntax(7), "Quoting".
+//! The text of a systemd user unit. See systemd.service(5), "Command lines", and systemd.syntax(7),
+//! "Quoting".
 
 use super::{ENVIRONMENT, Job, text};
 use std::io;
 use std::path::PathBuf;
 
-/// Precedes a program whose path systemd refuses (quotes, backslashes), or would expand in `argv[0]` alone (`$`).
+/// Precedes a program whose path systemd refuses (quotes, backslashes),
+/// or would expand in `argv[0]` alone (`$`).
 const BY_SHELL: &str = r#"/bin/sh -c 'exec "$$0" "$$@"' "#;
 
 /// The unit that runs `job`.
@@ -17,11 +19,13 @@ pub fn render(job: &Job) -> io::Result<String> {
     let words: Vec<String> = [program].into_iter().chain(job.args("daemon")?).map(quote).collect();
     let command = words.join(" ");
     let environment = ENVIRONMENT.map(|(name, value)| format!("{name}={value}")).join(" ");
-    // Outside a command line only `%` is special. A final `/` protects a space or a backslash at the end of the line.
+    // Outside a command line only `%` is special. A final `/` protects a space or a backslash at the end of
+    // the line.
     let data = text(&job.data)?.replace('%', "%%");
     let log = text(&job.log)?.replace('%', "%%");
-    // Exit code 2 is a wrong setting or a key that a copy has taken over, so another start would fail too. Other failures may
-    // pass, such as a listen address that the machine doesn't have yet. After a leave the exit code is 0.
+    // Exit code 2 is a wrong setting or a key that a copy has taken over, so another start would fail too.
+    // Other failures may pass, such as a listen address that the machine doesn't have yet.
+    // After a leave the exit code is 0.
     Ok(format!(
         "\
 [Unit]

@@ -10,7 +10,8 @@ pub(super) use run_key::program;
 pub(super) const MANAGER: Option<&str> = None;
 
 const RUN_KEY: &str = r"Software\Microsoft\Windows\CurrentVersion\Run";
-/// Task Manager and Settings disable a value of the `Run` key by a value of the same name here, whose first byte is odd.
+/// Task Manager and Settings disable a value of the `Run` key by a value of the same name here,
+/// whose first byte is odd.
 const APPROVED_KEY: &str = r"Software\Microsoft\Windows\CurrentVersion\Explorer\StartupApproved\Run";
 /// `ERROR_FILE_NOT_FOUND` as an `HRESULT`: the key or the value doesn't exist.
 const NOT_FOUND: i32 = 0x8007_0002_u32.cast_signed();

@@ -4,8 +4,8 @@ use std::pin::Pin;
 use std::time::Duration;
 use tokio::time::{Instant, Sleep, sleep};
 
-/// The first multiple of `period` after `now`, at most `period` later. Periodic tasks that run at these moments share their
-/// wake-ups, so that an idle processor sleeps longer. Panics if `period` is zero.
+/// The first multiple of `period` after `now`, at most `period` later. Periodic tasks that run at these
+/// moments share their wake-ups, so that an idle processor sleeps longer. Panics if `period` is zero.
 pub fn next_tick(now: Moment, period: Duration) -> Moment {
     let period = period.as_nanos() as u64;
     Moment::from_nanos((now.as_nanos() / period + 1) * period)
@@ -16,7 +16,8 @@ pub async fn tick(period: Duration) {
     Timer::new().until(next_tick(now(), period)).await;
 }
 
-/// A timer for a loop whose deadline rarely changes. A new `Sleep` in each iteration would wake another runtime thread.
+/// A timer for a loop whose deadline rarely changes.
+/// A new `Sleep` in each iteration would wake another runtime thread.
 #[derive(Debug)]
 pub struct Timer {
     deadline: Moment,
@@ -34,8 +35,8 @@ impl Timer {
     pub async fn until(&mut self, deadline: Moment) {
         if self.deadline != deadline {
             self.deadline = deadline;
-            // Reading `now()` before `Instant::now()` ensures that a pause between the two readings can't make the timer fire
-            // early.
+            // Reading `now()` before `Instant::now()` ensures that a pause between the two readings can't
+            // make the timer fire early.
             let remaining = deadline.since(now());
             self.sleep.as_mut().reset(Instant::now() + remaining);
         }

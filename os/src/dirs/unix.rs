@@ -10,7 +10,8 @@ const APP: &str = "chinwag";
 const SERVICE_DIR: &str = "/run/chinwag";
 /// Contains a directory for each user with a session, named by uid.
 const SESSIONS_DIR: &str = "/run/user";
-/// macOS has no session directories, deletes old files in `/tmp` and `$TMPDIR`, and gives the latter half of a socket's path.
+/// macOS has no session directories, deletes old files in `/tmp` and `$TMPDIR`, and gives the latter half of
+/// a socket's path.
 const RUNTIME_DIR_IN_HOME: &str = ".local/state/chinwag/run";
 /// Maximum number of users' session directories that root searches: far more than a machine has.
 const SESSIONS_MAX: usize = 256;
@@ -34,8 +35,8 @@ fn macos_home() -> Option<PathBuf> {
     std::env::home_dir().filter(|home| cfg!(target_os = "macos") && home.is_absolute())
 }
 
-/// Chooses the session's runtime directory if `is_own` confirms that it exists and belongs to the user, else one in `/tmp`.
-/// `$XDG_RUNTIME_DIR` may fail that check after `sudo -E` or in a container.
+/// Chooses the session's runtime directory if `is_own` confirms that it exists and belongs to the user, else
+/// one in `/tmp`. `$XDG_RUNTIME_DIR` may fail that check after `sudo -E` or in a container.
 fn choose_runtime(xdg_runtime_dir: Option<OsString>, is_own: impl Fn(&Path) -> bool, uid: u32) -> PathBuf {
     // Cron jobs have no $XDG_RUNTIME_DIR, and must find the daemon of the user's session.
     let session = xdg_runtime_dir.map(PathBuf::from).filter(|path| path.is_absolute());

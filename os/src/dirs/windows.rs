@@ -1,4 +1,5 @@
-//! Both directories are in the local part of the profile. The roaming part would copy a node's identity to other machines.
+//! Both directories are in the local part of the profile.
+//! The roaming part would copy a node's identity to other machines.
 
 use std::path::PathBuf;
 

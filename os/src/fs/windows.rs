@@ -32,7 +32,8 @@ const PRIVATE_FILE: &str = "(A;;FA;;;USER)(A;;FA;;;SY)";
 /// `OICI` passes the entries on to the files and directories that other programs create inside.
 const PRIVATE_DIR: &str = "(A;OICI;FA;;;USER)(A;OICI;FA;;;SY)";
 const ADMINISTRATORS: &str = "S-1-5-32-544";
-/// SYSTEM and the administrators can take over any file, like root on Unix. The last two SIDs stand for the owner.
+/// SYSTEM and the administrators can take over any file, like root on Unix.
+/// The last two SIDs stand for the owner.
 const TRUSTED: [&str; 4] = ["S-1-5-18", ADMINISTRATORS, "S-1-3-0", "S-1-3-4"];
 const READ_RIGHTS: u32 = FILE_READ_DATA | GENERIC_READ | GENERIC_EXECUTE;
 const WRITE_RIGHTS: u32 = FILE_WRITE_DATA
@@ -75,7 +76,8 @@ fn create_private_file(path: &Path) -> io::Result<()> {
     with_dacl(PRIVATE_FILE, |attributes| {
         let path = path.as_ptr();
         let flags = FILE_ATTRIBUTE_NORMAL;
-        // SAFETY: `path` ends with a zero, the attributes are valid during this closure, and the handle is new.
+        // SAFETY: `path` ends with a zero, the attributes are valid during this closure,
+        // and the handle is new.
         unsafe { own(CreateFileW(path, GENERIC_WRITE, shared, attributes, CREATE_NEW, flags, null_mut())) }
     })
     .map(drop)

@@ -21,7 +21,8 @@ pub(super) fn set_max_segment_size(_: &Socket, _bytes: u32) -> io::Result<()> {
     Err(io::ErrorKind::Unsupported.into())
 }
 
-/// Closed connections never block a port here, and `SO_REUSEADDR` would let the socket bind a port that is in use.
+/// Closed connections never block a port here, and `SO_REUSEADDR` would let the socket bind a port that is in
+/// use.
 pub(super) fn ignore_closed_connections(_: &Socket) -> io::Result<()> {
     Ok(())
 }

@@ -2,12 +2,14 @@ use super::imp;
 use std::io;
 use tokio::process::{Child, Command};
 
-/// A child process with its descendants: a process group on Unix, a job object on Windows. Dropping it kills them all.
+/// A child process with its descendants: a process group on Unix, a job object on Windows.
+/// Dropping it kills them all.
 #[derive(Debug)]
 pub struct ProcessGroup(Option<imp::Group>);
 
 impl ProcessGroup {
-    /// Starts `command` in a new group, which Ctrl-C in the terminal doesn't reach. Panics outside a tokio runtime.
+    /// Starts `command` in a new group, which Ctrl-C in the terminal doesn't reach.
+    /// Panics outside a tokio runtime.
     pub fn spawn(command: &mut Command) -> io::Result<(Child, Self)> {
         imp::Group::prepare(command.as_std_mut());
         let child = command.kill_on_drop(true).spawn()?;

@@ -10,7 +10,8 @@ pub(super) const IS_COMMAND_LINE_PUBLIC: bool = true;
 /// The first file descriptor after standard input, output and error.
 const FIRST_NON_STDIO_FD: i32 = 3;
 
-/// Converts a process id. Returns `None` for values that `kill` would interpret as a process group or as all processes.
+/// Converts a process id. Returns `None` for values that `kill` would interpret as a process group or as all
+/// processes.
 fn to_pid(pid: u32) -> Option<Pid> {
     i32::try_from(pid).ok().and_then(Pid::from_raw)
 }
@@ -79,7 +80,8 @@ pub(super) fn detach(_: &mut Command) {
 }
 
 pub(super) fn leave_terminal() {
-    // `setsid` fails only in a process group leader, as after a restart, when the process already has its own session.
+    // `setsid` fails only in a process group leader, as after a restart,
+    // when the process already has its own session.
     let _ = sys::setsid();
 }
 

@@ -32,7 +32,8 @@ pub(super) const IS_COMMAND_LINE_PUBLIC: bool = false;
 
 /// The exit code of a killed process, as a Unix shell reports it.
 const KILLED: u32 = 137;
-/// The time that a background process waits for its successor to fail. `chinwag restart` watches the old process for a minute.
+/// The time that a background process waits for its successor to fail. `chinwag restart` watches the old
+/// process for a minute.
 const HANDOVER_MS: u32 = 70_000;
 /// The number of handles that [`detach`] keeps from a child. The system assigns the lowest free ones.
 const HANDLES_MAX: usize = 4_096;
@@ -110,7 +111,8 @@ pub(super) fn new_group(command: &mut Command) {
     command.creation_flags(CREATE_NEW_PROCESS_GROUP);
 }
 
-/// Puts a process and its future descendants, except background daemons, into a new job object with these further limits.
+/// Puts a process and its future descendants, except background daemons,
+/// into a new job object with these further limits.
 fn new_job(pid: u32, limit_flags: u32) -> io::Result<OwnedHandle> {
     // SAFETY: Both pointers are optional, and the handle is new.
     let job = unsafe { own(CreateJobObjectW(null(), null())) }?;
@@ -173,17 +175,19 @@ fn run_successor(command: &mut Command) -> io::Result<i32> {
     if super::is_detached() && !exits_within(&child, HANDOVER_MS) {
         return Ok(0);
     }
-    // The parent of this process knows only this pid, so killing it must kill the child. This fails if the child has exited.
+    // The parent of this process knows only this pid, so killing it must kill the child.
+    // This fails if the child has exited.
     let _job = new_job(child.id(), JOB_OBJECT_LIMIT_KILL_ON_JOB_CLOSE);
     Ok(child.wait()?.code().unwrap_or(1))
 }
 
 pub(super) fn detach(command: &mut Command) {
-    // A child inherits every inheritable handle, such as the pipe of `chinwag up | more`. `Command` makes its own copies of the
-    // streams that the child gets. Handles are multiples of four.
+    // A child inherits every inheritable handle, such as the pipe of `chinwag up | more`.
+    // `Command` makes its own copies of the streams that the child gets. Handles are multiples of four.
     let streams = [io::stdin().as_raw_handle(), io::stdout().as_raw_handle(), io::stderr().as_raw_handle()];
     for handle in (1..=HANDLES_MAX).map(|index| without_provenance_mut(index * 4)).chain(streams) {
-        // SAFETY: The call fails for a value that is not a handle, and otherwise changes only the flag for inheritance.
+        // SAFETY: The call fails for a value that is not a handle,
+        // and otherwise changes only the flag for inheritance.
         unsafe { SetHandleInformation(handle, HANDLE_FLAG_INHERIT, 0) };
     }
     // An SSH session ends all processes of its job. Leaving a job that forbids it would fail the start.
@@ -196,7 +200,8 @@ fn may_leave_job() -> bool {
     let mut limits = JOBOBJECT_EXTENDED_LIMIT_INFORMATION::default();
     let class = JobObjectExtendedLimitInformation;
     let start = (&raw mut limits).cast();
-    // SAFETY: Null stands for the job of this process, and `limits` has the type and the size that this class requires.
+    // SAFETY: Null stands for the job of this process, and `limits` has the type and the size that this class
+    // requires.
     let is_in_job =
         unsafe { QueryInformationJobObject(null_mut(), class, start, LIMITS_BYTES, null_mut()) } != 0;
     is_in_job && limits.BasicLimitInformation.LimitFlags & JOB_OBJECT_LIMIT_BREAKAWAY_OK != 0

@@ -40,7 +40,8 @@ pub(super) fn control_command(verb: &str) -> Option<String> {
     (main_pid.parse() == Ok(std::process::id())).then(|| systemctl(verb, &cgroup))
 }
 
-/// Builds the `systemctl` command that applies `verb` to the unit named in `cgroup`, the text of `/proc/PID/cgroup`.
+/// Builds the `systemctl` command that applies `verb` to the unit named in `cgroup`, the text of
+/// `/proc/PID/cgroup`.
 fn systemctl(verb: &str, cgroup: &str) -> String {
     let path = cgroup.lines().find(|line| line.contains(".service")).unwrap_or_default();
     let unit = path.rsplit('/').find_map(|part| part.strip_suffix(".service")).unwrap_or(PACKAGED_UNIT);

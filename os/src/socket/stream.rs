@@ -10,7 +10,8 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 pub struct LocalListener(imp::Listener);
 
 impl LocalListener {
-    /// Listens at `path`, and makes the socket private. Fails if `path` exists. Panics outside a tokio runtime.
+    /// Listens at `path`, and makes the socket private. Fails if `path` exists.
+    /// Panics outside a tokio runtime.
     pub fn bind(path: &Path) -> io::Result<Self> {
         imp::bind(path).map(LocalListener)
     }
@@ -26,7 +27,8 @@ impl LocalListener {
 pub struct LocalStream(imp::Stream);
 
 impl LocalStream {
-    /// Connects to the listener at `path`. On Windows this waits while the listener accepts no connections, so set a timeout.
+    /// Connects to the listener at `path`. On Windows this waits while the listener accepts no connections,
+    /// so set a timeout.
     pub async fn connect(path: &Path) -> io::Result<Self> {
         imp::connect(path).await.map(LocalStream)
     }

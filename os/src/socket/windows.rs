@@ -1,8 +1,8 @@
 //! A named pipe, whose name is in a private file at the socket's path.
 //!
-//! All users share one namespace of pipes, so the name is random: another user can't take it first. The pipe's access control
-//! list admits only the daemon's user. After a crash another user could create a pipe of the same name, so a client checks the
-//! pipe's owner before it sends a byte.
+//! All users share one namespace of pipes, so the name is random: another user can't take it first. The
+//! pipe's access control list admits only the daemon's user. After a crash another user could create a pipe
+//! of the same name, so a client checks the pipe's owner before it sends a byte.
 
 #![allow(unsafe_code, reason = "calls of the Windows API")]
 
@@ -20,7 +20,8 @@ const NAME_PREFIX: &str = r"\\.\pipe\chinwag-";
 /// The prefix is followed by 128 random bits.
 const NAME_DIGITS: usize = 32;
 
-/// Reads the pipe's name. Other content counts as a socket without a listener, so the file can't direct a client to another path.
+/// Reads the pipe's name. Other content counts as a socket without a listener, so the file can't direct a
+/// client to another path.
 fn read_name(path: &Path) -> io::Result<String> {
     let mut bytes = Vec::new();
     File::open(path)?.take((NAME_PREFIX.len() + NAME_DIGITS + 1) as u64).read_to_end(&mut bytes)?;
@@ -75,7 +76,8 @@ pub(super) mod runtime {
     }
 
     impl Drop for Listener {
-        /// Empties the file. While connections remain the pipe exists and is busy, so new clients would wait for it.
+        /// Empties the file. While connections remain the pipe exists and is busy,
+        /// so new clients would wait for it.
         fn drop(&mut self) {
             if read_name(&self.path).is_ok_and(|name| name == self.name) {
                 let _ = File::options().write(true).truncate(true).open(&self.path);
@@ -153,7 +155,8 @@ pub(super) mod runtime {
             let path = dir.path().join("api.sock");
             let name = format!("{NAME_PREFIX}{:032x}", rand::random::<u128>());
             std::fs::write(&path, &name).unwrap();
-            // Without attributes, the pipe of an elevated process belongs to a group. A test can't use another account.
+            // Without attributes, the pipe of an elevated process belongs to a group.
+            // A test can't use another account.
             let server = ServerOptions::new().create(&name).unwrap();
             let is_own = Security::of(&server).unwrap().owner == User::current().sid();
             let error = connect(&path).await.err().map(|error| error.kind());

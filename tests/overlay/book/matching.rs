@@ -1,8 +1,8 @@
 //! Compares actual output with a page's, ignoring values that differ from run to run.
 //!
-//! A page shows the real times, ports and ids of one run. Before two lines are compared, each such value is replaced
-//! by a placeholder for its type: any time matches any other, but not a port. Runs of spaces count as one, because
-//! the width of a table's columns depends on their content.
+//! A page shows the real times, ports and ids of one run. Before two lines are compared, each such value is
+//! replaced by a placeholder for its type: any time matches any other, but not a port.
+//! Runs of spaces count as one, because the width of a table's columns depends on their content.
 
 use regex_lite::Regex;
 use std::sync::LazyLock;

@@ -1,4 +1,5 @@
-//! Parses a page of the book into console blocks and their marks, the HTML comments that say how to run a block.
+//! Parses a page of the book into console blocks and their marks,
+//! the HTML comments that say how to run a block.
 //!
 //! ```text
 //! <!-- not run: docker -->     the block is skipped, for this reason
@@ -7,8 +8,8 @@
 //! <!-- watches -->             the last command keeps running, and prints its output during later blocks
 //! ```
 //!
-//! In a block, `$` is the prompt of the reader's machine and `ada$` that of ada's; `^C` is Ctrl-C. All other lines are
-//! expected output: a line `…` matches any lines, and `…` within a line matches any text.
+//! In a block, `$` is the prompt of the reader's machine and `ada$` that of ada's; `^C` is Ctrl-C.
+//! All other lines are expected output: a line `…` matches any lines, and `…` within a line matches any text.
 
 use std::path::{Path, PathBuf};
 

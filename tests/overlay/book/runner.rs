@@ -1,12 +1,13 @@
 //! Runs a page of the book on simulated machines.
 //!
-//! Each machine has a home directory, a runtime directory and an optional host name. Its daemon uses the default data
-//! directory and listens on loopback, so that a test opens no port to the network. `chinwag invite` prints a note about
-//! that, which a reader wouldn't see, so the runner removes it. For a page with fixed ports, each machine gets a network namespace.
+//! Each machine has a home directory, a runtime directory and an optional host name. Its daemon uses the
+//! default data directory and listens on loopback, so that a test opens no port to the network.
+//! `chinwag invite` prints a note about that, which a reader wouldn't see, so the runner removes it.
+//! For a page with fixed ports, each machine gets a network namespace.
 //!
-//! A command runs in a shell, with stdout and stderr in one pipe, as on a terminal. A read-only command is retried until
-//! its output matches, because writes of other members arrive asynchronously. Secrets on the page are replaced by those
-//! that an earlier command printed.
+//! A command runs in a shell, with stdout and stderr in one pipe, as on a terminal. A read-only command is
+//! retried until its output matches, because writes of other members arrive asynchronously.
+//! Secrets on the page are replaced by those that an earlier command printed.
 
 use super::matching::{matches, matches_prefix};
 use super::page::{Block, Mode, Step};
@@ -36,9 +37,11 @@ const COMMAND_TIMEOUT: Duration = Duration::from_secs(60);
 const RETRY_TIMEOUT: Duration = Duration::from_secs(30);
 /// Delay between two retries.
 const RETRY_INTERVAL: Duration = Duration::from_millis(100);
-/// The time that a watcher (a background command such as `chinwag watch`) gets to start, unless it prints when it is ready.
+/// The time that a watcher (a background command such as `chinwag watch`) gets to start, unless it prints
+/// when it is ready.
 const WATCHER_STARTUP: Duration = Duration::from_secs(5);
-/// Ports for the machines. No system hands them out for port 0, so no other test takes one while its daemon is stopped.
+/// Ports for the machines. No system hands them out for port 0,
+/// so no other test takes one while its daemon is stopped.
 const PORTS: std::ops::Range<u32> = 20_000..32_000;
 /// The default data directory, below a home directory.
 const DATA_DIR: &str = ".local/share/chinwag";
@@ -99,7 +102,8 @@ impl Runner {
         }
     }
 
-    /// Gives a machine its own network, in which its daemon has the default address, and the folder `examples` of a checkout.
+    /// Gives a machine its own network, in which its daemon has the default address, and the folder
+    /// `examples` of a checkout.
     pub(crate) fn place_in(&mut self, name: &str, namespace: &Namespace) {
         let mut machine = Machine::new(self.dir.path(), name);
         machine.command_prefix = namespace.command_prefix().map(str::to_owned).into();
@@ -131,8 +135,8 @@ impl Runner {
         let running = std::mem::take(&mut self.running);
         let mut failures = Vec::new();
         for mut command in running {
-            // A filter after a watcher may buffer its output until its input closes, shortly after the daemon exits.
-            // An immediate interrupt would lose that output.
+            // A filter after a watcher may buffer its output until its input closes, shortly after the daemon
+            // exits. An immediate interrupt would lose that output.
             let started = Instant::now();
             while !command.has_expected_output() && started.elapsed() < RETRY_TIMEOUT / 3 {
                 if command.child.try_wait().unwrap().is_some() {

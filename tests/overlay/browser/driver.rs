@@ -1,5 +1,5 @@
-//! Chromium without a window, driven through its debugging pipe: JSON messages that end with a zero byte, which it reads
-//! from file descriptor 3 and writes to 4.
+//! Chromium without a window, driven through its debugging pipe: JSON messages that end with a zero byte,
+//! which it reads from file descriptor 3 and writes to 4.
 
 use crate::support::settings;
 use crate::support::{TIMEOUT, ensure, eventually_with_timeout, process};
@@ -91,8 +91,8 @@ impl Browser {
         reply["result"]["value"].clone()
     }
 
-    /// Waits until a JavaScript expression is true. The timeout is long, because the minority side of a partition takes
-    /// half a minute to declare the other members down.
+    /// Waits until a JavaScript expression is true. The timeout is long, because the minority side of a
+    /// partition takes half a minute to declare the other members down.
     pub(super) async fn wait_until(&mut self, condition: &str) {
         let heading = "document.querySelector('main')?.innerText.slice(0, 600)";
         eventually_with_timeout(3 * TIMEOUT, condition, async || {
@@ -143,7 +143,8 @@ impl Browser {
         self.call("Emulation.setDeviceMetricsOverride", size).await;
     }
 
-    /// Checks that nothing lies beyond the right edge of the window, where only sideways scrolling reaches it.
+    /// Checks that nothing lies beyond the right edge of the window,
+    /// where only sideways scrolling reaches it.
     pub(super) async fn assert_no_overflow(&mut self, screen: &str) {
         let beyond = "document.documentElement.scrollWidth <= innerWidth ? [] : \
                       [...document.querySelectorAll('body *')].filter((e) => e.getBoundingClientRect().right > innerWidth) \

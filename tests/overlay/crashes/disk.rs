@@ -1,8 +1,8 @@
 //! A directory that behaves as a disk with a volatile cache, and needs no root.
 //!
-//! A preloaded library (`fsync.c`) hands each fsync to a thread of the test, which copies the file's bytes or the directory's
-//! names. After a crash the directory is rebuilt from these copies. POSIX promises no more, so this finds a missing fsync that
-//! ext4 forgives. Torn writes are not modelled.
+//! A preloaded library (`fsync.c`) hands each fsync to a thread of the test, which copies the file's bytes or
+//! the directory's names. After a crash the directory is rebuilt from these copies.
+//! POSIX promises no more, so this finds a missing fsync that ext4 forgives. Torn writes are not modelled.
 
 use crate::support::process;
 use std::collections::BTreeMap;

@@ -55,8 +55,8 @@ async fn all_members_detect_a_crash_despite_delay_and_loss() {
     lost.kill_9();
     recorder.record_kill(Host(others.len() as u32));
     let killed = Instant::now();
-    // QUIC doesn't close the connection, so silence is the only evidence. Members allow for the process stalls that they
-    // have observed, which are long on a busy machine.
+    // QUIC doesn't close the connection, so silence is the only evidence. Members allow for the process
+    // stalls that they have observed, which are long on a busy machine.
     eventually_with_timeout(3 * TIMEOUT, "all know of the crash", async || {
         for daemon in others.iter() {
             let seen = daemon.member(&lost.name).await.map(|member| member.state);
@@ -125,8 +125,8 @@ async fn no_member_is_declared_down_during_a_one_way_cut() {
     assert_eq!(logged_down_declarations(&daemons), []);
 }
 
-/// Checks that `reach` gets answers from all members and reports only the two `ends` as unreachable. Both directions
-/// fail, because TCP and QUIC close a connection that gets no acknowledgements.
+/// Checks that `reach` gets answers from all members and reports only the two `ends` as unreachable.
+/// Both directions fail, because TCP and QUIC close a connection that gets no acknowledgements.
 async fn assert_reach_reports_cut(daemon: &Daemon, ends: [&str; 2]) {
     let reach = daemon.client.reach().await.unwrap();
     assert_eq!((reach.answers.len(), &reach.missing[..]), (NAMES.len(), &[][..]), "{reach:?}");
@@ -194,8 +194,8 @@ async fn no_member_is_declared_down_during_delay_spikes() {
     assert_eq!(logged_down_declarations(&daemons), []);
 }
 
-/// A client that writes on one side of a cut and reads on the other with the write's token gets a timeout, and the
-/// value once the cut is repaired.
+/// A client that writes on one side of a cut and reads on the other with the write's token gets a timeout,
+/// and the value once the cut is repaired.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn read_with_a_token_waits_until_the_cut_heals() {
     let Some(net) = Net::new(7) else { return };

@@ -32,8 +32,8 @@ async fn assert_has_test_values(daemons: &[&Daemon], fills: usize) {
     }
 }
 
-/// A daemon that loses its data directory loses its key, so it needs an invite as a new member. The other members keep
-/// their state.
+/// A daemon that loses its data directory loses its key, so it needs an invite as a new member.
+/// The other members keep their state.
 #[tokio::test]
 async fn member_with_a_deleted_data_directory_rejoins_and_syncs() {
     let env = TestEnv::new();
@@ -72,8 +72,8 @@ struct WrittenValues {
 }
 
 impl WrittenValues {
-    /// Writes a register, a counter and a set element through `daemon`. Returns whether all members have stored them,
-    /// which is false if a member has stopped.
+    /// Writes a register, a counter and a set element through `daemon`. Returns whether all members have
+    /// stored them, which is false if a member has stopped.
     async fn write(&mut self, daemon: &Daemon, is_damaged: bool, round: usize) -> bool {
         let name = format!("{}-{round}", daemon.name);
         let ops =
@@ -104,7 +104,8 @@ impl WrittenValues {
         Ok(())
     }
 
-    /// Checks the values of all members once they have converged. Returns an error if `damaged` stops answering.
+    /// Checks the values of all members once they have converged.
+    /// Returns an error if `damaged` stops answering.
     async fn assert_stored(&self, [alpha, beta]: [&Daemon; 2], damaged: &Daemon) -> Result<(), Failure> {
         let stopped = async {
             loop {
@@ -123,8 +124,8 @@ impl WrittenValues {
     }
 }
 
-/// Waits until `daemon` exits, checks its error, and starts it without its store. `damaged_at` is the length of its log when the
-/// store was damaged. It is cleared, because the new store must not fail.
+/// Waits until `daemon` exits, checks its error, and starts it without its store. `damaged_at` is the length
+/// of its log when the store was damaged. It is cleared, because the new store must not fail.
 async fn replace_store(daemon: &mut Daemon, damaged_at: &mut Option<usize>) {
     let damaged_at = damaged_at.take().expect("a damaged store, because the daemon has failed");
     daemon.wait_exit().await;
@@ -135,8 +136,9 @@ async fn replace_store(daemon: &mut Daemon, damaged_at: &mut Option<usize>) {
     daemon.restart().await;
 }
 
-/// Whichever bytes are damaged, the member recovers everything: by itself, or after its store was moved away, as its
-/// error message says. The error may appear at the start, or at any time later, when the daemon first writes to a damaged page.
+/// Whichever bytes are damaged, the member recovers everything: by itself, or after its store was moved away,
+/// as its error message says. The error may appear at the start, or at any time later, when the daemon first
+/// writes to a damaged page.
 #[tokio::test]
 async fn bit_flips_in_one_store_lose_no_replicated_write() {
     let rounds = if is_long_run() { 20 } else { 3 };

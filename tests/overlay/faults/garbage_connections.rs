@@ -43,7 +43,8 @@ async fn garbage_connections_do_not_disrupt_writes() {
     let held = tokio::task::spawn_blocking(connect_all).await.unwrap();
     let took = started.elapsed();
     let writes = load.done();
-    // On a fast machine the connections end after a few writes, but the checkers need some writes of each kind.
+    // On a fast machine the connections end after a few writes,
+    // but the checkers need some writes of each kind.
     let more = async || ensure(load.done() >= WRITES_MIN, || format!("{} writes", load.done()));
     eventually("the writers make progress", more).await;
     let history = load.stop_and_take_history().await;

@@ -1,8 +1,8 @@
 //! kill -9 while clients write: acknowledged writes survive, and all members converge after each round.
 //!
-//! There are three daemons with two writers each. In a round, each daemon takes a random number of writes, is killed
-//! and restarted, independently of the others, so often two or all three are down at once. Every second start is itself
-//! killed at a random moment, and repeated.
+//! There are three daemons with two writers each. In a round, each daemon takes a random number of writes, is
+//! killed and restarted, independently of the others, so often two or all three are down at once.
+//! Every second start is itself killed at a random moment, and repeated.
 
 use super::recorder::Recorder;
 use super::rng::Rng;

@@ -1,8 +1,8 @@
 //! Converts the entries of a daemon's log into observations for the simulator's checkers.
 //!
-//! Event and field names are those of `daemon/src/events/reporter/describe.rs`. The daemons run with `--log-private`,
-//! which adds values and generations. Entries that no checker needs are skipped. The last entries of a killed process
-//! may be missing.
+//! Event and field names are those of `daemon/src/events/reporter/describe.rs`. The daemons run with
+//! `--log-private`, which adds values and generations. Entries that no checker needs are skipped.
+//! The last entries of a killed process may be missing.
 
 use crate::support::LogEvent;
 use chinwag_base::{Generation, Incarnation, Moment, Value};
@@ -11,7 +11,8 @@ use chinwag_membership::State;
 use chinwag_sim::observation::{Answer, Fact, Host, Observation};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// An observed event (`Fact`) with its time and a tiebreak for equal times, since logs have a resolution of a millisecond.
+/// An observed event (`Fact`) with its time and a tiebreak for equal times,
+/// since logs have a resolution of a millisecond.
 #[derive(Debug, Clone)]
 pub(crate) struct TimedFact {
     at_unix_ms: u64,
@@ -48,9 +49,9 @@ pub(crate) fn sort_by_time(mut facts: Vec<TimedFact>) -> Vec<Observation> {
 
 /// Removes the acknowledgements whose log entries a kill may have lost, and returns how many it removed.
 ///
-/// A daemon writes its log asynchronously, so kill -9 loses the last entries, including those of acknowledged writes.
-/// The checkers know what a write replaced only from its entry, so such a write must look unanswered to them.
-/// `history.rs` checks without the log that it isn't lost.
+/// A daemon writes its log asynchronously, so kill -9 loses the last entries, including those of acknowledged
+/// writes. The checkers know what a write replaced only from its entry, so such a write must look unanswered
+/// to them. `history.rs` checks without the log that it isn't lost.
 pub(crate) fn remove_unlogged_answers(observations: &mut Vec<Observation>) -> usize {
     let mut host_of = BTreeMap::new();
     let mut since_last_entry: BTreeMap<Host, Vec<usize>> = BTreeMap::new();
@@ -183,7 +184,8 @@ mod tests {
     use chinwag_sim::observation::{Request, Stop};
     use std::time::Duration;
 
-    /// Returns the names of the checkers that report a violation if the second of two daemons has logged `entries`.
+    /// Returns the names of the checkers that report a violation if the second of two daemons has logged
+    /// `entries`.
     fn failed_checkers(entries: &[&str]) -> Vec<&'static str> {
         let value = Value::new(&b"v"[..]).unwrap();
         let host_of = |name: &str| ["alpha", "beta"].iter().position(|n| *n == name).map(|n| Host(n as u32));

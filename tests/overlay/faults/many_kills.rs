@@ -1,5 +1,5 @@
-//! One daemon is killed repeatedly while clients write: a thousand times with `CHINWAG_LONG=1`. Its store is checked
-//! after each kill.
+//! One daemon is killed repeatedly while clients write: a thousand times with `CHINWAG_LONG=1`.
+//! Its store is checked after each kill.
 
 use super::rng::Rng;
 use super::workload::{Load, Uptime, history_of};

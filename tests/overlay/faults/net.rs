@@ -1,8 +1,8 @@
-//! Five simulated machines and their network: a namespace with a TUN device for each, and a [`Router`] that holds the
-//! other ends.
+//! Five simulated machines and their network: a namespace with a TUN device for each, and a [`Router`] that
+//! holds the other ends.
 //!
-//! Each device is created outside and then moved into its namespace. The test keeps its file descriptor, so the router
-//! needs no privileges in the namespace, and is an ordinary thread of the test.
+//! Each device is created outside and then moved into its namespace. The test keeps its file descriptor, so
+//! the router needs no privileges in the namespace, and is an ordinary thread of the test.
 
 use super::recorder::Recorder;
 use super::router::{Link, MTU, Router, Stats};
@@ -28,7 +28,8 @@ pub(crate) struct Net {
 }
 
 impl Net {
-    /// Creates a network without delay, loss or cuts. Returns `None` and prints the reason if this machine can't create one.
+    /// Creates a network without delay, loss or cuts. Returns `None` and prints the reason if this machine
+    /// can't create one.
     ///
     /// # Panics
     ///

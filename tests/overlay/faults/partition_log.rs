@@ -1,4 +1,5 @@
-//! The default log of each of three machines, as text, after one machine was cut off. The README shows bob's log.
+//! The default log of each of three machines, as text, after one machine was cut off.
+//! The README shows bob's log.
 
 use super::net::Net;
 use super::recorder::Recorder;
@@ -89,8 +90,8 @@ async fn every_members_default_log_shows_a_partition_and_its_repair() {
     cleo.wait_for_line("WARN member.down name=bob").await;
     for (tail, key) in [(ada, "wifi"), (bob, "note"), (cleo, "note"), (cleo, "todo"), (cleo, "trip")] {
         tail.daemon.write(vec![set(key, &format!("secret of {}", tail.daemon.name))]).await.unwrap();
-        // Wait until this write has reached every member on its side of the partition, so that the next write causally
-        // follows it.
+        // Wait until this write has reached every member on its side of the partition, so that the next write
+        // causally follows it.
         for side in &tails {
             if (side.daemon.name == "cleo") == (tail.daemon.name == "cleo") {
                 side.wait_for_line(&format!("write.(local|received) key={key} op=set")).await;

@@ -1,5 +1,5 @@
-//! Records a test's actions as observations for the simulator's checkers: clients' requests and answers, kills, starts,
-//! cuts, and the final state. The daemons' logs provide the rest (`log.rs`).
+//! Records a test's actions as observations for the simulator's checkers: clients' requests and answers,
+//! kills, starts, cuts, and the final state. The daemons' logs provide the rest (`log.rs`).
 
 use super::log::{self, TimedFact};
 use crate::support::{Daemon, TIMEOUT, wait_converged};
@@ -24,8 +24,8 @@ struct Recording {
     keys: BTreeSet<Key>,
 }
 
-/// Returns generous time limits for the checkers, because a busy machine is slow. These tests check that events happen,
-/// not how fast.
+/// Returns generous time limits for the checkers, because a busy machine is slow.
+/// These tests check that events happen, not how fast.
 fn generous_time_limits(crash_known: Duration) -> TimeLimits {
     TimeLimits {
         crash_known,
@@ -81,7 +81,8 @@ impl Recorder {
 
     /// Records that a daemon is about to be started.
     pub(crate) fn record_start(&self, host: Host) {
-        // Order this fact after the logs of the same millisecond: those entries can only be from the host's previous process.
+        // Order this fact after the logs of the same millisecond: those entries can only be from the host's
+        // previous process.
         self.record(Fact::Started { host });
     }
 
@@ -110,15 +111,16 @@ impl Recorder {
         self.record(Fact::Restored { from: Host(from as u32), to: Host(to as u32) });
     }
 
-    /// Ends the faults, waits until all daemons have converged, reads their states, and runs the simulator's checkers.
-    /// `daemons` are all daemons by host, including those listed in `stopped`.
+    /// Ends the faults, waits until all daemons have converged, reads their states, and runs the simulator's
+    /// checkers. `daemons` are all daemons by host, including those listed in `stopped`.
     pub(crate) async fn check(&self, daemons: &[&Daemon], stopped: &[usize], crash_known: Duration) {
         self.record(Fact::Healed);
         let runs = |host: &usize| !stopped.contains(host);
         let running: Vec<&Daemon> = (0..daemons.len()).filter(runs).map(|host| daemons[host]).collect();
         wait_converged(&running).await;
         self.record(Fact::Meshed);
-        // The digests come first, because the time to read all keys must not count towards the limit for convergence.
+        // The digests come first, because the time to read all keys must not count towards the limit for
+        // convergence.
         for host in (0..daemons.len()).filter(runs) {
             let state = Digest::of("digest", &daemons[host].status().await.digest.to_bytes());
             // The API doesn't provide the causal clock's digest, so the state's digest stands in for it.

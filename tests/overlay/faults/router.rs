@@ -1,12 +1,12 @@
-//! The router between the five machines of a [`Net`](super::net::Net). It determines when each packet arrives, and
-//! whether it does.
+//! The router between the five machines of a [`Net`](super::net::Net). It determines when each packet
+//! arrives, and whether it does.
 //!
-//! Each machine's TUN device transfers whole IPv4 packets. The destination address identifies the receiving machine,
-//! and the link from the sender to it determines delay, loss and cuts. Links are *directed*: A may hear B while B
-//! doesn't hear A, as in real networks.
+//! Each machine's TUN device transfers whole IPv4 packets. The destination address identifies the receiving
+//! machine, and the link from the sender to it determines delay, loss and cuts.
+//! Links are *directed*: A may hear B while B doesn't hear A, as in real networks.
 //!
-//! Packets on one link stay in order: while a delay decreases, later packets wait for earlier ones. Each link has its
-//! own seeded generator for losses, so traffic on one link doesn't affect another.
+//! Packets on one link stay in order: while a delay decreases, later packets wait for earlier ones.
+//! Each link has its own seeded generator for losses, so traffic on one link doesn't affect another.
 
 use super::rng::Rng;
 use rustix::event::{PollFd, PollFlags, Timespec, poll};

@@ -1,8 +1,9 @@
-//! Keys are created and deleted constantly, and must leave nothing behind in memory or on disk. With `CHINWAG_LONG=1`
-//! this takes ten minutes, for a single daemon, and for an overlay with one member down half of the time.
+//! Keys are created and deleted constantly, and must leave nothing behind in memory or on disk. With
+//! `CHINWAG_LONG=1` this takes ten minutes, for a single daemon,
+//! and for an overlay with one member down half of the time.
 //!
-//! Only the replication log may grow, up to its limit, which is low here. Once the log is full, neither memory nor the
-//! store may grow.
+//! Only the replication log may grow, up to its limit, which is low here. Once the log is full, neither
+//! memory nor the store may grow.
 
 use crate::support::settings::is_long_run;
 use crate::support::{Daemon, TestEnv, del, set, wait_converged};
@@ -13,7 +14,8 @@ use std::time::{Duration, Instant};
 const FLAGS: [&str; 6] = ["--listen", "127.0.0.1:0", "--history-max", "64KiB", "--checkpoint-every", "256"];
 /// Number of keys that exist at any time.
 const KEYS: usize = 64;
-/// Maximum allowed growth of a daemon's memory or store between two periods of samples, in percent of the initial size.
+/// Maximum allowed growth of a daemon's memory or store between two periods of samples,
+/// in percent of the initial size.
 const GROWTH_PERCENT_MAX: u64 = 5;
 const SAMPLES: usize = 80;
 
@@ -53,8 +55,9 @@ async fn churn(client: &Client, from: usize) -> usize {
 struct ResourceSamples(Vec<ResourceSample>);
 
 impl ResourceSamples {
-    /// Fails if peak memory or disk use grew too much from the third to the last quarter of the latest samples. The
-    /// allowed growth is relative to the very first samples, so that a leak doesn't raise its own limit.
+    /// Fails if peak memory or disk use grew too much from the third to the last quarter of the latest
+    /// samples. The allowed growth is relative to the very first samples,
+    /// so that a leak doesn't raise its own limit.
     fn check_flat(&self, name: &str) -> Result<(), String> {
         let samples = &self.0[self.0.len().saturating_sub(SAMPLES)..];
         let quarter = samples.len() / 4;
@@ -108,8 +111,8 @@ impl<'a> Soak<'a> {
         }
     }
 
-    /// Checks that resource use has stopped growing. After growth it samples again, at most twice, because a late
-    /// one-time allocation stops growing and a leak doesn't.
+    /// Checks that resource use has stopped growing. After growth it samples again, at most twice, because a
+    /// late one-time allocation stops growing and a leak doesn't.
     async fn check_flat(&mut self) {
         for is_last in [false, false, true] {
             let results = self.daemons.iter().map(|(daemon, series)| series.check_flat(&daemon.name));
@@ -141,7 +144,8 @@ async fn key_churn_does_not_grow_a_single_member() {
     assert_empty_and_healthy(&alpha).await;
 }
 
-/// Two members continue while the third is down for the first half; the third member gets a state transfer when it returns.
+/// Two members continue while the third is down for the first half; the third member gets a state transfer
+/// when it returns.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "slow"]
 async fn key_churn_does_not_grow_an_overlay_with_a_member_down() {

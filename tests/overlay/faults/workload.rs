@@ -11,8 +11,8 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 use tokio::task::JoinHandle;
 
-/// Maximum number of writes between a daemon's start and its kill. Writes are counted instead of timed, because a busy
-/// machine may complete no write in a short time.
+/// Maximum number of writes between a daemon's start and its kill. Writes are counted instead of timed,
+/// because a busy machine may complete no write in a short time.
 const UPTIME_WRITES_MAX: u64 = 100;
 /// Maximum extra delay before the kill, so that kills hit all stages of a start and of a write.
 const KILL_JITTER_MAX: Duration = Duration::from_millis(20);

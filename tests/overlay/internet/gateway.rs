@@ -1,4 +1,5 @@
-//! A router's service for port mappings, which sets real nftables rules. Debian's miniupnpd refuses documentation addresses.
+//! A router's service for port mappings, which sets real nftables rules. Debian's miniupnpd refuses
+//! documentation addresses.
 
 use crate::support::namespace::Namespace;
 use std::collections::BTreeMap;
@@ -8,8 +9,8 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, UdpSocket};
 
 const LAN: Ipv4Addr = Ipv4Addr::new(192, 168, 1, 1);
-/// The external port that PCP and NAT-PMP grant. Like `LIFETIME_S`, it differs from what the client asks for, as on a
-/// real router.
+/// The external port that PCP and NAT-PMP grant. Like `LIFETIME_S`, it differs from what the client asks for,
+/// as on a real router.
 const PORT: u16 = 27_171;
 const LIFETIME_S: u32 = 8;
 const SERVICE: &str = "urn:schemas-upnp-org:service:WANIPConnection:1";
@@ -66,7 +67,8 @@ impl Gateway {
         self.router.run(&format!("nft flush chain router mapped {rules}")).unwrap();
     }
 
-    /// Grants a mapping request, given its raw port and lifetime fields. Returns the external port and the granted lifetime.
+    /// Grants a mapping request, given its raw port and lifetime fields. Returns the external port and the
+    /// granted lifetime.
     fn grant(&self, is_udp: bool, client: IpAddr, port: &[u8], lifetime: &[u8]) -> ([u8; 2], [u8; 4]) {
         let is_wanted = lifetime != [0; 4];
         self.map(is_udp, client, is_wanted.then(|| (PORT, u16::from_be_bytes([port[0], port[1]]))));

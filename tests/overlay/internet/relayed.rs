@@ -1,4 +1,5 @@
-//! Relayed connections. `daemon/src/net/transport/tests/relays.rs` tests authorization, limits and throughput.
+//! Relayed connections. `daemon/src/net/transport/tests/relays.rs` tests authorization,
+//! limits and throughput.
 
 use super::testbed::Site::{EasyNat, HardNat, Server, UdpBlocked};
 use super::testbed::{Host, Internet};

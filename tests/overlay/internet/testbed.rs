@@ -1,7 +1,8 @@
 //! An internet of network namespaces: servers, and routers with Linux's NAT and laptops behind them.
 //!
-//! Site `n` has the address 203.0.113.`n + 1` (RFC 5737). A round trip takes 60 ms between two routers, and 30 ms to a server. All
-//! routers use 192.168.1.0/24, as many homes do. No namespace has a link to this machine's network.
+//! Site `n` has the address 203.0.113.`n + 1` (RFC 5737). A round trip takes 60 ms between two routers, and
+//! 30 ms to a server. All routers use 192.168.1.0/24, as many homes do. No namespace has a link to this
+//! machine's network.
 
 use crate::faults::net::attach_tun;
 use crate::faults::router::Router;
@@ -35,8 +36,8 @@ pub(super) struct Internet {
     backbone: Router,
     sites: Vec<(Site, Arc<Namespace>)>,
     last_laptop: AtomicU8,
-    /// The machine lock, taken exclusively: a thread of the test forwards all packets, so on a busy machine members
-    /// would suspect each other.
+    /// The machine lock, taken exclusively: a thread of the test forwards all packets, so on a busy machine
+    /// members would suspect each other.
     lock: Arc<MachineLock>,
 }
 
@@ -50,7 +51,8 @@ pub(super) struct Host {
 }
 
 impl Internet {
-    /// Builds a network with these sites. Returns `None` and prints the reason if root, `/dev/net/tun` or nftables is missing.
+    /// Builds a network with these sites. Returns `None` and prints the reason if root, `/dev/net/tun` or
+    /// nftables is missing.
     pub(super) fn new(sites: &[Site]) -> Option<Self> {
         Self::build(sites).inspect_err(|why| skip(why, is_root_in_ci())).ok()
     }
@@ -142,8 +144,8 @@ fn make_router(router: &Namespace, kind: Site) -> Result<(), String> {
     router.call_inside(|| std::fs::write("/proc/sys/net/ipv4/ip_forward", "1")).map_err(|e| e.to_string())?;
     let ports = if kind == Site::HardNat { "fully-random" } else { "" };
     let udp = if kind == Site::UdpBlocked { "oifname wan meta l4proto udp drop;" } else { "" };
-    // Unsolicited packets are dropped silently. With an ICMP error, the router would track their flow, and map the
-    // laptop's own dial to another port.
+    // Unsolicited packets are dropped silently. With an ICMP error, the router would track their flow, and
+    // map the laptop's own dial to another port.
     router.run(&format!(
         "nft table ip router {{
             chain mapped {{ type nat hook prerouting priority dstnat; }};

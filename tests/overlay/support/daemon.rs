@@ -43,7 +43,8 @@ pub(crate) struct Daemon {
 }
 
 impl Daemon {
-    /// Spawns a daemon from `command` without waiting until it is ready. `first_start_flags` aren't repeated on restarts.
+    /// Spawns a daemon from `command` without waiting until it is ready.
+    /// `first_start_flags` aren't repeated on restarts.
     pub(crate) fn spawn(env: &TestEnv, name: &str, command: Command, first_start_flags: &[&str]) -> Self {
         let log = env.path().join(format!("{name}.log"));
         let child = spawn(&command, &log, first_start_flags);
@@ -68,7 +69,8 @@ impl Daemon {
         }
     }
 
-    /// Waits until the daemon is listed in the runtime directory and answers requests. Returns its exit status if it exits first.
+    /// Waits until the daemon is listed in the runtime directory and answers requests.
+    /// Returns its exit status if it exits first.
     pub(crate) async fn wait_ready(&mut self) -> Result<(), ExitStatus> {
         let runtime = Runtime::at(&self.runtime);
         let started = Instant::now();
@@ -206,8 +208,8 @@ impl Daemon {
         self.all_events().into_iter().filter(|entry| entry.event == event).collect()
     }
 
-    /// Waits until the log has `count` events with this name or more, and returns them. A separate thread writes the log,
-    /// so a line can appear after the API has shown its effect.
+    /// Waits until the log has `count` events with this name or more, and returns them.
+    /// A separate thread writes the log, so a line can appear after the API has shown its effect.
     pub(crate) async fn wait_for_events(&self, event: &str, count: usize) -> Vec<LogEvent> {
         eventually(&format!("{} logs {count} × {event}", self.name), async || {
             let events = self.events(event);
@@ -216,8 +218,8 @@ impl Daemon {
         .await
     }
 
-    /// Waits until the daemon is connected to every other member and has measured the round trip. Members can see each
-    /// other alive before that, through a third member.
+    /// Waits until the daemon is connected to every other member and has measured the round trip.
+    /// Members can see each other alive before that, through a third member.
     pub(crate) async fn wait_connected(&self) {
         eventually(&format!("{} is connected to all members", self.name), async || {
             let members = self.client.members().await.unwrap().members;
@@ -230,8 +232,8 @@ impl Daemon {
         .await;
     }
 
-    /// The names of all members that the daemon ever declared down, or suspected with another member's confirmation. A busy
-    /// machine causes unverified suspicions.
+    /// The names of all members that the daemon ever declared down, or suspected with another member's
+    /// confirmation. A busy machine causes unverified suspicions.
     pub(crate) fn suspected(&self) -> Vec<String> {
         let mut accused: Vec<String> = ["member.suspect", "member.down"]
             .iter()

@@ -1,9 +1,9 @@
 //! Checkers that compare the clients' answers with the daemons' state.
 //!
-//! Each register and each element has one writer, which sends one request at a time, so its writes are ordered.
-//! Counters are shared. The rules:
-//! - *registers*: the value is that of the last acknowledged write, or of a later unanswered one, never of a refused
-//!   one
+//! Each register and each element has one writer, which sends one request at a time, so its writes are
+//! ordered. Counters are shared. The rules:
+//! - *registers*: the value is that of the last acknowledged write, or of a later unanswered one,
+//!   never of a refused one
 //! - *sets*: an element is present if its addition was acknowledged, and absent if its removal was
 //! - *counters*: each acknowledged increment counts exactly once, and some subset of the unanswered ones does
 
@@ -50,8 +50,8 @@ impl History {
         self.increments.entry(key.into()).or_default().push((by, answer));
     }
 
-    /// Appends later operations of the same writer, or the operations of another writer that uses different registers
-    /// and elements.
+    /// Appends later operations of the same writer, or the operations of another writer that uses different
+    /// registers and elements.
     pub(crate) fn append(&mut self, later: History) {
         for (key, writes) in later.registers {
             self.registers.entry(key).or_default().extend(writes);

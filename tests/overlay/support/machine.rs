@@ -4,8 +4,8 @@ use std::fs::File;
 
 /// A shared or exclusive lock, released on drop.
 ///
-/// It is a file lock, so it also works with runners that start a process per test. A waiting exclusive lock doesn't
-/// block shared ones, so a test may take several shared locks.
+/// It is a file lock, so it also works with runners that start a process per test.
+/// A waiting exclusive lock doesn't block shared ones, so a test may take several shared locks.
 #[derive(Debug)]
 pub(crate) struct MachineLock {
     _file: File,

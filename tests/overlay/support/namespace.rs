@@ -11,8 +11,8 @@ pub(crate) struct Namespace {
 }
 
 impl Namespace {
-    /// Creates a namespace with a working loopback interface. Its name contains the process id, so that concurrent runs
-    /// don't collide.
+    /// Creates a namespace with a working loopback interface. Its name contains the process id, so that
+    /// concurrent runs don't collide.
     pub(crate) fn new(purpose: &str) -> Result<Self, String> {
         static NUMBER: AtomicUsize = AtomicUsize::new(0);
         let number = NUMBER.fetch_add(1, Ordering::Relaxed);
@@ -37,7 +37,8 @@ impl Namespace {
         ip(&["netns", "exec", &self.name].into_iter().chain(command.split_whitespace()).collect::<Vec<_>>())
     }
 
-    /// Calls `make` on a thread in this namespace. The sockets and threads that `make` creates stay in the namespace.
+    /// Calls `make` on a thread in this namespace.
+    /// The sockets and threads that `make` creates stay in the namespace.
     pub(crate) fn call_inside<T: Send>(&self, make: impl FnOnce() -> T + Send) -> T {
         use std::os::fd::AsFd;
         let namespace = std::fs::File::open(Path::new("/run/netns").join(&self.name)).unwrap();
@@ -45,8 +46,8 @@ impl Namespace {
         std::thread::scope(|scope| scope.spawn(enter).join().unwrap().unwrap())
     }
 
-    /// The command prefix that runs a program in this namespace. `ip` execs the program, so the child's process id is
-    /// the program's.
+    /// The command prefix that runs a program in this namespace. `ip` execs the program, so the child's
+    /// process id is the program's.
     pub(crate) fn command_prefix(&self) -> [&str; 4] {
         [ip_program(), "netns", "exec", &self.name]
     }

@@ -1,7 +1,8 @@
 //! Child processes that don't depend on how the tests were started.
 //!
-//! A child inherits ignored and blocked signals, the umask and the environment. A script's background job ignores
-//! SIGINT and SIGQUIT, `nohup` ignores SIGHUP, and a developer's shell may select a daemon or a proxy.
+//! A child inherits ignored and blocked signals, the umask and the environment. A script's background job
+//! ignores SIGINT and SIGQUIT, `nohup` ignores SIGHUP, and a developer's shell may select a daemon or a
+//! proxy.
 
 use crate::support::settings::PROGRAM_DIRS;
 use nix::sys::signal::SigSet;
@@ -16,7 +17,8 @@ const ENVIRONMENT: [(&str, &str); 3] = [("LC_ALL", "C.UTF-8"), ("RUST_BACKTRACE"
 /// The signals that tests send, or that a program which starts the tests may ignore.
 const SIGNALS: [i32; 8] = [SIGALRM, SIGHUP, SIGINT, SIGQUIT, SIGTERM, SIGTSTP, SIGUSR1, SIGUSR2];
 
-/// A command with default signals, a umask of 022, a fixed locale and time zone, and no other variable than `PATH`.
+/// A command with default signals, a umask of 022, a fixed locale and time zone,
+/// and no other variable than `PATH`.
 pub(crate) fn command(program: impl AsRef<OsStr>) -> Command {
     let mut command = build_tool(program);
     let path = format!("{}:{}", std::env::var("PATH").unwrap_or_default(), PROGRAM_DIRS.join(":"));
@@ -24,8 +26,8 @@ pub(crate) fn command(program: impl AsRef<OsStr>) -> Command {
     command
 }
 
-/// Like [`command`], for a compiler or a script that installs packages. These need the user's variables, such as a
-/// proxy for downloads, so only `CHINWAG_*` is removed.
+/// Like [`command`], for a compiler or a script that installs packages. These need the user's variables, such
+/// as a proxy for downloads, so only `CHINWAG_*` is removed.
 pub(crate) fn build_tool(program: impl AsRef<OsStr>) -> Command {
     reset_inherited_state();
     let mut command = Command::new(program);
@@ -43,8 +45,8 @@ pub(crate) fn reset_inherited_state() {
     static ONCE: Once = Once::new();
     ONCE.call_once(|| {
         rustix::process::umask(Mode::from_raw_mode(UMASK));
-        // `exec` keeps an ignored signal ignored, but resets a handled one. With a handler that does nothing, this
-        // process still ignores the signal, and its children don't.
+        // `exec` keeps an ignored signal ignored, but resets a handled one.
+        // With a handler that does nothing, this process still ignores the signal, and its children don't.
         let status = std::fs::read_to_string("/proc/self/status").unwrap();
         let ignored = signal_mask(&status, "SigIgn");
         for signal in SIGNALS.into_iter().filter(|signal| contains(ignored, *signal)) {

@@ -28,8 +28,8 @@ pub(crate) fn skip(why: &str, is_required: bool) {
     eprintln!("SKIPPED: {why}");
 }
 
-/// The path of libfaketime, or `None` after reporting the test as skipped. Tests preload the library, because the
-/// program `faketime` would be the daemon's parent process.
+/// The path of libfaketime, or `None` after reporting the test as skipped.
+/// Tests preload the library, because the program `faketime` would be the daemon's parent process.
 pub(crate) fn libfaketime() -> Option<PathBuf> {
     let folders = std::fs::read_dir("/usr/lib").into_iter().flatten().flatten().map(|entry| entry.path());
     let folders = folders.chain(["/usr/lib".into(), "/usr/local/lib".into()]);

@@ -91,9 +91,9 @@ impl Writer {
         self.started += 1;
         let name = self.name.clone();
         let element = format!("{name}-{n}");
-        // Each writer has few keys, so most writes replace a value. Increments are small and different, so a sum shows
-        // which of them it includes. The simulator's checkers know the rules for a key from its namespace: values in
-        // `count/` only grow.
+        // Each writer has few keys, so most writes replace a value. Increments are small and different, so a
+        // sum shows which of them it includes. The simulator's checkers know the rules for a key from its
+        // namespace: values in `count/` only grow.
         match n % 8 {
             0..=2 => {
                 let key = format!("reg/{name}/{}", n % 5);
@@ -145,8 +145,8 @@ impl Writer {
         answer
     }
 
-    /// Sends `op`, retrying until there is an answer or the result is unknown. Also returns the number of members that
-    /// stored the write.
+    /// Sends `op`, retrying until there is an answer or the result is unknown.
+    /// Also returns the number of members that stored the write.
     async fn send(&self, op: WriteOp) -> (Answer, usize) {
         let request = WriteRequest { ops: vec![op.into()], ..WriteRequest::default() };
         let started = Instant::now();

@@ -65,7 +65,8 @@ fn parse_process_ticks(stat: &str) -> Option<u64> {
     sum_of_two_fields(stat, 14)
 }
 
-/// The sum of field `first` of `/proc/PID/stat` and the next one. The second field is the name, which may contain spaces.
+/// The sum of field `first` of `/proc/PID/stat` and the next one.
+/// The second field is the name, which may contain spaces.
 fn sum_of_two_fields(stat: &str, first: usize) -> Option<u64> {
     let behind_the_name = stat.rsplit_once(')')?.1;
     let mut fields = behind_the_name.split_whitespace().skip(first - 3);
@@ -74,15 +75,15 @@ fn sum_of_two_fields(stat: &str, first: usize) -> Option<u64> {
     Some(user + system)
 }
 
-/// The processor time used on this machine, on all cores, including time stolen by the host of a virtual machine.
-/// `None` if the kernel doesn't report it.
+/// The processor time used on this machine, on all cores, including time stolen by the host of a virtual
+/// machine. `None` if the kernel doesn't report it.
 pub fn cpu_of_all() -> Option<Duration> {
     let ticks = busy_ticks(&fs::read_to_string("/proc/stat").ok()?)?;
     Some(Duration::from_secs_f64(ticks as f64 / rustix::param::clock_ticks_per_second() as f64))
 }
 
-/// The sum of the first line of `/proc/stat`, except idle time and waiting for disks (fields 4 and 5) and virtual machines,
-/// which are included in user time.
+/// The sum of the first line of `/proc/stat`, except idle time and waiting for disks (fields 4 and 5) and
+/// virtual machines, which are included in user time.
 fn busy_ticks(stat: &str) -> Option<u64> {
     let line = stat.lines().find_map(|line| line.strip_prefix("cpu "))?;
     let fields: Vec<u64> = line.split_whitespace().map(str::parse).collect::<Result<_, _>>().ok()?;

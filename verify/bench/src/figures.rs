@@ -3,8 +3,8 @@
 use serde::Serialize;
 use serde_json::{Map, Value, json};
 
-/// The distribution of one figure (a named measurement) over the runs. Percentiles are measured values: the smallest
-/// that is not exceeded by this share of runs. With fewer than 100 runs, `p99` is the maximum.
+/// The distribution of one figure (a named measurement) over the runs. Percentiles are measured values: the
+/// smallest that is not exceeded by this share of runs. With fewer than 100 runs, `p99` is the maximum.
 #[derive(Debug, Clone, Copy, PartialEq, Serialize)]
 pub struct Spread {
     /// 50 % of the runs are at most this.

@@ -1,9 +1,9 @@
 //! Members that hang.
 //!
-//! A member that will hang runs in a process of its own: this program, with [`MEMBER`] as its first argument. It joins
-//! like the others and is then stopped by `SIGSTOP`. From then on its kernel still acknowledges packets and its
-//! connections stay open, but the process doesn't answer. This is the most expensive fault for a distributed system,
-//! because only silence distinguishes it from slowness.
+//! A member that will hang runs in a process of its own: this program, with [`MEMBER`] as its first argument.
+//! It joins like the others and is then stopped by `SIGSTOP`. From then on its kernel still acknowledges
+//! packets and its connections stay open, but the process doesn't answer. This is the most expensive fault
+//! for a distributed system, because only silence distinguishes it from slowness.
 
 use crate::{kad, ours};
 use anyhow::{Context as _, Result, bail, ensure};
@@ -125,7 +125,8 @@ impl Member {
     }
 }
 
-/// The main function of a member process, whose first argument is [`MEMBER`]. It ends when its standard input closes.
+/// The main function of a member process, whose first argument is [`MEMBER`].
+/// It ends when its standard input closes.
 pub async fn member(args: &[String]) -> Result<()> {
     match args.iter().map(String::as_str).collect::<Vec<_>>()[..] {
         ["kad", ip, replication] => {

@@ -1,9 +1,10 @@
 //! Stock libp2p Kademlia, as used by a well-written program.
 //!
-//! A node is a swarm with only `libp2p_kad`, over TCP, Noise and Yamux with `TCP_NODELAY`, like chinwag's. Open choices
-//! were made in Kademlia's favour:
+//! A node is a swarm with only `libp2p_kad`, over TCP, Noise and Yamux with `TCP_NODELAY`, like chinwag's.
+//! Open choices were made in Kademlia's favour:
 //!
-//! - every node knows the address of every other before it bootstraps, so routing tables are as complete as possible;
+//! - every node knows the address of every other before it bootstraps,
+//!   so routing tables are as complete as possible;
 //! - idle connections are never closed, so none has to be reopened during a measurement;
 //! - records are in memory: an acknowledgement promises nothing about disks;
 //! - a get ends as soon as it has the requested number of copies.

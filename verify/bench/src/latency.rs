@@ -1,7 +1,7 @@
 //! Latencies and their percentiles.
 //!
-//! Stored in an HDR histogram (Gil Tene) with three significant digits over the whole range, so a maximum of ten
-//! seconds and a median of fifty microseconds are both accurate, in a few kilobytes.
+//! Stored in an HDR histogram (Gil Tene) with three significant digits over the whole range, so a maximum of
+//! ten seconds and a median of fifty microseconds are both accurate, in a few kilobytes.
 
 use hdrhistogram::Histogram;
 use serde::Serialize;

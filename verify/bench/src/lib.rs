@@ -1,9 +1,12 @@
-//! What the benchmarks share, and the systems that they compare. `README.md` explains what each program measures.
+//! What the benchmarks share, and the systems that they compare.
+//! `README.md` explains what each program measures.
 //!
-//! - [`latency`], [`load`], [`cost`], [`ping`]: measurements; [`figures`], [`summary`], [`machine`], [`report`]: output.
+//! - [`latency`], [`load`], [`cost`], [`ping`]: measurements; [`figures`], [`summary`], [`machine`],
+//!   [`report`]: output.
 //! - [`program`], [`http`], [`scratch`]: real processes and their directories.
 //! - [`membership`], [`spread`]: overlays in virtual time, on one simulated [`network`].
-//! - [`ours`], [`kad`]: the two systems of `dht`; [`hung`]: their hanging members; [`wire`]: a network with a delay.
+//! - [`ours`], [`kad`]: the two systems of `dht`; [`hung`]: their hanging members; [`wire`]:
+//!   a network with a delay.
 
 pub mod cost;
 pub mod figures;

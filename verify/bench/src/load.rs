@@ -1,8 +1,8 @@
 //! Load generation: a number of operations, with a concurrency and a time limit.
 //!
-//! The load is closed: each of `concurrent` workers starts its next operation when its last one has ended. A stalled
-//! system therefore receives fewer requests while it stalls, which improves its throughput figure, but no single
-//! latency.
+//! The load is closed: each of `concurrent` workers starts its next operation when its last one has ended. A
+//! stalled system therefore receives fewer requests while it stalls, which improves its throughput figure,
+//! but no single latency.
 
 use crate::cost;
 use crate::latency::{Latencies, Summary};
@@ -62,8 +62,8 @@ pub struct Figures {
     pub per_second: f64,
     /// Processor time of this process per operation.
     pub cpu_us_per_op: f64,
-    /// Share of all cores that other processes used during the load. If it isn't small, the latencies depend on the
-    /// machine as much as on the measured system.
+    /// Share of all cores that other processes used during the load. If it isn't small, the latencies depend
+    /// on the machine as much as on the measured system.
     pub elsewhere_percent: f64,
 }
 

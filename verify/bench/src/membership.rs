@@ -1,9 +1,9 @@
 //! Complete overlays of two membership protocols on one simulated network, in virtual time.
 //!
-//! Each system is driven through its public interface, without changes: chinwag's state machine by its inputs and
-//! outputs, foca by its `Runtime`. Both meet the same latencies, loss, partitions, stalls and deaths. The states that
-//! members assign to each other are recorded in a [`ledger`], which the [`experiment`]s read; [`targets`] has the
-//! limits that chinwag should meet.
+//! Each system is driven through its public interface, without changes: chinwag's state machine by its inputs
+//! and outputs, foca by its `Runtime`. Both meet the same latencies, loss, partitions, stalls and deaths. The
+//! states that members assign to each other are recorded in a [`ledger`], which the [`experiment`]s read;
+//! [`targets`] has the limits that chinwag should meet.
 
 pub mod chinwag;
 pub mod experiment;

@@ -9,8 +9,8 @@ use std::time::Duration;
 const LATENCY_US: Range<u64> = 1_000..50_000;
 /// Variation of the latency on one link.
 const JITTER_US: u64 = 1_000;
-/// The first retransmission delay of a stream; it doubles each time. Twice the round-trip time, and at least TCP's
-/// minimum (RFC 6298 with Linux's minimum time-out).
+/// The first retransmission delay of a stream; it doubles each time. Twice the round-trip time, and at least
+/// TCP's minimum (RFC 6298 with Linux's minimum time-out).
 const FIRST_RETRANSMISSION_DELAY: Duration = Duration::from_millis(200);
 /// Maximum number of retransmissions, so that a loss of 100 % ends.
 const RETRIES_MAX: u32 = 12;
@@ -38,7 +38,8 @@ impl Network {
         Network { rng: ChaCha8Rng::seed_from_u64(seed), latency_us, has_links: false, loss, boundary: None }
     }
 
-    /// A network in which each link has its own latency, drawn once, and its packets differ by up to [`JITTER_US`].
+    /// A network in which each link has its own latency, drawn once,
+    /// and its packets differ by up to [`JITTER_US`].
     pub fn of_links(latency_us: Range<u64>, seed: u64, loss: f64) -> Self {
         Network { has_links: true, ..Network::between(latency_us, seed, loss) }
     }
@@ -109,7 +110,8 @@ impl Network {
     }
 }
 
-/// The time from the start of a partition that lasts `cut_for` until a stream's first retransmission after it.
+/// The time from the start of a partition that lasts `cut_for` until a stream's first retransmission after
+/// it.
 pub fn first_retry_after(cut_for: Duration) -> Duration {
     let mut waited = FIRST_RETRANSMISSION_DELAY;
     let mut wait = FIRST_RETRANSMISSION_DELAY;

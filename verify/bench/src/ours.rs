@@ -1,7 +1,7 @@
 //! chinwag: an overlay of daemons in this process, and operations on it.
 //!
-//! These are complete daemons, each with its own store, log and failure detector, as the library starts them. They
-//! use TCP only, because stock Kademlia is measured over TCP.
+//! These are complete daemons, each with its own store, log and failure detector, as the library starts them.
+//! They use TCP only, because stock Kademlia is measured over TCP.
 
 use crate::hung::Member;
 use crate::scratch::{self, Store};

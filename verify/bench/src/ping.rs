@@ -13,7 +13,8 @@ const ECHO_BYTES: usize = 64;
 /// Time limit for one round trip.
 const TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Sends 64 bytes to an echo server at `ip` and back, `count` times in sequence or until `at_most` has passed.
+/// Sends 64 bytes to an echo server at `ip` and back, `count` times in sequence or until `at_most` has
+/// passed.
 pub async fn ping(ip: IpAddr, count: u64, at_most: Duration) -> Result<Latencies> {
     let listener = TcpListener::bind((ip, 0)).await.with_context(|| format!("cannot listen on {ip}"))?;
     let address = listener.local_addr().context("the listener has no address")?;

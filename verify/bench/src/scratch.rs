@@ -22,9 +22,9 @@ pub enum Store {
     Memory,
 }
 
-/// Creates a temporary directory that is deleted when this is dropped. It is created in `dir`, if given; otherwise in
-/// memory, or for [`Store::Disk`] under `target/`, because `/tmp` is in memory on many machines. Its path may
-/// be too long for sockets.
+/// Creates a temporary directory that is deleted when this is dropped. It is created in `dir`, if given;
+/// otherwise in memory, or for [`Store::Disk`] under `target/`, because `/tmp` is in memory on many machines.
+/// Its path may be too long for sockets.
 pub fn directory(store: Store, dir: Option<&Path>) -> Result<TempDir> {
     let parent = match (dir, store) {
         (Some(dir), _) => dir.to_owned(),

@@ -1,7 +1,7 @@
 //! One write: the time until all members have it, and the number of copies sent.
 //!
-//! Both systems are driven by their inputs and outputs, in virtual time. Each link has a constant latency. The first writes form
-//! the tree and aren't counted; each further write is one run.
+//! Both systems are driven by their inputs and outputs, in virtual time. Each link has a constant latency.
+//! The first writes form the tree and aren't counted; each further write is one run.
 
 pub mod chinwag;
 #[cfg(feature = "iroh-gossip")]
@@ -40,8 +40,8 @@ pub fn targets(options: &Options, figures: &Figures) -> Vec<Target> {
     targets
 }
 
-/// The figures of one write, from its arrival times, the number of received copies, and the bytes sent until the overlay was
-/// idle again.
+/// The figures of one write, from its arrival times, the number of received copies, and the bytes sent until
+/// the overlay was idle again.
 fn run_of_write(nodes: usize, mut arrivals: Vec<Duration>, copies: u64, bytes: u64) -> Run {
     if arrivals.len() < nodes {
         return Run { spreads: Vec::new(), sums: vec![("complete_runs", 0.0)] };

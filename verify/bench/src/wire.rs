@@ -1,13 +1,13 @@
 //! A network with a delay, transparent to the measured systems.
 //!
-//! The program moves itself into a network namespace of its own ([`enter_namespace`]), where addresses of [`NETWORK`] are
-//! routed through a TUN device although they are local. A second process reads each packet there, delays it by half the
-//! round-trip time, and returns it to the kernel, which delivers it. So all bytes pass through real TCP: handshakes,
-//! windows and acknowledgements are delayed like data, and a system that sends more packets pays for each. (`tc netem`
-//! would do the same, where the kernel has it.)
+//! The program moves itself into a network namespace of its own ([`enter_namespace`]), where addresses of
+//! [`NETWORK`] are routed through a TUN device although they are local. A second process reads each packet
+//! there, delays it by half the round-trip time, and returns it to the kernel, which delivers it. So all
+//! bytes pass through real TCP: handshakes, windows and acknowledgements are delayed like data, and a system
+//! that sends more packets pays for each. (`tc netem` would do the same, where the kernel has it.)
 //!
-//! The delay is constant and nothing is lost. The delaying process is separate, so its processor time isn't counted; it
-//! does share the machine.
+//! The delay is constant and nothing is lost. The delaying process is separate, so its processor time isn't
+//! counted; it does share the machine.
 
 use anyhow::{Context as _, Result, bail, ensure};
 use std::collections::VecDeque;
@@ -38,8 +38,8 @@ const QUEUE_PACKETS: u32 = 10_000;
 /// Packets in flight. Beyond this the delaying process stops reading, and the kernel drops packets.
 const IN_FLIGHT_MAX: usize = 100_000;
 
-/// Restarts this program in its own network namespace, unless it is in one already. `Some` is the exit code of that
-/// run, with which this process should end.
+/// Restarts this program in its own network namespace, unless it is in one already.
+/// `Some` is the exit code of that run, with which this process should end.
 pub fn enter_namespace() -> Result<Option<ExitCode>> {
     if std::env::var_os(IN_NAMESPACE_ENV).is_some() {
         return Ok(None);
@@ -137,7 +137,8 @@ struct InFlight {
 
 const UNPOISONED: &str = "nothing panics while it holds the packets";
 
-/// The main function of the packet-delaying process, whose first argument is [`CARRY`]. It ends when its standard input closes.
+/// The main function of the packet-delaying process, whose first argument is [`CARRY`].
+/// It ends when its standard input closes.
 pub fn carry(one_way: Duration) -> Result<()> {
     let device = DeviceBuilder::new().name(DEVICE).mtu(MTU).ipv4(ADDRESS, 16, None);
     let device = device.with(|options| {

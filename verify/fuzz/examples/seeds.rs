@@ -1,5 +1,6 @@
-//! Writes the fuzzer's seeds to `target/seeds/`, by encoding real values. Each run of the fuzzer does this first, so a change
-//! of a format leaves no stale seeds. Fails if a frame, an admission message or a row among them doesn't decode.
+//! Writes the fuzzer's seeds to `target/seeds/`, by encoding real values. Each run of the fuzzer does this
+//! first, so a change of a format leaves no stale seeds. Fails if a frame, an admission message or a row
+//! among them doesn't decode.
 
 use chinwag_base::{Core, Lane, Moment, NodeId, RequestId, codec};
 use chinwag_crdt::{Dot, Hlc};
@@ -191,7 +192,8 @@ impl Scenario {
                 self.now = self.replayed_until;
             }
             Step::Write(..) | Step::Dht(..) => {
-                // Its own frames aren't recorded: the others' answers are, and these follow from what the others do.
+                // Its own frames aren't recorded: the others' answers are,
+                // and these follow from what the others do.
                 self.request += 1;
                 let key = "k0".parse().expect("a key");
                 let op = chinwag_crdt::Op::Set { key, value: value("v0") };

@@ -1,5 +1,5 @@
-//! The admission exchange with unauthenticated peers: a dialler's message and a listener's answer. Accepted messages
-//! are encoded as something that decodes to the same value and isn't longer.
+//! The admission exchange with unauthenticated peers: a dialler's message and a listener's answer.
+//! Accepted messages are encoded as something that decodes to the same value and isn't longer.
 #![no_main]
 
 use chinwag_daemon::fuzzing;

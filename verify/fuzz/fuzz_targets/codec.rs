@@ -1,5 +1,5 @@
-//! The codec itself and the small types of `base`: names, keys, values, addresses, ids, grants, times. The first byte
-//! selects the type.
+//! The codec itself and the small types of `base`: names, keys, values, addresses, ids, grants, times.
+//! The first byte selects the type.
 #![no_main]
 
 use chinwag_base::{
@@ -12,8 +12,8 @@ use std::collections::BTreeMap;
 
 const DECODE_BYTES_MAX: usize = 65_536;
 
-// A single map: the smallest one allocates room for eleven pairs, so a list of maps would take a hundred times its
-// bytes. None of our types contains such a list.
+// A single map: the smallest one allocates room for eleven pairs, so a list of maps would take a hundred
+// times its bytes. None of our types contains such a list.
 type NestedCollections = BTreeMap<String, Option<Vec<u64>>>;
 
 fuzz_target!(|bytes: &[u8]| {

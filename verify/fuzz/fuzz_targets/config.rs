@@ -1,5 +1,5 @@
-//! Input of operators and clients: `config.toml`, listen addresses, log filters; queries, tokens of writes. The first
-//! byte selects the type.
+//! Input of operators and clients: `config.toml`, listen addresses, log filters; queries, tokens of writes.
+//! The first byte selects the type.
 #![no_main]
 
 use chinwag_api::{

@@ -1,5 +1,6 @@
-//! Data exchanged by replicas: clocks, sets of dots, spans and entries. The first byte selects the type. Entries are
-//! also applied to a replica, forwards and backwards: valid ones must give the same state in any order.
+//! Data exchanged by replicas: clocks, sets of dots, spans and entries. The first byte selects the type.
+//! Entries are also applied to a replica, forwards and backwards:
+//! valid ones must give the same state in any order.
 #![no_main]
 
 use chinwag_base::codec;
@@ -52,8 +53,8 @@ fn check_clock(bytes: &[u8]) {
     let (clock, peak) = alloc::peak(|| codec::decode::<DECODE_BYTES_MAX, Clock>(bytes));
     assert_allocation(bytes.len(), peak);
     let Ok(clock) = clock else { return };
-    // A clock that lists a replica twice may have more gaps than can be sent. The encoded clock then covers less, never
-    // more.
+    // A clock that lists a replica twice may have more gaps than can be sent.
+    // The encoded clock then covers less, never more.
     let decoded_clock: Clock =
         codec::decode::<{ 4 * DECODE_BYTES_MAX }, _>(&codec::encode(&clock)).expect("a clock decodes");
     assert!(clock.contains_all(&decoded_clock));

@@ -1,4 +1,5 @@
-//! Datagrams from any client of the DNS server. A query gets a reply that fits a datagram, and that gets no reply itself.
+//! Datagrams from any client of the DNS server.
+//! A query gets a reply that fits a datagram, and that gets no reply itself.
 #![no_main]
 
 use chinwag_api::Catalog;

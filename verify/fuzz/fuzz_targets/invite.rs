@@ -1,5 +1,5 @@
-//! Invites: as text, and as a payload with a valid checksum, so that the fuzzer reaches the content. An accepted token
-//! is printed as an equal one.
+//! Invites: as text, and as a payload with a valid checksum, so that the fuzzer reaches the content.
+//! An accepted token is printed as an equal one.
 #![no_main]
 
 use chinwag_base::Invite;

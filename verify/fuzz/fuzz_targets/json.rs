@@ -1,5 +1,6 @@
-//! The API's JSON: requests to a daemon, replies and events to a client, and a daemon's runtime entry. The first byte
-//! selects the type. Accepted values are encoded as equivalent JSON, and errors contain no terminal control sequences.
+//! The API's JSON: requests to a daemon, replies and events to a client, and a daemon's runtime entry. The
+//! first byte selects the type. Accepted values are encoded as equivalent JSON, and errors contain no
+//! terminal control sequences.
 #![no_main]
 
 use chinwag_api::{

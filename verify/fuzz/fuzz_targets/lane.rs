@@ -1,5 +1,5 @@
-//! The bytes of a lane, split into frames. The first byte is the number of bytes per read. Frames have their announced
-//! lengths for any read size; none is empty or longer than its lane allows; no byte is skipped.
+//! The bytes of a lane, split into frames. The first byte is the number of bytes per read. Frames have their
+//! announced lengths for any read size; none is empty or longer than its lane allows; no byte is skipped.
 #![no_main]
 
 use chinwag_base::Lane;

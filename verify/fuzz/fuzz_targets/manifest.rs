@@ -1,5 +1,5 @@
-//! File manifests. Each file has exactly one manifest: an accepted one is encoded as the same bytes, and the lengths of
-//! its children add up.
+//! File manifests. Each file has exactly one manifest: an accepted one is encoded as the same bytes, and the
+//! lengths of its children add up.
 #![no_main]
 
 use chinwag_api::file::manifest::{CHILDREN_MAX, HEIGHT_MAX, MAGIC, Manifest, full_child_bytes};

@@ -1,5 +1,6 @@
-//! Datagrams from any machine on the local network. A multicast packet is a question, an announcement, or ignored; a
-//! valid announcement is encoded as an equivalent one. Also the answer that `chinwag doctor` gets from a QUIC port.
+//! Datagrams from any machine on the local network. A multicast packet is a question, an announcement, or
+//! ignored; a valid announcement is encoded as an equivalent one. Also the answer that `chinwag doctor` gets
+//! from a QUIC port.
 #![no_main]
 
 use chinwag_base::OverlayId;

@@ -1,6 +1,6 @@
-//! Records of the DHT: keys in the encoding of other programs, cells and their contexts, records, and rows of the
-//! index. The first byte selects the type. A valid record is still valid after encoding and decoding; merging two
-//! decoded cells gives the same result in both orders.
+//! Records of the DHT: keys in the encoding of other programs, cells and their contexts, records, and rows of
+//! the index. The first byte selects the type. A valid record is still valid after encoding and decoding;
+//! merging two decoded cells gives the same result in both orders.
 #![no_main]
 
 use chinwag_base::codec;

@@ -1,6 +1,6 @@
-//! Rows of a possibly damaged disk, and the files of a data directory. The first byte selects the type. The row's
-//! checksum is computed for the input, so that the fuzzer reaches the content. Accepted values are encoded as
-//! equivalent ones.
+//! Rows of a possibly damaged disk, and the files of a data directory. The first byte selects the type. The
+//! row's checksum is computed for the input, so that the fuzzer reaches the content.
+//! Accepted values are encoded as equivalent ones.
 #![no_main]
 
 use chinwag_base::codec;

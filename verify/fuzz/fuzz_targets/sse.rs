@@ -1,5 +1,5 @@
-//! The client's parser of server-sent events. The result doesn't depend on how the stream is split; the first byte is
-//! the length of the pieces.
+//! The client's parser of server-sent events. The result doesn't depend on how the stream is split; the first
+//! byte is the length of the pieces.
 #![no_main]
 
 use chinwag_api::client::sse::Parser;

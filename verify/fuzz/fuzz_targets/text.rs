@@ -1,6 +1,6 @@
-//! Typed text, and text in files and JSON: names, keys, addresses, ids, hashes, waits, patterns. Each input is parsed
-//! as all types. Accepted values are printed as text that parses to the same value; errors contain no terminal control
-//! sequences.
+//! Typed text, and text in files and JSON: names, keys, addresses, ids, hashes, waits, patterns. Each input
+//! is parsed as all types. Accepted values are printed as text that parses to the same value; errors contain
+//! no terminal control sequences.
 #![no_main]
 
 use chinwag_api::{BlobHash, Bytes, Digest, Wait};

@@ -1,5 +1,5 @@
-//! Frames of peers, as the bytes of a lane. An accepted message is encoded as an equivalent one, uses no more memory
-//! than its lane's limit allows, and its weight (size estimate) covers its encoded size.
+//! Frames of peers, as the bytes of a lane. An accepted message is encoded as an equivalent one, uses no more
+//! memory than its lane's limit allows, and its weight (size estimate) covers its encoded size.
 #![no_main]
 
 use chinwag_base::{Lane, PROTOCOL_VERSION};

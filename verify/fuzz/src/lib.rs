@@ -1,9 +1,9 @@
 //! Malicious input for every decoder of chinwag: code shared by the fuzz targets.
 //!
-//! A *decoder* is any code that turns bytes or text from outside into a value: frames of peers, packets on the local
-//! network, rows on disk, requests and replies of the API, text typed by people. `fuzz_targets/` has one target per
-//! group; each lists at its top what it checks besides the absence of panics. A new decoder needs a place in a target,
-//! and a real value in `examples/seeds.rs`.
+//! A *decoder* is any code that turns bytes or text from outside into a value: frames of peers, packets on
+//! the local network, rows on disk, requests and replies of the API, text typed by people. `fuzz_targets/`
+//! has one target per group; each lists at its top what it checks besides the absence of panics.
+//! A new decoder needs a place in a target, and a real value in `examples/seeds.rs`.
 //!
 //! `verify/fuzz/run` runs all targets for a while. Each starts with the small seeds, which are generated from
 //! real values by `examples/seeds.rs`.
@@ -20,23 +20,25 @@ use chinwag_base::codec;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-/// Maximum allocation of a decoder per input byte. An eight-byte number may be encoded in one byte, lists double as
-/// they grow, and a set of numbers is first decoded as a list. So this is more than the four that a list of larger
-/// items needs, and far less than an unchecked length would cause.
+/// Maximum allocation of a decoder per input byte. An eight-byte number may be encoded in one byte, lists
+/// double as they grow, and a set of numbers is first decoded as a list. So this is more than the four that a
+/// list of larger items needs, and far less than an unchecked length would cause.
 pub const ALLOCATED_PER_BYTE_MAX: usize = 48;
 
-/// Maximum allocation per input byte for frames, whose entries and cells are packed (`chinwag_crdt::packed`): three bytes may be a part of a
-/// cell, which takes 128 bytes in memory, and two or three times that while its list grows.
+/// Maximum allocation per input byte for frames, whose entries and cells are packed (`chinwag_crdt::packed`):
+/// three bytes may be a part of a cell, which takes 128 bytes in memory,
+/// and two or three times that while its list grows.
 pub const FRAME_ALLOCATED_PER_BYTE_MAX: usize = 144;
 
-/// The absolute maximum for frames: packed data is refused if it exceeds what an unpacked frame could contain.
+/// The absolute maximum for frames: packed data is refused if it exceeds what an unpacked frame could
+/// contain.
 pub const FRAME_ALLOCATED_MAX: usize = ALLOCATED_PER_BYTE_MAX * chinwag_base::limits::BULK_FRAME_BYTES_MAX;
 
 /// Allocation that is allowed for any input: error texts, and initial buffers.
 pub const ALLOCATION_BASE_BYTES: usize = 8 * 1_024;
 
-/// Decodes `bytes` as a `T`, and checks the rules for all types: allocation is proportional to the input, and an
-/// accepted value survives encoding.
+/// Decodes `bytes` as a `T`, and checks the rules for all types: allocation is proportional to the input, and
+/// an accepted value survives encoding.
 pub fn decode_and_check<const LIMIT: usize, T: Serialize + DeserializeOwned + PartialEq + std::fmt::Debug>(
     bytes: &[u8],
 ) -> Option<T> {
@@ -49,8 +51,8 @@ pub fn decode_and_check<const LIMIT: usize, T: Serialize + DeserializeOwned + Pa
     Some(value)
 }
 
-/// Like [`decode_and_check`], for types with a single encoding per value (except for the lengths of integers): the new encoding
-/// is never longer than the input.
+/// Like [`decode_and_check`], for types with a single encoding per value (except for the lengths of
+/// integers): the new encoding is never longer than the input.
 pub fn decode_and_check_length<
     const LIMIT: usize,
     T: Serialize + DeserializeOwned + PartialEq + std::fmt::Debug,

@@ -14,7 +14,8 @@ use std::sync::LazyLock;
 pub const NOW: WallTime = WallTime::from_unix_ms(1_800_000_000_000);
 /// The number of the node that receives the fuzzed input.
 pub const ME: u8 = 1;
-/// The peers of that node: two members admitted by an admin, a reader, and one without a grant of this overlay.
+/// The peers of that node: two members admitted by an admin, a reader,
+/// and one without a grant of this overlay.
 pub const PEERS: [u8; 4] = [2, 3, 4, 5];
 /// The peer whose role is reader.
 pub const READER: u8 = 4;

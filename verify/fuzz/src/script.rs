@@ -1,11 +1,11 @@
-//! A running node controlled by a script: frames from several peers, local writes and requests, a slow or failing disk,
-//! and passing time.
+//! A running node controlled by a script: frames from several peers, local writes and requests, a slow or
+//! failing disk, and passing time.
 //!
-//! A frame's bytes are decoded twice: by `node::wire` into a message, and by the state machine into changes of
-//! membership and state. Only a running node performs the second step. So the input of this target is a list of
-//! [`Step`]s, encoded so that any bytes are a valid script and a changed byte changes one step. Values that a fuzzer
-//! can't generate are generated for it: member records with valid signatures, and frames sent by the node itself, which
-//! return damaged ([`Step::Echo`]).
+//! A frame's bytes are decoded twice: by `node::wire` into a message, and by the state machine into changes
+//! of membership and state. Only a running node performs the second step. So the input of this target is a
+//! list of [`Step`]s, encoded so that any bytes are a valid script and a changed byte changes one step.
+//! Values that a fuzzer can't generate are generated for it: member records with valid signatures, and frames
+//! sent by the node itself, which return damaged ([`Step::Echo`]).
 
 use crate::samples::{self, ME, PEERS};
 use chinwag_base::{Core, Lane, MemberState, Moment, NodeId, RequestId, WallTime};
@@ -26,8 +26,8 @@ pub const START: Moment = Moment::from_millis(1_000);
 const ECHOES_MAX: usize = 64;
 /// Maximum number of steps, so that every script ends soon.
 const STEPS_MAX: usize = 256;
-/// Maximum virtual time of a script. A member takes two minutes from suspicion to down and back, and an idle node has
-/// ten ticks a second.
+/// Maximum virtual time of a script. A member takes two minutes from suspicion to down and back, and an idle
+/// node has ten ticks a second.
 const TIME_MAX: Duration = Duration::from_secs(180);
 /// Maximum number of ticks that a node may request for one moment. More would be an endless loop in a daemon.
 const TICKS_AT_ONCE_MAX: usize = 256;
@@ -56,7 +56,8 @@ pub fn node(n: u8, now: Moment) -> Node {
     node
 }
 
-/// An input to the node. Peers are indices into [`PEERS`]; all numbers are taken modulo the number of choices.
+/// An input to the node. Peers are indices into [`PEERS`]; all numbers are taken modulo the number of
+/// choices.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Step {
     Frame(u8, Lane, Vec<u8>),
@@ -292,7 +293,8 @@ impl World {
         }
     }
 
-    /// Passes a frame from a peer to the node. The peer is connected first, because a driver forwards no other frames.
+    /// Passes a frame from a peer to the node.
+    /// The peer is connected first, because a driver forwards no other frames.
     fn frame(&mut self, from: NodeId, lane: Lane, bytes: Vec<u8>) {
         self.connect(from);
         if !bytes.is_empty() && bytes.len() <= lane.frame_bytes_max() {

@@ -1,7 +1,8 @@
 //! The rule for evictions ([`chinwag_base::auth::access_list`]), for every small set of changes.
 //!
-//! Members hold a set of signed grants and evictions (*changes*) that only grows, and receive them in any order. [`check`]
-//! visits every set with the founder's grant and a number of other changes. The daemon's own [`Evicted`] reads them.
+//! Members hold a set of signed grants and evictions (*changes*) that only grows, and receive them in any
+//! order. [`check`] visits every set with the founder's grant and a number of other changes.
+//! The daemon's own [`Evicted`] reads them.
 
 use chinwag_base::auth::access_list::Evicted;
 
@@ -138,8 +139,8 @@ pub fn all_changes() -> Vec<AccessChange> {
     pairs.flat_map(|(signer, subject)| kind.map(|kind| AccessChange { signer, subject, kind })).collect()
 }
 
-/// Checks the founder's grant together with every set of up to `more` other changes. Returns the number of sets, or the
-/// first violated property and the set that violates it.
+/// Checks the founder's grant together with every set of up to `more` other changes.
+/// Returns the number of sets, or the first violated property and the set that violates it.
 pub fn check(rule: Rule, more: usize) -> Result<u64, (&'static str, Vec<AccessChange>)> {
     let all = all_changes();
     let mut set = vec![AccessChange { signer: ROOT, subject: FOUNDER, kind: ChangeKind::Admin }];
@@ -176,8 +177,8 @@ pub const WRITE_RIGHTS_ONLY_GROW: &str = "rights to write only grow";
 pub const EVICTION_IS_FINAL: &str = "evictions are final";
 /// Every member was admitted by the root or by an admin that is still admitted.
 pub const ADMITTED_BY_AN_ADMIN: &str = "every member has an admitted admin";
-/// Once the root has evicted the founder, no change by the founder, or by an admin that only it has appointed, decides which
-/// nodes are members or admins.
+/// Once the root has evicted the founder, no change by the founder, or by an admin that only it has
+/// appointed, decides which nodes are members or admins.
 pub const ROOT_EVICTION_ENDS_A_THEFT: &str = "an evicted founder and its appointees change no membership";
 
 fn check_properties(set: &[AccessChange], rule: Rule) -> Result<(), &'static str> {

@@ -1,35 +1,39 @@
 //! State transfer: three replicas, with sessions and entries in any order, and restarts in between.
 //!
-//! A replica that is too far behind for the log receives cells without their history, and a value that is absent but
-//! covered counts as removed (Almeida, Shoker, Baquero 2018, section 7). In [`chinwag_crdt::Replica`], a session
-//! receives slice after slice, from senders that keep changing, while entries beyond its clock still arrive. It
-//! may be abandoned, or continued by the next process. The checker tries every order, on real replicas.
+//! A replica that is too far behind for the log receives cells without their history, and a value that is
+//! absent but covered counts as removed (Almeida, Shoker, Baquero 2018, section 7). In
+//! [`chinwag_crdt::Replica`], a session receives slice after slice, from senders that keep changing, while
+//! entries beyond its clock still arrive. It may be abandoned, or continued by the next process.
+//! The checker tries every order, on real replicas.
 //!
 //! # State
 //!
-//! Three replicas with their disks, one key or two, and the set of all writes. Each write's entry stays deliverable to every
-//! replica. An entry that no log has any more is one that is never delivered, and every write has executions in which it isn't.
-//! Likewise, a transfer context or a slice that was delayed is one from a replica that hasn't changed since.
+//! Three replicas with their disks, one key or two, and the set of all writes. Each write's entry stays
+//! deliverable to every replica. An entry that no log has any more is one that is never delivered, and every
+//! write has executions in which it isn't. Likewise, a transfer context or a slice that was delayed is one
+//! from a replica that hasn't changed since.
 //!
 //! # Actions
 //!
-//! A replica writes; receives an entry; starts a session with another one, replacing any open session; receives the next slice,
-//! with one part or with everything, from any replica that covers the transfer context, whether or not that one has a session
-//! itself; ends the session after all slices; abandons it; drops the reset baselines of counters; writes a checkpoint; restarts
-//! with a new generation, from the checkpoint and the rows after it. Everything is durable at once: staging is covered by
+//! A replica writes; receives an entry; starts a session with another one, replacing any open session;
+//! receives the next slice, with one part or with everything, from any replica that covers the transfer
+//! context, whether or not that one has a session itself; ends the session after all slices; abandons it;
+//! drops the reset baselines of counters; writes a checkpoint; restarts with a new generation, from the
+//! checkpoint and the rows after it. Everything is durable at once: staging is covered by
 //! [`deltas`](crate::deltas), and nothing is staged when a slice is merged.
 //!
 //! # Properties
 //!
-//! See [`Replicas::properties`]; they use the definition in [`writes`]. During a session, and after an abandoned one,
-//! cells may contain more than the clock covers. So *exact* content is required only of replicas that cover all writes.
-//! All others must, at every moment, show the live values that they cover, and show no value whose removal they cover.
+//! See [`Replicas::properties`]; they use the definition in [`writes`]. During a session, and after an
+//! abandoned one, cells may contain more than the clock covers. So *exact* content is required only of
+//! replicas that cover all writes. All others must, at every moment, show the live values that they cover,
+//! and show no value whose removal they cover.
 //!
 //! # Bounds
 //!
-//! All orders of all actions are tried, without a depth limit. The number of actions per execution, and the replicas that
-//! perform them, are bounded ([`Bounds`]). Not modelled: damaged cells, disks that lose rows, and sessions by key instead of by
-//! range.
+//! All orders of all actions are tried, without a depth limit. The number of actions per execution, and the
+//! replicas that perform them, are bounded ([`Bounds`]). Not modelled: damaged cells, disks that lose rows,
+//! and sessions by key instead of by range.
 
 pub mod cache;
 pub mod mutants;
@@ -46,9 +50,11 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use writes::WriteId;
 
-/// A replica that covers all writes equals a new one that has read all entries: reads, digest, clock, pending removals.
+/// A replica that covers all writes equals a new one that has read all entries: reads, digest, clock,
+/// pending removals.
 pub const CELLS_EQUAL_ENTRIES: &str = "cells have the effect of their entries";
-/// Property: a replica whose clock covers all writes shows exactly the values and totals of the reference definition.
+/// Property: a replica whose clock covers all writes shows exactly the values and totals of the reference
+/// definition.
 pub const COMPLETE_REPLICA_MATCHES_SPEC: &str = "a replica that covers all writes is exact";
 /// A value removed by a covered write isn't shown.
 pub const NO_RESURRECTION: &str = "removed values stay removed";

@@ -8,7 +8,8 @@ use std::time::Instant;
 /// Explores all states of a correct model, on two threads. Returns the numbers of states and steps as text.
 ///
 /// # Panics
-/// If a property is violated, or fewer than `states_min` states were found, because then too little was checked.
+/// If a property is violated, or fewer than `states_min` states were found,
+/// because then too little was checked.
 pub fn explore<M>(model: M, states_min: usize) -> String
 where
     M: Model + Send + Sync + 'static,
@@ -26,9 +27,9 @@ where
     format!("{states} states, {steps} steps, at most {depth} deep, {:.1} s", began.elapsed().as_secs_f64())
 }
 
-/// Explores a wrong model until `property` is violated, increasing the depth step by step, so that the counterexample
-/// is a shortest one. (The checker examines many states at once and returns the last match.) Returns its length and the
-/// steps as text.
+/// Explores a wrong model until `property` is violated, increasing the depth step by step, so that the
+/// counterexample is a shortest one. (The checker examines many states at once and returns the last match.)
+/// Returns its length and the steps as text.
 ///
 /// # Panics
 /// If the property holds in all states: then the checker can't detect this error.

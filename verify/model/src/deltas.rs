@@ -1,30 +1,32 @@
-//! Convergence of delta CRDTs: three replicas, with log entries that arrive in any order and any number of times.
+//! Convergence of delta CRDTs: three replicas, with log entries that arrive in any order and any number of
+//! times.
 //!
-//! Almeida, Shoker and Baquero (*Delta state replicated data types*, 2018, section 7) prove that causal CRDTs converge when
-//! deltas are joined in causal order. [`chinwag_crdt::Replica`] applies entries in *any* order, which departs from that proof
-//! (see the documentation of that crate). The checker tries every order, on real replicas.
+//! Almeida, Shoker and Baquero (*Delta state replicated data types*, 2018, section 7) prove that causal CRDTs
+//! converge when deltas are joined in causal order. [`chinwag_crdt::Replica`] applies entries in *any* order,
+//! which departs from that proof (see the documentation of that crate).
+//! The checker tries every order, on real replicas.
 //!
 //! # State
 //!
-//! Three replicas, one key, and the set of all entries ever sent. It only grows, and each entry stays deliverable to
-//! every replica. This models delay, duplication and reordering; a loss is a delivery that never happens. An entry is
-//! sent once it is durable. The first replica's clock is an hour ahead.
+//! Three replicas, one key, and the set of all entries ever sent. It only grows, and each entry stays
+//! deliverable to every replica. This models delay, duplication and reordering; a loss is a delivery that
+//! never happens. An entry is sent once it is durable. The first replica's clock is an hour ahead.
 //!
 //! # Actions
 //!
-//! A replica writes; receives an entry, even one that it has or wrote itself; commits or aborts its staged entries;
-//! restarts from its log, possibly with a disk that was rolled back by one entry. With [`Bounds::is_atomic`], writes
-//! and received entries are durable at once.
+//! A replica writes; receives an entry, even one that it has or wrote itself; commits or aborts its staged
+//! entries; restarts from its log, possibly with a disk that was rolled back by one entry.
+//! With [`Bounds::is_atomic`], writes and received entries are durable at once.
 //!
 //! # Properties
 //!
-//! See [`Replicas::properties`]. [`writes`] defines what a reader must see, in three lines and without the replica's
-//! data structures: the written values that no write that had seen them has replaced.
+//! See [`Replicas::properties`]. [`writes`] defines what a reader must see, in three lines and without the
+//! replica's data structures: the written values that no write that had seen them has replaced.
 //!
 //! # Bounds
 //!
-//! All orders of all actions are tried, without a depth limit. The number of writes, crashes and aborted commits per execution,
-//! and the kinds of operations, are bounded ([`Bounds`]).
+//! All orders of all actions are tried, without a depth limit. The number of writes, crashes and aborted
+//! commits per execution, and the kinds of operations, are bounded ([`Bounds`]).
 
 pub mod cache;
 pub mod mutants;

@@ -1,34 +1,36 @@
 //! Rumours about one member, as two others receive them in any order.
 //!
-//! According to SWIM (Das, Gupta, Motivala 2002, section 4.2), incarnations and an order of precedence are enough for
-//! convergence: the versions (generation, incarnation, state) that members know of each other end up equal in every order of
-//! arrival, and a falsely accused member can refute. The checker examines every execution of the functions used by the daemon,
-//! [`chinwag_membership::rumour`].
+//! According to SWIM (Das, Gupta, Motivala 2002, section 4.2), incarnations and an order of precedence are
+//! enough for convergence: the versions (generation, incarnation, state) that members know of each other end
+//! up equal in every order of arrival, and a falsely accused member can refute.
+//! The checker examines every execution of the functions used by the daemon, [`chinwag_membership::rumour`].
 //!
 //! # State
 //!
-//! One *subject* and two *observers* (see [`state`]). The rules concern one member at a time, so an execution with rumours
-//! about all three members consists of three such executions. The network is the set of all messages ever sent. It only grows,
-//! and each message stays deliverable to every member. This models delay, duplication and reordering; a loss is a delivery that
-//! never happens. Forged messages are in the network from the start: records signed by a malicious member, and an accusation of
-//! an incarnation that the subject may reach later.
+//! One *subject* and two *observers* (see [`state`]). The rules concern one member at a time, so an execution
+//! with rumours about all three members consists of three such executions. The network is the set of all
+//! messages ever sent. It only grows, and each message stays deliverable to every member. This models delay,
+//! duplication and reordering; a loss is a delivery that never happens. Forged messages are in the network
+//! from the start: records signed by a malicious member, and an accusation of an incarnation that the subject
+//! may reach later.
 //!
 //! # Actions
 //!
-//! The subject receives a claim, refutes it (later, because refutations are rate-limited), changes its record, stops,
-//! crashes, and restarts. An observer receives a message, and accuses the subject at any time (as a failure detector may be
-//! wrong).
+//! The subject receives a claim, refutes it (later, because refutations are rate-limited), changes its
+//! record, stops, crashes, and restarts. An observer receives a message, and accuses the subject at any time
+//! (as a failure detector may be wrong).
 //!
 //! # Properties
 //!
-//! See [`Overlay::properties`], for example: an observer's known version of the subject never decreases; after all deliveries,
-//! all observers agree, and a running subject is alive in all views.
+//! See [`Overlay::properties`], for example: an observer's known version of the subject never decreases;
+//! after all deliveries, all observers agree, and a running subject is alive in all views.
 //!
 //! # Bounds
 //!
-//! All orders of all actions are tried, without a depth limit. The number of changes, accusations and restarts per execution is
-//! bounded ([`Bounds`]). Not modelled: an observer that restarts, which deliberately forgets unsigned claims; and the checks
-//! that delay or reject a claim (covered by claims that are never delivered).
+//! All orders of all actions are tried, without a depth limit. The number of changes, accusations and
+//! restarts per execution is bounded ([`Bounds`]). Not modelled: an observer that restarts, which
+//! deliberately forgets unsigned claims; and the checks that delay or reject a claim (covered by claims that
+//! are never delivered).
 
 pub mod mutants;
 pub mod rules;
@@ -53,7 +55,8 @@ pub const RUNNING_SUBJECT_ENDS_ALIVE: &str = "a running member ends up alive eve
 pub const ONLY_SUBJECT_INCREMENTS: &str = "only the subject raises its incarnation";
 /// A member that was down or stopped is online again only with a later incarnation or generation.
 pub const REVIVAL_NEEDS_NEW_INCARNATION: &str = "a dead member returns only with a later incarnation";
-/// The incarnation increases by one per change of the record, and by one per accused incarnation of this generation.
+/// The incarnation increases by one per change of the record,
+/// and by one per accused incarnation of this generation.
 pub const INCARNATION_BOUNDED: &str = "false accusations do not inflate incarnations";
 
 /// The limits of the model: the number of actions of each kind per execution.

@@ -7,8 +7,8 @@ use chinwag_model::cells::*;
 use chinwag_model::check::{explore, refute};
 use chinwag_model::deltas::writes::ClientOp;
 
-/// Two writes to a set, and a session that may be abandoned. Any replica may write, and any may send cells to any
-/// other.
+/// Two writes to a set, and a session that may be abandoned.
+/// Any replica may write, and any may send cells to any other.
 const SET: Bounds = Bounds {
     keys: &["a"],
     ops: &[ClientOp::Add, ClientOp::Remove],

@@ -1,7 +1,8 @@
 //! Invariants of every run. Each checker reads the stream of observations and reports violations.
 //!
-//! Each checker has tests with a history that violates its rule. In addition, the mutants (deliberately buggy nodes) in
-//! `verify/sim/src/tests` break one protocol rule each, and a checker must detect every one of them.
+//! Each checker has tests with a history that violates its rule. In addition, the mutants (deliberately buggy
+//! nodes) in `verify/sim/src/tests` break one protocol rule each,
+//! and a checker must detect every one of them.
 
 mod bit_set;
 mod exemptions;
@@ -89,9 +90,11 @@ pub trait Checker: Any {
 pub struct TimeLimits {
     /// Time limit from a crash until every host that runs unpaused has detected the crash.
     pub crash_known: Duration,
-    /// Time limit from [`Healed`](crate::observation::Fact::Healed) until [`Meshed`](crate::observation::Fact::Meshed).
+    /// Time limit from [`Healed`](crate::observation::Fact::Healed) until
+    /// [`Meshed`](crate::observation::Fact::Meshed).
     pub meshed: Duration,
-    /// Time limit from `Meshed` until all digests are equal: three anti-entropy rounds plus the transfer time of the data.
+    /// Time limit from `Meshed` until all digests are equal:
+    /// three anti-entropy rounds plus the transfer time of the data.
     pub converged: Duration,
     /// How long after a cut or a pause that fault may still cause a member to be suspected or declared down.
     pub grace_period: Duration,

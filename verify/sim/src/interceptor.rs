@@ -1,13 +1,14 @@
 //! Mutation testing: a hook between a node and the world that breaks a rule on purpose.
 //!
-//! A checker is trusted once it has detected a mutant. Mutants change a node's inputs or outputs in tests, so that the
-//! node behaves as if a rule were missing; the protocol crates themselves have no switches for this.
+//! A checker is trusted once it has detected a mutant. Mutants change a node's inputs or outputs in tests, so
+//! that the node behaves as if a rule were missing; the protocol crates themselves have no switches for this.
 
 use crate::observation::Host;
 use chinwag_base::Generation;
 use chinwag_node::{Config, Input, Output, Recovered};
 
-/// A hook that changes a node's inputs, outputs or initial state, to simulate a buggy node (a mutant) or a hostile member.
+/// A hook that changes a node's inputs, outputs or initial state,
+/// to simulate a buggy node (a mutant) or a hostile member.
 pub trait Interceptor {
     /// Called before the node handles an input. Returns the input to use instead; `None` drops it.
     fn input(&mut self, host: Host, input: Input) -> Option<Input> {
@@ -21,7 +22,8 @@ pub trait Interceptor {
         vec![output]
     }
 
-    /// Called before a process starts. May change the process's configuration, generation and recovered state.
+    /// Called before a process starts. May change the process's configuration,
+    /// generation and recovered state.
     fn start(
         &mut self,
         host: Host,

@@ -1,9 +1,9 @@
 //! The observations of a run: the one stream that checkers, reports and plots read.
 //!
-//! A run is a sequence of [`Observation`]s in time order. Some are events of the nodes, some are actions of the simulator
-//! or test (client requests and answers, crashes, cuts, disk damage), some are snapshots of a node's state. Checkers read
-//! nothing else, so a test can pass them a handwritten history, a simulated one, or one assembled from the logs of real
-//! daemons.
+//! A run is a sequence of [`Observation`]s in time order. Some are events of the nodes, some are actions of
+//! the simulator or test (client requests and answers, crashes, cuts, disk damage), some are snapshots of a
+//! node's state. Checkers read nothing else, so a test can pass them a handwritten history, a simulated one,
+//! or one assembled from the logs of real daemons.
 
 use crate::plan::WaitFor;
 use chinwag_base::{Digest, Generation, Incarnation, Key, Moment, Value};
@@ -73,24 +73,27 @@ pub enum Fact {
     Resumed {
         host: Host,
     },
-    /// Time passed in one step, while every machine slept or was off. The times of observations don't include it.
+    /// Time passed in one step, while every machine slept or was off.
+    /// The times of observations don't include it.
     TimeSkipped {
         /// The skipped time.
         time: Duration,
     },
-    /// A disk was damaged while no process ran on its host, or a hostile member with write access has deleted other
-    /// members' writes.
+    /// A disk was damaged while no process ran on its host, or a hostile member with write access has deleted
+    /// other members' writes.
     Damaged {
         host: Host,
         /// The kind of damage; `None` if it was a hostile member.
         how: Option<Damage>,
-        /// Writes that only this disk had stored, or that the hostile member deleted. Losing these writes is no violation.
+        /// Writes that only this disk had stored, or that the hostile member deleted.
+        /// Losing these writes is no violation.
         lost: Vec<LostWrite>,
     },
     /// A log entry that another member has written became durable on a host, in a run with hostile members.
     EntryStored {
         host: Host,
-        /// Whether the entry's author has write access and, unless the author is hostile, really wrote the entry.
+        /// Whether the entry's author has write access and, unless the author is hostile,
+        /// really wrote the entry.
         is_authentic: bool,
     },
     /// In a run with hostile members, a commit dropped values although no entry in the commit removes them.
@@ -107,7 +110,8 @@ pub enum Fact {
         /// The evicted member.
         about: Host,
     },
-    /// A node's access list has evictions of a member, and for each one its signer's eviction or a grant of its signer's rank.
+    /// A node's access list has evictions of a member, and for each one its signer's eviction or a grant of
+    /// its signer's rank.
     EvictionOverruled {
         host: Host,
         about: Host,
@@ -130,7 +134,8 @@ pub enum Fact {
         from: Host,
         to: Host,
     },
-    /// Random loss has dropped one packet five times or more, so no probe arrives for the time `lasts`, as if the link were cut.
+    /// Random loss has dropped one packet five times or more, so no probe arrives for the time `lasts`, as if
+    /// the link were cut.
     ProbesStalled {
         from: Host,
         to: Host,
@@ -141,10 +146,11 @@ pub enum Fact {
         from: Host,
         to: Host,
     },
-    /// No further fault happens from here on: all links are restored, all pauses over, all disks have space, and every
-    /// process that is to run was started.
+    /// No further fault happens from here on: all links are restored, all pauses over, all disks have space,
+    /// and every process that is to run was started.
     Healed,
-    /// Every running process considers exactly the running hosts alive, and has a working connection to each of these hosts.
+    /// Every running process considers exactly the running hosts alive,
+    /// and has a working connection to each of these hosts.
     Meshed,
     /// A client sent a write request, which takes effect completely or not at all.
     WriteRequested {
@@ -159,8 +165,8 @@ pub enum Fact {
         request: Request,
         host: Host,
     },
-    /// The client was answered. A request without an answer, because the process died, may or may not have taken
-    /// effect.
+    /// The client was answered. A request without an answer, because the process died,
+    /// may or may not have taken effect.
     WriteAnswered {
         request: Request,
         answer: Answer,
@@ -170,7 +176,8 @@ pub enum Fact {
         request: Request,
         /// The members that the client waited for.
         wait: WaitFor,
-        /// Number of hosts whose disks have stored the write. A majority counts no readers, here and in `members`.
+        /// Number of hosts whose disks have stored the write.
+        /// A majority counts no readers, here and in `members`.
         holders: usize,
         /// Number of members that the node must count, running or not.
         members: usize,
@@ -180,14 +187,15 @@ pub enum Fact {
     /// A node reported that all members have the same state as the node.
     Converged {
         host: Host,
-        /// The members that the node must take into account, running or not, and whose disks have never stored all writes
-        /// in the node's state.
+        /// The members that the node must take into account, running or not, and whose disks have never
+        /// stored all writes in the node's state.
         lacking: Vec<Host>,
     },
     /// A node reported that all online members have handed off their records.
     HandoffsFinished {
         host: Host,
-        /// The online owners with room whose disks lack a record that an online member held when the wait began.
+        /// The online owners with room whose disks lack a record that an online member held when the wait
+        /// began.
         lacking: Vec<Host>,
     },
     /// A node's state differs from that of a connected peer. Repeated every second.
@@ -207,7 +215,8 @@ pub enum Fact {
         host: Host,
         key: Key,
     },
-    /// At the end of the run, a node still stores a value with a ttl, even if reads no longer return the value.
+    /// At the end of the run, a node still stores a value with a ttl,
+    /// even if reads no longer return the value.
     TtlValueLeft {
         host: Host,
         key: Key,
@@ -320,8 +329,8 @@ pub enum Fact {
         generation: Option<Generation>,
         /// The member's incarnation, if the event names it.
         incarnation: Option<Incarnation>,
-        /// Whether the member is considered suspect or down without confirmation by other members. Such a state
-        /// isn't gossiped.
+        /// Whether the member is considered suspect or down without confirmation by other members.
+        /// Such a state isn't gossiped.
         unverified: bool,
     },
     /// A node dropped a member from its member list.

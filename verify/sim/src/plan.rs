@@ -1,7 +1,7 @@
 //! The plan of a run: its size, network, disks, and every client operation and fault with its time.
 //!
-//! A plan is complete: together with the code it determines every event of its run. It can be stored in a file, read by
-//! people, and reduced step by step while it still fails ([`crate::shrink`]).
+//! A plan is complete: together with the code it determines every event of its run. It can be stored in a
+//! file, read by people, and reduced step by step while it still fails ([`crate::shrink`]).
 
 mod files;
 
@@ -15,14 +15,16 @@ use std::time::Duration;
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Plan {
-    /// Seed for everything that the plan doesn't define: latencies, losses, jitter, the nodes' random choices.
+    /// Seed for everything that the plan doesn't define: latencies, losses, jitter,
+    /// the nodes' random choices.
     pub seed: u64,
     /// Number of hosts. All hosts join through the first host.
     pub hosts: u32,
     /// Profile of the failure detector.
     #[serde(default)]
     pub profile: Profile,
-    /// Time in virtual milliseconds at which faults and clients end, and the run *heals*: links, disks and processes are restored.
+    /// Time in virtual milliseconds at which faults and clients end, and the run *heals*: links, disks and
+    /// processes are restored.
     pub heal_ms: u64,
     /// Minimum time in virtual milliseconds that the run continues after `heal_ms`.
     #[serde(default)]
@@ -40,8 +42,8 @@ pub struct Plan {
     /// Hosts that aren't restarted when the faults end.
     #[serde(default)]
     pub never_restarted: Vec<Host>,
-    /// Members that run a malicious program; they stop when the faults end, and an admin evicts them. With an odd seed
-    /// the admin also evicts them two thirds into the fault phase, while they still run.
+    /// Members that run a malicious program; they stop when the faults end, and an admin evicts them.
+    /// With an odd seed the admin also evicts them two thirds into the fault phase, while they still run.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub hostile: Vec<Hostile>,
     /// Hosts that join late or with a limited grant, and the startup delay of processes.
@@ -59,11 +61,11 @@ pub struct Plan {
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct LaptopPlan {
-    /// Hosts that join with a read-only grant. When the faults end, they become members, because a reader can't
-    /// serve a state transfer, so writes that only a reader has stored might never spread.
+    /// Hosts that join with a read-only grant. When the faults end, they become members, because a reader
+    /// can't serve a state transfer, so writes that only a reader has stored might never spread.
     pub readers: Vec<Host>,
-    /// Maximum time in milliseconds that a restarted process needs to load its replicated state, while membership
-    /// already runs. With 0, the process starts in one step.
+    /// Maximum time in milliseconds that a restarted process needs to load its replicated state, while
+    /// membership already runs. With 0, the process starts in one step.
     pub read_ms: u64,
     /// Hosts that join late: at their first `start` step, or when the faults end.
     pub newcomers: Vec<Newcomer>,
@@ -139,7 +141,8 @@ pub struct NetworkPlan {
     pub transport: Transport,
     /// One-way latency of a frame in microseconds, uniform within this range.
     pub latency_us: (u64, u64),
-    /// Constant additional latency of each directed link in microseconds, uniform between zero and this value.
+    /// Constant additional latency of each directed link in microseconds,
+    /// uniform between zero and this value.
     pub distance_us: u64,
     /// Fraction of packets lost.
     pub loss: f64,
@@ -174,7 +177,8 @@ pub enum Transport {
     Tcp,
     /// One stream per lane. Dead processes are silent.
     Quic,
-    /// Probe and gossip frames as datagrams, which may be lost, duplicated or reordered; bulk frames as a stream.
+    /// Probe and gossip frames as datagrams, which may be lost, duplicated or reordered;
+    /// bulk frames as a stream.
     Datagrams,
 }
 
@@ -377,7 +381,8 @@ pub enum Action {
     },
 }
 
-/// An operation that a client wants to perform. The element to remove is chosen among those present at that time.
+/// An operation that a client wants to perform.
+/// The element to remove is chosen among those present at that time.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "op", content = "key", rename_all = "kebab-case")]
 pub enum PlannedOp {

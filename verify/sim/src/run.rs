@@ -117,8 +117,8 @@ fn outcome(world: &World, checkers: &Checkers, recorder: &PropagationRecorder) -
 
 /// Time limits for a run of this plan.
 ///
-/// The base values are those that the protocols guarantee (`membership` and `gossip` give the reasons). The plan's
-/// network adds to them: a stalled stream waits for its retry, and a slow link for its data.
+/// The base values are those that the protocols guarantee (`membership` and `gossip` give the reasons).
+/// The plan's network adds to them: a stalled stream waits for its retry, and a slow link for its data.
 pub fn time_limits(plan: &Plan) -> TimeLimits {
     let network = &plan.network;
     let round_trip = Duration::from_micros(2 * (network.latency_us.1 + network.distance_us));
@@ -148,21 +148,22 @@ pub fn time_limits(plan: &Plan) -> TimeLimits {
         let bytes = 600 * plan.steps.len() as u64 * u64::from(plan.hosts);
         Duration::from_millis(bytes * 1_000 / rate)
     });
-    // With truncated logs, a host needs a state transfer, slice by slice, from a peer that may need one first. Each
-    // slice costs a round trip and a commit, and after a failed request the peer isn't asked again for a while.
+    // With truncated logs, a host needs a state transfer, slice by slice, from a peer that may need one
+    // first. Each slice costs a round trip and a commit, and after a failed request the peer isn't asked
+    // again for a while.
     let cells = if plan.state.log_bytes < StatePlan::default().log_bytes {
         let bytes = 200 * plan.steps.len();
         let slices = 2 + (bytes / plan.state.slice_bytes.max(1)).min(plan.steps.len()) as u32;
         let rest = chinwag_gossip::Config::default().peer_backoff;
-        // A host runs one anti-entropy session at a time, so writes that are in no log spread in log2(N) rounds of
-        // sessions, as in any pairwise anti-entropy (Demers and others 1987, section 1.3).
+        // A host runs one anti-entropy session at a time, so writes that are in no log spread in log2(N)
+        // rounds of sessions, as in any pairwise anti-entropy (Demers and others 1987, section 1.3).
         let sessions = plan.hosts.next_power_of_two().ilog2().max(2);
         sessions * slices * (round_trip + 2 * Duration::from_micros(plan.disk.fsync_us.1))
             + 2 * retries
             + rest
     } else if plan.has_hostile_writer() {
-        // A hostile member's false clocks in state transfers can leave replicas with equal clocks but different values;
-        // they compare their values only after this back-off.
+        // A hostile member's false clocks in state transfers can leave replicas with equal clocks but
+        // different values; they compare their values only after this back-off.
         chinwag_gossip::Config::default().peer_backoff
     } else {
         Duration::ZERO

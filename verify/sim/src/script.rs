@@ -1,8 +1,9 @@
 //! Scenario files: protocol behaviour as prose, commands and the resulting trace.
 //!
-//! A file is played from top to bottom, like etcd raft's `testdata`. Lines that start with `#` are prose. Other lines
-//! up to `----` are commands; the lines between `----` and the next empty line are their expected output. A change of
-//! behaviour thus gives a readable diff, and a bug becomes a file. Playing a file returns it with the current output.
+//! A file is played from top to bottom, like etcd raft's `testdata`. Lines that start with `#` are prose.
+//! Other lines up to `----` are commands; the lines between `----` and the next empty line are their expected
+//! output. A change of behaviour thus gives a readable diff, and a bug becomes a file.
+//! Playing a file returns it with the current output.
 //!
 //! | command | does |
 //! |---|---|

@@ -1,8 +1,9 @@
 //! Reduces a failing plan while it still fails in the same checker.
 //!
-//! Steps are removed in ever smaller groups (delta debugging: Zeller and Hildebrandt, "Simplifying and Isolating
-//! Failure-Inducing Input", 2002), then unused hosts, and network and disks are replaced by ordinary ones. A plan with
-//! fewer steps draws different latencies, so the result is a failing plan, but not necessarily the same failure.
+//! Steps are removed in ever smaller groups (delta debugging: Zeller and Hildebrandt, "Simplifying and
+//! Isolating Failure-Inducing Input", 2002), then unused hosts, and network and disks are replaced by
+//! ordinary ones. A plan with fewer steps draws different latencies, so the result is a failing plan, but not
+//! necessarily the same failure.
 
 use crate::plan::{DiskPlan, NetworkPlan, Plan};
 use crate::run::run;
@@ -10,7 +11,8 @@ use crate::run::run;
 /// Maximum number of runs spent on shrinking one plan.
 const TRIES_MAX: u64 = 600;
 
-/// The smallest plan found in which `checker` still reports a violation. `progress` receives the number of each run.
+/// The smallest plan found in which `checker` still reports a violation.
+/// `progress` receives the number of each run.
 pub fn shrink(plan: &Plan, checker: &str, progress: &mut dyn FnMut(u64)) -> Plan {
     let mut tries = 0;
     smallest_failing_plan(plan, &mut |candidate| {

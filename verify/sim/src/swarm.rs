@@ -1,8 +1,9 @@
 //! Draws a plan from a seed (swarm testing).
 //!
-//! Many runs with a few kinds of fault each find more bugs than runs with all kinds, because faults mask each other: a
-//! host that is always partitioned never fills its queues (Groce and others, "Swarm Testing", ISSTA 2012). So each seed
-//! draws its kinds of fault, the size of the overlay, and the properties of network and clients.
+//! Many runs with a few kinds of fault each find more bugs than runs with all kinds, because faults mask each
+//! other: a host that is always partitioned never fills its queues (Groce and others, "Swarm Testing", ISSTA
+//! 2012). So each seed draws its kinds of fault, the size of the overlay,
+//! and the properties of network and clients.
 
 mod files;
 mod laptops;
@@ -36,7 +37,8 @@ pub struct Overrides {
     pub quiet: bool,
     /// Whether hosts are shut down, sleep, leave and join.
     pub laptops: Option<bool>,
-    /// Whether the clients put and remove files. Such plans are drawn differently, and ignore `partition_ms` and `laptops`.
+    /// Whether the clients put and remove files.
+    /// Such plans are drawn differently, and ignore `partition_ms` and `laptops`.
     pub files: bool,
 }
 
@@ -175,10 +177,10 @@ pub(crate) fn keep_an_inviter(plan: &mut Plan) {
     }
 }
 
-/// Draws how much of the replication log is kept. Two in three plans keep so little that logs are truncated and state
-/// transfers happen; in one of three, writes travel along a tree even among a few hosts; in one of three, causal clocks
-/// with a few generations are first sent as compact sketches. Uses a random stream of its own, so that other draws stay
-/// the same.
+/// Draws how much of the replication log is kept. Two in three plans keep so little that logs are truncated
+/// and state transfers happen; in one of three, writes travel along a tree even among a few hosts; in one of
+/// three, causal clocks with a few generations are first sent as compact sketches.
+/// Uses a random stream of its own, so that other draws stay the same.
 fn draw_state(seed: u64) -> StatePlan {
     let mut rng = ChaCha8Rng::seed_from_u64(seed);
     rng.set_stream(2);

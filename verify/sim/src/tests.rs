@@ -1,5 +1,5 @@
-//! Complete runs: seeds that must pass, repeatable trace hashes, and deliberately buggy nodes (mutants) that must be
-//! detected.
+//! Complete runs: seeds that must pass, repeatable trace hashes, and deliberately buggy nodes (mutants) that
+//! must be detected.
 
 mod determinism;
 mod files;

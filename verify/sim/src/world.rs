@@ -1,9 +1,9 @@
 //! The simulated world: time, machines, disks, network, clients and faults.
 //!
-//! It drives the daemon's own [`Node`] in the same way as the daemon's driver: one input, then all outputs, then sleep
-//! until the deadline or the next input; after a pause first the queued frames and the duration of the pause, then the
-//! timers. Every frame passes through the real codec. Nothing reads a clock or calls the operating system, and all
-//! randomness comes from the plan's seed, so a plan determines its run exactly.
+//! It drives the daemon's own [`Node`] in the same way as the daemon's driver: one input, then all outputs,
+//! then sleep until the deadline or the next input; after a pause first the queued frames and the duration of
+//! the pause, then the timers. Every frame passes through the real codec. Nothing reads a clock or calls the
+//! operating system, and all randomness comes from the plan's seed, so a plan determines its run exactly.
 
 mod clients;
 mod disk;
@@ -74,7 +74,8 @@ pub struct World {
     promoted_readers: BTreeSet<Host>,
     /// Number of disks that were damaged or abandoned.
     disks_lost: u64,
-    /// For each host, the values of which its latest commit saves a copy before a state transfer replaces them.
+    /// For each host, the values of which its latest commit saves a copy before a state transfer replaces
+    /// them.
     saved: BTreeMap<Host, Vec<LostWrite>>,
     /// The request behind each acknowledged write.
     pub(crate) written: BTreeMap<Dot, Request>,
@@ -361,7 +362,8 @@ impl World {
                 if self.is_alive(host, process) {
                     self.stop(host, Stop::Clean);
                     if self.stage != Stage::Faults {
-                        // The host's process was still shutting down when the faults ended, so restart it now.
+                        // The host's process was still shutting down when the faults ended,
+                        // so restart it now.
                         self.restart_or_abandon(host);
                         self.run_admin_tasks();
                     }
@@ -578,7 +580,8 @@ impl World {
         let machine = &mut self.machines[host.index()];
         let Some(deadline) = machine.node.as_ref().and_then(|node| node.next_deadline()) else { return };
         let at = (deadline - machine.booted).max(self.now);
-        // Keep a tick that is already scheduled earlier: it will find no timer due and schedule the next tick.
+        // Keep a tick that is already scheduled earlier: it will find no timer due and schedule the next
+        // tick.
         if machine.tick_at.is_some_and(|due| due <= at + Duration::from_micros(TIMER_DELAY_US.end)) {
             return;
         }

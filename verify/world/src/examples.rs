@@ -1,4 +1,5 @@
-//! Encoded examples: values as a release has written them, which every later release must decode to the same meaning.
+//! Encoded examples: values as a release has written them, which every later release must decode to the same
+//! meaning.
 //!
 //! A file of examples has two lines for each, and comments after `#`:
 //!

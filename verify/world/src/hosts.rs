@@ -17,13 +17,15 @@ pub enum Due<I, E> {
     Event(E),
 }
 
-/// Hosts in virtual time, numbered from 0. Each runs at most one process, which has one protocol core (state machine).
+/// Hosts in virtual time, numbered from 0. Each runs at most one process,
+/// which has one protocol core (state machine).
 pub struct Hosts<C: Core, E> {
     now: Moment,
     rng: ChaCha8Rng,
     hosts: Vec<Host<C, E>>,
     index: BTreeMap<NodeId, usize>,
-    /// Scheduled events, each with its host and a number (the epoch) that identifies the process it is meant for.
+    /// Scheduled events, each with its host and a number (the epoch) that identifies the process it is meant
+    /// for.
     events: Queue<(usize, u64, E)>,
     ticks: BTreeSet<(Moment, usize)>,
     timers_late_us: Range<u64>,
@@ -39,8 +41,8 @@ struct Host<C: Core, E> {
 }
 
 impl<C: Core, E> Hosts<C, E> {
-    /// Creates an empty set of hosts. Each timer fires late by a random number of microseconds from `timers_late_us`, as in
-    /// a real process, or on time if that range is empty.
+    /// Creates an empty set of hosts. Each timer fires late by a random number of microseconds from
+    /// `timers_late_us`, as in a real process, or on time if that range is empty.
     pub fn new(seed: u64, timers_late_us: Range<u64>) -> Self {
         Hosts {
             // The clock starts above zero, as a real monotonic clock does when a process starts.
@@ -108,7 +110,8 @@ impl<C: Core, E> Hosts<C, E> {
         self.hosts[host].suspended.get_or_insert_default();
     }
 
-    /// Resumes the host's process (SIGCONT). Returns the inputs and events queued since its suspension, in order.
+    /// Resumes the host's process (SIGCONT).
+    /// Returns the inputs and events queued since its suspension, in order.
     pub fn resume(&mut self, host: usize) -> Vec<Due<C::Input, E>> {
         let due = self.hosts[host].suspended.take().unwrap_or_default();
         self.schedule_tick(host);
@@ -183,8 +186,9 @@ impl<C: Core, E> Hosts<C, E> {
         deadline.is_some_and(|at| at <= self.now)
     }
 
-    /// Advances the clock to the next event or tick, at most to `end`, and returns that event or tick with its host. Events
-    /// come before ticks of the same time, because a process reads its sockets before it runs its timers.
+    /// Advances the clock to the next event or tick, at most to `end`, and returns that event or tick with
+    /// its host. Events come before ticks of the same time, because a process reads its sockets before it
+    /// runs its timers.
     pub(crate) fn next(&mut self, end: Moment) -> Option<(usize, Due<C::Input, E>)> {
         loop {
             let event = self.events.next_at();

@@ -1,8 +1,9 @@
 //! Runs protocol cores (state machines without I/O) in virtual time, for tests and measurements.
 //!
-//! A simulated world implements [`World`]: the effect of each output of a core on the network and the disks, and of
-//! each event on a host. Its [`Hosts`] have everything that all worlds share: the clock, the processes, and the queue of events
-//! and deadlines. Nothing reads a real clock, and all randomness comes from the seed, so equal seeds give equal runs.
+//! A simulated world implements [`World`]: the effect of each output of a core on the network and the disks,
+//! and of each event on a host. Its [`Hosts`] have everything that all worlds share: the clock, the
+//! processes, and the queue of events and deadlines. Nothing reads a real clock, and all randomness comes
+//! from the seed, so equal seeds give equal runs.
 
 pub mod examples;
 mod hosts;
@@ -14,7 +15,8 @@ pub use queue::Queue;
 use chinwag_base::{Core, Moment};
 use std::time::Duration;
 
-/// Maximum number of consecutive ticks after which a core's deadline may still be expired. More indicate a busy loop.
+/// Maximum number of consecutive ticks after which a core's deadline may still be expired.
+/// More indicate a busy loop.
 const CONSECUTIVE_TICKS_MAX: usize = 10;
 
 /// A simulation of hosts, and of the network and disks between them, in virtual time.
@@ -31,8 +33,8 @@ pub trait World {
     /// Executes a due event of a running host.
     fn on_event(&mut self, host: usize, event: Self::Event);
 
-    /// Passes an input to a host's core and performs the outputs. The input waits if the process is suspended, and is lost
-    /// if the host has no process.
+    /// Passes an input to a host's core and performs the outputs. The input waits if the process is
+    /// suspended, and is lost if the host has no process.
     fn handle(&mut self, host: usize, input: <Self::Core as Core>::Input) {
         self.feed(host, input);
         self.perform_all(host);
@@ -43,7 +45,8 @@ pub trait World {
         self.hosts().feed(host, input);
     }
 
-    /// Starts a process with `core` on the host, replacing any current process, and performs the core's first outputs.
+    /// Starts a process with `core` on the host, replacing any current process,
+    /// and performs the core's first outputs.
     fn start(&mut self, host: usize, core: Self::Core) {
         self.hosts().start(host, core);
         self.perform_all(host);
@@ -57,7 +60,8 @@ pub trait World {
         self.hosts().schedule_tick(host);
     }
 
-    /// Executes the next event or tick that is due by `end`. If there is none, moves the clock to `end` and returns false.
+    /// Executes the next event or tick that is due by `end`.
+    /// If there is none, moves the clock to `end` and returns false.
     ///
     /// # Panics
     /// If a core's deadline stays expired after several ticks.
@@ -100,7 +104,8 @@ pub trait World {
     /// Runs until the condition holds, and returns the time that this took.
     ///
     /// # Panics
-    /// If the condition doesn't hold within `limit`. The message includes `what`, which describes the condition.
+    /// If the condition doesn't hold within `limit`.
+    /// The message includes `what`, which describes the condition.
     fn run_until(&mut self, limit: Duration, what: &str, holds: impl Fn(&Self) -> bool) -> Duration {
         self.try_run_until(limit, holds).unwrap_or_else(|| panic!("not within {limit:?}: {what}"))
     }

@@ -4,7 +4,8 @@ use chinwag_base::Moment;
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
 
-/// Events in time order; those of equal times in insertion order. The heap orders small index entries, not the events.
+/// Events in time order; those of equal times in insertion order.
+/// The heap orders small index entries, not the events.
 #[derive(Debug)]
 pub struct Queue<T> {
     /// The time, the serial number and the index in `events` of each queued event.

@@ -1,4 +1,5 @@
-//! Every sequence of up to four grants, evictions, leaves and rejoins of one machine, against a plain model of its rights.
+//! Every sequence of up to four grants, evictions, leaves and rejoins of one machine,
+//! against a plain model of its rights.
 
 use super::{AccessChange, AccessList};
 use crate::{Grant, Keypair, Removal, Role, WallTime};
@@ -50,8 +51,8 @@ impl Model {
     }
 }
 
-/// Checks `list` against `models`, then recurses into every possible next change; returns the number of states visited.
-/// `models` has one entry per key that the machine has had, the current key last.
+/// Checks `list` against `models`, then recurses into every possible next change; returns the number of
+/// states visited. `models` has one entry per key that the machine has had, the current key last.
 fn explore(keys: &[Signed], list: &AccessList, models: &[Model], steps: usize) -> usize {
     for (signed, model) in keys.iter().zip(models) {
         assert_eq!(list.grant(&signed.invited).ok().map(Grant::role), model.role(), "{models:?}");

@@ -27,7 +27,8 @@ impl AutostartFlag {
         switch::check_manager(&data).map_err(|failure| failure.because("nothing was changed"))
     }
 
-    /// Turns autostart on for `daemon` if the flag or the person at the terminal says so. Without either, prints the command.
+    /// Turns autostart on for `daemon` if the flag or the person at the terminal says so.
+    /// Without either, prints the command.
     pub(in crate::commands) async fn offer(
         &self,
         context: &mut Context,

@@ -51,7 +51,8 @@ pub(super) fn read(autostart: &Autostart) -> Result<Option<String>, Failure> {
     autostart.read().map_err(failed(format!("cannot read {}", autostart.location())))
 }
 
-/// Installs the entry, and runs the daemon by it. After an error, the entry and the daemon are as they were before.
+/// Installs the entry, and runs the daemon by it.
+/// After an error, the entry and the daemon are as they were before.
 pub(super) async fn on(context: &mut Context, data: &Path, detail: Detail) -> Result<(), Abort> {
     check_manager(data)?;
     let background = Background::new(DaemonArgs { data: Some(data.to_owned()), ..DaemonArgs::default() })?;
@@ -160,7 +161,8 @@ fn lost_settings_warning(settings: &[Setting]) -> Option<String> {
     })
 }
 
-/// Saves the settings that a running daemon has from its command line, such as `chinwag daemon --listen`. The entry has no flags.
+/// Saves the settings that a running daemon has from its command line, such as `chinwag daemon --listen`.
+/// The entry has no flags.
 fn save_flags(context: &mut Context, daemon: &Entry, current: &Settings) -> Result<(), Abort> {
     let file = config::file_path(&daemon.data, None);
     if current.file.as_deref().map(daemon::canonical) != Some(daemon::canonical(&file)) {
@@ -200,8 +202,8 @@ async fn hand_over(
     }
 }
 
-/// Restores the entry's text from `before`, and starts the daemon `was_running` if it has been stopped. Adds the result to
-/// `failure`.
+/// Restores the entry's text from `before`, and starts the daemon `was_running` if it has been stopped.
+/// Adds the result to `failure`.
 fn roll_back(
     failure: Failure,
     autostart: &Autostart,

@@ -10,9 +10,10 @@ use std::path::Path;
 
 /// Show the overlay's root code
 ///
-/// With the root code, `chinwag evict --root` evicts any member from any machine, even the only admin. `chinwag init` shows
-/// it once. This command works only if the root key is on this disk: after `chinwag init --keep-root`, or if the daemon has
-/// created the overlay unattended. Write the code down, then remove the key: a thief of this machine could use it too.
+/// With the root code, `chinwag evict --root` evicts any member from any machine, even the only admin.
+/// `chinwag init` shows it once. This command works only if the root key is on this disk: after
+/// `chinwag init --keep-root`, or if the daemon has created the overlay unattended.
+/// Write the code down, then remove the key: a thief of this machine could use it too.
 #[derive(Debug, clap::Args)]
 #[command(
     after_help = "Examples:\n  chinwag config root-code\n  chinwag config root-code --remove  # asks for the code"
@@ -66,7 +67,8 @@ impl RootCodeArgs {
     }
 }
 
-/// Reads a root code from standard input, which keeps the code out of the shell's history. A terminal doesn't echo it.
+/// Reads a root code from standard input, which keeps the code out of the shell's history.
+/// A terminal doesn't echo it.
 pub(crate) fn read_code(context: &mut Context) -> Result<String, Abort> {
     let mut code = String::new();
     if io::stdin().is_terminal() {
@@ -92,7 +94,8 @@ fn require_code(line: &str) -> Result<String, Failure> {
     }
 }
 
-/// Reads a line from a terminal in raw mode, which leaves line editing and Ctrl-C to the program. `None` if it is cancelled.
+/// Reads a line from a terminal in raw mode, which leaves line editing and Ctrl-C to the program.
+/// `None` if it is cancelled.
 fn read_raw_line(input: impl BufRead) -> io::Result<Option<String>> {
     const CTRL_C: u8 = 0x03;
     const CTRL_D: u8 = 0x04;

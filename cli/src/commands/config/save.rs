@@ -10,12 +10,13 @@ use chinwag_api::{Client, Failure, Kind, Setting, SettingSource, Settings};
 use chinwag_base::key::printable;
 use std::path::PathBuf;
 
-/// Saves the settings that `up`, `init` or `join` was given, before the command starts the daemon of `args`. `selected` is the
-/// running daemon that the command has selected instead. The name in `args` is saved only for a daemon that is not running.
+/// Saves the settings that `up`, `init` or `join` was given, before the command starts the daemon of `args`.
+/// `selected` is the running daemon that the command has selected instead.
+/// The name in `args` is saved only for a daemon that is not running.
 ///
 /// # Errors
-/// If a daemon of another name runs on the data directory, the file is invalid or can't be written, a given address can't be
-/// bound, or a running daemon doesn't reload the file. The file is unchanged then.
+/// If a daemon of another name runs on the data directory, the file is invalid or can't be written, a given
+/// address can't be bound, or a running daemon doesn't reload the file. The file is unchanged then.
 pub(crate) async fn save(
     flags: &SettingFlags,
     args: &DaemonArgs,
@@ -100,7 +101,8 @@ impl SavedChanges {
         Ok(())
     }
 
-    /// Restores the file and fails if a changed setting has an address that can't be bound. The daemon would only wait for it.
+    /// Restores the file and fails if a changed setting has an address that can't be bound.
+    /// The daemon would only wait for it.
     pub(super) async fn undo_if_unusable(&self) -> Result<(), Failure> {
         let Ok(Settings { unusable, .. }) = &self.settings else { return Ok(()) };
         let Some(why) = self.names.iter().find_map(|name| unusable.get(name)) else { return Ok(()) };

@@ -10,8 +10,8 @@ use clap::builder::PossibleValuesParser;
 
 /// List the settings, and where each value comes from
 ///
-/// The source is default, file, environment or flag; each overrides those before it. The values are those of the running
-/// daemon, or else those with which a daemon would start.
+/// The source is default, file, environment or flag; each overrides those before it.
+/// The values are those of the running daemon, or else those with which a daemon would start.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Examples:\n  chinwag config show\n  chinwag config show listen  # only the value")]
 pub(super) struct ShowArgs {

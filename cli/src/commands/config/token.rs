@@ -7,8 +7,9 @@ use std::path::Path;
 
 /// Show the token with which other programs use --http
 ///
-/// The read token allows reading keys, services and metrics. The write token also allows writing keys and registering this
-/// member's services. Neither can invite, evict or run a command. Each daemon has its own tokens.
+/// The read token allows reading keys, services and metrics. The write token also allows writing keys and
+/// registering this member's services. Neither can invite, evict or run a command.
+/// Each daemon has its own tokens.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Examples:
   chinwag config token

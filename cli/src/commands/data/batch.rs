@@ -79,7 +79,8 @@ impl BatchArgs {
         let mut numbers = Vec::new();
         let mut bytes_read = 0;
         while let Some(line) = lines.next_line()? {
-            // Enforce the daemon's limits here too, so that endless input is refused before it fills the memory.
+            // Enforce the daemon's limits here too, so that endless input is refused before it fills the
+            // memory.
             let Line { number, bytes, .. } = &line;
             bytes_read += bytes.len();
             if ops.len() == BATCH_OPS_MAX || bytes_read > API_BODY_BYTES_MAX {

@@ -5,8 +5,8 @@ use chinwag_api::{CompactQuery, Compacted, Exit, human};
 
 /// Reclaim disk space
 ///
-/// The store's file never shrinks by itself. This rewrites it, and keeps only the history that other members still need.
-/// Writes wait until it is done.
+/// The store's file never shrinks by itself. This rewrites it, and keeps only the history that other members
+/// still need. Writes wait until it is done.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Examples:
   chinwag data compact")]

@@ -8,8 +8,9 @@ use chinwag_api::{Cell, Cells, CellsQuery, Client, Exit};
 
 /// Export keys as JSON lines
 ///
-/// Each line is what `get --json` prints for one key, with a checksum, so that `chinwag data import` can refuse a damaged
-/// or truncated file. Keys are read page by page, so the export is not an atomic snapshot. Exits with 1 if no key matches.
+/// Each line is what `get --json` prints for one key, with a checksum, so that `chinwag data import` can
+/// refuse a damaged or truncated file. Keys are read page by page, so the export is not an atomic snapshot.
+/// Exits with 1 if no key matches.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Examples:
   chinwag data export > backup.jsonl

@@ -12,17 +12,18 @@ use std::path::PathBuf;
 
 /// Import keys from `chinwag data export` or `consul kv export`
 ///
-/// The whole file is verified first. If it is damaged, truncated or empty, nothing is written and the exit code is 1. Lines
-/// without a `checksum`, such as those written by hand, are not verified.
+/// The whole file is verified first. If it is damaged, truncated or empty, nothing is written and the exit
+/// code is 1. Lines without a `checksum`, such as those written by hand, are not verified.
 ///
-/// Keys are written in batches. A key that already exists is an error, unless --existing says otherwise. The first error
-/// ends the import and names its line, and earlier batches stay written. To continue, run it again with `--existing skip`,
-/// or with `--existing overwrite` if the file has sets or maps of more than 256 values, which may have been written in part.
+/// Keys are written in batches. A key that already exists is an error, unless --existing says otherwise. The
+/// first error ends the import and names its line, and earlier batches stay written. To continue, run it
+/// again with `--existing skip`, or with `--existing overwrite` if the file has sets or maps of more than 256
+/// values, which may have been written in part.
 ///
-/// A value with a --ttl gets the time that it has left, or is omitted if it has expired. Values written with --ephemeral
-/// are skipped, and so are keys that another client writes during the import. A key that was in conflict gets all its values
-/// again. From Consul, flags other than 0 are skipped, and so are keys and values beyond chinwag's limits. If anything is
-/// skipped, its key is listed and the exit code is 1.
+/// A value with a --ttl gets the time that it has left, or is omitted if it has expired. Values written with
+/// --ephemeral are skipped, and so are keys that another client writes during the import. A key that was in
+/// conflict gets all its values again. From Consul, flags other than 0 are skipped, and so are keys and
+/// values beyond chinwag's limits. If anything is skipped, its key is listed and the exit code is 1.
 #[derive(Debug, clap::Args)]
 #[command(
     after_help = "Examples:\n  chinwag data import keys.jsonl --existing skip\n  consul kv export app/ | chinwag data import"

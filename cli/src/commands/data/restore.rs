@@ -8,15 +8,16 @@ use chinwag_api::{Existing, Exit, ImportQuery, Pattern};
 
 /// Restore keys from a snapshot
 ///
-/// Matching keys that were changed or deleted since the snapshot get their old values back, on all members. Keys that are
-/// not in the snapshot are left alone, and so are keys that another client writes during the restore.
+/// Matching keys that were changed or deleted since the snapshot get their old values back, on all members.
+/// Keys that are not in the snapshot are left alone, and so are keys that another client writes during the
+/// restore.
 ///
-/// The overwritten values are saved first, in a file for `chinwag data import`. After an error, run the same command again
-/// to continue.
+/// The overwritten values are saved first, in a file for `chinwag data import`.
+/// After an error, run the same command again to continue.
 ///
-/// A value with a --ttl gets the time that it has left, or is omitted if it has expired. Values written with --ephemeral
-/// are skipped. A key that was in conflict gets all its values again. If anything is skipped, its key is listed and the exit
-/// code is 1.
+/// A value with a --ttl gets the time that it has left, or is omitted if it has expired. Values written with
+/// --ephemeral are skipped. A key that was in conflict gets all its values again.
+/// If anything is skipped, its key is listed and the exit code is 1.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Examples:
   chinwag data restore latest 'app/*' --dry-run

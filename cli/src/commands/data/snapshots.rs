@@ -11,9 +11,9 @@ use serde::Serialize;
 
 /// List snapshots and recent deletes, or take a snapshot
 ///
-/// Once a day the daemon saves all keys to a file in its data directory, if any have changed. It keeps every snapshot for
-/// 24 hours, one a day for a week, and one a week for four more weeks. `chinwag data restore` restores keys from a
-/// snapshot.
+/// Once a day the daemon saves all keys to a file in its data directory, if any have changed. It keeps every
+/// snapshot for 24 hours, one a day for a week, and one a week for four more weeks.
+/// `chinwag data restore` restores keys from a snapshot.
 ///
 /// Also lists the last 10 deletes that were saved on this machine, each with the command that
 /// undoes it. A delete can be undone only on the machine that made it.

@@ -20,7 +20,8 @@ impl Selection {
     /// Lists the keys of each argument that has a wildcard. Any other argument is exactly one key.
     ///
     /// # Errors
-    /// `bad_request` for an invalid key, or for an argument that is only the beginning of keys, such as `cfg/`. It may be `cfg/$name` with an empty variable.
+    /// `bad_request` for an invalid key, or for an argument that is only the beginning of keys, such as
+    /// `cfg/`. It may be `cfg/$name` with an empty variable.
     pub(super) async fn resolve(client: &Client, args: &[Pattern]) -> Result<Self, Failure> {
         let mut selection = Selection::default();
         for arg in args {

@@ -32,7 +32,8 @@ pub(crate) struct SavedDelete {
     pub(crate) undo: String,
 }
 
-/// Returns the latest deletes that are saved in the data directory `data`, newest first, and the number of older ones.
+/// Returns the latest deletes that are saved in the data directory `data`, newest first,
+/// and the number of older ones.
 pub(crate) fn recent_deletes(data: &Path, out: &Output) -> (Vec<SavedDelete>, usize) {
     let files = undo::list(data, undo::DELETE_PREFIX);
     let describe = |file: &undo::UndoFile| {

@@ -11,8 +11,8 @@ use std::time::Duration;
 
 /// Show which members have a record
 ///
-/// A stray is a copy on a member that stood in for an owner, or was one. It is dropped once all owners have the
-/// record.
+/// A stray is a copy on a member that stood in for an owner, or was one.
+/// It is dropped once all owners have the record.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Examples:
   chinwag dht find motto --trace
@@ -38,8 +38,8 @@ enum Target<'a> {
     Blob(BlobHash),
 }
 
-/// Parses `/chinwag/cell/KEY`, `/chinwag/blob/HASH` or their short forms: 64 hexadecimal digits are a hash, other text
-/// is a key.
+/// Parses `/chinwag/cell/KEY`, `/chinwag/blob/HASH` or their short forms: 64 hexadecimal digits are a hash,
+/// other text is a key.
 fn parse_target(text: &str) -> Result<Target<'_>, Failure> {
     if let Some(key) = text.strip_prefix("/chinwag/cell/") {
         return Ok(Target::Cell(key));

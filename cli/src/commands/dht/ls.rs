@@ -8,8 +8,9 @@ use chinwag_base::key::printable;
 
 /// List the records that this member stores
 ///
-/// RANK is the number of members that are nearer to the record. A stray is a record that this member no longer owns; it is
-/// dropped once all owners have it. Exits with 7 if the list is empty and members are offline.
+/// RANK is the number of members that are nearer to the record. A stray is a record that this member no
+/// longer owns; it is dropped once all owners have it.
+/// Exits with 7 if the list is empty and members are offline.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Examples:
   chinwag dht ls")]

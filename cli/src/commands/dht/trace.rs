@@ -47,7 +47,8 @@ fn format_rtt(us: u64) -> String {
     if us < 950 { format!("{us} µs") } else { human::duration_ms(us as f64 / 1_000.0) }
 }
 
-/// Draws a bar from the request to the response: `   ├─────●`. Without a response, the bar is dashed up to the right edge.
+/// Draws a bar from the request to the response: `   ├─────●`.
+/// Without a response, the bar is dashed up to the right edge.
 fn response_time_bar(after_us: u64, took_us: Option<u64>, whole_us: u64) -> String {
     let column =
         |us: u64| (us.min(whole_us) as u128 * (TIME_AXIS_WIDTH - 2) as u128 / whole_us as u128) as usize;

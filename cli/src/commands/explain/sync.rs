@@ -8,7 +8,8 @@ use chinwag_base::key::printable;
 /// The most keys that the text output lists; `--json` lists up to a thousand.
 const KEYS_SHOWN_MAX: usize = 20;
 
-/// Compares the daemon with `member`. Returns `None` if the member is the daemon itself or is not connected to it.
+/// Compares the daemon with `member`. Returns `None` if the member is the daemon itself or is not connected
+/// to it.
 pub(super) async fn compare(client: &Client, member: &Member) -> Result<Option<Diff>, Failure> {
     if member.is_self || member.via.is_none() {
         return Ok(None);

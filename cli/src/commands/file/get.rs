@@ -19,11 +19,13 @@ use std::time::{Duration, Instant};
 
 /// Fetch files and folders by their names or hashes
 ///
-/// A file or folder appears only once all of it has arrived and is verified, with the time and the permissions of the original.
-/// After an interruption, the same command continues where it stopped. Only a file that --output names is replaced; it keeps its
-/// permissions, and a symbolic link is followed. A folder is never replaced or merged.
+/// A file or folder appears only once all of it has arrived and is verified, with the time and the
+/// permissions of the original. After an interruption, the same command continues where it stopped. Only a
+/// file that --output names is replaced; it keeps its permissions, and a symbolic link is followed.
+/// A folder is never replaced or merged.
 ///
-/// With -o -, a folder is a tar archive. On a terminal, control characters are escaped and binary content is refused.
+/// With -o -, a folder is a tar archive. On a terminal, control characters are escaped and binary content is
+/// refused.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Examples:
   chinwag file get film.mkv photos
@@ -115,7 +117,8 @@ impl GetArgs {
         }
     }
 
-    /// Writes the file to `path`. Returns its length, and the number of bytes that an earlier attempt had fetched.
+    /// Writes the file to `path`. Returns its length, and the number of bytes that an earlier attempt had
+    /// fetched.
     async fn save(
         &self,
         client: &Client,
@@ -129,7 +132,8 @@ impl GetArgs {
         let mut destination = Destination::open(path, attributes).map_err(failed)?;
         let mut resumed = 0;
         if let Some(mut earlier) = destination.earlier_bytes() {
-            // If the file is unavailable, the daemon's error for it says more than that for one of its manifests.
+            // If the file is unavailable, the daemon's error for it says more than that for one of its
+            // manifests.
             client.get_file(hash, 0, timeout_ms).await?;
             resumed = client.verified_prefix(hash, &mut earlier, timeout_ms).await?;
             destination.truncate(resumed).map_err(failed)?;

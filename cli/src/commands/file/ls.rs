@@ -9,8 +9,8 @@ use chinwag_base::key::printable;
 
 /// List the files
 ///
-/// COPIES is the fewest copies on online members of any chunk in a sample; ? if the members didn't answer in time. A name
-/// that was put concurrently has several rows.
+/// COPIES is the fewest copies on online members of any chunk in a sample; ? if the members didn't answer in
+/// time. A name that was put concurrently has several rows.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Examples:
   chinwag file ls

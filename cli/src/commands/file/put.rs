@@ -15,8 +15,8 @@ use std::path::{Path, PathBuf};
 
 /// Store files and folders under their names
 ///
-/// A file of the same name is replaced, and can be restored for a week. An interrupted put stores no file. If a file changes
-/// meanwhile, the put fails; if it only grows, its initial length is stored.
+/// A file of the same name is replaced, and can be restored for a week. An interrupted put stores no file.
+/// If a file changes meanwhile, the put fails; if it only grows, its initial length is stored.
 ///
 /// A folder is stored as a whole. It may contain files, folders, and symbolic links that stay within it.
 #[derive(Debug, clap::Args)]
@@ -81,8 +81,8 @@ fn name_failure(path: &Path, why: String) -> Failure {
         .hint(format!("chinwag file put {} --as NAME", text::argument(path)))
 }
 
-/// The paths that match a pattern, because the shells of Windows don't expand it; `None` if there are none. As in other shells, a
-/// wildcard doesn't match the dot of a hidden file.
+/// The paths that match a pattern, because the shells of Windows don't expand it; `None` if there are none.
+/// As in other shells, a wildcard doesn't match the dot of a hidden file.
 fn expand(path: &Path) -> Option<Vec<PathBuf>> {
     let pattern: Pattern = normalize_name(path.file_name()?.to_str()?).parse().ok()?;
     if pattern.literal().is_some() || path.symlink_metadata().is_ok() {
@@ -98,7 +98,8 @@ fn expand(path: &Path) -> Option<Vec<PathBuf>> {
     (!paths.is_empty()).then_some(paths)
 }
 
-/// Opens a file, a folder, or standard input for `-`. Adds its length and its attributes to `query`, as far as it has them.
+/// Opens a file, a folder, or standard input for `-`.
+/// Adds its length and its attributes to `query`, as far as it has them.
 fn open(path: &Path, name: &FileName, query: &mut FilePutQuery) -> io::Result<Box<dyn Read + Send>> {
     if path == Path::new("-") {
         return Ok(Box::new(chinwag_os::stdio::stdin_file()?));

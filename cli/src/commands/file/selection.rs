@@ -5,8 +5,9 @@ use crate::exit::Abort;
 use chinwag_api::file::normalize_name;
 use chinwag_api::{Client, Exit, Failure, FilesQuery, Kind, Pattern};
 
-/// The names that the arguments select, each once. An argument without a wildcard is one name, whether its file exists or not.
-/// As in a shell, a wildcard doesn't match the dot of a hidden file: any member can put a `.bashrc`.
+/// The names that the arguments select, each once. An argument without a wildcard is one name, whether its
+/// file exists or not. As in a shell, a wildcard doesn't match the dot of a hidden file:
+/// any member can put a `.bashrc`.
 ///
 /// # Errors
 /// `no_such_key` if a pattern matches no file.
@@ -37,7 +38,8 @@ pub(super) async fn names(
     Ok(names)
 }
 
-/// Runs `action` on each item. A failure is printed and decides the exit code; the other items follow, unless they would fail too.
+/// Runs `action` on each item. A failure is printed and decides the exit code; the other items follow, unless
+/// they would fail too.
 pub(super) async fn for_each<T>(
     context: &mut Context,
     items: &[T],

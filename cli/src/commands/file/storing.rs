@@ -15,7 +15,8 @@ pub(super) struct StoreArgs {
     /// Remove the file after this time, such as 2h or 7d [default: keep it]
     #[arg(long, value_name = "TIME", value_parser = duration::ttl)]
     ttl: Option<Duration>,
-    /// Wait until this many members have stored each chunk [default: a majority of its owners that are online and have room]
+    /// Wait until this many members have stored each chunk [default:
+    /// a majority of its owners that are online and have room]
     ///
     /// `all` and `majority` count offline members too; `online` does not.
     #[arg(long, value_name = "N|all|majority|online")]

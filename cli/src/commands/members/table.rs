@@ -7,7 +7,8 @@ use chinwag_api::{FormerMember, GrantRow, Member, MemberState, human};
 use chinwag_base::key::printable;
 use std::io;
 
-/// A table column: its heading, its alignment, and a function that formats a member's cell if the value is known.
+/// A table column: its heading, its alignment, and a function that formats a member's cell if the value is
+/// known.
 type Column = (&'static str, Align, fn(&Member, Option<&GrantRow>) -> Option<String>);
 
 const COLUMNS: [Column; 12] = [

@@ -1,7 +1,7 @@
 //! A watch that keeps a file equal to a key, or runs a command.
 //!
-//! A change only wakes the watch, which then reads the current state. So changes may be merged, and a lost connection loses nothing.
-//! An edit of the file stays until the key changes, and then remains in a copy.
+//! A change only wakes the watch, which then reads the current state. So changes may be merged, and a lost
+//! connection loses nothing. An edit of the file stays until the key changes, and then remains in a copy.
 
 use super::{is_away, wait_for_restart};
 use crate::commands::get::{register, write_to};
@@ -31,7 +31,8 @@ const RETRY_DELAY_MAX: Duration = Duration::from_secs(60);
 pub(super) struct EffectArgs {
     /// Write the key to this file, as `get --output` does; a deleted key leaves the file
     ///
-    /// The old file is kept as a hidden copy if it has content that this watch has not written, or the value is empty.
+    /// The old file is kept as a hidden copy if it has content that this watch has not written,
+    /// or the value is empty.
     #[arg(long, value_name = "FILE")]
     to: Option<PathBuf>,
     /// Run this program, without a shell; with --to, only at the start and for a new value
@@ -69,8 +70,8 @@ impl EffectArgs {
 struct WatchAction {
     file: Option<WatchedFile>,
     command: Vec<OsString>,
-    /// Whether the command has yet to succeed for the file's content. It is true at the start, because an earlier watch may have ended
-    /// between the write and the command.
+    /// Whether the command has yet to succeed for the file's content. It is true at the start, because an
+    /// earlier watch may have ended between the write and the command.
     is_command_due: bool,
 }
 
@@ -101,7 +102,8 @@ impl WatchAction {
         }
     }
 
-    /// Writes the file and runs the command, as far as needed. Returns their results, and false if either has failed.
+    /// Writes the file and runs the command, as far as needed.
+    /// Returns their results, and false if either has failed.
     async fn act(&mut self, context: &mut Context, client: &Client) -> Result<(Vec<String>, bool), Abort> {
         let mut report = Vec::new();
         if let Some(file) = &mut self.file {
@@ -145,12 +147,14 @@ struct WatchedFile {
     /// The version and the value of the key at the last read.
     version: Option<Digest>,
     value: Option<Vec<u8>>,
-    /// Whether this watch has written `value` to the file. Otherwise it may be an edit that no other machine keeps.
+    /// Whether this watch has written `value` to the file.
+    /// Otherwise it may be an edit that no other machine keeps.
     has_written: bool,
 }
 
 impl WatchedFile {
-    /// Writes the key to the file, if the key has changed. Returns a line about that, also if the new value came from the file.
+    /// Writes the key to the file, if the key has changed. Returns a line about that, also if the new value
+    /// came from the file.
     async fn write(&mut self, context: &mut Context, client: &Client) -> Result<Option<String>, Abort> {
         let cell = client.cell(&self.key, &CellQuery { siblings: true, ..CellQuery::default() }).await?;
         let path = &self.path;

@@ -30,7 +30,8 @@ impl Palette {
         }
     }
 
-    /// Returns the text style for a member's state. In sync has no colour, so that the other states stand out.
+    /// Returns the text style for a member's state.
+    /// In sync has no colour, so that the other states stand out.
     pub(crate) fn word(self, kind: HealthKind) -> Style {
         let color = match kind {
             _ if self == Palette::None => return Style::new(),
@@ -140,7 +141,8 @@ impl<'a> Canvas<'a> {
 pub(crate) fn cut(text: &str, width: usize) -> String {
     let mut used = 0;
     let mut kept = String::new();
-    // The number of characters is limited too: combining marks have no width, and a letter can have thousands of them.
+    // The number of characters is limited too: combining marks have no width,
+    // and a letter can have thousands of them.
     for (n, letter) in text.chars().enumerate() {
         used += Span::raw(letter.encode_utf8(&mut [0; 4]) as &str).width();
         if used > width || n > 4 * width {

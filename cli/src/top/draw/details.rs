@@ -1,4 +1,5 @@
-//! The detail screens of `chinwag top`: the evidence about a member, the keys, the connectivity, and the help.
+//! The detail screens of `chinwag top`: the evidence about a member, the keys, the connectivity,
+//! and the help.
 
 use super::canvas::{BOLD, Canvas, FAINT, cut, sentence};
 use super::{lists, overview};
@@ -13,7 +14,8 @@ use chinwag_base::key::printable;
 use ratatui::style::{Modifier, Style};
 use ratatui::text::Span;
 
-/// Returns the daemon's reply for the detail screen. Without a reply, draws the error or the placeholder `asked`.
+/// Returns the daemon's reply for the detail screen.
+/// Without a reply, draws the error or the placeholder `asked`.
 fn detail_or_placeholder<'m>(
     canvas: &mut Canvas<'_>,
     model: &'m Model,
@@ -31,7 +33,8 @@ fn detail_or_placeholder<'m>(
     None
 }
 
-/// Draws a member's state, its health strip (a bar chart over time), and the failure detector's evidence, latest first.
+/// Draws a member's state, its health strip (a bar chart over time), and the failure detector's evidence,
+/// latest first.
 pub(super) fn evidence(canvas: &mut Canvas<'_>, model: &Model, first: usize, last: usize) {
     let Some(Detail::Evidence(explained)) =
         detail_or_placeholder(canvas, model, first, "Asking for the evidence…")

@@ -27,7 +27,8 @@ struct Entry {
     value: String,
 }
 
-/// Draws both lists in the lines `first..last`: side by side in a wide terminal, and else one above the other.
+/// Draws both lists in the lines `first..last`: side by side in a wide terminal,
+/// and else one above the other.
 pub(super) fn draw(canvas: &mut Canvas<'_>, model: &Model, first: usize, last: usize) {
     let width = canvas.width();
     let lines = last.saturating_sub(first);
@@ -39,7 +40,8 @@ pub(super) fn draw(canvas: &mut Canvas<'_>, model: &Model, first: usize, last: u
         writes.draw(canvas, model, (half + 4, width - half - 4), first, lines);
         return;
     }
-    // Each list gets half of the lines, and those that the other doesn't need. Fewer than four lines fit only one list.
+    // Each list gets half of the lines, and those that the other doesn't need.
+    // Fewer than four lines fit only one list.
     let share = if lines < 4 { lines } else { lines.div_ceil(2).max(lines.saturating_sub(writes.lines())) };
     let upper = incidents.lines().min(share);
     let used = upper + usize::from(upper + writes.lines() < lines);
@@ -81,7 +83,8 @@ impl List {
         List { heading: "WHAT HAPPENED", placeholder: "nothing in the last 15 minutes", entries }
     }
 
-    /// The writes up to the displayed moment. The live view includes writes that are newer than the history's last second.
+    /// The writes up to the displayed moment.
+    /// The live view includes writes that are newer than the history's last second.
     fn of_writes(model: &Model) -> Self {
         let entry = |write: &LatestWrite| Entry {
             unix_s: write.at_unix_ms / 1_000,
@@ -130,7 +133,8 @@ impl List {
     }
 }
 
-/// Draws a list row: a time, a text, and a right-aligned value. The text is truncated before it reaches the value.
+/// Draws a list row: a time, a text, and a right-aligned value.
+/// The text is truncated before it reaches the value.
 pub(super) fn draw_list_row(
     canvas: &mut Canvas<'_>,
     (x, width): (usize, usize),

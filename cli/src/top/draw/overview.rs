@@ -10,7 +10,8 @@ use chinwag_base::{HealthKind, MemberHealth};
 use ratatui::style::Modifier;
 use ratatui::text::Span;
 
-/// The smallest terminal width at which the phi-accrual value and the round-trip time are shown, and the lists are side by side.
+/// The smallest terminal width at which the phi-accrual value and the round-trip time are shown, and the
+/// lists are side by side.
 pub(super) const WIDE_LAYOUT_COLUMNS: usize = 110;
 /// The smallest terminal width at which the last minute has its own health strip (a bar chart over time).
 const MEDIUM_LAYOUT_COLUMNS: usize = 80;
@@ -75,8 +76,8 @@ impl Columns {
     }
 }
 
-/// The time axis of a health strip: `columns` columns of `step` seconds each, the last of which contains the second `end`.
-/// Columns begin at multiples of `step`, so that they don't change as time passes.
+/// The time axis of a health strip: `columns` columns of `step` seconds each, the last of which contains the
+/// second `end`. Columns begin at multiples of `step`, so that they don't change as time passes.
 #[derive(Clone, Copy)]
 struct TimeScale {
     columns: u64,
@@ -111,7 +112,8 @@ impl TimeScale {
     }
 }
 
-/// Draws the overview in the lines `first..last`. If space is short, the lists are dropped first and the summary last.
+/// Draws the overview in the lines `first..last`.
+/// If space is short, the lists are dropped first and the summary last.
 pub(super) fn draw(canvas: &mut Canvas<'_>, model: &Model, first: usize, last: usize) -> u64 {
     let summary = model.summary();
     let y = sentence(canvas, first, &summary.heading, &summary.line);

@@ -1,8 +1,9 @@
 //! The arrival times of leases, in a form that is small enough to store regularly.
 //!
-//! A generation numbers its writes in order, so the arrival of one dot proves that all lower ones had been written by then.
-//! Arrivals are rounded up, by at most an eighth of their age, and only the highest dot of each rounded time is kept. A million
-//! leases of one writer take a few hundred entries, and no lease seems older than it is.
+//! A generation numbers its writes in order, so the arrival of one dot proves that all lower ones had been
+//! written by then. Arrivals are rounded up, by at most an eighth of their age, and only the highest dot of
+//! each rounded time is kept. A million leases of one writer take a few hundred entries, and no lease seems
+//! older than it is.
 
 use super::{LeaseExpiry, LeaseIndex};
 use crate::Dot;
@@ -12,8 +13,8 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// The ages of a replica's leases, stored for its next process. An outdated or missing copy only delays the deletion of
-/// expired values.
+/// The ages of a replica's leases, stored for its next process. An outdated or missing copy only delays the
+/// deletion of expired values.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LeaseAges {
     uptime: Uptime,
@@ -55,8 +56,8 @@ impl LeaseIndex {
     }
 }
 
-/// Rounds an arrival time up to a multiple of a power of two, by at most an eighth of its age. Coarser steps are multiples of
-/// finer steps, so rounding again at each restart adds no further error.
+/// Rounds an arrival time up to a multiple of a power of two, by at most an eighth of its age.
+/// Coarser steps are multiples of finer steps, so rounding again at each restart adds no further error.
 fn round_up_arrival(arrived: Uptime, now: Uptime) -> Uptime {
     let step = 1_u128 << (now.since(arrived).as_nanos() / 8).max(1).ilog2();
     Uptime::ZERO + Duration::from_nanos(arrived.since(Uptime::ZERO).as_nanos().next_multiple_of(step) as u64)

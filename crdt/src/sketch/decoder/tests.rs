@@ -22,7 +22,8 @@ fn sorted(mut items: Vec<u64>) -> Vec<u64> {
     items
 }
 
-/// Returns two sets and their difference. They share `both` items, and have `ours` and `theirs` further items.
+/// Returns two sets and their difference. They share `both` items,
+/// and have `ours` and `theirs` further items.
 fn difference(seed: u8, both: usize, ours: usize, theirs: usize) -> (Vec<u64>, Vec<u64>, Difference) {
     let ours_only = items(seed, both..both + ours);
     let theirs_only = items(seed, both + ours..both + ours + theirs);
@@ -61,9 +62,10 @@ fn decoding_needs_at_least_one_symbol() {
     assert_eq!(decoder.finish(), Err(SketchError::Undecoded));
 }
 
-/// Section 5 of Yang et al. 2024 derives 1.35 for large differences, and its simulations have a peak of 1.72 at d = 4. Over
-/// many seeds we measured 1.61 at d = 2, 1.76 at 4, the peak of 1.77 at 5, 1.73 at 10, 1.51 at 50, 1.45 at 100, 1.376 at 1,000
-/// and 1.359 at 10,000. Up to d = 100 this matches a model in which each item is in symbol i by an independent random choice.
+/// Section 5 of Yang et al. 2024 derives 1.35 for large differences, and its simulations have a peak of 1.72
+/// at d = 4. Over many seeds we measured 1.61 at d = 2, 1.76 at 4, the peak of 1.77 at 5, 1.73 at 10, 1.51 at
+/// 50, 1.45 at 100, 1.376 at 1,000 and 1.359 at 10,000. Up to d = 100 this matches a model in which each item
+/// is in symbol i by an independent random choice.
 /// The bounds are about four standard errors around these values.
 #[test]
 #[ignore = "slow"]
@@ -128,7 +130,8 @@ fn sketches_with_different_keys_do_not_decode() {
     }
 }
 
-/// An extra copy of an item makes decoding fail instead of giving a wrong difference. Removing the copies repairs the sketch.
+/// An extra copy of an item makes decoding fail instead of giving a wrong difference.
+/// Removing the copies repairs the sketch.
 #[test]
 fn a_sketch_with_a_duplicated_item_does_not_decode() {
     let set = items(5, 0..50);
@@ -162,14 +165,15 @@ fn an_item_in_the_wrong_symbols_is_inconsistent() {
         assert!(!decoder.is_decoded());
         assert_eq!(decoder.finish(), Err(SketchError::Inconsistent));
     };
-    // The item is in a symbol where it doesn't belong. The decoder detects this although the other symbols are still
-    // undecoded.
+    // The item is in a symbol where it doesn't belong. The decoder detects this although the other symbols
+    // are still undecoded.
     contradiction(&|symbols| symbols[elsewhere] = first);
     let mut decoder = Decoder::new(&ours);
     let full = sketch(KEY, LEN, &items(6, 2..500));
     assert_eq!(decoder.extend(&full.symbols()[..elsewhere]), Ok(()));
     assert_eq!(decoder.push(&first), Err(SketchError::Inconsistent));
-    // The item is in only one of its symbols, so peeling subtracts it from the other symbols and finds it there again.
+    // The item is in only one of its symbols, so peeling subtracts it from the other symbols and finds it
+    // there again.
     contradiction(&|symbols| symbols[0] += first);
     // The item is in all but one of its symbols.
     let symbols_of_one = sketch(KEY, LEN, &[one]);
@@ -277,8 +281,8 @@ proptest! {
 #[test]
 #[ignore = "slow"]
 fn requesting_symbols_in_rounds_fetches_few_more_than_needed() {
-    // Each case: the size of the difference, the symbols requested first, and the maximum mean ratio of requested to needed
-    // symbols.
+    // Each case: the size of the difference, the symbols requested first, and the maximum mean ratio of
+    // requested to needed symbols.
     let cases =
         [(2, 9, 3.6), (20, 23, 1.5), (200, 158, 1.25), (2_000, 1_508, 1.12), (200, 8, 1.4), (2_000, 8, 1.4)];
     for (d, first, most) in cases {

@@ -12,7 +12,8 @@ const LOOKUP_TIMEOUT: Duration = Duration::from_secs(2);
 /// The number of names that are checked. The others' lookups would crowd out those of dials.
 const CHECKED_MAX: usize = 8;
 
-/// Returns one finding for each of the first names. `hosts` has the member's name, which is `None` for this member.
+/// Returns one finding for each of the first names.
+/// `hosts` has the member's name, which is `None` for this member.
 pub(super) async fn findings(hosts: Vec<(Option<String>, HostAddress)>) -> Vec<Finding> {
     let check = |(member, host): (Option<String>, HostAddress)| async move {
         finding(member.as_deref(), &host, dns::resolve(&host, LOOKUP_TIMEOUT).await)

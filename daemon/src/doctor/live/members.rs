@@ -9,8 +9,8 @@ use chinwag_base::address::Transport;
 use chinwag_base::{Address, NodeId};
 use std::collections::BTreeMap;
 
-/// The consecutive anti-entropy timeouts with one peer from which the doctor reports that peer. A single timeout may just be a
-/// pause of the peer.
+/// The consecutive anti-entropy timeouts with one peer from which the doctor reports that peer.
+/// A single timeout may just be a pause of the peer.
 const EXCHANGE_TIMEOUTS_MIN: u32 = 2;
 
 /// Builds the finding, with a hint, for the problem that no member on another machine responds.

@@ -15,7 +15,8 @@ use std::time::Duration;
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 
-/// The maximum number of peers whose UDP port is probed: enough to distinguish a local firewall from a remote firewall.
+/// The maximum number of peers whose UDP port is probed: enough to distinguish a local firewall from a remote
+/// firewall.
 const PROBED_PEERS_MAX: usize = 8;
 /// Timeout for a connection from this machine to itself.
 const CONNECT_TIMEOUT: Duration = Duration::from_millis(700);
@@ -65,7 +66,8 @@ pub(super) fn udp_fault_finding(fault: &str) -> Finding {
     )
 }
 
-/// Names the permission for the local network, on a system that has one. A denial looks like unreachable hosts.
+/// Names the permission for the local network, on a system that has one.
+/// A denial looks like unreachable hosts.
 pub(super) fn local_network_finding() -> Option<Finding> {
     let message =
         "this system blocks the local network for a daemon that starts at login, until you allow it";

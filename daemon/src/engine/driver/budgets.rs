@@ -1,16 +1,18 @@
-//! Limits the driver's time for each peer's requests for log entries and cells (values of keys), and for duplicate entries that
-//! the peer sends.
+//! Limits the driver's time for each peer's requests for log entries and cells (values of keys), and for
+//! duplicate entries that the peer sends.
 //!
-//! Such frames are cheap for the peer to send, but take up to a millisecond to handle. So each lane of a peer has a token bucket
-//! of time, with a capacity of [`ANSWER_BURST_MS_MAX`] and a refill rate of [`ANSWER_TIME_PERCENT_MAX`] of real time. While a
-//! bucket is empty, the lane's frames wait in the inbox. A new connection doesn't refill the bucket.
+//! Such frames are cheap for the peer to send, but take up to a millisecond to handle. So each lane of a peer
+//! has a token bucket of time, with a capacity of [`ANSWER_BURST_MS_MAX`] and a refill rate of
+//! [`ANSWER_TIME_PERCENT_MAX`] of real time. While a bucket is empty, the lane's frames wait in the inbox.
+//! A new connection doesn't refill the bucket.
 
 use chinwag_base::limits::{ANSWER_BURST_MS_MAX, ANSWER_TIME_PERCENT_MAX};
 use chinwag_base::{Lane, Moment, NodeId};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// The maximum handling time that is charged for one frame. A longer handling time means that this process was paused.
+/// The maximum handling time that is charged for one frame.
+/// A longer handling time means that this process was paused.
 const CHARGE_MAX: Duration = Duration::from_millis(20);
 
 /// A peer and one of its lanes (probe, gossip or bulk stream).

@@ -1,4 +1,5 @@
-//! The driver's side of the network: turns network events into inputs of the node, and performs the node's sends and dials.
+//! The driver's side of the network: turns network events into inputs of the node, and performs the node's
+//! sends and dials.
 
 use super::budgets::Budgets;
 use crate::engine::gauges::Gauges;
@@ -69,7 +70,8 @@ impl Connections {
         self.transport.as_mut()?.1.try_next()
     }
 
-    /// Charges a peer for a frame whose handling began at `began`. A frame that brought nothing new also uses up its lane's budget.
+    /// Charges a peer for a frame whose handling began at `began`. A frame that brought nothing new also uses
+    /// up its lane's budget.
     pub(super) fn charge(&mut self, peer: NodeId, lane: Lane, began: Moment, is_redundant: bool) {
         let Some((_, inbox)) = &mut self.transport else { return };
         let took = clock::now().since(began);
@@ -79,7 +81,8 @@ impl Connections {
         }
     }
 
-    /// Resumes the lanes whose budget has refilled. Returns the time at which the next paused lane can resume.
+    /// Resumes the lanes whose budget has refilled.
+    /// Returns the time at which the next paused lane can resume.
     pub(super) fn resume_lanes(&mut self, now: Moment) -> Option<Moment> {
         let (_, inbox) = self.transport.as_mut()?;
         while let Some((peer, lane)) = self.budgets.pop_refilled(now) {
@@ -117,7 +120,8 @@ impl Connections {
                 let closed =
                     LogEvent::new(Level::Debug, "connection.closed").with("peer", reporter.name(&peer));
                 reporter.emit(closed.with("reason", reason.to_string()));
-                // A closed relay circuit is no evidence against the peer, because the relay may have closed it.
+                // A closed relay circuit is no evidence against the peer,
+                // because the relay may have closed it.
                 let reason = if path.is_some_and(|path| path.is_direct()) {
                     disconnect_cause(&reason)
                 } else {
@@ -189,8 +193,8 @@ impl Connections {
         self.are_contacts_stale = true;
     }
 
-    /// Adds the first few members to the contacts at once. Further ones wait for the next [`Connections::mark_contacts_stale`],
-    /// because each update costs libp2p-kad a pass over all buckets.
+    /// Adds the first few members to the contacts at once. Further ones wait for the next
+    /// [`Connections::mark_contacts_stale`], because each update costs libp2p-kad a pass over all buckets.
     pub(super) fn on_member_alive(&mut self) {
         self.are_contacts_stale |= self.contacts.len() < IMMEDIATE_CONTACTS_MAX;
     }
@@ -199,7 +203,8 @@ impl Connections {
     pub(super) fn update_routing(&mut self, membership: &chinwag_membership::Membership) {
         if std::mem::take(&mut self.are_contacts_stale) {
             let records = membership.alive_peers().filter_map(|peer| membership.record_of(&peer));
-            // A reader owns no records, so a lookup must not end at one. It is a client of Kademlia, in libp2p's terms.
+            // A reader owns no records, so a lookup must not end at one.
+            // It is a client of Kademlia, in libp2p's terms.
             let owners =
                 records.filter(|record| membership.role(record.grant()).is_some_and(Role::may_write));
             let contacts: Contacts =
@@ -228,7 +233,8 @@ impl Connections {
         self.listen_addresses.send_modify(|_| {});
     }
 
-    /// Queues a frame for sending. If the transport refuses the frame, returns the input that reports this to the node.
+    /// Queues a frame for sending. If the transport refuses the frame,
+    /// returns the input that reports this to the node.
     pub(super) fn send(&self, to: NodeId, lane: Lane, slot: u8, bytes: Vec<u8>) -> Option<Input> {
         let network = self.network()?;
         lock(&self.gauges).out_bytes += bytes.len() as u64;
@@ -267,8 +273,9 @@ impl Connections {
     }
 }
 
-/// Resolves a member's DNS name while its IP addresses are `dialled`, so that a slow resolver delays nothing. If the name has new
-/// addresses, repeats the dial with all addresses: a refusal at the new ones alone would count as evidence of a crash.
+/// Resolves a member's DNS name while its IP addresses are `dialled`, so that a slow resolver delays nothing.
+/// If the name has new addresses, repeats the dial with all addresses: a refusal at the new ones alone would
+/// count as evidence of a crash.
 async fn dial_host(network: Network, record: Arc<Record>, dialled: Vec<Address>) {
     let Some(host) = &record.statement().host else { return };
     // The next dial retries a failed lookup, and `chinwag doctor` reports it.

@@ -1,4 +1,5 @@
-//! The driver's side of the storage threads: turns their results into inputs of the node, and records their faults.
+//! The driver's side of the storage threads: turns their results into inputs of the node,
+//! and records their faults.
 
 use crate::engine::ReplicaSummary;
 use crate::engine::gauges::Gauges;
@@ -23,7 +24,8 @@ pub(in crate::engine) struct Disks {
     records: RecordStorage,
     record_results: UnboundedReceiver<RecordStorageEvent>,
     ages: AgesFile,
-    /// Stores the vector clocks that members have acknowledged; `None` until the node has its replicated state.
+    /// Stores the vector clocks that members have acknowledged;
+    /// `None` until the node has its replicated state.
     acknowledged: Option<AcknowledgedClocks>,
     snapshots: VecDeque<ReplySender<(Snapshot, ReplicaSummary)>>,
     /// Compactions that wait for a checkpoint.
@@ -128,7 +130,8 @@ impl Disks {
                 }
                 None
             }
-            // A successful disk probe doesn't clear a fault, because the probe's row is smaller than the write that failed.
+            // A successful disk probe doesn't clear a fault, because the probe's row is smaller than the
+            // write that failed.
             StorageEvent::Probed(Ok(())) => None,
             StorageEvent::Probed(Err(why)) => {
                 lock(&self.gauges).storage_fault = Some(why);
@@ -158,7 +161,8 @@ impl Disks {
         }
     }
 
-    /// Starts tracking the members' acknowledged vector clocks. Call it once the node has received its replicated state.
+    /// Starts tracking the members' acknowledged vector clocks. Call it once the node has received its
+    /// replicated state.
     pub(super) fn on_recovered(&mut self, now: Moment, node: &Node) {
         self.acknowledged = Some(AcknowledgedClocks::new(node.gossip(), now));
     }
@@ -193,7 +197,8 @@ impl Disks {
         }
     }
 
-    /// Stores the acknowledged vector clocks and the ages of expiring values a last time, and closes both stores.
+    /// Stores the acknowledged vector clocks and the ages of expiring values a last time,
+    /// and closes both stores.
     pub(super) async fn close(mut self, node: Node) {
         if let Some(acknowledged) = &mut self.acknowledged {
             acknowledged.store(node.gossip(), &self.state);

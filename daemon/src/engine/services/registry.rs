@@ -1,4 +1,5 @@
-//! This member's registrations and the status of their checks: the content of `services.json`. Time is an argument.
+//! This member's registrations and the status of their checks: the content of `services.json`.
+//! Time is an argument.
 
 use super::validate::complete_registration;
 use chinwag_api::{
@@ -45,7 +46,8 @@ struct CheckState {
     last_result_at: Option<Instant>,
 }
 
-/// One time by three clocks: that of timers stops during a suspend, and only the wall clock outlasts a restart.
+/// One time by three clocks: that of timers stops during a suspend,
+/// and only the wall clock outlasts a restart.
 #[derive(Debug, Clone, Copy, Serialize, Deserialize)]
 #[serde(transparent)]
 pub(crate) struct Clocks {
@@ -91,8 +93,8 @@ pub(crate) struct StatusChange {
 }
 
 impl Registry {
-    /// Checks a registry that was read from the disk, and starts its timers. Each check keeps its status until its first
-    /// result, or for the rest of its TTL.
+    /// Checks a registry that was read from the disk, and starts its timers.
+    /// Each check keeps its status until its first result, or for the rest of its TTL.
     pub(super) fn resume(self, now: Clocks) -> Result<Self, Failure> {
         let mut resumed = Registry::default();
         for (id, stored) in self.0 {
@@ -114,8 +116,8 @@ impl Registry {
         self.0.contains_key(id)
     }
 
-    /// Adds or replaces a service. An unchanged check keeps its status, so a repeated registration interrupts no traffic.
-    /// Its timers start again, as in Consul.
+    /// Adds or replaces a service. An unchanged check keeps its status, so a repeated registration interrupts
+    /// no traffic. Its timers start again, as in Consul.
     ///
     /// # Errors
     /// If the member has too many services, or a check's id is in use. The registry is unchanged then.
@@ -199,8 +201,8 @@ impl Registry {
         }
     }
 
-    /// Records the result of a probe or a client's report, unless `check` was removed or replaced meanwhile. The output is
-    /// kept only with a new status, so that a check publishes nothing while its status stays.
+    /// Records the result of a probe or a client's report, unless `check` was removed or replaced meanwhile.
+    /// The output is kept only with a new status, so that a check publishes nothing while its status stays.
     pub(crate) fn record(
         &mut self,
         now: Clocks,
@@ -247,7 +249,8 @@ impl Registry {
         changes
     }
 
-    /// Removes the services with a check that has been critical for its `deregister_after_ms`, and returns their ids.
+    /// Removes the services with a check that has been critical for its `deregister_after_ms`,
+    /// and returns their ids.
     pub(crate) fn deregister_critical(&mut self, now: Clocks) -> Vec<String> {
         let is_overdue = |service: &LocalService| service.deregistrations().any(|at| at <= now.awake);
         let overdue = self.0.iter().filter(|(_, service)| is_overdue(service));
@@ -278,7 +281,8 @@ impl LocalService {
         self.registration.checks.iter().zip(&mut self.results)
     }
 
-    /// The times at which critical checks remove the service. That of a probe counts only once a later probe has failed.
+    /// The times at which critical checks remove the service.
+    /// That of a probe counts only once a later probe has failed.
     fn deregistrations(&self) -> impl Iterator<Item = Instant> {
         self.checks().filter_map(|(check, state)| {
             state.deregister_at.filter(|at| is_ttl(check) || state.last_result_at >= Some(*at))

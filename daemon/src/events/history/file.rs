@@ -1,9 +1,9 @@
 //! The per-minute history of member health on disk: a file that survives a `kill -9` and is never synced.
 //!
-//! The header lists the members. It is followed by a column with their health marks for each recorded minute; a later column
-//! replaces an earlier one of the same minute. The header and each column have a checksum, so a damaged column loses one minute,
-//! and a damaged header the file. Columns are appended, which costs one page of the disk. The file is rewritten when the set of
-//! members changes, and once a day.
+//! The header lists the members. It is followed by a column with their health marks for each recorded minute;
+//! a later column replaces an earlier one of the same minute. The header and each column have a checksum, so
+//! a damaged column loses one minute, and a damaged header the file. Columns are appended, which costs one
+//! page of the disk. The file is rewritten when the set of members changes, and once a day.
 
 use super::ring::{MINUTES, Ring};
 use chinwag_base::NodeId;
@@ -29,8 +29,8 @@ const fn header_bytes(members: usize) -> usize {
     PREFIX_BYTES + members * ID_BYTES + CHECKSUM_BYTES
 }
 
-/// A column's size: the minute, one mark per member, one mark for all members without a row, the number of writes, and the
-/// checksum.
+/// A column's size: the minute, one mark per member, one mark for all members without a row, the number of
+/// writes, and the checksum.
 const fn column_bytes(members: usize) -> usize {
     8 + members + 2 + CHECKSUM_BYTES
 }
@@ -70,7 +70,8 @@ impl Update {
         Update::Append(columns(ring, minutes))
     }
 
-    /// Writes the update to `path`, without an fsync. The ring must not be locked meanwhile, because a disk may hang.
+    /// Writes the update to `path`, without an fsync.
+    /// The ring must not be locked meanwhile, because a disk may hang.
     pub(crate) fn write(&self, path: &Path) -> std::io::Result<()> {
         match self {
             Update::Append(bytes) => private_options().append(true).open(path)?.write_all(bytes),

@@ -1,8 +1,8 @@
-//! The history's ring buffer: one byte of health (a *mark*) for each member in each of the last 900 seconds and 1,440
-//! minutes. Time is an argument.
+//! The history's ring buffer: one byte of health (a *mark*) for each member in each of the last 900 seconds
+//! and 1,440 minutes. Time is an argument.
 //!
-//! Rows have a fixed size, and there are at most [`HISTORY_ROWS_MAX`]. A mark is recorded in its second and its minute at
-//! once, and never lowers a value, so the mark of a minute is the maximum of its seconds.
+//! Rows have a fixed size, and there are at most [`HISTORY_ROWS_MAX`]. A mark is recorded in its second and
+//! its minute at once, and never lowers a value, so the mark of a minute is the maximum of its seconds.
 
 use chinwag_api::{Base64, HistoryColumns, HistoryRows, HistorySince};
 use chinwag_base::limits::HISTORY_ROWS_MAX;
@@ -13,9 +13,11 @@ use std::cmp::Reverse;
 pub(crate) const SECONDS: usize = 900;
 /// Minutes in the ring, including the current one.
 pub(crate) const MINUTES: usize = 1_440;
-/// The longest gap between two samples whose skipped second is filled in. A longer gap means that the process stalled.
+/// The longest gap between two samples whose skipped second is filled in.
+/// A longer gap means that the process stalled.
 const SAMPLE_GAP_MS_MAX: u64 = 1_500;
-/// If the wall clock steps back by at most this many seconds, the ring waits for it to catch up instead of clearing marks.
+/// If the wall clock steps back by at most this many seconds,
+/// the ring waits for it to catch up instead of clearing marks.
 const CLOCK_STEP_BACK_S_MAX: u64 = 2;
 
 /// A member's state at one time.
@@ -26,7 +28,8 @@ pub(crate) struct Sample {
     pub(crate) connected: bool,
 }
 
-/// One byte (a health mark, or a count of writes) for each second and minute. The index is the Unix time modulo the length.
+/// One byte (a health mark, or a count of writes) for each second and minute.
+/// The index is the Unix time modulo the length.
 #[derive(Clone)]
 struct MarkSeries {
     seconds: [u8; SECONDS],
@@ -83,7 +86,8 @@ impl MarkSeries {
         self.minutes[m] = self.minutes[m].saturating_add(1);
     }
 
-    /// Clears the seconds after `from` up to `to`, which still have marks from before the ring wrapped around.
+    /// Clears the seconds after `from` up to `to`, which still have marks from before the ring wrapped
+    /// around.
     fn clear(&mut self, from: u64, to: u64) {
         let clear = |bytes: &mut [u8], from: u64, to: u64| {
             let len = bytes.len() as u64;
@@ -217,8 +221,8 @@ impl Ring {
         &mut self.rows[at]
     }
 
-    /// Creates a row. If the ring is full, evicts the row with the lowest priority below `priority`, and among those the
-    /// oldest fault.
+    /// Creates a row. If the ring is full, evicts the row with the lowest priority below `priority`, and
+    /// among those the oldest fault.
     fn allocate_row(&mut self, id: NodeId, priority: Priority) -> Option<&mut Row> {
         if self.rows.len() >= HISTORY_ROWS_MAX {
             let priority_of =
@@ -301,8 +305,8 @@ impl Ring {
         self.second.saturating_sub(SECONDS as u64 - 1)
     }
 
-    /// The history of the completed seconds after the Unix time `after`; `None` if the client needs the full history, because the
-    /// rows have changed or `after` is too old.
+    /// The history of the completed seconds after the Unix time `after`; `None` if the client needs the full
+    /// history, because the rows have changed or `after` is too old.
     pub(crate) fn since(&self, after: u64, rows_rev: u64) -> Option<HistorySince> {
         let first = after.saturating_add(1);
         if rows_rev != self.rows_rev || first < self.oldest_second() {

@@ -1,11 +1,12 @@
-//! Decides what to write to the history file at the end of a minute, so that an idle daemon lets its disk rest.
+//! Decides what to write to the history file at the end of a minute,
+//! so that an idle daemon lets its disk rest.
 
 use super::file::Update;
 use super::ring::{MINUTES, Ring};
 use chinwag_base::{MemberHealth, NodeId};
 
-/// Minutes without writes, in which all members were in sync or as in the last written minute, are written in groups of this size.
-/// After a crash the history shows fewer than this many such minutes as not recorded.
+/// Minutes without writes, in which all members were in sync or as in the last written minute, are written in
+/// groups of this size. After a crash the history shows fewer than this many such minutes as not recorded.
 const QUIET_MINUTES_MAX: u64 = 10;
 
 /// The part of the ring that the file has.
@@ -18,7 +19,8 @@ pub(super) struct WrittenMinutes {
 }
 
 impl WrittenMinutes {
-    /// Returns the update to write now, if any, and the file's content after it. `file` is `None` if the file must be rewritten.
+    /// Returns the update to write now, if any, and the file's content after it.
+    /// `file` is `None` if the file must be rewritten.
     pub(super) fn plan(file: Option<Self>, ring: &Ring, me: NodeId) -> (Option<Update>, Self) {
         let now = ring.minute();
         let rows_rev = ring.rows_rev();

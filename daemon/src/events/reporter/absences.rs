@@ -9,13 +9,15 @@ use chinwag_membership::{Event, Membership};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-/// A member loaded from disk that has been offline for less than this counts as online when this node stopped.
+/// A member loaded from disk that has been offline for less than this counts as online when this node
+/// stopped.
 const OFFLINE_AT_START_MIN: Duration = Duration::from_secs(1);
 
 /// How long after a member was found by its stored record its current record may take to arrive.
 const CURRENT_RECORD_DELAY_MAX: Duration = Duration::from_secs(10);
 
-/// Tracks which members the log has already mentioned, and since when each unresponsive member has been missing.
+/// Tracks which members the log has already mentioned, and since when each unresponsive member has been
+/// missing.
 #[derive(Debug, Default)]
 pub(super) struct Absences {
     known: BTreeSet<NodeId>,
@@ -23,7 +25,8 @@ pub(super) struct Absences {
     is_newcomer: bool,
     /// For each missing member: when its absence was noticed, and for how long it had been silent by then.
     since: BTreeMap<NodeId, (Moment, Duration)>,
-    /// The members that were loaded from disk and have not been missing since, each with the time at which it was found.
+    /// The members that were loaded from disk and have not been missing since,
+    /// each with the time at which it was found.
     remembered: BTreeMap<NodeId, Option<Moment>>,
 }
 
@@ -39,14 +42,16 @@ impl Absences {
         Absences { known, is_newcomer, since, remembered }
     }
 
-    /// Marks all current members as known after a join. Call this when this node has converged, and so has the member list.
+    /// Marks all current members as known after a join. Call this when this node has converged, and so has
+    /// the member list.
     pub(super) fn on_members_known(&mut self, membership: &Membership) {
         if std::mem::take(&mut self.is_newcomer) {
             self.known.extend(membership.records().map(|record| record.id()));
         }
     }
 
-    /// Adds fields to the log `line` of a membership event: a new member's role and inviter, or the length of an absence.
+    /// Adds fields to the log `line` of a membership event: a new member's role and inviter,
+    /// or the length of an absence.
     pub(super) fn describe(
         &mut self,
         now: Moment,
@@ -67,7 +72,8 @@ impl Absences {
                     .with("role", grant.role().to_string())
                     .with("invited_by", inviter)
             }
-            // A member that has restarted too is found twice: with its stored record, and then with its current one.
+            // A member that has restarted too is found twice: with its stored record,
+            // and then with its current one.
             Event::Alive { id, .. } if self.is_found_again(now, id) => line.at_level(Level::Debug),
             Event::Alive { id, .. } => self.end_absence(now, id, line),
             Event::Suspect { id, .. } | Event::Stopped { id, .. } => {
@@ -85,7 +91,8 @@ impl Absences {
         }
     }
 
-    /// Records that a member is alive. Returns whether that only repeats its discovery after this node's start.
+    /// Records that a member is alive. Returns whether that only repeats its discovery after this node's
+    /// start.
     fn is_found_again(&mut self, now: Moment, id: &NodeId) -> bool {
         let found = self.remembered.get_mut(id).and_then(|found| found.replace(now));
         let Some(found) = found else { return false };

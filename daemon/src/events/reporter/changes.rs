@@ -15,7 +15,8 @@ pub(super) struct ChangeFeed {
 }
 
 impl ChangeFeed {
-    /// Converts an applied log entry, or a cell from a state transfer, to the changes that watching clients receive.
+    /// Converts an applied log entry, or a cell from a state transfer,
+    /// to the changes that watching clients receive.
     pub(super) fn on_applied(
         &mut self,
         at: WallTime,
@@ -32,8 +33,8 @@ impl ChangeFeed {
         }
     }
 
-    /// The changes that watching clients receive when the lease of a key's values expires, which hides them, or becomes valid
-    /// again. Each member evaluates leases locally, so this member is named as the origin.
+    /// The changes that watching clients receive when the lease of a key's values expires, which hides them,
+    /// or becomes valid again. Each member evaluates leases locally, so this member is named as the origin.
     pub(super) fn on_visibility_changed(
         &mut self,
         at: WallTime,
@@ -48,8 +49,8 @@ impl ChangeFeed {
     }
 }
 
-/// Converts one change of the replica. A commit becomes visible atomically, so after concurrent writes the value is the
-/// one that `replica` has now.
+/// Converts one change of the replica. A commit becomes visible atomically, so after concurrent writes the
+/// value is the one that `replica` has now.
 fn convert(
     at: WallTime,
     change: &chinwag_crdt::Change,

@@ -1,7 +1,7 @@
 //! The effect of a write, as fields of its log event.
 //!
-//! A log has more readers than the store and lives longer, so it has only the operation. Even a hash would reveal a short
-//! value. Only `--log-private`, with which tests check histories, adds the values.
+//! A log has more readers than the store and lives longer, so it has only the operation. Even a hash would
+//! reveal a short value. Only `--log-private`, with which tests check histories, adds the values.
 
 use crate::events::LogEvent;
 use chinwag_api::Count;

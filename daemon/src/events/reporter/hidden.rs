@@ -1,9 +1,10 @@
-//! Changes for watching clients of cells that have hidden values: values that are stored, but whose lease has expired.
+//! Changes for watching clients of cells that have hidden values: values that are stored,
+//! but whose lease has expired.
 //!
-//! The change of an entry describes the stored cell. Readers see the same, unless the cell has values whose lease has
-//! expired: those disappear without an entry, return when their writer does, and are deleted long after readers last saw
-//! them. So this module stores the content that watchers last received of each such cell, and sends them the difference
-//! from it.
+//! The change of an entry describes the stored cell. Readers see the same, unless the cell has values whose
+//! lease has expired: those disappear without an entry, return when their writer does, and are deleted long
+//! after readers last saw them. So this module stores the content that watchers last received of each such
+//! cell, and sends them the difference from it.
 
 use chinwag_base::{Digest, Key, Value};
 use chinwag_crdt::{Change, ChangeKind, KeyContent, Kind, Replica};
@@ -16,12 +17,14 @@ pub(super) struct HiddenCells(BTreeMap<Key, SentContent>);
 #[derive(Debug)]
 struct SentContent {
     content: Option<KeyContent>,
-    /// The digest of the stored cell when `content` was sent, so that a commit with many entries for the cell is compared once.
+    /// The digest of the stored cell when `content` was sent, so that a commit with many entries for the cell
+    /// is compared once.
     stored: Digest,
 }
 
 impl HiddenCells {
-    /// The changes to send to watching clients instead of `change`; `None` if the cell has no values with an expired lease.
+    /// The changes to send to watching clients instead of `change`;
+    /// `None` if the cell has no values with an expired lease.
     pub(super) fn on_applied(&mut self, change: &Change, replica: &Replica) -> Option<Vec<Change>> {
         // Counters have no leases.
         if matches!(change.what, ChangeKind::Incremented { .. } | ChangeKind::Reset { .. }) {

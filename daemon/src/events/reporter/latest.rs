@@ -25,7 +25,8 @@ pub(crate) struct LatestWrites {
 #[derive(Debug)]
 struct TrackedWrite {
     dot: Dot,
-    /// The write as the API returns it. Its fields `on`, `of` and `lacked_by` are filled in by `LatestWrites::list`.
+    /// The write as the API returns it. Its fields `on`, `of` and `lacked_by` are filled in by
+    /// `LatestWrites::list`.
     shown: LatestWrite,
     /// The time from the write until this node applied it.
     age_ms: u64,
@@ -34,7 +35,8 @@ struct TrackedWrite {
 }
 
 impl LatestWrites {
-    /// Adds a change that this node applied `age_ms` after it was written. `written` is the effect of the write itself.
+    /// Adds a change that this node applied `age_ms` after it was written.
+    /// `written` is the effect of the write itself.
     pub(crate) fn push(&mut self, dot: Dot, change: &Change, written: &ChangeKind, age_ms: u64) {
         // A watch gets the winner among concurrent values, which may be another member's.
         let (what, cut) = truncate_value(match (&change.what, written) {
@@ -64,9 +66,11 @@ impl LatestWrites {
         }
     }
 
-    /// Records which changes have reached all members. Call this when the members' acknowledged vector clocks may have changed.
+    /// Records which changes have reached all members. Call this when the members' acknowledged vector clocks
+    /// may have changed.
     ///
-    /// It stops at the first change that a member lacks, because that member usually lacks the later ones too.
+    /// It stops at the first change that a member lacks, because that member usually lacks the later ones
+    /// too.
     pub(crate) fn track_replication(&mut self, now: impl Fn() -> WallTime, gossip: &Gossip) {
         while let Some(change) = self.changes.get_mut(self.complete) {
             let mut holders = gossip.holders(change.dot, self.lacking.unwrap_or(FIRST_ID));
@@ -86,7 +90,8 @@ impl LatestWrites {
         let shown = self.changes.iter().rev().take(limit).map(|change| {
             let (with, without): (Vec<_>, Vec<_>) =
                 gossip.holders(change.dot, FIRST_ID).partition(|(_, has)| *has);
-            // `after_ms` is about the members of that time, so later removals and joins don't change the count.
+            // `after_ms` is about the members of that time,
+            // so later removals and joins don't change the count.
             let on = change.members.filter(|_| without.is_empty()).unwrap_or(1 + with.len() as u64);
             LatestWrite {
                 on,

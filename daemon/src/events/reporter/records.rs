@@ -1,7 +1,8 @@
 //! The default log's lines about files, and about conflicts of records.
 //!
-//! A file's name and its chunks arrive separately, in either order, and a put of a record may replace concurrent values in a
-//! second round. So received chunks and conflicts are logged once the changes of their file or record have settled.
+//! A file's name and its chunks arrive separately, in either order, and a put of a record may replace
+//! concurrent values in a second round. So received chunks and conflicts are logged once the changes of their
+//! file or record have settled.
 
 use super::writes::conflict_line;
 use crate::events::LogEvent;
@@ -26,7 +27,8 @@ pub(super) struct RecordLog {
     records: BTreeMap<Key, Moment>,
     /// Names of files that have a new version.
     files: BTreeSet<FileName>,
-    /// The bytes of received chunks, and the time of the last, by the pin of their file. They stay here until the file has a name.
+    /// The bytes of received chunks, and the time of the last, by the pin of their file.
+    /// They stay here until the file has a name.
     chunks: BTreeMap<Dot, (u64, Moment)>,
 }
 
@@ -67,8 +69,8 @@ impl RecordLog {
         files::versions(replica, &name).is_empty().then(|| file_line(Level::Info, "file.removed", &name))
     }
 
-    /// Returns the lines for the received files and for the conflicts that still exist, if they have settled at `now`, or all
-    /// of them without it.
+    /// Returns the lines for the received files and for the conflicts that still exist, if they have settled
+    /// at `now`, or all of them without it.
     pub(super) fn flush(
         &mut self,
         (now, at): (Option<Moment>, WallTime),

@@ -96,7 +96,8 @@ impl World {
 
     fn connect(&mut self, one: usize, other: usize) {
         if self.links.insert((one, other)) {
-            // Reports a disconnect first, as the transport does when a new connection replaces a half-open one.
+            // Reports a disconnect first, as the transport does when a new connection replaces a half-open
+            // one.
             if !self.links.insert((other, one)) {
                 self.handle(
                     other,
@@ -269,8 +270,8 @@ fn a_write_logs_two_lines_on_each_member_and_never_its_value() {
     assert!(!format!("{all:?}").contains("secret"));
 }
 
-/// Partitions cleo from ada and bob for `lasts`, then heals the partition. Meanwhile cleo makes five writes and the other
-/// two make four, and both sides write the key `note`.
+/// Partitions cleo from ada and bob for `lasts`, then heals the partition.
+/// Meanwhile cleo makes five writes and the other two make four, and both sides write the key `note`.
 fn partition(lasts: Duration) -> (World, WallTime) {
     let mut world = World::new();
     let since = world.wall();

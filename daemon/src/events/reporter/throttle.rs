@@ -1,8 +1,10 @@
-//! Summarises the log lines about keys, records and files under load, to stay within [`LOG_LINES_PER_SECOND_MAX`].
+//! Summarises the log lines about keys, records and files under load, to stay within
+//! [`LOG_LINES_PER_SECOND_MAX`].
 //!
-//! At a low rate each line is logged at once. Above it, lines are deferred for a second, after which each kind has one
-//! line: the number of writes, the first line of each other name with the number of the rest, and the members' convergence if
-//! it still holds. Such a line names the keys or files that it stands for. That continues until the rate is low again.
+//! At a low rate each line is logged at once. Above it, lines are deferred for a second, after which each
+//! kind has one line: the number of writes, the first line of each other name with the number of the rest,
+//! and the members' convergence if it still holds. Such a line names the keys or files that it stands for.
+//! That continues until the rate is low again.
 
 use super::LogEvent;
 use crate::events::names::Names;
@@ -13,13 +15,15 @@ use std::collections::{BTreeSet, VecDeque};
 use std::time::Duration;
 
 const SECOND: Duration = Duration::from_secs(1);
-/// The number of ordinary lines per second that are logged without delay. The rest of the limit is for [`Priority::Urgent`] ones.
+/// The number of ordinary lines per second that are logged without delay. The rest of the limit is for
+/// [`Priority::Urgent`] ones.
 const BURST_LINES_MAX: usize = LOG_LINES_PER_SECOND_MAX - 2;
 
 /// How a log line is treated when the rate limit is reached.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Priority {
-    /// A line about the end of a partition, which is deferred only once `LOG_LINES_PER_SECOND_MAX` is reached.
+    /// A line about the end of a partition, which is deferred only once `LOG_LINES_PER_SECOND_MAX` is
+    /// reached.
     Urgent,
     /// A line about convergence. Only the latest such line is kept, and it is dropped when the state changes.
     Convergence,
@@ -39,7 +43,8 @@ struct DeferredLines {
     until: Moment,
     offered: usize,
     writes: Writes,
-    /// The first deferred line of each event name, other than writes and convergence, with the subjects of the rest.
+    /// The first deferred line of each event name, other than writes and convergence,
+    /// with the subjects of the rest.
     others: Vec<(LogEvent, Subjects)>,
     convergence: Option<LogEvent>,
 }
@@ -67,7 +72,8 @@ impl Subjects {
 }
 
 impl Throttle {
-    /// Returns the log line of a write if it may be logged now, and otherwise defers it. `author` is `None` for a local write.
+    /// Returns the log line of a write if it may be logged now, and otherwise defers it.
+    /// `author` is `None` for a local write.
     pub(super) fn write(
         &mut self,
         now: Moment,
@@ -107,7 +113,8 @@ impl Throttle {
         }
     }
 
-    /// Returns the batch of deferred lines to which a new line must be added; `None` if the line may be logged now.
+    /// Returns the batch of deferred lines to which a new line must be added;
+    /// `None` if the line may be logged now.
     fn defer(&mut self, now: Moment, priority: Priority) -> Option<&mut DeferredLines> {
         let has_capacity = match priority {
             Priority::Urgent => self.lines_in_last_second(now) < LOG_LINES_PER_SECOND_MAX,

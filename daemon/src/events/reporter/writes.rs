@@ -1,7 +1,7 @@
 //! The default log's lines about the replicated state: writes, catch-ups, conflicts and convergence.
 //!
-//! Each write appears once: in its own line, or in a one-second summary under load. The lines about records and files share the
-//! rate limit.
+//! Each write appears once: in its own line, or in a one-second summary under load.
+//! The lines about records and files share the rate limit.
 
 use super::throttle::{Priority, Throttle};
 use super::{LogEvent, arrival_path};
@@ -16,7 +16,8 @@ use chinwag_gossip::{Event, Path};
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-/// A divergence that lasts this long is not just a write in flight, so the convergence that ends it is logged even under load.
+/// A divergence that lasts this long is not just a write in flight, so the convergence that ends it is logged
+/// even under load.
 const LONG_DIVERGENCE: Duration = Duration::from_secs(1);
 
 /// The current monotonic time and wall time.
@@ -27,9 +28,11 @@ pub(super) struct WriteLog {
     events: EventSink,
     throttle: Throttle,
     is_catching_up: bool,
-    /// Keys with new conflicts. They are logged after the commit or catch-up, which may also bring a write that resolves them.
+    /// Keys with new conflicts. They are logged after the commit or catch-up, which may also bring a write
+    /// that resolves them.
     conflicts: BTreeSet<Key>,
-    /// The number of new conflicts that didn't fit into `conflicts`, which has at most [`LOG_PENDING_MAX`] keys.
+    /// The number of new conflicts that didn't fit into `conflicts`,
+    /// which has at most [`LOG_PENDING_MAX`] keys.
     more_conflicts: u64,
 }
 
@@ -194,7 +197,8 @@ pub(super) fn conflict_line(key: &Key, conflict: &Conflict, is_record: bool, nam
             line.with("types", kinds.iter().map(|kind| kind.as_str()).collect::<Vec<_>>())
         }
     };
-    // Another member chooses the key, so the suggested command includes it only if it has no shell metacharacters.
+    // Another member chooses the key, so the suggested command includes it only if it has no shell
+    // metacharacters.
     let is_plain = |name: &str| {
         !name.starts_with('-') && name.chars().all(|c| c.is_alphanumeric() || "/._-:@+".contains(c))
     };

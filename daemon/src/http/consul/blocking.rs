@@ -1,15 +1,16 @@
 //! Blocking queries: a read with `?index=N` waits until its answer differs from the one that had this index.
 //!
-//! Consul's index is a position in its Raft log. Replicas share no such position, so here the index describes the answer:
+//! Consul's index is a position in its Raft log.
+//! Replicas share no such position, so here the index describes the answer:
 //!
 //! ```text
 //! index = step << 32 | 32 bits of the answer's hash
 //! ```
 //!
-//! A request waits while the hash in its index is that of the current answer. A different answer gets the client's step plus one,
-//! because clients expect indexes to rise. The daemon stores nothing, so a client can continue after a restart or at another
-//! daemon, and a write that doesn't change its answer doesn't wake it. The cost: indexes of unrelated reads have no order, and one
-//! change in 2³² goes unnoticed until the next.
+//! A request waits while the hash in its index is that of the current answer. A different answer gets the
+//! client's step plus one, because clients expect indexes to rise. The daemon stores nothing, so a client can
+//! continue after a restart or at another daemon, and a write that doesn't change its answer doesn't wake it.
+//! The cost: indexes of unrelated reads have no order, and one change in 2³² goes unnoticed until the next.
 
 use super::error::ConsulError;
 use super::parameters::parse_duration;
@@ -113,8 +114,8 @@ pub(super) async fn read(api: &Api, read: &Read, block: Option<Block>) -> Result
     let Block { index: known, wait } = block.unwrap_or(Block { index: 0, wait: Duration::ZERO });
     let deadline = Instant::now() + wait;
     loop {
-        // Subscribed before the read, so that no change falls between the two. Keys need the catalog's signal too: it includes
-        // an eviction, and a join that replaces all keys.
+        // Subscribed before the read, so that no change falls between the two.
+        // Keys need the catalog's signal too: it includes an eviction, and a join that replaces all keys.
         let mut catalog_changes = ops::catalog::changes(state);
         catalog_changes.mark_unchanged();
         let key_changes = match read {

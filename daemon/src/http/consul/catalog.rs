@@ -193,7 +193,8 @@ impl CatalogView<'_> {
 
     fn node_checks(&self, member: &CatalogMember) -> Vec<Value> {
         let of_services = self.instances_on(member).flat_map(|instance| service_checks(member, instance));
-        // Traefik reloads only if the service names, their tags or the checks differ, so a new address or port must show here.
+        // Traefik reloads only if the service names, their tags or the checks differ, so a new address or
+        // port must show here.
         let instances: Value = self.instances_on(member).map(|instance| self.instance(instance)).collect();
         let mut health = check(member, None, &member.health);
         health["ModifyIndex"] = first_index(instances.to_string().as_bytes()).into();

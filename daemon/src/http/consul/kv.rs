@@ -1,6 +1,7 @@
 //! `/v1/kv`: the replicated keys, without the reserved ones.
 //!
-//! A register is its bytes. Counters, flags, sets and maps read as JSON. A list is read in pages, so it is no snapshot.
+//! A register is its bytes. Counters, flags, sets and maps read as JSON.
+//! A list is read in pages, so it is no snapshot.
 
 use super::blocking::{Answer, first_index};
 use super::error::ConsulError;

@@ -70,7 +70,8 @@ impl Parameters {
                 ("flags", _) => error::NO_FLAGS,
                 _ => error::NOT_IMPLEMENTED,
             };
-            // The name is logged. A client that has percent-encoded its `=` has put the value there, which may be a token.
+            // The name is logged. A client that has percent-encoded its `=` has put the value there,
+            // which may be a token.
             let name = name.split('=').next().unwrap_or_default();
             return Err(ConsulError::refused(reason, &format!("?{name}")));
         }

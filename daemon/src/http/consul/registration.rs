@@ -1,7 +1,8 @@
 //! Parses the JSON bodies of `agent/service/register` and `agent/check/update`.
 //!
-//! Field names ignore case and underscores, because clients differ: `Name` and `name`, `EnableTagOverride` and
-//! `enable_tag_override`. Go's client sends zero values for unused fields, so null, false and empty values count as absent.
+//! Field names ignore case and underscores, because clients differ: `Name` and `name`, `EnableTagOverride`
+//! and `enable_tag_override`. Go's client sends zero values for unused fields, so null, false and empty
+//! values count as absent.
 
 use super::error::{self, ConsulError};
 use super::parameters::parse_duration;
@@ -111,7 +112,8 @@ impl Fields {
         value.map_err(|error| ConsulError::invalid(format!("invalid `{name}`: {}", explain(&error))))
     }
 
-    /// Removes a duration, which is text or a number of nanoseconds, and returns it in milliseconds unless it is zero.
+    /// Removes a duration, which is text or a number of nanoseconds,
+    /// and returns it in milliseconds unless it is zero.
     fn take_ms(&mut self, name: &str) -> Result<Option<u64>, ConsulError> {
         let duration = match self.take::<Value>(name)? {
             None => return Ok(None),

@@ -61,7 +61,8 @@ impl ConsulRequest {
     pub(super) fn parse(method: &Method, uri: &Uri, body: &[u8]) -> Result<Self, ConsulError> {
         let mut parameters = Parameters::of(uri)?;
         let method = if *method == Method::HEAD { "GET" } else { method.as_str() };
-        // Only the last part of a path is decoded, so that access control and this function see the same endpoint.
+        // Only the last part of a path is decoded, so that access control and this function see the same
+        // endpoint.
         let path = uri.path().strip_prefix("/v1/").unwrap_or_default();
         let (section, rest) = path.split_once('/').unwrap_or((path, ""));
         let call = match (method, section) {
@@ -74,7 +75,8 @@ impl ConsulRequest {
         // Go's client adds a configured `wait` to every request.
         let block = Block::parse(parameters.take("index").as_deref(), parameters.take("wait").as_deref())?;
         let block = block.filter(|_| matches!(section, "kv" | "catalog" | "health"));
-        // Traefik reads keys with `consistent`, has no option to omit it, and routes nothing if it is refused.
+        // Traefik reads keys with `consistent`, has no option to omit it,
+        // and routes nothing if it is refused.
         if !matches!(section, "catalog" | "health") {
             parameters.take("consistent");
         }

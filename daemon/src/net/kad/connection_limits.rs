@@ -1,7 +1,7 @@
 //! Connection limits of the Kademlia gateway.
 //!
-//! A libp2p behaviour without protocols, which limits connections in total, during the handshake, per peer and per IP
-//! address, and denies all dials.
+//! A libp2p behaviour without protocols, which limits connections in total, during the handshake, per peer
+//! and per IP address, and denies all dials.
 
 use super::refusals::GatewayRefusal;
 use crate::net::transport::from_multiaddr;

@@ -1,7 +1,8 @@
 //! The Kademlia gateway (`--open`): a separate swarm for libp2p programs that aren't members.
 //!
-//! The gateway has its own key, so that its peer id can't be mistaken for a member's. It serves only identify, ping and
-//! Kademlia, and never dials. Its routing table stays empty, so it reveals no members as closer peers.
+//! The gateway has its own key, so that its peer id can't be mistaken for a member's. It serves only
+//! identify, ping and Kademlia, and never dials.
+//! Its routing table stays empty, so it reveals no members as closer peers.
 
 use super::BlobStore;
 use super::connection_limits::ConnectionLimits;
@@ -57,7 +58,8 @@ struct Task {
 }
 
 impl KadGateway {
-    /// Binds all listeners. Clients can connect once the caller spawns the returned task. `keypair` is the gateway's own, not the node's.
+    /// Binds all listeners. Clients can connect once the caller spawns the returned task.
+    /// `keypair` is the gateway's own, not the node's.
     ///
     /// # Errors
     /// If an address is taken. Nothing is left running.
@@ -91,7 +93,8 @@ impl KadGateway {
         Ok((gateway, task.run(to_add, stopped)))
     }
 
-    /// Also listens on these addresses, as far as they can be bound. Returns false if too many requests are queued.
+    /// Also listens on these addresses, as far as they can be bound.
+    /// Returns false if too many requests are queued.
     pub(crate) fn listen(&self, addresses: Vec<Address>) -> bool {
         self.added.try_send(addresses).is_ok()
     }

@@ -1,7 +1,7 @@
 //! The running `FIND_NODE` lookups (Kademlia, section 2.3).
 //!
-//! libp2p-kad chooses which member to ask next, and when a lookup ends. This module records each step, and bounds the time for one
-//! member and the number of members.
+//! libp2p-kad chooses which member to ask next, and when a lookup ends. This module records each step, and
+//! bounds the time for one member and the number of members.
 
 use super::no_dial::{KadEvent, NoDialKad};
 use crate::net::transport::{from_multiaddr, to_node, to_peer};
@@ -16,7 +16,8 @@ use std::time::Duration;
 use tokio::sync::{OwnedSemaphorePermit, oneshot};
 use tokio::time::Instant;
 
-/// Time for one member to connect and answer: enough for a dial through a relay. libp2p-kad would wait for ten seconds.
+/// Time for one member to connect and answer: enough for a dial through a relay.
+/// libp2p-kad would wait for ten seconds.
 const STEP_TIMEOUT: Duration = Duration::from_secs(2);
 
 pub(crate) struct LookupRequest {
@@ -98,7 +99,8 @@ impl Lookups {
         self.running.insert(kad.find_nearest(key), lookup);
     }
 
-    /// Handles the progress of a lookup. Returns the node that membership should dial, with the addresses that peers have named.
+    /// Handles the progress of a lookup. Returns the node that membership should dial, with the addresses
+    /// that peers have named.
     pub(crate) fn on_event(
         &mut self,
         kad: &mut NoDialKad,

@@ -1,19 +1,19 @@
 //! A wrapper around libp2p's Kademlia that works around six gaps in `libp2p-kad` 0.49.
 //!
-//! - **The store doesn't learn which peer sent a request**, so it can't limit rates. The wrapper sets the requester before
-//!   each `on_connection_handler_event`, inside which the store is called.
-//! - **A refused put gets no answer**: the stream is reset but not woken, so the client waits for its timeout. The
-//!   wrapper answers every put with an empty `GET_VALUE` response, which the JavaScript, Go, Python and Rust clients
-//!   treat as a failed put.
-//! - **A lookup dials any address that a peer returns.** The wrapper reports [`KadEvent::DialNeeded`] instead, and membership
-//!   decides.
-//! - **A lookup reports only its result.** The wrapper compares each query's counters before and after an event of a peer, and
-//!   reports the steps.
-//! - **A new listener starts a bootstrap**, which logs a warning if the table is empty. The wrapper hides listeners;
-//!   membership distributes a node's addresses.
-//! - **A new peer in a table of fewer than 20 starts a bootstrap** that can't be disabled. With 64 members it cost each
-//!   of them several per cent of a core for seconds after a join. The wrapper starts it early, and cancels it before it
-//!   sends a request.
+//! - **The store doesn't learn which peer sent a request**, so it can't limit rates. The wrapper sets the
+//!   requester before each `on_connection_handler_event`, inside which the store is called.
+//! - **A refused put gets no answer**: the stream is reset but not woken, so the client waits for its
+//!   timeout. The wrapper answers every put with an empty `GET_VALUE` response, which the JavaScript, Go,
+//!   Python and Rust clients treat as a failed put.
+//! - **A lookup dials any address that a peer returns.** The wrapper reports [`KadEvent::DialNeeded`]
+//!   instead, and membership decides.
+//! - **A lookup reports only its result.** The wrapper compares each query's counters before and after an
+//!   event of a peer, and reports the steps.
+//! - **A new listener starts a bootstrap**, which logs a warning if the table is empty.
+//!   The wrapper hides listeners; membership distributes a node's addresses.
+//! - **A new peer in a table of fewer than 20 starts a bootstrap** that can't be disabled. With 64 members it
+//!   cost each of them several per cent of a core for seconds after a join.
+//!   The wrapper starts it early, and cancels it before it sends a request.
 
 use super::store::ReadOnlyStore;
 use crate::net::transport::to_node;
@@ -107,7 +107,8 @@ impl NoDialKad {
 
     /// Adds a member to its k-bucket, which must have room.
     pub(super) fn add_contact(&mut self, peer: &PeerId, addresses: impl Iterator<Item = Multiaddr>) {
-        // libp2p-kad needs an address for each contact, and a member that is reached only through relays may have none.
+        // libp2p-kad needs an address for each contact, and a member that is reached only through relays may
+        // have none.
         for address in addresses.chain([Multiaddr::empty()]) {
             self.kad.add_address(peer, address);
         }
@@ -146,7 +147,8 @@ impl NoDialKad {
         self.report_steps(peer, |kad| kad.on_swarm_event(FromSwarm::DialFailure(failure)));
     }
 
-    /// Runs `deliver`, which passes an event of `peer` to Kademlia, and reports the steps that the event has ended.
+    /// Runs `deliver`, which passes an event of `peer` to Kademlia,
+    /// and reports the steps that the event has ended.
     fn report_steps(&mut self, peer: PeerId, deliver: impl FnOnce(&mut Behaviour<ReadOnlyStore>)) {
         let before: Vec<(QueryId, QueryStats)> =
             self.kad.iter_queries().map(|q| (q.id(), *q.stats())).collect();
@@ -160,9 +162,11 @@ impl NoDialKad {
         }
     }
 
-    /// Cancels bootstraps. A bootstrap has one query for each k-bucket, and each poll of Kademlia starts at most one of them.
+    /// Cancels bootstraps. A bootstrap has one query for each k-bucket, and each poll of Kademlia starts at
+    /// most one of them.
     fn cancel_bootstraps(&mut self) {
-        // A started bootstrap replaces the scheduled one, which would send requests in the very poll that starts it.
+        // A started bootstrap replaces the scheduled one, which would send requests in the very poll that
+        // starts it.
         if std::mem::take(&mut self.has_new_contact) {
             let _no_contacts = self.kad.bootstrap();
         }
@@ -266,7 +270,8 @@ impl NetworkBehaviour for NoDialKad {
                             }
                             ToHandler::FindNodeReq { key, query_id }
                         }
-                        // A put that names this node as its publisher is acknowledged without a call of the store.
+                        // A put that names this node as its publisher is acknowledged without a call of the
+                        // store.
                         ToHandler::Reset(request_id) | ToHandler::PutRecordRes { request_id, .. } => {
                             ToHandler::GetRecordRes { record: None, closer_peers: Vec::new(), request_id }
                         }

@@ -1,7 +1,8 @@
 //! Rate limits for external clients, per peer and in total.
 //!
-//! The limiter uses a fixed window instead of token buckets: one map, cleared every minute, bounds the memory that clients with
-//! ever new keys can use. Across the boundary of two windows a client can reach twice its rate.
+//! The limiter uses a fixed window instead of token buckets: one map, cleared every minute, bounds the memory
+//! that clients with ever new keys can use. Across the boundary of two windows a client can reach twice its
+//! rate.
 
 use chinwag_base::limits::{
     GATEWAY_FETCHES_PER_MINUTE_MAX, GATEWAY_GETS_PER_MINUTE_MAX, GATEWAY_PEER_FETCHES_PER_MINUTE_MAX,
@@ -21,7 +22,8 @@ struct ClientUsage {
     sent_bytes: u64,
 }
 
-/// Counts the requests and response bytes of the gateway's clients in the current one-minute window, and enforces their limits.
+/// Counts the requests and response bytes of the gateway's clients in the current one-minute window, and
+/// enforces their limits.
 pub(super) struct RateLimiter {
     since: Instant,
     all: ClientUsage,
@@ -40,8 +42,8 @@ impl RateLimiter {
         self.allow(peer, now, |used| &mut used.fetches, peer_max, all_max)
     }
 
-    /// Counts a get by `peer`. Returns false if a limit is reached; the last allowed response may exceed the limit on
-    /// bytes, because its size isn't known yet.
+    /// Counts a get by `peer`. Returns false if a limit is reached; the last allowed response may exceed the
+    /// limit on bytes, because its size isn't known yet.
     pub(super) fn allow_get(&mut self, peer: PeerId, now: Instant) -> bool {
         let peer_max = GATEWAY_PEER_GETS_PER_MINUTE_MAX;
         let all_max = GATEWAY_GETS_PER_MINUTE_MAX;

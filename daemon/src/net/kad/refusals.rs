@@ -1,4 +1,5 @@
-//! The requests and connections that the Kademlia gateway refuses: counted by reason for the status, and logged.
+//! The requests and connections that the Kademlia gateway refuses: counted by reason for the status,
+//! and logged.
 
 use crate::events::{EventSink, LogEvent};
 use chinwag_api::event::Level;

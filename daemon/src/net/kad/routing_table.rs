@@ -1,7 +1,8 @@
 //! Keeps libp2p-kad's k-buckets filled with live members.
 //!
-//! Kademlia (section 2.2) learns contacts from traffic, and pings the oldest one of a full bucket. Here membership knows which
-//! members are alive, so a contact stays until its verdict, and a random other member of the bucket's range replaces it.
+//! Kademlia (section 2.2) learns contacts from traffic, and pings the oldest one of a full bucket. Here
+//! membership knows which members are alive, so a contact stays until its verdict, and a random other member
+//! of the bucket's range replaces it.
 
 use super::no_dial::NoDialKad;
 use crate::net::transport::{to_multiaddr, to_peer};
@@ -11,7 +12,8 @@ use rand::seq::SliceRandom;
 use std::collections::BTreeMap;
 use std::num::NonZeroUsize;
 
-/// The members that may enter the k-buckets, with their addresses: the other online members that can own records.
+/// The members that may enter the k-buckets, with their addresses:
+/// the other online members that can own records.
 pub(crate) type Contacts = BTreeMap<NodeId, Vec<Address>>;
 
 struct Contact {
@@ -34,7 +36,8 @@ impl RoutingTable {
         RoutingTable { bucket_size: bucket_size.get(), contacts: BTreeMap::new() }
     }
 
-    /// Replaces the contacts, and fills the free places of the k-buckets. Returns the number of members in them.
+    /// Replaces the contacts, and fills the free places of the k-buckets.
+    /// Returns the number of members in them.
     pub(crate) fn update(&mut self, kad: &mut NoDialKad, contacts: Contacts) -> usize {
         self.contacts.retain(|node, contact| {
             let is_unchanged = contacts.get(node) == Some(&contact.addresses);

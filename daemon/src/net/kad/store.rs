@@ -1,4 +1,5 @@
-//! The read-only `RecordStore` behind libp2p's Kademlia: it serves blobs, and refuses puts and provider records.
+//! The read-only `RecordStore` behind libp2p's Kademlia: it serves blobs,
+//! and refuses puts and provider records.
 
 use super::blob_store::BlobStore;
 use super::rate_limit::RateLimiter;
@@ -51,8 +52,8 @@ impl ReadOnlyStore {
         }
     }
 
-    /// Reads a blob for an external client, within its rate limit. A miss starts a fetch from the blob's owners, so that
-    /// the client's next get succeeds.
+    /// Reads a blob for an external client, within its rate limit. A miss starts a fetch from the blob's
+    /// owners, so that the client's next get succeeds.
     fn blob_for_client(&self, external: &ExternalClients, hash: BlobHash) -> Option<Blob> {
         let peer = self.requester?;
         let now = Instant::now();

@@ -123,8 +123,8 @@ impl Client {
         timeout(TIMEOUT, search).await.expect("the event in time")
     }
 
-    /// Waits for the first query result that `wanted` accepts. `wanted` gets the query's id, the result, and whether that
-    /// result is the query's last.
+    /// Waits for the first query result that `wanted` accepts. `wanted` gets the query's id, the result, and
+    /// whether that result is the query's last.
     async fn wait_for_query_result<T>(
         &mut self,
         wanted: impl Fn(QueryId, QueryResult, bool) -> Option<T>,

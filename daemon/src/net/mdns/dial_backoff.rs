@@ -1,9 +1,9 @@
 //! Back-off for dials to peers that announce themselves by mDNS.
 //!
-//! An announced peer that isn't connected is passed to membership, which dials it. If it still isn't connected at a
-//! later announcement, the back-off doubles. So a node that announces our service but doesn't admit us (a non-member,
-//! or an evicted member) is dialled ever more rarely. Dials to unknown peers per minute and the number
-//! of tracked peers are bounded.
+//! An announced peer that isn't connected is passed to membership, which dials it. If it still isn't
+//! connected at a later announcement, the back-off doubles. So a node that announces our service but doesn't
+//! admit us (a non-member, or an evicted member) is dialled ever more rarely.
+//! Dials to unknown peers per minute and the number of tracked peers are bounded.
 
 use chinwag_base::limits::{ADDRESSES_MAX, LAN_PEERS_MAX, LAN_UNKNOWN_DIALS_PER_MINUTE_MAX};
 use chinwag_base::{Address, Moment, NodeId};
@@ -30,7 +30,8 @@ pub(crate) enum PeerStatus {
 
 #[derive(Debug)]
 struct Peer {
-    /// The peer's announced addresses, newest first. A member announces itself on each network that it shares with us.
+    /// The peer's announced addresses, newest first.
+    /// A member announces itself on each network that it shares with us.
     addresses: Vec<Address>,
     dials: u32,
     last_announced: Moment,

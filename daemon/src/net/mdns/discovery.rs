@@ -23,13 +23,15 @@ const QUERY_INTERVAL_MAX: Duration = Duration::from_secs(300);
 /// Interval at which failed links (mDNS sockets) are opened again.
 const REOPEN_INTERVAL: Duration = Duration::from_secs(30);
 
-/// Announces this node on all links (one mDNS socket per IP address), and receives the announcements of other members.
+/// Announces this node on all links (one mDNS socket per IP address),
+/// and receives the announcements of other members.
 pub(crate) struct Discovery<'a> {
     service: Service,
     me: NodeId,
     /// The random DNS-SD instance label.
     instance: String,
-    /// This node's listening addresses, grouped by IP address. Each IP address should have an mDNS socket in `links`.
+    /// This node's listening addresses, grouped by IP address.
+    /// Each IP address should have an mDNS socket in `links`.
     addresses: BTreeMap<IpAddr, Vec<Address>>,
     /// The open mDNS sockets, one per usable IP address.
     links: Vec<Link>,
@@ -74,7 +76,8 @@ impl<'a> Discovery<'a> {
         }
     }
 
-    /// Opens and closes links to match our addresses. A link whose addresses changed is reopened, which announces them.
+    /// Opens and closes links to match our addresses.
+    /// A link whose addresses changed is reopened, which announces them.
     pub(crate) fn set_addresses(&mut self, addresses: &[Address]) {
         self.addresses = link::group_by_ip(addresses);
         self.links.retain(|link| self.addresses.get(&link.ip()).is_some_and(|own| own == link.addresses()));
@@ -195,7 +198,8 @@ impl<'a> Discovery<'a> {
         announcements.fold(self.next_query.min(self.next_reopen), Instant::min)
     }
 
-    /// Returns the end of the current one-second window if [`LAN_PACKETS_PER_SECOND_MAX`] packets were read in it, else `None`.
+    /// Returns the end of the current one-second window if [`LAN_PACKETS_PER_SECOND_MAX`] packets were read
+    /// in it, else `None`.
     fn reads_paused_until(&mut self, now: Instant) -> Option<Instant> {
         let (start, packets) = self.read_window;
         let end = start + Duration::from_secs(1);
@@ -213,8 +217,8 @@ impl<'a> Discovery<'a> {
         }
     }
 
-    /// Handles the received packet in the first `len` bytes of the buffer. Returns another member's announcement, with at
-    /// least one address.
+    /// Handles the received packet in the first `len` bytes of the buffer.
+    /// Returns another member's announcement, with at least one address.
     fn on_packet(&mut self, index: usize, len: usize, from: SocketAddr) -> Option<Announcement> {
         self.read_window.1 += 1;
         let link = &mut self.links[index];
@@ -222,8 +226,8 @@ impl<'a> Discovery<'a> {
         match packet::read(&self.buffer[..len], &self.service)? {
             Message::Question => {
                 link.schedule_response(now);
-                // The responses to another member's query are multicast, so this node receives them too and postpones its
-                // own query.
+                // The responses to another member's query are multicast, so this node receives them too and
+                // postpones its own query.
                 if self.query_interval == QUERY_INTERVAL_MAX {
                     self.next_query = now + jitter(QUERY_INTERVAL_MAX);
                 }
@@ -252,7 +256,8 @@ fn jitter(interval: Duration) -> Duration {
     interval.mul_f64(rand::random_range(0.8..1.2))
 }
 
-/// Receives a packet from any link, trying `first` first. Returns the link's index. Never resolves without links.
+/// Receives a packet from any link, trying `first` first. Returns the link's index.
+/// Never resolves without links.
 async fn receive(
     links: &[Link],
     first: usize,

@@ -1,7 +1,7 @@
 //! A link: one of our addresses, and a multicast socket on the interface that has it.
 //!
-//! The socket shares its port with other mDNS programs (avahi, systemd-resolved), and receives only multicasts.
-//! Routers don't forward these groups, so all packets come from the local network.
+//! The socket shares its port with other mDNS programs (avahi, systemd-resolved), and receives only
+//! multicasts. Routers don't forward these groups, so all packets come from the local network.
 
 use chinwag_base::Address;
 use chinwag_base::limits::LAN_LINKS_MAX;
@@ -19,7 +19,8 @@ use tokio::time::Instant;
 const GROUP_V4: Ipv4Addr = Ipv4Addr::new(224, 0, 0, 251);
 const GROUP_V6: Ipv6Addr = Ipv6Addr::new(0xff02, 0, 0, 0, 0, 0, 0, 0xfb);
 const PORT: u16 = 5353;
-/// The IP hop limit that RFC 6762, section 11, requires, so that a receiver can see that the packet has passed no router.
+/// The IP hop limit that RFC 6762, section 11, requires, so that a receiver can see that the packet has
+/// passed no router.
 const HOP_LIMIT: u32 = 255;
 /// The number of announcements that a new link sends unasked (RFC 6762, section 8.3).
 const UNSOLICITED_ANNOUNCEMENTS: u32 = 2;
@@ -114,8 +115,9 @@ impl Link {
         }
     }
 
-    /// Whether a node at `from` may announce these addresses: over IPv4 a member sends from the address that it announces,
-    /// so it cannot make us dial a third machine. Over IPv6 it sends from its link-local address.
+    /// Whether a node at `from` may announce these addresses: over IPv4 a member sends from the address that
+    /// it announces, so it cannot make us dial a third machine.
+    /// Over IPv6 it sends from its link-local address.
     pub(super) fn may_announce(&self, from: SocketAddr, address: &Address) -> bool {
         match self.ip {
             IpAddr::V4(_) => address.socket.ip() == from.ip(),

@@ -1,11 +1,14 @@
-//! The two messages of multicast discovery, in the DNS format: a question, and the answer that announces a member.
+//! The two messages of multicast discovery, in the DNS format: a question,
+//! and the answer that announces a member.
 //!
-//! They follow libp2p's specification of discovery over mDNS (`discovery/mdns.md`), which is DNS-SD (RFC 6763) on
-//! multicast DNS (RFC 6762) with a TXT record of multiaddrs. From it we take the name for private networks: the service is
-//! `_p2p-FINGERPRINT._udp.local`, with a hash of the overlay's id, so that neither other overlays nor other libp2p
-//! programs answer, and none of them needs to be dialled to find that out.
+//! They follow libp2p's specification of discovery over mDNS (`discovery/mdns.md`), which is DNS-SD
+//! (RFC 6763) on multicast DNS (RFC 6762) with a TXT record of multiaddrs. From it we take the name for
+//! private networks: the service is `_p2p-FINGERPRINT._udp.local`, with a hash of the overlay's id, so that
+//! neither other overlays nor other libp2p programs answer,
+//! and none of them needs to be dialled to find that out.
 //!
-//! Any machine on the same network can send these packets, so the number of records is checked before they are read.
+//! Any machine on the same network can send these packets, so the number of records is checked before they
+//! are read.
 
 use chinwag_base::limits::{LAN_ADDRESSES_MAX, LAN_RECORDS_MAX};
 use chinwag_base::{Address, Digest, NodeId, OverlayId};
@@ -121,7 +124,8 @@ pub(crate) fn read(bytes: &[u8], service: &Service) -> Option<Message> {
     Some(Message::Announcement(Announcement { peer: peer?, addresses }))
 }
 
-/// Parses `dnsaddr=/ip4/192.168.1.20/tcp/7171/p2p/12D3KooW…`. `None` for an address that other machines can't use.
+/// Parses `dnsaddr=/ip4/192.168.1.20/tcp/7171/p2p/12D3KooW…`.
+/// `None` for an address that other machines can't use.
 fn parse_dnsaddr((name, value): (&[u8], Option<&[u8]>)) -> Option<(NodeId, Address)> {
     let text = std::str::from_utf8(value.filter(|_| name == TXT_ATTRIBUTE.as_bytes())?).ok()?;
     let (address, peer) = text.rsplit_once("/p2p/")?;

@@ -3,7 +3,8 @@
 use chinwag_base::{Moment, NodeId};
 use std::net::IpAddr;
 
-/// The mDNS sockets (links) of this node, and the peers that mDNS has found but that this daemon can't connect to.
+/// The mDNS sockets (links) of this node, and the peers that mDNS has found but that this daemon can't
+/// connect to.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct MdnsStatus {
     links: Vec<LinkStatus>,
@@ -16,7 +17,8 @@ pub(crate) struct LinkStatus {
     pub(crate) ip: IpAddr,
     /// Packets sent.
     pub(crate) sent: u64,
-    /// The number of this node's own announcements that were looped back, which shows that multicast works on this machine.
+    /// The number of this node's own announcements that were looped back,
+    /// which shows that multicast works on this machine.
     pub(crate) own: u64,
     /// The number of announcements received from other members.
     pub(crate) others: u64,

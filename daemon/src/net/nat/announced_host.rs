@@ -1,7 +1,8 @@
 //! Keeps the addresses of this member's own DNS name in its member record.
 //!
-//! Relays are chosen, and NATs are classified, by the IP addresses in the records. So a member with a name publishes what the
-//! name resolves to, as if `--announce` had named those addresses. Peers need the name only when that record is out of date.
+//! Relays are chosen, and NATs are classified, by the IP addresses in the records. So a member with a name
+//! publishes what the name resolves to, as if `--announce` had named those addresses.
+//! Peers need the name only when that record is out of date.
 
 use super::ExternalAddresses;
 use crate::events::{EventSink, LogEvent};
@@ -14,7 +15,8 @@ use std::time::Duration;
 
 /// The interval between lookups: the usual TTL of dynamic DNS.
 const INTERVAL: Duration = Duration::from_secs(60);
-/// The first delay after a failed lookup, as when the daemon starts before the network. It doubles up to [`INTERVAL`].
+/// The first delay after a failed lookup, as when the daemon starts before the network.
+/// It doubles up to [`INTERVAL`].
 const RETRY_MIN: Duration = Duration::from_secs(1);
 
 /// Resolves `host` again and again, and logs each change. After a failed lookup the last addresses stay.

@@ -1,8 +1,9 @@
 //! The addresses that this node publishes in its member record, and the kind of NAT in front of the node.
 //!
-//! Each peer across the internet reports the address from which our packets reach it, as a STUN server does (RFC 8489). QUIC is
-//! dialled from the listening port, so behind a NAT that uses one public port for all destinations (RFC 4787, section 4.1), other
-//! members can dial that *observed address*. A peer that lies causes dials that fail.
+//! Each peer across the internet reports the address from which our packets reach it, as a STUN server does
+//! (RFC 8489). QUIC is dialled from the listening port, so behind a NAT that uses one public port for all
+//! destinations (RFC 4787, section 4.1), other members can dial that *observed address*.
+//! A peer that lies causes dials that fail.
 
 use chinwag_api::ReachKind;
 use chinwag_base::address::{self, Network, Transport};
@@ -12,7 +13,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
-/// How long an address that a peer has observed stays valid after that peer disconnects. The peer may only be restarting.
+/// How long an address that a peer has observed stays valid after that peer disconnects.
+/// The peer may only be restarting.
 const OBSERVATION_TTL: Duration = Duration::from_secs(60);
 /// Minimum time between two changes of the observed addresses: each change is gossiped to all members.
 const CHANGE_INTERVAL_MIN: Duration = Duration::from_secs(30);
@@ -46,7 +48,8 @@ pub(crate) struct ExternalAddresses {
     observations: BTreeMap<NodeId, (Address, Moment)>,
     observed: Vec<Address>,
     next_change: Moment,
-    /// Whether a peer has connected from the internet while this node had a public address that needs no hole punching.
+    /// Whether a peer has connected from the internet while this node had a public address that needs no hole
+    /// punching.
     was_reached: bool,
 }
 
@@ -72,8 +75,8 @@ impl ExternalAddresses {
         self.listening = listening;
     }
 
-    /// Records that a connection uses the local address `ip`, which then stays in the member record even if the list is
-    /// truncated.
+    /// Records that a connection uses the local address `ip`, which then stays in the member record even if
+    /// the list is truncated.
     pub(crate) fn record_used_address(&mut self, ip: IpAddr) {
         if self.listening.iter().any(|own| own.socket.ip() == ip) {
             self.used.insert(ip);
@@ -91,8 +94,8 @@ impl ExternalAddresses {
         self.was_reached |= self.open_address().is_some();
     }
 
-    /// Sets the addresses of the announced DNS name. Loopback is dropped, as `--announce` refuses it: many systems resolve their
-    /// own name to it.
+    /// Sets the addresses of the announced DNS name. Loopback is dropped, as `--announce` refuses it: many
+    /// systems resolve their own name to it.
     pub(super) fn set_resolved(&mut self, mut resolved: Vec<Address>) {
         resolved.retain(|at| !at.is_loopback());
         self.resolved = resolved;
@@ -107,7 +110,8 @@ impl ExternalAddresses {
         self.mapping = mapping;
     }
 
-    /// Expires observations, and chooses the observed addresses. `is_connected` is true of peers with a direct connection.
+    /// Expires observations, and chooses the observed addresses. `is_connected` is true of peers with a
+    /// direct connection.
     pub(crate) fn update(&mut self, now: Moment, is_connected: impl Fn(&NodeId) -> bool) {
         self.observations.retain(|by, (_, until)| {
             if is_connected(by) {
@@ -124,8 +128,8 @@ impl ExternalAddresses {
         }
     }
 
-    /// The IP addresses that most peers observe, each with its most observed port. If peers don't agree on a port, the listening
-    /// port is used as a guess.
+    /// The IP addresses that most peers observe, each with its most observed port.
+    /// If peers don't agree on a port, the listening port is used as a guess.
     fn choose_observed_addresses(&self, is_v4: bool) -> Vec<Address> {
         let Some(own_port) = self.quic_port(is_v4) else { return Vec::new() };
         let ips = self.translated_addresses().map(|at| at.socket.ip()).filter(|ip| ip.is_ipv4() == is_v4);
@@ -169,7 +173,8 @@ impl ExternalAddresses {
         &self.mapping
     }
 
-    /// The mapped addresses, unless peers see another IP address: then a second NAT is in front of the router.
+    /// The mapped addresses, unless peers see another IP address:
+    /// then a second NAT is in front of the router.
     pub(super) fn mapped_addresses(&self) -> impl Iterator<Item = &Address> {
         let mapped = if let Mapping::Granted(_, mapped) = &self.mapping { &mapped[..] } else { &[] };
         let is_observed =
@@ -177,7 +182,8 @@ impl ExternalAddresses {
         mapped.iter().filter(move |at| at.is_public() && (self.observed.is_empty() || is_observed(at)))
     }
 
-    /// The addresses that forward to this machine without hole punching: those from `--announce` and the router's port mappings.
+    /// The addresses that forward to this machine without hole punching: those from `--announce` and the
+    /// router's port mappings.
     pub(crate) fn forwarded_addresses(&self) -> impl Iterator<Item = &Address> {
         self.announced.iter().chain(&self.resolved).chain(self.mapped_addresses())
     }
@@ -190,7 +196,8 @@ impl ExternalAddresses {
             .map(|at| at.socket)
     }
 
-    /// The addresses to publish in this node's member record. Public ones come first, because a long list is truncated.
+    /// The addresses to publish in this node's member record.
+    /// Public ones come first, because a long list is truncated.
     pub(crate) fn addresses(&self) -> Vec<Address> {
         let mut addresses = Vec::new();
         for at in self.forwarded_addresses().chain(&self.observed).chain(&self.listening) {

@@ -1,4 +1,5 @@
-//! Port mappings at the default gateway, by PCP (RFC 6887), NAT-PMP (RFC 6886) or UPnP's Internet Gateway Device.
+//! Port mappings at the default gateway, by PCP (RFC 6887),
+//! NAT-PMP (RFC 6886) or UPnP's Internet Gateway Device.
 
 use chinwag_base::Address;
 use chinwag_base::address::Transport;
@@ -11,12 +12,14 @@ use std::num::NonZeroU16;
 use std::time::Duration;
 use tokio::time::timeout;
 
-/// The lifetime requested for a port mapping (RFC 6886, section 3.3). A killed daemon's mapping expires after this time.
+/// The lifetime requested for a port mapping (RFC 6886, section 3.3).
+/// A killed daemon's mapping expires after this time.
 const LIFETIME_S: u32 = 7_200;
 /// Retransmission of PCP and NAT-PMP requests: three datagrams within two seconds.
 const RETRIES: TimeoutConfig =
     TimeoutConfig { initial_timeout: Duration::from_millis(250), max_retries: 2, max_retry_timeout: None };
-/// Timeout for mapping a port by UPnP: enough for a search, which a router may delay by three seconds, and four HTTP requests.
+/// Timeout for mapping a port by UPnP: enough for a search, which a router may delay by three seconds, and
+/// four HTTP requests.
 const UPNP_TIMEOUT: Duration = Duration::from_secs(5);
 /// The mapping's name in the router's list.
 const DESCRIPTION: &str = "chinwag";
@@ -156,7 +159,8 @@ mod tests {
     use std::net::IpAddr;
     use tokio::net::UdpSocket;
 
-    /// Answers a PCP request (RFC 6887, section 11.1) with port 443 of 203.0.113.1. Returns the requested lifetime in seconds.
+    /// Answers a PCP request (RFC 6887, section 11.1) with port 443 of 203.0.113.1. Returns the requested
+    /// lifetime in seconds.
     async fn answer_pcp(router: &UdpSocket) -> u32 {
         let mut request = [0; 1_100];
         let (_, client) = router.recv_from(&mut request).await.unwrap();

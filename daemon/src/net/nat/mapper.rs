@@ -1,7 +1,8 @@
 //! The task that keeps the listening ports mapped at the router.
 //!
-//! The task requests a mapping only once a member in another network has had no direct connection for a few seconds, so
-//! never in an overlay on one LAN. The mapping then stays until the daemon ends or the machine moves.
+//! The task requests a mapping only once a member in another network has had no direct connection for a few
+//! seconds, so never in an overlay on one LAN.
+//! The mapping then stays until the daemon ends or the machine moves.
 
 use super::external_addresses::{ExternalAddresses, Mapping};
 use super::mapped_port::MappedPort;
@@ -21,8 +22,8 @@ use tokio::time::timeout;
 
 /// Time without a direct connection before a mapping is requested: enough for hole punching.
 const REQUEST_DELAY: Duration = Duration::from_secs(3);
-/// Longest interval of port mapping requests, after a refusal and between renewals. A router forgets its mappings when it
-/// restarts.
+/// Longest interval of port mapping requests, after a refusal and between renewals.
+/// A router forgets its mappings when it restarts.
 const REQUEST_INTERVAL_MAX: Duration = Duration::from_secs(600);
 /// Shortest interval of renewals (RFC 6887, section 11.2.1).
 const RENEW_INTERVAL_MIN: Duration = Duration::from_secs(4);
@@ -38,7 +39,8 @@ pub(crate) struct Mapper {
 }
 
 impl Mapper {
-    /// Returns the handle and the task, which the caller spawns. The task stores its results in `external_addresses`.
+    /// Returns the handle and the task, which the caller spawns. The task stores its results in
+    /// `external_addresses`.
     pub(crate) fn new(
         external_addresses: Arc<Mutex<ExternalAddresses>>,
         events: EventSink,
@@ -88,8 +90,9 @@ impl Mapper {
     }
 }
 
-/// Whether a member in another network has no direct connection to this node. A member that isn't alive counts only if no
-/// member is connected across the internet: otherwise it is more likely switched off than unreachable.
+/// Whether a member in another network has no direct connection to this node. A member that isn't alive
+/// counts only if no member is connected across the internet:
+/// otherwise it is more likely switched off than unreachable.
 fn remote_member_lacks_direct_connection(
     membership: &Membership,
     external_addresses: &ExternalAddresses,
@@ -122,8 +125,8 @@ impl Task {
             let is_new = refusal != last_refusal;
             last_refusal = refusal.clone();
             if let Some(why) = refusal {
-                // The request is repeated while a member lacks a direct connection, so a repeated refusal is logged at
-                // debug level.
+                // The request is repeated while a member lacks a direct connection, so a repeated refusal is
+                // logged at debug level.
                 let level = if is_new { Level::Info } else { Level::Debug };
                 self.events.emit(LogEvent::new(level, "port.refused").with("why", why));
                 lock(&self.external_addresses).set_mapping(Mapping::Refused);

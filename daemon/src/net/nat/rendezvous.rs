@@ -1,8 +1,9 @@
-//! Rendezvous items: one member's addresses, encrypted for one other member, as a mutable item of the BitTorrent DHT
-//! (BEP 44).
+//! Rendezvous items: one member's addresses, encrypted for one other member, as a mutable item of the
+//! BitTorrent DHT (BEP 44).
 //!
-//! The item's key and its encryption are derived from the secret that the two node keys share, the direction and the day. No third
-//! party, member or not, can find, read or forge an item, or link the items of two days by their keys.
+//! The item's key and its encryption are derived from the secret that the two node keys share, the direction
+//! and the day. No third party, member or not, can find, read or forge an item,
+//! or link the items of two days by their keys.
 
 use chacha20poly1305::aead::Aead;
 use chacha20poly1305::{KeyInit, XChaCha20Poly1305};
@@ -14,7 +15,8 @@ pub(crate) const DAY_MS: u64 = 86_400_000;
 /// The maximum size of a DHT item's value in BEP 44.
 const ITEM_BYTES_MAX: usize = 1_000;
 const NONCE_BYTES: usize = 24;
-/// An item is padded to a random length, so that its size reveals neither that chinwag wrote it nor the number of addresses.
+/// An item is padded to a random length, so that its size reveals neither that chinwag wrote it nor the
+/// number of addresses.
 const PADDED_BYTES: std::ops::Range<usize> = 460..900;
 
 /// The signing and encryption keys of the rendezvous items from one member to another on one day.
@@ -24,8 +26,8 @@ pub(crate) struct ItemKeys {
 }
 
 impl ItemKeys {
-    /// Derives the keys for the items that `author`, this node or `peer`, writes on `day`. `None` if `peer` is not a valid
-    /// public key.
+    /// Derives the keys for the items that `author`, this node or `peer`, writes on `day`.
+    /// `None` if `peer` is not a valid public key.
     pub(crate) fn new(me: &Keypair, peer: &NodeId, author: &NodeId, day: u64) -> Option<Self> {
         let material = [&me.shared_secret(peer)?[..], author.as_bytes(), &day.to_be_bytes()].concat();
         Some(ItemKeys {

@@ -1,17 +1,19 @@
 //! Admission: the exchange that decides whether two peers may connect.
 //!
-//! It is a step of the *transport*: it runs on the connection's first substream, after encryption and multiplexing and
-//! before the swarm learns of the connection.
+//! It is a step of the *transport*: it runs on the connection's first substream, after encryption and
+//! multiplexing and before the swarm learns of the connection.
 //!
 //! ```text
 //! dialler                               listener
 //!    | -- Hello {versions, overlay, proof} --> |   checks the proof: a grant, or an invite's secret
-//!    | <-- Welcome {version, its own grant} -- |   or Refused {why} or Evicted {proof}, and lingers until it is read
+//!    | <-- Welcome {version, its own grant} -- |   or Refused {why} or Evicted {proof},
+//!                                                  and lingers until it is read
 //! checks the listener's grant
 //! ```
 //!
-//! The transport has proved both keys, so a stolen grant is useless. A joiner has no grant yet, and knows neither the overlay's
-//! id nor the inviter's key. Both sides prove that they know the invite's secret instead ([`chinwag_base::auth::invite`]).
+//! The transport has proved both keys, so a stolen grant is useless. A joiner has no grant yet, and knows
+//! neither the overlay's id nor the inviter's key. Both sides prove that they know the invite's secret
+//! instead ([`chinwag_base::auth::invite`]).
 
 use chinwag_base::{Grant, GrantError, InviteProof, NodeId, OverlayId, PROTOCOL_VERSION, Removal, WallTime};
 use futures::future::BoxFuture;
@@ -30,8 +32,8 @@ pub(crate) enum Proof {
 pub(crate) enum Admitted {
     /// A member, with the grant that it has shown.
     Member(Box<Grant>),
-    /// A joiner, and the inviter's answer with the joiner's new grant. Such a connection ends after the exchange: the
-    /// joiner connects again with its grant.
+    /// A joiner, and the inviter's answer with the joiner's new grant. Such a connection ends after the
+    /// exchange: the joiner connects again with its grant.
     Joiner(Box<Issued>),
 }
 
@@ -105,7 +107,8 @@ pub(crate) trait Admission: Send + Sync + 'static {
     fn now(&self) -> WallTime;
     /// The signed eviction that invalidates the grant `shown`, which is sent to the refused peer as proof.
     fn eviction(&self, shown: &Grant) -> Option<Box<Removal>>;
-    /// Checks the credential of `peer`, whose key the transport has proved. Listeners check diallers, and diallers check
-    /// listeners, which always show a grant. An invite is durably redeemed before this resolves.
+    /// Checks the credential of `peer`, whose key the transport has proved. Listeners check diallers, and
+    /// diallers check listeners, which always show a grant.
+    /// An invite is durably redeemed before this resolves.
     fn admit(&self, peer: NodeId, proof: Proof) -> BoxFuture<'static, Result<Admitted, RefusalReason>>;
 }

@@ -1,8 +1,8 @@
 //! The queue of incoming connections that are not admitted yet.
 //!
-//! The queue has [`ADMISSIONS_MAX`] slots. An honest peer needs a slot for a few round trips only. So when the queue is full, a
-//! new connection evicts the oldest one whose grace period is over: thousands of idle connections can't keep members
-//! out.
+//! The queue has [`ADMISSIONS_MAX`] slots. An honest peer needs a slot for a few round trips only. So when
+//! the queue is full, a new connection evicts the oldest one whose grace period is over: thousands of idle
+//! connections can't keep members out.
 
 use super::ADMISSION_GRACE_MS;
 use chinwag_base::limits::ADMISSIONS_MAX;
@@ -18,8 +18,8 @@ use tokio::time::Instant;
 pub(super) struct AdmissionQueue(Mutex<VecDeque<(Instant, oneshot::Sender<()>)>>);
 
 impl AdmissionQueue {
-    /// Takes a slot; `None` if all slots hold connections within their grace period. The returned receiver resolves when the
-    /// connection is evicted, and dropping the receiver frees the slot.
+    /// Takes a slot; `None` if all slots hold connections within their grace period. The returned receiver
+    /// resolves when the connection is evicted, and dropping the receiver frees the slot.
     pub(super) fn enter(&self) -> Option<oneshot::Receiver<()>> {
         let mut slots = lock(&self.0);
         slots.retain(|(_, slot)| !slot.is_closed());

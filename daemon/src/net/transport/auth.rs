@@ -1,7 +1,7 @@
 //! The swarm's transport: a base transport, followed by admission.
 //!
-//! The swarm only receives connections to members. All failed dials are [`DialFailure`]s, so the layers above don't have to
-//! search nested transport errors.
+//! The swarm only receives connections to members. All failed dials are [`DialFailure`]s, so the layers above
+//! don't have to search nested transport errors.
 
 use super::CONNECTIONS_INBOUND_MAX;
 use super::address::{from_multiaddr, peer_of, to_node, without_peer};
@@ -64,7 +64,8 @@ impl From<io::Error> for DialFailure {
 /// State that the transport shares with the swarm behaviour and the `Network` handle.
 pub(super) struct Shared {
     admission: Arc<dyn Admission>,
-    /// The random instance number that this process sends to a new peer, see [`Hello`](super::exchange::Hello).
+    /// The random instance number that this process sends to a new peer, see
+    /// [`Hello`](super::exchange::Hello).
     instance: u64,
     /// The instance number that was last sent to each peer.
     instances: Mutex<BTreeMap<NodeId, u64>>,
@@ -78,7 +79,8 @@ pub(super) struct Shared {
     cut: watch::Sender<BTreeSet<NodeId>>,
     queue: AdmissionQueue,
     lingering: Arc<Semaphore>,
-    /// Weak, so that the inbox closes when the swarm's task ends, even while `Network` handles keep this struct alive.
+    /// Weak, so that the inbox closes when the swarm's task ends,
+    /// even while `Network` handles keep this struct alive.
     events: WeakSender<QueuedEvent>,
 }
 
@@ -225,7 +227,8 @@ impl Shared {
         Err(DialFailure::Denied(refused))
     }
 
-    /// Keeps a connection that is about to be dropped open in the background, so that the peer can read the admission answer.
+    /// Keeps a connection that is about to be dropped open in the background, so that the peer can read the
+    /// admission answer.
     fn linger(&self, muxer: StreamMuxerBox, stream: impl Send + 'static) {
         let Ok(permit) = self.lingering.clone().try_acquire_owned() else { return };
         tokio::spawn(async move {
@@ -268,8 +271,8 @@ pub(super) fn connect(
 
 /// The transport that the swarm uses.
 pub(super) struct AuthTransport {
-    /// Shared with pending dials, which call the transport only after their stagger delay. Most dials are cancelled before
-    /// that, and a QUIC dial allocates 3 MB at once.
+    /// Shared with pending dials, which call the transport only after their stagger delay.
+    /// Most dials are cancelled before that, and a QUIC dial allocates 3 MB at once.
     base: Arc<Mutex<Boxed<Muxed>>>,
     shared: Arc<Shared>,
 }
@@ -303,8 +306,9 @@ impl Transport for AuthTransport {
         addr: Multiaddr,
         mut opts: DialOpts,
     ) -> Result<Self::Dial, TransportError<AuthTransportError>> {
-        // A dial from the listening port opens a NAT for the peer's dial to that port. TCP always dials from a new port:
-        // two dials between the same ports would be one connection with two diallers and no listener.
+        // A dial from the listening port opens a NAT for the peer's dial to that port. TCP always dials from
+        // a new port: two dials between the same ports would be one connection with two diallers and no
+        // listener.
         let opens_nat = from_multiaddr(&addr).is_some_and(|to| to.transport == Kind::Quic && to.is_public());
         opts.port_use = if opens_nat { PortUse::Reuse } else { PortUse::New };
         let base = Arc::downgrade(&self.base);

@@ -102,7 +102,8 @@ fn quic_to_io_error(error: quic::Error) -> io::Error {
     }
 }
 
-/// Wraps an I/O error so that `source()` returns that error. libp2p's `Either` exposes only the source of the error inside it.
+/// Wraps an I/O error so that `source()` returns that error. libp2p's `Either` exposes only the source of the
+/// error inside it.
 #[derive(Debug, thiserror::Error)]
 #[error("{0}")]
 struct IoErrorAsSource(#[source] io::Error);

@@ -1,9 +1,10 @@
 //! Readings of other members' wall clocks, taken when they connect.
 //!
-//! Both sides send their wall clock's time in the admission exchange. For the dialler this is NTP's first sample (RFC 5905,
-//! section 8): the listener read its clock between the request and the response, so the dialler compares that time with the
-//! middle of the two; the error is at most half of the round trip. The listener doesn't know how long the dialler's message
-//! took, and underestimates the dialler's clock by that time.
+//! Both sides send their wall clock's time in the admission exchange. For the dialler this is NTP's first
+//! sample (RFC 5905, section 8): the listener read its clock between the request and the response, so the
+//! dialler compares that time with the middle of the two; the error is at most half of the round trip. The
+//! listener doesn't know how long the dialler's message took,
+//! and underestimates the dialler's clock by that time.
 //!
 //! There are no later readings: one per connection is enough to find a clock that is wrong.
 
@@ -80,8 +81,8 @@ impl PeerClocks {
         }
     }
 
-    /// The offset of each peer's clock at `now`, when the local wall clock reads `wall`. The offsets are corrected for any
-    /// step of the local clock since the reading.
+    /// The offset of each peer's clock at `now`, when the local wall clock reads `wall`.
+    /// The offsets are corrected for any step of the local clock since the reading.
     pub(crate) fn offsets(&self, now: Moment, wall: WallTime) -> BTreeMap<NodeId, ClockOffset> {
         let difference = |(reading, taken_at): &(ClockReading, Moment)| {
             let age = now.since(*taken_at);

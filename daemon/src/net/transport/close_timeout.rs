@@ -1,7 +1,7 @@
 //! A connection that closes in bounded time.
 //!
-//! Yamux writes all pending data before it closes. On a TCP connection whose other end is gone, this blocks until the kernel
-//! gives up, minutes later. The driver must learn of the disconnect much sooner.
+//! Yamux writes all pending data before it closes. On a TCP connection whose other end is gone, this blocks
+//! until the kernel gives up, minutes later. The driver must learn of the disconnect much sooner.
 
 use super::CLOSE_MS_MAX;
 use libp2p::core::muxing::{StreamMuxer, StreamMuxerBox, StreamMuxerEvent, StreamMuxerExt, SubstreamBox};

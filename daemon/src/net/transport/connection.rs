@@ -1,5 +1,6 @@
-//! State shared by a connection's task, the [`Network`](super::Network) handle and the behaviour: the queues of outgoing frames
-//! and a few flags. Through this state the driver hands frames to the connection's task directly, without the swarm.
+//! State shared by a connection's task, the [`Network`](super::Network) handle and the behaviour: the queues
+//! of outgoing frames and a few flags. Through this state the driver hands frames to the connection's task
+//! directly, without the swarm.
 
 use super::relay_stream::{RelayStream, RelayStreamKind};
 use super::{DisconnectReason, SendError};
@@ -16,7 +17,8 @@ use tokio::sync::oneshot;
 pub(super) enum CloseMode {
     #[default]
     Open,
-    /// Another connection to the same peer replaces this one, which closes once both ends have had time to open the replacement.
+    /// Another connection to the same peer replaces this one, which closes once both ends have had time to
+    /// open the replacement.
     Retired,
     /// The connection closes as soon as all queued frames and a goodbye (an empty frame) are written.
     Now,
@@ -89,7 +91,8 @@ impl Connection {
         self.peer.get().filter(|peer| peer.active.load(Ordering::Acquire))
     }
 
-    /// Whether `chinwag lab` has partitioned this node from the peer, so that no frame may be written or read.
+    /// Whether `chinwag lab` has partitioned this node from the peer,
+    /// so that no frame may be written or read.
     pub(super) fn is_cut(&self) -> bool {
         self.peer.get().is_some_and(|peer| peer.cut.load(Ordering::Acquire))
     }
@@ -160,8 +163,8 @@ impl Peer {
         Ok(())
     }
 
-    /// Opens a relay stream on the active connection. The receiver fails if that connection is itself relayed, or has
-    /// reached its limit of relay streams.
+    /// Opens a relay stream on the active connection. The receiver fails if that connection is itself
+    /// relayed, or has reached its limit of relay streams.
     pub(super) fn open_relay_stream(&self, kind: RelayStreamKind) -> Option<oneshot::Receiver<RelayStream>> {
         let connection = self.active_connection()?;
         let (sender, stream) = oneshot::channel();

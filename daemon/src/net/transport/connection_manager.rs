@@ -1,8 +1,8 @@
 //! The swarm behaviour: dials, tracks connections, and reports peers to the driver.
 //!
-//! A peer is reported as connected when its first connection has all lanes open, and as disconnected when its last such
-//! connection is gone. A peer that has restarted or moved sends another `instance` number during admission, and is reported as
-//! disconnected and connected again.
+//! A peer is reported as connected when its first connection has all lanes open, and as disconnected when its
+//! last such connection is gone. A peer that has restarted or moved sends another `instance` number during
+//! admission, and is reported as disconnected and connected again.
 
 use super::address::{circuit_multiaddr, from_multiaddr, relay_of, to_multiaddr, to_node, to_peer};
 use super::auth::Shared;
@@ -39,7 +39,8 @@ enum Dial {
     Failed(DialFailure),
 }
 
-/// The swarm behaviour that tracks the dials and connections of all peers, and reports connects and disconnects to the driver.
+/// The swarm behaviour that tracks the dials and connections of all peers, and reports connects and
+/// disconnects to the driver.
 pub(super) struct ConnectionManager {
     me: NodeId,
     shared: Arc<Shared>,
@@ -133,12 +134,14 @@ impl ConnectionManager {
         std::mem::replace(&mut self.own, own)
     }
 
-    /// Ends the connections from an address that this machine has lost. The transports would take seconds or minutes to notice.
+    /// Ends the connections from an address that this machine has lost. The transports would take seconds or
+    /// minutes to notice.
     pub(super) fn on_address_lost(&mut self, ip: IpAddr) {
         self.abandon_connections_to_all_peers(DisconnectReason::Moved, |link| link.source() == Some(ip));
     }
 
-    /// Reports that this machine's addresses have changed. Pending dials are forgotten, because the driver dials again.
+    /// Reports that this machine's addresses have changed.
+    /// Pending dials are forgotten, because the driver dials again.
     pub(super) fn report_move(&mut self) {
         self.dials.clear();
         self.relay_dials.clear();
@@ -202,7 +205,8 @@ impl ConnectionManager {
         Ok(Handler::new(connection, self.inbox.clone(), self.relay.clone(), peer, path))
     }
 
-    /// Called when all lanes of a connection are open. Reports the peer as connected if this is its first open connection.
+    /// Called when all lanes of a connection are open. Reports the peer as connected if this is its first
+    /// open connection.
     fn on_lanes_open(&mut self, peer_id: PeerId, id: ConnectionId) {
         let Some(peer) = to_node(&peer_id) else { return };
         let Some(instance) = self.link(&peer, id).map(Link::instance) else { return };
@@ -243,8 +247,8 @@ impl ConnectionManager {
         }
     }
 
-    /// Closes the connections to `peer` that match `is_dead`, without a goodbye frame, and reports a resulting disconnect at
-    /// once.
+    /// Closes the connections to `peer` that match `is_dead`, without a goodbye frame, and reports a
+    /// resulting disconnect at once.
     fn abandon_connections(
         &mut self,
         peer: NodeId,
@@ -298,7 +302,8 @@ impl ConnectionManager {
         );
     }
 
-    /// Records that the dial `id` has failed, if it was still running. After a dial through a relay, tries the next relay.
+    /// Records that the dial `id` has failed, if it was still running.
+    /// After a dial through a relay, tries the next relay.
     fn end_dial(&mut self, peer: NodeId, id: ConnectionId, why: DialFailure) {
         if matches!(self.dials.get(&peer), Some(Dial::Running(running, _)) if *running == id) {
             self.dials.insert(peer, Dial::Failed(why));

@@ -1,10 +1,10 @@
 //! The order and timing of dials to a peer's addresses.
 //!
-//! TCP first between addresses of one machine, one LAN or one VPN, because it shows refusals and resets at once, which QUIC
-//! hides; QUIC first elsewhere. Within each transport the order of [`address::sort`] decides. Each next address starts when all
-//! earlier ones have failed, or a quarter of a second after the one before it (Happy Eyeballs, RFC 8305; later on loopback), and
-//! the first connection wins. Where TCP was refused or cut off, QUIC at the same IP address is not waited for: the process is
-//! gone, or overloaded.
+//! TCP first between addresses of one machine, one LAN or one VPN, because it shows refusals and resets at
+//! once, which QUIC hides; QUIC first elsewhere. Within each transport the order of [`address::sort`]
+//! decides. Each next address starts when all earlier ones have failed, or a quarter of a second after the
+//! one before it (Happy Eyeballs, RFC 8305; later on loopback), and the first connection wins. Where TCP was
+//! refused or cut off, QUIC at the same IP address is not waited for: the process is gone, or overloaded.
 
 use super::address::{from_multiaddr, to_node, without_peer};
 use super::auth::AuthTransportError;
@@ -27,8 +27,8 @@ use tokio::time::sleep;
 /// TCP on loopback is slow only on a busy machine, where a second handshake would make it slower.
 const LOOPBACK_STAGGER_MS: u64 = 2_000;
 
-/// Sorts a peer's addresses into the order in which to dial them, and removes duplicates, unusable addresses and this
-/// node's `own`. Loopback comes last for a peer that seems to be on another machine.
+/// Sorts a peer's addresses into the order in which to dial them, and removes duplicates, unusable addresses
+/// and this node's `own`. Loopback comes last for a peer that seems to be on another machine.
 pub(super) fn dial_order(addresses: &[Address], own: &[Address]) -> Vec<Address> {
     let mut order: Vec<Address> = Vec::new();
     for address in addresses {
@@ -48,9 +48,10 @@ pub(super) fn dial_order(addresses: &[Address], own: &[Address]) -> Vec<Address>
     order
 }
 
-/// The most informative failure of a dial. Failures on *this* machine (its loopback and its bridges: `own` are our
-/// addresses) mean nothing for a peer that also has addresses elsewhere. If one address refused and another was silent, the
-/// result is silence: a refusal counts as proof of death, and an old address may belong to another machine today.
+/// The most informative failure of a dial. Failures on *this* machine (its loopback and its bridges: `own`
+/// are our addresses) mean nothing for a peer that also has addresses elsewhere. If one address refused and
+/// another was silent, the result is silence: a refusal counts as proof of death, and an old address may
+/// belong to another machine today.
 pub(super) fn most_informative_failure(
     failures: &[(Option<Address>, DialFailure)],
     own: &[Address],
@@ -115,7 +116,8 @@ struct DialProgress {
     tcp_failures: Vec<(IpAddr, DialFailure)>,
 }
 
-/// One address of a dial, with its rank in the dial order, which decides when the attempt at this address starts.
+/// One address of a dial, with its rank in the dial order, which decides when the attempt at this address
+/// starts.
 pub(super) struct DialSlot {
     rank: usize,
     /// Whether the first address of the dial is TCP on loopback.
@@ -124,7 +126,8 @@ pub(super) struct DialSlot {
     progress: Arc<watch::Sender<DialProgress>>,
 }
 
-/// The `DialSlot` (rank in the dial order) of each pending attempt, by the address that the swarm will pass to the transport.
+/// The `DialSlot` (rank in the dial order) of each pending attempt, by the address that the swarm will pass
+/// to the transport.
 #[derive(Default)]
 pub(super) struct DialPlans {
     slots: Mutex<BTreeMap<(PeerId, Multiaddr), DialSlot>>,
@@ -165,7 +168,8 @@ impl DialSlot {
     ) -> Result<T, DialFailure> {
         let Some(slot) = slot else { return attempt.await };
         let result = tokio::select! {
-            // The TCP failure is checked first, so that no QUIC attempt starts after TCP was refused at the same IP address.
+            // The TCP failure is checked first, so that no QUIC attempt starts after TCP was refused at the
+            // same IP address.
             biased;
             failure = slot.tcp_failure() => Err(failure),
             result = async { slot.wait().await; attempt.await } => result,

@@ -6,7 +6,8 @@ use chinwag_membership::Route;
 
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum DisconnectReason {
-    /// The connection ended without a goodbye frame: the peer's process died, or the network cut the connection.
+    /// The connection ended without a goodbye frame: the peer's process died,
+    /// or the network cut the connection.
     #[error("reset")]
     Reset,
     /// The peer sent a goodbye frame, which closes the connection gracefully.
@@ -18,7 +19,8 @@ pub(crate) enum DisconnectReason {
     /// No data arrived for too long.
     #[error("timed out")]
     TimedOut,
-    /// The peer's process restarted or moved, and has connected again; or another connection has replaced this one.
+    /// The peer's process restarted or moved, and has connected again;
+    /// or another connection has replaced this one.
     #[error("superseded")]
     Superseded,
     /// This machine has lost the local IP address that the connection used.
@@ -46,7 +48,8 @@ pub(crate) enum DialFailure {
     /// The peer answered, and one side did not admit the other.
     #[error("{0}")]
     Denied(RefusalReason),
-    /// The peer answered with the proof that this node, or an admin in the chain of signers of its grant, is evicted.
+    /// The peer answered with the proof that this node, or an admin in the chain of signers of its grant,
+    /// is evicted.
     #[error("this machine was evicted from the overlay")]
     Evicted(Box<Removal>),
     /// Another node answered at these addresses.
@@ -81,8 +84,8 @@ impl Path {
 /// An event or a frame from the network.
 #[derive(Debug, Clone, PartialEq)]
 pub(crate) enum NetEvent {
-    /// The complete list of our listening addresses has changed. `0.0.0.0` and `::` are expanded to the addresses of the
-    /// interfaces.
+    /// The complete list of our listening addresses has changed. `0.0.0.0` and `::` are expanded to the
+    /// addresses of the interfaces.
     Listening(Vec<Address>),
     /// A listener has failed, for this reason.
     ListenerFailed(String),
@@ -110,7 +113,8 @@ pub(crate) enum NetEvent {
         /// This node's address as the peer sees it, unverified.
         at: Address,
     },
-    /// A network interface has gained or lost an address. Dials in progress are forgotten, and report no failure.
+    /// A network interface has gained or lost an address.
+    /// Dials in progress are forgotten, and report no failure.
     Moved,
     /// The last connection to a peer is gone, and all its frames have been delivered.
     Disconnected { peer: NodeId, reason: DisconnectReason },
@@ -151,7 +155,8 @@ pub(crate) enum NetEvent {
 }
 
 impl NetEvent {
-    /// The peer and its oldest and newest protocol version, if the event reports that the two nodes have none in common.
+    /// The peer and its oldest and newest protocol version,
+    /// if the event reports that the two nodes have none in common.
     pub(crate) fn refused_versions(&self) -> Option<(NodeId, (u16, u16))> {
         let (NetEvent::Refused { peer: Some(peer), why, .. }
         | NetEvent::DialFailed { peer, why: DialFailure::Denied(why) }) = self

@@ -1,8 +1,8 @@
 //! The admission exchange on the wire, see [`admission`](super::admission).
 //!
-//! Each message is a length (four bytes, big-endian, checked before anything is allocated), eight bytes of magic,
-//! and the message in bincode, which must fill the rest. Other libp2p programs open
-//! their first substream with multistream-select, whose first bytes read as a length of 300 MB: they get no answer.
+//! Each message is a length (four bytes, big-endian, checked before anything is allocated), eight bytes of
+//! magic, and the message in bincode, which must fill the rest. Other libp2p programs open their first
+//! substream with multistream-select, whose first bytes read as a length of 300 MB: they get no answer.
 //!
 //! These messages never change, so that any two releases can tell each other their versions.
 
@@ -29,8 +29,9 @@ pub(super) struct Hello {
     pub(super) version_min: u16,
     pub(super) version_max: u16,
     pub(super) overlay: OverlayId,
-    /// A random number that changes when the sender has lost all connections to the receiver, for example by a restart or a
-    /// move. The receiver then closes the connections with the old number, which may be half-open.
+    /// A random number that changes when the sender has lost all connections to the receiver, for example by
+    /// a restart or a move. The receiver then closes the connections with the old number,
+    /// which may be half-open.
     pub(super) instance: u64,
     pub(super) proof: Proof,
     /// The dialler's clock, which `chinwag doctor` compares on the listener's side; `None` from a joiner.
@@ -125,7 +126,8 @@ async fn read<T: DeserializeOwned>(stream: &mut (impl AsyncRead + Unpin)) -> io:
     Ok(decode(&bytes))
 }
 
-/// Decodes a stream's first bytes as a dialler's message and as a listener's answer, and encodes them again. For fuzzing.
+/// Decodes a stream's first bytes as a dialler's message and as a listener's answer, and encodes them again.
+/// For fuzzing.
 pub fn reread(bytes: &[u8]) -> [Option<Vec<u8>>; 2] {
     fn reread<T: Serialize + DeserializeOwned>(mut stream: &[u8]) -> Option<Vec<u8>> {
         let message = futures::executor::block_on(read::<T>(&mut stream)).ok()??;
@@ -134,7 +136,8 @@ pub fn reread(bytes: &[u8]) -> [Option<Vec<u8>>; 2] {
     [reread::<Hello>(bytes), reread::<Answer>(bytes)]
 }
 
-/// Runs `future`, which uses a substream of `muxer`, and polls the muxer, without which no substream makes progress.
+/// Runs `future`, which uses a substream of `muxer`, and polls the muxer,
+/// without which no substream makes progress.
 pub(super) async fn run_with_muxer<T>(
     muxer: &mut StreamMuxerBox,
     future: impl Future<Output = io::Result<T>>,
@@ -178,7 +181,8 @@ async fn stream(
     .await
 }
 
-/// Sends `hello` and returns the listener's answer. Only the protocol version in the answer is checked, not the grant.
+/// Sends `hello` and returns the listener's answer.
+/// Only the protocol version in the answer is checked, not the grant.
 pub(super) async fn send_hello(muxer: &mut StreamMuxerBox, hello: &Hello) -> Result<Welcome, DialFailure> {
     let mut stream = open(muxer).await?;
     let answer = run_with_muxer(muxer, async {
@@ -219,8 +223,8 @@ pub(super) async fn dial(
     }
 }
 
-/// The listener's side: reads and checks the peer's credential, and answers. If `full` (no more connections fit), every
-/// peer is refused.
+/// The listener's side: reads and checks the peer's credential, and answers.
+/// If `full` (no more connections fit), every peer is refused.
 pub(super) async fn listen(
     muxer: &mut StreamMuxerBox,
     peer: NodeId,
@@ -263,8 +267,8 @@ pub(super) async fn listen(
     Ok((outcome, stream))
 }
 
-/// Sends the refusal `sent` to the peer, and returns `reported` for the local event. They differ after a version mismatch,
-/// where each side reports the other side's versions.
+/// Sends the refusal `sent` to the peer, and returns `reported` for the local event.
+/// They differ after a version mismatch, where each side reports the other side's versions.
 async fn refuse(
     stream: &mut (impl AsyncWrite + Unpin),
     sent: RefusalReason,
@@ -299,7 +303,8 @@ async fn decide_admission(
     })
 }
 
-/// Polls the connection until the peer closes it, so that the last message arrives. The caller limits the time.
+/// Polls the connection until the peer closes it, so that the last message arrives.
+/// The caller limits the time.
 pub(super) async fn linger(mut muxer: StreamMuxerBox) {
     poll_fn(|cx| {
         while let Poll::Ready(event) = muxer.poll_unpin(cx) {
@@ -307,7 +312,8 @@ pub(super) async fn linger(mut muxer: StreamMuxerBox) {
                 return Poll::Ready(());
             }
         }
-        // Drops further substreams. On QUIC only polling for substreams reveals that the connection has ended.
+        // Drops further substreams. On QUIC only polling for substreams reveals that the connection has
+        // ended.
         while let Poll::Ready(stream) = muxer.poll_inbound_unpin(cx) {
             if stream.is_err() {
                 return Poll::Ready(());

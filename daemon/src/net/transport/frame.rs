@@ -1,5 +1,6 @@
-//! Frames on a lane: four bytes of length, big-endian, and that many bytes. A length of zero is a goodbye: no frame follows
-//! on this lane. On a retired (replaced) connection a second goodbye confirms that all frames of the other end have arrived.
+//! Frames on a lane: four bytes of length, big-endian, and that many bytes. A length of zero is a goodbye: no
+//! frame follows on this lane. On a retired (replaced) connection a second goodbye confirms that all frames
+//! of the other end have arrived.
 
 use super::DisconnectReason;
 use super::base::innermost_io_error;
@@ -65,7 +66,8 @@ impl Reader {
     }
 }
 
-/// Decodes a lane's bytes in reads of at most `step` bytes. Returns the frames, and whether a goodbye came last. For fuzzing.
+/// Decodes a lane's bytes in reads of at most `step` bytes. Returns the frames, and whether a goodbye came
+/// last. For fuzzing.
 pub fn frames(lane: Lane, bytes: &[u8], step: usize) -> (Vec<Vec<u8>>, bool) {
     let mut stream = stream::iter(bytes.chunks(step.max(1)).map(Ok)).into_async_read();
     let mut reader = Reader::new(lane);
@@ -107,7 +109,8 @@ impl Writer {
         self.goodbyes += 1;
     }
 
-    /// Writes the frames that `next` returns. `Ready` when there are no more, `Pending` when the stream is full.
+    /// Writes the frames that `next` returns.
+    /// `Ready` when there are no more, `Pending` when the stream is full.
     pub(super) fn poll(
         &mut self,
         stream: &mut (impl AsyncWrite + Unpin),

@@ -1,4 +1,5 @@
-//! A connection's task: opens the lanes (probe, gossip and bulk streams), writes queued frames and reads incoming ones.
+//! A connection's task: opens the lanes (probe, gossip and bulk streams),
+//! writes queued frames and reads incoming ones.
 
 use super::connection::{CloseMode, Connection, Peer};
 use super::frame::{Reader, Writer, is_timeout};
@@ -44,7 +45,8 @@ impl AsRef<str> for Substream {
     }
 }
 
-/// The substream protocols. A connection's listener accepts all five, its dialler only the first two, which are for relaying.
+/// The substream protocols. A connection's listener accepts all five, its dialler only the first two, which
+/// are for relaying.
 const SUBSTREAMS: [Substream; 5] = [
     Substream::RelayStream(RelayStreamKind::ToRelay),
     Substream::RelayStream(RelayStreamKind::ToTarget),
@@ -108,11 +110,11 @@ enum Stage {
     Opening(Pin<Box<Sleep>>),
     /// All lanes are open.
     Open,
-    /// Another connection replaces this one. This connection takes no more frames, and waits until the peer has retired it
-    /// too and its circuits have ended.
+    /// Another connection replaces this one. This connection takes no more frames, and waits until the peer
+    /// has retired it too and its circuits have ended.
     Retiring(Pin<Box<Sleep>>),
-    /// The connection is retired (replaced) and a goodbye frame is sent. It closes when both ends have read all frames, or when
-    /// the timer ends.
+    /// The connection is retired (replaced) and a goodbye frame is sent. It closes when both ends have read
+    /// all frames, or when the timer ends.
     Draining(Pin<Box<Sleep>>),
     /// A goodbye is sent. The connection closes when the peer does or when the timer ends.
     Closing(Pin<Box<Sleep>>),
@@ -132,7 +134,8 @@ pub(super) struct Handler {
     /// Lanes that the dialler has not opened yet.
     to_open: std::slice::Iter<'static, Lane>,
     stage: Stage,
-    /// Whether this node has sent the second goodbye, which confirms that it has read all frames of a retired connection.
+    /// Whether this node has sent the second goodbye, which confirms that it has read all frames of a retired
+    /// connection.
     has_confirmed: bool,
     peer: NodeId,
     relay: Relay,
@@ -307,8 +310,8 @@ impl Handler {
         Ok(())
     }
 
-    /// Handles the end of all incoming lanes. A retired connection stays open until the peer confirms this node's goodbyes,
-    /// because closing earlier would discard frames in flight.
+    /// Handles the end of all incoming lanes. A retired connection stays open until the peer confirms this
+    /// node's goodbyes, because closing earlier would discard frames in flight.
     fn poll_end(&mut self, cx: &mut Context<'_>) -> Result<(), DisconnectReason> {
         if matches!(self.stage, Stage::Retiring(_)) {
             self.start_closing();

@@ -1,7 +1,7 @@
 //! This machine's network interfaces, and the order in which its addresses are announced.
 //!
-//! The form of an address doesn't show whether other machines reach it: 10.89.1.1 may be an office's server or a bridge to
-//! containers. So the addresses of the default routes come first, and those of bridges last.
+//! The form of an address doesn't show whether other machines reach it: 10.89.1.1 may be an office's server
+//! or a bridge to containers. So the addresses of the default routes come first, and those of bridges last.
 
 use super::address::source_for;
 use chinwag_base::Address;
@@ -9,7 +9,8 @@ use chinwag_base::address::{self, Network};
 use chinwag_os::net::{InterfaceAddress, interface_addresses};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
-/// Addresses that no machine has (RFC 5737, RFC 3849), so that looking up a route to them finds the default routes.
+/// Addresses that no machine has (RFC 5737, RFC 3849), so that looking up a route to them finds the default
+/// routes.
 const PROBE_TARGETS: [IpAddr; 2] =
     [IpAddr::V4(Ipv4Addr::new(192, 0, 2, 1)), IpAddr::V6(Ipv6Addr::new(0x2001, 0xdb8, 0, 0, 0, 0, 0, 1))];
 
@@ -27,8 +28,8 @@ impl Host {
         Host { defaults: default_sources(), interfaces: interface_addresses() }
     }
 
-    /// Reads the default routes again, and the interfaces only if one of `listening` is unknown. At start-up the
-    /// listeners report each address of each interface separately, and a host of containers has hundreds.
+    /// Reads the default routes again, and the interfaces only if one of `listening` is unknown. At start-up
+    /// the listeners report each address of each interface separately, and a host of containers has hundreds.
     pub(super) fn refresh(&mut self, listening: &[Address]) {
         self.defaults = default_sources();
         let is_unknown =
@@ -44,8 +45,8 @@ impl Host {
         Host { defaults, ..Host::default() }
     }
 
-    /// Whether `ip` is the source address of a default route. IPv6 addresses are compared by their /64 prefix, because the
-    /// route's source is often a temporary address.
+    /// Whether `ip` is the source address of a default route. IPv6 addresses are compared by their /64
+    /// prefix, because the route's source is often a temporary address.
     pub(crate) fn is_default(&self, ip: IpAddr) -> bool {
         self.defaults.iter().any(|default| match (default, ip) {
             (IpAddr::V6(default), IpAddr::V6(ip)) => default.segments()[..4] == ip.segments()[..4],
@@ -66,9 +67,9 @@ impl Host {
         self.find(ip).is_some_and(|address| address.is_temporary)
     }
 
-    /// The listening addresses to announce to other members: the most useful first, and both transports of an IP address
-    /// together, because lists are cut at their end. A temporary IPv6 address is left out if there is a stable one: a
-    /// laptop has up to eight, and each would change this node's record.
+    /// The listening addresses to announce to other members: the most useful first, and both transports of an
+    /// IP address together, because lists are cut at their end. A temporary IPv6 address is left out if there
+    /// is a stable one: a laptop has up to eight, and each would change this node's record.
     pub(crate) fn to_announce(&self, listening: &[Address]) -> Vec<Address> {
         let is_temporary = |address: &Address| self.is_temporary(address.socket.ip());
         let has_stable = listening.iter().any(|a| a.network() == Network::Public6 && !is_temporary(a));

@@ -1,8 +1,8 @@
 //! The driver's inbox: events, and received frames with a queue for each peer.
 //!
-//! Probes come first, from any peer. Of the peers with other frames, the one that has recently cost the driver least time is
-//! next, so a member that floods others delays mostly itself. A lane whose queue is full isn't read: its frames wait at the
-//! peer, and none is dropped.
+//! Probes come first, from any peer. Of the peers with other frames, the one that has recently cost the
+//! driver least time is next, so a member that floods others delays mostly itself.
+//! A lane whose queue is full isn't read: its frames wait at the peer, and none is dropped.
 
 use super::NetEvent;
 use super::connection::Peer;
@@ -20,18 +20,20 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 use tokio::sync::Semaphore;
 
-/// Capacity of the queue of events (connections, dial results, refusals). When the queue is full, the swarm waits.
+/// Capacity of the queue of events (connections, dial results, refusals).
+/// When the queue is full, the swarm waits.
 const INBOX_EVENTS_MAX: usize = 256;
-/// Maximum number of probes delivered in a row while other frames wait, so that a flood of probes can't starve the other lanes.
+/// Maximum number of probes delivered in a row while other frames wait, so that a flood of probes can't
+/// starve the other lanes.
 const PROBES_IN_A_ROW_MAX: u32 = 64;
-/// The driver checks the signatures of a frame up to this size itself. They are 40 at most, and usually one, which takes less time
-/// than two changes of thread.
+/// The driver checks the signatures of a frame up to this size itself. They are 40 at most, and usually one,
+/// which takes less time than two changes of thread.
 const SMALL_FRAME_BYTES: usize = 4_096;
 /// Threads that check larger frames.
 const VERIFYING_THREADS_MAX: usize = 2;
 
-/// An event from the swarm's task, with the peer that it connects or disconnects. The peer's frames are read once the driver has
-/// received its `Connected`, and delivered before its `Disconnected`.
+/// An event from the swarm's task, with the peer that it connects or disconnects. The peer's frames are read
+/// once the driver has received its `Connected`, and delivered before its `Disconnected`.
 pub(super) type QueuedEvent = (NetEvent, Option<Arc<Peer>>);
 
 /// The result of [`FrameSender::prepare`].
@@ -92,7 +94,8 @@ pub(super) struct FrameSender(Arc<Shared>);
 pub(super) struct Closed;
 
 impl FrameSender {
-    /// Ready if the peer's lane may queue a frame. Otherwise the peer's connections are woken when the queue has capacity again.
+    /// Ready if the peer's lane may queue a frame. Otherwise the peer's connections are woken when the queue
+    /// has capacity again.
     pub(super) fn poll_ready(&self, peer: &Peer, lane: Lane) -> Poll<Result<(), Closed>> {
         let queues = &mut *lock(&self.0.queues);
         if queues.is_closed {
@@ -108,8 +111,8 @@ impl FrameSender {
         Poll::Ready(Ok(()))
     }
 
-    /// Makes the event for a frame. The signatures of a large frame are checked, and its blob is hashed, on another thread first.
-    /// `None` if that thread has failed.
+    /// Makes the event for a frame. The signatures of a large frame are checked, and its blob is hashed, on
+    /// another thread first. `None` if that thread has failed.
     pub(super) fn prepare(&self, peer: NodeId, lane: Lane, bytes: Vec<u8>) -> PendingFrame {
         if bytes.len() <= SMALL_FRAME_BYTES || !wire::may_be_signed(&bytes) {
             return std::future::ready(Some(NetEvent::Frame { peer, lane, bytes })).boxed();
@@ -142,8 +145,8 @@ impl FrameSender {
 }
 
 impl Queues {
-    /// Removes the next frame to deliver. Frames of the peer `first` come first, then probes (or other frames, if `probes`
-    /// is false); ties go to the peer whose frames have taken the driver least time.
+    /// Removes the next frame to deliver. Frames of the peer `first` come first, then probes (or other
+    /// frames, if `probes` is false); ties go to the peer whose frames have taken the driver least time.
     fn pop(&mut self, first: Option<NodeId>, probes: bool) -> Option<(Lane, NetEvent)> {
         let urgency = |id: &NodeId| {
             let queue = &self.peers[id];
@@ -172,7 +175,8 @@ impl Queues {
         Some((lane, event))
     }
 
-    /// Subtracts `bytes` from the size of the queued frames, and wakes the waiting connections if the inbox is no longer full.
+    /// Subtracts `bytes` from the size of the queued frames, and wakes the waiting connections if the inbox
+    /// is no longer full.
     fn free(&mut self, bytes: usize) {
         let was_full = self.bytes >= INBOX_BYTES_MAX;
         self.bytes -= bytes;
@@ -192,7 +196,8 @@ impl Queues {
     }
 }
 
-/// The driver's end of the inbox. A peer's frames are delivered between its `Connected` and `Disconnected` events.
+/// The driver's end of the inbox. A peer's frames are delivered between its `Connected` and `Disconnected`
+/// events.
 pub(crate) struct Inbox {
     events: tokio::sync::mpsc::Receiver<QueuedEvent>,
     frames: Arc<Shared>,
@@ -219,7 +224,8 @@ pub(super) fn inbox(verifier: Verifier, overlay: OverlayId) -> (EventSender, Fra
 }
 
 impl Inbox {
-    /// The next event or frame: events first, then probes, then other frames. `None` when the network has ended. Cancel safe.
+    /// The next event or frame: events first, then probes, then other frames.
+    /// `None` when the network has ended. Cancel safe.
     pub(crate) async fn next(&mut self) -> Option<NetEvent> {
         std::future::poll_fn(|cx| self.poll_next(cx)).await
     }
@@ -229,7 +235,8 @@ impl Inbox {
         self.next().now_or_never().flatten()
     }
 
-    /// Adds `took`, the time spent on one of `peer`'s frames, to the peer's cost. Peers with a lower cost are served first.
+    /// Adds `took`, the time spent on one of `peer`'s frames, to the peer's cost.
+    /// Peers with a lower cost are served first.
     pub(crate) fn charge(&mut self, peer: &NodeId, now: Moment, took: Duration) {
         let queues = &mut *lock(&self.frames.queues);
         let seconds = now.since(queues.last_decay).as_secs().min(31) as u32;
@@ -242,7 +249,8 @@ impl Inbox {
         }
     }
 
-    /// Pauses or resumes the delivery of frames from one lane of `peer`. Paused frames are dropped if the peer disconnects.
+    /// Pauses or resumes the delivery of frames from one lane of `peer`. Paused frames are dropped if the
+    /// peer disconnects.
     pub(crate) fn pause(&mut self, peer: NodeId, lane: Lane, is_paused: bool) {
         let queues = &mut *lock(&self.frames.queues);
         let Some(queue) = queues.peers.get_mut(&peer) else { return };

@@ -1,8 +1,8 @@
 //! The connections to one peer, and the choice of the one that carries frames.
 //!
-//! Both ends apply the same rule. A direct connection is better than a relayed one. Of two that were dialled at the same time,
-//! the one that the smaller id dialled is better; otherwise the newer one. The others *retire*: they deliver the frames that they
-//! have begun to write, and close.
+//! Both ends apply the same rule. A direct connection is better than a relayed one. Of two that were dialled
+//! at the same time, the one that the smaller id dialled is better; otherwise the newer one.
+//! The others *retire*: they deliver the frames that they have begun to write, and close.
 
 use super::address::source_for;
 use super::connection::{CloseMode, Connection, Peer};
@@ -66,8 +66,8 @@ impl Link {
             None => None,
         };
         match (self.connection.close_reason(), by_transport) {
-            // If the whole connection ended, a truncated frame is not the peer's fault, and the transport's reason for a lane's
-            // end is more precise.
+            // If the whole connection ended, a truncated frame is not the peer's fault, and the transport's
+            // reason for a lane's end is more precise.
             (
                 Some(DisconnectReason::Misbehaved(TRUNCATED) | DisconnectReason::Reset) | None,
                 Some(reason),
@@ -105,7 +105,8 @@ impl Links {
         if self.all.iter().any(|other| other.handshake.own_instance != link.handshake.own_instance) {
             return Err("the other connections to this peer have shown another instance");
         }
-        // Refuses the second of two successful dials, because the two ends could disagree on which connection is newer.
+        // Refuses the second of two successful dials, because the two ends could disagree on which connection
+        // is newer.
         let is_duplicate = |other: &Link| {
             other.path.dialled
                 && other.path.is_direct() == link.path.is_direct()
@@ -118,7 +119,8 @@ impl Links {
         Ok(())
     }
 
-    /// Records that the lanes of a connection are open. Returns `Connected` if this is the peer's first open connection.
+    /// Records that the lanes of a connection are open.
+    /// Returns `Connected` if this is the peer's first open connection.
     pub(super) fn open(
         &mut self,
         id: ConnectionId,
@@ -139,7 +141,8 @@ impl Links {
         self.all.retain(|link| link.id != id);
         let ready: Vec<&Link> = self.all.iter().filter(|link| link.ready).collect();
         if ready.iter().all(|link| link.connection.close_mode() == CloseMode::Retired) {
-            // A retired connection can't be reactivated, so it ends with its replacement, and for the same reason.
+            // A retired connection can't be reactivated, so it ends with its replacement,
+            // and for the same reason.
             for link in &ready {
                 link.connection.close_now(reason.clone());
             }

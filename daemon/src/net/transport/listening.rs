@@ -93,8 +93,8 @@ fn system_error(error: TransportError<io::Error>) -> io::Error {
     }
 }
 
-/// Checks that no other program listens on a TCP port. libp2p listens with `SO_REUSEPORT`, so two daemons of one user could
-/// share a port unnoticed; binding a socket without that option fails then.
+/// Checks that no other program listens on a TCP port. libp2p listens with `SO_REUSEPORT`, so two daemons of
+/// one user could share a port unnoticed; binding a socket without that option fails then.
 fn check_free(address: &Address) -> io::Result<()> {
     if address.transport == Transport::Quic || address.socket.port() == 0 {
         return Ok(());

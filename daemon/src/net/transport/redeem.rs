@@ -31,12 +31,12 @@ const RESOLVE_AGAIN_AFTER_MS: [u64; 3] = [250, 1_000, 2_000];
 const BUSY_DELAY_MIN: Duration = Duration::from_millis(200);
 const BUSY_DELAY_MAX: Duration = Duration::from_secs(2);
 
-/// Why redeeming an invite failed. The joiner can always try again: if the inviter's reply was lost, the same key gets its
-/// grant on the next attempt, as long as the invite hasn't expired.
+/// Why redeeming an invite failed. The joiner can always try again: if the inviter's reply was lost, the same
+/// key gets its grant on the next attempt, as long as the invite hasn't expired.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum RedeemError {
-    /// No node answers at the invite's addresses, the inviter refused, or the node that answered doesn't know the invite's
-    /// secret.
+    /// No node answers at the invite's addresses, the inviter refused, or the node that answered doesn't know
+    /// the invite's secret.
     #[error(transparent)]
     Failed(#[from] DialFailure),
     /// The inviter's answer contains no valid grant for this key, or its own grant is invalid.
@@ -64,8 +64,8 @@ pub(crate) struct Redeemed {
     pub(crate) address: Address,
 }
 
-/// Proves knowledge of the invite's secret to the inviter, and returns the grant that it issues to `keypair`. A busy
-/// inviter is tried again until `limit` has passed.
+/// Proves knowledge of the invite's secret to the inviter, and returns the grant that it issues to `keypair`.
+/// A busy inviter is tried again until `limit` has passed.
 ///
 /// # Errors
 /// See [`RedeemError`].
@@ -99,14 +99,14 @@ async fn redeem_at(
     }
 }
 
-/// Whether an overloaded inviter fails in this way. It resets connections while its admission queue is full, because an answer
-/// would need the handshake that the queue limits.
+/// Whether an overloaded inviter fails in this way. It resets connections while its admission queue is full,
+/// because an answer would need the handshake that the queue limits.
 fn may_be_busy(failure: &DialFailure) -> bool {
     matches!(failure, DialFailure::Reset | DialFailure::Denied(RefusalReason::Busy | RefusalReason::TooSlow))
 }
 
-/// Runs `attempt` at the invite's IP addresses, and meanwhile at those of its DNS name, so that neither a slow resolver nor an old
-/// address delays the other. Returns the first answer of the inviter.
+/// Runs `attempt` at the invite's IP addresses, and meanwhile at those of its DNS name, so that neither a
+/// slow resolver nor an old address delays the other. Returns the first answer of the inviter.
 async fn at_addresses_or_host<T, F: Future<Output = Result<T, RedeemError>>>(
     invite: &Invite,
     limit: Duration,
@@ -172,8 +172,8 @@ async fn present_invite(
     Ok((grant, inviter))
 }
 
-/// Returns the id of the node at the invite's addresses, and the address at which it answered. Only its key is verified, not its
-/// membership.
+/// Returns the id of the node at the invite's addresses, and the address at which it answered.
+/// Only its key is verified, not its membership.
 ///
 /// # Errors
 /// Any [`RedeemError`] but `Invalid`.
@@ -194,9 +194,10 @@ async fn close(mut muxer: StreamMuxerBox) {
     let _closed = timeout(Duration::from_millis(ADMISSION_LINGER_MS / 4), closing).await;
 }
 
-/// Connects to the addresses, each a little later than the one before it, and returns the first answer to `request`. Another node
-/// may have taken over an address of the inviter. A refusal is known to come from the inviter only if it shows that the node
-/// knows the invite; after any other refusal the remaining addresses are still tried.
+/// Connects to the addresses, each a little later than the one before it, and returns the first answer to
+/// `request`. Another node may have taken over an address of the inviter. A refusal is known to come from the
+/// inviter only if it shows that the node knows the invite; after any other refusal the remaining addresses
+/// are still tried.
 async fn first_answer_from_addresses<'a, T>(
     keypair: &Keypair,
     addresses: &[Address],

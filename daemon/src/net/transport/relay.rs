@@ -8,9 +8,9 @@
 //!    | <========== Noise, Yamux, admission, lanes =============> |
 //! ```
 //!
-//! A circuit is two substreams of direct connections, between which the relay copies bytes. Its ends treat it as a TCP
-//! connection, so the relay can neither read nor change what it copies. Only members have connections to a relay, so it needs
-//! no reservations. It refuses a circuit by closing the substream.
+//! A circuit is two substreams of direct connections, between which the relay copies bytes. Its ends treat it
+//! as a TCP connection, so the relay can neither read nor change what it copies. Only members have
+//! connections to a relay, so it needs no reservations. It refuses a circuit by closing the substream.
 
 use super::ConnectedPeers;
 use super::address::{circuit_multiaddr, peer_of, relay_of, to_node};
@@ -32,8 +32,8 @@ use tokio::time::timeout;
 
 /// Timeout for opening a circuit, which takes three round trips.
 const OPEN_TIMEOUT: Duration = Duration::from_secs(3);
-/// Timeout for the relay's write to one end of a circuit. Meanwhile unread data fills the flow-control window that the
-/// other end shares with its lanes.
+/// Timeout for the relay's write to one end of a circuit. Meanwhile unread data fills the flow-control window
+/// that the other end shares with its lanes.
 const STALL_MAX: Duration = Duration::from_secs(10);
 /// The size of the relay's copy buffer for one direction of a circuit.
 const BUFFER_BYTES: usize = 64 * 1024;
@@ -53,7 +53,8 @@ pub(super) struct Circuits {
     incoming: mpsc::Receiver<(NodeId, RelayStream)>,
 }
 
-/// Creates the relay service and the circuit transport. If `relays` is false, this node uses other relays but refuses to be one.
+/// Creates the relay service and the circuit transport. If `relays` is false, this node uses other relays but
+/// refuses to be one.
 pub(super) fn new(connected_peers: &ConnectedPeers, relays: bool) -> (Relay, Circuits) {
     let (sender, incoming) = mpsc::channel(ADMISSIONS_MAX);
     let permits = Arc::new(Semaphore::new(if relays { CIRCUITS_MAX } else { 0 }));
@@ -75,7 +76,8 @@ impl Relay {
     }
 }
 
-/// Runs the relay's side of a circuit: connects to the target, then copies bytes both ways until one end closes.
+/// Runs the relay's side of a circuit: connects to the target,
+/// then copies bytes both ways until one end closes.
 async fn serve(
     connected_peers: ConnectedPeers,
     mut dialler: RelayStream,

@@ -1,11 +1,13 @@
 //! TCP connections whose packets are as small as QUIC's smallest.
 //!
-//! Some paths drop large packets silently: a VPN or a PPPoE line whose ICMP messages a firewall drops (RFC 2923, section
-//! 2.1). A TCP connection over such a path opens, carries pings, and stalls permanently at the first full segment. QUIC requires
-//! 1,200 bytes of payload and probes for more (RFC 9000, section 14), so it does not stall. The maximum segment size
-//! chosen here keeps TCP's packets within the size that QUIC requires: where one transport works, the other does too.
+//! Some paths drop large packets silently: a VPN or a PPPoE line whose ICMP messages a firewall drops (RFC
+//! 2923, section 2.1). A TCP connection over such a path opens, carries pings, and stalls permanently at the
+//! first full segment. QUIC requires 1,200 bytes of payload and probes for more (RFC 9000, section 14), so it
+//! does not stall. The maximum segment size chosen here keeps TCP's packets within the size that QUIC
+//! requires: where one transport works, the other does too.
 //!
-//! The dialler sets the size. It travels in the SYN, so it bounds both directions, also towards peers that do not set it.
+//! The dialler sets the size. It travels in the SYN, so it bounds both directions,
+//! also towards peers that do not set it.
 
 use super::address::from_multiaddr;
 use chinwag_base::address::Transport as Kind;
@@ -21,7 +23,8 @@ use std::pin::Pin;
 use std::task::{Context, Poll};
 use tokio::net::TcpSocket;
 
-/// TCP's maximum segment size. With IPv4 and TCP headers a packet has 1,228 bytes, like one with a QUIC datagram of 1,200 bytes.
+/// TCP's maximum segment size. With IPv4 and TCP headers a packet has 1,228 bytes, like one with a QUIC
+/// datagram of 1,200 bytes.
 const SEGMENT_BYTES_MAX: u32 = 1_188;
 
 /// libp2p's TCP transport with a small maximum segment size on dials.

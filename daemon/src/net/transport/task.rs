@@ -27,7 +27,8 @@ use tokio::time::{Instant, sleep, sleep_until};
 
 /// Interval at which the task reports progress to the health check.
 const HEARTBEAT_INTERVAL: Duration = Duration::from_millis(TASK_STUCK_MS / 2);
-/// Delay between a change of addresses and new dials: an interface gets its routes a moment after its address.
+/// Delay between a change of addresses and new dials: an interface gets its routes a moment after its
+/// address.
 const ROUTE_DELAY: Duration = Duration::from_millis(200);
 
 /// A request from a `Network` handle to the swarm's task.
@@ -59,8 +60,8 @@ pub(super) struct Task {
     routing_table: kad::RoutingTable,
     lookups: kad::Lookups,
     kad_stats: Arc<Mutex<kad::KadStats>>,
-    /// The end of start-up. Until then listeners report interface addresses one by one, which must not be reported as
-    /// `NetEvent::Moved`.
+    /// The end of start-up. Until then listeners report interface addresses one by one, which must not be
+    /// reported as `NetEvent::Moved`.
     starting_until: Instant,
     /// The time at which to send `NetEvent::Moved` for a recent change of addresses.
     move_due: Option<Instant>,

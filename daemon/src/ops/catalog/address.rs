@@ -1,7 +1,7 @@
 //! Chooses the IP address at which this machine reaches a member's services.
 //!
-//! Only a TCP address counts. A member behind a NAT also announces a QUIC address of its router, where the ports of its services
-//! are closed.
+//! Only a TCP address counts. A member behind a NAT also announces a QUIC address of its router, where the
+//! ports of its services are closed.
 
 use crate::net::transport::Path;
 use chinwag_base::address::{self, Address, Network, Transport};
@@ -51,7 +51,8 @@ impl MemberAddress {
             },
             Some(None) => Location::BehindNat,
             None => {
-                // Without this, a member behind a NAT would pass from the loss of its connection until it is declared down.
+                // Without this, a member behind a NAT would pass from the loss of its connection until it is
+                // declared down.
                 let is_foreign_router = |at: &Address| {
                     at.is_public() && tcp_at(at.socket.ip()).is_none() && !is_own(at.socket.ip())
                 };
@@ -72,7 +73,8 @@ impl MemberAddress {
         self.socket
     }
 
-    /// Why this machine can't reach a service of the member that has this registered address, as the end of a sentence.
+    /// Why this machine can't reach a service of the member that has this registered address,
+    /// as the end of a sentence.
     pub(super) fn obstacle(&self, registered: Option<IpAddr>) -> Option<&'static str> {
         match (registered, self.location) {
             (_, Location::ThisMachine) | (None, Location::Reachable) => None,
@@ -88,8 +90,9 @@ fn tcp(addresses: &[Address]) -> impl Iterator<Item = &Address> {
     addresses.iter().filter(|address| address.transport == Transport::Tcp)
 }
 
-/// An IPv4 address of a member that is connected by IPv6 at `peer`. Many services listen only on IPv4, and the member checks them
-/// there. A private address counts only if the connection shows that both machines share a LAN or a VPN.
+/// An IPv4 address of a member that is connected by IPv6 at `peer`. Many services listen only on IPv4, and
+/// the member checks them there. A private address counts only if the connection shows that both machines
+/// share a LAN or a VPN.
 fn ipv4_instead_of(peer: Address, announced: &[Address], own: &[Address]) -> Option<SocketAddr> {
     let own_ips = || own.iter().map(|own| own.socket.ip());
     let is_neighbour = |at: &Address| own_ips().any(|ip| address::is_same_subnet(ip, at.socket.ip()));
@@ -103,7 +106,8 @@ fn ipv4_instead_of(peer: Address, announced: &[Address], own: &[Address]) -> Opt
         .map(|at| at.socket)
 }
 
-/// The first TCP address by [`address::sort`]. Loopback comes last, because clients on other machines may get the answer.
+/// The first TCP address by [`address::sort`].
+/// Loopback comes last, because clients on other machines may get the answer.
 fn best(announced: &[Address], own: &[Address]) -> Option<SocketAddr> {
     let mut sorted = announced.to_vec();
     address::sort(&mut sorted, own);

@@ -1,13 +1,15 @@
 //! Decides when a request needs a Kademlia lookup, and lists the k-buckets.
 //!
-//! With a current member list, the owners of a record are computed, and a request takes one hop. A lookup runs
+//! With a current member list, the owners of a record are computed, and a request takes one hop.
+//! A lookup runs
 //!
 //! - before a request, if the client asks for one;
 //! - before a request, while no exchange of views has finished since the start;
 //! - before a miss is reported, if not all members are connected. The request is then repeated.
 //!
-//! A lookup connects to the members nearest to the key, and a connection adds a member to the list. The request then goes to the
-//! nearest members of that list. So a lookup can only add owners: if it fails to reach one, the quorum still counts that owner.
+//! A lookup connects to the members nearest to the key, and a connection adds a member to the list. The
+//! request then goes to the nearest members of that list. So a lookup can only add owners: if it fails to
+//! reach one, the quorum still counts that owner.
 
 use crate::engine::{Engine, State, stopping};
 use crate::events::{LogEvent, Reporter};
@@ -23,11 +25,14 @@ use chinwag_node::Node;
 use chinwag_os::clock;
 use std::time::Duration;
 
-/// Default time for a request, with its lookup: longer than a verdict takes, and shorter than the CLI's timeout for the daemon.
+/// Default time for a request, with its lookup: longer than a verdict takes, and shorter than the CLI's
+/// timeout for the daemon.
 const DEFAULT_TIMEOUT: Duration = Duration::from_secs(8);
-/// Time from the start of a request after which it no longer waits for a lookup that the client didn't ask for.
+/// Time from the start of a request after which it no longer waits for a lookup that the client didn't ask
+/// for.
 const LOOKUP_TIMEOUT: Duration = Duration::from_millis(MEMBER_WAIT_MS - 500);
-/// Time for the members that a lookup has found to send their member records, which they do as soon as they connect.
+/// Time for the members that a lookup has found to send their member records,
+/// which they do as soon as they connect.
 const HELLO_TIMEOUT: Duration = Duration::from_secs(1);
 const HELLO_POLL_INTERVAL: Duration = Duration::from_millis(2);
 
@@ -45,7 +50,8 @@ impl Routing {
     /// Starts a request's clock, and runs a lookup if one is requested or the member list is incomplete.
     ///
     /// # Errors
-    /// `timeout` if a requested lookup doesn't finish. After any other unfinished lookup, the request uses the list as it is.
+    /// `timeout` if a requested lookup doesn't finish. After any other unfinished lookup, the request uses
+    /// the list as it is.
     pub(crate) async fn start(
         engine: &Engine,
         key: RecordKey,
@@ -69,7 +75,8 @@ impl Routing {
         Ok(routing)
     }
 
-    /// Runs a lookup, unless one has run, no time is left, or all members are connected. Returns whether the request should be repeated.
+    /// Runs a lookup, unless one has run, no time is left, or all members are connected.
+    /// Returns whether the request should be repeated.
     pub(super) async fn look_up_after_miss(&mut self, engine: &Engine) -> Result<bool, Failure> {
         let is_useful =
             |node: &Node, _: &Reporter, _| may_find_members(node) && !are_all_members_connected(node);
@@ -126,7 +133,8 @@ impl Routing {
         Ok(())
     }
 
-    /// Waits until these nodes are connected members. An answer to `FIND_NODE` can overtake its sender's member record.
+    /// Waits until these nodes are connected members.
+    /// An answer to `FIND_NODE` can overtake its sender's member record.
     async fn wait_until_listed(&self, engine: &Engine, nodes: &[NodeId]) -> Result<(), Failure> {
         let until = clock::now() + self.time_for_lookup().min(HELLO_TIMEOUT);
         loop {

@@ -1,7 +1,7 @@
 //! Converts the `wait` of a write to a quorum of a record's owners.
 //!
-//! Only online members own records. But `all` and `majority` count offline members too, as they do for replicated keys, so that
-//! neither is met by a single machine that is cut off from the others.
+//! Only online members own records. But `all` and `majority` count offline members too, as they do for
+//! replicated keys, so that neither is met by a single machine that is cut off from the others.
 
 use crate::engine::Engine;
 use chinwag_api::{Failure, Kind, Wait};
@@ -33,8 +33,8 @@ impl Owners {
         self.full as u64
     }
 
-    /// The number of owners for which `holders` members have stored a put. A stand-in counts in the place of an
-    /// owner, so it adds nothing once that owner has stored the put too.
+    /// The number of owners for which `holders` members have stored a put.
+    /// A stand-in counts in the place of an owner, so it adds nothing once that owner has stored the put too.
     pub(in crate::ops) fn stored_count(&self, holders: usize) -> u64 {
         holders.min(self.full) as u64
     }
@@ -43,7 +43,8 @@ impl Owners {
         self.offline
     }
 
-    /// Returns the quorum for `wait`, which is at most the online owners. `None` is the DHT's default, a majority of those.
+    /// Returns the quorum for `wait`, which is at most the online owners. `None` is the DHT's default, a
+    /// majority of those.
     ///
     /// # Errors
     /// `bad_request` if `wait` exceeds the owners that a record can have.
@@ -57,8 +58,8 @@ impl Owners {
         Ok(Some(needed.min(self.online).max(1)))
     }
 
-    /// Like [`quorum`](Self::quorum), but refuses a `wait` that too few online owners could meet. A file has many blobs, and so fails at
-    /// its first blob instead of after its last.
+    /// Like [`quorum`](Self::quorum), but refuses a `wait` that too few online owners could meet.
+    /// A file has many blobs, and so fails at its first blob instead of after its last.
     pub(in crate::ops) fn quorum_for_blob(&self, wait: Option<Wait>) -> Result<Option<usize>, Failure> {
         let quorum = self.quorum(wait)?;
         if !self.can_meet(wait) {

@@ -21,7 +21,8 @@ pub(crate) async fn records(state: &State, query: DhtRecordsQuery) -> Result<Dht
     Ok(engine.query(move |node, reporter, _| page(node, reporter, after, &pattern, limit)).await?)
 }
 
-/// Builds one page of records. It scans at most [`SCAN_RECORDS_MAX`] records, because it runs on the driver's task.
+/// Builds one page of records. It scans at most [`SCAN_RECORDS_MAX`] records,
+/// because it runs on the driver's task.
 fn page(node: &Node, reporter: &Reporter, after: Option<Id>, pattern: &Pattern, limit: usize) -> DhtRecords {
     let me = node.membership().me();
     let unasked = unasked_names(node, reporter, node.dht().unavailable_members());

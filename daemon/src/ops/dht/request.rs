@@ -90,7 +90,8 @@ impl OwnerReplies {
         }
     }
 
-    /// The number of members that have stored a put, and whether they are the quorum. A put that any member has stored stands.
+    /// The number of members that have stored a put, and whether they are the quorum.
+    /// A put that any member has stored stands.
     pub(super) fn stored(&self) -> Result<(usize, bool), Failure> {
         let holders = self.trace.iter().filter(|asked| asked.response == DhtResponse::Stored);
         match (self.outcome(), holders.map(|asked| asked.id).collect::<BTreeSet<_>>().len()) {
@@ -180,8 +181,8 @@ fn ask_failure(error: DhtError, key: &RecordKey) -> Failure {
                 Refusal::Disk(_) | Refusal::Full => Kind::Storage,
                 Refusal::Reader => Kind::ReadOnly,
                 Refusal::Publisher => Kind::Permission,
-                // The owner is full, holds another type, or considers the record expired. An oversized record is refused
-                // before any owner is asked.
+                // The owner is full, holds another type, or considers the record expired.
+                // An oversized record is refused before any owner is asked.
                 Refusal::Record(_) | Refusal::Expired => Kind::Refused,
             };
             Failure::new(kind, message)

@@ -1,7 +1,8 @@
 //! Adopts the chunks of files from the blobs that a start has found without an index entry.
 //!
-//! A blob is named by its hash, so its origin doesn't matter. Each file's manifests are read, and each of its blobs that this disk
-//! has is stored again with the file's pin. That includes indexed blobs, which may have been adopted for another file.
+//! A blob is named by its hash, so its origin doesn't matter. Each file's manifests are read, and each of its
+//! blobs that this disk has is stored again with the file's pin. That includes indexed blobs, which may have
+//! been adopted for another file.
 
 use super::blobs::{FileLabel, FileSource, read_local};
 use crate::engine::{Command, Engine, State};
@@ -25,7 +26,8 @@ const DELETION_POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// Adopts the blobs of the files that earlier calls have not finished.
 ///
 /// # Errors
-/// If unindexed blobs remain that may belong to a file: its manifest is on offline members, or the disk has failed.
+/// If unindexed blobs remain that may belong to a file: its manifest is on offline members,
+/// or the disk has failed.
 pub(crate) async fn adopt(state: &State) -> Result<(), Failure> {
     let engine = state.engine().await?;
     let Some(adopted) = engine.adopted_pins() else { return Ok(()) };

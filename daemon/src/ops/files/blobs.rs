@@ -14,12 +14,14 @@ use chinwag_node::{Node, files};
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-/// The attempts for one blob while its owners are busy. The delay between them doubles, for three seconds in total.
+/// The attempts for one blob while its owners are busy.
+/// The delay between them doubles, for three seconds in total.
 const ATTEMPTS_MAX: u32 = 6;
 const FIRST_RETRY_DELAY: Duration = Duration::from_millis(100);
 
 pub(super) enum StoreResult {
-    /// The blob is durable on `copies` members. The members in `refusing` had no room, and those in `silent` weren't waited for.
+    /// The blob is durable on `copies` members. The members in `refusing` had no room, and those in `silent`
+    /// weren't waited for.
     Stored { copies: usize, refusing: Vec<String>, silent: Vec<String> },
     /// Too few members have room. These have none.
     Full(BTreeSet<String>),
@@ -98,8 +100,8 @@ pub(super) async fn holders(engine: &Engine, hash: BlobHash) -> Result<Vec<Strin
     Ok(replies.trace.into_iter().filter(|asked| asked.response.holds()).map(|asked| asked.name).collect())
 }
 
-/// Like [`ask_owners`], within the daemon's limit for chunks in flight. Repeats a request that was refused as busy, and once a request that
-/// timed out.
+/// Like [`ask_owners`], within the daemon's limit for chunks in flight. Repeats a request that was refused as
+/// busy, and once a request that timed out.
 async fn ask(
     state: &State,
     engine: &Engine,

@@ -1,8 +1,9 @@
 //! Estimates the number of copies of files.
 //!
-//! A file has as many copies as its rarest blob. Asking for every blob would take minutes for a large file, so the root and an even
-//! sample of chunks stand for all. The sample shows an absent owner for certain if all members own all chunks, and a running handoff or a
-//! full member almost certainly. It can miss a single lost chunk.
+//! A file has as many copies as its rarest blob. Asking for every blob would take minutes for a large file,
+//! so the root and an even sample of chunks stand for all. The sample shows an absent owner for certain if
+//! all members own all chunks, and a running handoff or a full member almost certainly.
+//! It can miss a single lost chunk.
 
 use super::blobs::{FileLabel, FileSource, Tree, holders};
 use crate::engine::State;

@@ -57,7 +57,8 @@ impl Download {
     /// The next bytes; `None` at the end of the file.
     ///
     /// # Errors
-    /// `inconclusive` if only offline members may have a chunk, and `no_such_key` if no member has it. The download is over then.
+    /// `inconclusive` if only offline members may have a chunk, and `no_such_key` if no member has it.
+    /// The download is over then.
     pub(crate) async fn next(&mut self) -> Result<Option<Bytes>, Failure> {
         let Some(chunk) = self.next_chunk().await? else { return Ok(None) };
         let skip = std::mem::take(&mut self.skip);

@@ -15,8 +15,9 @@ const SLOW: Duration = Duration::from_secs(2);
 
 /// Runs operations concurrently, and returns their results in order. Dropping it cancels them.
 ///
-/// The number of operations grows by one with each quick result and halves with each slow one, like TCP's congestion window. So a fast
-/// link stays busy, and on a slow one no chunk waits behind many others until it times out.
+/// The number of operations grows by one with each quick result and halves with each slow one, like TCP's
+/// congestion window. So a fast link stays busy, and on a slow one no chunk waits behind many others until it
+/// times out.
 pub(super) struct Pipeline<T> {
     running: VecDeque<RemoteHandle<(Result<T, Failure>, Duration)>>,
     window: usize,

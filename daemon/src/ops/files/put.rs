@@ -24,7 +24,8 @@ use tokio::time::Instant;
 /// The pause before an abort that the disk has refused is written again.
 const ABORT_RETRY_DELAY: Duration = Duration::from_secs(1);
 
-/// A running put. Dropping it before [`Put::finish`] has named the file releases the chunks that it has stored.
+/// A running put. Dropping it before [`Put::finish`] has named the file releases the chunks that it has
+/// stored.
 pub(crate) struct Put {
     state: Arc<State>,
     name: FileName,
@@ -58,7 +59,8 @@ impl Put {
         }
         let stores = Pipeline::new(state)?;
         let started = Instant::now();
-        // On a task of its own, so that the pin gets its guard even if the caller is cancelled during the write.
+        // On a task of its own, so that the pin gets its guard even if the caller is cancelled during the
+        // write.
         let pin = tokio::spawn(PinGuard::write(state.clone(), name.clone())).await;
         let pin = pin.map_err(|error| Failure::new(Kind::Internal, error.to_string()))??;
         Ok(Put {
@@ -247,7 +249,8 @@ fn explain_ended_upload(failure: Failure) -> Failure {
 
 /// Releases the pin of an upload when it is dropped, unless the file has its name.
 struct PinGuard {
-    /// Weak, so that a pending abort doesn't keep a stopped daemon's data directory locked. A later process ends the upload then.
+    /// Weak, so that a pending abort doesn't keep a stopped daemon's data directory locked.
+    /// A later process ends the upload then.
     state: Weak<State>,
     upload: Upload,
     is_named: bool,

@@ -1,4 +1,5 @@
-//! Refuses a file that plainly can't fit, before its chunks displace those of removed files, which could still be restored.
+//! Refuses a file that plainly can't fit, before its chunks displace those of removed files, which could
+//! still be restored.
 //!
 //! The estimate is generous, and a file that passes may still be refused when the room ends.
 

@@ -18,14 +18,16 @@ struct Pair {
     /// Null is an empty value, as in Consul's HTTP API.
     #[serde(deserialize_with = "Option::deserialize")]
     value: Option<Base64>,
-    /// Only Consul Enterprise has namespaces and partitions. An export has one of each, so they don't tell keys apart.
+    /// Only Consul Enterprise has namespaces and partitions.
+    /// An export has one of each, so they don't tell keys apart.
     #[serde(default, rename = "namespace")]
     _namespace: String,
     #[serde(default, rename = "partition")]
     _partition: String,
 }
 
-/// Reads an export whose `first` line is already read. Each pair becomes a register, at the line where the pair begins.
+/// Reads an export whose `first` line is already read.
+/// Each pair becomes a register, at the line where the pair begins.
 ///
 /// # Errors
 /// `bad_request` if the input can't be read, or is not such an export.

@@ -1,10 +1,12 @@
 //! Plans the writes that restore a key to its content in an export.
 //!
-//! Both the wanted and the present content are flattened into single values: a register's value, a counter's sum, one element of
-//! a set, a flag. Each value has its own expiry. The plan keeps values that are equal on both sides, removes the other present
-//! values, and writes the other wanted values. So planning again after an interruption continues the restore.
+//! Both the wanted and the present content are flattened into single values: a register's value, a counter's
+//! sum, one element of a set, a flag. Each value has its own expiry. The plan keeps values that are equal on
+//! both sides, removes the other present values, and writes the other wanted values.
+//! So planning again after an interruption continues the restore.
 //!
-//! A conflict is restored as a conflict: its further values and types are written with [`Operation::concurrent`].
+//! A conflict is restored as a conflict: its further values and types are written with
+//! [`Operation::concurrent`].
 
 use chinwag_api::{Bytes, Cell, CellKind, Condition, Content, Operation, SkipReason, WriteOp};
 use chinwag_base::ReservedPrefix;
@@ -30,9 +32,11 @@ pub(super) struct Omitted {
     pub(super) skipped: BTreeSet<SkipReason>,
 }
 
-/// A field path (empty for the key itself) with one of its types. A field sorts directly before its subfields.
+/// A field path (empty for the key itself) with one of its types.
+/// A field sorts directly before its subfields.
 type TypedField = (Vec<String>, CellKind);
-/// The values of each field and type. A set has one value per element; other types have a single value under `None`.
+/// The values of each field and type. A set has one value per element;
+/// other types have a single value under `None`.
 type Values = BTreeMap<TypedField, BTreeMap<Option<Bytes>, (Value, Lifetime)>>;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -52,7 +56,8 @@ enum Lifetime {
 }
 
 impl Plan {
-    /// Plans the writes that change a key from `present` to `wanted`. Values that have expired at `now_unix_ms` are omitted.
+    /// Plans the writes that change a key from `present` to `wanted`. Values that have expired at
+    /// `now_unix_ms` are omitted.
     pub(super) fn new(wanted: &Cell, present: Option<&Cell>, now_unix_ms: u64) -> Self {
         let key = &wanted.key;
         let mut omitted = Omitted::default();
@@ -85,7 +90,8 @@ impl Plan {
         plan
     }
 
-    /// Appends operations that remove the present values which aren't wanted, or which conflict with a wanted value.
+    /// Appends operations that remove the present values which aren't wanted,
+    /// or which conflict with a wanted value.
     fn remove(
         &mut self,
         key: &str,
@@ -168,7 +174,8 @@ fn select_values_to_write(
     (outcome, written)
 }
 
-/// Whether `others` has another type at this field, at a parent or at a subfield. Only a concurrent write is allowed then.
+/// Whether `others` has another type at this field, at a parent or at a subfield.
+/// Only a concurrent write is allowed then.
 fn has_type_conflict(place @ (field, _): &TypedField, others: &ValueCounts) -> bool {
     let from =
         |field: &[String]| others.range((field.to_vec(), CellKind::Register)..).map(|(other, _)| other);
@@ -255,8 +262,8 @@ fn flatten(content: &Content, field: &[String], lifetime: Lifetime, values: &mut
     }
 }
 
-/// An operation that changes nothing, and has the condition that the key or field of `wanted` is still `present`. A condition on
-/// the first write would not do, because that may be on one field of a map.
+/// An operation that changes nothing, and has the condition that the key or field of `wanted` is still
+/// `present`. A condition on the first write would not do, because that may be on one field of a map.
 pub(super) fn guard(wanted: &Cell, present: Option<&Cell>) -> Operation {
     let key = wanted.key.clone();
     let kinds = [CellKind::Flag, CellKind::Counter, CellKind::Register, CellKind::Set, CellKind::Map];
@@ -273,8 +280,8 @@ pub(super) fn guard(wanted: &Cell, present: Option<&Cell>) -> Operation {
     Operation { field: wanted.field.clone(), condition: Some(condition), ..op }
 }
 
-/// The weight of one batch: 1 MiB, or a quarter of the operations that the node takes. That leaves room for each key's [`guard`],
-/// and for removals of expired values.
+/// The weight of one batch: 1 MiB, or a quarter of the operations that the node takes.
+/// That leaves room for each key's [`guard`], and for removals of expired values.
 pub(super) const BATCH_WEIGHT_MAX: usize = BATCH_OPS_MAX / 4 * ELEMENT_BYTES_MAX;
 
 /// The bytes of an operation's value, but at least those of the largest element.

@@ -1,7 +1,7 @@
 //! Reads the file of an import: a snapshot, or a request's body.
 //!
-//! The file is read twice, first to verify it and then in pages. So a damaged file writes nothing, and a large one takes little
-//! memory. For that, a body is copied to the disk.
+//! The file is read twice, first to verify it and then in pages. So a damaged file writes nothing, and a
+//! large one takes little memory. For that, a body is copied to the disk.
 
 use super::consul;
 use bytes::Bytes;
@@ -32,7 +32,8 @@ pub(crate) struct Record {
     pub(crate) skipped: Option<SkipReason>,
 }
 
-/// Copies `body` to a file in `dir`. The file has no name, so it disappears when it is closed, also in a crash.
+/// Copies `body` to a file in `dir`. The file has no name, so it disappears when it is closed,
+/// also in a crash.
 pub(super) async fn receive(
     dir: &Path,
     body: impl Stream<Item = Result<Bytes, Failure>>,
@@ -60,7 +61,8 @@ pub(super) async fn receive(
     Ok(file.into_std().await)
 }
 
-/// Verifies `file`, and then sends the records that match a pattern, until the receiver is dropped. It blocks.
+/// Verifies `file`, and then sends the records that match a pattern, until the receiver is dropped.
+/// It blocks.
 ///
 /// A page has each key once, so that a second line for a key is planned after the first is written.
 ///

@@ -1,9 +1,9 @@
-//! Selects the addresses for an invite. A person may have to type the token, and one working address is enough, because a new
-//! member learns the other addresses once it is connected.
+//! Selects the addresses for an invite. A person may have to type the token, and one working address is
+//! enough, because a new member learns the other addresses once it is connected.
 //!
-//! Addresses keep the order of [`Host::to_announce`], so the default route's address is first. Docker's bridge is
-//! left out, since no other machine reaches it. IPv6 addresses are 26 characters long in a token, so they are listed only if
-//! IPv4 has no default route.
+//! Addresses keep the order of [`Host::to_announce`], so the default route's address is first. Docker's
+//! bridge is left out, since no other machine reaches it. IPv6 addresses are 26 characters long in a token,
+//! so they are listed only if IPv4 has no default route.
 
 use crate::net::transport::Host;
 use chinwag_base::Address;

@@ -1,4 +1,5 @@
-//! The files and DHT records of an earlier membership that the overlay lacks. Like its keys, they may be a thief's, so they stay out.
+//! The files and DHT records of an earlier membership that the overlay lacks.
+//! Like its keys, they may be a thief's, so they stay out.
 
 use super::overlay_clock;
 use crate::engine::{Engine, State};

@@ -21,7 +21,8 @@ pub(super) struct RedeemedInvite {
 
 /// Presents the invite to the inviter, and receives a grant for a node that has no valid credentials.
 ///
-/// An evicted node uses a new key. Any other keeps its key, so a member that has lost its credentials stays the same member.
+/// An evicted node uses a new key. Any other keeps its key, so a member that has lost its credentials stays
+/// the same member.
 pub(super) async fn redeem(
     data_dir: &DataDir,
     invite: &Invite,

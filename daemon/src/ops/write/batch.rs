@@ -40,12 +40,13 @@ impl Batch {
     }
 }
 
-/// The operations of a request, each with the end of its range in [`Batch::ops`]. An `sadd` or `srem` becomes one CRDT operation
-/// per element.
+/// The operations of a request, each with the end of its range in [`Batch::ops`].
+/// An `sadd` or `srem` becomes one CRDT operation per element.
 pub(super) struct RequestedOps(Vec<(WriteOp, usize)>);
 
 impl RequestedOps {
-    /// Maps the index of a CRDT operation to its index in the request. `None` if the request has only one operation.
+    /// Maps the index of a CRDT operation to its index in the request.
+    /// `None` if the request has only one operation.
     pub(super) fn index_of(&self, op: usize) -> Option<usize> {
         self.0.iter().position(|(_, end)| op < *end).filter(|_| self.0.len() > 1)
     }
@@ -74,7 +75,8 @@ fn convert(operation: &Operation) -> Result<Vec<Op>, Failure> {
         ops = ops.into_iter().map(|op| Op::Leased { term, op: Box::new(op) }).collect();
     }
     if let Some(condition) = condition.as_ref().map(condition_of).transpose()? {
-        // Only the first CRDT operation gets the condition, because later operations would see the first one's effect.
+        // Only the first CRDT operation gets the condition,
+        // because later operations would see the first one's effect.
         ops[0] = Op::If { condition, op: Box::new(ops[0].clone()) };
     }
     Ok(ops)
@@ -109,7 +111,8 @@ fn plain_ops(key: Key, op: &WriteOp) -> Result<Vec<Op>, Failure> {
     }])
 }
 
-/// Makes the removal of something absent succeed, so that a client can repeat a request whose reply it has missed.
+/// Makes the removal of something absent succeed, so that a client can repeat a request whose reply it has
+/// missed.
 fn if_present(removal: Op) -> Op {
     Op::IfPresent { op: Box::new(removal) }
 }

@@ -1,7 +1,7 @@
 //! Deletes whose values are saved in an undo file first.
 //!
-//! Each key is deleted only if it still has the saved version, so the file has exactly the writes that the delete removes. If another
-//! client writes a key in between, the keys are read and saved again.
+//! Each key is deleted only if it still has the saved version, so the file has exactly the writes that the
+//! delete removes. If another client writes a key in between, the keys are read and saved again.
 
 use crate::engine::State;
 use crate::ops::read;
@@ -26,7 +26,8 @@ struct Deletion {
     kinds: Vec<Option<chinwag_crdt::Kind>>,
 }
 
-/// Like [`super::commit`], for deletes. Also returns the undo file, if it has any values. With `earlier`, that file is continued.
+/// Like [`super::commit`], for deletes. Also returns the undo file, if it has any values.
+/// With `earlier`, that file is continued.
 pub(super) async fn commit(
     state: &State,
     ops: Vec<Op>,
@@ -111,7 +112,8 @@ fn deletions_of(ops: &[Op]) -> Result<BTreeMap<Key, Deletion>, Failure> {
     }
 }
 
-/// Whether the saved `cell` meets the client's condition. If so, a refusal means that the key has changed since.
+/// Whether the saved `cell` meets the client's condition.
+/// If so, a refusal means that the key has changed since.
 fn meets_own_condition(op: &Op, cell: Option<&Cell>) -> bool {
     let Op::If { condition, .. } = op else { return true };
     match condition {

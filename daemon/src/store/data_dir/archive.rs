@@ -19,8 +19,8 @@ const ARCHIVE_PREFIX: &str = "left-";
 const OLD_STORE: &str = "store-before-join";
 const OLD_RECORDS: &str = "records-before-join";
 
-/// The files that move to an archive when a member leaves, by the beginning of their names. The root key is among them: it may be the
-/// only copy, so it is not erased.
+/// The files that move to an archive when a member leaves, by the beginning of their names.
+/// The root key is among them: it may be the only copy, so it is not erased.
 const ARCHIVED: [&str; 12] = [
     "store.",
     OLD_STORE,
@@ -37,12 +37,13 @@ const ARCHIVED: [&str; 12] = [
 ];
 
 impl DataDir {
-    /// Makes this node the member `name` with `key` and `credentials`. If it was a member before, its keys are saved as
-    /// [`unsent`] and its store is set aside. So are its DHT records, unless it stays the same member of the same overlay. Its
-    /// blobs stay, to be adopted. The store must be closed.
+    /// Makes this node the member `name` with `key` and `credentials`. If it was a member before, its keys
+    /// are saved as [`unsent`] and its store is set aside. So are its DHT records, unless it stays the same
+    /// member of the same overlay. Its blobs stay, to be adopted. The store must be closed.
     ///
     /// # Errors
-    /// If a file can't be read, written or renamed. The credentials are unchanged then, and another call completes the work.
+    /// If a file can't be read, written or renamed. The credentials are unchanged then, and another call
+    /// completes the work.
     pub(crate) fn begin_membership(
         &self,
         name: &Name,
@@ -51,7 +52,8 @@ impl DataDir {
     ) -> Result<(), Failure> {
         let old = read_replica(&self.store_path())?;
         let is_same_key = self.identity()?.is_some_and(|old| old.id() == key.id());
-        // The credentials are written last. Otherwise a crash would leave a member that replicates the old store.
+        // The credentials are written last. Otherwise a crash would leave a member that replicates the old
+        // store.
         if *old.clock() != Clock::default() || self.members_path().exists() {
             unsent::save(self.path(), &old)?;
             // A start that finds a saved port reports missing databases as lost.
@@ -74,13 +76,15 @@ impl DataDir {
         self.save_credentials(credentials)
     }
 
-    /// Calls [`unsent::reduce`] for each store that [`DataDir::begin_membership`] has set aside, and returns the errors.
+    /// Calls [`unsent::reduce`] for each store that [`DataDir::begin_membership`] has set aside,
+    /// and returns the errors.
     pub(crate) fn reduce_unsent(&self, overlay: &Clock) -> Vec<Failure> {
         let reduce = |store: PathBuf| unsent::reduce(self.path(), &read_replica(&store)?, overlay);
         self.old_databases(OLD_STORE).map(reduce).filter_map(Result::err).collect()
     }
 
-    /// The files that `overlay` lacks, and all DHT records, in the databases that [`DataDir::begin_membership`] has set aside.
+    /// The files that `overlay` lacks, and all DHT records, in the databases that
+    /// [`DataDir::begin_membership`] has set aside.
     pub(crate) fn read_old(&self, overlay: &Clock) -> Result<(Vec<FileVersion>, Vec<IndexEntry>), Failure> {
         let mut files = Vec::new();
         let mut records = Vec::new();
@@ -103,11 +107,12 @@ impl DataDir {
         entries.filter_map(|entry| entry.file_name().into_string().ok()).collect()
     }
 
-    /// Moves the data of the member `id`, which has left its overlay, to an archive directory, and erases its key, so that
-    /// the daemon next starts as a new node. The store must be closed.
+    /// Moves the data of the member `id`, which has left its overlay, to an archive directory, and erases its
+    /// key, so that the daemon next starts as a new node. The store must be closed.
     ///
     /// # Errors
-    /// If a file can't be moved or removed. All other steps are still taken, so that the key is erased whatever else fails.
+    /// If a file can't be moved or removed. All other steps are still taken, so that the key is erased
+    /// whatever else fails.
     pub(crate) fn archive(&self, id: NodeId) -> Result<(), Failure> {
         let mut archive = self.archive_path(id);
         // After an interrupted attempt, the new empty store must not replace the archived one.
@@ -133,7 +138,8 @@ impl DataDir {
         results.into_iter().collect()
     }
 
-    /// Erases the key of a member that has left, if a crash has interrupted [`DataDir::archive`] after the grant's removal.
+    /// Erases the key of a member that has left, if a crash has interrupted [`DataDir::archive`] after the
+    /// grant's removal.
     pub(super) fn finish_archive(&self) -> Result<(), Failure> {
         let has_left = self.identity().ok().flatten().is_some_and(|key| self.archive_path(key.id()).exists());
         if has_left && !self.path().join("overlay.toml").exists() { self.erase_identity() } else { Ok(()) }
@@ -141,7 +147,8 @@ impl DataDir {
 
     fn erase_identity(&self) -> Result<(), Failure> {
         let exists = |file: &&str| self.path().join(file).exists();
-        // The key is removed last: a grant without its key can't start, and the key shows that the work is unfinished.
+        // The key is removed last: a grant without its key can't start,
+        // and the key shows that the work is unfinished.
         let identity = ["port", "overlay.toml", "members", "name", "identity.key"];
         let mut first_failure = None;
         for file in identity.into_iter().filter(exists) {
@@ -176,7 +183,8 @@ impl DataDir {
         })
     }
 
-    /// `NAME.redb`, with a number if that exists. A repeated join must not replace the old databases with empty ones.
+    /// `NAME.redb`, with a number if that exists.
+    /// A repeated join must not replace the old databases with empty ones.
     fn unused_path(&self, name: &str) -> PathBuf {
         let numbers = std::iter::once(String::new()).chain((2..).map(|number: u32| format!("-{number}")));
         let mut paths = numbers.map(|number| self.path().join(format!("{name}{number}.redb")));

@@ -88,7 +88,8 @@ impl DataDir {
         self.write("overlay.toml", credentials.to_text().as_bytes())
     }
 
-    /// Creates an overlay: generates its root key, and signs an admin grant for this node, which must not be a member of another.
+    /// Creates an overlay: generates its root key, and signs an admin grant for this node, which must not be
+    /// a member of another.
     ///
     /// # Errors
     /// As [`DataDir::begin_membership`].
@@ -101,8 +102,8 @@ impl DataDir {
     ) -> Result<(Credentials, RootCode), Failure> {
         let key = self.keypair(&mut entropy)?;
         if let Some(old) = self.read_key("root.key")? {
-            // The credentials for this key's overlay were removed, or a crash came between writing the two files. The new
-            // overlay needs a new root key, or it would accept all grants of the old one.
+            // The credentials for this key's overlay were removed, or a crash came between writing the two
+            // files. The new overlay needs a new root key, or it would accept all grants of the old one.
             self.write_key(&format!("root-{}.key", OverlayId::of_root(&old.id())), &old)?;
             self.remove("root.key")?;
         }

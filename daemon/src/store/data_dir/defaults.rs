@@ -23,7 +23,8 @@ pub fn default_dir() -> Result<PathBuf, Failure> {
     })
 }
 
-/// The default name of the node in the directory `data`: the name under which it joined, else the first label of the host name.
+/// The default name of the node in the directory `data`: the name under which it joined, else the first label
+/// of the host name.
 pub(crate) fn default_name(data: &Path) -> Name {
     let saved = super::read_small(&data.join("name")).ok().flatten();
     if let Some(name) = saved.and_then(|text| text.trim().parse().ok()) {

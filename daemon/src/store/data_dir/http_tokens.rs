@@ -1,7 +1,7 @@
 //! The tokens of `--http`. Both derive from the secret in `http.key`.
 //!
-//! `chinwag config token` writes the file, and the daemon reads it for each request that needs a token. So the command works
-//! while the daemon is stopped, and a new secret applies at once.
+//! `chinwag config token` writes the file, and the daemon reads it for each request that needs a token.
+//! So the command works while the daemon is stopped, and a new secret applies at once.
 
 use super::read_small;
 use chinwag_api::{Failure, Kind};
@@ -32,8 +32,8 @@ impl HttpTokens {
     /// The tokens of the data directory `dir`. Creates them if there are none, and replaces them if `renews`.
     ///
     /// # Errors
-    /// If the file can't be read or written, is readable by other users, or is damaged. A failed renewal may have revoked the
-    /// old tokens.
+    /// If the file can't be read or written, is readable by other users, or is damaged.
+    /// A failed renewal may have revoked the old tokens.
     pub fn read_or_create(dir: &Path, renews: bool) -> Result<Self, Failure> {
         let path = dir.join(FILE);
         let failed = |error: io::Error| {

@@ -7,8 +7,8 @@ use chinwag_os::fs::Access;
 use chinwag_os::hints::quote;
 use std::path::Path;
 
-/// The name of the file that marks a data directory as superseded: a newer process, started from a copy of the directory, uses
-/// the same node key.
+/// The name of the file that marks a data directory as superseded: a newer process, started from a copy of
+/// the directory, uses the same node key.
 const SUPERSEDED: &str = "superseded";
 
 /// The root key of the overlay to which the data directory `dir` belongs.
@@ -40,7 +40,8 @@ impl DataDir {
     /// The node's key. The first call creates it from `entropy`.
     ///
     /// # Errors
-    /// If the file can't be read or written, is readable by other users, is not a key, or is missing in a member's directory.
+    /// If the file can't be read or written, is readable by other users, is not a key, or is missing in a
+    /// member's directory.
     pub(crate) fn keypair(&self, entropy: impl FnOnce() -> [u8; 32]) -> Result<Keypair, Failure> {
         let stored = self.identity()?;
         let Some(credentials) = self.credentials()? else {
@@ -81,7 +82,8 @@ impl DataDir {
         self.write_key("identity.key", key)
     }
 
-    /// The Kademlia gateway's key, separate from the node's because external clients see it. The first call creates it from `entropy`.
+    /// The Kademlia gateway's key, separate from the node's because external clients see it.
+    /// The first call creates it from `entropy`.
     ///
     /// # Errors
     /// As [`DataDir::keypair`].
@@ -102,8 +104,8 @@ impl DataDir {
         self.read_key("root.key")
     }
 
-    /// Records that a newer process has this node's key. Restarting from this directory would take a still newer generation
-    /// and stop that process, so [`DataDir::check_not_superseded`] refuses the start.
+    /// Records that a newer process has this node's key. Restarting from this directory would take a still
+    /// newer generation and stop that process, so [`DataDir::check_not_superseded`] refuses the start.
     ///
     /// # Errors
     /// If the key can't be read, or the file can't be written.

@@ -1,15 +1,18 @@
 //! The bytes of blobs: one plain file each, named by the record's id, in one directory.
 //!
-//! A file counts only once its index row is committed. So a batch writes and syncs its files *before* the commit, and removes
-//! files *after* it. Meanwhile a *marker*, `ID.pending`, stands beside each of these files, and the next start removes a
-//! marked file that has no row. Any other file without a row is *unindexed*: its index is lost, outdated or from an earlier
-//! membership. It may be the only copy of a chunk, so it stays.
+//! A file counts only once its index row is committed. So a batch writes and syncs its files *before* the
+//! commit, and removes files *after* it. Meanwhile a *marker*, `ID.pending`, stands beside each of these
+//! files, and the next start removes a marked file that has no row. Any other file without a row is
+//! *unindexed*: its index is lost, outdated or from an earlier membership.
+//! It may be the only copy of a chunk, so it stays.
 //!
-//! The files of a batch and their directory are synced concurrently. The file system then joins the fsyncs into a few commits of
-//! its journal, which is about as fast as appending to one file, and three times faster than one fsync after the other.
+//! The files of a batch and their directory are synced concurrently. The file system then joins the fsyncs
+//! into a few commits of its journal, which is about as fast as appending to one file, and three times faster
+//! than one fsync after the other.
 //!
-//! A blob leaves the page cache once it is read, and one that this node has put once it is synced. A large file then displaces
-//! little, and its next chunks reuse the same pages. A blob from another member stays, because a get often follows.
+//! A blob leaves the page cache once it is read, and one that this node has put once it is synced. A large
+//! file then displaces little, and its next chunks reuse the same pages. A blob from another member stays,
+//! because a get often follows.
 
 use chinwag_base::limits::BLOB_BYTES_MAX;
 use chinwag_dht::{Blob, Id};
@@ -51,8 +54,9 @@ impl BlobFiles {
         self.dir.join(id.to_string())
     }
 
-    /// Reads and hashes a file; `None` if it is missing, or if reading it fails twice, as on a bad sector. The blob is then
-    /// repaired from another owner. A failure to open the file is an error, because it says nothing about the bytes.
+    /// Reads and hashes a file; `None` if it is missing, or if reading it fails twice, as on a bad sector.
+    /// The blob is then repaired from another owner. A failure to open the file is an error, because it says
+    /// nothing about the bytes.
     pub(super) fn read(&self, id: &Id) -> io::Result<Option<Blob>> {
         let Some(mut file) = if_exists(File::open(self.path(id)))? else { return Ok(None) };
         // One byte too many is enough to give an overlong file the wrong hash.
@@ -63,8 +67,8 @@ impl BlobFiles {
         Ok(is_read.then(|| Blob::new(bytes)))
     }
 
-    /// Makes at most [`CONCURRENT_SYNCS_MAX`] blobs durable. Marks the files that it creates, and appends their ids to
-    /// `created`, also if it fails. Each blob comes with whether it stays in the page cache.
+    /// Makes at most [`CONCURRENT_SYNCS_MAX`] blobs durable. Marks the files that it creates, and appends
+    /// their ids to `created`, also if it fails. Each blob comes with whether it stays in the page cache.
     pub(super) fn write(&self, blobs: &[(Id, &Blob, bool)], created: &mut Vec<Id>) -> io::Result<()> {
         if !self.dir.is_dir() {
             create_private_dir(&self.dir)?;
@@ -107,7 +111,8 @@ impl BlobFiles {
             fs::remove_file(&path)?;
         }
         created.push(*id);
-        // The marker is a second name of the file, because an inode of its own costs as much as the write. FAT has no links.
+        // The marker is a second name of the file, because an inode of its own costs as much as the write.
+        // FAT has no links.
         self.unmark(id);
         let marker = self.mark(id)?;
         let linked = fs::hard_link(self.marker_path(id), &path).map(|()| marker);
@@ -128,7 +133,8 @@ impl BlobFiles {
         private_options().write(true).create(true).open(self.marker_path(id))
     }
 
-    /// Durably marks files whose rows are about to be deleted. Errors are ignored, because a full disk must not prevent that.
+    /// Durably marks files whose rows are about to be deleted. Errors are ignored, because a full disk must
+    /// not prevent that.
     pub(super) fn mark_for_removal(&self, ids: &[Id]) {
         if !ids.is_empty() {
             let _ = ids.iter().try_for_each(|id| self.mark(id).map(drop)).and_then(|()| sync_dir(&self.dir));
@@ -139,8 +145,8 @@ impl BlobFiles {
         let _ = fs::remove_file(self.marker_path(id));
     }
 
-    /// Removes the markers that a crash has left, and the marked files among `without_row` unless the index is new. Returns the
-    /// sizes of the remaining files.
+    /// Removes the markers that a crash has left, and the marked files among `without_row` unless the index
+    /// is new. Returns the sizes of the remaining files.
     pub(super) fn recover(
         &self,
         mut without_row: BTreeSet<Id>,

@@ -15,7 +15,8 @@ pub(crate) struct ExaminedRecords {
     pub(crate) bad: Vec<String>,
 }
 
-/// Checks the DHT's database at `path`, which no daemon may have open, and changes nothing. `None` if it doesn't exist.
+/// Checks the DHT's database at `path`, which no daemon may have open, and changes nothing.
+/// `None` if it doesn't exist.
 ///
 /// # Errors
 /// If the file is unreadable or has another format.
@@ -42,8 +43,8 @@ pub(crate) fn read_entries(path: &Path) -> Result<Vec<IndexEntry>, Failure> {
 }
 
 impl RecordReader {
-    /// Checks the index, and the hash of each blob if `blobs` is true. No transaction is open while the files are read, so a
-    /// reopening never waits long.
+    /// Checks the index, and the hash of each blob if `blobs` is true. No transaction is open while the files
+    /// are read, so a reopening never waits long.
     ///
     /// # Errors
     /// If the index is unreadable.

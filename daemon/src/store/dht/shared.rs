@@ -1,8 +1,8 @@
 //! A database that the readers and the writer share, and that any of them can reopen.
 //!
-//! After an I/O error, even in a read, redb refuses all calls until the file is reopened. So a failed call reopens it and
-//! retries once. Reopening waits for all running calls, and an epoch number ensures that one error causes only one
-//! reopening.
+//! After an I/O error, even in a read, redb refuses all calls until the file is reopened. So a failed call
+//! reopens it and retries once. Reopening waits for all running calls, and an epoch number ensures that one
+//! error causes only one reopening.
 
 use crate::store::state::database::{GuardedDatabase, catch_damage};
 use redb::{ReadTransaction, ReadableDatabase};
@@ -115,7 +115,8 @@ impl SharedDatabase {
         Ok(())
     }
 
-    /// Closes the file for all clones, so that another node can open it. A clone may outlive its node in a request of a client.
+    /// Closes the file for all clones, so that another node can open it. A clone may outlive its node in a
+    /// request of a client.
     pub(super) fn close(&self) {
         let mut slot = self.0.slot.write().expect(UNPOISONED);
         slot.is_closed = true;

@@ -5,13 +5,15 @@ use chinwag_base::limits::{BLOB_STORE_BYTES_DEFAULT, DISK_RESERVE_BYTES_MAX};
 use chinwag_os::fs::{DiskSpace, disk_space};
 use std::path::Path;
 
-/// The default of the setting `storage_max` for the blobs of the database at `records`: a tenth of their disk.
+/// The default of the setting `storage_max` for the blobs of the database at `records`:
+/// a tenth of their disk.
 pub(crate) fn default_storage_max(records: &Path) -> usize {
     measure(&BlobFiles::beside(records))
         .map_or(BLOB_STORE_BYTES_DEFAULT, |disk| (disk.total_bytes / 10) as usize)
 }
 
-/// The bytes that further blobs may take without using the reserve, negative if it is in use; `None` if the file system doesn't report its size.
+/// The bytes that further blobs may take without using the reserve, negative if it is in use; `None` if the
+/// file system doesn't report its size.
 pub(super) fn usable_bytes(files: &BlobFiles) -> Option<i64> {
     measure(files).map(above_reserve)
 }

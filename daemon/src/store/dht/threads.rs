@@ -33,8 +33,8 @@ pub(crate) enum RecordStorageEvent {
     Fatal(String),
 }
 
-/// A handle on the DHT's writer and reader threads. The DHT's state machine bounds their queues: it has one batch in flight, and
-/// at most [`BLOB_READS_MAX`](chinwag_base::limits::BLOB_READS_MAX) reads.
+/// A handle on the DHT's writer and reader threads. The DHT's state machine bounds their queues: it has one
+/// batch in flight, and at most [`BLOB_READS_MAX`](chinwag_base::limits::BLOB_READS_MAX) reads.
 #[derive(Debug, Clone)]
 pub(crate) struct RecordStorage {
     batches: Sender<Batch>,
@@ -165,8 +165,8 @@ impl Writer {
         let _ = self.events.send(RecordStorageEvent::Space(usable.unwrap_or(i64::MAX)));
     }
 
-    /// Writes the new blobs, commits the rows, and removes the deleted blobs. `Some` is the error of a batch that certainly had
-    /// no effect; `Err` means that the content of the disk is unknown.
+    /// Writes the new blobs, commits the rows, and removes the deleted blobs. `Some` is the error of a batch
+    /// that certainly had no effect; `Err` means that the content of the disk is unknown.
     fn write(&mut self, changes: &[(Id, Change)]) -> Result<Option<String>, String> {
         let mut created = Vec::new();
         let mut deleted = Vec::new();
@@ -202,11 +202,11 @@ impl Writer {
 
     /// Commits the index rows, with the result of [`Writer::write`].
     ///
-    /// `PreviousIo` means that a reader's error has disabled the database, and no write has failed. The changes are
-    /// idempotent, so they are retried.
+    /// `PreviousIo` means that a reader's error has disabled the database, and no write has failed.
+    /// The changes are idempotent, so they are retried.
     ///
-    /// A commit that failed on a full disk had no effect if the reopened database has the old commit counter. After any
-    /// other failure, a failed fsync above all, reading back proves nothing.
+    /// A commit that failed on a full disk had no effect if the reopened database has the old commit counter.
+    /// After any other failure, a failed fsync above all, reading back proves nothing.
     fn write_rows(&mut self, changes: &[(Id, Change)]) -> Result<Option<String>, String> {
         self.progress.begin(COMMIT_STUCK_MS);
         let mut attempt = self.transaction(changes)?;

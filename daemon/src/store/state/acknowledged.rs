@@ -1,7 +1,7 @@
 //! The vector clocks that the members last acknowledged, on disk.
 //!
-//! The clocks serve only to count the writes that no other member has. A missing, outdated or damaged clock makes that
-//! count too high, so they are stored lazily and a damaged row is skipped.
+//! The clocks serve only to count the writes that no other member has. A missing, outdated or damaged clock
+//! makes that count too high, so they are stored lazily and a damaged row is skipped.
 
 use super::rows::{Checksummed as _, to_row};
 use super::{ACKNOWLEDGED, Storage};
@@ -15,11 +15,12 @@ use std::time::Duration;
 
 pub(super) type Clocks = BTreeMap<NodeId, Clock>;
 
-/// The members' acknowledged clocks as last sent to the writer thread. They are written again only after a change, so an idle
-/// daemon writes nothing.
+/// The members' acknowledged clocks as last sent to the writer thread. They are written again only after a
+/// change, so an idle daemon writes nothing.
 ///
-/// They are stored as soon as this node's own writes have paused and are confirmed, so that those writes don't count as
-/// unreplicated after a power cut. Other changes wait for [`ACKNOWLEDGED_CLOCKS_SAVE_INTERVAL_MS`].
+/// They are stored as soon as this node's own writes have paused and are confirmed, so that those writes
+/// don't count as unreplicated after a power cut. Other changes wait for
+/// [`ACKNOWLEDGED_CLOCKS_SAVE_INTERVAL_MS`].
 #[derive(Debug)]
 pub(crate) struct AcknowledgedClocks {
     stored: Clocks,

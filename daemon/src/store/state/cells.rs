@@ -1,7 +1,7 @@
 //! Parallel loading of the cells.
 //!
-//! Verifying, decoding and hashing cells dominates the start time. The threads take turns copying a batch of raw rows from
-//! the table, and decode their batches in parallel. The results can be merged in any order.
+//! Verifying, decoding and hashing cells dominates the start time. The threads take turns copying a batch of
+//! raw rows from the table, and decode their batches in parallel. The results can be merged in any order.
 
 use super::database::corrupted;
 use super::rows::{Checksummed as _, starts_with};
@@ -36,7 +36,8 @@ pub(super) struct ScannedCells {
 
 /// A damaged row of the cells table.
 pub(super) struct DamagedCellRow {
-    /// The cell key in the table key under which the row was found. `index` is the other half of the table key.
+    /// The cell key in the table key under which the row was found.
+    /// `index` is the other half of the table key.
     pub(super) raw_key: String,
     pub(super) index: u32,
     pub(super) row: Vec<u8>,
@@ -46,17 +47,19 @@ pub(super) struct DamagedCellRow {
 /// Reads every row of every cell.
 ///
 /// # Errors
-/// If a read fails, or a cell is lost and its key is unknown. Such a cell can't be repaired, and would look deleted to the peers.
+/// If a read fails, or a cell is lost and its key is unknown. Such a cell can't be repaired, and would look
+/// deleted to the peers.
 pub(super) fn scan(table: &impl MultiRowTable) -> Result<ScannedCells, redb::Error> {
     let mut scanned = scan_except(table, &BTreeSet::new())?;
     for DamagedCellRow { raw_key, index, row, .. } in &scanned.bad {
-        // The row repeats its key. If the two differ, the page may also be out of order, and a write would delete other rows.
+        // The row repeats its key. If the two differ, the page may also be out of order, and a write would
+        // delete other rows.
         let key = Key::try_from(raw_key.as_str()).ok().filter(|key| starts_with(row, &(key, index)));
         scanned.keys.insert(key.ok_or_else(|| corrupted("the key of a cell is damaged"))?);
     }
     if !scanned.keys.is_empty() {
-        // The first pass built partial cells from the intact rows of these keys. Damage is rare, so a second pass is
-        // cheap enough.
+        // The first pass built partial cells from the intact rows of these keys.
+        // Damage is rare, so a second pass is cheap enough.
         scanned.cells = scan_except(table, &scanned.keys)?.cells;
     }
     Ok(scanned)
@@ -112,7 +115,8 @@ impl Source<'_> {
         }
     }
 
-    /// Fills `batch` with the next rows. The batch ends at a cell boundary, so all rows of a cell are in one batch.
+    /// Fills `batch` with the next rows. The batch ends at a cell boundary,
+    /// so all rows of a cell are in one batch.
     fn fill(&mut self, batch: &mut Batch) -> Result<(), redb::Error> {
         if let Some((raw_key, index, row)) = self.lookahead.take() {
             batch.push(&raw_key, index, &row);

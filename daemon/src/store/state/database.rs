@@ -20,8 +20,8 @@ use std::sync::Once;
 /// Metadata of the database; `format` is the version of its tables.
 pub(crate) const META: TableDefinition<&str, u64> = TableDefinition::new("meta");
 
-/// A database that can be dropped after redb has panicked at damaged pages: closing it panics again, and would end the
-/// process without an error message.
+/// A database that can be dropped after redb has panicked at damaged pages: closing it panics again, and
+/// would end the process without an error message.
 #[derive(Debug)]
 pub(crate) struct GuardedDatabase {
     db: Option<Database>,
@@ -64,10 +64,12 @@ impl Drop for GuardedDatabase {
     }
 }
 
-/// Opens or creates the database at `path`, and returns whether it is new. `cache_bytes` bounds the memory of redb.
+/// Opens or creates the database at `path`, and returns whether it is new.
+/// `cache_bytes` bounds the memory of redb.
 ///
 /// # Errors
-/// If the file is unreadable, is not such a database, or has another format than `format`. The file is left unchanged.
+/// If the file is unreadable, is not such a database, or has another format than `format`.
+/// The file is left unchanged.
 pub(crate) fn open_database(
     path: &Path,
     cache_bytes: usize,
@@ -103,8 +105,8 @@ fn create_database(path: &Path) -> Result<(), ReadError> {
     Ok(sync_dir(&path.with_file_name("."))?)
 }
 
-/// Reads the format of a database without opening it for writing, which would change it. `None` if the file is missing, in use or
-/// unreadable.
+/// Reads the format of a database without opening it for writing, which would change it.
+/// `None` if the file is missing, in use or unreadable.
 pub(crate) fn file_format(path: &Path) -> Result<Option<u64>, Failure> {
     let repair_in_memory = || redb::Builder::new().create_with_backend(CopyOnWrite::open(path)?);
     match catch_damage(path, || redb::ReadOnlyDatabase::open(path)) {
@@ -128,8 +130,8 @@ pub(crate) fn set_format(path: &Path, from: u64, to: u64) -> Result<(), Failure>
     })
 }
 
-/// Makes redb panic now if a table's definition is damaged. In a write transaction that panic poisons a lock, the destructor
-/// of each open table panics too, and the process aborts.
+/// Makes redb panic now if a table's definition is damaged. In a write transaction that panic poisons a lock,
+/// the destructor of each open table panics too, and the process aborts.
 fn read_table_definitions(db: &Database) -> Result<(), ReadError> {
     let txn = db.begin_read()?;
     for table in txn.list_tables()? {
@@ -170,8 +172,9 @@ pub(crate) fn read_guarded<T>(
     Err(unusable_database_failure(path, &why))
 }
 
-/// Runs `work` on the database at `path`, and converts a panic to an error: redb panics on damaged pages. Each write must run in
-/// here, on any thread, because redb may panic again while it unwinds. The process then aborts, with an error that names `path`.
+/// Runs `work` on the database at `path`, and converts a panic to an error: redb panics on damaged pages.
+/// Each write must run in here, on any thread, because redb may panic again while it unwinds.
+/// The process then aborts, with an error that names `path`.
 pub(crate) fn catch_damage<T>(path: &Path, work: impl FnOnce() -> T) -> Result<T, String> {
     thread_local!(static GUARDED_PATH: RefCell<Option<PathBuf>> = const { RefCell::new(None) });
     static HOOK: Once = Once::new();
@@ -204,7 +207,8 @@ pub(crate) fn unusable_database_failure(path: &Path, why: &str) -> Failure {
         .hint(move_aside_hint(path))
 }
 
-/// The error for a panic of redb. It has the hint, because damage in redb's list of free pages may never fail a start.
+/// The error for a panic of redb. It has the hint, because damage in redb's list of free pages may never fail
+/// a start.
 fn damage_error(path: &Path) -> String {
     format!("the pages of {} are inconsistent; try: {}", path.display(), move_aside_hint(path))
 }
@@ -236,8 +240,8 @@ fn read_format(db: &impl ReadableDatabase, path: &Path) -> Result<Option<u64>, F
     }
 }
 
-/// Whether a commit failed because the disk or the quota is full. Only then is it safe to reopen the database and
-/// continue.
+/// Whether a commit failed because the disk or the quota is full.
+/// Only then is it safe to reopen the database and continue.
 pub(crate) fn is_disk_full(error: &redb::Error) -> bool {
     use std::io::ErrorKind::{QuotaExceeded, StorageFull};
     matches!(error, redb::Error::Io(e) if matches!(e.kind(), StorageFull | QuotaExceeded))

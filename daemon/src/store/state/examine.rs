@@ -1,7 +1,8 @@
-//! `chinwag doctor --store` for the replicated state: verifies every checksum, and audits the replica that the rows recover to.
+//! `chinwag doctor --store` for the replicated state: verifies every checksum, and audits the replica that
+//! the rows recover to.
 //!
-//! The check reads a redb snapshot, so it changes nothing and blocks no commit. The next start would find the same damage,
-//! and either quarantine it for peers to repair, or refuse the store.
+//! The check reads a redb snapshot, so it changes nothing and blocks no commit. The next start would find the
+//! same damage, and either quarantine it for peers to repair, or refuse the store.
 
 use super::cells::{MultiRowTable, scan};
 use super::database::{ReadError, table};
@@ -36,7 +37,8 @@ pub(crate) struct ExaminedStore {
     pub(crate) bad: Vec<String>,
     /// Positions of missing rows in the log.
     pub(crate) gaps: Vec<RangeInclusive<u64>>,
-    /// Whether the recovered state matches the checkpoint's digest; `None` if it has none, or a cell is damaged.
+    /// Whether the recovered state matches the checkpoint's digest; `None` if it has none,
+    /// or a cell is damaged.
     pub(crate) checkpoint_agrees: Option<bool>,
     pub(crate) audit: Audit,
 }

@@ -17,7 +17,8 @@ pub(crate) fn alter(path: &Path, change: impl FnOnce(&WriteTransaction)) {
     txn.commit().unwrap();
 }
 
-/// Runs the calling test again in a process of its own, where `abort` must abort it with the hint to move `file` aside.
+/// Runs the calling test again in a process of its own, where `abort` must abort it with the hint to move
+/// `file` aside.
 pub(crate) async fn assert_abort_names(file: &str, abort: impl AsyncFnOnce()) {
     const IS_CHILD: &str = "CHINWAG_TEST_ABORT";
     if std::env::var_os(IS_CHILD).is_some() {

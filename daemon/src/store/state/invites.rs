@@ -1,11 +1,12 @@
 //! Open invites, stored by the hash of their secret.
 //!
-//! Only the member that created an invite can redeem it. Each use is bound to the first node key that redeems it, so a joiner
-//! whose reply was lost can repeat the request, and another key can't take its place. An expired invite can't be redeemed, not
-//! even by a bound key: that joiner needs a new invite.
+//! Only the member that created an invite can redeem it. Each use is bound to the first node key that redeems
+//! it, so a joiner whose reply was lost can repeat the request, and another key can't take its place.
+//! An expired invite can't be redeemed, not even by a bound key: that joiner needs a new invite.
 //!
-//! An eviction revokes all invites, because the evicted node may know one of them. So an invite is valid only with the evictions
-//! that were in force at its creation. Revoking then needs no write of its own, which a crash could separate from the eviction's.
+//! An eviction revokes all invites, because the evicted node may know one of them. So an invite is valid only
+//! with the evictions that were in force at its creation. Revoking then needs no write of its own, which a
+//! crash could separate from the eviction's.
 
 use super::INVITES;
 use super::rows::Checksummed as _;
@@ -32,7 +33,8 @@ pub(crate) struct OpenInvite {
 }
 
 impl OpenInvite {
-    /// Whether the invite is valid at `now`. An invite created in the future, while the clock was ahead, is not valid.
+    /// Whether the invite is valid at `now`.
+    /// An invite created in the future, while the clock was ahead, is not valid.
     fn is_open(&self, now: WallTime) -> bool {
         /// How far a time service may set the clock back without invalidating new invites.
         const CLOCK_STEP_BACK_MS_MAX: u64 = 60_000;
@@ -55,8 +57,8 @@ pub(crate) struct JoinerProof {
 /// The result of redeeming an invite.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum RedeemOutcome {
-    /// The joiner's key is durably bound to the invite. The fields are the joiner's role, and the proof that the inviter knows
-    /// the secret.
+    /// The joiner's key is durably bound to the invite. The fields are the joiner's role, and the proof that
+    /// the inviter knows the secret.
     Admitted(Role, InviteProof),
     /// No stored invite has this secret, or an eviction has revoked it.
     Unknown,
@@ -93,7 +95,8 @@ pub(super) fn is_known(txn: &ReadTransaction, shown: &JoinerProof) -> Result<boo
     Ok(find(&txn.open_table(INVITES)?, shown)?.is_some())
 }
 
-/// Finds the invite that the proof was made with. A proof does not reveal its key, so each of the few rows is tried.
+/// Finds the invite that the proof was made with.
+/// A proof does not reveal its key, so each of the few rows is tried.
 fn find(
     table: &impl ReadableTable<&'static [u8], &'static [u8]>,
     shown: &JoinerProof,

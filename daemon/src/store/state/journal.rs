@@ -1,23 +1,25 @@
 //! The journal: the latest rows of the log, in a file beside the database.
 //!
-//! A redb transaction writes several pages and takes two fsyncs. Appending a batch to the journal takes one write and one
-//! fsync. The file is filled with zeros in advance, so that fsync has no metadata to update.
+//! A redb transaction writes several pages and takes two fsyncs. Appending a batch to the journal takes one
+//! write and one fsync. The file is filled with zeros in advance, so that fsync has no metadata to update.
 //!
 //! ```text
 //! block:  id (8 bytes) | length (4) | CRC-32 (4) | Batch | zeros up to a multiple of 8 bytes
 //! ```
 //!
-//! The database stores the journal's *id*, a random number, and only blocks with that id count. A transaction *drains* the
-//! journal: it inserts the rows and stores a new id. That invalidates all blocks atomically, and the next one is written at
-//! the start of the file. (SQLite's write-ahead log does the same with its salt.) The id also keeps a new or restored
-//! database from reading the journal of another one.
+//! The database stores the journal's *id*, a random number, and only blocks with that id count. A transaction
+//! *drains* the journal: it inserts the rows and stores a new id. That invalidates all blocks atomically, and
+//! the next one is written at the start of the file. (SQLite's write-ahead log does the same with its salt.)
+//! The id also keeps a new or restored database from reading the journal of another one.
 //!
-//! A block is written only after the previous one is durable. So an invalid block before a valid one is damage, and its rows
-//! become [`Row::Lost`]. An invalid block at the end may be a torn write, which was never acknowledged.
+//! A block is written only after the previous one is durable. So an invalid block before a valid one is
+//! damage, and its rows become [`Row::Lost`]. An invalid block at the end may be a torn write, which was
+//! never acknowledged.
 //!
-//! The *end mark* distinguishes damage from a torn write, and shows what a deleted or truncated journal contained. It is a
-//! block without rows, in a file of its own, written after each fsync of the journal. So the rows that it counts were
-//! durable. It is never synced, which would double the time of a commit: after a power cut it may count too few.
+//! The *end mark* distinguishes damage from a torn write, and shows what a deleted or truncated journal
+//! contained. It is a block without rows, in a file of its own, written after each fsync of the journal. So
+//! the rows that it counts were durable. It is never synced, which would double the time of a commit: after a
+//! power cut it may count too few.
 
 use super::database::{META, is_disk_full, table};
 use super::rows::{Checksummed as _, to_row};
@@ -33,11 +35,14 @@ use std::fs::File;
 use std::io;
 use std::path::{Path, PathBuf};
 
-/// The keys of the journal's id in [`META`]. The id is stored twice, because one flipped bit would hide all blocks.
+/// The keys of the journal's id in [`META`].
+/// The id is stored twice, because one flipped bit would hide all blocks.
 const ID_NAMES: [&str; 2] = ["journal", "copy of journal"];
-/// Blocks start at multiples of this many bytes, so after damage a reader searches only those offsets for the next block.
+/// Blocks start at multiples of this many bytes, so after damage a reader searches only those offsets for the
+/// next block.
 const ALIGN_BYTES: usize = 8;
-/// The file is filled page by page. After one large write Linux caches it in large folios, which makes each fsync slower.
+/// The file is filled page by page. After one large write Linux caches it in large folios,
+/// which makes each fsync slower.
 const PAGE_BYTES: usize = 4_096;
 
 /// The path of the journal of the database at `store`.
@@ -94,14 +99,15 @@ struct Batch<'a> {
 }
 
 impl Journal {
-    /// Opens the journal of the database at `store`, creating it if necessary. On a full disk it may be shorter than
-    /// [`JOURNAL_BYTES_MAX`], or empty.
+    /// Opens the journal of the database at `store`, creating it if necessary.
+    /// On a full disk it may be shorter than [`JOURNAL_BYTES_MAX`], or empty.
     pub(super) fn open(store: &Path, ids: &[u64]) -> Result<Self, redb::Error> {
         let path = path_of(store);
         let file = FileBackend::new(open_private(&path)?)?;
         let mut bytes = std::fs::read(&path)?;
         let content = Content::parse(&bytes, ids).with_end_mark(&read_end_mark(store), ids);
-        // Existing blocks are written again: the last process may have ended before its fsync, or because that failed.
+        // Existing blocks are written again: the last process may have ended before its fsync,
+        // or because that failed.
         bytes.resize(JOURNAL_BYTES_MAX, 0);
         for (offset, page) in (0..).step_by(PAGE_BYTES).zip(bytes.chunks(PAGE_BYTES)) {
             match file.write(offset, page).map_err(redb::Error::from) {
@@ -121,8 +127,9 @@ impl Journal {
         &self.content
     }
 
-    /// Appends rows durably, the first one at log position `first`. Returns false if there is no space for them, or if the file
-    /// has been deleted, replaced or truncated: then the journal certainly doesn't contain them.
+    /// Appends rows durably, the first one at log position `first`. Returns false if there is no space for
+    /// them, or if the file has been deleted, replaced or truncated:
+    /// then the journal certainly doesn't contain them.
     ///
     /// # Errors
     /// If a write or fsync fails so that it is unknown whether the rows are on disk.
@@ -138,7 +145,8 @@ impl Journal {
             return Ok(false);
         }
         if let Err(error) = self.file.write(*end as u64, &block).map_err(redb::Error::from) {
-            // A copy-on-write file system needs space even to overwrite. It may have written all but the padding.
+            // A copy-on-write file system needs space even to overwrite.
+            // It may have written all but the padding.
             let mut found = vec![0; block.len()];
             self.file.read(*end as u64, &mut found)?;
             let is_absent = is_disk_full(&error) && Batch::from_block(&found, &[*id]).is_none();
@@ -158,7 +166,8 @@ impl Journal {
     /// Inserts the rows into the database, commits `txn`, and empties the journal.
     ///
     /// # Errors
-    /// If the commit fails. The journal is unchanged, and remains valid if [`Journal::has_id`] is true for the reopened database.
+    /// If the commit fails. The journal is unchanged, and remains valid if [`Journal::has_id`] is true for
+    /// the reopened database.
     pub(super) fn drain(&mut self, txn: WriteTransaction) -> Result<(), redb::Error> {
         tables::append(&txn, self.content.rows.iter().map(|(position, row)| (*position, row)))?;
         let id = rand::random();
@@ -258,7 +267,8 @@ impl Batch<'_> {
         block
     }
 
-    /// The batch at the start of `bytes` and the length of its block, if it is valid and has one of these ids.
+    /// The batch at the start of `bytes` and the length of its block,
+    /// if it is valid and has one of these ids.
     fn from_block(bytes: &[u8], ids: &[u64]) -> Option<(Self, usize)> {
         let (id, rest) = bytes.split_first_chunk()?;
         let id = u64::from_le_bytes(*id);

@@ -1,9 +1,10 @@
 //! Backups of the values that a state transfer deletes or overwrites.
 //!
-//! `replaced-DATE.jsonl` has one line per key, in the format of `chinwag data export`, so that `chinwag data import` writes them again. A
-//! file is kept for 30 days of uptime after its last append, and the files total at most 2 GiB. A batch whose deleted values
-//! cannot be saved is not committed. Values that are only overwritten, as many are after each long absence, are saved while the
-//! files total less than 1 GiB. The [undo files](crate::store::undo) don't count towards these sizes.
+//! `replaced-DATE.jsonl` has one line per key, in the format of `chinwag data export`, so that
+//! `chinwag data import` writes them again. A file is kept for 30 days of uptime after its last append, and
+//! the files total at most 2 GiB. A batch whose deleted values cannot be saved is not committed. Values that
+//! are only overwritten, as many are after each long absence, are saved while the files total less than
+//! 1 GiB. The [undo files](crate::store::undo) don't count towards these sizes.
 
 use crate::store::convert::{content, to_api_cell};
 use crate::store::export::ExportFile;
@@ -28,8 +29,8 @@ pub(crate) fn file_name(at: WallTime) -> String {
     format!("{PREFIX}{}{SUFFIX}", at.unwrap_or_default().strftime("%Y-%m-%d"))
 }
 
-/// Durably appends the `replaced` values to the day's backup file in `dir`. If their batch fails, the caller rolls the file
-/// back: the values are still there, and the next try saves them again.
+/// Durably appends the `replaced` values to the day's backup file in `dir`. If their batch fails, the caller
+/// rolls the file back: the values are still there, and the next try saves them again.
 ///
 /// # Errors
 /// If a write fails or the limit is reached. The files are unchanged then.
@@ -88,7 +89,8 @@ fn cell(Replaced { key, was, expiries, .. }: &Replaced) -> Cell {
 pub(crate) struct FileAges(BTreeMap<String, (u64, Duration)>);
 
 impl FileAges {
-    /// Adds `elapsed` to each file's age, and removes the files to which nothing was added for [`REPLACED_KEPT_MS`].
+    /// Adds `elapsed` to each file's age, and removes the files to which nothing was added for
+    /// [`REPLACED_KEPT_MS`].
     pub(crate) fn remove_old(&mut self, dir: &Path, elapsed: Duration) {
         let before = std::mem::take(&mut self.0);
         for path in files(dir) {

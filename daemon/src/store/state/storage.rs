@@ -21,7 +21,8 @@ pub(crate) enum StorageEvent {
     Persisted(BatchId),
     /// The batch is certainly not on disk. The text is the error.
     Failed(BatchId, String),
-    /// The batch was not committed, because the values that it deletes could not be backed up. The text is the error.
+    /// The batch was not committed, because the values that it deletes could not be backed up.
+    /// The text is the error.
     NotSaved(BatchId, String),
     /// The checkpoint is durable.
     Checkpointed,
@@ -37,8 +38,8 @@ pub(crate) enum StorageEvent {
 
 /// A handle on the writer thread.
 ///
-/// The channel needs no bound of its own: the node has one batch in flight, and invite jobs are bounded by the API's queue
-/// and the limit on concurrent admissions.
+/// The channel needs no bound of its own: the node has one batch in flight, and invite jobs are bounded by
+/// the API's queue and the limit on concurrent admissions.
 #[derive(Debug, Clone)]
 pub(crate) struct Storage {
     jobs: Sender<Job>,
@@ -124,8 +125,8 @@ impl Storage {
         &self.progress
     }
 
-    /// Requests a test write if the thread has been idle for a while: only a write proves that the disk works. The result
-    /// is a [`StorageEvent`].
+    /// Requests a test write if the thread has been idle for a while: only a write proves that the disk
+    /// works. The result is a [`StorageEvent`].
     pub(crate) fn probe(&self) {
         if self.progress.idle().is_some_and(|idle| idle.as_millis() as u64 >= DISK_PROBE_MS) {
             self.send(Job::Probe);
@@ -137,13 +138,14 @@ impl Storage {
         &self.metrics
     }
 
-    /// Saves the `replaced` values, then appends `rows` to the log from position `first`. The result is a [`StorageEvent`].
+    /// Saves the `replaced` values, then appends `rows` to the log from position `first`.
+    /// The result is a [`StorageEvent`].
     pub(crate) fn commit(&self, batch: BatchId, first: u64, rows: Vec<Row>, replaced: Vec<Replaced>) {
         self.send(Job::Commit { batch, first, rows, replaced });
     }
 
-    /// Writes a checkpoint, and deletes the log rows that it covers, up to log position `cut`. The result is a [`StorageEvent`].
-    /// Later commits that fit into the journal may be reported first.
+    /// Writes a checkpoint, and deletes the log rows that it covers, up to log position `cut`.
+    /// The result is a [`StorageEvent`]. Later commits that fit into the journal may be reported first.
     pub(crate) fn checkpoint(&self, checkpoint: Box<Checkpoint>, cut: u64) {
         self.send(Job::Checkpoint { checkpoint, cut });
     }
@@ -158,8 +160,8 @@ impl Storage {
         self.send(Job::Snapshot);
     }
 
-    /// Deletes the rows that the checkpoint covers, up to log position `cut`, and shrinks the file, which redb never does by
-    /// itself. Runs after all earlier jobs, and blocks later ones.
+    /// Deletes the rows that the checkpoint covers, up to log position `cut`, and shrinks the file, which
+    /// redb never does by itself. Runs after all earlier jobs, and blocks later ones.
     pub(crate) fn compact(&self, cut: u64, reply: oneshot::Sender<Result<Compacted, String>>) {
         self.send(Job::Compact { cut, reply });
     }

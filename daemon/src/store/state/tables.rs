@@ -1,9 +1,9 @@
 //! The tables of the replicated state: the checkpoint, and the log that follows it.
 //!
-//! The checkpoint's metadata (such as the clock and the pending removals) is small, and is stored twice to survive a bad
-//! sector. A damaged cell is recorded by its key, and peers repair it. A damaged row of the log becomes [`Row::Lost`],
-//! which marks the state as incomplete. A store that has lost other cells is refused: the clock would cover
-//! values that the cells lack, and a state transfer would delete them on the peers.
+//! The checkpoint's metadata (such as the clock and the pending removals) is small, and is stored twice to
+//! survive a bad sector. A damaged cell is recorded by its key, and peers repair it. A damaged row of the log
+//! becomes [`Row::Lost`], which marks the state as incomplete. A store that has lost other cells is refused:
+//! the clock would cover values that the cells lack, and a state transfer would delete them on the peers.
 
 use super::cells::{DamagedCellRow, MultiRowTable, ScannedCells, scan};
 use super::database::{ReadError, corrupted};
@@ -29,7 +29,8 @@ struct Head {
 
 /// The number of pending removals, or of damaged keys, that one row of the checkpoint holds.
 const ITEMS_PER_ROW: usize = 1_024;
-/// Maximum bytes of a cell's content in one row (a *piece* of the cell). A single larger part of a cell gets a row of its own.
+/// Maximum bytes of a cell's content in one row (a *piece* of the cell). A single larger part of a cell gets
+/// a row of its own.
 const CELL_ROW_BYTES: usize = 128 * 1024;
 /// The key prefixes of the two copies of the metadata.
 pub(super) const COPIES: [&str; 2] = ["", "copy of "];
@@ -107,13 +108,15 @@ pub(super) fn write(txn: &WriteTransaction, checkpoint: &Checkpoint, cut: u64) -
 /// Deletes the rows of the log that the checkpoint covers, up to log position `cut`.
 pub(super) fn cut(txn: &WriteTransaction, cut: u64) -> Result<(), redb::Error> {
     let head = txn.open_table(CHECKPOINT)?.get((HEAD, 0))?.map(|row| Head::from_row(row.value()));
-    // If the checkpoint's `Head` row is unreadable, the checkpoint's log position is unknown, so no row is deleted.
+    // If the checkpoint's `Head` row is unreadable, the checkpoint's log position is unknown,
+    // so no row is deleted.
     let Some(Ok(head)) = head else { return Ok(()) };
     txn.open_table(ROWS)?.retain_in(..=cut.min(head.position), |_, _| false)?;
     Ok(())
 }
 
-/// Splits items into groups of about [`CELL_ROW_BYTES`], one for each row. `weight` estimates an item's size in bytes.
+/// Splits items into groups of about [`CELL_ROW_BYTES`], one for each row.
+/// `weight` estimates an item's size in bytes.
 fn group_into_rows<T>(items: impl IntoIterator<Item = T>, weight: impl Fn(&T) -> usize) -> Vec<Vec<T>> {
     let mut pieces: Vec<Vec<T>> = Vec::new();
     let mut remaining = 0;
@@ -147,7 +150,8 @@ pub(super) fn read(
         // The digest included the lost cells.
         head.digest = Some(digest);
         checkpoint.digest = Some(digest);
-        // The damaged keys are recorded in the transaction that removes their rows, or a crash would forget them.
+        // The damaged keys are recorded in the transaction that removes their rows,
+        // or a crash would forget them.
         write(txn, &head, 0)?;
     } else if head.digest.is_some_and(|stored| stored != digest) {
         return Err(corrupted("the cells do not match the digest in the checkpoint").into());

@@ -1,7 +1,7 @@
 //! The writer thread: takes all queued jobs, commits them atomically, and reports the results.
 //!
-//! A checkpoint takes as long as dozens of commits. So a second thread writes it to the database, while this one keeps
-//! appending commits to the journal. Any other job waits for the checkpoint's end.
+//! A checkpoint takes as long as dozens of commits. So a second thread writes it to the database, while this
+//! one keeps appending commits to the journal. Any other job waits for the checkpoint's end.
 
 use super::database::{META, catch_damage, is_disk_full, open_database};
 use super::invites::{self, JoinerProof, RedeemOutcome};
@@ -167,8 +167,9 @@ impl Writer {
         Ok(())
     }
 
-    /// Makes `jobs` durable: a single batch in the journal if it fits, anything else in one transaction. The inner error
-    /// means that the jobs certainly had no effect, the outer error that the content of the disk is unknown.
+    /// Makes `jobs` durable: a single batch in the journal if it fits, anything else in one transaction. The
+    /// inner error means that the jobs certainly had no effect,
+    /// the outer error that the content of the disk is unknown.
     fn commit(&mut self, jobs: &mut [Job]) -> Result<Result<(), String>, String> {
         if let [Job::Commit { first, rows, .. }] = jobs
             && self.store.journal.append(*first, rows).map_err(|e| e.to_string())?
@@ -196,7 +197,8 @@ impl Writer {
                 Job::Checkpoint { .. } | Job::Close | Job::Snapshot | Job::Compact { .. } => {}
             }
         }
-        // A checkpoint must not be ahead of the log in the database, and leaves an empty journal to the commits beside it.
+        // A checkpoint must not be ahead of the log in the database, and leaves an empty journal to the
+        // commits beside it.
         if jobs.iter().any(|job| matches!(job, Job::Commit { .. } | Job::Checkpoint { .. } | Job::Close)) {
             self.store.journal.drain(txn)
         } else {
@@ -204,8 +206,8 @@ impl Writer {
         }
     }
 
-    /// Writes a checkpoint on a second thread, and meanwhile appends the commits from `queue` to the journal. The errors are
-    /// those of [`Writer::commit`].
+    /// Writes a checkpoint on a second thread, and meanwhile appends the commits from `queue` to the journal.
+    /// The errors are those of [`Writer::commit`].
     fn checkpoint(
         &mut self,
         checkpoint: &Checkpoint,
@@ -253,9 +255,9 @@ impl Writer {
         })
     }
 
-    /// Handles a failed transaction. It certainly had no effect, which is the inner error, only if the disk was full and the
-    /// reopened store `is_unchanged`. After any other failure, a failed fsync above all, what can be read back proves nothing
-    /// about what a power cut would leave.
+    /// Handles a failed transaction. It certainly had no effect, which is the inner error, only if the disk
+    /// was full and the reopened store `is_unchanged`. After any other failure, a failed fsync above all,
+    /// what can be read back proves nothing about what a power cut would leave.
     fn recover_from(
         &mut self,
         error: &redb::Error,
@@ -291,7 +293,8 @@ impl Writer {
         Snapshot::take(&self.store.db, self.store.db.path(), self.readers.clone()).map_err(|e| e.to_string())
     }
 
-    /// Waits until all snapshots are dropped, because a snapshot keeps the file locked. Reading one takes seconds at most.
+    /// Waits until all snapshots are dropped, because a snapshot keeps the file locked.
+    /// Reading one takes seconds at most.
     fn wait_for_readers(&self) {
         while Arc::strong_count(&self.readers) > 1 {
             thread::sleep(POLL_INTERVAL);
@@ -314,7 +317,8 @@ impl Writer {
                 if !is_disk_full(&error) {
                     return Err(why);
                 }
-                // Reopening is safe: a compaction only moves pages, so no data is lost whichever of its commits failed.
+                // Reopening is safe: a compaction only moves pages,
+                // so no data is lost whichever of its commits failed.
                 self.reopen(&why)?;
                 Ok(Err(why))
             }
@@ -329,7 +333,8 @@ impl Writer {
         match self.store.db.compact() {
             Ok(_) => Ok(()),
             Err(CompactionError::Storage(error)) => Err(error.into()),
-            // Unreachable: only this thread writes, there are no savepoints, and `compact` has checked for readers.
+            // Unreachable: only this thread writes, there are no savepoints,
+            // and `compact` has checked for readers.
             Err(other) => Err(redb::StorageError::Corrupted(other.to_string()).into()),
         }
     }
@@ -357,8 +362,9 @@ mod tests {
     use chinwag_gossip::BatchId;
     use std::sync::atomic::Ordering::SeqCst;
 
-    /// Commits one row, starts its checkpoint, and commits two more rows while the checkpoint hangs. Then calls `fault`, and lets
-    /// the checkpoint continue. Returns its event, and the position of the checkpoint that a start finds.
+    /// Commits one row, starts its checkpoint, and commits two more rows while the checkpoint hangs. Then
+    /// calls `fault`, and lets the checkpoint continue. Returns its event, and the position of the checkpoint
+    /// that a start finds.
     fn commit_during_checkpoint(fault: impl FnOnce(&Faults)) -> (StorageEvent, u64) {
         let (_dir, path) = temp_store();
         let faults = Arc::new(Faults::default());

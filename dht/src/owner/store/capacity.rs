@@ -7,7 +7,8 @@ use crate::space::Space;
 use std::collections::BTreeMap;
 
 impl Store {
-    /// Limits the blobs to their present size plus `usable_bytes`. See [`Input::DiskSpace`](crate::Input::DiskSpace).
+    /// Limits the blobs to their present size plus `usable_bytes`. See
+    /// [`Input::DiskSpace`](crate::Input::DiskSpace).
     pub(in crate::owner) fn set_disk_space(&mut self, usable_bytes: i64) {
         self.disk_bytes_max = Some(self.bytes_on_disk().saturating_add_signed(usable_bytes as isize));
     }
@@ -77,7 +78,8 @@ impl Store {
         self.limits.blob_bytes_max.min(self.disk_bytes_max.unwrap_or(usize::MAX))
     }
 
-    /// Whether the index has room for another blob. Its last eighth is for cells, so that files can't crowd them out.
+    /// Whether the index has room for another blob.
+    /// Its last eighth is for cells, so that files can't crowd them out.
     fn can_index_blob(&self) -> bool {
         let has_room = |used: usize, limit: usize| used < limit - limit / 8;
         has_room(self.all.records + self.all_staged.records, self.limits.records_max)

@@ -1,5 +1,5 @@
-//! Collection: a store drops released pins, deletes a blob with its last pin, and deletes the blobs of removed files when it needs
-//! their space. `pins.rs` has the rule.
+//! Collection: a store drops released pins, deletes a blob with its last pin, and deletes the blobs of
+//! removed files when it needs their space. `pins.rs` has the rule.
 //!
 //! A row with a staged change is left alone, because that change may add a pin.
 

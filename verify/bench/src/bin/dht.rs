@@ -1,4 +1,5 @@
-//! DHT puts and gets: chinwag compared with stock libp2p Kademlia, over the same transport and in the same run.
+//! DHT puts and gets: chinwag compared with stock libp2p Kademlia,
+//! over the same transport and in the same run.
 //!
 //! ```console
 //! $ cargo run --release --bin dht -- put --nodes 64 --delay-ms 50

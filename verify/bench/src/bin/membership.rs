@@ -39,7 +39,8 @@ enum Benchmark {
         /// Number of members: a number, or a share such as 50%
         #[arg(long, value_name = "N", default_value = "1")]
         gone: Part,
-        /// Number of crashes per overlay, one after the other, among the remaining members; each counts as a run
+        /// Number of crashes per overlay, one after the other, among the remaining members;
+        /// each counts as a run
         #[arg(long, value_name = "N", default_value_t = 1, value_parser = clap::value_parser!(u16).range(1..=1_000))]
         crashes: u16,
         /// Time limit; a longer run counts as incomplete

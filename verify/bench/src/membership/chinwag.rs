@@ -1,5 +1,5 @@
-//! chinwag's `Membership` on the simulated network, driven like by its daemon: connections are dialled, break and are
-//! refused, each has three lanes, and timers are slightly late.
+//! chinwag's `Membership` on the simulated network, driven like by its daemon: connections are dialled, break
+//! and are refused, each has three lanes, and timers are slightly late.
 
 mod connection;
 mod frame;
@@ -178,7 +178,8 @@ impl Overlay for Chinwag {
         self.hosts.suspend(member);
     }
 
-    /// The member first measures its stall and receives the queued frames, in either order, and then its timers.
+    /// The member first measures its stall and receives the queued frames, in either order,
+    /// and then its timers.
     fn resume(&mut self, member: usize) {
         let lasted = self.hosts.now().since(self.nodes[member].paused_at);
         let mut due = self.hosts.resume(member);

@@ -97,8 +97,8 @@ pub fn run(
     vec![run]
 }
 
-/// Performs several crashes among the remaining members, each after the overlay has settled. If it doesn't settle,
-/// there are no further crashes.
+/// Performs several crashes among the remaining members, each after the overlay has settled.
+/// If it doesn't settle, there are no further crashes.
 fn measure_crashes(
     times: usize,
     settle: Duration,
@@ -139,8 +139,8 @@ fn start_members_and_settle(
         && wait_settled(settle, rng, overlay)
 }
 
-/// Lets an overlay run until all remaining members know exactly each other. With packet loss there are always some
-/// suspicions, and possibly a current false death.
+/// Lets an overlay run until all remaining members know exactly each other.
+/// With packet loss there are always some suspicions, and possibly a current false death.
 fn wait_settled(settle: Duration, rng: &mut ChaCha8Rng, overlay: &mut dyn Overlay) -> bool {
     overlay.run(settle + Duration::from_millis(rng.random_range(0..JITTER_MS)));
     run_until(overlay, INITIAL_JOIN_TIMEOUT, Ledger::survivors_know_exactly_each_other)

@@ -1,11 +1,12 @@
 //! foca on the simulated network: its state machine with its own `Runtime`, its timers in the virtual queue.
 //!
-//! With foca's published configuration: `Config::new_lan` for the size of the overlay (one probe a second, 500 ms until
-//! other members are asked, gossip to three members every 200 ms while there are updates, packets of 1,400 bytes,
-//! announcements to one member every 30 s and to two down members every 65 s). `fast` divides all times by five, `wan`
-//! is `Config::new_wan`. Identities are those of foca's example agent (a socket address and an increasing number), and
-//! are renewed after the member was declared down. A member without peers repeats its announcement to the first member
-//! every second, which any program must do if packets can be lost.
+//! With foca's published configuration: `Config::new_lan` for the size of the overlay (one probe a second,
+//! 500 ms until other members are asked, gossip to three members every 200 ms while there are updates,
+//! packets of 1,400 bytes, announcements to one member every 30 s and to two down members every 65 s). `fast`
+//! divides all times by five, `wan` is `Config::new_wan`. Identities are those of foca's example agent (a
+//! socket address and an increasing number), and are renewed after the member was declared down. A member
+//! without peers repeats its announcement to the first member every second, which any program must do if
+//! packets can be lost.
 
 use super::ledger::{Belief, Ledger};
 use super::options::Setting;

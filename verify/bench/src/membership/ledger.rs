@@ -1,5 +1,5 @@
-//! The state (alive, suspect or down) that each member assigns to each other member, called its belief. Updated with
-//! each change, so that the members needn't be polled.
+//! The state (alive, suspect or down) that each member assigns to each other member, called its belief.
+//! Updated with each change, so that the members needn't be polled.
 
 use std::time::Duration;
 

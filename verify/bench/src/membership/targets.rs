@@ -7,7 +7,8 @@ use crate::summary::{Statistic, Target};
 use chinwag_membership::Profile;
 use std::time::Duration;
 
-/// Below this number of members a crash can't be confirmed quickly, and the target is only that it is detected.
+/// Below this number of members a crash can't be confirmed quickly,
+/// and the target is only that it is detected.
 const CONFIRMING_NODES_MIN: usize = 6;
 const TOLERATED_STALL_MAX: Duration = Duration::from_secs(12);
 

@@ -1,8 +1,8 @@
 //! chinwag's replicas, driven like by their daemons.
 //!
-//! Up to [`MESH_MAX`] members form a full mesh, as in a daemon's overlay; in larger overlays each is connected to some
-//! random others, about as many as membership keeps. Disks take no time, so that only the network is measured. A message
-//! counts with its size on the wire.
+//! Up to [`MESH_MAX`] members form a full mesh, as in a daemon's overlay; in larger overlays each is
+//! connected to some random others, about as many as membership keeps. Disks take no time, so that only the
+//! network is measured. A message counts with its size on the wire.
 
 use super::{
     DELIVERY_TIMEOUT, LATENCY_US, Options, VALUE_BYTES, WARM_UP_BROADCASTS, WRITE_GAP, run_of_write,

@@ -1,8 +1,8 @@
-//! iroh-gossip's protocol core, in virtual time: HyParView chooses the neighbours, and Plumtree broadcasts along a
-//! tree.
+//! iroh-gossip's protocol core, in virtual time: HyParView chooses the neighbours,
+//! and Plumtree broadcasts along a tree.
 //!
-//! It is driven like in its own `net` module: frames to a peer arrive in order, and closed connections are reported. As
-//! in its own simulator, and as for chinwag here, each link has a constant latency.
+//! It is driven like in its own `net` module: frames to a peer arrive in order, and closed connections are
+//! reported. As in its own simulator, and as for chinwag here, each link has a constant latency.
 
 use super::{
     DELIVERY_TIMEOUT, LATENCY_US, Options, VALUE_BYTES, WARM_UP_BROADCASTS, WRITE_GAP, run_of_write,

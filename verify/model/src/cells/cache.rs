@@ -1,9 +1,10 @@
 //! All replica states that occur in a model, each stored once with a way to recreate it.
 //!
-//! As in [`deltas::cache`](crate::deltas::cache). A replica's number stands for its observable state and future behaviour, and
-//! for those of the replica that would be recovered from its disk if the process restarted now. The two are compared in each
-//! state, so a process may end at any moment, independent of the bound on restarts: only the effects of a *new generation* and
-//! of dropped counter reset baselines that a restart restores need a real restart.
+//! As in [`deltas::cache`](crate::deltas::cache). A replica's number stands for its observable state and
+//! future behaviour, and for those of the replica that would be recovered from its disk if the process
+//! restarted now. The two are compared in each state, so a process may end at any moment, independent of the
+//! bound on restarts: only the effects of a *new generation* and of dropped counter reset baselines that a
+//! restart restores need a real restart.
 
 use super::process::{ContextId, Disk, Fingerprint, Process, SentMessages, SliceId, Step, parts};
 use super::rules::Rules;
@@ -33,7 +34,8 @@ impl Snapshot {
     }
 }
 
-/// The result of comparing a replica's visible content with the reference definition in `writes`, given all writes made.
+/// The result of comparing a replica's visible content with the reference definition in `writes`,
+/// given all writes made.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct SpecComparison {
     /// The replica's clock covers all writes.
@@ -121,7 +123,8 @@ impl<R: Rules> StateCache<R> {
         self.tables().sent.contexts.id(self.rules.transfer_context(from.replica()))
     }
 
-    /// Returns the next slice that `from` sends for the session of `to`; `None` if `to` needs none or `from` may not send any.
+    /// Returns the next slice that `from` sends for the session of `to`; `None` if `to` needs none or `from`
+    /// may not send any.
     pub(crate) fn slice(&self, from: &Snapshot, to: &Snapshot, bytes: usize) -> Option<SliceId> {
         let session = to.replica().session().filter(|_| !to.process.has_all_slices)?;
         self.rules.may_send_slices(from.replica(), &session.clock).then(|| {
@@ -130,7 +133,8 @@ impl<R: Rules> StateCache<R> {
         })
     }
 
-    /// Returns the replicas whose counter reset baselines may be dropped now, because no increments remain above them.
+    /// Returns the replicas whose counter reset baselines may be dropped now,
+    /// because no increments remain above them.
     pub(crate) fn droppable_reset_baselines(
         &self,
         snapshot: &Snapshot,

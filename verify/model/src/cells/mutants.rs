@@ -91,8 +91,8 @@ impl Rules for DropsResetBaselinesOfOpenRuns {
     }
 }
 
-/// Slices omit counter reset baselines without a run of increments. Such baselines are invisible to reads, so cells that differ
-/// only in them look equal.
+/// Slices omit counter reset baselines without a run of increments. Such baselines are invisible to reads, so
+/// cells that differ only in them look equal.
 #[derive(Debug, Clone, Copy)]
 pub struct OmitsResetBaselinesWithoutRuns;
 

@@ -213,8 +213,8 @@ impl Process {
     }
 }
 
-/// The wall-clock time of write number `count`. Each write is later than the previous ones, so observed timestamps have
-/// no effect.
+/// The wall-clock time of write number `count`. Each write is later than the previous ones, so observed
+/// timestamps have no effect.
 fn wall(count: usize) -> WallTime {
     WallTime::from_unix_ms(1_700_000_000_000).plus_ms(count as u64)
 }
@@ -226,8 +226,8 @@ fn dot_key(dot: Dot) -> DotKey {
     (dot.replica.node.as_bytes()[0], dot.replica.generation.get(), dot.counter)
 }
 
-/// A comparable form of a cell's part, without the data derived from its dot. A counter's run of increments is given as its
-/// four numbers.
+/// A comparable form of a cell's part, without the data derived from its dot.
+/// A counter's run of increments is given as its four numbers.
 type PartKey = (u8, DotKey, Option<[u64; 4]>, Option<[u64; 4]>);
 
 fn part_key(part: &Part) -> PartKey {

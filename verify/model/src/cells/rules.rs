@@ -33,8 +33,8 @@ pub trait Rules: Clone + Send + Sync + 'static {
         true
     }
 
-    /// Whether to drop the counter reset baselines of a replica's run, given whether all its writes are covered here, and
-    /// whether its next increment starts a new run.
+    /// Whether to drop the counter reset baselines of a replica's run, given whether all its writes are
+    /// covered here, and whether its next increment starts a new run.
     fn drops_reset_baselines(&self, knows_all: bool, starts_new_run: bool) -> bool {
         knows_all && starts_new_run
     }

@@ -1,7 +1,7 @@
 //! Writes, and the reference definition of what a reader must see.
 //!
-//! As in [`deltas::writes`](crate::deltas::writes), but a write replaces what its writer *saw*, which may be more than
-//! its clock covers during a session or after an abandoned one.
+//! As in [`deltas::writes`](crate::deltas::writes), but a write replaces what its writer *saw*, which may be
+//! more than its clock covers during a session or after an abandoned one.
 
 use crate::deltas::writes::ClientOp;
 use chinwag_base::Key;

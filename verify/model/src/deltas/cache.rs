@@ -1,9 +1,9 @@
 //! All replica states that occur in a model, each stored once with a way to recreate it.
 //!
-//! A [`Replica`] can be neither copied nor hashed, but a checker needs both. So a state refers to its replicas by
-//! number. Each number stands for the observable state and future writes of a replica, and for one *script* of steps
-//! that leads there. A step is executed by playing the script with that step appended, and only the first time: many
-//! combinations of three replicas consist of few replica states.
+//! A [`Replica`] can be neither copied nor hashed, but a checker needs both. So a state refers to its
+//! replicas by number. Each number stands for the observable state and future writes of a replica, and for
+//! one *script* of steps that leads there. A step is executed by playing the script with that step appended,
+//! and only the first time: many combinations of three replicas consist of few replica states.
 
 use super::rules::Rules;
 use super::writes::{ClientOp, SpecComparison, Write, WriteId, Writes};
@@ -48,7 +48,8 @@ pub struct Snapshot {
     pub staged: Vec<WriteId>,
     /// The result of comparing the replica's read with the reference definition.
     pub comparison: SpecComparison,
-    /// Whether the replica differs from a new replica that has read the same entries in the order of their ids.
+    /// Whether the replica differs from a new replica that has read the same entries in the order of their
+    /// ids.
     pub differs: bool,
     /// Whether the replica has refused an entry.
     pub has_refused: bool,
@@ -174,8 +175,8 @@ impl<R: Rules> StateCache<R> {
         Some(tables.writes.id(Write { entry, op, at: snapshot.at, overwrites, includes }))
     }
 
-    /// Plays a script. Returns the replica, all received entries, and whether it refused any; `None` if an operation
-    /// was impossible.
+    /// Plays a script. Returns the replica, all received entries, and whether it refused any; `None` if an
+    /// operation was impossible.
     fn rebuild(
         &self,
         tables: &CacheTables,
@@ -235,7 +236,8 @@ impl<R: Rules> StateCache<R> {
         let read = self.rules.read(&replica, &self.key, &arrived);
         let comparison = tables.writes.compare_with_spec(&delivered, read.as_ref());
         let differs = !self.equals_replay(tables, &replica, &read, &delivered);
-        // A probe write reveals the replica's next dot and timestamp. The probe is never committed, so it stays invisible.
+        // A probe write reveals the replica's next dot and timestamp. The probe is never committed, so it
+        // stays invisible.
         let probe = "probe".parse().expect("a key, because it is a short word");
         let probed = replica.stage_local(&[Op::Increment { key: probe, by: 1 }], wall(at));
         let next =
@@ -300,7 +302,8 @@ fn replica_id(at: usize, generation: u64) -> ReplicaId {
     ReplicaId { node: NodeId::from_bytes([at as u8 + 1; 32]), generation: Generation::new(generation) }
 }
 
-/// The wall clock of replica `at`. The clocks stand still, because nothing depends on time, and replica 0 is an hour ahead.
+/// The wall clock of replica `at`. The clocks stand still, because nothing depends on time,
+/// and replica 0 is an hour ahead.
 fn wall(at: usize) -> WallTime {
     WallTime::from_unix_ms(1_700_000_000_000).plus_ms(if at == 0 { CLOCK_AHEAD_MS } else { 0 })
 }

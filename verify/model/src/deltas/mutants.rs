@@ -24,8 +24,8 @@ impl Rules for ClockWithoutGaps {
     }
 }
 
-/// The rule of Almeida et al. 2018 applied to entries: a removed dot is covered at once, so its entry is dropped as a
-/// duplicate.
+/// The rule of Almeida et al. 2018 applied to entries: a removed dot is covered at once, so its entry is
+/// dropped as a duplicate.
 #[derive(Debug, Clone, Copy)]
 pub struct ClockCoversRemovedDots;
 

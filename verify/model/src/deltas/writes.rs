@@ -1,7 +1,7 @@
 //! Writes, and the reference definition of what a reader must see.
 //!
-//! This is the specification for replicas. It has no clocks, logs or pending removals: a write *adds* something and
-//! *replaces* what its writer could see, and a reader sees everything added and not replaced.
+//! This is the specification for replicas. It has no clocks, logs or pending removals: a write *adds*
+//! something and *replaces* what its writer could see, and a reader sees everything added and not replaced.
 
 use chinwag_base::{Key, Value};
 use chinwag_crdt::{Dot, Entry, KeyContent, Kind, Op};

@@ -70,7 +70,8 @@ impl Observer {
         matches!(self.known, Some(version) if version.state.is_online())
     }
 
-    /// Whether the observer considers the subject offline, or online at a later incarnation or generation than `before`.
+    /// Whether the observer considers the subject offline, or online at a later incarnation or generation
+    /// than `before`.
     pub(crate) fn is_offline_or_newer_than(&self, before: Option<Version>) -> bool {
         !self.sees_subject_online()
             || self.known.map(generation_and_incarnation) > before.map(generation_and_incarnation)

@@ -1,17 +1,18 @@
 //! An acknowledged register write is kept until a write that has seen it replaces it.
 //!
-//! At the end each host must show exactly the *maximal* writes (the siblings of a multi-value register, Almeida et al.
-//! 2018, section 7.3): those that no other write replaced. A write replaces exactly what its origin (the writing node)
-//! had seen, directly: if A replaced B, B replaced C, and B is lost with a damaged disk, then C may reappear.
+//! At the end each host must show exactly the *maximal* writes (the siblings of a multi-value register,
+//! Almeida et al. 2018, section 7.3): those that no other write replaced. A write replaces exactly what its
+//! origin (the writing node) had seen, directly: if A replaced B, B replaced C, and B is lost with a damaged
+//! disk, then C may reappear.
 //!
 //! Exceptions:
 //!
-//! - A write without an answer may or may not be present, and so may the writes that it replaced. If its origin showed
-//!   it, it was durable there and counts as done.
+//! - A write without an answer may or may not be present, and so may the writes that it replaced.
+//!   If its origin showed it, it was durable there and counts as done.
 //! - The same holds for a write that was only on a damaged disk.
-//! - If a process ended after committing a write but before reporting it in an event, it is unknown what its write
-//!   replaced. Values written before that end may then be missing, if that write is present or may have been replaced
-//!   itself.
+//! - If a process ended after committing a write but before reporting it in an event, it is unknown what its
+//!   write replaced. Values written before that end may then be missing, if that write is present or may have
+//!   been replaced itself.
 
 use super::Checker;
 use super::ledger::Certainty;

@@ -1,7 +1,8 @@
 //! Members store a log entry (a replicated write) only if its author has written it and may write.
 //!
-//! A hostile member can sign entries with its own key only. So no entry in the name of a correct member differs from
-//! what that member has written, and no entry by a read-only member reaches another member's disk.
+//! A hostile member can sign entries with its own key only. So no entry in the name of a correct member
+//! differs from what that member has written, and no entry by a read-only member reaches another member's
+//! disk.
 
 use super::Checker;
 use crate::observation::{Fact, Observation};

@@ -1,8 +1,10 @@
-//! No chunk of a named file is dropped from its last holder, not even by a leave, and chunks that no file needs are finally gone everywhere.
+//! No chunk of a named file is dropped from its last holder, not even by a leave, and chunks that no file
+//! needs are finally gone everywhere.
 //!
-//! A damaged copy doesn't count. A file is protected from the write that names it until a client gives it up: for good by a purge, a week after a removal or
-//! replacement, or at the end of its ttl. These times are true times, whatever the wall clocks show. A file loses its protection
-//! if a fault destroys the only copy of one of its writes or chunks.
+//! A damaged copy doesn't count. A file is protected from the write that names it until a client gives it up:
+//! for good by a purge, a week after a removal or replacement, or at the end of its ttl. These times are true
+//! times, whatever the wall clocks show. A file loses its protection if a fault destroys the only copy of one
+//! of its writes or chunks.
 
 use super::Checker;
 use crate::observation::{Fact, Observation};
@@ -15,7 +17,8 @@ use std::time::Duration;
 pub struct Chunks {
     /// Total skipped time. The true time is this far ahead of the timestamps of observations.
     skipped: Duration,
-    /// For each version of a file, the true time at which its protection ends; `None` while no client has given it up.
+    /// For each version of a file, the true time at which its protection ends;
+    /// `None` while no client has given it up.
     ends: BTreeMap<Key, Option<Moment>>,
     drops: u64,
     named: u64,

@@ -1,16 +1,17 @@
 //! After healing (the end of all faults), all replicas become equal, and equal replicas show the same values.
 //!
-//! Strong eventual consistency (Shapiro, Preguiça, Baquero, Zawirski 2011, section 2): correct replicas that have
-//! received the same updates have equal state. This gives three rules:
+//! Strong eventual consistency (Shapiro, Preguiça, Baquero, Zawirski 2011, section 2): correct replicas that
+//! have received the same updates have equal state. This gives three rules:
 //!
-//! - After `Healed`, all running hosts see each other within [`TimeLimits::meshed`]. That includes seeing the others
-//!   offline, so it takes until [`TimeLimits::crash_known`] after the crash of a process that had been paused, if the last
-//!   running host has to decide by silence alone: that host allows for the advertised stalls.
-//! - After `Meshed`, or after the last write, the digests of state *and* clock become equal on all hosts within
-//!   [`TimeLimits::converged`], and stay equal. Equal state with unequal clocks is a violation: an update is missing
-//!   somewhere, even if no value shows it.
-//! - At the end, two hosts with equal state digests show the same value under each key. Leases (under `lent/` and `ttl/`) are
-//!   exempt, because each host expires them by its own clock.
+//! - After `Healed`, all running hosts see each other within [`TimeLimits::meshed`]. That includes seeing the
+//!   others offline, so it takes until [`TimeLimits::crash_known`] after the crash of a process that had been
+//!   paused, if the last running host has to decide by silence alone:
+//!   that host allows for the advertised stalls.
+//! - After `Meshed`, or after the last write, the digests of state *and* clock become equal on all hosts
+//!   within [`TimeLimits::converged`], and stay equal. Equal state with unequal clocks is a violation: an
+//!   update is missing somewhere, even if no value shows it.
+//! - At the end, two hosts with equal state digests show the same value under each key.
+//!   Leases (under `lent/` and `ttl/`) are exempt, because each host expires them by its own clock.
 //!
 //! There are no exceptions, because no fault happens after `Healed`.
 
@@ -81,7 +82,8 @@ impl Convergence {
         Some(self.meshed?.since(self.healed?).as_millis() as u64)
     }
 
-    /// Milliseconds from `Healed` until all replicas were equal permanently; `None` if the replicas still differ.
+    /// Milliseconds from `Healed` until all replicas were equal permanently;
+    /// `None` if the replicas still differ.
     pub fn converged_ms(&self) -> Option<u64> {
         self.meshed?;
         Some(self.equal?.since(self.healed?).as_millis() as u64)
@@ -126,7 +128,8 @@ impl Checker for Convergence {
                 self.healed = Some(now);
                 self.meshed = None;
             }
-            // Hosts also connect to each other at the start of the run; only `Meshed` after the end of the faults counts.
+            // Hosts also connect to each other at the start of the run;
+            // only `Meshed` after the end of the faults counts.
             Fact::Meshed if self.healed.is_some() => self.meshed = self.meshed.or(Some(now)),
             Fact::Ended => self.compare_reads(violations),
             _ => {}
@@ -171,8 +174,8 @@ impl Convergence {
         self.equal = if all_show_one { self.equal.or(Some(now)) } else { None };
     }
 
-    /// Reports missed deadlines for connecting all hosts and for convergence. Runs before an observation is applied,
-    /// because that observation may itself be too late.
+    /// Reports missed deadlines for connecting all hosts and for convergence.
+    /// Runs before an observation is applied, because that observation may itself be too late.
     fn check_deadlines(&mut self, now: Moment, is_end: bool, violations: &mut Vec<String>) {
         let is_over = |since: Moment, time_limits: Duration| {
             let passed = now.since(since);

@@ -1,14 +1,15 @@
 //! A counter is the sum of its acknowledged increments and a subset of the unanswered ones.
 //!
-//! Counters need exactly-once semantics: a lost increment makes the sum too low, a duplicate too high. An increment
-//! without an answer may count or not, but only as a whole, so the difference to the acknowledged sum must be the sum
-//! of *some subset* of these. Increments that were only on a damaged disk are treated the same, each by itself, because
-//! a disk may lose half of a request. With more than 20 of them, only the range is checked.
+//! Counters need exactly-once semantics: a lost increment makes the sum too low, a duplicate too high. An
+//! increment without an answer may count or not, but only as a whole, so the difference to the acknowledged
+//! sum must be the sum of *some subset* of these. Increments that were only on a damaged disk are treated the
+//! same, each by itself, because a disk may lose half of a request.
+//! With more than 20 of them, only the range is checked.
 //!
 //! At no time may a counter exceed the sum of all requested increments.
 //!
-//! Only keys in `count/` are checked, which are never reset. A reset removes the increments that its origin had seen,
-//! and clients don't know which; for such keys it is enough that all replicas agree.
+//! Only keys in `count/` are checked, which are never reset. A reset removes the increments that its origin
+//! had seen, and clients don't know which; for such keys it is enough that all replicas agree.
 
 use super::Checker;
 use super::ledger::{Ledger, RequestStatus};
@@ -185,8 +186,8 @@ mod tests {
     use super::super::history::*;
     use super::*;
 
-    /// Returns the violations in this history: increments of 5 and 2 acknowledged, 10 and 100 + 1 unanswered, 1000
-    /// refused; then the facts in `more`, then `final_read`.
+    /// Returns the violations in this history: increments of 5 and 2 acknowledged, 10 and 100 + 1 unanswered,
+    /// 1000 refused; then the facts in `more`, then `final_read`.
     fn violations(more: Vec<Fact>, final_read: Option<KeyContent>) -> Vec<String> {
         let mut history = vec![
             host_started(0),

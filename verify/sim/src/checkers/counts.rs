@@ -1,19 +1,22 @@
 //! A node's claims about how many members have a write must count all members, running or not.
 //!
-//! - A wait for all members is met only if every member's disk has stored the write, and a wait for a majority only if
-//!   more than half of those that may write have.
+//! - A wait for all members is met only if every member's disk has stored the write, and a wait for a
+//!   majority only if more than half of those that may write have.
 //! - A node reports `converged` only if every member's disk has stored all writes of that node's state.
-//! - A wait for handoffs ends only if the online owners' disks have the records that online members held at its start.
+//! - A wait for handoffs ends only if the online owners' disks have the records that online members held at
+//!   its start.
 //!
-//! The members are those that the node has ever shown, and those that its inviter showed when it joined. A member no
-//! longer counts once its removal is signed. A hostile member always counts as having stored a write.
+//! The members are those that the node has ever shown, and those that its inviter showed when it joined. A
+//! member no longer counts once its removal is signed.
+//! A hostile member always counts as having stored a write.
 
 use super::Checker;
 use super::reads::format_hosts;
 use crate::observation::{Fact, Observation, Request};
 use crate::plan::WaitFor;
 
-/// Checks each successful write wait and each report of convergence against the contents of the members' disks.
+/// Checks each successful write wait and each report of convergence against the contents of the members'
+/// disks.
 #[derive(Debug, Default)]
 pub struct HolderCounts {
     waits: u64,

@@ -1,16 +1,18 @@
 //! Every crash is detected by every member in time.
 //!
-//! This is the *completeness* of a failure detector (Das, Gupta, Motivala 2002, section 1: every failure is detected by
-//! every member; section 3.1: how fast). The checker checks each end of a process, crash or clean shutdown, that lasts for
-//! [`TimeLimits::crash_known`]. By then every observer that considered the member alive or suspect when it ended, and
-//! that has run unpaused since, must consider it down or left, or no longer show it.
+//! This is the *completeness* of a failure detector (Das, Gupta, Motivala 2002, section 1: every failure is
+//! detected by every member; section 3.1: how fast). The checker checks each end of a process, crash or clean
+//! shutdown, that lasts for [`TimeLimits::crash_known`]. By then every observer that considered the member
+//! alive or suspect when it ended, and that has run unpaused since, must consider it down or left,
+//! or no longer show it.
 //!
-//! A crash is not checked if a link was cut at any moment of that span, or within [`TimeLimits::grace_period`] before it,
-//! because dissemination and verification may then fail. For the same reason an observer is exempt once it is *shut out*:
-//! it is evicted, and no running host counts it as a member that is alive, so it receives no updates.
+//! A crash is not checked if a link was cut at any moment of that span, or within
+//! [`TimeLimits::grace_period`] before it, because dissemination and verification may then fail. For the same
+//! reason an observer is exempt once it is *shut out*: it is evicted, and no running host counts it as a
+//! member that is alive, so it receives no updates.
 //!
-//! At the end all views are checked once more: no host that has been gone for that long is alive or suspect, and once all
-//! hosts have connected to each other, every running host is alive.
+//! At the end all views are checked once more: no host that has been gone for that long is alive or suspect,
+//! and once all hosts have connected to each other, every running host is alive.
 
 use super::bit_set::BitSet;
 use super::faults::Faults;
@@ -58,13 +60,15 @@ struct Crash {
 /// Detection times of one crash, measured from the crash.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Detection {
-    /// Whether the process was killed with kill -9, so that its host still resets connections; false for a power cut.
+    /// Whether the process was killed with kill -9, so that its host still resets connections;
+    /// false for a power cut.
     pub killed: bool,
     /// Time until the first suspicion.
     pub first_suspect: Option<Duration>,
     /// Time until the first member declared the crashed host down.
     pub first_down: Option<Duration>,
-    /// Time until every member that ran unpaused and had considered the crashed host alive considered it down.
+    /// Time until every member that ran unpaused and had considered the crashed host alive considered it
+    /// down.
     pub all_down: Option<Duration>,
 }
 
@@ -87,8 +91,8 @@ impl CrashDetection {
         }
     }
 
-    /// Detection times of all crashes whose host has returned; of all crashes once the run has ended. Clean shutdowns, and
-    /// crashes without a running observer, are not included.
+    /// Detection times of all crashes whose host has returned; of all crashes once the run has ended.
+    /// Clean shutdowns, and crashes without a running observer, are not included.
     pub fn detections(&self) -> &[Detection] {
         &self.detections
     }
@@ -182,8 +186,8 @@ impl CrashDetection {
         });
     }
 
-    /// Frees `observer` from having to detect the current crashes, because its own process was paused or ended, or it is
-    /// shut out.
+    /// Frees `observer` from having to detect the current crashes, because its own process was paused or
+    /// ended, or it is shut out.
     fn exempt_observer(&mut self, observer: Host) {
         self.crashes.values_mut().for_each(|crash| {
             crash.waiting.remove(observer.index());
@@ -205,8 +209,8 @@ impl CrashDetection {
             Some(State::Alive) => {
                 present.insert(host.index());
             }
-            // A suspicion doesn't change `present`: a member that was alive stays in the set, and a member that was
-            // down by silence alone stays out.
+            // A suspicion doesn't change `present`: a member that was alive stays in the set, and a member
+            // that was down by silence alone stays out.
             Some(State::Suspect) => {}
             Some(State::Down | State::Stopped) | None => {
                 if present.remove(host.index()) && present.is_empty() {
@@ -275,7 +279,8 @@ impl CrashDetection {
             }
         } else if state.is_some_and(State::is_online) {
             let time_limits = self.time_limits.crash_known;
-            // A host that was cut off or has just started gets the full detection time, counted from that fault.
+            // A host that was cut off or has just started gets the full detection time,
+            // counted from that fault.
             let is_exempt = self.faults.is_cut(now, time_limits)
                 || self.faults.had_recent_fault(host, now, time_limits)
                 || self.faults.had_recent_fault(about, now, time_limits);
@@ -291,8 +296,8 @@ mod tests {
     use super::super::history::*;
     use super::*;
 
-    /// Runs the checker on `history` for three hosts that know each other. Host 2 is killed at 5000 ms and must be
-    /// detected by 6000 ms.
+    /// Runs the checker on `history` for three hosts that know each other.
+    /// Host 2 is killed at 5000 ms and must be detected by 6000 ms.
     fn check(history: Vec<(u64, Fact)>) -> (CrashDetection, Vec<String>) {
         let mut checker = CrashDetection::new(time_limits());
         let mut all: Vec<(u64, Fact)> = (0..3).map(|host| (0, host_started(host))).collect();

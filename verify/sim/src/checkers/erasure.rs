@@ -1,8 +1,10 @@
-//! A value vanishes from a member only if an entry removes it, or if the member has first saved a copy of the value.
+//! A value vanishes from a member only if an entry removes it,
+//! or if the member has first saved a copy of the value.
 //!
-//! The cells (per-key CRDT states) of a state transfer have no signatures, so a hostile member can leave values out. They
-//! must be saved (in the daemon's `replaced` files) by the commit that takes them away, or by an earlier one: a cell that
-//! arrives in several slices is saved once. The rule covers register values and set elements without a lease (an expiry).
+//! The cells (per-key CRDT states) of a state transfer have no signatures, so a hostile member can leave
+//! values out. They must be saved (in the daemon's `replaced` files) by the commit that takes them away, or
+//! by an earlier one: a cell that arrives in several slices is saved once.
+//! The rule covers register values and set elements without a lease (an expiry).
 
 use super::Checker;
 use crate::observation::{Fact, Host, LostWrite, Observation};

@@ -1,8 +1,9 @@
 //! An eviction reaches every member, and never ends silently.
 //!
-//! A member that has stored an eviction handles no frame of the evicted node and never shows it as alive, also after a
-//! restart. Only a damaged disk makes it forget. It admits the node again only after the eviction's signer is evicted, or if the
-//! node has the signer's rank, and then it warns. At the end, all running members know each eviction that one of them knows.
+//! A member that has stored an eviction handles no frame of the evicted node and never shows it as alive,
+//! also after a restart. Only a damaged disk makes it forget. It admits the node again only after the
+//! eviction's signer is evicted, or if the node has the signer's rank, and then it warns.
+//! At the end, all running members know each eviction that one of them knows.
 
 use super::Checker;
 use crate::observation::{Fact, Host, Observation};

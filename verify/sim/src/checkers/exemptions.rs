@@ -1,12 +1,13 @@
-//! Decides when declaring a running member down is excusable: after faults that a peer can't distinguish from a crash.
+//! Decides when declaring a running member down is excusable:
+//! after faults that a peer can't distinguish from a crash.
 //!
 //! The failure detector guarantees more than "no false verdict (declaring a member down) without a fault":
 //!
-//! - *A cut to a single host causes no verdict.* A verdict needs the indirect probes of other members, so a host that is
-//!   cut off from one member, or from all, can't make others consider a reachable member down. It may
-//!   consider the member down locally.
-//! - *Repeated stalls are tolerated.* If a member has stalled twice, and all members know its advertised stall time, a
-//!   short pause causes no verdict.
+//! - *A cut to a single host causes no verdict.* A verdict needs the indirect probes of other members, so a
+//!   host that is cut off from one member, or from all, can't make others consider a reachable member down.
+//!   It may consider the member down locally.
+//! - *Repeated stalls are tolerated.* If a member has stalled twice, and all members know its advertised
+//!   stall time, a short pause causes no verdict.
 
 use super::faults::Faults;
 use crate::observation::{Fact, Host, Observation};
@@ -19,7 +20,8 @@ use std::time::Duration;
 const STALL_MEMORY: Duration = Duration::from_secs(300);
 /// Pauses that are stalls in every profile, however the node measures them.
 const STALLS: Range<Duration> = Duration::from_secs(3)..Duration::from_secs(30);
-/// A pause that repeated stalls excuse in every profile. With `Profile::Fast` it would otherwise cause a verdict.
+/// A pause that repeated stalls excuse in every profile.
+/// With `Profile::Fast` it would otherwise cause a verdict.
 const TOLERATED_STALL_MAX: Duration = Duration::from_secs(4);
 /// A membership update is assumed to reach all members within the grace period divided by this number.
 const SPREADS_PER_GRACE_PERIOD: u32 = 4;
@@ -29,8 +31,8 @@ const SPREADS_PER_GRACE_PERIOD: u32 = 4;
 pub(super) struct Exemptions {
     grace_period: Duration,
     pub(super) faults: Faults,
-    /// For each host, the hosts that it was cut off from in either direction. Covers the time since the first cut that
-    /// is still open or within its grace period.
+    /// For each host, the hosts that it was cut off from in either direction.
+    /// Covers the time since the first cut that is still open or within its grace period.
     cut_from: BTreeMap<Host, BTreeSet<Host>>,
     /// Hosts that were paused, started or stopped during the time that `cut_from` covers.
     disturbed: BTreeSet<Host>,
@@ -46,8 +48,8 @@ pub(super) struct Exemptions {
 /// The pauses of one process.
 #[derive(Debug, Clone, Copy, Default)]
 struct Stalls {
-    /// When this process started, unless it is the host's first: a suspect or down update may refer to the host's
-    /// previous process.
+    /// When this process started, unless it is the host's first: a suspect or down update may refer to the
+    /// host's previous process.
     began: Option<Moment>,
     /// The end of the last stall before the latest pause, unless a sleep has followed it.
     previous: Option<Moment>,
@@ -58,8 +60,8 @@ struct Stalls {
 }
 
 impl Exemptions {
-    /// Creates an empty tracker. A fault excuses declaring a running member down until `grace_period` after the fault has
-    /// ended.
+    /// Creates an empty tracker. A fault excuses declaring a running member down until `grace_period` after
+    /// the fault has ended.
     pub(super) fn new(grace_period: Duration) -> Self {
         Exemptions {
             grace_period,
@@ -80,8 +82,8 @@ impl Exemptions {
         }
         if !self.faults.is_cut(now, self.grace_period) {
             self.cut_from.clear();
-            // A host that was paused or restarted just before a cut may be suspected for that reason, and the cut can
-            // delay the update.
+            // A host that was paused or restarted just before a cut may be suspected for that reason, and the
+            // cut can delay the update.
             let faults = &self.faults;
             let grace_period = self.grace_period;
             self.disturbed.retain(|host| faults.had_recent_fault(*host, now, grace_period));
@@ -125,8 +127,8 @@ impl Exemptions {
         self.tolerated_pauses
     }
 
-    /// Whether a fault excuses `host` for declaring the running host `about` down. `alone` means that `host` decided by
-    /// silence, without NACKs from other members.
+    /// Whether a fault excuses `host` for declaring the running host `about` down.
+    /// `alone` means that `host` decided by silence, without NACKs from other members.
     pub(super) fn exempts(&self, now: Moment, host: Host, about: Host, alone: bool) -> bool {
         let is_disturbed = |it| self.faults.had_recent_fault(it, now, self.grace_period);
         is_disturbed(host)

@@ -1,17 +1,18 @@
 //! No running, reachable member is declared down.
 //!
-//! This is the *accuracy* of a failure detector (Das, Gupta, Motivala 2002, section 1; Chandra and Toueg 1996). No
-//! detector achieves it fully, because an unreachable member looks like a dead one. A false death (a running member
-//! declared down) is therefore exempt if the observer can't distinguish it from a crash:
+//! This is the *accuracy* of a failure detector (Das, Gupta, Motivala 2002, section 1; Chandra and Toueg
+//! 1996). No detector achieves it fully, because an unreachable member looks like a dead one. A false death
+//! (a running member declared down) is therefore exempt if the observer can't distinguish it from a crash:
 //!
-//! - the member was cut off from two hosts or more, or, for a belief by silence alone, from the observer; or it was
-//!   disturbed while other links were cut, which delays updates;
+//! - the member was cut off from two hosts or more, or, for a belief by silence alone, from the observer; or
+//!   it was disturbed while other links were cut, which delays updates;
 //! - for a belief by silence alone, repeated loss of one packet stalls the member's probes to the observer;
-//! - the observer or the member is or recently was paused, or its process recently started or ended, so that the
-//!   verdict refers to the previous process. A stall covered by the member's advertised stall time is no exemption.
+//! - the observer or the member is or recently was paused, or its process recently started or ended, so that
+//!   the verdict refers to the previous process.
+//!   A stall covered by the member's advertised stall time is no exemption.
 //!
-//! "Recently" means within [`TimeLimits::grace_period`](super::TimeLimits::grace_period). Suspicions are counted, but are no
-//! violations.
+//! "Recently" means within [`TimeLimits::grace_period`](super::TimeLimits::grace_period).
+//! Suspicions are counted, but are no violations.
 
 use super::Checker;
 use super::exemptions::Exemptions;

@@ -31,7 +31,8 @@ impl Faults {
             Fact::Started { host } => {
                 self.running.insert(host.index());
                 self.awake.insert(host.index());
-                // The first process of a host has no predecessor that a suspect or down update could refer to.
+                // The first process of a host has no predecessor that a suspect or down update could refer
+                // to.
                 if self.begun.insert(host.index()) {
                     return;
                 }
@@ -92,7 +93,8 @@ impl Faults {
         !self.cuts.is_empty() || self.restored.is_some_and(|restored| now.since(restored) <= grace_period)
     }
 
-    /// Whether this host is paused, was evicted while it ran, or was restarted, stopped or paused within `grace_period` before `now`.
+    /// Whether this host is paused, was evicted while it ran, or was restarted, stopped or paused within
+    /// `grace_period` before `now`.
     pub(super) fn had_recent_fault(&self, host: Host, now: Moment, grace_period: Duration) -> bool {
         self.is_paused(host)
             || self.evicted.contains(&host)

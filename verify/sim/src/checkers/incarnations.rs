@@ -1,16 +1,17 @@
 //! A node's view of a member never goes back to an older generation, incarnation or state.
 //!
-//! SWIM (Das, Gupta, Motivala 2002, section 4.2) orders rumours by incarnation, and at equal incarnation alive <
-//! suspect < down < left; a restart is a new generation above all earlier incarnations. Merging takes the larger one,
-//! so within one generation of the observer no belief may decrease. This also holds after a member was dropped from the
-//! member list: it can't return in its old state. Only a member whose eviction has ended returns without the accusations
-//! against it, because a view keeps just the record of a former member.
+//! SWIM (Das, Gupta, Motivala 2002, section 4.2) orders rumours by incarnation, and at equal incarnation
+//! alive < suspect < down < left; a restart is a new generation above all earlier incarnations. Merging takes
+//! the larger one, so within one generation of the observer no belief may decrease. This also holds after a
+//! member was dropped from the member list: it can't return in its old state. Only a member whose eviction
+//! has ended returns without the accusations against it, because a view keeps just the record of a former
+//! member.
 //!
-//! One belief may be withdrawn at the same incarnation: down by silence alone. It is the observer's own and isn't
-//! gossiped, and received rumours are merged as if it didn't exist.
+//! One belief may be withdrawn at the same incarnation: down by silence alone.
+//! It is the observer's own and isn't gossiped, and received rumours are merged as if it didn't exist.
 //!
-//! An event that names no generation or incarnation, such as that of a shutdown, is compared as if it had the known ones. Its
-//! real version may be higher.
+//! An event that names no generation or incarnation, such as that of a shutdown, is compared as if it had the
+//! known ones. Its real version may be higher.
 
 use super::Checker;
 use crate::observation::{Fact, Host, Observation};
@@ -30,7 +31,8 @@ struct Belief {
     generation: Generation,
     incarnation: Incarnation,
     state: State,
-    /// Whether the member was considered down by silence alone in this incarnation, and no verified down has followed.
+    /// Whether the member was considered down by silence alone in this incarnation,
+    /// and no verified down has followed.
     unverified: bool,
 }
 

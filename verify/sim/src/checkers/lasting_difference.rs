@@ -1,4 +1,5 @@
-//! A node must report when its state differs from a connected peer's and sync makes no progress, whatever the cause.
+//! A node must report when its state differs from a connected peer's and sync makes no progress,
+//! whatever the cause.
 
 use super::Checker;
 use crate::observation::{Fact, Host, Observation};
@@ -6,7 +7,8 @@ use chinwag_base::{Digest, Moment};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-/// Time limit for a node to report a stuck sync: its own threshold of a minute, plus a few rounds to notice the difference.
+/// Time limit for a node to report a stuck sync: its own threshold of a minute,
+/// plus a few rounds to notice the difference.
 const REPORTED_WITHIN: Duration = Duration::from_secs(70);
 /// A difference is observed once a second. After a gap longer than this, the checker counts a new difference.
 const GAP_MAX: Duration = Duration::from_millis(1_500);
@@ -71,8 +73,8 @@ mod tests {
 
     const HOSTS: (Host, Host) = (Host(0), Host(1));
 
-    /// Counts the violations when two hosts differ for 100 s. `states` gives the digest at each second, and the fact
-    /// `other` occurs halfway.
+    /// Counts the violations when two hosts differ for 100 s. `states` gives the digest at each second, and
+    /// the fact `other` occurs halfway.
     fn violations(states: fn(u64) -> u8, other: Fact) -> usize {
         let (host, peer) = HOSTS;
         let differs = |s| (s * 1_000, Fact::Differs { host, peer, states: Digest::of("", &[states(s)]) });

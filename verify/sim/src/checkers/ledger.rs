@@ -83,7 +83,8 @@ impl Ledger {
         }
     }
 
-    /// Marks the operations behind `lost` as lost. Without a request id, any matching operation on the key may be the lost one.
+    /// Marks the operations behind `lost` as lost. Without a request id, any matching operation on the key
+    /// may be the lost one.
     fn mark_lost(&mut self, lost: &LostWrite) {
         let ids = match (lost.request, self.by_key.get(&lost.key)) {
             (Some(request), _) => {

@@ -1,8 +1,9 @@
 //! A write that a majority has acknowledged outlives the loss and eviction of any minority of the writers.
 //!
-//! The other checkers demand that a write reaches all members unless a fault has destroyed its last copy. This one limits that
-//! exemption: the last copy of such a write may be destroyed only after half as many disks were lost as the wait counted writers.
-//! A run with a hostile member is exempt, because that member may confirm what it hasn't stored, or delete it.
+//! The other checkers demand that a write reaches all members unless a fault has destroyed its last copy.
+//! This one limits that exemption: the last copy of such a write may be destroyed only after half as many
+//! disks were lost as the wait counted writers. A run with a hostile member is exempt, because that member
+//! may confirm what it hasn't stored, or delete it.
 
 use super::Checker;
 use crate::observation::{Fact, Host, Observation, Request};

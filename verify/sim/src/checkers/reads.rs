@@ -1,5 +1,5 @@
-//! The last read of each key on each running host. Converged replicas show the same values, so each distinct read is
-//! stored and checked once.
+//! The last read of each key on each running host. Converged replicas show the same values, so each distinct
+//! read is stored and checked once.
 
 use crate::checkers::bit_set::BitSet;
 use crate::observation::{Fact, Host, Observation};

@@ -1,11 +1,12 @@
 //! Every stored DHT record can be read through every node after all faults have ended.
 //!
-//! A put that is answered as stored is durable on the requested number of owners, and owners hand over their records,
-//! so each such element must be in every read at the end. Elements that were only on a damaged disk are exempt. An
-//! element whose put was unanswered, or not fully stored, may or may not be present.
+//! A put that is answered as stored is durable on the requested number of owners, and owners hand over their
+//! records, so each such element must be in every read at the end. Elements that were only on a damaged disk
+//! are exempt. An element whose put was unanswered, or not fully stored, may or may not be present.
 //!
-//! A deleted record doesn't return: once the delete of a record with one element is answered as stored, no read after healing
-//! shows that element. Exempt if a fault destroyed the last tombstone, or restored the record from a backup.
+//! A deleted record doesn't return: once the delete of a record with one element is answered as stored, no
+//! read after healing shows that element. Exempt if a fault destroyed the last tombstone, or restored the
+//! record from a backup.
 
 use super::Checker;
 use super::bit_set::BitSet;
@@ -154,8 +155,8 @@ mod tests {
         Fact::RecordRead { host: Host(host), key: key("rec"), elements: elements.map(values) }
     }
 
-    /// Returns the violations after three puts and the facts in `more`. The put of `a` is stored, `b` isn't, and `c`
-    /// gets no answer.
+    /// Returns the violations after three puts and the facts in `more`. The put of `a` is stored, `b` isn't,
+    /// and `c` gets no answer.
     fn violations(more: impl IntoIterator<Item = Fact>) -> Vec<String> {
         let history = [put(1, "a"), put(2, "b"), put(3, "c"), put_answered(1, true), put_answered(2, false)];
         run_checker_untimed(&mut Records::default(), history.into_iter().chain(more))

@@ -1,7 +1,7 @@
 //! Which register write replaced which: the observed happened-before relation among writes.
 //!
-//! A write replaces what its origin had seen (Almeida et al. 2018, section 7.3), as reported by the origin's event.
-//! Events of other hosts aren't used: a host with a bug in replacing values would hide its own bug.
+//! A write replaces what its origin had seen (Almeida et al. 2018, section 7.3), as reported by the origin's
+//! event. Events of other hosts aren't used: a host with a bug in replacing values would hide its own bug.
 
 use super::ledger::{Certainty, Entry, Ledger, OpId, RequestStatus};
 use crate::observation::{Fact, Host, Observation};
@@ -25,7 +25,8 @@ pub(super) struct Registers {
 struct Write {
     key: Key,
     id: OpId,
-    /// Whether the writing node applied the write. If so, the write was durable there and the values that it replaced are known.
+    /// Whether the writing node applied the write. If so, the write was durable there and the values that it
+    /// replaced are known.
     is_applied: bool,
     replaced_by: Vec<Replacer>,
 }
@@ -36,13 +37,14 @@ enum Replacer {
     Delete(usize),
 }
 
-/// A write whose replaced values are unknown, because its process ended after the commit but before the event that
-/// reports the write.
+/// A write whose replaced values are unknown, because its process ended after the commit but before the event
+/// that reports the write.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct UnobservedWrite {
     /// The value written; `None` for a delete.
     value: Option<Value>,
-    /// When the writing process ended, if it did. The write can't have replaced a value that was requested later.
+    /// When the writing process ended, if it did.
+    /// The write can't have replaced a value that was requested later.
     until: Option<Moment>,
 }
 
@@ -116,8 +118,8 @@ impl Registers {
         }
     }
 
-    /// Marks deletes of `key` as possibly lost. Events don't name the deleting request, so one lost delete casts doubt
-    /// on every delete of that key by the same host.
+    /// Marks deletes of `key` as possibly lost. Events don't name the deleting request, so one lost delete
+    /// casts doubt on every delete of that key by the same host.
     fn lose_deletes(&mut self, key: &Key) {
         for &id in self.ledger.of_key(key) {
             if let Some((Op::Delete { .. }, entry)) = self.ledger.op(id)
@@ -134,8 +136,8 @@ impl Registers {
             return Certainty::Not;
         };
         match self.ledger.certainty(write.id) {
-            // Writes are durable before they are applied, so a write that the writing node applied survives even if the
-            // client got no answer.
+            // Writes are durable before they are applied, so a write that the writing node applied survives
+            // even if the client got no answer.
             Certainty::Maybe if write.is_applied && !self.ledger.is_lost(write.id) => Certainty::Sure,
             certainty => certainty,
         }

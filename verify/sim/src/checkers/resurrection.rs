@@ -1,13 +1,13 @@
 //! Deleted values don't return.
 //!
-//! The classic bug of replicated deletes: a tombstone is dropped too early, or a returning replica brings back deleted
-//! values. Two rules:
+//! The classic bug of replicated deletes: a tombstone is dropped too early, or a returning replica brings
+//! back deleted values. Two rules:
 //!
-//! - A host never shows or applies a value again after it has seen its removal or replacement. Each value is written
-//!   once per run, so a repeated value is always an old write. A restart changes nothing, because visible state was
-//!   durable; after disk damage, the host may receive everything again in any order.
-//! - At the end no running host shows an element whose removal was acknowledged, nor a register value that was replaced
-//!   or deleted. Exempt if that removal or write was only on a damaged disk.
+//! - A host never shows or applies a value again after it has seen its removal or replacement. Each value is
+//!   written once per run, so a repeated value is always an old write. A restart changes nothing, because
+//!   visible state was durable; after disk damage, the host may receive everything again in any order.
+//! - At the end no running host shows an element whose removal was acknowledged, nor a register value that
+//!   was replaced or deleted. Exempt if that removal or write was only on a damaged disk.
 
 use super::Checker;
 use super::bit_set::BitSet;
@@ -23,8 +23,8 @@ use std::collections::BTreeSet;
 /// Tracks the values that each host has seen removed.
 #[derive(Debug)]
 pub struct Resurrection {
-    /// An index number for each value that some host has seen removed. The map is never iterated, so its order can't
-    /// affect a run.
+    /// An index number for each value that some host has seen removed. The map is never iterated, so its
+    /// order can't affect a run.
     numbers: FxHashMap<Key, FxHashMap<Value, usize>>,
     numbered: usize,
     /// Per host, the numbers of the values that it has seen removed.
@@ -232,8 +232,8 @@ mod tests {
         let end = |k: &'static str| [key_read(0, k, None), key_read(1, k, None), Fact::Ended];
         assert_eq!(violations_after(removed_element_history(), end("set/a")), NONE);
         assert_eq!(violations_after(deleted_register_history(), end("reg/a")), NONE);
-        // Another host may still add a value whose removal it hasn't seen, and the same value under another key is
-        // unrelated.
+        // Another host may still add a value whose removal it hasn't seen, and the same value under another
+        // key is unrelated.
         assert_eq!(
             violations_after(
                 removed_element_history(),

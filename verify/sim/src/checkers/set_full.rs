@@ -1,11 +1,11 @@
 //! A set element is never lost once its add was acknowledged or a read returned it.
 //!
-//! Maelstrom's `set-full` rule (Kingsbury): an element is *known* once its add was acknowledged or any read returned
-//! it. Every later read must contain it. Reads are taken after healing and convergence, so the last read of each host
-//! decides.
+//! Maelstrom's `set-full` rule (Kingsbury): an element is *known* once its add was acknowledged or any read
+//! returned it. Every later read must contain it. Reads are taken after healing and convergence, so the last
+//! read of each host decides.
 //!
-//! Exempt are elements with a remove request that wasn't refused, and those whose add was only on a damaged disk.
-//! Whether a removed element may be present is decided by [`resurrection`](super::resurrection).
+//! Exempt are elements with a remove request that wasn't refused, and those whose add was only on a damaged
+//! disk. Whether a removed element may be present is decided by [`resurrection`](super::resurrection).
 
 use super::Checker;
 use super::ledger::{Ledger, RequestStatus};
@@ -162,8 +162,8 @@ mod tests {
     use super::super::history::*;
     use super::*;
 
-    /// Returns the violations after four adds (acknowledged, unanswered, refused, acknowledged and removed), the facts
-    /// in `more`, and `final_read` on one host.
+    /// Returns the violations after four adds (acknowledged, unanswered, refused, acknowledged and removed),
+    /// the facts in `more`, and `final_read` on one host.
     fn violations(more: Vec<Fact>, final_read: Option<KeyContent>) -> Vec<String> {
         let mut history = vec![
             host_started(0),

@@ -3,8 +3,10 @@
 //! A member *vanishes* if its machine sleeps or loses power: it neither answers nor refuses. On a
 //! [clean LAN](TimeLimits::is_clean_lan), unless the member has stalled repeatedly:
 //!
-//! - Every member that is awake sees it down within [`DOWN_MAX`], or [`MASS_DOWN_MAX`] if most of a larger overlay has vanished.
-//! - If it alone has vanished, a write that waits for the online members and a put of a record succeed within [`WAIT_MAX`].
+//! - Every member that is awake sees it down within [`DOWN_MAX`], or [`MASS_DOWN_MAX`] if most of a larger
+//!   overlay has vanished.
+//! - If it alone has vanished, a write that waits for the online members and a put of a record succeed within
+//!   [`WAIT_MAX`].
 
 use super::{Checker, TimeLimits};
 use crate::observation::{Answer, Fact, Host, Observation, Request};
@@ -165,7 +167,8 @@ impl Checker for Sleep {
 }
 
 impl Sleep {
-    /// The longest times so far: until a member was down, the same after a mass vanishing, and until a request was answered.
+    /// The longest times so far: until a member was down, the same after a mass vanishing, and until a
+    /// request was answered.
     pub fn slowest(&self) -> [Duration; 3] {
         self.slowest
     }

@@ -1,10 +1,12 @@
-//! A node tells the truth about how many members have stored a write, and about whether it has applied a write.
+//! A node tells the truth about how many members have stored a write,
+//! and about whether it has applied a write.
 //!
-//! A client that waits for n holders receives the number of members that hold its write durably. At that moment at
-//! least that many disks must contain it, including disks of stopped machines. A disk damaged since the request may
-//! have contained it, and counts as one. An acknowledged write is on at least one disk.
+//! A client that waits for n holders receives the number of members that hold its write durably. At that
+//! moment at least that many disks must contain it, including disks of stopped machines. A disk damaged since
+//! the request may have contained it, and counts as one. An acknowledged write is on at least one disk.
 //!
-//! A client that waits at another node with a write's token is answered "visible" only if that node has applied the write.
+//! A client that waits at another node with a write's token is answered "visible" only if that node has
+//! applied the write.
 
 use super::Checker;
 use crate::observation::{Answer, Fact, Observation, Request};

@@ -1,7 +1,8 @@
-//! A value with a ttl is deleted after that time has really passed, never before, whatever the wall clocks show.
+//! A value with a ttl is deleted after that time has really passed, never before,
+//! whatever the wall clocks show.
 //!
-//! Each key under `ttl/` is written once and deleted by no client. A run with such keys ends with a time skip that is
-//! longer than every ttl; no host may store such a key after that skip.
+//! Each key under `ttl/` is written once and deleted by no client. A run with such keys ends with a time skip
+//! that is longer than every ttl; no host may store such a key after that skip.
 
 use super::Checker;
 use crate::observation::{Fact, Observation};

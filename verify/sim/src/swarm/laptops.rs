@@ -1,4 +1,5 @@
-//! Adds laptop behaviour to a plan: shutdowns, weeks offline, wrong clocks, backups, and members that join and leave.
+//! Adds laptop behaviour to a plan: shutdowns, weeks offline, wrong clocks, backups,
+//! and members that join and leave.
 
 use super::{BEGIN_MS, NOT_EMPTY, PlanBuilder};
 use crate::observation::{Damage, Host};
@@ -9,15 +10,16 @@ use rand_chacha::ChaCha8Rng;
 
 pub(super) const HOUR_MS: u64 = 3_600_000;
 pub(super) const DAY_MS: u64 = 24 * HOUR_MS;
-/// Maximum number of hosts in a plan with laptop behaviour. Larger overlays take too long and find no more bugs.
+/// Maximum number of hosts in a plan with laptop behaviour.
+/// Larger overlays take too long and find no more bugs.
 const HOSTS_MAX: u32 = 12;
 /// The lowest number of the DHT records that are put once and then deleted.
 const FIRST_DELETED_RECORD: u32 = 100;
 /// How long a disk stays full: long enough for a node to report that sync is stuck.
 const LASTING_FULL_DISK_MS: u64 = 75_000;
 
-/// Adds laptop behaviour to half of the plans, unless `wanted` decides. Uses its own random stream, so that other draws
-/// stay the same.
+/// Adds laptop behaviour to half of the plans, unless `wanted` decides. Uses its own random stream, so that
+/// other draws stay the same.
 pub(super) fn draw(plan: &mut Plan, wanted: Option<bool>) {
     let mut rng = ChaCha8Rng::seed_from_u64(plan.seed);
     rng.set_stream(4);
@@ -148,8 +150,8 @@ impl PlanBuilder<'_> {
         self.add_newcomer(Some((host, at)));
     }
 
-    /// Adds steps in which the deputy evicts a member, and the founder evicts the deputy or promotes that member, usually
-    /// afterwards.
+    /// Adds steps in which the deputy evicts a member, and the founder evicts the deputy or promotes that
+    /// member, usually afterwards.
     fn add_overruled_eviction(&mut self) {
         let Some(host) = self.ordinary_member() else { return };
         // After a refused leave, the world takes the host for a member, in spite of an eviction meanwhile.

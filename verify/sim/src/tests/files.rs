@@ -203,8 +203,8 @@ impl Interceptor for EndsUploadsAtStart {
     }
 }
 
-/// Ada's backup has all chunks and lacks the name. Bob, a reader, has the name and no chunks, and is away for longer than Ada
-/// waits for a connected member.
+/// Ada's backup has all chunks and lacks the name. Bob, a reader, has the name and no chunks, and is away for
+/// longer than Ada waits for a connected member.
 #[test]
 fn a_restored_writer_that_ends_its_finished_upload_is_detected() {
     let mut plan = two_host_plan([

@@ -17,7 +17,8 @@ const ADA: Host = Host(0);
 const BOB: Host = Host(1);
 const CLEO: Host = Host(2);
 
-/// A plan for three hosts on a good network, with these steps. All faults end five seconds after the last step.
+/// A plan for three hosts on a good network, with these steps.
+/// All faults end five seconds after the last step.
 fn three_host_plan(steps: impl IntoIterator<Item = (u64, Action)>) -> Plan {
     let mut steps: Vec<Step> = steps.into_iter().map(|(at_ms, action)| Step { at_ms, action }).collect();
     steps.sort_by_key(|step| step.at_ms);
@@ -29,7 +30,8 @@ fn write(host: Host, planned: PlannedOp, wait: WaitFor) -> Action {
     Action::Write { host, ops: vec![planned], wait }
 }
 
-/// Bob and Cleo are shut down. Ada writes, deletes a record that all three had, and is woken up once a week for a year.
+/// Bob and Cleo are shut down. Ada writes, deletes a record that all three had,
+/// and is woken up once a week for a year.
 fn a_year_alone() -> Vec<(u64, Action)> {
     let mut steps = vec![
         (5_000, write(BOB, PlannedOp::Set(0), WaitFor::All)),
@@ -46,8 +48,8 @@ fn a_year_alone() -> Vec<(u64, Action)> {
 
 const YEAR_IS_OVER_MS: u64 = 120_000;
 
-/// Runs a plan that must pass. Returns its outcome, the facts from `from_ms` on, and Ada's number of members at the end
-/// of the year and at the end of the run.
+/// Runs a plan that must pass. Returns its outcome, the facts from `from_ms` on, and Ada's number of members
+/// at the end of the year and at the end of the run.
 fn play(plan: Plan, from_ms: u64) -> (Outcome, Vec<Fact>, [usize; 2]) {
     let mut facts = Vec::new();
     let mut members = [0; 2];

@@ -72,7 +72,8 @@ fn busy_plan_with(seed: u64, more: &[(u64, Action)]) -> Plan {
     plan
 }
 
-/// Runs the plans with the mutant until `checker` reports a violation. The same plan must pass without the mutant.
+/// Runs the plans with the mutant until `checker` reports a violation.
+/// The same plan must pass without the mutant.
 #[track_caller]
 pub(super) fn assert_mutant_detected<S: Interceptor + 'static>(
     checker: &str,
@@ -204,7 +205,8 @@ impl Interceptor for AcksOnArrival {
     }
 }
 
-/// A burst of writes with a wait for a majority, and slow disks: many entries have arrived but aren't durable.
+/// A burst of writes with a wait for a majority, and slow disks:
+/// many entries have arrived but aren't durable.
 #[test]
 #[ignore = "slow"]
 fn a_premature_acknowledgement_is_detected() {
@@ -245,7 +247,8 @@ fn a_node_that_confirms_a_token_before_applying_its_write_is_detected() {
     );
 }
 
-/// A mutant that ignores the removals in peers' writes. It also never serves a state transfer, which would repair the damage.
+/// A mutant that ignores the removals in peers' writes. It also never serves a state transfer, which would
+/// repair the damage.
 struct IgnoresRemovals;
 
 impl Interceptor for IgnoresRemovals {
@@ -317,7 +320,8 @@ fn a_duplicate_increment_is_detected() {
     assert_mutant_detected("counters", &busy_plans(), || CountsTwice);
 }
 
-/// A mutant that reuses dots: every process starts with the host's first generation, on a disk that lost its last rows.
+/// A mutant that reuses dots: every process starts with the host's first generation,
+/// on a disk that lost its last rows.
 #[derive(Default)]
 struct ReusesGeneration {
     first: BTreeMap<Host, Generation>,
@@ -337,7 +341,8 @@ fn a_reused_dot_is_detected() {
     assert_mutant_detected("set-full", &busy_plans(), ReusesGeneration::default);
 }
 
-/// A mutant that follows each `Alive` event with the previous one for the same member, which has an older incarnation.
+/// A mutant that follows each `Alive` event with the previous one for the same member,
+/// which has an older incarnation.
 #[derive(Default)]
 struct ReportsOldIncarnation {
     last: BTreeMap<(Host, chinwag_base::NodeId), Event>,
@@ -360,7 +365,8 @@ fn a_decreasing_incarnation_is_detected() {
     assert_mutant_detected("incarnations", &busy_plans(), ReportsOldIncarnation::default);
 }
 
-/// A mutant whose indirect probes always report a refused connection, and whose threshold for declaring a member down is low.
+/// A mutant whose indirect probes always report a refused connection, and whose threshold for declaring a
+/// member down is low.
 struct DeclaresDownEarly;
 
 impl Interceptor for DeclaresDownEarly {
@@ -425,8 +431,8 @@ fn a_node_that_never_declares_a_crashed_member_down_is_detected() {
     assert_mutant_detected("crash-known", &[crash_plan(1), crash_plan(2)], || NeverDeclaresDown);
 }
 
-/// A mutant that declares members down without asking other members: each indirect probe request is answered at once
-/// with "silent".
+/// A mutant that declares members down without asking other members: each indirect probe request is answered
+/// at once with "silent".
 #[derive(Default)]
 struct SkipsIndirectProbes {
     asked: BTreeMap<Host, Vec<(NodeId, PingReq)>>,
@@ -601,7 +607,8 @@ fn plans_with_attack(role: HostileRole, attack: Attack) -> [Plan; 2] {
     })
 }
 
-/// A mutant that accepts any signature, simulated by re-signing each received bundle of log entries with a valid key.
+/// A mutant that accepts any signature, simulated by re-signing each received bundle of log entries with a
+/// valid key.
 struct AcceptsAnySignature;
 
 impl Interceptor for AcceptsAnySignature {

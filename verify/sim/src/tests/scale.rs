@@ -36,7 +36,8 @@ fn a_write_reaches_all_of_300_members_and_each_reports_convergence() {
     assert_eq!(converged.len(), all);
 }
 
-/// Dials are paced in an overlay of this size. Those of offline and evicted members must not delay the others.
+/// Dials are paced in an overlay of this size.
+/// Those of offline and evicted members must not delay the others.
 #[test]
 fn members_meet_soon_while_most_are_off_and_one_is_evicted() {
     const HOSTS: u32 = 14;

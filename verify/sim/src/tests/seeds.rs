@@ -1,4 +1,5 @@
-//! The seeds that the tests run; `chinwag-sim --seeds 2000` is the long form. A seed that failed once stays in this list.
+//! The seeds that the tests run; `chinwag-sim --seeds 2000` is the long form.
+//! A seed that failed once stays in this list.
 
 use super::mutants::fault_free_plan;
 use crate::observation::{Damage, Host};

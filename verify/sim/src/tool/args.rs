@@ -8,10 +8,10 @@ use std::path::PathBuf;
 
 /// Runs complete chinwag overlays in virtual time, each from one seed
 ///
-/// Each seed draws an overlay, its network, clients and faults. Every host runs the daemon's own node, and checkers
-/// read every event: no acknowledged write is lost, no deleted value returns, counters are exact, replicas converge
-/// after faults, no live member is declared down, every crash is detected, every bound holds. Exit status: 0 if all
-/// seeds passed, 1 if any failed, 2 for invalid arguments.
+/// Each seed draws an overlay, its network, clients and faults. Every host runs the daemon's own node, and
+/// checkers read every event: no acknowledged write is lost, no deleted value returns, counters are exact,
+/// replicas converge after faults, no live member is declared down, every crash is detected, every bound
+/// holds. Exit status: 0 if all seeds passed, 1 if any failed, 2 for invalid arguments.
 #[derive(Debug, Parser)]
 #[command(name = "chinwag-sim", version)]
 pub(crate) struct Args {

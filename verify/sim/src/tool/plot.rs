@@ -1,4 +1,5 @@
-//! Plots of a run, as SVG: phi over time, the fraction of hosts that have a write, and missing entries per host.
+//! Plots of a run, as SVG: phi over time, the fraction of hosts that have a write,
+//! and missing entries per host.
 
 use chinwag_base::{HealthKind, Key, MemberHealth, Moment, Value};
 use chinwag_crdt::{ChangeKind, Clock};

@@ -14,8 +14,8 @@ use std::time::Duration;
 
 /// Violations shown per seed; the first ones are the most useful.
 const VIOLATIONS_SHOWN_MAX: usize = 5;
-/// Minimum fraction of seeds that must have had writes, several hosts and a fault. Below it, the run of all seeds fails
-/// as a whole.
+/// Minimum fraction of seeds that must have had writes, several hosts and a fault.
+/// Below it, the run of all seeds fails as a whole.
 const MEANINGFUL_SHARE_MIN: f64 = 0.5;
 
 /// Prints the report to stdout. A closed pipe is ignored.

@@ -78,7 +78,8 @@ impl World {
             WaitFor::Online => Wait::Online,
             WaitFor::All => Wait::All,
         };
-        // Every second client gives no timeout, so its wait ends as soon as too few members are online to satisfy it.
+        // Every second client gives no timeout, so its wait ends as soon as too few members are online to
+        // satisfy it.
         let wait_until =
             (wait != Wait::Local && number.is_multiple_of(2)).then(|| self.moment_of(host) + WAIT_TIMEOUT);
         self.feed(host, chinwag_gossip::Input::Write { request: RequestId(number), ops, wait, wait_until });
@@ -254,7 +255,8 @@ pub(crate) fn elements(record: &chinwag_dht::Record) -> Vec<Value> {
     }
 }
 
-/// The concrete form of a planned operation at this node; `None` if there is nothing to delete, remove or reset.
+/// The concrete form of a planned operation at this node; `None` if there is nothing to delete,
+/// remove or reset.
 fn resolve_op(node: &Node, planned: PlannedOp, name: &str, draw: u64) -> Option<Op> {
     let replica = node.gossip().replica();
     Some(match planned {
@@ -319,8 +321,8 @@ fn resolve_op(node: &Node, planned: PlannedOp, name: &str, draw: u64) -> Option<
 /// One in this many writes is an expiring value (a lease), a flag or a field of a larger map.
 const RARE_OP_ONE_IN: u64 = 16;
 
-/// Returns the key with this number; every third key is a field of a map. The checkers' rules apply to fields and plain
-/// keys alike.
+/// Returns the key with this number; every third key is a field of a map. The checkers' rules apply to fields
+/// and plain keys alike.
 fn key_or_map_field(namespace: &str, number: u32) -> Key {
     let root = key(namespace, number);
     match number % 3 {

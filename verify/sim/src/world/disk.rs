@@ -1,8 +1,8 @@
 //! The contents of a host's disk, and its damage.
 //!
-//! The disk behaves as the daemon's stores for state and DHT records guarantee: a batch is written completely or not at
-//! all, and damaged rows are recognised. A batch in progress during a power cut may or may not be written; the world
-//! draws which.
+//! The disk behaves as the daemon's stores for state and DHT records guarantee: a batch is written completely
+//! or not at all, and damaged rows are recognised. A batch in progress during a power cut may or may not be
+//! written; the world draws which.
 
 use crate::observation::{Damage, Host};
 use chinwag_base::{Generation, Key, ReplicaId};
@@ -162,7 +162,8 @@ impl Disk {
     }
 }
 
-/// Checks what a daemon demands of its store at a start: the cells have the checkpoint's digest, and the log after it has no gap.
+/// Checks what a daemon demands of its store at a start: the cells have the checkpoint's digest, and the log
+/// after it has no gap.
 pub(super) fn assert_complete(Recovered { checkpoint, rows, .. }: &Recovered) {
     let digest = checkpoint.digest;
     assert!(digest.is_none_or(|digest| digest == checkpoint.content_digest()), "the digest is wrong");

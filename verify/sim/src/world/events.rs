@@ -191,7 +191,8 @@ impl World {
         });
     }
 
-    /// Measures the queues and tables of `host` that a peer or a client could grow, and reports those above their limit.
+    /// Measures the queues and tables of `host` that a peer or a client could grow,
+    /// and reports those above their limit.
     pub(crate) fn measure(&mut self, host: Host) {
         let Some(node) = &self.machines[host.index()].node else { return };
         let gossip = node.gossip();
@@ -199,7 +200,8 @@ impl World {
         let usage = dht.store().usage();
         // The count includes the commit in progress.
         let machine = &self.machines[host.index()];
-        // A node considers a dial finished once the peer is connected, although the simulated dial may still be running.
+        // A node considers a dial finished once the peer is connected,
+        // although the simulated dial may still be running.
         let dials = machine.dials.keys().filter(|peer| !machine.links.contains_key(*peer)).count();
         let sizes = [
             (

@@ -188,8 +188,8 @@ impl World {
             self.count("unsynced_writes_lost");
         }
         let machine = &mut self.machines[host.index()];
-        // The daemon stores the ages of leases and records periodically and at a clean shutdown, so after a crash they
-        // may be outdated.
+        // The daemon stores the ages of leases and records periodically and at a clean shutdown, so after a
+        // crash they may be outdated.
         let is_stored = (synced || !matches!(how, Stop::Killed | Stop::PowerCut)) && !machine.disk.full;
         let ages = machine.node.as_ref().and_then(|node| node.ages(machine.moment(self.now)));
         if let Some(ages) = ages.filter(|_| is_stored) {
@@ -326,7 +326,8 @@ impl World {
 
     /// Returns the writes on the disk `before` that no other disk is certain to contain.
     pub(crate) fn writes_only_on_disk(&self, before: &Disk) -> Vec<LostWrite> {
-        // A hostile member's transfer can make a clock cover writes that it didn't deliver, so only entries are certain then.
+        // A hostile member's transfer can make a clock cover writes that it didn't deliver, so only entries
+        // are certain then.
         let trusts_transfers = !self.plan.has_hostile_writer();
         let is_gone = |entry: &&Arc<Entry>| {
             let has_copy = |disk: &Disk| {
@@ -357,8 +358,8 @@ impl World {
         lost
     }
 
-    /// Returns the DHT deletes that a restored disk has undone. After a long time skip the members may have dropped
-    /// these tombstones, because all members had been in sync.
+    /// Returns the DHT deletes that a restored disk has undone. After a long time skip the members may have
+    /// dropped these tombstones, because all members had been in sync.
     fn restored_records(&self, host: Host, before: &Disk) -> Vec<LostWrite> {
         if !self.plan.has(|action| matches!(action, Action::Skip { .. })) {
             return Vec::new();
@@ -390,7 +391,8 @@ impl World {
         LostWrite { key: entry.key.clone(), value, request: self.written.get(&entry.dot).copied() }
     }
 
-    /// Ends all faults: restores links, ends pauses, repairs disks, and starts the processes that are to return.
+    /// Ends all faults: restores links, ends pauses, repairs disks,
+    /// and starts the processes that are to return.
     pub(crate) fn heal(&mut self) {
         self.restore_all();
         self.network.loss = self.plan.network.loss;

@@ -1,4 +1,5 @@
-//! Simulated clients of files. They take the daemon's steps, and their writes come from the daemon's own [`chinwag_node::files`].
+//! Simulated clients of files. They take the daemon's steps, and their writes come from the daemon's own
+//! [`chinwag_node::files`].
 
 mod oracle;
 
@@ -107,8 +108,8 @@ impl World {
         }
     }
 
-    /// Replaces all keys that `chinwag import` and `restore` may change by a single new one, as an old backup does. Keys of the
-    /// other clients are left alone, because their checkers don't expect this write.
+    /// Replaces all keys that `chinwag import` and `restore` may change by a single new one, as an old backup
+    /// does. Keys of the other clients are left alone, because their checkers don't expect this write.
     pub(crate) fn import(&mut self, host: Host) {
         let number = self.next_request();
         let Some(node) = self.serving_node(host) else { return self.count("clients_without_a_daemon") };
@@ -236,8 +237,8 @@ impl World {
         self.queue.put(self.now + pause, SimEvent::FileStep(host, machine.process, number));
     }
 
-    /// Reports the versions that a client gives up with `ops`. A client of one name never gives up another name, nor a running
-    /// upload, whatever the operations say.
+    /// Reports the versions that a client gives up with `ops`. A client of one name never gives up another
+    /// name, nor a running upload, whatever the operations say.
     fn report_removals(&mut self, name: &FileName, ops: &[Op], is_purge: bool) {
         let may_lack_room = self.plan.files.is_some_and(|files| files.chunks_max.is_some());
         let after = Duration::from_millis(if is_purge || may_lack_room { 0 } else { REMOVED_FILE_TTL_MS });

@@ -15,15 +15,16 @@ use std::time::Duration;
 
 /// Interval between checks of the nodes.
 const CHECK_EVERY: Duration = Duration::from_millis(50);
-/// Timeouts for the final stages of a run. The convergence timeout must be at least as long as the checkers' time
-/// limits, because some checkers treat values missing at the end as lost.
+/// Timeouts for the final stages of a run. The convergence timeout must be at least as long as the checkers'
+/// time limits, because some checkers treat values missing at the end as lost.
 const MESH_TIMEOUT: Duration = Duration::from_secs(240);
 const CONVERGE_TIMEOUT: Duration = Duration::from_secs(60);
 const READ_TIMEOUT: Duration = Duration::from_secs(20);
-/// The time for which a restarted node counts connecting members among the owners of records, whether they run or not.
+/// The time for which a restarted node counts connecting members among the owners of records,
+/// whether they run or not.
 const RETURN_GRACE_PERIOD: Duration = Duration::from_secs(31);
-/// The time skipped before the final reads are repeated: longer than every ttl and than a tombstone's usual retention.
-/// Together with the run's other skips, it stays below a tombstone's longest retention.
+/// The time skipped before the final reads are repeated: longer than every ttl and than a tombstone's usual
+/// retention. Together with the run's other skips, it stays below a tombstone's longest retention.
 const YEAR: Duration = Duration::from_secs(365 * 24 * 3_600);
 /// How long the run continues after the skipped year, so that nodes can delete expired values.
 const SETTLE_A_YEAR_LATER: Duration = Duration::from_secs(4);
@@ -121,7 +122,8 @@ impl World {
         self.queue.put(self.now + CHECK_EVERY, SimEvent::CheckProgress);
     }
 
-    /// Whether the plan creates values with a ttl, tombstones or files. If so, the final stages are repeated a year later.
+    /// Whether the plan creates values with a ttl, tombstones or files.
+    /// If so, the final stages are repeated a year later.
     fn has_expiries(&self) -> bool {
         self.plan.has(|action| match action {
             Action::Write { ops, .. } => ops.iter().any(|planned| matches!(planned, PlannedOp::Ttl(_))),
@@ -134,9 +136,11 @@ impl World {
         self.progress.since = self.elapsed();
     }
 
-    /// Whether every running host considers exactly the running hosts alive, and has a working connection to each of these hosts.
+    /// Whether every running host considers exactly the running hosts alive, and has a working connection to
+    /// each of these hosts.
     fn is_fully_connected(&self) -> bool {
-        /// With more hosts than this, only the digests of the views are compared, and no full mesh is required.
+        /// With more hosts than this, only the digests of the views are compared,
+        /// and no full mesh is required.
         const FULL_MESH_HOSTS_MAX: usize = 64;
         let running = self.running_hosts();
         let mut digests = BTreeSet::new();
@@ -167,7 +171,8 @@ impl World {
         true
     }
 
-    /// Emits an observation for each host whose digests changed. Returns whether all hosts have equal digests.
+    /// Emits an observation for each host whose digests changed.
+    /// Returns whether all hosts have equal digests.
     fn report_digests(&mut self) -> bool {
         let mut all = BTreeSet::new();
         for host in self.running_hosts() {
@@ -218,8 +223,8 @@ impl World {
         }
     }
 
-    /// Whether the node stores any content under `key`, even content that reads hide. In a run with a hostile writer
-    /// only a lease counts, because that writer can send a cell with a value but without its lease.
+    /// Whether the node stores any content under `key`, even content that reads hide. In a run with a hostile
+    /// writer only a lease counts, because that writer can send a cell with a value but without its lease.
     fn stores(&self, host: Host, key: &Key) -> bool {
         let cells =
             self.node(host).map(|node| node.gossip().replica().slice_for_keys([key], usize::MAX).0.cells);

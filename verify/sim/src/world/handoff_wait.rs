@@ -1,4 +1,5 @@
-//! A client that waits for the handoffs of all members, as `chinwag wait` does, and the oracle for its result.
+//! A client that waits for the handoffs of all members, as `chinwag wait` does,
+//! and the oracle for its result.
 
 use super::World;
 use crate::observation::{Fact, Host};
@@ -17,8 +18,8 @@ pub(crate) struct HandoffWait {
 }
 
 impl World {
-    /// Continues the host's wait, or starts the next one. A wait starts handoffs, and so could hide that they don't start by
-    /// themselves. Therefore only every fourth run with files has waits.
+    /// Continues the host's wait, or starts the next one. A wait starts handoffs, and so could hide that they
+    /// don't start by themselves. Therefore only every fourth run with files has waits.
     pub(super) fn poll_handoff_wait(&mut self, host: Host) {
         if self.plan.files.is_none() || self.plan.seed % 4 != 3 || !self.plan.hostile.is_empty() {
             return;
@@ -40,7 +41,8 @@ impl World {
         }
     }
 
-    /// The owners, in the view of `node`, whose disks lack a record that another online member has held throughout the wait.
+    /// The owners, in the view of `node`, whose disks lack a record that another online member has held
+    /// throughout the wait.
     fn lacking_owners(&self, node: &Node, wait: &HandoffWait) -> Vec<Host> {
         let dht = node.dht();
         let full = dht.handoffs_since(wait.since).full;

@@ -1,7 +1,8 @@
 //! Simulates hostile members: members that have a valid key but run a malicious program.
 //!
-//! A hostile member's node runs like any other, so it stays connected and has the state, but its outgoing frames are
-//! changed and extra frames are added. It signs with its own key only, and can't forge another member's signature.
+//! A hostile member's node runs like any other, so it stays connected and has the state, but its outgoing
+//! frames are changed and extra frames are added. It signs with its own key only, and can't forge another
+//! member's signature.
 
 use super::World;
 use super::machine::{FOUNDER, Machine, keypair, overlay};
@@ -268,8 +269,8 @@ impl World {
         }
     }
 
-    /// Archives the writes in a hostile member's `rows`. Even if only hostile members store a write, a state transfer
-    /// can pass it to correct members.
+    /// Archives the writes in a hostile member's `rows`. Even if only hostile members store a write, a state
+    /// transfer can pass it to correct members.
     fn archive_hostile_writes(&mut self, host: Host, rows: &[Row]) {
         for entry in entries(rows) {
             let author = self.host_of(&entry.dot.replica.node);
@@ -285,7 +286,8 @@ impl World {
         let known = self.archive.get(&entry.dot).cloned();
         let author = self.host_of(&entry.dot.replica.node);
         if let Some(author) = author.filter(|author| !self.plan.is_hostile(*author)) {
-            // A correct member stores its own write first, so an entry that isn't archived yet must be this host's own.
+            // A correct member stores its own write first, so an entry that isn't archived yet must be this
+            // host's own.
             let is_authentic = known.as_ref().map_or(author == host, |known| known == entry);
             self.observe(Fact::EntryStored { host, is_authentic });
             if known.is_none() && self.removed_in_advance.contains(&entry.dot) {
@@ -328,8 +330,8 @@ impl World {
         self.observe(Fact::Damaged { host, how: None, lost });
     }
 
-    /// Records the values that a state transfer is about to remove on `host`, and that the host saves first. The
-    /// checkers excuse their loss only if a hostile member has write access.
+    /// Records the values that a state transfer is about to remove on `host`, and that the host saves first.
+    /// The checkers excuse their loss only if a hostile member has write access.
     pub(crate) fn track_replaced(&mut self, host: Host, replaced: &[Replaced]) {
         if self.plan.hostile.is_empty() {
             return;
@@ -352,8 +354,8 @@ impl World {
         }
     }
 
-    /// Returns the dots of the values on a correct `host` that no entry in `rows` removes, so they must survive the
-    /// commit. Empty if no row can come from a hostile member.
+    /// Returns the dots of the values on a correct `host` that no entry in `rows` removes, so they must
+    /// survive the commit. Empty if no row can come from a hostile member.
     pub(super) fn values_at_risk(&self, host: Host, rows: &[Row]) -> BTreeSet<Dot> {
         let is_correct = |row: &Row| matches!(row, Row::Bundle(bundle) if self.host_of(&bundle.author()).is_some_and(|it| !self.plan.is_hostile(it)));
         if self.plan.hostile.is_empty() || self.plan.is_hostile(host) || rows.iter().all(is_correct) {

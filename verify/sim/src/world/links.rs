@@ -1,9 +1,10 @@
 //! Connections, as the daemon's transport reports them to its node.
 //!
-//! A dial is retried like a TCP SYN and fails after five seconds. It is answered by the other host's process, after
-//! handshakes and admission, or, if the process is dead, by its kernel, which refuses over TCP and is silent over QUIC.
-//! A node is informed of the first connection to a peer and of the end of the last one. A connection from a peer that
-//! has restarted, or has lost its end of the last connection, ends that one: admission shows another instance number.
+//! A dial is retried like a TCP SYN and fails after five seconds. It is answered by the other host's process,
+//! after handshakes and admission, or, if the process is dead, by its kernel, which refuses over TCP and is
+//! silent over QUIC. A node is informed of the first connection to a peer and of the end of the last one. A
+//! connection from a peer that has restarted, or has lost its end of the last connection, ends that one:
+//! admission shows another instance number.
 
 use super::World;
 use super::machine::{Link, ProcessState};
@@ -26,7 +27,8 @@ const QUIC_IDLE: Duration = Duration::from_secs(8);
 const TCP_IDLE: Duration = Duration::from_secs(60);
 
 impl World {
-    /// Returns the host at end `to` of a connection and its peer; `None` if the process at `to` no longer uses the connection.
+    /// Returns the host at end `to` of a connection and its peer; `None` if the process at `to` no longer
+    /// uses the connection.
     pub(crate) fn hosts_at_ends(&self, id: ConnectionId, to: u8) -> Option<(Host, Host)> {
         let connection = self.network.get(id)?;
         let host = connection.hosts[to as usize];
@@ -51,7 +53,8 @@ impl World {
         let Some(peer) = self.host_of(&to) else { return };
         let Some(link) = self.machines[host.index()].links.get(&peer).copied() else { return };
         self.traffic.longest[lane as usize] = self.traffic.longest[lane as usize].max(bytes.len() as u64);
-        // `send` runs while the node's outputs are drained, and that loop also handles any outputs caused here.
+        // `send` runs while the node's outputs are drained,
+        // and that loop also handles any outputs caused here.
         if bytes.len() > lane.frame_bytes_max()
             || self.push_frame(link.connection, link.end, lane, slot, bytes).is_err()
         {
@@ -105,7 +108,8 @@ impl World {
                 }
             }
             ProcessState::Running => {
-                // The encryption handshake, opening the lanes and the exchange of grants take two more round trips.
+                // The encryption handshake, opening the lanes and the exchange of grants take two more round
+                // trips.
                 let takes: Duration = (0..2).map(|_| self.latency(to, from) + self.latency(from, to)).sum();
                 let processes = (self.machines[from.index()].process, self.machines[to.index()].process);
                 self.queue.put(self.now + takes, SimEvent::Admitted { from, to, dial, processes });

@@ -20,7 +20,8 @@ pub(crate) enum ProcessState {
     /// No process has started on the host yet.
     NotStarted,
     Running,
-    /// The process has been suspended since this reading of the host's monotonic clock; arriving frames are queued.
+    /// The process has been suspended since this reading of the host's monotonic clock;
+    /// arriving frames are queued.
     Paused(Moment),
     /// The process has ended, for this reason.
     Off(Stop),
@@ -63,7 +64,8 @@ pub(crate) struct Machine {
     pub(crate) address: Address,
     pub(crate) state: ProcessState,
     pub(crate) node: Option<Box<Node>>,
-    /// Set while a starting process is still loading its store; the closure returns the recovered replicated state.
+    /// Set while a starting process is still loading its store;
+    /// the closure returns the recovered replicated state.
     pub(crate) pending_recovery: Option<Box<dyn FnOnce() -> Gossip>>,
     pub(crate) process: ProcessId,
     /// The hosts that the current process has ever listed as members.
@@ -77,7 +79,8 @@ pub(crate) struct Machine {
     pub(crate) ahead_ms: i64,
     /// Total time that has been skipped while the host slept or was off.
     skipped: Duration,
-    /// Offset of the host's monotonic clock from the simulator's, so that moments of two hosts aren't comparable.
+    /// Offset of the host's monotonic clock from the simulator's,
+    /// so that moments of two hosts aren't comparable.
     pub(crate) booted: Duration,
     /// When the node's timers are next checked.
     pub(crate) tick_at: Option<Moment>,

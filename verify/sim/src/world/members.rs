@@ -26,8 +26,8 @@ fn deputy() -> Keypair {
     Keypair::from_secret([254; 32])
 }
 
-/// Whether only the deputy has evicted the node of `presented`, and the deputy is evicted or the node is promoted. Reads the
-/// signed changes, not the rights that the list derives from them.
+/// Whether only the deputy has evicted the node of `presented`, and the deputy is evicted or the node is
+/// promoted. Reads the signed changes, not the rights that the list derives from them.
 fn is_overruled(access_list: &AccessList, presented: &Grant) -> bool {
     let node = presented.node();
     let deputy = deputy().id();
@@ -63,12 +63,14 @@ impl World {
         self.node(host).is_some_and(|node| node.membership().knows_all_members())
     }
 
-    /// Gives a node without known members a seed address: the first host, or another inviter if the first host doesn't run.
+    /// Gives a node without known members a seed address: the first host, or another inviter if the first
+    /// host doesn't run.
     pub(super) fn give_seed_address(&mut self, host: Host) {
         let inviters = self.inviters(host);
         let Some(first) = inviters.first().copied() else { return };
         let seed = if first == FOUNDER { first } else { inviters[self.rng.random_range(0..inviters.len())] };
-        // The joining node must count the members that every host knows, whichever host sends it the member list.
+        // The joining node must count the members that every host knows,
+        // whichever host sends it the member list.
         let lists = || self.hosts().map(|it| (it, &self.machines[it.index()].disk.known_members));
         let is_known = |member: &Host| {
             lists().all(|(other, list)| {
@@ -88,8 +90,8 @@ impl World {
     }
 
     /// Does the admin's work when the faults end: makes read-only members writers, and invites
-    /// hosts that got no member list from their inviter. Evicts the hosts that `must_stop_at_healing`, and in every
-    /// second run also the hosts that are permanently gone.
+    /// hosts that got no member list from their inviter. Evicts the hosts that `must_stop_at_healing`, and in
+    /// every second run also the hosts that are permanently gone.
     pub(super) fn run_admin_tasks(&mut self) {
         for host in self.hosts() {
             let machine = &self.machines[host.index()];
@@ -114,8 +116,8 @@ impl World {
 
     /// Evicts the hosts that are permanently gone, if the repair of a damaged cell waits for them.
     ///
-    /// A node with a damaged cell serves no state transfer. If it alone has a write that isn't in its log, no peer can ever
-    /// cover its clock, and it gives the cell up only when all members are connected.
+    /// A node with a damaged cell serves no state transfer. If it alone has a write that isn't in its log, no
+    /// peer can ever cover its clock, and it gives the cell up only when all members are connected.
     pub(super) fn evict_hosts_that_block_a_repair(&mut self) {
         let running = self.running_hosts();
         let replicas = || running.iter().filter_map(|host| self.node(*host)).map(|it| it.gossip().replica());
@@ -168,8 +170,8 @@ impl World {
         }
     }
 
-    /// Erases the disk of a host that has left. After an unforced leave no write may be lost, unless the member that
-    /// took over the data may be hostile or may have lost its disk since.
+    /// Erases the disk of a host that has left. After an unforced leave no write may be lost, unless the
+    /// member that took over the data may be hostile or may have lost its disk since.
     pub(super) fn erase(&mut self, host: Host, leaving: Leaving) {
         if leaving.is_forced || leaving.disks_lost != self.disks_lost || !self.plan.hostile.is_empty() {
             return self.abandon_host(host);
@@ -237,7 +239,8 @@ impl World {
         self.node(host).is_some_and(|node| !node.membership().access_list().admits(grant))
     }
 
-    /// Gives `leaver` its own leave if `host` has it, as a refusal does. The confirmation may have been lost with the connection.
+    /// Gives `leaver` its own leave if `host` has it, as a refusal does. The confirmation may have been lost
+    /// with the connection.
     pub(super) fn show_leave(&mut self, host: Host, leaver: Host) {
         let list = self.node(host).map(|node| node.membership().access_list());
         if let Some(leave) = list.and_then(|list| list.leave(&self.id_of(leaver))) {

@@ -1,15 +1,15 @@
 //! The transport of frames: connections, lanes, loss and cuts.
 //!
-//! A connection has two directions with three lanes (traffic classes: probe, gossip, bulk) each, like the daemon's. On a
-//! *stream* no frame is lost or reordered: a lost packet, or a cut, stalls the stream until the packet is retransmitted,
-//! with the back-off of TCP (RFC 6298, section 5.5), and the frames behind it wait (head-of-line blocking). Three packets
-//! arriving behind it trigger an earlier retransmission (fast retransmit: RFC 5681, section 3.2). Over TCP all lanes
-//! share one stream, over QUIC each has its own. As *datagrams*, probe and gossip frames may be lost, duplicated or
-//! reordered; bulk frames keep their stream.
+//! A connection has two directions with three lanes (traffic classes: probe, gossip, bulk) each, like the
+//! daemon's. On a *stream* no frame is lost or reordered: a lost packet, or a cut, stalls the stream until
+//! the packet is retransmitted, with the back-off of TCP (RFC 6298, section 5.5), and the frames behind it
+//! wait (head-of-line blocking). Three packets arriving behind it trigger an earlier retransmission (fast
+//! retransmit: RFC 5681, section 3.2). Over TCP all lanes share one stream, over QUIC each has its own. As
+//! *datagrams*, probe and gossip frames may be lost, duplicated or reordered; bulk frames keep their stream.
 //!
-//! Each lane has a receive window. Beyond it, and while a link is busy, frames wait at their sender in the daemon's own
-//! queues ([`chinwag_node::lanes`]): the probe lane keeps the newest frame of each kind, the gossip lane drops its
-//! oldest, the bulk lane refuses new frames.
+//! Each lane has a receive window. Beyond it, and while a link is busy, frames wait at their sender in the
+//! daemon's own queues ([`chinwag_node::lanes`]): the probe lane keeps the newest frame of each kind, the
+//! gossip lane drops its oldest, the bulk lane refuses new frames.
 
 use super::World;
 use super::finish::Stage;
@@ -29,8 +29,8 @@ const WINDOW_BYTES: u32 = 256 * 1024;
 const RETRY_MIN: Duration = Duration::from_millis(30);
 /// Maximum retransmission time-out.
 const RETRY_MAX: Duration = Duration::from_secs(60);
-/// After the faults, random loss drops no more retransmissions of one packet than this. Each doubles the stall, so without
-/// a maximum no [time limit](crate::run::time_limits) would hold for every seed.
+/// After the faults, random loss drops no more retransmissions of one packet than this. Each doubles the
+/// stall, so without a maximum no [time limit](crate::run::time_limits) would hold for every seed.
 const RETRIES_LOST_MAX: u32 = 3;
 /// Number of packets that must arrive after a lost packet to trigger a fast retransmit.
 const FAST_RETRANSMIT_THRESHOLD: u32 = 3;
@@ -139,8 +139,8 @@ impl Network {
         Some(&mut self.connections.get_mut(id as usize)?.as_mut()?.directions[from as usize])
     }
 
-    /// Whether a stream of this connection still waits to retransmit a packet that a cut dropped. With back-off, the
-    /// wait can last as long as the cut did, and one end is silent meanwhile.
+    /// Whether a stream of this connection still waits to retransmit a packet that a cut dropped.
+    /// With back-off, the wait can last as long as the cut did, and one end is silent meanwhile.
     pub(crate) fn is_stalled(&self, id: ConnectionId) -> bool {
         /// More failed retransmissions in a row than this indicate a cut rather than random packet loss.
         const RETRIES_WITHOUT_CUT_MAX: u32 = 5;
@@ -438,7 +438,8 @@ impl World {
         });
         if unused {
             self.network.connections[id as usize] = None;
-            // The connection id isn't reused at once, so that frames in flight can't arrive on another connection.
+            // The connection id isn't reused at once, so that frames in flight can't arrive on another
+            // connection.
             self.retired.push_back((self.now, id));
         }
     }

@@ -1,4 +1,5 @@
-//! The oracle: compares a node's reports with the actual disks and states of all members, whether they run or not.
+//! The oracle: compares a node's reports with the actual disks and states of all members,
+//! whether they run or not.
 
 use super::World;
 use crate::observation::{Fact, Host, Request};
@@ -8,24 +9,27 @@ use chinwag_crdt::{Clock, Dot};
 use chinwag_node::Node;
 
 impl World {
-    /// The members that `host` must count when a write waits for members or convergence is reported: all hosts that it
-    /// has learned of, unless their membership may have ended.
+    /// The members that `host` must count when a write waits for members or convergence is reported: all
+    /// hosts that it has learned of, unless their membership may have ended.
     fn members_counted_by(&self, host: Host) -> impl Iterator<Item = Host> + '_ {
         let machine = &self.machines[host.index()];
         let known = machine.disk.known_members.union(&machine.shown).copied();
         known.filter(move |other| *other != host && !self.removed.contains(other)).chain([host])
     }
 
-    /// Whether a host's disk has ever stored these writes. Always true for a hostile member, which may claim so.
+    /// Whether a host's disk has ever stored these writes.
+    /// Always true for a hostile member, which may claim so.
     fn has_stored(&self, host: Host, writes: &Clock) -> bool {
         self.plan.is_hostile(host) || self.machines[host.index()].disk.has_ever_stored(writes)
     }
 
-    /// Handles a node's answer that a write's wait succeeded, by reporting which members' disks really have the write.
+    /// Handles a node's answer that a write's wait succeeded,
+    /// by reporting which members' disks really have the write.
     pub(super) fn on_wait_met(&mut self, host: Host, request: Request, wait: WaitFor, token: &[Dot]) {
         let mut writes = Clock::new();
         token.iter().for_each(|dot| _ = writes.insert(*dot));
-        // The node may not know yet that a reader has become a writer. Counting it only if it has the write is true either way.
+        // The node may not know yet that a reader has become a writer. Counting it only if it has the write
+        // is true either way.
         let counts = |host: &Host| {
             let is_promoted = self.promoted_readers.contains(host) && self.has_stored(*host, &writes);
             wait != WaitFor::Majority || !self.plan.laptops.readers.contains(host) || is_promoted
@@ -37,7 +41,8 @@ impl World {
         self.observe(Fact::WaitMet { request, wait, holders, members, lacking });
     }
 
-    /// Handles a node's report of convergence, by reporting the members whose disks lack any of the node's writes.
+    /// Handles a node's report of convergence, by reporting the members whose disks lack any of the node's
+    /// writes.
     pub(super) fn on_convergence_report(&mut self, host: Host, node: &Node) {
         if !self.plan.is_hostile(host) {
             let writes = node.gossip().replica().clock();
@@ -47,7 +52,8 @@ impl World {
         }
     }
 
-    /// Reports the correct peers with which a host can exchange frames, and whose state differs from the host's state.
+    /// Reports the correct peers with which a host can exchange frames,
+    /// and whose state differs from the host's state.
     pub(super) fn compare_with_peers(&mut self, host: Host) {
         let digests = |host: Host| {
             let replica = self.serving_node(host).filter(|_| !self.plan.is_hostile(host))?.gossip().replica();

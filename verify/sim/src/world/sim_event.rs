@@ -116,7 +116,8 @@ pub(crate) enum SimEvent {
     Exit(Host, ProcessId),
     /// A process ends because of a fatal error.
     FatalError(Host, ProcessId),
-    /// A process restarts its node with a generation above the given one, because its peers remember the given generation.
+    /// A process restarts its node with a generation above the given one, because its peers remember the
+    /// given generation.
     Outdated(Host, ProcessId, chinwag_base::Generation),
 }
 

@@ -1,7 +1,8 @@
-//! Time skips and suspended processes. In a skip, weeks pass in one step while every machine sleeps or is off.
+//! Time skips and suspended processes. In a skip, weeks pass in one step while every machine sleeps or is
+//! off.
 //!
-//! The simulator's own clock doesn't move, so scheduled events and the checkers' time limits stay as they are. Both clocks
-//! of every machine jump, as they do on a laptop that wakes up.
+//! The simulator's own clock doesn't move, so scheduled events and the checkers' time limits stay as they
+//! are. Both clocks of every machine jump, as they do on a laptop that wakes up.
 
 use super::World;
 use super::machine::{Link, ProcessState};
@@ -36,8 +37,8 @@ impl World {
         machine.tick_at = None;
     }
 
-    /// Resumes a process. The node receives the duration of its stall and the queued frames, in either order, and runs
-    /// its timers after that.
+    /// Resumes a process. The node receives the duration of its stall and the queued frames, in either order,
+    /// and runs its timers after that.
     pub(super) fn wake(&mut self, host: Host) {
         let ProcessState::Paused(since) = self.machines[host.index()].state else { return };
         self.machines[host.index()].state = ProcessState::Running;

@@ -1,7 +1,7 @@
 //! Finds the variants of enums that no example has.
 //!
-//! serde tells a deserializer all variants of each enum that it decodes. So this file has a second decoder of bincode's standard
-//! encoding, which records them.
+//! serde tells a deserializer all variants of each enum that it decodes. So this file has a second decoder of
+//! bincode's standard encoding, which records them.
 
 use chinwag_base::codec;
 use serde::Serialize;
@@ -11,7 +11,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 type Names = &'static [&'static str];
 
-/// The enums that occur in some values, by their name and their variants, each with the positions of the variants that occur.
+/// The enums that occur in some values, by their name and their variants, each with the positions of the
+/// variants that occur.
 #[derive(Debug, Clone, Default)]
 pub struct Variants(BTreeMap<(&'static str, Names), BTreeSet<usize>>);
 

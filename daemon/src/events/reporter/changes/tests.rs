@@ -7,8 +7,8 @@ use chinwag_crdt::{Entry, LeaseDuration, Op, Staged};
 use proptest::prelude::*;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// The content of one CRDT type at a key or field: a register's value, a counter's sum, a set's elements, or an empty string
-/// for a flag.
+/// The content of one CRDT type at a key or field: a register's value, a counter's sum, a set's elements, or
+/// an empty string for a flag.
 type Leaf = BTreeSet<Vec<u8>>;
 /// The contents of a whole replica, by key, field path and CRDT type.
 type Leaves = BTreeMap<(String, Vec<String>, CellKind), Leaf>;
@@ -119,7 +119,8 @@ impl WatchedReplica {
     }
 }
 
-/// Regression test: the delete and the add are both converted after the commit, when the set already has the new element.
+/// Regression test: the delete and the add are both converted after the commit,
+/// when the set already has the new element.
 #[test]
 fn a_set_deleted_and_recreated_in_one_commit_has_only_its_new_elements() {
     let key: Key = "k".parse().unwrap();
@@ -172,9 +173,11 @@ enum Step {
     Commit(usize),
     /// Transfers the state of one replica to another.
     Join(usize, usize),
-    /// Makes the first replica consider the second replica's node alive (`true`) or down, for ephemeral values.
+    /// Makes the first replica consider the second replica's node alive (`true`) or down,
+    /// for ephemeral values.
     Present(usize, usize, bool),
-    /// Sets the wall clock of a replica to this many seconds after [`NOW`]. Its uptime advances to half as many.
+    /// Sets the wall clock of a replica to this many seconds after [`NOW`].
+    /// Its uptime advances to half as many.
     Clock(usize, u64),
 }
 

@@ -134,7 +134,8 @@ async fn redeem_skips_another_node_at_one_of_the_addresses() {
     let both = Invite { addresses, ..invite(&inviter, 5) };
     assert_eq!(identify(&key(2), &both, TIMEOUT).await.unwrap().0, outsider.id);
     assert_eq!(redeem(&key(2), &both, TIMEOUT).await.unwrap().inviter, inviter.id);
-    // Like `InviteUnknown`, the outsider's `Revoked` doesn't prove that it is the inviter, so the next address is tried.
+    // Like `InviteUnknown`, the outsider's `Revoked` doesn't prove that it is the inviter, so the next
+    // address is tried.
     outsider.admission.evicted.lock().unwrap().push(key(4).id());
     inviter.admission.invite(secret(6), NOW.plus_ms(HOUR_MS));
     let both = Invite { secret: secret(6), ..both };

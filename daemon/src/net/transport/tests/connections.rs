@@ -95,7 +95,8 @@ async fn a_killed_tcp_peer_causes_a_reset_and_refused_dials() {
     assert_eq!(event, NetEvent::DialFailed { peer: b_id, why: DialFailure::Refused });
 }
 
-/// A simultaneous dial leaves a retired connection open for a second. Its end must not hide why the other one has ended.
+/// A simultaneous dial leaves a retired connection open for a second.
+/// Its end must not hide why the other one has ended.
 #[tokio::test]
 async fn the_loss_of_the_connection_in_use_is_the_reason_of_the_disconnect() {
     use DisconnectReason::{ClosedByUs, Reset};

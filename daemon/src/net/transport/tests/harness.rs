@@ -229,8 +229,8 @@ impl Node {
     }
 }
 
-/// A port that is free for TCP and UDP, and below the ephemeral range. While a test has released the port, the kernel can't
-/// assign it to another test's socket.
+/// A port that is free for TCP and UDP, and below the ephemeral range. While a test has released the port,
+/// the kernel can't assign it to another test's socket.
 pub(super) fn fixed_port() -> u16 {
     let is_free = |port: &u16| {
         let address = ("127.0.0.1", *port);
@@ -247,8 +247,8 @@ pub(super) fn both_transports(port: u16) -> [String; 2] {
     [format!("/ip4/127.0.0.1/tcp/{port}"), format!("/ip4/127.0.0.1/udp/{port}/quic-v1")]
 }
 
-/// Advances tokio's clock by `ms`, in steps between which the sockets are polled. A paused clock would instead jump
-/// to the next timeout whenever a task waits for a socket.
+/// Advances tokio's clock by `ms`, in steps between which the sockets are polled.
+/// A paused clock would instead jump to the next timeout whenever a task waits for a socket.
 pub(super) async fn fast_forward(ms: u64) {
     const STEP_MS: u64 = 100;
     for _ in 0..ms.div_ceil(STEP_MS) {
@@ -307,7 +307,8 @@ impl RawPeer {
         stream
     }
 
-    /// Opens a substream and negotiates the protocol `name` with multistream-select. Also returns the name if the node agreed.
+    /// Opens a substream and negotiates the protocol `name` with multistream-select.
+    /// Also returns the name if the node agreed.
     pub(super) async fn negotiate(&mut self, name: &str) -> (SubstreamBox, Option<String>) {
         let message = |text: &str| {
             let mut bytes = vec![text.len() as u8 + 1];

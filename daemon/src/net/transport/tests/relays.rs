@@ -88,7 +88,8 @@ async fn a_direct_connection_takes_over_without_losing_a_frame() {
         tokio::join!(send(a.network.clone(), b.id, 100), send(b.network.clone(), a.id, 100));
         fast_forward(500).await;
         a.dial(&b);
-        // `a` now has three connections: one to the relay, one to `b` through the relay, and one directly to `b`.
+        // `a` now has three connections: one to the relay, one to `b` through the relay,
+        // and one directly to `b`.
         wait_for_connection_count(&a, 3).await;
         fast_forward(3_000).await;
         assert!(matches!(a.next().await, NetEvent::Rerouted { path, .. } if path.is_direct()));

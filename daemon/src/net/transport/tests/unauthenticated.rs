@@ -120,7 +120,8 @@ async fn a_version_mismatch_is_reported_on_both_sides() {
 async fn silent_connections_are_closed_after_the_admission_timeout() {
     let mut node = Node::start(1, &[TCP]).await;
     let start_time = Instant::now();
-    // The first peer is silent after encryption, the second sends half a message, the third never starts encryption.
+    // The first peer is silent after encryption, the second sends half a message,
+    // the third never starts encryption.
     let raw = RawPeer::connect(2, node.addresses[0]).await;
     let mut half = RawPeer::connect(3, node.addresses[0]).await;
     let _stream = half.open_with(&[0, 0, 1, 0, b'c', b'h']).await;

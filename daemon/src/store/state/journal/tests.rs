@@ -1,4 +1,5 @@
-//! The journal after crashes, torn writes, damage and full disks. Dropping a `Store` leaves its files as `kill -9` does.
+//! The journal after crashes, torn writes, damage and full disks.
+//! Dropping a `Store` leaves its files as `kill -9` does.
 
 use super::*;
 use crate::store::state::faulty::{Faults, alter};

@@ -212,8 +212,9 @@ async fn a_page_with_fewer_cells_than_its_table_is_refused() {
     assert!(error.to_string().contains("cells are missing"), "{error}");
 }
 
-/// Flips each of the bits that `choose` picks from a store with 60 cells on several pages, one of them unrepaired, and starts
-/// twice: the first start may write to the damaged page. Each cell must be intact or marked as damaged, or the store refused.
+/// Flips each of the bits that `choose` picks from a store with 60 cells on several pages, one of them
+/// unrepaired, and starts twice: the first start may write to the damaged page.
+/// Each cell must be intact or marked as damaged, or the store refused.
 async fn assert_no_flip_loses_a_cell(choose: impl FnOnce(&[u8]) -> Vec<usize>) {
     let (dir, path) = temp_store();
     let whole = replica_with_keys(60).checkpoint();
@@ -326,7 +327,8 @@ async fn a_large_store_is_read_by_several_threads() {
     }
 }
 
-/// Peers keep the record of the highest generation, so a damaged generation that lies years ahead would lock the node out.
+/// Peers keep the record of the highest generation, so a damaged generation that lies years ahead would lock
+/// the node out.
 #[test]
 fn a_damaged_generation_is_replaced_from_the_wall_clock() {
     let (_dir, path) = temp_store();

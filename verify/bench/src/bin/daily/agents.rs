@@ -1,5 +1,5 @@
-//! Membership agents as processes: chinwag's daemon and serf's agent. The beliefs of each agent are read from its log
-//! as it is written, so no agent is polled.
+//! Membership agents as processes: chinwag's daemon and serf's agent. The beliefs of each agent are read from
+//! its log as it is written, so no agent is polled.
 
 use anyhow::{Context as _, Result, bail, ensure};
 use chinwag_api::runtime::Runtime;
@@ -75,8 +75,8 @@ pub enum Belief {
     Down,
 }
 
-/// The state that one agent currently assigns to each other member, with the time of the change, and all death verdicts
-/// that the agent has logged.
+/// The state that one agent currently assigns to each other member, with the time of the change, and all
+/// death verdicts that the agent has logged.
 #[derive(Debug, Default)]
 struct Beliefs {
     now: BTreeMap<String, (Belief, Instant)>,
@@ -112,7 +112,8 @@ impl Agent {
         self.child.id()
     }
 
-    /// When this agent adopted this belief about the last of these members; `None` unless it has adopted it for all.
+    /// When this agent adopted this belief about the last of these members;
+    /// `None` unless it has adopted it for all.
     fn believed_since(&self, of: &BTreeSet<String>, belief: Belief) -> Option<Instant> {
         let beliefs = self.beliefs.lock().expect("unpoisoned, because the reader does not panic");
         let since = of.iter().filter(|name| **name != self.name).map(|name| match beliefs.now.get(name) {
@@ -185,7 +186,8 @@ pub struct Agents {
 }
 
 impl Agents {
-    /// Starts one agent, waits until it is ready, then starts the others at once and waits until all know each other.
+    /// Starts one agent, waits until it is ready, then starts the others at once and waits until all know
+    /// each other.
     pub async fn start(system: System, program: &Program, count: usize, limit: Duration) -> Result<Self> {
         // A short path, because sockets are in it.
         let dir = tempfile::Builder::new().prefix("cw-bench-").tempdir_in("/tmp");
@@ -279,7 +281,8 @@ impl Agents {
         Ok(begun)
     }
 
-    /// When the last agent adopted this belief about all of these members; `None` if that took longer than `limit`.
+    /// When the last agent adopted this belief about all of these members;
+    /// `None` if that took longer than `limit`.
     async fn when_all_agents_believe(
         &mut self,
         of: &BTreeSet<String>,
@@ -305,8 +308,8 @@ impl Agents {
         }
     }
 
-    /// Writes at the first daemon with `wait: all`, and returns the time since the start of the others. `None` for serf, which
-    /// stores nothing.
+    /// Writes at the first daemon with `wait: all`, and returns the time since the start of the others.
+    /// `None` for serf, which stores nothing.
     pub async fn write_to_all(&self, limit: Duration) -> Result<Option<Duration>> {
         let Some(client) = &self.first else { return Ok(None) };
         let ops = json!([{"op": "set", "key": "first", "value": "1"}]);
@@ -327,8 +330,8 @@ impl Agents {
         &self.agents
     }
 
-    /// Kills the last `gone` agents with `SIGKILL`, at once. Returns the time until all others had declared them down,
-    /// or `None` if that took longer than `limit`.
+    /// Kills the last `gone` agents with `SIGKILL`, at once. Returns the time until all others had declared
+    /// them down, or `None` if that took longer than `limit`.
     pub async fn kill(&mut self, gone: usize, limit: Duration) -> Result<Option<Duration>> {
         let begun = Instant::now();
         let mut killed = self.agents.split_off(self.agents.len().saturating_sub(gone));

@@ -82,7 +82,8 @@ impl Chinwag {
         Ok(())
     }
 
-    /// Brings the file or folder at `path` from the first member to the second, and returns the path of the copy.
+    /// Brings the file or folder at `path` from the first member to the second,
+    /// and returns the path of the copy.
     pub async fn share(&self, path: &Path) -> Result<PathBuf> {
         let copy = self.cluster.dir().join("copy");
         self.run(0, &["file", "put", "--as", "film"], path).await?;

@@ -135,7 +135,8 @@ impl Cluster {
 
 impl Drop for Cluster {
     fn drop(&mut self) {
-        // Kill all members first, so that no member investigates the others. Both calls fail only for an ended process.
+        // Kill all members first, so that no member investigates the others.
+        // Both calls fail only for an ended process.
         self.members.iter_mut().for_each(|member| _ = member.kill());
         self.members.iter_mut().for_each(|member| _ = member.wait());
     }

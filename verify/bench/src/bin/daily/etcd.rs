@@ -89,7 +89,8 @@ impl EtcdClient {
     }
 }
 
-// The fields that we use of etcd's `rpc.proto`. `string` and `bytes` have the same encoding, and `()` skips all fields.
+// The fields that we use of etcd's `rpc.proto`.
+// `string` and `bytes` have the same encoding, and `()` skips all fields.
 
 #[derive(Message)]
 struct PutRequest {

@@ -28,7 +28,8 @@ const FILES_PER_DIRECTORY: u32 = 100;
 /// Target for the space that a member keeps, as a multiple of the file's size.
 const KEPT_RATIO_TARGET: f64 = 1.05;
 const PEAK_MIB_TARGET: f64 = 64.0;
-/// Target for the p99 of `set` during the transfer, as a multiple of that of the idle overlay or of a bare fsync.
+/// Target for the p99 of `set` during the transfer, as a multiple of that of the idle overlay or of a bare
+/// fsync.
 const SET_RATIO_TARGET: f64 = 3.0;
 /// The pause between two measured writes.
 const PROBE_PAUSE: Duration = Duration::from_millis(2);

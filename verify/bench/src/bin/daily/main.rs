@@ -1,4 +1,5 @@
-//! What a user notices, measured from outside on real processes, beside the program that the user would otherwise run.
+//! What a user notices, measured from outside on real processes,
+//! beside the program that the user would otherwise run.
 //!
 //! ```console
 //! $ cargo run --release --no-default-features --bin daily -- file

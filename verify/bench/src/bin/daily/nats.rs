@@ -35,7 +35,8 @@ pub fn spawn(cluster: &mut Cluster, size: usize) -> Result<Vec<SocketAddr>> {
     Ok(clients)
 }
 
-/// Creates the bucket if it is missing, and returns the number of its leader. Fails until all replicas are current.
+/// Creates the bucket if it is missing, and returns the number of its leader.
+/// Fails until all replicas are current.
 pub async fn leader(servers: &[SocketAddr]) -> Result<usize> {
     let mut client = NatsClient::connect(servers[0]).await?;
     // The settings that NATS's own clients give to a bucket.

@@ -85,7 +85,8 @@ async fn write_on_each(overlay: &Chinwag, members: usize, prefix: &'static str) 
     Ok(members * WRITES_EACH)
 }
 
-/// Waits until each of the first `members` members has `keys` keys, and has logged that so many members have its digest.
+/// Waits until each of the first `members` members has `keys` keys,
+/// and has logged that so many members have its digest.
 async fn converge(overlay: &mut Chinwag, members: usize, keys: usize) -> Result<()> {
     let mut digests = BTreeSet::new();
     for member in 0..members {

@@ -75,7 +75,8 @@ impl Syncthing {
         Ok(copy)
     }
 
-    /// Like [`Syncthing::share`] for a folder of `files` files, which moves to the first member's [`Syncthing::shared_path`].
+    /// Like [`Syncthing::share`] for a folder of `files` files, which moves to the first member's
+    /// [`Syncthing::shared_path`].
     pub async fn share_folder(&self, path: &Path, files: u32) -> Result<PathBuf> {
         fs::rename(path, self.shared_path(0))?;
         self.apis[0].post("/rest/db/scan?folder=f", Vec::new()).await?;

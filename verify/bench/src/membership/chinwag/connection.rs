@@ -1,9 +1,9 @@
 //! Opening and closing of chinwag's simulated connections.
 //!
-//! A connection has three lanes in each direction. As *streams*, a lost frame arrives late, and delays the frames
-//! behind it on its lane. A frame that meets a partition is retransmitted with growing delays, and arrives after the
-//! partition ends, unless the connection has been closed by then. As *datagrams*, the probe and gossip lanes lose the
-//! frames that the network loses, and keep their order.
+//! A connection has three lanes in each direction. As *streams*, a lost frame arrives late, and delays the
+//! frames behind it on its lane. A frame that meets a partition is retransmitted with growing delays, and
+//! arrives after the partition ends, unless the connection has been closed by then.
+//! As *datagrams*, the probe and gossip lanes lose the frames that the network loses, and keep their order.
 
 use super::{Arrival, Chinwag};
 use crate::membership::options::Delivery;

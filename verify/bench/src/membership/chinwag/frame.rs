@@ -23,7 +23,8 @@ impl Chinwag {
                 if self.nodes[to].ends.get(&from).is_some_and(|end| end.connection == connection) {
                     self.input(to, Input::Message { from: self.id(from), message: *message });
                 } else if self.nodes[from].ends.get(&to).is_some_and(|end| end.connection == connection) {
-                    // If the receiver doesn't know the frame's connection, the sender is told that the connection has ended.
+                    // If the receiver doesn't know the frame's connection, the sender is told that the
+                    // connection has ended.
                     let ended = Arrival::Ended { peer: to, connection, reason: DisconnectCause::Closed };
                     self.transmit_frame(to, from, Lane::Bulk, ended);
                 }

@@ -1,5 +1,5 @@
-//! Identities of the members. Keys and grants are created once for all runs of a process, because they don't affect
-//! timing.
+//! Identities of the members. Keys and grants are created once for all runs of a process,
+//! because they don't affect timing.
 
 use chinwag_base::{Generation, Grant, Keypair, NodeId, OverlayId, Role};
 use chinwag_membership::Identity;

@@ -11,7 +11,8 @@ use chinwag_node::{Node, files};
 use std::collections::BTreeSet;
 
 impl World {
-    /// Writes a batch of DHT records to the host's disk, and reports the chunks that it deletes from their last holder.
+    /// Writes a batch of DHT records to the host's disk, and reports the chunks that it deletes from their
+    /// last holder.
     pub(in crate::world) fn commit_records(&mut self, host: Host, changes: &[(Id, Change)]) {
         let disk = &mut self.machines[host.index()].disk;
         let deleted =
@@ -41,7 +42,8 @@ impl World {
         self.observe(Fact::ChunkDropped { host, chunk, named, is_leaving });
     }
 
-    /// Destroys the bytes of each chunk of `host` that `spared` holds too, with the same pins. The index of `host` still lists them.
+    /// Destroys the bytes of each chunk of `host` that `spared` holds too, with the same pins.
+    /// The index of `host` still lists them.
     pub(in crate::world) fn damage_chunks(&mut self, host: Host, spared: Host) {
         let disk = &self.machines[host.index()].disk;
         let good = &self.machines[spared.index()].disk;
@@ -60,7 +62,8 @@ impl World {
         self.observe(Fact::FileNamed { host, version, missing });
     }
 
-    /// The write that has named the version, if it was ever durable: the next value that the pin's writer gave the key.
+    /// The write that has named the version, if it was ever durable:
+    /// the next value that the pin's writer gave the key.
     pub(super) fn naming_write(&self, version: &Key) -> Option<Dot> {
         let pin = self.files.get(version)?.pin?;
         let mut later = self.archive.range(pin..).skip(1).take_while(|(dot, _)| dot.replica == pin.replica);
@@ -109,8 +112,8 @@ impl World {
         }
     }
 
-    /// The chunks on the host's disk that no file needs. A year after the last client, only named files need theirs; before that,
-    /// removed files and unfinished uploads do too.
+    /// The chunks on the host's disk that no file needs. A year after the last client, only named files need
+    /// theirs; before that, removed files and unfinished uploads do too.
     fn unneeded_chunks(&self, host: Host, is_a_year_later: bool) -> Vec<Id> {
         let disk = &self.machines[host.index()].disk;
         let Some(node) = self.node(host).filter(|_| !disk.blobs.is_empty()) else { return Vec::new() };
@@ -143,8 +146,8 @@ impl World {
             .collect()
     }
 
-    /// The unfinished uploads of other processes, if the node knows no other member. A member that it has forgotten may have
-    /// their last writes.
+    /// The unfinished uploads of other processes, if the node knows no other member.
+    /// A member that it has forgotten may have their last writes.
     fn uploads_kept_alone(&self, node: &Node) -> Vec<Key> {
         if node.membership().records().count() > 1 {
             return Vec::new();
