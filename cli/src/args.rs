@@ -4,6 +4,7 @@ mod hints;
 
 use crate::context::{Global, HEADING};
 use crate::invocation::Invocation;
+use crate::select::Selector;
 use crate::{commands, complete};
 use chinwag_api::{Failure, Kind, to_json};
 use clap::{CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
@@ -107,10 +108,12 @@ impl Cli {
             .try_get_matches_from(without_list(std::env::args_os().collect()))
             .unwrap_or_else(|error| {
                 let line: Vec<String> = std::env::args_os().map(|word| word.display().to_string()).collect();
-                exit_with(&hints::with_hint(error, &Invocation::selecting(&complete::typed_selector(&line))))
+                let Selector { name, overlay, socket, .. } = complete::typed_selector(&line);
+                let invocation = Invocation::selecting(name, overlay, socket, Command::has_subcommand);
+                exit_with(&hints::with_hint(error, &invocation))
             });
         let mut cli = Cli::from_arg_matches(&matches).unwrap_or_else(|error| exit_with(&error));
-        cli.global.invocation = Invocation::new(&matches);
+        cli.global.invocation = Invocation::new(&matches, Command::has_subcommand);
         cli
     }
 

@@ -8,14 +8,13 @@
 //! command for another machine stands in backticks, and a user's text in the quotes of [`quote`]; both stay
 //! as they are.
 
-use crate::args::Command;
-use crate::select::Selector;
+use crate::daemon::{self, DaemonArgs};
 use chinwag_api::runtime::Runtime;
 use chinwag_base::{Name, OverlayName};
 use chinwag_os::fs::real_path;
 use chinwag_os::hints::{quote, quote_program};
+use clap::ArgMatches;
 use clap::parser::ValueSource;
-use clap::{ArgMatches, Subcommand as _};
 use std::ffi::{OsStr, OsString};
 use std::path::{Path, PathBuf};
 
@@ -36,7 +35,11 @@ pub(crate) struct Invocation {
     /// The flags `--overlay` and `--socket` as they were typed.
     selector_flags: String,
     data: Option<PathBuf>,
+    is_subcommand: IsSubcommand,
 }
+
+/// Whether a word is one of the program's subcommands.
+type IsSubcommand = fn(&str) -> bool;
 
 impl Default for Invocation {
     /// An invocation as plain `chinwag`, without flags.
@@ -47,33 +50,40 @@ impl Default for Invocation {
             name: String::new(),
             selector_flags: String::new(),
             data: None,
+            // There is nothing to insert, so no command needs to be found.
+            is_subcommand: |_| false,
         }
     }
 }
 
 impl Invocation {
     /// Reads the invocation of this process.
-    pub(crate) fn new(matches: &ArgMatches) -> Self {
+    pub(crate) fn new(matches: &ArgMatches, is_subcommand: IsSubcommand) -> Self {
         let typed = |id: &str| explicit_value(matches, id);
         Invocation {
             name: flag("-n", typed("name")),
             selector_flags: flag("--overlay", typed("in_overlay")) + &flag("--socket", typed("socket")),
             data: typed("data").map(PathBuf::from),
-            ..Invocation::without_flags()
+            ..Invocation::without_flags(is_subcommand)
         }
     }
 
-    /// The invocation of this process, if its command line is invalid except for `selector`.
-    pub(crate) fn selecting(selector: &Selector) -> Self {
-        let overlay = flag("--overlay", selector.overlay.as_ref().map(OverlayName::as_str));
+    /// The invocation of this process, if its command line is invalid except for these flags.
+    pub(crate) fn selecting(
+        name: Option<Name>,
+        overlay: Option<OverlayName>,
+        socket: Option<PathBuf>,
+        is_subcommand: IsSubcommand,
+    ) -> Self {
+        let overlay = flag("--overlay", overlay.as_ref().map(OverlayName::as_str));
         Invocation {
-            name: flag("-n", selector.name.as_ref().map(Name::as_str)),
-            selector_flags: overlay + &flag("--socket", selector.socket.as_ref()),
-            ..Invocation::without_flags()
+            name: flag("-n", name.as_ref().map(Name::as_str)),
+            selector_flags: overlay + &flag("--socket", socket),
+            ..Invocation::without_flags(is_subcommand)
         }
     }
 
-    fn without_flags() -> Self {
+    fn without_flags(is_subcommand: IsSubcommand) -> Self {
         let argv0 = std::env::args_os().next().map(PathBuf::from).unwrap_or_default();
         let program = std::env::current_exe().unwrap_or_else(|_| argv0.clone());
         let path = std::env::var_os("PATH").unwrap_or_default();
@@ -82,6 +92,7 @@ impl Invocation {
         Invocation {
             program: if in_path { PROGRAM.into() } else { quote_program(&argv0) },
             program_for_root: if for_root { PROGRAM.into() } else { quote_program(&program) },
+            is_subcommand,
             ..Invocation::default()
         }
     }
@@ -112,12 +123,12 @@ impl Invocation {
     pub(crate) fn localize_hint(&self, text: &str) -> String {
         let words = split_words(text);
         let mut localized: Vec<String> = words.iter().map(ToString::to_string).collect();
-        let starts: Vec<usize> = (0..words.len()).filter(|at| starts_command(&words, *at)).collect();
+        let starts: Vec<usize> = (0..words.len()).filter(|at| self.starts_command(&words, *at)).collect();
         for (number, &start) in starts.iter().enumerate() {
             let is_sudo = words[..start].last() == Some(&"sudo");
             localized[start].clone_from(if is_sudo { &self.program_for_root } else { &self.program });
             // A hint such as `chinwag -n NAME …` already selects a daemon, and gets no further flags.
-            let Some(command) = subcommand_in(words[start + 1]) else { continue };
+            let Some(command) = self.subcommand_in(words[start + 1]) else { continue };
             let (before, after) = self.flags(command);
             localized[start] += &before;
             let end = starts.get(number + 1).copied().unwrap_or(words.len());
@@ -142,11 +153,29 @@ impl Invocation {
         }
     }
 
-    /// The name of the daemon that runs on the directory of `--data`.
+    /// The name of the daemon on the directory of `--data`, whether it runs or not.
     fn name_of_daemon_on_data(&self) -> Option<String> {
         let data = real_path(self.data.as_ref()?).ok()?;
         let mut running = Runtime::of_user().list_all().ok()?.into_iter().flatten();
-        running.find(|entry| entry.data == data).map(|entry| entry.name.to_string())
+        if let Some(entry) = running.find(|entry| entry.data == data) {
+            return Some(entry.name.to_string());
+        }
+        let args = DaemonArgs { data: Some(data), ..DaemonArgs::default() };
+        Some(daemon::config::Config::from_args(&args).ok()?.name.to_string())
+    }
+
+    /// Whether the word at `at` is the program of a command. It may also be prose, or the name of a key or
+    /// daemon.
+    fn starts_command(&self, words: &[&str], at: usize) -> bool {
+        let is_flag_value = words[..at].last().is_some_and(|before| SELECTOR_FLAGS.contains(before));
+        let continues =
+            |next: &&str| self.subcommand_in(next).is_some() || SELECTOR_FLAGS.contains(next) || *next == "…";
+        words[at] == PROGRAM && !is_flag_value && words.get(at + 1).is_some_and(continues)
+    }
+
+    /// The subcommand that `word` names, without the sentence's punctuation after it.
+    fn subcommand_in<'a>(&self, word: &'a str) -> Option<&'a str> {
+        Some(word.trim_end_matches([',', ';', ':', '.'])).filter(|name| (self.is_subcommand)(name))
     }
 }
 
@@ -171,20 +200,6 @@ fn split_words(text: &str) -> Vec<&str> {
         c == ' ' && open_quote.is_none()
     };
     text.split(is_separator).collect()
-}
-
-/// Whether the word at `at` is the program of a command. It may also be prose, or the name of a key or
-/// daemon.
-fn starts_command(words: &[&str], at: usize) -> bool {
-    let is_flag_value = words[..at].last().is_some_and(|before| SELECTOR_FLAGS.contains(before));
-    let continues =
-        |next: &&str| subcommand_in(next).is_some() || SELECTOR_FLAGS.contains(next) || *next == "…";
-    words[at] == PROGRAM && !is_flag_value && words.get(at + 1).is_some_and(continues)
-}
-
-/// The subcommand that `word` names, without the sentence's punctuation after it.
-fn subcommand_in(word: &str) -> Option<&str> {
-    Some(word.trim_end_matches([',', ';', ':', '.'])).filter(|name| Command::has_subcommand(name))
 }
 
 /// An argument's value if it was typed, and not taken from the environment.

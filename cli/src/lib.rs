@@ -14,6 +14,7 @@
 //! | `exit` | the ways in which a command ends early |
 //! | `duration` | parsers for flags that take a duration |
 //! | `nearest` | suggestions for mistyped names |
+//! | `daemon` | the only imports of `chinwag-daemon` |
 //! | `invocation` | the program's path and flags, for suggested commands |
 //! | `render` | output streams, tables, times, values, conclusions |
 //! | `input` | values and JSON lines from files and standard input |
@@ -21,7 +22,6 @@
 //! | `folder` | a folder as a tar archive |
 //! | `destination` | an output file that appears atomically |
 //! | `process` | signals, and waiting for a process to end |
-//! | `daemon` | the only imports of `chinwag-daemon` |
 //! | `select` | selection among the running daemons |
 //! | `stopped` | the members on this machine whose daemons are not running |
 //! | `complete` | shell completion |

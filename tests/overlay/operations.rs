@@ -163,7 +163,9 @@ async fn the_check_command_finds_store_damage_with_and_without_a_daemon() {
     assert!(
         output.out.contains("✗ rows") && output.out.contains("position 18 of the log: the checksum is wrong")
     );
-    assert!(output.out.contains("try: chinwag restart"), "{output:?}");
+    // The hint names the stopped member as its directory does.
+    let name = std::fs::read_to_string(alpha.data.join("name")).unwrap();
+    assert!(output.out.contains(&format!("try: chinwag -n {} restart", name.trim())), "{output:?}");
 
     alpha.restart().await;
     let after = alpha.client.check(&Default::default()).await.unwrap();

@@ -21,7 +21,7 @@ const COMMANDS: &Guesses = &[
     (&["kick", "ban", "revoke", "block", "stolen"], "chinwag evict MEMBER"),
     (&["ps", "info", "whoami", "show", "health"], "chinwag status"),
     (&["nodes", "member", "roles", "grants"], "chinwag members"),
-    (&["ssh", "address", "addr", "resolve"], "ssh \"$(chinwag ip MEMBER)\""),
+    (&["ssh", "address", "addr", "resolve"], "chinwag ip MEMBER    prints the address to give to ssh"),
     (&["log", "events", "journal", "monitor"], "chinwag logs -f"),
     (&["ui", "dashboard"], "chinwag web    or: chinwag top"),
     (&["history", "audit"], "chinwag trace KEY    or: chinwag logs"),

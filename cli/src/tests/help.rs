@@ -1,18 +1,18 @@
 //! Manual pages and suggested commands, which need the whole command line.
 
-use crate::args::Cli;
+use crate::args::{Cli, Command};
 use crate::commands;
 use crate::fixtures::without_variables;
 use crate::invocation::Invocation;
 use chinwag_os::hints::quote;
-use clap::CommandFactory as _;
+use clap::{CommandFactory as _, Subcommand as _};
 use std::collections::BTreeSet;
 
 fn invocation(line: &str) -> Invocation {
     let matches = without_variables(Cli::command_with_grouped_help())
         .try_get_matches_from(line.split_whitespace())
         .unwrap();
-    Invocation::new(&matches).installed_at("chinwag", "/opt/chinwag")
+    Invocation::new(&matches, Command::has_subcommand).installed_at("chinwag", "/opt/chinwag")
 }
 
 #[test]
@@ -48,6 +48,16 @@ fn a_suggestion_repeats_the_flags_that_chose_the_daemon() {
     assert_eq!(data.localize_hint("chinwag up --data DIR"), "chinwag up --data DIR");
     assert!(home.selects_daemon() && !data.selects_daemon(), "`home` is the overlay to found");
     assert_eq!(invocation("chinwag get x").localize_hint("chinwag get y"), "chinwag get y");
+}
+
+#[test]
+fn a_suggestion_names_the_stopped_daemon_whose_directory_was_given() {
+    let data = tempfile::tempdir().unwrap();
+    std::fs::write(data.path().join("config.toml"), "name = \"work\"").unwrap();
+    let words = ["chinwag", "doctor", "--data", data.path().to_str().unwrap()];
+    let matches = without_variables(Cli::command()).get_matches_from(words);
+    let doctor = Invocation::new(&matches, Command::has_subcommand).installed_at("chinwag", "chinwag");
+    assert_eq!(doctor.localize_hint("chinwag data import FILE"), "chinwag -n work data import FILE");
 }
 
 #[test]

@@ -16,7 +16,7 @@ const RESTART_HINT: &str =
 const REPORT_HINT: &str =
     "copy the data directory, and report this: the cause is a bug in chinwag or bad memory in this machine";
 const SAVE_HINT: &str = "before the daemon stops, save its keys: chinwag data export > FILE, or check that others have them: chinwag members (BEHIND 0)";
-const RESYNC_HINT: &str = "if other members have all writes (chinwag members: BEHIND 0): stop the daemon, rename store.redb, start it; they send everything again";
+const RESYNC_HINT: &str = "if chinwag members shows that the others have all writes (BEHIND 0): stop the daemon, rename store.redb, start it; they send everything again";
 
 /// Checks the store in the data directory `dir`, on which no daemon runs. Nothing is changed.
 ///
