@@ -13,7 +13,7 @@ const LINKS_MAX: usize = 40;
 const OWN_PROCESS_LINK: &str = "/proc/self";
 
 /// The path at the end of a chain of symbolic links, where a write to `path` belongs. It needn't exist. Open
-/// it with [`private_options`](super::private_options), which refuse a link that has appeared since.
+/// it with [`private_options`](super::private_options), which check again if a link has appeared since.
 ///
 /// # Errors
 /// `PermissionDenied` if this process is root's, and a link of the chain is another user's. A directory on
@@ -138,6 +138,31 @@ mod tests {
         }
         lchown(at("etc"), OTHER_USER, None).unwrap();
         assert_eq!(follow_links(&at("own/file")).unwrap(), at("own/file"));
+    }
+
+    #[test]
+    #[cfg(target_os = "linux")]
+    fn root_follows_no_link_that_another_user_swaps_in_during_the_check() {
+        use rustix::fs::{CWD, RenameFlags, renameat_with};
+        if !User::current().is_superuser() {
+            return;
+        }
+        let dir = tempfile::tempdir().unwrap();
+        let at = |name: &str| dir.path().join(name);
+        fs::write(at("victim"), "root's").unwrap();
+        fs::write(at("file"), "").unwrap();
+        plant(at("victim"), &at("link"));
+        std::thread::scope(|scope| {
+            let swapper = scope.spawn(|| {
+                for _ in 0..20_000 {
+                    renameat_with(CWD, at("file"), CWD, at("link"), RenameFlags::EXCHANGE).unwrap();
+                }
+            });
+            while !swapper.is_finished() {
+                let _ = private_options().write(true).truncate(true).open(at("file"));
+            }
+        });
+        assert_eq!(fs::read(at("victim")).unwrap(), b"root's");
     }
 
     #[test]

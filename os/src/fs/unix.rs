@@ -15,17 +15,26 @@ const PRIVATE_FILE: u32 = 0o600;
 const PRIVATE_DIR: u32 = 0o700;
 
 pub(super) fn open_private(path: &Path, mut options: OpenOptions, creation: CreateMode) -> io::Result<File> {
-    // `NOFOLLOW` refuses a link that appears after the check.
-    let flags = match path.is_symlink() {
-        true => super::follow_links(path).map(|_| OFlags::empty())?,
-        false => OFlags::NOFOLLOW,
+    // A new file replaces no link, not even one without a target.
+    let path = match creation != CreateMode::New && path.is_symlink() {
+        true => super::follow_links(path)?,
+        false => path.to_owned(),
     };
+    // `NOFOLLOW` refuses a link that appears after the check.
+    let flags = if is_descriptor_link(&path) { OFlags::empty() } else { OFlags::NOFOLLOW };
     options
         .custom_flags(flags.bits().cast_signed())
         .mode(PRIVATE_FILE)
         .create(creation == CreateMode::IfMissing)
         .create_new(creation == CreateMode::New)
         .open(path)
+}
+
+/// Whether `path` is the kernel's link to an open file, such as a pipe. No user can put a link there.
+fn is_descriptor_link(path: &Path) -> bool {
+    let dir = path.parent().and_then(Path::to_str).unwrap_or_default();
+    let process = dir.strip_prefix("/proc/").and_then(|dir| dir.strip_suffix("/fd"));
+    dir == "/dev/fd" || process.is_some_and(|process| !process.contains('/'))
 }
 
 pub(super) fn create_private_dir(path: &Path) -> io::Result<()> {
