@@ -118,6 +118,15 @@ async fn record_put_on_one_member_is_readable_on_all() {
         .await
         .exits(1)
         .assert_stderr("try: chinwag -n alpha dht get from/alpha");
+    // Among many long keys only a few are compared, and those must be the nearest.
+    let long_key = |number: usize| format!("{number:02}/{}", "k".repeat(200));
+    for number in 0..20 {
+        env.run(&format!("-n alpha dht put {} v", long_key(number))).await.exits(0);
+    }
+    for number in [3, 11, 17] {
+        let output = env.run(&format!("-n alpha dht get {}x", long_key(number))).await.exits(1);
+        output.assert_stderr(&format!("dht get {}\n", long_key(number)));
+    }
     env.run("-n alpha dht put k v --wait 9").await.exits(2);
     env.run("-n alpha dht put fruit v").await.exits(4).assert_stderr("set");
 }

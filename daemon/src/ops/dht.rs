@@ -25,6 +25,7 @@ use chinwag_os::hints::quote;
 use lookup::Routing;
 use owners::Owners;
 use request::{ask_routed, no_such_record};
+use std::cmp::Reverse;
 
 /// The longest time to live of a record: a hundred years. A longer value is assumed to be a typing error.
 const TTL_MS_MAX: u64 = 100 * 366 * 24 * 3_600 * 1_000;
@@ -109,7 +110,7 @@ pub(crate) async fn cell(state: &State, key: &str, query: DhtCellQuery) -> Resul
 
 /// The error for a missing DHT cell. It suggests a similar key among the local records.
 async fn no_such_cell(engine: &Engine, key: &Key) -> Result<Failure, Failure> {
-    let candidates: Vec<Key> = engine
+    let mut candidates: Vec<Key> = engine
         .query(|node, _, _| {
             let entries = node.dht().store().after(None).take(SCAN_RECORDS_MAX);
             let live = entries.filter(|(_, entry, _)| !entry.is_tombstone());
@@ -120,6 +121,10 @@ async fn no_such_cell(engine: &Engine, key: &Key) -> Result<Failure, Failure> {
             .collect()
         })
         .await?;
+    // Records are in the order of their hashes, and only the first candidates are compared.
+    let common_prefix =
+        |other: &Key| other.as_str().bytes().zip(key.as_str().bytes()).take_while(|(a, b)| a == b).count();
+    candidates.sort_by_cached_key(|other| Reverse(common_prefix(other)));
     let failure = no_such_record(&RecordKey::Cell(key.clone()));
     Ok(match most_similar(key.as_str(), candidates.into_iter()) {
         Some(similar) => failure.hint(format!("chinwag dht get {}", quote(similar))),
