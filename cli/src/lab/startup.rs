@@ -8,7 +8,7 @@ use chinwag_api::{NodeEvent, from_json};
 
 /// The events that a start still causes after the members agree. Those after `converged` occur on a busy
 /// machine, or with the data of an earlier lab.
-const START_EVENTS: [&str; 13] = [
+const START_EVENTS: [&str; 12] = [
     "daemon.started",
     "self.joined",
     "member.joined",
@@ -21,8 +21,9 @@ const START_EVENTS: [&str; 13] = [
     "member.tagged",
     "sync.done",
     "handoff.done",
-    "snapshot.taken",
 ];
+/// Later, such an event has another cause, such as a tag that the user has set.
+const START_EVENTS_WINDOW_MS: u64 = 60_000;
 
 pub(super) enum StartupFilter {
     /// Nothing has happened since the members agreed.
@@ -37,7 +38,9 @@ impl StartupFilter {
     pub(super) fn admit(&mut self, line: &str) -> bool {
         let StartupFilter::Hiding { agreed_unix_ms } = *self else { return true };
         let Ok(event) = from_json::<NodeEvent>(line.as_bytes()) else { return true };
-        if event.at_unix_ms < agreed_unix_ms || START_EVENTS.contains(&event.event.as_str()) {
+        let window_ms = if START_EVENTS.contains(&event.event.as_str()) { START_EVENTS_WINDOW_MS } else { 0 };
+        // A timer takes the first snapshot, minutes after the start.
+        if event.at_unix_ms < agreed_unix_ms + window_ms || event.event == "snapshot.taken" {
             return event.level == Level::Error;
         }
         *self = StartupFilter::Showing;
@@ -62,6 +65,13 @@ mod tests {
         assert!(filter.admit(&line(950, "warn", "member.suspect")));
         assert!(filter.admit(&line(960, "info", "member.alive")));
         assert!(filter.admit(&line(970, "info", "converged")));
+    }
+
+    #[test]
+    fn an_event_long_after_the_start_is_not_taken_for_a_part_of_it() {
+        let mut filter = StartupFilter::Hiding { agreed_unix_ms: 100 };
+        assert!(!filter.admit(&line(100 + START_EVENTS_WINDOW_MS, "info", "snapshot.taken")));
+        assert!(filter.admit(&line(100 + START_EVENTS_WINDOW_MS, "info", "member.tagged")));
     }
 
     #[test]
