@@ -23,8 +23,10 @@ pub struct NodeId([u8; 32]);
 impl Ord for NodeId {
     #[inline]
     fn cmp(&self, other: &Self) -> Ordering {
-        let half = |id: &NodeId, at: usize| u128::from_be_bytes(id.0.as_chunks().0[at]);
-        half(self, 0).cmp(&half(other, 0)).then_with(|| half(self, 1).cmp(&half(other, 1)))
+        // Not `as_chunks`: its checks took a third of the time of membership's unoptimised tests.
+        let high = |id: &NodeId| u128::from_be_bytes(*id.0.first_chunk().expect("16 of 32 bytes"));
+        let low = |id: &NodeId| u128::from_be_bytes(*id.0.last_chunk().expect("16 of 32 bytes"));
+        high(self).cmp(&high(other)).then_with(|| low(self).cmp(&low(other)))
     }
 }
 

@@ -101,7 +101,8 @@ impl Sketch {
     /// The first `len` symbols of the empty set, at most [`SKETCH_SYMBOLS_MAX`]. Only sketches with equal
     /// keys can be compared. The key must be unknown to an attacker that can choose items.
     pub fn new(key: [u8; 16], len: usize) -> Self {
-        Sketch { keyed: KeyedHasher::new(key), symbols: vec![Symbol::EMPTY; len.min(SKETCH_SYMBOLS_MAX)] }
+        // `repeat` copies blocks. In an unoptimised build `vec!` clones each symbol.
+        Sketch { keyed: KeyedHasher::new(key), symbols: [Symbol::EMPTY].repeat(len.min(SKETCH_SYMBOLS_MAX)) }
     }
 
     /// Adds an item. O(log len): one hash, and about 2 ln(len) symbols.
