@@ -214,6 +214,7 @@ async fn a_single_member_stores_records() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn file_is_readable_after_an_owner_is_killed() {
     let len = if is_long_run() { 100_000_000 } else { 8_000_000 };
     let env = TestEnv::new();

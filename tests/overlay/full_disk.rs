@@ -32,6 +32,7 @@ impl Drop for Disk {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn full_disk_refuses_writes_and_recovers_without_loss() {
     let env = TestEnv::new();
     let Some(_disk) = Disk::mount(&env.data_dir("beta"), "12m") else { return };

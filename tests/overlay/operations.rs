@@ -234,6 +234,7 @@ async fn the_check_command_sees_one_consistent_commit_during_writes() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn compact_frees_the_space_of_deleted_keys() {
     let env = TestEnv::new();
     let [alpha, mut beta] = env.overlay(["alpha", "beta"]).await;

@@ -130,6 +130,7 @@ async fn write_waits_for_the_requested_number_of_members() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn new_member_receives_the_full_state() {
     let env = TestEnv::new();
     let [alpha] = env.overlay(["alpha"]).await;

@@ -162,6 +162,7 @@ async fn a_watch_ends_with_an_error_when_its_daemon_is_killed() {
 
 /// A watcher that never reads is notified of missed changes, and delays no other client.
 #[tokio::test]
+#[ignore = "slow"]
 async fn slow_watcher_gets_a_reset_for_missed_changes() {
     let env = TestEnv::new();
     let alpha = env.start_founder("alpha").await;

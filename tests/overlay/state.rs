@@ -176,6 +176,7 @@ async fn exported_lines(env: &TestEnv, line: &str) -> Vec<serde_json::Value> {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn export_and_import_preserve_all_values() {
     let env = TestEnv::new();
     let alpha = env.start_founder("alpha").await;

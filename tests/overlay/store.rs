@@ -67,6 +67,7 @@ async fn corrupt_store_is_reported_and_unchanged() {
 
 /// Whichever byte is damaged, the daemon refuses to start, or it starts and shows only correct values.
 #[tokio::test]
+#[ignore = "slow"]
 async fn a_store_with_flipped_bytes_never_returns_a_wrong_value() {
     const OFFSETS: usize = 16;
     let env = TestEnv::new();

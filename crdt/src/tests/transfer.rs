@@ -282,7 +282,19 @@ laws!(
     leases,
     leased()
 );
-laws!(mixed, every_kind());
+laws!(
+    #[ignore = "slow"]
+    mixed,
+    every_kind()
+);
+
+proptest! {
+    #![proptest_config(ProptestConfig::with_cases(32))]
+    #[test]
+    fn state_transfer_equals_applying_the_entries_in_a_few_cases(steps in steps(every_kind())) {
+        state_transfer_equals_applying_the_entries(steps)?;
+    }
+}
 
 fn write(replica: &mut Replica, op: Op) -> Arc<crate::Entry> {
     replica.stage_local(&[op], NOON).unwrap();

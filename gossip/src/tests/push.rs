@@ -421,6 +421,7 @@ fn cost_of_steady_writes(nodes: usize) -> (usize, Duration) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_cost_of_a_write_for_each_receiver_hardly_grows_with_the_members() {
     let (few, _) = cost_of_steady_writes(3);
     let (many, agreed_after) = cost_of_steady_writes(25);

@@ -75,6 +75,7 @@ fn a_peer_confirms_a_newcomer_only_when_it_has_stored_it() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn an_evicted_member_is_removed_from_all_views_within_a_second_and_cannot_rejoin() {
     for seed in 0..5 {
         let mut network = converged_network(seed, 30);

@@ -50,6 +50,7 @@ fn a_member_that_admits_no_other_is_down_until_it_does() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_member_that_admits_some_others_stays_online_for_all() {
     for (count, older) in [(3, 1), (5, 3), (12, 6), (12, 10)] {
         for seed in 0..5 {

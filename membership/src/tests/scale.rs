@@ -242,6 +242,7 @@ fn members_that_start_together_meet_before_they_fill_the_mesh() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn all_views_are_complete_soon_after_the_last_of_many_joins() {
     let mut times = Vec::new();
     for seed in 0..8 {

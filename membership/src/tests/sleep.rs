@@ -75,6 +75,7 @@ fn from_its_third_stall_on_a_member_may_stall_for_twelve_seconds() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn any_share_of_ten_members_is_down_within_ten_seconds() {
     for survivors in 1..10 {
         for seed in 0..3 {

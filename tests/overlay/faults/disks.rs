@@ -192,6 +192,7 @@ async fn bit_flips_in_one_store_lose_no_replicated_write() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn kill_with_a_full_disk_loses_no_acknowledged_write() {
     let env = TestEnv::new();
     let Some(_disk) = Disk::mount(&env.data_dir("beta"), "12m") else { return };

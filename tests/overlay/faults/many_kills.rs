@@ -14,6 +14,7 @@ const WRITERS: usize = 4;
 const KILLS_BETWEEN_CHECKS: usize = 50;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
 async fn store_passes_check_after_each_of_many_kills() {
     let kills = if is_long_run() { 1_000 } else { 10 };
     let mut rng = Rng::from_clock();

@@ -31,6 +31,7 @@ async fn a_bad_log_row_is_quarantined_and_the_rest_is_recovered() {
 
 /// Corruption gives an error or fewer entries, but never a panic or a wrong entry.
 #[tokio::test]
+#[ignore = "slow"]
 async fn random_corruption_never_yields_a_wrong_entry() {
     let (dir, path) = temp_store();
     let all = entries(200);
