@@ -23,7 +23,8 @@ pub enum Exit {
     Timeout = 5,
     /// The condition of a conditional write is false, so nothing was written.
     Unmet = 6,
-    /// A DHT record was not found, but members that may have the record could not be asked.
+    /// The answer is unknown: members that may have a record could not be asked,
+    /// or this member has lost data.
     Inconclusive = 7,
     /// A bug in chinwag.
     Bug = 70,
@@ -51,6 +52,7 @@ pub enum Kind {
     /// The key has no cell.
     NoSuchKey,
     /// A record or element of the DHT was not found, but members that may have it could not be asked.
+    /// Or damage to this member's disk may have changed the answer.
     Inconclusive,
     /// No member has this name or id.
     NoSuchMember,
@@ -88,6 +90,8 @@ pub enum Kind {
     Incompatible,
     /// The disk refuses writes; `because` has the reason.
     Storage,
+    /// A database in the data directory has wrong bytes. A start of the daemon repairs it.
+    Damaged,
     /// Too many requests are waiting; try again.
     Busy,
     /// The daemon belongs to no overlay yet.
@@ -156,6 +160,7 @@ impl Kind {
         (Kind::Overflow, Exit::Refused, 409),
         (Kind::Incompatible, Exit::Refused, 502),
         (Kind::Storage, Exit::Refused, 507),
+        (Kind::Damaged, Exit::Refused, 507),
         (Kind::Busy, Exit::Refused, 503),
         (Kind::NoOverlay, Exit::Refused, 409),
         (Kind::HasOverlay, Exit::Refused, 409),

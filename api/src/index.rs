@@ -79,6 +79,7 @@ const ENDPOINTS: &[(&str, &str, &str, &str)] = &[
     ("GET", paths::DOCTOR, "", "checks the daemon and its machine for problems"),
     ("GET", paths::CHECK, "", "verifies the store on disk"),
     ("POST", paths::COMPACT, "", "compacts the store"),
+    ("POST", paths::ACCEPT_LOSS, "", "continues without lost data"),
     ("POST", paths::SNAPSHOT, "", "writes all keys to a snapshot"),
     ("GET", paths::HEALTHZ, "", "200 if the daemon can do its work, else 503"),
     ("GET", paths::READYZ, "", "200 if the daemon can serve clients, else 503"),

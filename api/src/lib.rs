@@ -45,6 +45,7 @@
 //! | `GET /v1/doctor` | [`Doctor`] |
 //! | `GET /v1/check?blobs` | [`Check`] |
 //! | `POST /v1/compact` | [`Compacted`] |
+//! | `POST /v1/accept-loss` | [`LossAccepted`] |
 //! | `POST /v1/snapshot` | [`SnapshotTaken`] |
 //! | `GET /v1/grants` | [`Grants`] |
 //! | `POST /v1/grants` [`GrantRequest`] | [`GrantRow`] |
@@ -95,6 +96,7 @@ mod kad;
 pub mod lab;
 pub mod leave;
 pub mod lines;
+pub mod loss;
 pub mod member;
 pub mod overlay;
 pub mod paths;
@@ -147,6 +149,7 @@ pub use index::{Endpoint, Index};
 pub use kad::{DhtBucket, DhtBucketMember, DhtBuckets, DhtLookup, DhtLookupStep, LookupCause};
 pub use lab::LabCut;
 pub use leave::{LeaveReply, LeaveRequest, PendingHandoff};
+pub use loss::{AcceptLossQuery, LossAccepted};
 pub use member::{FormerMember, Member, MemberState, Members, MembersQuery, RemovalReason, Via};
 pub use overlay::{
     InitReply, InitRequest, InviteReply, InviteRequest, Inviter, JoinReply, JoinRequest, Overlay, StopReply,

@@ -67,6 +67,8 @@ pub const EVICT: &str = "/v1/evict";
 pub const DIFF: &str = "/v1/diff";
 /// `GET`, followed by the escaped key and each escaped field name as path segments: [`Trace`](crate::Trace).
 pub const TRACE: &str = "/v1/trace";
+/// `POST`: [`LossAccepted`](crate::LossAccepted).
+pub const ACCEPT_LOSS: &str = "/v1/accept-loss";
 /// `POST`: [`Compacted`](crate::Compacted).
 pub const COMPACT: &str = "/v1/compact";
 /// `POST`: [`SnapshotTaken`](crate::SnapshotTaken).

@@ -90,6 +90,7 @@ schemas! {
     crate::Grants => "chinwag.grants/1",
     crate::Trace => "chinwag.trace/1",
     crate::Check => "chinwag.check/1",
+    crate::LossAccepted => "chinwag.loss_accepted/1",
     crate::Compacted => "chinwag.compacted/1",
     crate::SnapshotTaken => "chinwag.snapshot/1",
     crate::Health => "chinwag.health/1",

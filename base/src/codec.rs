@@ -46,6 +46,12 @@ pub fn encode_into<T: Serialize>(value: &T, bytes: &mut Vec<u8>) {
         .expect("a value encodes, because none of our types refuses to");
 }
 
+/// Decodes the value at the start of `bytes`, and returns it with its length. It is for a search in a damaged
+/// file, where most offsets have no value, so it builds no error.
+pub fn decode_prefix<T: DeserializeOwned>(bytes: &[u8]) -> Option<(T, usize)> {
+    decode_with_memory_limit::<{ 8 * 4_194_304 }, T>(bytes).ok()
+}
+
 /// Decodes a value that fills `bytes` exactly, which must not exceed `LIMIT`. Memory use is proportional to
 /// the input (the size of the decoded values, up to doubled while a list grows),
 /// regardless of encoded lengths.

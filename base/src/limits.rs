@@ -390,6 +390,9 @@ pub const FREE_BYTES_MIN: u64 = 1024 * 1024;
 /// Times that one daemon restarts with a higher generation because a peer remembers a later generation of it.
 /// A daemon that needs more restarts is competing with a running copy of its data directory.
 pub const GENERATION_RAISES_MAX: usize = 3;
+/// Times that one daemon replaces a database on which a write has failed, and continues.
+/// Each time leaves a damaged file, and a disk that keeps damaging them needs an operator.
+pub const DATABASE_REWRITES_MAX: usize = 3;
 /// Arrival times of expiring values that are stored on disk; one generation needs a few hundred at most.
 /// A value without a stored arrival time counts its ttl from the start of the process.
 pub const LEASE_ARRIVALS_MAX: usize = 32_768;

@@ -1,6 +1,6 @@
 //! The durable form of a replica: a checkpoint, and the log rows after it.
 
-use crate::{Bundle, Clock, Dot, Part, Session, Slice, TransferContext};
+use crate::{Bundle, Clock, Dot, Loss, Part, Session, Slice, TransferContext};
 use chinwag_base::{Digest, Key};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
@@ -50,6 +50,7 @@ pub struct Checkpoint<Cells = Vec<(Key, Vec<Part>)>> {
     pub pending_removals: Vec<(Dot, Key)>,
     /// Keys of damaged, unrepaired cells.
     pub damaged: BTreeSet<Key>,
+    pub loss: Loss,
     /// Cells by key, each with all its parts. A cell without parts is deleted.
     pub cells: Cells,
 }
@@ -58,7 +59,7 @@ impl<Cells> Checkpoint<Cells> {
     /// Replaces the cells of the checkpoint.
     pub fn with<Others>(self, cells: Others) -> Checkpoint<Others> {
         let Checkpoint { position, clock, session, unsettled, protocol_min, digest, .. } = self;
-        let Checkpoint { pending_removals, damaged, .. } = self;
+        let Checkpoint { pending_removals, damaged, loss, .. } = self;
         Checkpoint {
             position,
             clock,
@@ -68,6 +69,7 @@ impl<Cells> Checkpoint<Cells> {
             digest,
             pending_removals,
             damaged,
+            loss,
             cells,
         }
     }

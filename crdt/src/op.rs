@@ -80,6 +80,10 @@ impl Op {
         self.split_conditions_and_lease().2
     }
 
+    pub fn has_condition(&self) -> bool {
+        !self.split_conditions_and_lease().0.is_empty()
+    }
+
     /// Whether an absent target is not an error.
     pub(crate) fn allows_absent(&self) -> bool {
         match self {

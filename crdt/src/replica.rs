@@ -20,8 +20,8 @@ use crate::staging::Staging;
 use crate::store::{CellStore, CellStoreBuilder};
 use crate::transfer::{Extent, Session, Slice, TransferContext};
 use crate::{
-    Bundle, Change, ChangeKind, Checkpoint, Clock, Dot, Effect, Entry, Hlc, HlcClock, KeyContent, Op,
-    OpError, Outcome, Refusal, Replaced, Row, Signer,
+    Bundle, Change, ChangeKind, Checkpoint, Clock, Dot, Effect, Entry, Hlc, HlcClock, KeyContent, Loss, Op,
+    OpError, Outcome, Part, Refusal, Replaced, Row, Signer,
 };
 use chinwag_base::limits::{
     BATCH_OPS_MAX, CLOCK_GAPS_MAX, ENTRY_BYTES_MAX, GENERATIONS_MAX, STAGED_BYTES_MAX, STAGED_ENTRIES_MAX,
@@ -61,6 +61,7 @@ pub struct Replica {
     recovered: u64,
     /// Whether a log row after the recovered checkpoint was damaged.
     has_lost_rows: bool,
+    loss: Loss,
     /// Memory limit for local writes; received entries and local removals are accepted up to twice the limit.
     /// Beyond that nothing is accepted, and this replica falls behind until values are deleted.
     bytes_max: usize,
@@ -102,6 +103,7 @@ impl Replica {
             unsettled: false,
             recovered: 0,
             has_lost_rows: false,
+            loss: Loss::default(),
             bytes_max: STATE_BYTES_MAX,
             protocol_min: 0,
             common_protocol: PROTOCOL_VERSION,
@@ -522,6 +524,17 @@ impl Replica {
 
     /// The changes since the last checkpoint, as of the last commit.
     pub fn checkpoint(&mut self) -> Checkpoint {
+        let cells = self.cells.take_changes();
+        self.checkpoint_with(cells)
+    }
+
+    /// A checkpoint with all cells, for a new store.
+    pub fn full_checkpoint(&self) -> Checkpoint {
+        let cells = self.cells.range(..).map(|(key, cell)| (key.clone(), cell.parts().collect()));
+        self.checkpoint_with(cells.collect())
+    }
+
+    fn checkpoint_with(&self, cells: Vec<(Key, Vec<Part>)>) -> Checkpoint {
         Checkpoint {
             position: self.log.last(),
             clock: self.clock.clone(),
@@ -531,7 +544,8 @@ impl Replica {
             digest: Some(self.digest()),
             pending_removals: self.cells.pending_removals().to_vec(),
             damaged: self.cells.damaged().clone(),
-            cells: self.cells.take_changes(),
+            loss: self.loss.clone(),
+            cells,
         }
     }
 
@@ -546,6 +560,11 @@ impl Replica {
         replica.recover_checkpoint(checkpoint);
         for (position, row) in rows {
             replica.replay(position, row);
+        }
+        let loss = &mut replica.loss;
+        loss.has_lost_rows |= replica.has_lost_rows;
+        if replica.has_lost_rows || loss.is_incomplete() && loss.noticed_by.is_none() {
+            loss.noticed_by = Some(me.generation);
         }
         replica
     }
@@ -562,6 +581,7 @@ impl Replica {
         self.session = checkpoint.session;
         self.unsettled = checkpoint.unsettled;
         self.protocol_min = checkpoint.protocol_min;
+        self.loss = checkpoint.loss;
         let newest =
             self.cells.load(checkpoint.cells.into(), &checkpoint.pending_removals, checkpoint.damaged);
         self.hlc.recover(newest);
@@ -602,6 +622,8 @@ impl Replica {
                 // ones may extend the clock.
                 self.has_lost_rows = true;
                 self.abort_transfer();
+                // The next checkpoint must include this row, or each start would notice the loss again.
+                self.log.skip_to(position + 1);
                 return false;
             }
         }
@@ -625,6 +647,26 @@ impl Replica {
         let is_new = self.recover(bundle);
         self.log.skip_to(position + 1);
         is_new
+    }
+}
+
+/// Known losses. (The module `loss` explains them.) A change is durable with the next checkpoint.
+impl Replica {
+    pub fn loss(&self) -> &Loss {
+        &self.loss
+    }
+
+    /// Ends the incomplete state. Cells in quarantine stay there, so they never look deleted to a peer.
+    pub fn end_loss(&mut self) {
+        self.loss.keys.clear();
+        self.loss.has_lost_rows = false;
+    }
+
+    /// Forgets the losses that have ended, so that the chunks of files without a name can be collected.
+    pub fn forget_loss(&mut self) {
+        if !self.loss.is_incomplete() {
+            self.loss = Loss::default();
+        }
     }
 }
 

@@ -14,6 +14,7 @@ pub(crate) mod health;
 mod listen;
 mod recovery;
 mod registration;
+mod repair;
 pub(crate) mod services;
 mod slots;
 mod state;
@@ -21,20 +22,20 @@ mod supervisor;
 
 pub(crate) use command::{Command, EngineError, ReplicaSummary, StopMode, StopReason, stopping};
 pub(crate) use deferred::DeferredAddresses;
-pub(crate) use recovery::check_files;
+pub(crate) use recovery::{check_files, check_grant};
 pub(crate) use slots::Slots;
 pub(crate) use state::State;
 pub(crate) use supervisor::Supervisor;
 
 use crate::config::{Config, Listen};
 use crate::events::history::Recorder;
-use crate::events::{LogEvent, Reporter};
+use crate::events::{EventSink, LogEvent, Reporter};
 use crate::net::kad::{self, BlobStore};
 use crate::net::nat::ExternalAddresses;
 use crate::net::transport::{Network, PeerClocks};
 use crate::store::ages::AgesFile;
 use crate::store::data_dir::Credentials;
-use crate::store::dht::{self as records, RecordStorage};
+use crate::store::dht::RecordStorage;
 use crate::store::members::MembersWriter;
 use crate::store::state::{self as storage, OpenInvite, Opened, PendingWriter, Storage, Store};
 use authorizer::Authorizer;
@@ -54,6 +55,7 @@ pub(crate) use gauges::Gauges;
 use health::{Problem, ProblemKind, RESTART_HINT, check_disk_hint};
 use recovery::{quarantine_events, thread_start_failure};
 use std::collections::BTreeSet;
+use std::path::PathBuf;
 use std::sync::{Arc, Mutex};
 use std::thread::JoinHandle;
 use std::time::Duration;
@@ -91,6 +93,17 @@ pub(crate) struct Engine {
     /// The storage threads.
     threads: Mutex<Vec<JoinHandle<()>>>,
     kad_gateway: Option<kad::KadGateway>,
+    /// Locked during [`Engine::stop`], so that a second call returns only when the first is done.
+    shutdown: tokio::sync::Mutex<Shutdown>,
+}
+
+/// What [`Engine::stop`] needs to replace damaged databases.
+struct Shutdown {
+    /// Receives the node when the driver ends, unless its state was never loaded.
+    node: oneshot::Receiver<Box<Node>>,
+    dir: PathBuf,
+    events: EventSink,
+    has_rewritten: bool,
 }
 
 impl Engine {
@@ -112,9 +125,14 @@ impl Engine {
 
         // Opening a store creates its missing files, so they are listed first.
         let missing = crate::store::missing::lost_files_at_start(data_dir, credentials.is_some());
-        let Opened { store, generation } =
-            storage::open(&data_dir.store_path(), clock::wall(), rand::random())?;
-        let record_store = records::open(&data_dir.records_path())?;
+        // A link that leads nowhere may be to a disk that isn't mounted, and fails below.
+        let store_path = data_dir.store_path();
+        if credentials.is_some() && missing.iter().any(|(path, _)| *path == store_path && !path.is_symlink())
+        {
+            repair::salvage_store(state, None).await?;
+        }
+        let Opened { store, generation } = storage::open(&store_path, clock::wall(), rand::random())?;
+        let record_store = repair::open_records(state)?;
         let mut reporter =
             Reporter::new(keypair.id(), state.name().clone(), events.clone(), config.log_private);
         let members = match &credentials {
@@ -168,6 +186,9 @@ impl Engine {
         }
 
         let (ages_file, ages) = AgesFile::open(data_dir.ages_path(), clock::now());
+        if let Some(cursor) = ages_file.scrub_cursor() {
+            let _ = commands.try_send(Command::Input(chinwag_dht::Input::ResumeScrub(cursor).into()));
+        }
         // The node begins without its keys, so that it answers pings while a large state is read.
         let recovered = chinwag_node::Recovered {
             state: chinwag_gossip::Recovered::default(),
@@ -215,11 +236,17 @@ impl Engine {
             progress: driver_progress.clone(),
         };
         let (report_stop, stopped) = watch::channel(None);
+        let (return_node, node) = oneshot::channel();
         tasks.spawn("driver", async move {
-            let reason = driver::run(parts).await;
+            let (reason, node) = driver::run(parts).await;
+            if let Some(node) = node {
+                let _ = return_node.send(Box::new(node));
+            }
             let _ = report_stop.send(Some(reason));
         });
 
+        let dir = data_dir.path().to_owned();
+        let shutdown = Shutdown { node, dir, events: events.clone(), has_rewritten: false };
         let engine = Engine {
             keypair,
             // Only a member has the members file.
@@ -241,6 +268,7 @@ impl Engine {
             tasks,
             threads: Mutex::new(record_threads.into_iter().collect()),
             kad_gateway,
+            shutdown: shutdown.into(),
         };
         // The seed is dialled before the load, so that both proceed at the same time.
         if let Some((peer, addresses)) = seed {
@@ -282,6 +310,7 @@ impl Engine {
             Failure::new(Kind::Internal, "the recovery of the state panicked").because(e.to_string())
         })??;
         lock(&self.threads).push(jobs.start(store).map_err(thread_start_failure)?);
+        lock(&self.gauges).loss = health::describe_loss(gossip.replica().loss());
         let damage = quarantine_events(&bad_rows).collect();
         // If the driver has stopped meanwhile, `stopped` reports the reason, so the send error is ignored.
         let _ = self.commands.send(Command::Recover(gossip, damage)).await;
@@ -435,6 +464,11 @@ impl Engine {
         }
     }
 
+    /// Whether the node has lost state, and has neither caught up with its peers nor accepted the loss.
+    pub(crate) fn is_incomplete(&self) -> bool {
+        lock(&self.gauges).loss.is_some()
+    }
+
     /// Whether the member list is complete, and a peer has confirmed it since the start.
     pub(crate) fn has_exchanged_views(&self) -> bool {
         lock(&self.gauges).has_exchanged_views
@@ -529,8 +563,10 @@ impl Engine {
             .map_or(Ok(()), |stuck| Err(Failure::new(Kind::Timeout, stuck.message()).hint(RESTART_HINT)))
     }
 
-    /// Stops the node, and returns when the stores are closed.
+    /// Stops the node, and returns when the stores are closed. A database that is damaged on the disk is
+    /// written anew first, because the node may have the only good copy.
     pub(crate) async fn stop(&self, mode: StopMode) -> StopReason {
+        let mut shutdown = self.shutdown.lock().await;
         if let Some(gateway) = &self.kad_gateway {
             gateway.close().await;
         }
@@ -547,7 +583,19 @@ impl Engine {
             }
         };
         let _ = tokio::task::spawn_blocking(join_all).await;
+        if let Ok(node) = shutdown.node.try_recv() {
+            let dir = shutdown.dir.clone();
+            let events = shutdown.events.clone();
+            let rewrite = move || repair::rewrite_damaged(&dir, &node, &events);
+            shutdown.has_rewritten = tokio::task::spawn_blocking(rewrite).await.unwrap_or_default();
+        }
         reason
+    }
+
+    /// Stops a node that has failed. Returns whether a damaged database was the cause, and is replaced now.
+    pub(crate) async fn repair_after_failure(&self) -> bool {
+        self.stop(StopMode::Stop).await;
+        self.shutdown.lock().await.has_rewritten
     }
 
     pub(crate) fn has_stopped(&self) -> bool {

@@ -7,6 +7,7 @@ mod health;
 mod hook;
 mod pending_join;
 mod rendezvous;
+mod repair;
 mod runtime_dir;
 mod services;
 mod snapshots;
@@ -38,6 +39,8 @@ pub(crate) fn spawn_all(
     tasks.spawn("history", state.history().clone().persist());
     tasks.spawn("backlog", state.events().clone().persist());
     tasks.spawn("unsent", unsent::review(state.clone(), joined.seed().is_some()));
+    tasks.spawn("databases", repair::watch_databases(state.clone()));
+    tasks.spawn("repair", repair::finish(state.clone()));
     tasks.spawn("adoption", adoption::run(state.clone()));
     if let Some(dir) = config.runtime_dir.clone() {
         tasks.spawn("runtime-entry", runtime_dir::publish(state.clone()));

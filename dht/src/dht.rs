@@ -3,6 +3,7 @@
 
 use crate::context::{Context, LoadPurpose};
 use crate::coordinator::{Coordinator, LocalRequest};
+use crate::distance::Id;
 use crate::handoff::{Comparison, Handoff};
 use crate::handoff_check::{HandoffCheck, HandoffProgress};
 use crate::index_entry::IndexEntry;
@@ -69,6 +70,11 @@ impl Dht {
     /// which the driver stores for the next process.
     pub fn ages(&self, now: Moment) -> Ages {
         self.owner.ages(&self.cx, now)
+    }
+
+    /// The last record that the scrub has visited, which the driver stores for the next process.
+    pub fn scrub_cursor(&self) -> Option<Id> {
+        self.owner.scrub_cursor()
     }
 
     /// The records on this node.
@@ -215,6 +221,20 @@ impl Core for Dht {
             }
             Input::Pins(states) => owner.set_pin_states(states),
             Input::DiskSpace { usable_bytes } => owner.set_disk_space(usable_bytes),
+            Input::BlobDisk { is_present } => {
+                let has_returned = is_present && owner.store().is_blob_disk_absent();
+                owner.set_blob_disk(is_present);
+                // The handoffs that have failed meanwhile begin again.
+                if has_returned {
+                    self.on_blob_owners_changed();
+                }
+            }
+            Input::ResumeScrub(cursor) => owner.set_scrub_cursor(cursor),
+            Input::Scrub(id) => {
+                if cx.can_load() {
+                    cx.load(id, LoadPurpose::Scrub);
+                }
+            }
             Input::Unindexed(blobs) => owner.set_unindexed(blobs),
             Input::Adopt { request, blob, pin } => {
                 let record = Record::blob(blob, pin.replica.node, cx.wall()).pinned(pin).validate(cx.wall());

@@ -128,6 +128,16 @@ pub enum Input {
         /// Bytes that further blobs may take; negative if the blobs should shrink.
         usable_bytes: i64,
     },
+    /// Whether the disk of the blobs can be reached; assumed until this input says otherwise. While it is
+    /// absent, the node neither accepts, serves nor deletes a blob, and keeps its index.
+    BlobDisk {
+        is_present: bool,
+    },
+    /// Makes the scrub continue after this record: the [`Dht::scrub_cursor`](crate::Dht::scrub_cursor) of an
+    /// earlier process.
+    ResumeScrub(Id),
+    /// Checks this blob now, and repairs it if it is damaged. Ignored while too many blobs are being read.
+    Scrub(Id),
     /// The blobs that the disk has without an index entry, with their sizes.
     /// They take room until they are stored or deleted.
     Unindexed(BTreeMap<Id, usize>),

@@ -74,6 +74,10 @@ impl Owner {
         self.store.set_disk_space(usable_bytes);
     }
 
+    pub(crate) fn set_blob_disk(&mut self, is_present: bool) {
+        self.store.set_blob_disk(is_present);
+    }
+
     pub(crate) fn set_unindexed(&mut self, blobs: BTreeMap<Id, usize>) {
         self.store.set_unindexed(blobs);
     }
@@ -92,7 +96,9 @@ impl Owner {
     pub(crate) fn on_tick(&mut self, cx: &mut Context) -> Vec<DigestChange> {
         if self.scrub_at <= cx.now() {
             self.scrub_at = cx.now() + cx.config().scrub_every;
-            self.scrub(cx);
+            if !self.store.is_blob_disk_absent() {
+                self.scrub(cx);
+            }
         }
         let expired = self.expiry.on_tick(cx, &mut self.store);
         expired.staged.into_iter().for_each(|id| self.commits.enqueue(id));
@@ -146,6 +152,8 @@ impl Owner {
         // A leaving node accepts only blob repairs, which restore a copy that it must still hand off.
         let result = if members.is_leaving() && !matches!(source, PutSource::BlobRepair) {
             Err(Refusal::Leaving)
+        } else if delta.is_none() && self.store.is_blob_disk_absent() {
+            Err(absent_disk_refusal())
         } else if self.commits.is_full() {
             Err(Refusal::Busy)
         } else {
@@ -230,6 +238,10 @@ impl Owner {
     }
 }
 
+fn absent_disk_refusal() -> Refusal {
+    Refusal::Disk(Text::new("the disk of its chunks is absent"))
+}
+
 /// The reply to a durable put: it includes the stored cell if that has values that the put's `delta` hadn't
 /// seen.
 fn put_result(stored: Option<&Arc<IndexEntry>>, delta: Option<&Cell>) -> PutResult {
@@ -256,6 +268,9 @@ impl Owner {
         let entry =
             if want == Want::Verified { self.store.held(&id) } else { self.store.get(&id, cx.wall()) };
         let Some(entry) = entry else { return Some(GetResult::Absent) };
+        if entry.cell().is_none() && self.store.is_blob_disk_absent() {
+            return Some(GetResult::Refused(absent_disk_refusal()));
+        }
         // A tombstone is sent whole: it is small, and a find must be able to report the record as deleted.
         if want == Want::Digest && !entry.is_tombstone() {
             return Some(GetResult::Digest(entry.digest()));
@@ -297,6 +312,14 @@ impl Owner {
                 (GetResult::Absent, Some(DamagedBlob { entry, change }))
             }
         }
+    }
+
+    pub(crate) fn scrub_cursor(&self) -> Option<Id> {
+        self.scrub_cursor
+    }
+
+    pub(crate) fn set_scrub_cursor(&mut self, cursor: Id) {
+        self.scrub_cursor = Some(cursor);
     }
 
     /// Reads the next blob, to detect disk damage before the blob is needed.

@@ -62,6 +62,9 @@ pub enum PinState {
     /// The file is removed, and the removal can be undone. Owners keep the blobs while they have room, and
     /// don't hand them off.
     Removed,
+    /// Damage to this node's disk may have destroyed the file's name. The node keeps the blobs, and doesn't
+    /// hand them off: other owners would take the pin for released.
+    Nameless,
     /// The file has a name or is being uploaded, or the replica doesn't know the pin yet.
     Held,
 }

@@ -3,7 +3,7 @@
 use crate::context::Context;
 use crate::{Event, Output};
 use chinwag_base::{Key, Moment};
-use chinwag_crdt::Replica;
+use chinwag_crdt::{Loss, Replica};
 use std::time::Duration;
 
 /// Delay before a failed checkpoint is retried. A full disk usually stays full for a while, and small writes
@@ -18,15 +18,23 @@ pub(crate) struct Checkpoints {
     from: Moment,
     /// Whether a checkpoint was requested regardless of the schedule.
     is_requested: bool,
-    /// The keys of the cells in the checkpoint that is being written.
-    writing: Option<Vec<Key>>,
+    /// The keys of the cells, and the loss, in the checkpoint that is being written.
+    writing: Option<(Vec<Key>, Loss)>,
+    /// The loss in the last durable checkpoint.
+    stored_loss: Loss,
 }
 
 impl Checkpoints {
     /// Creates the schedule. A replica that has lost log rows requests a checkpoint at once, so that its
     /// repair survives a restart.
-    pub(crate) fn new(replica: &Replica, now: Moment) -> Self {
-        Checkpoints { logged: 0, from: now, is_requested: replica.has_lost_rows(), writing: None }
+    pub(crate) fn new(replica: &Replica, stored_loss: Loss, now: Moment) -> Self {
+        Checkpoints {
+            logged: 0,
+            from: now,
+            is_requested: replica.has_lost_rows(),
+            writing: None,
+            stored_loss,
+        }
     }
 
     pub(crate) fn request(&mut self) {
@@ -38,30 +46,38 @@ impl Checkpoints {
         !self.is_requested && self.writing.is_none()
     }
 
-    /// Starts a checkpoint on request, or once `checkpoint_rows` entries were logged or cells changed.
+    /// Starts a checkpoint on request, after a change of the loss, or once `checkpoint_rows` entries were
+    /// logged or cells changed.
     pub(crate) fn write_due(&mut self, cx: &mut Context, replica: &mut Replica) {
         if self.writing.is_some() {
             return;
         }
         let logged = replica.logged() - self.logged;
-        let is_requested = std::mem::take(&mut self.is_requested) && logged > 0;
-        let is_due = logged.max(replica.changed_cells() as u64) >= cx.config().checkpoint_rows;
-        // A failed checkpoint isn't retried at once, and one checkpoint per log position is enough.
-        let must_wait = self.from > cx.now() || logged == 0;
+        let has_new_loss = *replica.loss() != self.stored_loss;
+        // Otherwise one checkpoint per log position is enough.
+        let has_news = logged > 0 || has_new_loss;
+        let is_requested = std::mem::take(&mut self.is_requested) && has_news;
+        let is_due =
+            has_new_loss || logged.max(replica.changed_cells() as u64) >= cx.config().checkpoint_rows;
+        // A failed checkpoint isn't retried at once.
+        let must_wait = self.from > cx.now() || !has_news;
         if is_requested || is_due && !must_wait {
             let checkpoint = Box::new(replica.checkpoint());
-            self.writing = Some(checkpoint.cells.iter().map(|(key, _)| key.clone()).collect());
+            let keys = checkpoint.cells.iter().map(|(key, _)| key.clone()).collect();
+            self.writing = Some((keys, checkpoint.loss.clone()));
             self.logged = replica.logged();
             cx.output(Output::Checkpoint { checkpoint, cut: replica.log_floor() });
         }
     }
 
     pub(crate) fn on_written(&mut self) {
-        self.writing = None;
+        if let Some((_, loss)) = self.writing.take() {
+            self.stored_loss = loss;
+        }
     }
 
     pub(crate) fn on_write_failed(&mut self, cx: &mut Context, replica: &mut Replica, why: String) {
-        let keys = self.writing.take().unwrap_or_default();
+        let (keys, _) = self.writing.take().unwrap_or_default();
         cx.event(Event::CheckpointFailed { cells: keys.len(), why });
         replica.checkpoint_failed(keys);
         self.from = cx.now() + RETRY_DELAY;

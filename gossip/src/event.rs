@@ -141,6 +141,18 @@ pub enum Event {
         /// Duration of the transfer.
         after: Duration,
     },
+    /// This process has started with a replica that has lost state.
+    Incomplete {
+        /// The keys whose cells were quarantined.
+        keys: Vec<Key>,
+        /// Whether rows of the log are lost too, so that any key may be affected.
+        has_lost_rows: bool,
+    },
+    /// The replica is no longer incomplete.
+    Complete {
+        /// Whether an operator has accepted the loss. Otherwise the replica has caught up with its peers.
+        is_accepted: bool,
+    },
     /// Cells damaged on disk can't be restored from any member: their content is lost.
     CellsLost {
         /// The keys of the lost cells.

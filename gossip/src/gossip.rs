@@ -8,6 +8,7 @@ use crate::broadcast::{Broadcast, acknowledge};
 use crate::catch_up::CatchUp;
 use crate::checkpoints::Checkpoints;
 use crate::commit::Commits;
+use crate::completion::Completion;
 use crate::context::Context;
 use crate::indirect_agreement::IndirectAgreement;
 use crate::peer::Peer;
@@ -40,6 +41,7 @@ pub struct Gossip {
     anti_entropy: AntiEntropy,
     agreement: Agreement,
     indirect_agreement: IndirectAgreement,
+    completion: Completion,
     differences: StuckSyncDetector,
     catch_up: CatchUp,
     traces: Traces,
@@ -60,17 +62,24 @@ impl Gossip {
         seed: u64,
         now: Moment,
     ) -> Self {
+        let stored_loss = recovered.checkpoint.loss.clone();
         let mut replica = Replica::recovered(me, recovered.checkpoint, recovered.rows);
         replica.cut_log_to(config.log_bytes_max);
         let mut cx = Context::new(config, me, signer, seed, now);
+        let loss = replica.loss();
+        if loss.is_incomplete() {
+            let keys = loss.keys.iter().cloned().collect();
+            cx.event(Event::Incomplete { keys, has_lost_rows: loss.has_lost_rows });
+        }
         let acknowledged = AcknowledgedClocks::new(recovered.acknowledged);
         Gossip {
             commits: Commits::new(&replica, now),
-            checkpoints: Checkpoints::new(&replica, now),
+            checkpoints: Checkpoints::new(&replica, stored_loss, now),
             broadcast: Broadcast::default(),
             anti_entropy: AntiEntropy::new(&mut cx, &replica),
             agreement: Agreement::new(acknowledged.is_empty(), now),
             indirect_agreement: IndirectAgreement::default(),
+            completion: Completion::default(),
             differences: StuckSyncDetector::new(now),
             catch_up: CatchUp::default(),
             traces: Traces::default(),
@@ -121,6 +130,7 @@ impl Core for Gossip {
                     // another disk.
                     state.connect(peer, Peer::new(role));
                     self.indirect_agreement.on_peer_disconnected(peer);
+                    self.completion.on_peer_disconnected(peer);
                     self.catch_up.on_peer_connected(cx, state, peer);
                     self.broadcast.on_peer_connected(cx, state, peer);
                     self.anti_entropy.on_peer_connected(cx, state, peer);
@@ -143,6 +153,7 @@ impl Core for Gossip {
                 if state.disconnect(peer) {
                     self.broadcast.on_peer_disconnected(peer);
                     self.indirect_agreement.on_peer_disconnected(peer);
+                    self.completion.on_peer_disconnected(peer);
                     self.anti_entropy.on_peer_disconnected(cx, state, peer);
                 }
             }
@@ -175,6 +186,8 @@ impl Core for Gossip {
             }
             Input::Trace { request, key } => self.traces.start(cx, state, request, &key),
             Input::CompareAll { since } => self.anti_entropy.compare_all(cx, state, since),
+            Input::AcceptLoss => self.end_loss(true),
+            Input::ForgetLoss => state.replica_mut().forget_loss(),
             Input::Cancel { request } => self.commits.cancel(request),
             Input::Persisted { batch } => {
                 if let Some(batch) = self.commits.take_in_flight_batch(batch) {
@@ -230,6 +243,9 @@ impl Gossip {
         self.traces.answer_finished_traces(cx, state);
         // Anti-entropy may have rows for the disk.
         self.commit();
+        if self.replica().loss().is_incomplete() && self.completion.check(&self.state) {
+            self.end_loss(false);
+        }
         let Gossip { cx, state, .. } = self;
         let ours = (state.replica().clock_digest(), state.replica().digest());
         let has_changed = self.compared != ours;
@@ -249,12 +265,20 @@ impl Gossip {
         if has_changed
             || self.agreement.is_differing()
             || self.commits.open_waits() > 0
+            || state.replica().loss().is_incomplete()
             || !by_leases.is_empty()
         {
             self.anti_entropy.on_activity(cx);
         }
         for (key, stored) in by_leases {
             cx.event(Event::VisibilityChanged { key, stored });
+        }
+    }
+
+    fn end_loss(&mut self, is_accepted: bool) {
+        if self.replica().loss().is_incomplete() {
+            self.state.replica_mut().end_loss();
+            self.cx.event(Event::Complete { is_accepted });
         }
     }
 

@@ -89,6 +89,10 @@ pub enum Input {
     PartialMesh(bool),
     /// The newest protocol version that all members have announced, offline ones too.
     CommonProtocol(u16),
+    /// An operator accepts the replica's loss, which ends the incomplete state.
+    AcceptLoss,
+    /// See [`Replica::forget_loss`](chinwag_crdt::Replica::forget_loss).
+    ForgetLoss,
     /// The client disconnected: no reply is needed. A write that hasn't been staged is dropped.
     Cancel {
         request: RequestId,

@@ -86,6 +86,7 @@
 //! | `Broadcast` | the tree on which new entries travel | | `broadcast.rs` |
 //! | `Agreement` | which members are in sync, and since when one lacks a write | `State`: records the clock of a peer in sync | `agreement.rs` |
 //! | `IndirectAgreement` | in a partial mesh, the peers' bitmaps of members in sync | `State`: records those members | `indirect_agreement.rs` |
+//! | `Completion` | how far an incomplete replica has caught up | | `completion.rs` |
 //! | `StuckSyncDetector` | whether each difference makes progress | | `stuck.rs` |
 //! | `CatchUp` | how many writes go each way when members meet again | | `catch_up.rs` |
 //! | `Traces` | how the latest writes arrived | | `trace.rs` |
@@ -107,6 +108,7 @@ mod broadcast;
 mod catch_up;
 mod checkpoints;
 mod commit;
+mod completion;
 mod config;
 mod context;
 mod diff;

@@ -116,6 +116,11 @@ impl Peer {
         self.reported.is_some()
     }
 
+    /// A clock that covers the state of the peer's latest summary; `None` if its last report is older.
+    pub(crate) fn clock_of_summary(&self) -> Option<&Clock> {
+        (self.reported? == self.summary?.clock).then_some(&self.known)
+    }
+
     /// Whether the peer's whole clock is known from this connection,
     /// by a report or by a comparison of digests.
     pub(crate) fn is_clock_known(&self) -> bool {

@@ -83,7 +83,7 @@ impl State {
     /// Whether the local state may differ from a peer's state with the same clock,
     /// after a state transfer or disk damage.
     pub(crate) fn is_unsettled(&self) -> bool {
-        self.replica.is_unsettled() || !self.replica.is_intact()
+        self.replica.is_unsettled() || !self.replica.is_intact() || self.replica.loss().is_incomplete()
     }
 
     /// Returns the dot of an entry in `bundle` that differs from the local log's entry with the same dot.

@@ -5,8 +5,8 @@
 //! Opening a store reads the checkpoint and replays the rows after it.
 
 use crate::Recovered;
-use chinwag_base::{Key, NodeId};
-use chinwag_crdt::{CellStoreBuilder, Checkpoint, Clock, Part, Row};
+use chinwag_base::{Key, NodeId, WallTime};
+use chinwag_crdt::{CellStoreBuilder, Checkpoint, Clock, Part, Row, salvage_log};
 use std::collections::BTreeMap;
 
 /// An in-memory store for tests and simulations. Its behaviour is the reference for the stores on disk.
@@ -70,6 +70,18 @@ impl MemoryStore {
         self.cells.len()
     }
 
+    /// Replaces the store as a start does after damage that it can't locate:
+    /// only the bundles of the log stay.
+    pub fn salvage(&mut self, wall: WallTime) {
+        let bundles = self.rows().filter_map(|row| match row {
+            Row::Bundle(bundle) => Some(bundle.clone()),
+            _ => None,
+        });
+        let rows = salvage_log(bundles, wall);
+        *self = MemoryStore::default();
+        self.commit(1, &rows);
+    }
+
     /// Damages each log row, and then each cell, for which `is_bad` returns true.
     /// Recovery detects the damage.
     pub fn damage(&mut self, mut is_bad: impl FnMut() -> bool) {
@@ -77,7 +89,7 @@ impl MemoryStore {
         let bad: Vec<Key> = self.cells.keys().filter(|_| is_bad()).cloned().collect();
         for key in bad {
             self.cells.remove(&key);
-            self.checkpoint.damaged.insert(key);
+            self.checkpoint.quarantine(key);
         }
         self.checkpoint.digest = Some(self.read().checkpoint.content_digest());
     }

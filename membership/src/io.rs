@@ -77,6 +77,8 @@ pub enum Input {
     /// Takes a scheduled snapshot now, for a client that waits until the view [is
     /// stored](crate::Membership::is_stored).
     Flush,
+    /// An operator accepts that the list of members is lost: the known members count as all.
+    AcceptPartialView,
     /// Asks the connected peers for a [receipt](crate::Membership::has_receipt).
     /// Repeat it until they have answered.
     RequestReceipts,

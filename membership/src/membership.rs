@@ -167,6 +167,7 @@ impl Core for Membership {
                 }
             }
             Input::Flush => self.snapshots.flush(cx, view, self.leaves.unstored_leaves()),
+            Input::AcceptPartialView => merge::view_end(cx, view),
             Input::RequestReceipts => self.access_sync.request_receipts(cx, view),
             Input::Leaving(is_leaving) => self.leaves.set_leaving(cx, is_leaving),
             Input::StoreLeave(leave) => {

@@ -104,6 +104,9 @@ pub enum Input {
     },
     /// Cancels the request of a client that disconnected, in whichever core has the request.
     Cancel { request: RequestId },
+    /// An operator accepts that this node has lost keys or its list of members,
+    /// and that no peer returns them.
+    AcceptLoss,
     /// An input for the membership core: a client's request, addresses, tags,
     /// a failed dial or a stall of this process.
     #[from]

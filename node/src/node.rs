@@ -91,6 +91,7 @@ impl Node {
             verifier: config.verifier,
             waiting: None,
         };
+        node.pins = PinReview::new(now, node.gossip.replica(), &node.dht);
         if let Some(leave) = own_leave {
             node.set_leave(now, Some(Leave::recovered()));
             node.membership.handle(now, chinwag_membership::Input::StoreLeave(leave.clone()));
@@ -125,6 +126,7 @@ impl Node {
     pub fn recover(&mut self, now: Moment, wall: WallTime, gossip: Gossip) {
         let Some(waiting) = self.waiting.take() else { return };
         self.gossip = gossip;
+        self.pins = PinReview::new(now, self.gossip.replica(), &self.dht);
         self.pass_members(now);
         self.gossip.handle(now, chinwag_gossip::Input::Wall(wall));
         for (peer, WaitingPeer { role, compare }) in waiting {
@@ -212,6 +214,7 @@ impl Core for Node {
                 self.gossip.handle(now, chinwag_gossip::Input::Cancel { request });
                 self.dht.handle(now, chinwag_dht::Input::Cancel { request });
             }
+            Input::AcceptLoss => self.accept_loss(now),
             Input::Membership(input) => self.membership.handle(now, input),
             Input::Gossip(input) => {
                 // A member that has just failed would keep this write waiting until it is declared down, so
@@ -269,6 +272,15 @@ impl Node {
     /// All local DHT records count until a leave has started.
     pub fn sole_copies(&self) -> SoleCopies {
         SoleCopies::of(&self.gossip, &self.dht)
+    }
+
+    fn accept_loss(&mut self, now: Moment) {
+        self.gossip.handle(now, chinwag_gossip::Input::AcceptLoss);
+        // A connected peer is about to send the members. And a node that takes itself for the only member
+        // gives up its damaged cells, which would look deleted to the others.
+        if self.membership.connected().next().is_none() && self.gossip.replica().is_intact() {
+            self.membership.handle(now, chinwag_membership::Input::AcceptPartialView);
+        }
     }
 
     fn probe_awaited_members(&mut self, now: Moment) {

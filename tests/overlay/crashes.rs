@@ -35,8 +35,10 @@ struct Scenes {
     exempt: BTreeSet<String>,
     /// The beginning of each script.
     prelude: String,
-    /// Starts the daemon after a crash, and fails if it finds damage.
+    /// Starts the daemon after a crash.
     recover: String,
+    /// Fails if that daemon finds damage.
+    check: String,
     /// Starts the peer again.
     resume: String,
     scenes: BTreeMap<String, Scene>,
@@ -55,6 +57,9 @@ struct Scene {
     /// Runs last, when the command is complete and the other members run again.
     #[serde(default)]
     finally: String,
+    /// Whether `prepare` damages the disk, so that the daemon is right to report that.
+    #[serde(default)]
+    is_damaged: bool,
 }
 
 fn read_repository_file(path: &str) -> String {
@@ -120,6 +125,9 @@ impl<'a> Machines<'a> {
         self.disk.turn_on(loss);
 
         self.run(&self.scenes.recover).map_err(|why| format!("the recovery fails:\n{why}"))?;
+        if !scene.is_damaged {
+            self.run(&self.scenes.check).map_err(|why| format!("the daemon finds damage:\n{why}"))?;
+        }
         let done = self.run(&scene.done);
         if let Err(why) = &done {
             if is_acknowledged {

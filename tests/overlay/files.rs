@@ -28,7 +28,9 @@ fn files_in(dir: &Path) -> Vec<PathBuf> {
 }
 
 fn blobs(daemon: &Daemon) -> Vec<PathBuf> {
-    files_in(&daemon.data.join("blobs"))
+    let mut files = files_in(&daemon.data.join("blobs"));
+    files.retain(|path| !path.ends_with(".present"));
+    files
 }
 
 /// The bytes of all files at and below `path`.

@@ -163,9 +163,7 @@ async fn the_check_command_finds_store_damage_with_and_without_a_daemon() {
     assert!(
         output.out.contains("✗ rows") && output.out.contains("position 18 of the log: the checksum is wrong")
     );
-    // The hint names the stopped member as its directory does.
-    let name = std::fs::read_to_string(alpha.data.join("name")).unwrap();
-    assert!(output.out.contains(&format!("try: chinwag -n {} restart", name.trim())), "{output:?}");
+    assert!(output.out.contains(&format!("try: chinwag up --data {data}")), "{output:?}");
 
     alpha.restart().await;
     let after = alpha.client.check(&Default::default()).await.unwrap();
@@ -177,10 +175,10 @@ async fn the_check_command_finds_store_damage_with_and_without_a_daemon() {
     assert!(none.err.contains("there is no data directory /nowhere/at/all"), "{none:?}");
 }
 
-/// The next start refuses this store, so the daemon has the last intact copy.
+/// The next start would lose keys of this store, so the daemon has the last intact copy.
 #[tokio::test]
 #[ignore = "slow"]
-async fn the_check_command_advises_an_export_if_the_store_of_a_running_daemon_is_unusable() {
+async fn the_check_command_writes_the_large_store_of_a_running_daemon_anew() {
     use std::os::unix::fs::FileExt;
     let env = TestEnv::new();
     let alpha = env.start_founder("alpha").await;
@@ -195,8 +193,9 @@ async fn the_check_command_advises_an_export_if_the_store_of_a_running_daemon_is
     for at in (0..bytes.len()).filter(|at| bytes[*at..].starts_with(b"damaged/")) {
         file.as_ref().unwrap().write_all_at(b"\0", at as u64).unwrap();
     }
-    let output = env.run("-n alpha doctor --store").await.exits(4);
-    assert!(output.err.contains("try: before the daemon stops, save its keys"), "{output:?}");
+    let output = env.run("-n alpha doctor --store").await;
+    assert!(output.out.contains("written it anew from memory"), "{output:?}");
+    env.run("-n alpha doctor --store").await.exits(0);
     let output = env.run("-n alpha data export").await.exits(0);
     assert_eq!(output.out.lines().count(), 400);
 }

@@ -101,7 +101,7 @@ async fn restart_keeps_the_daemon_if_the_installed_program_would_not_start() {
     fs::rename(&key, &moved).unwrap();
     assert_kept("identity.key is missing").await;
     fs::copy(alpha.data.join("gateway.key"), &key).unwrap();
-    assert_kept("this machine is not allowed in home").await;
+    assert_kept("identity.key or overlay.toml is damaged").await;
     fs::rename(moved, key).unwrap();
     fs::write(alpha.data.join("config.toml"), "setting_of_a_later_release = 1\n").unwrap();
     assert_kept("setting_of_a_later_release").await;

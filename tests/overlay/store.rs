@@ -1,7 +1,7 @@
 //! How a daemon handles a damaged, lost or restored store.
 
 use crate::support::{CmdOutput, TestEnv, add, ensure, eventually, incr, register, rm, set, wait_converged};
-use chinwag_api::{Content, Count};
+use chinwag_api::{Content, Count, Kind};
 use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -45,61 +45,26 @@ async fn unreadable_store_is_reported() {
 }
 
 #[tokio::test]
-async fn corrupt_store_is_reported_and_unchanged() {
+async fn corrupt_store_is_set_aside_unchanged() {
     let env = TestEnv::new();
     let store = create_store(&env).await;
     let whole = fs::read(&store).unwrap();
     let noise: Vec<u8> = (0u32..65_536).map(|n| (n.wrapping_mul(2_654_435_761) >> 13) as u8).collect();
     let cut = &whole[..whole.len() / 2];
     let headless = [&noise[..512], &whole[512..]].concat();
-    for bytes in [&noise[..], &noise[..100], b"SQLite format 3\0", cut, &headless] {
+    for (number, bytes) in (1..).zip([&noise[..], &noise[..100], b"SQLite format 3\0", cut, &headless]) {
         fs::write(&store, bytes).unwrap();
-        assert_start_refused(&env, &store)
-            .await
-            .assert_stderr("cannot be used")
-            .assert_stderr("it was not changed");
-        assert_eq!(fs::read(&store).unwrap(), bytes);
+        let mut alpha = env.start("alpha").await;
+        assert_eq!(alpha.get("k49").await.unwrap_err().kind, Kind::Inconclusive);
+        assert_eq!(fs::read(store.with_file_name(format!("store-damaged-{number}.redb"))).unwrap(), bytes);
+        env.run("-n alpha data accept-loss").await.exits(0);
+        let marker = store.with_extension("repairing");
+        eventually("the repair has ended", async || ensure(!marker.exists(), || alpha.log())).await;
+        alpha.kill_9();
     }
-    fs::write(&store, whole).unwrap();
+    // Rows are found without the header of their file.
     let alpha = env.start("alpha").await;
     assert_eq!(alpha.get("k49").await, Ok(register("value number 49")));
-}
-
-/// Whichever byte is damaged, the daemon refuses to start, or it starts and shows only correct values.
-#[tokio::test]
-#[ignore = "slow"]
-async fn a_store_with_flipped_bytes_never_returns_a_wrong_value() {
-    const OFFSETS: usize = 16;
-    let env = TestEnv::new();
-    let store = create_store(&env).await;
-    let whole = fs::read(&store).unwrap();
-    let mut refused = 0;
-    let mut started = 0;
-    for place in 0..OFFSETS {
-        let mut bytes = whole.clone();
-        // Flips a few bits in a range of bytes, everywhere in the file.
-        let at = place * bytes.len() / OFFSETS + 37 * place;
-        bytes[at..at + 64].iter_mut().step_by(5).for_each(|byte| *byte ^= 0x21);
-        fs::write(&store, &bytes).unwrap();
-        let output = env.try_start("alpha").await;
-        match output {
-            Err(output) => {
-                output.exits(4).assert_stderr("try: ");
-                refused += 1;
-            }
-            Ok(mut alpha) => {
-                for n in 0..50 {
-                    if let Ok(content) = alpha.get(&format!("k{n}")).await {
-                        assert_eq!(content, register(&format!("value number {n}")), "at {at}");
-                    }
-                }
-                alpha.write(vec![set("after", "v")]).await.unwrap();
-                alpha.kill_9();
-                started += 1;
-            }
-        }
-    }
-    eprintln!("of {OFFSETS} damaged stores {refused} were refused and {started} used");
 }
 
 /// Flips a bit in each occurrence of `text` in the file. Returns the number of occurrences.
@@ -268,15 +233,6 @@ async fn store_of_a_newer_format_is_reported_and_unchanged() {
     let output = assert_start_refused(&env, &store).await;
     let output = output.assert_stderr("was written by a newer chinwag").assert_stderr("its format is 1000");
     output.assert_stderr("try: run the newer chinwag again");
-
-    // Replace the store with a redb database of another program.
-    fs::remove_file(&store).unwrap();
-    let db = redb::Database::create(&store).unwrap();
-    let txn = db.begin_write().unwrap();
-    txn.open_table(redb::TableDefinition::<&str, u64>::new("meta")).unwrap().insert("colour", 7).unwrap();
-    txn.commit().unwrap();
-    drop(db);
-    assert_start_refused(&env, &store).await.assert_stderr("not one of chinwag's");
 }
 
 /// The bytes of each file in and below `dir`, except the lock.

@@ -216,17 +216,6 @@ impl TestEnv {
         self.start(name).await
     }
 
-    /// Starts a daemon that may refuse to start.
-    pub(crate) async fn try_start(&self, name: &str) -> Result<Daemon, CmdOutput> {
-        // A refused start is quick and changes nothing, so the daemon is run a second time to capture its
-        // error message.
-        let mut daemon = self.spawn(name, &["--listen", LOOPBACK], &[]);
-        match daemon.wait_ready().await {
-            Ok(()) => Ok(daemon),
-            Err(_) => Err(self.run_daemon(name, &[]).await),
-        }
-    }
-
     /// Starts a daemon, with `flags` on every start, and `first_start_flags` only on this one.
     pub(crate) async fn start_with(&self, name: &str, flags: &[&str], first_start_flags: &[&str]) -> Daemon {
         let mut daemon = self.spawn(name, flags, first_start_flags);

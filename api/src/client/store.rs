@@ -2,8 +2,9 @@
 
 use super::Client;
 use crate::{
-    Check, CheckQuery, CompactQuery, Compacted, Diff, EvictRequest, Evicted, Failure, GrantRequest, GrantRow,
-    Grants, ImportQuery, Imported, LabCut, Settings, SnapshotTaken, Trace, paths,
+    AcceptLossQuery, Check, CheckQuery, CompactQuery, Compacted, Diff, EvictRequest, Evicted, Failure,
+    GrantRequest, GrantRow, Grants, ImportQuery, Imported, LabCut, LossAccepted, Settings, SnapshotTaken,
+    Trace, paths,
 };
 use chinwag_base::NodeId;
 use hyper::Method;
@@ -33,6 +34,15 @@ impl Client {
     /// `storage` if the disk is full, or a transport error.
     pub async fn compact(&self, query: &CompactQuery) -> Result<Compacted, Failure> {
         let path = paths::COMPACT.to_owned() + &paths::query(query);
+        self.post(&path, &serde_json::Map::new(), self.timeout.max(STORE_TIMEOUT)).await
+    }
+
+    /// Makes the daemon continue without the keys that it has lost, or without the absent disk of its chunks.
+    ///
+    /// # Errors
+    /// `storage` if the disk is full, or a transport error.
+    pub async fn accept_loss(&self, query: &AcceptLossQuery) -> Result<LossAccepted, Failure> {
+        let path = paths::ACCEPT_LOSS.to_owned() + &paths::query(query);
         self.post(&path, &serde_json::Map::new(), self.timeout.max(STORE_TIMEOUT)).await
     }
 

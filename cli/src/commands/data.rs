@@ -1,5 +1,6 @@
 //! Commands that work on many keys at once, or on the store as a whole.
 
+mod accept_loss;
 mod batch;
 mod compact;
 pub(super) mod export;
@@ -30,6 +31,7 @@ enum DataCommand {
     Snapshots(snapshots::SnapshotsArgs),
     Restore(restore::RestoreArgs),
     Compact(compact::CompactArgs),
+    AcceptLoss(accept_loss::AcceptLossArgs),
 }
 
 impl DataArgs {
@@ -41,6 +43,7 @@ impl DataArgs {
             DataCommand::Snapshots(args) => args.run(context).await,
             DataCommand::Restore(args) => args.run(context).await,
             DataCommand::Compact(args) => args.run(context).await,
+            DataCommand::AcceptLoss(args) => args.run(context).await,
         }
     }
 }

@@ -72,7 +72,8 @@ impl WatchArgs {
             };
             // `--reconnect` applies only once the watch has begun,
             // so that a mistyped daemon name fails at once.
-            if !(self.reconnect && printer.has_begun && is_away(&failure)) {
+            let may_pass = is_away(&failure) || failure.kind == Kind::Inconclusive;
+            if !(self.reconnect && printer.has_begun && may_pass) {
                 return Err(failure.into());
             }
             wait_for_restart(context, &failure).await?;

@@ -1,21 +1,20 @@
 //! `chinwag doctor --store`: verifies the store of the replicated state, and the records of the DHT.
 
 use crate::engine::{Command, ReplicaSummary, State};
-use crate::ops::snapshots;
+use crate::ops::{self, snapshots};
 use crate::store::data_dir::DataDir;
 use crate::store::dht::{self, ExaminedRecords};
 use crate::store::state::{self, ExaminedStore};
-use chinwag_api::{Check, CheckQuery, CheckStatus, CheckedRecords, CheckedStore, Failure, Finding, Kind};
+use chinwag_api::{BlobHash, Check, CheckQuery, CheckedRecords, CheckedStore, Failure, Finding, Kind};
 use std::path::Path;
+use std::sync::Arc;
 
 /// The maximum number of damaged rows or faults that one finding lists.
 const LISTED_ITEMS_MAX: usize = 4;
 
-const RESTART_HINT: &str =
-    "chinwag restart: startup sets damaged rows aside, and other members send their content again";
+const RESTART_HINT: &str = "chinwag up    sets damaged rows aside; other members send their content again";
 const REPORT_HINT: &str =
     "copy the data directory, and report this: the cause is a bug in chinwag or bad memory in this machine";
-const SAVE_HINT: &str = "before the daemon stops, save its keys: chinwag data export > FILE, or check that others have them: chinwag members (BEHIND 0)";
 const RESYNC_HINT: &str = "if chinwag members shows that the others have all writes (BEHIND 0): stop the daemon, rename store.redb, start it; they send everything again";
 
 /// Checks the store in the data directory `dir`, on which no daemon runs. Nothing is changed.
@@ -42,43 +41,85 @@ pub fn check_data_dir(dir: &Path, blobs: bool) -> Result<Check, Failure> {
             let records = dht.and_then(Result::ok).map(|examined| examined.counts);
             Check::new(None, dir.to_owned(), None, records, findings)
         }
-        Some(examined) => build_report(None, dir, examined, dht, live),
+        Some(examined) => build_report(None, dir, examined, dht, vec![live]),
     })
 }
 
 /// Checks a running daemon's store, and compares it with the replica in memory.
-pub(crate) async fn check(state: &State, query: CheckQuery) -> Result<Check, Failure> {
+/// A damaged database is written anew from memory, and a damaged blob is fetched from its other owners.
+pub(crate) async fn check(state: &Arc<State>, query: CheckQuery) -> Result<Check, Failure> {
     let guard = state.locks().check.clone().try_lock_owned().map_err(|_| {
         Failure::new(Kind::Busy, "another check is running").hint("try again when it has finished")
     })?;
-    let unreadable = |why: String| Failure::new(Kind::Storage, "the store cannot be read").because(why);
-    let engine = state.engine().await?;
-    let (snapshot, live) = engine.request(Command::Snapshot).await?.map_err(unreadable)?;
-    let records = engine.records().reader();
-    let name = state.name().to_string();
-    let dir = state.data_dir().path().to_owned();
-    let path = state.data_dir().store_path();
-    let task = tokio::task::spawn_blocking(move || {
+    let state = state.clone();
+    let task = tokio::spawn(async move {
         // The check keeps running if the client disconnects, so it must keep the lock too.
         let _guard = guard;
-        // The failure's own hints are for a start. This daemon may have the only intact copy, in memory.
-        let advise = |e: Failure| Failure::new(e.kind, e.to_string()).hint(SAVE_HINT).hint(RESYNC_HINT);
-        let examined = snapshot.examine(&path).map_err(advise)?;
-        Ok(report_running(name, &dir, examined, records.examine(query.blobs), live))
+        check_and_repair(&state, query).await
     });
-    task.await.map_err(|e| Failure::new(Kind::Internal, "the check task panicked").because(e.to_string()))?
+    task.await.map_err(panic_failure)?
 }
 
-/// Builds the report for a running daemon. `examined` and `live` describe the same commit.
-fn report_running(
-    name: String,
-    dir: &Path,
-    examined: ExaminedStore,
-    dht: RecordsResult,
-    live: ReplicaSummary,
-) -> Check {
-    let finding = compare_with_replica(&examined, live);
-    build_report(Some(name), dir, examined, Some(dht), finding)
+async fn check_and_repair(state: &Arc<State>, query: CheckQuery) -> Result<Check, Failure> {
+    let mut repairs = Vec::new();
+    let (examined, mut dht, live) = match examine_running(state, query).await {
+        Err(damage) if damage.kind == Kind::Damaged => {
+            ops::store::rewrite_databases(state).await.map_err(|why| why.because(damage.message.clone()))?;
+            repairs.push(format!("{}; the daemon has written it anew from memory", damage.message));
+            examine_running(state, query).await?
+        }
+        result => result?,
+    };
+    if let Ok(records) = &mut dht {
+        let repaired = ops::files::repair_blobs(&*state.engine().await?, &records.bad_blobs).await?;
+        // The messages of damaged blobs contain their hashes.
+        let is_repaired = |bad: &str| repaired.iter().any(|hash: &BlobHash| bad.contains(&hash.to_string()));
+        records.bad.retain(|bad| !is_repaired(bad));
+        records.counts.damaged = records.bad.len() as u64;
+        if !repaired.is_empty() {
+            repairs.push(format!(
+                "{} fetched again from other members",
+                plural(repaired.len() as u64, "damaged blob")
+            ));
+        }
+    }
+    let mut findings = vec![compare_with_replica(&examined, live)];
+    let hint = "nothing is lost, but check the disk: it has returned wrong bytes";
+    findings.extend(repairs.into_iter().map(|repair| Finding::warning("repair", repair, hint)));
+    Ok(build_report(Some(state.name().to_string()), state.data_dir().path(), examined, Some(dht), findings))
+}
+
+/// Reads both databases from the disk. The summary describes the replica at the same commit.
+///
+/// # Errors
+/// [`Kind::Damaged`] if a database or the journal is damaged.
+async fn examine_running(
+    state: &State,
+    query: CheckQuery,
+) -> Result<(ExaminedStore, RecordsResult, ReplicaSummary), Failure> {
+    let damaged = |file: &str, why: String| Failure::new(Kind::Damaged, format!("{file} was damaged: {why}"));
+    if ops::store::is_database_missing(state) {
+        return Err(damaged("a database", "it was deleted or emptied".to_owned()));
+    }
+    let engine = state.engine().await?;
+    let (snapshot, live) =
+        engine.request(Command::Snapshot).await?.map_err(|why| damaged("store.redb", why))?;
+    let records = engine.records().reader();
+    let store_path = state.data_dir().store_path();
+    let records_path = state.data_dir().records_path();
+    let task = tokio::task::spawn_blocking(move || {
+        let examined = snapshot.examine(&store_path)?;
+        if !examined.bad.is_empty() {
+            return Err(damaged("the store", list_first(&examined.bad, 0)));
+        }
+        records.verify(&records_path).map_err(|why| damaged("records.redb", why.because.join("; ")))?;
+        Ok((examined, records.examine(query.blobs), live))
+    });
+    task.await.map_err(panic_failure)?
+}
+
+fn panic_failure(panic: tokio::task::JoinError) -> Failure {
+    Failure::new(Kind::Internal, "the check task panicked").because(panic.to_string())
 }
 
 /// The examined DHT records, or the error of reading them.
@@ -89,11 +130,11 @@ fn build_report(
     dir: &Path,
     examined: ExaminedStore,
     dht: Option<RecordsResult>,
-    live: Finding,
+    live: Vec<Finding>,
 ) -> Check {
     let mut findings = vec![rows_finding(&examined), log_finding(&examined), cells_finding(&examined)];
     findings.extend(unrepaired_finding(&examined));
-    findings.push(live);
+    findings.extend(live);
     findings.extend(dht.as_ref().map(records_finding));
     findings.extend(damaged_snapshots(dir));
     let records = dht.and_then(Result::ok).map(|examined| examined.counts);
@@ -104,11 +145,10 @@ fn build_report(
 /// because each record's other owners have copies.
 fn records_finding(dht: &RecordsResult) -> Finding {
     const REFETCH_HINT: &str =
-        "chinwag restart: startup sets damaged rows aside, and the other owners send the records again";
+        "start the members that have copies; a running daemon fetches the records from them";
     match dht {
         Err(why) => {
-            Finding::bad("records", format!("the records of the DHT cannot be read: {why}"), REFETCH_HINT)
-                .hint("if that does not help: stop the daemon, rename records.redb, start it")
+            Finding::bad("records", format!("the records of the DHT cannot be read: {why}"), "chinwag status")
         }
         Ok(examined) if !examined.bad.is_empty() => {
             let message = format!(
@@ -117,7 +157,6 @@ fn records_finding(dht: &RecordsResult) -> Finding {
                 list_first(&examined.bad, 0)
             );
             Finding::bad("records", message, REFETCH_HINT)
-                .hint("chinwag file get NAME    repairs the chunks with a wrong hash as it reads them")
         }
         Ok(ExaminedRecords { counts: CheckedRecords { rows, blobs, blobs_read, .. }, .. }) => {
             let read = match (blobs, blobs_read) {
@@ -239,11 +278,6 @@ fn compare_with_replica(examined: &ExaminedStore, live: ReplicaSummary) -> Findi
     if (position, keys, digest, clock_digest) == (live.position, live_keys, live_digest, live_clock) {
         return Finding::good("live", format!("the daemon has the same state: digest {digest:#}"));
     }
-    // The damaged rows explain the difference, and have their own finding.
-    if !examined.bad.is_empty() {
-        let message = "the daemon has an intact copy in memory until it stops";
-        return Finding::new("live", CheckStatus::Warning, message).hint(SAVE_HINT);
-    }
     let message = format!(
         "the daemon and its disk differ: position {} and {position}, {} and {}, digest {live_digest:#} and {digest:#}, clock {live_clock:#} and {clock_digest:#}",
         live.position,
@@ -257,6 +291,7 @@ fn compare_with_replica(examined: &ExaminedStore, live: ReplicaSummary) -> Findi
 #[cfg(test)]
 mod tests {
     use super::*;
+    use chinwag_api::CheckStatus;
     use chinwag_base::Digest;
     use chinwag_crdt::{Audit, Fault};
 
@@ -272,8 +307,8 @@ mod tests {
     }
 
     fn check(examined: ExaminedStore, live: ReplicaSummary) -> (bool, Vec<(String, CheckStatus)>) {
-        let check =
-            report_running("ada".into(), Path::new("/d"), examined, Ok(ExaminedRecords::default()), live);
+        let live = vec![compare_with_replica(&examined, live)];
+        let check = build_report(None, Path::new("/d"), examined, Some(Ok(ExaminedRecords::default())), live);
         assert!(check.findings.iter().all(|f| !f.status.needs_action() || !f.tries.is_empty()));
         (check.healthy, check.findings.into_iter().map(|f| (f.check, f.status)).collect())
     }

@@ -4,7 +4,7 @@ use super::check::plural;
 use super::databases;
 use crate::config::{Config, DaemonArgs};
 use crate::store::data_dir::{Credentials, DataDir};
-use crate::store::unsent;
+use crate::store::{repair, unsent};
 use chinwag_api::{Failure, Finding, Unsent, human};
 use chinwag_base::{NodeId, OverlayId};
 use chinwag_os::User;
@@ -84,6 +84,7 @@ pub fn examine_data_dir(dir: &Path) -> Vec<Finding> {
     }
     findings.extend(overlay_findings(&data_dir, id));
     findings.extend(unsent::list(dir).iter().map(unsent_finding));
+    findings.extend(repair::damaged_files(dir).iter().map(|path| damaged_file_finding(path)));
     findings
 }
 
@@ -116,21 +117,23 @@ fn overlay_findings(data_dir: &DataDir, id: Option<NodeId>) -> Vec<Finding> {
 }
 
 fn unsent_finding(Unsent { keys, file }: &Unsent) -> Finding {
-    let message = format!("{file} has {} from before this machine's last init or join", plural(*keys, "key"));
+    let message =
+        format!("{file} has {} from before this machine's last init, join or repair", plural(*keys, "key"));
     Finding::warning("unsent", message, format!("review it, then: chinwag data import {}", quote(file)))
         .hint("delete the file, if you don't need these keys")
 }
 
+fn damaged_file_finding(path: &Path) -> Finding {
+    let message = format!("{} is a damaged database that the daemon has set aside", path.display());
+    Finding::info("damaged", message, "if keys are missing, list their daily copies: chinwag data snapshots")
+        .hint("check the disk; once nothing is missing, the files of that name can be deleted")
+}
+
 /// Checks that the stored grant is valid for `node`.
 fn examine_grant(credentials: &Credentials, node: NodeId) -> Finding {
-    let name = &credentials.name;
-    match credentials.grant.verify(credentials.overlay(), node) {
-        Ok(role) => Finding::good("grant", format!("{role} of {name}")),
-        Err(why) => Finding::bad(
-            "grant",
-            format!("this daemon can't connect to {name}: {why}"),
-            "run `chinwag invite` on an admin's machine, then here: chinwag join TOKEN --data NEW_DIR",
-        ),
+    match crate::engine::check_grant(credentials, node) {
+        Ok(()) => Finding::good("grant", format!("{} of {}", credentials.grant.role(), credentials.name)),
+        Err(failure) => failure_finding("grant", &failure),
     }
 }
 

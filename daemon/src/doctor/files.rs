@@ -3,7 +3,10 @@
 use crate::engine::{Engine, State};
 use crate::ops::files;
 use crate::ops::status::NodeStats;
-use chinwag_api::{FileInfo, Files, FilesQuery, Finding, human};
+use crate::store::{repair, state::read_replica};
+use chinwag_api::{Failure, FileInfo, Files, FilesQuery, Finding, human};
+use chinwag_node::files::{FileVersion, list_stored, list_unsent};
+use chinwag_os::hints::quote;
 
 const CHECK: &str = "copies";
 /// The maximum number of files that one finding names.
@@ -14,17 +17,47 @@ pub(super) async fn examine(state: &State) -> Vec<Finding> {
     let Some(engine) = state.try_engine().filter(|engine| engine.check_responsive().is_ok()) else {
         return Vec::new();
     };
+    let mut findings = lost_name_findings(state, &engine).await.unwrap_or_default();
+    findings.extend(examine_copies(state, &engine).await);
+    findings
+}
+
+/// Names the files that a damaged store had, and that this member lacks now.
+async fn lost_name_findings(state: &State, engine: &Engine) -> Result<Vec<Finding>, Failure> {
+    let stores = repair::salvaged_stores(state.data_dir().path());
+    if stores.is_empty() {
+        return Ok(Vec::new());
+    }
+    let current = engine.query(|node, _, _| {
+        let replica = node.gossip().replica();
+        (replica.clock().clone(), [false, true].map(|is_removed| list_stored(replica, is_removed)).concat())
+    });
+    let (clock, current) = current.await?;
+    let read = move || {
+        let replicas = stores.iter().filter_map(|store| read_replica(store).ok());
+        replicas.flat_map(|replica| list_unsent(&replica, &clock)).collect::<Vec<_>>()
+    };
+    let mut lost = tokio::task::spawn_blocking(read).await.unwrap_or_default();
+    lost.retain(|file| current.iter().all(|it| (&it.name, it.hash) != (&file.name, file.hash)));
+    let finding = |FileVersion { name, hash, .. }| {
+        let message = format!("the file {name} lost its name with a damaged store; its hash is {hash}");
+        Finding::warning("names", message, format!("chinwag file get {hash} -o {}", quote(name.as_str())))
+    };
+    Ok(lost.into_iter().map(finding).collect())
+}
+
+async fn examine_copies(state: &State, engine: &Engine) -> Vec<Finding> {
     let Ok(listed) = files::list(state, FilesQuery { copies: true, ..FilesQuery::default() }).await else {
         return Vec::new();
     };
-    let Ok(NodeStats { members, in_sync, .. }) = NodeStats::query(&engine).await else { return Vec::new() };
+    let Ok(NodeStats { members, in_sync, .. }) = NodeStats::query(engine).await else { return Vec::new() };
     let is_alone = members.online() == 1 && in_sync.of > 1;
     let findings = findings(&listed, in_sync.of == 1).into_iter();
     let mut findings: Vec<Finding> = findings.map(|finding| super::as_info_if(is_alone, finding)).collect();
     if state.config().storage_max != Some(0) && !listed.files.is_empty() {
-        findings.extend(full_finding(&engine).await);
+        findings.extend(full_finding(engine).await);
     }
-    if let Ok(bytes @ 1..) = engine.query(|node, _, _| files::unindexed_bytes(node)).await {
+    if let Ok(bytes @ 1..) = engine.query(|node, _, _| files::unnamed_bytes(node)).await {
         let message = format!(
             "{} of chunks belong to no known file, and count towards storage_max",
             human::size(bytes)

@@ -67,7 +67,8 @@ pub(super) struct DriverResources {
 }
 
 /// Drives the node until it is asked to stop or fails. Then closes the network and the stores.
-pub(super) async fn run(parts: DriverResources) -> StopReason {
+/// Also returns the node, if it has received its replicated state.
+pub(super) async fn run(parts: DriverResources) -> (StopReason, Option<Node>) {
     let mut driver = Driver {
         node: parts.node,
         connections: parts.connections,
@@ -86,8 +87,7 @@ pub(super) async fn run(parts: DriverResources) -> StopReason {
         exit: PendingStopReasons::default(),
     };
     let reason = driver.run(&parts.progress).await;
-    driver.close().await;
-    reason
+    (reason, driver.close().await)
 }
 
 struct Driver {
@@ -426,14 +426,14 @@ impl Driver {
         }
     }
 
-    async fn close(mut self) {
+    async fn close(mut self) -> Option<Node> {
         self.services.invalidate_catalog();
         self.reporter.close(clock::now(), clock::wall(), &self.node);
         self.connections.close().await;
         if let Some(members) = self.members {
             members.close().await;
         }
-        self.disks.close(self.node).await;
+        self.disks.close(self.node).await
     }
 
     /// Passes an input to the node and drains its outputs, as [`Core`] requires.
@@ -534,6 +534,10 @@ impl Driver {
             }
             Event::Gossip(Gossip::ExchangeAbandoned { peer, why: AbandonReason::Timeout }) => {
                 *lock(&self.gauges).stuck_exchanges.entry(*peer).or_default() += 1;
+            }
+            Event::Gossip(Gossip::Complete { .. }) => {
+                lock(&self.gauges).loss = None;
+                self.services.invalidate_keys();
             }
             Event::Gossip(Gossip::Forked { dot }) => {
                 let author = dot.replica.node;

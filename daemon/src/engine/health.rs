@@ -12,6 +12,7 @@ use crate::events::{EventSink, LogEvent};
 use chinwag_api::event::Level;
 use chinwag_api::{Finding, human};
 use chinwag_base::Moment;
+use chinwag_crdt::Loss;
 use chinwag_os::{Progress, lock};
 use std::collections::BTreeMap;
 use std::sync::Mutex;
@@ -25,6 +26,11 @@ pub(crate) fn check_disk_hint() -> String {
 }
 /// The hint for a full disk.
 pub(crate) const FREE_SPACE_HINT: &str = "free space on the disk; the daemon needs no restart";
+/// The hint for a member that has lost keys, or its list of members.
+pub(crate) const ACCEPT_LOSS_HINT: &str =
+    "start another member, which sends what is lost; if none will: chinwag data accept-loss";
+pub(crate) const GIVE_UP_DISK_HINT: &str =
+    "connect and mount the disk; if it is gone for good: chinwag data accept-loss --disk";
 /// The hint for a problem that only a bug in the daemon can cause.
 pub(super) const RESTART_HINT: &str = "restart the daemon, and report this with its log";
 
@@ -38,11 +44,13 @@ const MEMBER_LIST_TIMEOUT: Duration = Duration::from_secs(15);
 /// The cause of a [`Problem`]. The book's chapter on monitoring describes each kind.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum ProblemKind {
+    Blobs,
     Config,
     Deleted,
     Disk,
     Evicted,
     Grant,
+    Incomplete,
     Invite,
     Join,
     Leaving,
@@ -61,11 +69,13 @@ impl ProblemKind {
     /// The kind's stable name in the API.
     pub(crate) const fn as_str(self) -> &'static str {
         match self {
+            Self::Blobs => "blobs",
             Self::Config => "config",
             Self::Deleted => "deleted",
             Self::Disk => "disk",
             Self::Evicted => "evicted",
             Self::Grant => "grant",
+            Self::Incomplete => "incomplete",
             Self::Invite => "invite",
             Self::Join => "join",
             Self::Leaving => "leaving",
@@ -119,9 +129,10 @@ impl Problem {
 
     /// The value of the tag `health` that other members see; `None` for a transient problem.
     fn health_tag(&self) -> Option<&'static str> {
-        use ProblemKind::{Disk, Leaving, Network, Node, Records, Restarting, Space, Storage, Sync};
+        use ProblemKind::{Blobs, Disk, Leaving, Network, Node, Records, Restarting, Space, Storage, Sync};
         Some(match self.kind {
             Space => "disk_full",
+            Blobs => "disk_absent",
             Disk => "disk_stuck",
             Storage | Records if self.is_stuck => "disk_stuck",
             Storage => "writes_refused",
@@ -246,7 +257,10 @@ pub(super) fn fault_problems(gauges: &Gauges, now: Moment) -> impl Iterator<Item
     };
     let transfer = gauges.transfer_fault.as_ref().filter(|(at, _)| now.since(*at) < TRANSFER_FAULT_TTL);
     let partial = gauges.members_partial_since.filter(|since| now.since(*since) >= MEMBER_LIST_TIMEOUT);
+    let absent = "the disk of the directory `blobs` is absent: this member neither serves nor stores files";
     let problems = [
+        gauges.loss.as_ref().map(|loss| Problem::new(ProblemKind::Incomplete, loss, ACCEPT_LOSS_HINT)),
+        gauges.is_blob_disk_absent.then(|| Problem::new(ProblemKind::Blobs, absent, GIVE_UP_DISK_HINT)),
         refused(ProblemKind::Storage, "writes", &gauges.storage_fault),
         transfer.map(|(_, why)| {
             let message = format!("this daemon can't catch up with other members: {why}");
@@ -256,11 +270,21 @@ pub(super) fn fault_problems(gauges: &Gauges, now: Moment) -> impl Iterator<Item
         refused(ProblemKind::Records, "DHT records", &gauges.records_fault),
         partial.map(|_| {
             let message = "the list of members is incomplete: counts are too low, and --wait cannot be met";
-            Problem::new(ProblemKind::Members, message, "start another member, which sends the list")
+            Problem::new(ProblemKind::Members, message, ACCEPT_LOSS_HINT)
         }),
         sync_stuck_problem(&gauges.stuck_peers),
     ];
     problems.into_iter().flatten()
+}
+
+/// The message of the problem of an incomplete replica; `None` for a complete one.
+pub(super) fn describe_loss(loss: &Loss) -> Option<String> {
+    let lost = match (loss.has_lost_rows, loss.keys.first(), loss.keys.len()) {
+        (true, ..) => "writes to unknown keys, and reads only the keys that were set since".to_owned(),
+        (false, key, 1) => format!("the key {}, and refuses to read it", key?),
+        (false, key, count) => format!("{} and {} more keys, and refuses to read them", key?, count - 1),
+    };
+    Some(format!("this member has lost {lost}"))
 }
 
 /// The problem of stalled anti-entropy, given each peer's name and the time since its last progress.

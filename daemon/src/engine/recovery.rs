@@ -109,12 +109,12 @@ pub(super) fn own_grant(credentials: Option<&Credentials>, keypair: &Keypair) ->
     Ok(credentials.grant.clone())
 }
 
-fn check_grant(credentials: &Credentials, id: NodeId) -> Result<(), Failure> {
+pub(crate) fn check_grant(credentials: &Credentials, id: NodeId) -> Result<(), Failure> {
     credentials.grant.verify(credentials.overlay(), id).map(|_| ()).map_err(|e| {
-        let failure =
-            Failure::new(Kind::NotAdmin, format!("this machine is not allowed in {}", credentials.name));
-        failure
-            .because(e.to_string())
+        // A grant never expires, and a removal is stored elsewhere, so one of the two files has changed.
+        Failure::new(Kind::Storage, "identity.key or overlay.toml is damaged, or is another machine's")
+            .because(format!("the grant for {} is invalid: {e}", credentials.name))
+            .hint("restore both files from a backup")
             .hint("run `chinwag invite` on an admin's machine, then here: chinwag join TOKEN --data NEW_DIR")
     })
 }

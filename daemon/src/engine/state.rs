@@ -330,7 +330,18 @@ impl State {
     async fn start_engine(&self, seed: Option<Seed>) -> Result<Arc<Engine>, Failure> {
         let config = Config { tags: self.all_tags(), ..self.config.clone() };
         self.services().set_newcomer(seed.is_some());
-        Engine::start(self, &config, seed, self.addresses.clone()).await.map(Arc::new)
+        let mut is_replaced = false;
+        loop {
+            match Engine::start(self, &config, seed.clone(), self.addresses.clone()).await {
+                // Damage may show only while the keys are read, when the node already runs.
+                Err(damage) if damage.kind == Kind::Damaged && !is_replaced => {
+                    self.addresses.send_replace(Vec::new());
+                    super::repair::salvage_store(self, Some(damage)).await?;
+                    is_replaced = true;
+                }
+                started => return started.map(Arc::new),
+            }
+        }
     }
 
     /// Updates the daemon's entry in the runtime directory. A member publishes no entry until its addresses

@@ -58,6 +58,7 @@ fn daemon_routes() -> Router<Api> {
         .route(paths::DOCTOR, get(async |d: Daemon| json(doctor::examine(&d).await)))
         .route(paths::CHECK, get(async |d: Daemon, Query(q)| json(doctor::check(&d, q).await)))
         .route(paths::COMPACT, post(async |d: Daemon, Query(q)| json(store::compact(&d, q).await)))
+        .route(paths::ACCEPT_LOSS, post(async |d: Daemon, Query(q)| json(ops::loss::accept(&d, q).await)))
         .route(paths::SNAPSHOT, post(async |d: Daemon| json(snapshots::take(&d).await)))
         .route(paths::STOP, post(async |d: Daemon, b: Body| json(overlay::stop(&d, parse(&b)?).await)))
         .route(paths::LAB_CUT, post(async |d: Daemon, b: Body| json(lab::cut(&d, parse(&b)?).await)))

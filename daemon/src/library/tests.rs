@@ -321,7 +321,7 @@ fn futures_are_send(builder: Builder) -> impl Future<Output = Result<()>> + Send
 
 /// The endpoints that a former member still serves.
 /// A new endpoint must fail on a former member, or be added here.
-const OPEN_TO_FORMER_MEMBERS: [(&str, &str); 21] = [
+const OPEN_TO_FORMER_MEMBERS: [(&str, &str); 22] = [
     ("GET", paths::ROOT),
     ("GET", paths::V1),
     ("GET", paths::VERSION),
@@ -338,6 +338,7 @@ const OPEN_TO_FORMER_MEMBERS: [(&str, &str); 21] = [
     ("GET", paths::GRANTS),
     ("GET", paths::LEAVE),
     ("POST", paths::COMPACT),
+    ("POST", paths::ACCEPT_LOSS),
     ("POST", paths::SNAPSHOT),
     ("POST", paths::INIT),
     ("POST", paths::JOIN),

@@ -14,7 +14,7 @@ use chinwag_api::{
     Service,
 };
 use chinwag_base::limits::{CATALOG_INSTANCES_MAX, MEMBER_SERVICES_MAX};
-use chinwag_base::{Key, Moment, Role, Value, tag};
+use chinwag_base::{Key, Moment, ReservedPrefix, Role, Value, tag};
 use chinwag_gossip::Convergence;
 use chinwag_node::Node;
 use std::net::IpAddr;
@@ -25,7 +25,7 @@ use tokio::sync::watch;
 ///
 /// # Errors
 /// `not_member` on a former member, `no_overlay` before `init` and `join`, `leaving` during the shutdown, and
-/// `busy` while a new member waits for the overlay's state.
+/// `busy` while a new member waits for the overlay's state, or `inconclusive` while a damaged one does.
 /// None of them may be mistaken for an empty catalog.
 pub(crate) async fn current(state: &State) -> Result<Arc<Catalog>, Failure> {
     state.overlay_engine().await?;
@@ -63,7 +63,7 @@ pub(crate) fn changes(state: &State) -> watch::Receiver<u64> {
 /// Only the entries of this member are complete then.
 pub(super) async fn current_or_partial(state: &State) -> Result<Arc<Catalog>, Failure> {
     match current(state).await {
-        Err(failure) if failure.kind == Kind::Busy => Ok(Arc::new(assemble(state).await?.0)),
+        Err(Failure { kind: Kind::Busy | Kind::Inconclusive, .. }) => Ok(Arc::new(assemble(state).await?.0)),
         result => result,
     }
 }
@@ -82,6 +82,11 @@ struct Publisher {
 }
 
 async fn derive(state: &State) -> Result<Catalog, Failure> {
+    let is_service = |key: &str| ReservedPrefix::of(key) == Some(ReservedPrefix::Services);
+    let engine = state.member_engine().await?;
+    if engine.query(move |node, _, _| node.gossip().replica().may_have_lost_any(is_service)).await? {
+        return Err(super::loss::failure("services"));
+    }
     let (catalog, is_partial) = assemble(state).await?;
     if is_partial {
         return Err(Failure::new(Kind::Busy, "this daemon hasn't received the overlay's services yet")

@@ -31,7 +31,12 @@ pub(crate) async fn wait(state: &State, query: ConvergenceQuery) -> Result<Conve
         }
         let reply =
             engine.query(move |node, reporter, now| progress(node, reporter, query, since, now)).await?;
-        if reply.met || reply.after_ms >= query.timeout_ms.unwrap_or(CONVERGENCE_WAIT_MS) {
+        // A damaged member is complete a moment after it agrees with a peer, unless that one is damaged too.
+        let is_completing = engine.is_incomplete() && reply.members > 1;
+        if reply.met && !is_completing || reply.after_ms >= query.timeout_ms.unwrap_or(CONVERGENCE_WAIT_MS) {
+            if reply.met {
+                super::loss::check_complete(&engine)?;
+            }
             break reply;
         }
         drop(engine);

@@ -12,11 +12,13 @@ mod pipeline;
 mod put;
 mod room;
 
-pub(crate) use adopt::{adopt, delete_unindexed, unindexed_bytes};
+pub(crate) use adopt::{adopt, delete_unindexed, unnamed_bytes};
+pub(crate) use blobs::repair as repair_blobs;
 pub(crate) use download::Download;
 pub(crate) use put::Put;
 
 use super::key::parse_pattern;
+use super::loss;
 use super::write::commit;
 use crate::engine::{Engine, State};
 use crate::events::Reporter;
@@ -46,11 +48,15 @@ pub(crate) async fn list(state: &State, query: FilesQuery) -> Result<Files, Fail
     let pattern = parse_pattern(query.pattern.as_deref().map(normalize_name).as_deref())?;
     let removed = query.removed;
     let listed = engine.query(move |node, reporter, _| {
-        let mut found = files::list_with_prefix(node.gossip().replica(), pattern.prefix(), removed);
+        let replica = node.gossip().replica();
+        if files::may_have_lost_any(replica, pattern.prefix()) {
+            return Err(loss::failure("the names of files"));
+        }
+        let mut found = files::list_with_prefix(replica, pattern.prefix(), removed);
         found.retain(|file| pattern.matches(file.name.as_str()));
-        describe(found, node, reporter)
+        Ok(describe(found, node, reporter))
     });
-    let mut listed = listed.await?;
+    let mut listed = listed.await??;
     if query.copies {
         copies::count(state, &mut listed.files).await;
     }
@@ -61,6 +67,7 @@ pub(crate) async fn list(state: &State, query: FilesQuery) -> Result<Files, Fail
 pub(crate) async fn versions(state: &State, name: &str) -> Result<Files, Failure> {
     let engine = state.member_engine().await?;
     let name = parse_name(name)?;
+    check_not_lost(&engine, name.clone()).await?;
     let wanted = name.clone();
     let listed = engine.query(move |node, reporter, _| {
         describe(files::versions(node.gossip().replica(), &wanted), node, reporter)
@@ -93,6 +100,7 @@ pub(crate) async fn remove(
 ) -> Result<FileRemoved, Failure> {
     let engine = state.member_engine().await?;
     let name = parse_name(name)?;
+    check_not_lost(&engine, name.clone()).await?;
     let plan = if query.purge { files::purge } else { files::remove };
     let mut has_removed = false;
     let mut lacking = Vec::new();
@@ -129,6 +137,10 @@ pub(crate) async fn restore(
     let engine = state.member_engine().await?;
     let hash: Option<BlobHash> = name_or_hash.parse().ok();
     let name: Option<FileName> = normalize_name(name_or_hash).parse().ok();
+    match name.clone().filter(|_| hash.is_none()) {
+        Some(name) => check_not_lost(&engine, name).await?,
+        None => loss::check_complete(&engine)?,
+    }
     let removed = engine.query(move |node, _, _| {
         let replica = node.gossip().replica();
         match hash {
@@ -151,6 +163,15 @@ pub(crate) async fn restore(
         put.add_chunk(chunk).await?;
     }
     put.finish().await
+}
+
+/// Refuses a name whose newest version this member may have lost.
+async fn check_not_lost(engine: &Engine, name: FileName) -> Result<(), Failure> {
+    let check = move |node: &Node, _: &_, _| match files::may_have_lost(node.gossip().replica(), &name) {
+        true => Err(loss::failure(format!("the file {name}"))),
+        false => Ok(()),
+    };
+    engine.query(check).await?
 }
 
 fn explain_reclaimed(failure: Failure) -> Failure {

@@ -144,7 +144,9 @@ impl<'a> Import<'a> {
     /// Reads the page's keys, and adds their writes to the batch. A full batch is written.
     pub(crate) async fn plan(&mut self, page: Vec<Record>) -> Result<(), Failure> {
         // An invalid key counts as absent, so that its batch is refused like any other.
-        let keys = page.iter().map(|Record { cell, .. }| parse_field(&cell.key, &cell.field).ok()).collect();
+        let keys: Vec<_> =
+            page.iter().map(|Record { cell, .. }| parse_field(&cell.key, &cell.field).ok()).collect();
+        super::loss::check_keys(&*self.state.engine().await?, &keys).await?;
         let present = read::find_all(self.state, keys).await?;
         for (record, present) in page.into_iter().zip(present) {
             let Some(write) = self.plan_key(record, present)? else { continue };

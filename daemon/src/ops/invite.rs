@@ -3,6 +3,7 @@
 mod addresses;
 
 use super::overlay;
+use crate::engine::health::ACCEPT_LOSS_HINT;
 use crate::engine::{Engine, State};
 use crate::events::Reporter;
 use crate::net::transport::admission::Admission;
@@ -102,9 +103,10 @@ async fn check_may_invite(engine: &Engine, credentials: &Credentials) -> Result<
     // members.
     if !engine.query(|node, _, _| node.membership().knows_all_members()).await? {
         return Err(Failure::new(Kind::Busy, "this daemon doesn't have the list of members yet")
-            .hint("start another member, which sends the list")
-            .hint("if there is no other member: stop the daemon, delete its files `members` and `port`, and start it"));
+            .hint(ACCEPT_LOSS_HINT));
     }
+    // The invitee would take this node's keys for all, and this node would then count as repaired.
+    super::loss::check_complete(engine)?;
     if !engine.authorizer().access_list().has_capacity() {
         return Err(Failure::new(Kind::Refused, format!("{} can't take more members", credentials.name))
             .because("its list of former members is full")

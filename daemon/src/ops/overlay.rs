@@ -61,6 +61,10 @@ pub(crate) async fn stop(state: &State, request: StopRequest) -> Result<StopRepl
         why.tries.extend(file.map(|file| format!("correct {}", file.display())));
         return Err(why.because("it keeps running as before"));
     }
+    // A daemon that is stuck may need the restart most.
+    if request.restart && state.engine().await?.check_responsive().is_ok() {
+        super::store::check_restart(state).await.map_err(|why| why.because("it keeps running as before"))?;
+    }
     if request.dry_run {
         return Ok(reply);
     }

@@ -1,6 +1,7 @@
 //! Reads from the local replica: one cell (the value of a key or field), and pages of cells or keys.
 
 use super::key::{is_listed, most_similar, neighbours, parse_field, parse_key, parse_pattern};
+use super::loss;
 use super::token::wait_until_visible;
 use crate::engine::{Engine, State};
 use crate::events::Reporter;
@@ -32,9 +33,11 @@ pub(crate) async fn find(state: &State, key: &str) -> Result<Option<Cell>, Failu
     let engine = state.member_engine().await?;
     let key = parse_key(key)?;
     let find = move |node: &Node, reporter: &Reporter, _| {
-        node.gossip().replica().get(&key).map(|read| to_cell(node, reporter, &key, &read, false))
+        let replica = node.gossip().replica();
+        loss::check_key(replica, &key)?;
+        Ok(replica.get(&key).map(|read| to_cell(node, reporter, &key, &read, false)))
     };
-    Ok(engine.query(find).await?)
+    engine.query(find).await?
 }
 
 /// Returns the cell of each key or field; `None` where there is no key, or it doesn't exist.
@@ -99,6 +102,7 @@ pub(crate) async fn cell(state: &State, request: CellRequest) -> Result<Cell, Fa
     wait_until_visible(&engine, query.token.as_ref(), query.timeout_ms).await?;
     let read = move |node: &Node, reporter: &Reporter, _| {
         let replica = node.gossip().replica();
+        loss::check_key(replica, &key)?;
         if let Some(read) = replica.get(&key) {
             return Ok(to_cell(node, reporter, &key, &read, query.siblings));
         }
@@ -171,6 +175,7 @@ pub(crate) async fn cells_of(engine: &Engine, query: CellsQuery) -> Result<Cells
     let CellsQuery { pattern, conflicts, siblings, limit, cursor, token, timeout_ms } = query;
     let pattern = parse_pattern(pattern.as_deref())?;
     wait_until_visible(engine, token.as_ref(), timeout_ms).await?;
+    loss::check_pattern(engine, &pattern).await?;
     let limit = limit.unwrap_or(CELLS_PAGE_MAX).clamp(1, CELLS_PAGE_MAX) as usize;
     let is_full = move |page: &Cells, bytes| page.cells.len() == limit || bytes >= CELLS_PAGE_BYTES_MAX;
     let mut page = Cells { cells: Vec::new(), next: cursor };
@@ -216,6 +221,7 @@ pub(crate) async fn keys(state: &State, query: KeysQuery) -> Result<Keys, Failur
     let pattern = parse_pattern(query.pattern.as_deref())?;
     let limit = query.limit.unwrap_or(KEYS_PAGE_MAX).clamp(1, KEYS_PAGE_MAX) as usize;
     wait_until_visible(&engine, query.token.as_ref(), query.timeout_ms).await?;
+    loss::check_pattern(&engine, &pattern).await?;
     let mut keys = Vec::new();
     let mut next = Some(query.cursor.unwrap_or_default());
     // A pattern may match few of many keys, so each query scans a bounded number.

@@ -5,6 +5,7 @@
 //! not only a difference.
 
 use super::key::{is_listed, parse_pattern};
+use super::loss;
 use super::read::to_cell;
 use crate::engine::{State, stopping};
 use crate::events::bus::{EncodedEvent, Subscription};
@@ -77,7 +78,7 @@ impl Watcher {
         query: WatchQuery,
         reserve: Option<Reserve>,
     ) -> Result<Self, Failure> {
-        state.member_engine().await?;
+        let engine = state.member_engine().await?;
         let pattern = parse_pattern(query.pattern.as_deref())?;
         let live = state.bus().changes();
         let now = live.offset();
@@ -87,6 +88,10 @@ impl Watcher {
             Some(Ok(resumed)) => (resumed, Phase::Changes { ready_at: Some(now) }),
             Some(Err(why)) => (live, Phase::Reset(why)),
         };
+        // Changes are true on an incomplete member too, but current values may be missing.
+        if !matches!(phase, Phase::Changes { .. }) {
+            loss::check_pattern(&engine, &pattern).await?;
+        }
         let idle_at = Instant::now() + IDLE_INTERVAL;
         Ok(Watcher { state: Arc::downgrade(state), pattern, reserve, changes, phase, idle_at })
     }
@@ -163,6 +168,7 @@ impl Watcher {
     async fn read_page(&self, cursor: Option<String>) -> Result<Phase, Failure> {
         let state = self.state()?;
         let engine = state.engine().await?;
+        loss::check_pattern(&engine, &self.pattern).await?;
         let pattern = self.pattern.clone();
         let reserve = self.reserve.clone();
         let after = cursor.clone();

@@ -32,6 +32,7 @@ pub(crate) async fn write(state: &State, batch: Batch) -> Result<WriteReply, Fai
         failure
     };
     check_not_reserved(&ops).map_err(with_requested_index)?;
+    super::loss::check_ops(&*state.overlay_engine().await?, &ops).await.map_err(with_requested_index)?;
     let written = match has_undo {
         true => undo::commit(state, ops, wait, timeout, undo_file).await,
         false => commit(state, ops, wait, timeout).await.map(|written| (written, None)),

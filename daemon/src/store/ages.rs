@@ -2,11 +2,15 @@
 //!
 //! Values are deleted by these ages, never by the wall clock. The file is written periodically and at a clean
 //! shutdown. If it is outdated, damaged or missing, ages are too low, which only delays deletions.
+//!
+//! The file `scrub` beside it has the last record that the scrub has visited,
+//! and is written at the same times.
 
 use crate::store::state::replaced::FileAges;
 use crate::store::state::rows::{Checksummed as _, to_row};
 use chinwag_base::Moment;
-use chinwag_node::Ages;
+use chinwag_dht::Id;
+use chinwag_node::{Ages, Node};
 use chinwag_os::fs::{open_private, replace};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -27,6 +31,8 @@ pub(crate) struct AgesFile {
     writing: Option<JoinHandle<FileAges>>,
     /// The ages of the `replaced-*.jsonl` files as read at the start. The first write takes them.
     recovered: FileAges,
+    /// The content of the file `scrub`.
+    scrub_cursor: Option<Id>,
 }
 
 impl AgesFile {
@@ -36,7 +42,15 @@ impl AgesFile {
         let row = open_private(&path).and_then(|_| std::fs::read(&path));
         let content = row.ok().and_then(|row| <(Ages, FileAges)>::from_row(&row).ok());
         let (ages, recovered) = content.unwrap_or_default();
-        (AgesFile { path, saved: now, interval: SAVE_EVERY_MIN, writing: None, recovered }, ages)
+        let scrub_cursor = std::fs::read(scrub_path(&path)).ok().and_then(|row| Id::from_row(&row).ok());
+        (
+            AgesFile { path, saved: now, interval: SAVE_EVERY_MIN, writing: None, recovered, scrub_cursor },
+            ages,
+        )
+    }
+
+    pub(crate) fn scrub_cursor(&self) -> Option<Id> {
+        self.scrub_cursor
     }
 
     /// Whether the interval has passed, and [`AgesFile::save`] won't wait for the disk.
@@ -47,15 +61,16 @@ impl AgesFile {
     }
 
     /// Writes the file a last time.
-    pub(crate) async fn close(mut self, now: Moment, ages: Option<Ages>) {
-        self.save(now, ages).await;
+    pub(crate) async fn close(mut self, now: Moment, node: &mut Node) {
+        self.save(now, node).await;
         self.finish().await;
     }
 
-    /// Starts a write, after the previous one has finished. `ages` is `None` until the node is ready, and
-    /// then nothing is written.
-    pub(crate) async fn save(&mut self, now: Moment, ages: Option<Ages>) {
-        let Some(ages) = ages else { return };
+    /// Starts a write, after the previous one has finished. Nothing is written until the node is ready.
+    pub(crate) async fn save(&mut self, now: Moment, node: &mut Node) {
+        let Some(ages) = node.ages(now) else { return };
+        let moved_cursor = node.dht().scrub_cursor().filter(|cursor| Some(*cursor) != self.scrub_cursor);
+        self.scrub_cursor = node.dht().scrub_cursor();
         self.interval = (2 * self.interval).min(SAVE_EVERY_MAX);
         let mut files = self.finish().await;
         let path = self.path.clone();
@@ -64,6 +79,9 @@ impl AgesFile {
             files.remove_old(path.parent().unwrap_or(Path::new(".")), elapsed);
             // A disk that refuses writes is reported by the store, and the next interval tries again.
             let _ = replace(&path, &to_row(&(ages, &files)));
+            if let Some(cursor) = moved_cursor {
+                let _ = replace(&scrub_path(&path), &to_row(&cursor));
+            }
             files
         }));
     }
@@ -74,4 +92,8 @@ impl AgesFile {
             None => std::mem::take(&mut self.recovered),
         }
     }
+}
+
+fn scrub_path(ages: &Path) -> PathBuf {
+    ages.with_file_name("scrub")
 }

@@ -17,10 +17,12 @@
 //! | `events.jsonl` | the latest events, for `chinwag logs` | 0600 |
 //! | `history` | the state of each member in each minute of the last day | 0600 |
 //! | `ages` | how long the values that expire have been here | 0600 |
+//! | `scrub` | how far the check of the blobs has come | 0600 |
+//! | `*-damaged-*`, `*.repairing` | damaged databases, and the files of their repair: see `repair.rs` | 0600 |
 //! | `snapshots` | all keys as they were, a file a day | 0600 |
 //! | `replaced-*.jsonl` | values that a state transfer replaced; undo files | 0600 |
 //! | `left-*` | the data of a member that has left its overlay | 0700 |
-//! | `unsent-*` | keys from before `init` or `join` that the overlay lacks | 0600 |
+//! | `unsent-*` | keys from before `init`, `join` or a repair that the overlay lacks | 0600 |
 //! | `config.toml` | settings, optional | |
 //! | `name` | the name under which the member joined | 0600 |
 //! | `port` | the last listening port | 0600 |
@@ -131,6 +133,7 @@ impl DataDir {
         // The pid is only for the message above, so a failed write is ignored.
         let _ = lock.set_len(0).and_then(|()| write!(lock, "{}", std::process::id()));
         let data_dir = DataDir { dir, lock: Mutex::new(Some(lock)) };
+        super::repair::finish(data_dir.path())?;
         prepare(data_dir.path())?;
         data_dir.finish_archive()?;
         Ok(data_dir)

@@ -11,8 +11,8 @@
 //! The index is loaded into memory at the start; blobs are read on demand. A blob needs no checksum, because
 //! its key is its hash, which the DHT's state machine verifies at each read. A damaged index row is
 //! quarantined and reported. The record's other owners send it again, and its blob is kept until then. A row
-//! without a file moves to `lost`, and returns at a start that finds the file again, as after a disk was not
-//! mounted. `dht/blob_files.rs` describes the files without a row.
+//! without a file moves to `lost`, and returns at a start that finds the file again. While the disk of the
+//! blobs is absent, all rows stay. `dht/blob_files.rs` describes that, and the files without a row.
 //!
 //! Records have a separate file because they are large and replaceable: other owners can restore a damaged
 //! `records.redb`, but a damaged `store.redb` may lose this node's unsent writes.
@@ -33,19 +33,23 @@ pub(crate) use threads::{RecordStorage, RecordStorageEvent};
 use crate::store::format::FORMAT;
 use crate::store::missing::is_missing_or_empty;
 use crate::store::state::QuarantinedRow;
-use crate::store::state::database::{META, open_database, read_guarded, unusable_database_failure};
+use crate::store::state::database::{
+    META, check_tables, corrupted, create_filled, open_database, read_guarded, unusable_database_failure,
+};
 use crate::store::state::rows::Checksummed as _;
 use blob_files::BlobFiles;
 use chinwag_api::{Failure, Kind};
 use chinwag_dht::{Blob, Id, IndexEntry};
-use redb::{Database, ReadableTable, Table, TableDefinition};
+use redb::{Database, ReadableTable, ReadableTableMetadata, Table, TableDefinition};
 use shared::{Opener, SharedDatabase};
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
-const INDEX: TableDefinition<&[u8], &[u8]> = TableDefinition::new("index");
+pub(super) const INDEX: TableDefinition<&[u8], &[u8]> = TableDefinition::new("index");
 const QUARANTINE: TableDefinition<&[u8], &[u8]> = TableDefinition::new("quarantine");
 const LOST: TableDefinition<&[u8], &[u8]> = TableDefinition::new("lost");
+
+const TABLES: [&str; 4] = ["meta", "index", "quarantine", "lost"];
 
 /// The cache limit of redb, whose default is a gigabyte. The cache only needs the B-tree's inner pages: the
 /// index is in memory.
@@ -73,6 +77,8 @@ pub(crate) struct RecordStore {
     path: PathBuf,
     commits: u64,
     files: BlobFiles,
+    /// Whether the index has had a blob since the start.
+    has_blobs: bool,
 }
 
 /// Opens or creates the database at `path`.
@@ -81,26 +87,70 @@ pub(crate) struct RecordStore {
 /// If the file is inaccessible, is not such a database, or has another format. The file is left unchanged.
 pub(crate) fn open(path: &Path) -> Result<Opened, Failure> {
     let files = BlobFiles::beside(path);
-    let unusable = |error: std::io::Error| {
-        Failure::new(Kind::Storage, format!("the directory {} cannot be used", files.dir().display()))
-            .because(error.to_string())
-            .hint("check its owner and permissions, and that its disk is mounted")
+    let unusable = |error| unusable_dir_failure(&files, &error);
+    let is_marked = files.is_present();
+    let mut without_row = match files.ids() {
+        Err(_) if !is_marked => BTreeSet::new(),
+        ids => ids.map_err(unusable)?,
     };
-    let mut without_row = files.ids().map_err(unusable)?;
-    let is_new = is_missing_or_empty(path);
     let (db, _) = open_database(path, CACHE_BYTES, FORMAT)?;
-    let LoadedIndex { records, bad_rows, lost_blobs, commits } =
-        read_guarded(path, || Ok(load_index(&db, &mut without_row)?))?;
-    let unindexed = files.recover(without_row, is_new).map_err(unusable)?;
-    let store =
-        RecordStore { db: SharedDatabase::new(db, opener(path)), path: path.to_owned(), commits, files };
+    read_guarded(path, || check_tables(&db, &TABLES))?;
+    let LoadedIndex { records, bad_rows, lost_blobs, commits, is_new, is_disk_absent } =
+        read_guarded(path, || Ok(load_index(&db, &mut without_row, is_marked)?))?;
+    let has_blobs = records.iter().any(|entry| entry.cell().is_none());
+    let mut unindexed = BTreeMap::new();
+    if is_marked || !is_disk_absent && (has_blobs || !without_row.is_empty()) {
+        // A full disk must not prevent the start. The writer thread tries again.
+        if !is_marked {
+            let _ = files.mark_present();
+        }
+        unindexed = files.recover(without_row, is_new).map_err(unusable)?;
+    }
+    let db = SharedDatabase::new(db, opener(path));
+    let store = RecordStore { db, path: path.to_owned(), commits, files, has_blobs };
     Ok(Opened { store, records, bad_rows, lost_blobs, unindexed })
+}
+
+/// Makes the next [`open`] of the database at `path` treat the blobs of an absent disk as lost.
+pub(crate) fn give_up_disk(path: &Path) -> Result<(), Failure> {
+    let files = BlobFiles::beside(path);
+    files.give_up_disk().map_err(|error| unusable_dir_failure(&files, &error))
+}
+
+fn unusable_dir_failure(files: &BlobFiles, error: &std::io::Error) -> Failure {
+    Failure::new(Kind::Storage, format!("the directory {} cannot be used", files.dir().display()))
+        .because(error.to_string())
+        .hint("check its owner and permissions, and that its disk is mounted")
+}
+
+/// The intact rows of the damaged database at `path`. The chunks of files among the others are adopted.
+pub(crate) fn salvage(path: &Path) -> Result<Vec<IndexEntry>, Failure> {
+    crate::store::state::salvage::read_current(path, INDEX)
+}
+
+/// Writes a new database with these rows to `path`, durably.
+pub(crate) fn create<'a>(path: &Path, entries: impl Iterator<Item = &'a IndexEntry>) -> Result<(), Failure> {
+    create_filled(path, |txn| {
+        txn.open_table(META)?.insert("format", FORMAT)?;
+        txn.open_table(QUARANTINE)?;
+        txn.open_table(LOST)?;
+        let mut index = txn.open_table(INDEX)?;
+        for entry in entries {
+            index.insert(entry.key.id().as_bytes().as_slice(), entry.to_row().as_slice())?;
+        }
+        Ok(())
+    })
 }
 
 fn opener(path: &Path) -> Opener {
     let path = path.to_owned();
-    let open = move || open_database(&path, CACHE_BYTES, FORMAT).map(|(db, _)| db);
-    Box::new(move || open().map_err(|e| e.to_string()))
+    Box::new(move || {
+        // A new, empty file would pass for the index at the next start.
+        if is_missing_or_empty(&path) {
+            return Err(format!("{} has been deleted", path.display()));
+        }
+        open_database(&path, CACHE_BYTES, FORMAT).map(|(db, _)| db).map_err(|e| e.to_string())
+    })
 }
 
 #[derive(Default)]
@@ -109,23 +159,31 @@ struct LoadedIndex {
     bad_rows: Vec<QuarantinedRow>,
     lost_blobs: usize,
     commits: u64,
+    /// Whether this is the first start with this index. It may have replaced one that had more rows.
+    is_new: bool,
+    /// Whether the index has blobs, and the directory has neither any of them nor the mark of its presence.
+    is_disk_absent: bool,
 }
 
 /// Creates missing tables, reads the index, quarantines its bad rows and moves rows to and from `lost`
 /// according to `files`, in one transaction. Leaves only the files without a row in `files`.
-fn load_index(db: &Database, files: &mut BTreeSet<Id>) -> Result<LoadedIndex, redb::Error> {
+fn load_index(db: &Database, files: &mut BTreeSet<Id>, is_marked: bool) -> Result<LoadedIndex, redb::Error> {
     let mut loaded = LoadedIndex::default();
     let mut txn = db.begin_write()?;
     txn.set_quick_repair(true);
     {
         let mut meta = txn.open_table(META)?;
         meta.insert("format", FORMAT)?;
-        loaded.commits = meta.get("commits")?.map_or(0, |n| n.value());
+        let commits = meta.get("commits")?.map(|n| n.value());
+        loaded.is_new = commits.is_none();
+        loaded.commits = commits.unwrap_or(0);
+        meta.insert("commits", loaded.commits)?;
         let mut quarantine = txn.open_table(QUARANTINE)?;
         let mut index = txn.open_table(INDEX)?;
         let mut lost = txn.open_table(LOST)?;
         restore_found_rows(&mut lost, &mut index, files)?;
         let mut unusable = Vec::new();
+        let mut without_file = Vec::new();
         for row in index.iter()? {
             let (id, bytes) = row?;
             match read_row(id.value(), bytes.value()) {
@@ -133,9 +191,13 @@ fn load_index(db: &Database, files: &mut BTreeSet<Id>) -> Result<LoadedIndex, re
                     loaded.records.push(entry);
                     continue;
                 }
-                Ok(_) => {
-                    lost.insert(id.value(), bytes.value())?;
-                    loaded.lost_blobs += 1;
+                Ok(entry) => {
+                    without_file.push(entry);
+                    continue;
+                }
+                // A page whose keys are wrong is out of order, and a write to it would delete other rows.
+                Err(_) if IndexEntry::from_row(bytes.value()).is_ok() => {
+                    return Err(corrupted("a row of the index is stored under the wrong id"));
                 }
                 Err(why) => {
                     quarantine.insert(id.value(), bytes.value())?;
@@ -144,8 +206,22 @@ fn load_index(db: &Database, files: &mut BTreeSet<Id>) -> Result<LoadedIndex, re
             }
             unusable.push(id.value().to_vec());
         }
+        if (loaded.records.len() + without_file.len() + unusable.len()) as u64 != index.len()? {
+            return Err(corrupted("rows of the index are missing"));
+        }
         for id in unusable {
             index.remove(id.as_slice())?;
+        }
+        let sees_blobs = loaded.records.iter().any(|entry| entry.cell().is_none());
+        loaded.is_disk_absent = !(without_file.is_empty() || is_marked || sees_blobs);
+        if loaded.is_disk_absent {
+            loaded.records.append(&mut without_file);
+        }
+        loaded.lost_blobs = without_file.len();
+        for entry in without_file {
+            let id = entry.key.id();
+            lost.insert(id.as_bytes().as_slice(), entry.to_row().as_slice())?;
+            index.remove(id.as_bytes().as_slice())?;
         }
     }
     txn.commit()?;
@@ -199,6 +275,22 @@ impl RecordStore {
     fn reader(&self) -> RecordReader {
         RecordReader { db: self.db.clone(), files: self.files.clone() }
     }
+
+    /// Whether the disk of the blobs is there. Without its mark, that is shown by a blob of the index, or
+    /// assumed if the index has none and the directory can be read.
+    fn is_disk_present(&self) -> bool {
+        if self.files.is_present() {
+            return true;
+        }
+        let Ok(ids) = self.files.ids() else { return false };
+        let reader = self.reader();
+        let sees_blobs = ids.iter().any(|id| reader.has_row(id) == Ok(true));
+        if sees_blobs {
+            // On a full disk the next call tries again.
+            let _ = self.files.mark_present();
+        }
+        sees_blobs || !self.has_blobs
+    }
 }
 
 impl RecordReader {
@@ -231,7 +323,9 @@ impl RecordReader {
         id: &Id,
         entry: Result<Option<IndexEntry>, String>,
     ) -> Result<Option<StoredRecord>, String> {
-        entry?.map(|entry| Ok((entry, self.blob(id)?))).transpose()
+        let Some(entry) = entry? else { return Ok(None) };
+        let blob = if entry.cell().is_none() { self.blob(id)? } else { None };
+        Ok(Some((entry, blob)))
     }
 }
 

@@ -131,11 +131,7 @@ fn outdated_files(dir: &Path, ours: u64) -> Result<Vec<(PathBuf, u64)>, Failure>
     for file in paths_in(dir).filter(|file| is_database(file) || marker(file).is_some()) {
         bytes +=
             with_journal(&file).filter_map(|file| file.metadata().ok()).map(|about| about.len()).sum::<u64>();
-        let found = match file.file_stem().and_then(|stem| stem.to_str()) {
-            Some("store" | "records") => file_format(&file)?,
-            // Damage in a database that a join has set aside doesn't keep the daemon from starting.
-            _ => stated_format(&file).or_else(|| file_format(&file).ok()?),
-        };
+        let found = stated_format(&file).or_else(|| file_format(&file));
         match found.filter(|found| *found != ours) {
             // Its copy would replace the link, on another disk.
             Some(found) if found < ours && file.is_symlink() => {

@@ -8,7 +8,7 @@ use crate::store::state::journal_path;
 use std::path::{Path, PathBuf};
 
 /// Whether a file is missing or has no bytes. Other errors are left to the code that opens the file.
-pub(super) fn is_missing_or_empty(path: &Path) -> bool {
+pub(crate) fn is_missing_or_empty(path: &Path) -> bool {
     match std::fs::metadata(path) {
         Ok(meta) => meta.len() == 0,
         Err(error) => error.kind() == std::io::ErrorKind::NotFound,
@@ -50,6 +50,8 @@ pub(crate) fn lost_files_at_start(data_dir: &DataDir, is_member: bool) -> Vec<(P
 /// message, and a hint.
 pub(crate) fn lost_file_while_running(data_dir: &DataDir, is_member: bool) -> Option<(String, &'static str)> {
     const EXPORT: &str = "chinwag data export > FILE    saves the keys";
+    const FREE_SPACE: &str =
+        "if this lasts, free space on the disk, so that the daemon can write the file anew";
     const RESTORE: &str = "restore the file from a backup";
     let problem =
         |what: &str, lost: &str, hint| Some((format!("{what}: {lost} when this daemon ends"), hint));
@@ -57,12 +59,9 @@ pub(crate) fn lost_file_while_running(data_dir: &DataDir, is_member: bool) -> Op
         return problem("the data directory was deleted", "the keys and the membership are lost", EXPORT);
     }
     let files = [
-        (data_dir.store_path(), "the keys are lost here", EXPORT),
-        (
-            data_dir.records_path(),
-            "the DHT records are lost here",
-            "chinwag restart    fetches them from their other owners",
-        ),
+        // The daemon writes these two anew within seconds, if the disk has room.
+        (data_dir.store_path(), "the keys are lost here", FREE_SPACE),
+        (data_dir.records_path(), "the DHT records are lost here", FREE_SPACE),
         (data_dir.path().join("identity.key"), "this member's identity is lost", RESTORE),
     ];
     let credentials = [

@@ -13,7 +13,7 @@
 //! A row is a CRC-32 and the encoded value. A commit appends all queued entries to the log with one fsync,
 //! and only then are they acknowledged. A checkpoint later writes the changed cells in bulk and truncates the
 //! log, so a start reads the cells and a short log. A lost entry leaves a gap in the clock, and a lost cell
-//! is recorded by its key; peers repair both.
+//! is recorded by its key; peers repair both. After other damage the store is replaced: see `store::repair`.
 //! [`MemoryStore`](chinwag_gossip::MemoryStore) is the reference implementation.
 //!
 //! The latest rows of the log are in a file beside the database, and move into `rows` in bulk: see `journal`.
@@ -36,6 +36,7 @@ mod journal;
 mod metrics;
 pub(crate) mod replaced;
 pub(crate) mod rows;
+pub(crate) mod salvage;
 mod storage;
 mod tables;
 mod writer;
@@ -50,11 +51,14 @@ pub(crate) use storage::{Compacted, PendingWriter, Storage, StorageEvent};
 use super::format::FORMAT;
 use chinwag_api::Failure;
 use chinwag_base::{Generation, ReplicaId, WallTime};
-use chinwag_crdt::Replica;
+use chinwag_crdt::{Checkpoint, Replica, Row};
 use chinwag_gossip::Recovered;
-use database::{GuardedDatabase, META, ReadError, open_database, read_guarded, unusable_database_failure};
+use database::{
+    GuardedDatabase, META, ReadError, check_tables, create_filled, open_database, read_guarded,
+    unusable_database_failure,
+};
 use journal::Journal;
-use redb::{ReadableDatabase, ReadableTable, TableDefinition};
+use redb::{ReadableDatabase, ReadableTable, TableDefinition, WriteTransaction};
 use std::path::Path;
 
 const ROWS: TableDefinition<u64, &[u8]> = TableDefinition::new("rows");
@@ -63,6 +67,9 @@ const CHECKPOINT: TableDefinition<(&str, u32), &[u8]> = TableDefinition::new("ch
 const INVITES: TableDefinition<&[u8], &[u8]> = TableDefinition::new("invites");
 const ACKNOWLEDGED: TableDefinition<u64, &[u8]> = TableDefinition::new("acknowledged");
 const QUARANTINE: TableDefinition<&[u8], &[u8]> = TableDefinition::new("quarantine");
+
+/// The tables that every store has, unless it is new.
+const TABLES: [&str; 6] = ["meta", "rows", "cells", "checkpoint", "invites", "quarantine"];
 
 /// Keys in [`META`].
 const GENERATION: &str = "generation";
@@ -103,12 +110,49 @@ pub(crate) struct Store {
 /// If the store cannot be read or written, is corrupt, or has another format. The file is left as it is.
 pub(crate) fn open(path: &Path, now: WallTime, entropy: u32) -> Result<Opened, Failure> {
     let (db, _) = open_database(path, CACHE_BYTES, FORMAT)?;
+    read_guarded(path, || check_tables(&db, &TABLES))?;
     let ids = read_guarded(path, || Ok(journal::ids(&db.begin_read()?)?))?;
     let journal = Journal::open(path, &ids)
         .map_err(|e| unusable_database_failure(&journal_path(path), &e.to_string()))?;
     let mut opened = Opened { store: Store { db, journal }, generation: Generation::default() };
     read_guarded(path, || opened.begin(now, entropy))?;
     Ok(opened)
+}
+
+/// The content of a store that replaces a damaged one.
+#[derive(Default)]
+pub(crate) struct Content {
+    pub(crate) checkpoint: Checkpoint,
+    /// The log position before the first of `rows`.
+    pub(crate) rows_after: u64,
+    pub(crate) rows: Vec<Row>,
+    pub(crate) acknowledged: acknowledged::Clocks,
+    /// The next generation will be higher than this one.
+    pub(crate) generation: Generation,
+}
+
+/// Writes a new store to `path`, durably.
+pub(crate) fn create(path: &Path, content: &Content) -> Result<(), Failure> {
+    create_filled(path, |txn| {
+        write_generation(txn, content.generation)?;
+        tables::write(txn, &content.checkpoint, 0)?;
+        tables::append(txn, (content.rows_after + 1..).zip(&content.rows))?;
+        acknowledged::write(txn, &content.acknowledged)
+    })
+}
+
+/// Stores the format and the generation, and creates the missing [`TABLES`].
+fn write_generation(txn: &WriteTransaction, generation: Generation) -> Result<(), redb::Error> {
+    let mut meta = txn.open_table(META)?;
+    meta.insert("format", FORMAT)?;
+    meta.insert(GENERATION, generation.get())?;
+    meta.insert(GENERATION_SUM, generation_checksum(generation))?;
+    txn.open_table(CHECKPOINT)?;
+    txn.open_table(QUARANTINE)?;
+    txn.open_table(INVITES)?;
+    txn.open_table(ROWS)?;
+    txn.open_table(CELLS)?;
+    Ok(())
 }
 
 /// Makes the next generation of the store at `path` higher than `floor`. The store must not be open.
@@ -178,20 +222,10 @@ impl Opened {
         let mut txn = self.store.db.begin_write()?;
         txn.set_quick_repair(true);
         let journal = &mut self.store.journal;
-        // A store without a readable clock is refused before anything is written.
+        // A store without a readable clock is reported before anything is written.
         tables::read_head(&txn.open_table(CHECKPOINT)?)?;
-        {
-            let mut meta = txn.open_table(META)?;
-            meta.insert("format", FORMAT)?;
-            self.generation = Generation::next(last_generation(&meta)?, now, entropy);
-            meta.insert(GENERATION, self.generation.get())?;
-            meta.insert(GENERATION_SUM, generation_checksum(self.generation))?;
-
-            txn.open_table(QUARANTINE)?;
-            txn.open_table(INVITES)?;
-            txn.open_table(ROWS)?;
-            txn.open_table(CELLS)?;
-        }
+        self.generation = Generation::next(last_generation(&txn.open_table(META)?)?, now, entropy);
+        write_generation(&txn, self.generation)?;
         // Intact rows stay in the journal, so that a start on a full disk needs no space for them.
         if journal.content().rows().is_empty() {
             journal.drain(txn)?;

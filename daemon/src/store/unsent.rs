@@ -1,4 +1,4 @@
-//! The keys of an earlier membership that the overlay lacks.
+//! The keys of an earlier membership, or of a damaged store, that the overlay lacks.
 //!
 //! A node that creates or joins an overlay starts with an empty store: its old entries are signed for another
 //! overlay, or may have been written with a stolen key. The old keys are saved to `unsent-DIGEST.jsonl`, for

@@ -22,7 +22,9 @@ pub(super) async fn take_daily(state: Arc<State>) {
     let mut not_before = Moment::ZERO;
     loop {
         sleep(POLL_INTERVAL).await;
-        if clock::now() < not_before || !is_due(&state, clock::wall()).await {
+        // A snapshot without the lost keys would displace an older one that has them.
+        let is_incomplete = state.try_engine().is_some_and(|engine| engine.is_incomplete());
+        if is_incomplete || clock::now() < not_before || !is_due(&state, clock::wall()).await {
             continue;
         }
         not_before = clock::now() + SNAPSHOT_INTERVAL;

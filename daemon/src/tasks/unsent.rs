@@ -3,13 +3,15 @@
 
 use crate::engine::State;
 use crate::ops::join::{find_left_behind, review_unsent, wait_for_sync};
-use crate::store::unsent;
+use crate::store::{repair, unsent};
 use std::sync::Arc;
 
 pub(super) async fn review(state: Arc<State>, has_joined: bool) {
     // The calls fail only if this node is no member, or is stopping. A later join repeats them.
     let is_due = has_joined || !unsent::list(state.data_dir().path()).is_empty();
-    if is_due && wait_for_sync(&state, None).await.is_ok() {
+    // A repair reviews the files when it ends.
+    let is_repairing = !repair::unfinished(state.data_dir().path()).is_empty();
+    if is_due && !is_repairing && wait_for_sync(&state, None).await.is_ok() {
         let _ = find_left_behind(&state).await;
         let _ = review_unsent(&state).await;
     }

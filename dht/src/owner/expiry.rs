@@ -161,5 +161,5 @@ impl Expiry {
 
 /// Expired records and tombstones without a staged change, by the end of their retention.
 fn unstaged_by_retention_end(store: &Store) -> impl Iterator<Item = (Uptime, Id)> + '_ {
-    store.deadlines().by_retention_end().filter(|(_, id)| store.staged(id).is_none())
+    store.deadlines().by_retention_end().filter(|(_, id)| store.can_change(id))
 }

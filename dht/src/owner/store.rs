@@ -182,6 +182,8 @@ pub struct Store {
     /// The sizes of the staged blobs that aren't on disk yet. A change of pins or expiry needs no more room.
     new_blobs: BTreeMap<Id, usize>,
     is_leaving: bool,
+    /// See [`Input::BlobDisk`](crate::Input::BlobDisk).
+    is_blob_disk_absent: bool,
     /// The sizes of the blobs on disk that have no row, and their sum.
     unindexed: BTreeMap<Id, usize>,
     unindexed_bytes: usize,
@@ -222,6 +224,27 @@ impl Store {
 
     pub(super) fn set_leaving(&mut self, is_leaving: bool) {
         self.is_leaving = is_leaving;
+    }
+
+    pub(super) fn set_blob_disk(&mut self, is_present: bool) {
+        self.is_blob_disk_absent = !is_present;
+    }
+
+    /// Whether the disk of the blobs can't be reached.
+    pub fn is_blob_disk_absent(&self) -> bool {
+        self.is_blob_disk_absent
+    }
+
+    /// Whether this node may delete or rewrite a record of its own accord: no change of it is staged, and it
+    /// is no blob on an absent disk.
+    pub(super) fn can_change(&self, id: &Id) -> bool {
+        let is_blob = || self.row(id).is_none_or(|entry| entry.cell().is_none());
+        !(self.staged.contains_key(id) || self.is_blob_disk_absent && is_blob())
+    }
+
+    /// All durable rows, hidden or not.
+    pub fn entries(&self) -> impl Iterator<Item = &IndexEntry> {
+        self.rows.values().map(|row| &*row.entry)
     }
 
     /// The latest row, staged or durable, expired or not.
@@ -285,10 +308,9 @@ impl Store {
         Ok(Some(id))
     }
 
-    /// Stages the removal of a record, unless another change is staged for it.
+    /// Stages the removal of a record, unless another change is staged for it or its disk is absent.
     pub fn stage_delete(&mut self, id: Id) -> bool {
-        let drops = (self.rows.contains_key(&id) || self.unindexed.contains_key(&id))
-            && !self.staged.contains_key(&id);
+        let drops = (self.rows.contains_key(&id) || self.unindexed.contains_key(&id)) && self.can_change(&id);
         if drops {
             self.staged.insert(id, Change::Delete);
         }

@@ -310,3 +310,101 @@ fn a_transfer_ends_if_its_source_never_returns() {
     println!("open {open:?} held {held:?} digests {} settled {}", world.digests().len(), world.is_settled());
     assert!(world.is_settled() && world.digests().len() == 1);
 }
+
+fn is_incomplete(world: &World, node: usize) -> bool {
+    world.gossip(node).replica().loss().is_incomplete()
+}
+
+fn may_have_lost(world: &World, node: usize, key: &str) -> bool {
+    world.gossip(node).replica().may_have_lost(&key.parse().unwrap())
+}
+
+/// Restarts a node, without connections, on a store that has replaced a lost one.
+fn replace_store(world: &mut World, node: usize) {
+    world.crash(node);
+    world.nodes[node].disk = Default::default();
+    world.nodes[node].durable = Default::default();
+    world.nodes[node].disk.salvage(chinwag_base::WallTime::from_unix_ms(0));
+    world.start(node);
+}
+
+#[test]
+fn after_lost_rows_only_the_registers_set_since_are_conclusive() {
+    let mut world = World::new(2, 1);
+    world.write(0, vec![set("old", "x"), add("set", "a")]);
+    settle(&mut world);
+    replace_store(&mut world, 1);
+    world.write(1, vec![set("new", "x"), add("set", "b"), increment("count", 1)]);
+    // The state survives its checkpoint, which has replaced the lost row.
+    world.run(120_000 * MS);
+    world.crash(1);
+    world.start(1);
+    assert_eq!(
+        ["old", "set", "count", "new"].map(|key| may_have_lost(&world, 1, key)),
+        [true, true, true, false]
+    );
+
+    world.connect_all();
+    world.run(5_000 * MS);
+    assert!(!is_incomplete(&world, 1) && world.read(1, "old").is_some());
+    world.crash(1);
+    world.start(1);
+    assert!(!is_incomplete(&world, 1), "the end is stored too");
+}
+
+#[test]
+fn an_incomplete_peer_or_a_reader_completes_a_replica_only_as_one_of_all_members() {
+    let mut world = World::new(4, 1);
+    world.write(0, vec![set("k", "x")]);
+    settle(&mut world);
+    world.make_reader(3, &[]);
+    replace_store(&mut world, 1);
+    replace_store(&mut world, 2);
+    world.connect(1, 2);
+    world.connect(1, 3);
+    world.connect(2, 3);
+    world.run(60_000 * MS);
+    assert!(is_incomplete(&world, 1) && is_incomplete(&world, 2));
+
+    replace_store(&mut world, 0);
+    world.connect_all();
+    world.run(10_000 * MS);
+    assert_eq!([0, 1, 2].map(|node| is_incomplete(&world, node)), [false; 3]);
+}
+
+#[test]
+fn a_replica_becomes_complete_while_its_peer_writes_constantly() {
+    let mut world = World::new(2, 1);
+    replace_store(&mut world, 1);
+    world.connect_all();
+    for n in 0..2_000 {
+        world.write(0, vec![set("k", &n.to_string())]);
+        world.run(MS);
+    }
+    assert!(!is_incomplete(&world, 1));
+}
+
+#[test]
+fn the_only_member_stays_incomplete_until_the_loss_is_accepted() {
+    let mut world = World::new(1, 1);
+    replace_store(&mut world, 0);
+    world.run(600_000 * MS);
+    assert!(is_incomplete(&world, 0));
+    world.handle(0, Input::AcceptLoss);
+    world.run(100 * MS);
+    world.crash(0);
+    world.start(0);
+    assert!(!is_incomplete(&world, 0));
+}
+
+#[test]
+fn an_accepted_loss_deletes_nothing_on_a_peer() {
+    let mut world = world_with_unrepaired_cell();
+    assert!(may_have_lost(&world, 2, "aaa") && !may_have_lost(&world, 2, "k000"));
+    world.handle(2, Input::AcceptLoss);
+    world.run(120_000 * MS);
+    assert!(!may_have_lost(&world, 2, "aaa"));
+    world.connect_all();
+    world.run(60_000 * MS);
+    assert_eq!([0, 1, 2].map(|n| world.read(n, "aaa").is_some()), [true; 3]);
+}

@@ -40,7 +40,8 @@ impl Repair {
 
     /// Whether every other member has been asked for the damaged cells without success.
     pub(super) fn have_all_members_failed(&self, cx: &Context, state: &State) -> bool {
-        state.members().others().all(|member| self.tried.contains(&member.node))
+        state.members().are_known()
+            && state.members().others().all(|member| self.tried.contains(&member.node))
             && self.began + SESSION_TIMEOUT <= cx.now()
     }
 

@@ -7,7 +7,8 @@
 //! removed member's last write may have reached only a member that is offline now. So the upload is ended
 //! only after *every* member has been in sync with this node. The members needn't be online at the same time.
 //! They also tell it of the members that have joined since a backup. A node without other members can't learn
-//! of those, so it ends no upload.
+//! of those, so it ends no upload. Nor does a node end one that began before its disk was damaged: it may
+//! have lost the only copy of the last write.
 
 use super::PinReview;
 use super::upload::abort;
@@ -62,7 +63,9 @@ impl AbandonedUploads {
                     && lowest_online_writer(now, membership) == Some(me.node)
             }
         };
-        let pins: BTreeSet<Dot> = uploads.keys().copied().filter(is_ours).collect();
+        let may_be_finished = |pin: &Dot| gossip.replica().loss().follows(*pin);
+        let pins: BTreeSet<Dot> =
+            uploads.keys().copied().filter(|pin| is_ours(pin) && !may_be_finished(pin)).collect();
         // A member that is gone may have passed the write to one that was in sync before.
         if !pins.is_subset(&self.pins) || self.members.keys().any(|member| !membership.is_member(member)) {
             self.members.clear();

@@ -8,7 +8,7 @@ use chinwag_crdt::{Dot, Replica};
 use chinwag_dht::{Dht, PinState, PinStates};
 use chinwag_gossip::Gossip;
 use chinwag_membership::Membership;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 /// Pause after a scan, for each version that it has read. Reading one takes less than a microsecond, so scans
@@ -22,12 +22,27 @@ pub(crate) struct PinReview {
     next_scan: Moment,
     /// The unfinished uploads at the last scan, by pin.
     uploads: BTreeMap<Dot, Key>,
+    /// The pins that may lack a value because their cell was lost, and not because their file was removed.
+    nameless: BTreeSet<Dot>,
     abandoned: AbandonedUploads,
 }
 
 impl PinReview {
     /// The request id of the writes that end abandoned uploads. No client waits for their replies.
     pub(crate) const REQUEST: RequestId = RequestId(u64::MAX);
+
+    /// Starts the review for a replica that has just been recovered. If it has lost a name, each pin that
+    /// lacks a value now may be that file's. This process sees all later removals, so those still count.
+    pub(crate) fn new(now: Moment, replica: &Replica, dht: &Dht) -> Self {
+        let mut review = PinReview::default();
+        if replica.loss().has_lost_names
+            && let Some(states) = review.scan(now, replica)
+        {
+            review.nameless =
+                dht.store().pins().filter(|pin| states.of(*pin) == PinState::Released).collect();
+        }
+        review
+    }
 
     /// Passes the pins' states to the DHT if they may have changed, and ends abandoned uploads.
     /// Called about once a second.
@@ -40,8 +55,16 @@ impl PinReview {
     ) {
         let replica = gossip.replica();
         // While cells and clock may disagree, a covered pin without a value is no evidence of a removal.
-        if replica.is_unsettled() || replica.session().is_some() || !replica.is_intact() {
+        if replica.is_unsettled()
+            || replica.session().is_some()
+            || !replica.is_intact()
+            || replica.loss().is_incomplete()
+        {
             return;
+        }
+        if !replica.loss().has_lost_names && !self.nameless.is_empty() {
+            self.nameless.clear();
+            self.scanned = None;
         }
         let digests = Some((replica.clock_digest(), replica.digest()));
         if self.scanned != digests && self.next_scan <= now {
@@ -83,6 +106,9 @@ impl PinReview {
                 *strongest = state.max(*strongest);
             }
         }
+        // A peer has returned these names.
+        self.nameless.retain(|pin| !present.contains_key(pin));
+        present.extend(self.nameless.iter().map(|pin| (*pin, PinState::Nameless)));
         self.next_scan = now + PAUSE_PER_VERSION * present.len() as u32;
         is_readable.then(|| PinStates::new(replica.clock().clone(), present))
     }

@@ -3,10 +3,9 @@
 use super::rng::Rng;
 use crate::full_disk::Disk;
 use crate::support::settings::is_long_run;
-use crate::support::{Daemon, TestEnv, add, eventually, incr, register, set, wait_converged};
+use crate::support::{Daemon, TestEnv, add, ensure, eventually, incr, register, set, wait_converged};
 use chinwag_api::{Bytes, Content, Count, Failure, Kind, MemberState, Wait, WriteRequest};
 use std::collections::BTreeSet;
-use std::time::Duration;
 
 /// Writes values through each daemon, and waits until all members have them.
 async fn write_test_values(daemons: &[&Daemon], round: usize) {
@@ -72,9 +71,8 @@ struct WrittenValues {
 }
 
 impl WrittenValues {
-    /// Writes a register, a counter and a set element through `daemon`. Returns whether all members have
-    /// stored them, which is false if a member has stopped.
-    async fn write(&mut self, daemon: &Daemon, is_damaged: bool, round: usize) -> bool {
+    /// Writes a register, a counter and a set element through `daemon`.
+    async fn write(&mut self, daemon: &Daemon, is_damaged: bool, round: usize) {
         let name = format!("{}-{round}", daemon.name);
         let ops =
             [set(format!("k/{name}"), "a value"), incr("n", 1), add("s", &[&name])].map(Into::into).to_vec();
@@ -85,7 +83,6 @@ impl WrittenValues {
         // A damaged store may lose a write before other members have received it.
         let is_kept = is_everywhere || reply.is_ok() && !is_damaged;
         if is_kept { &mut self.durable } else { &mut self.uncertain }.insert(name.as_str().into());
-        is_everywhere
     }
 
     /// Checks the values of `daemon`. Returns the error if it can't read one.
@@ -104,41 +101,21 @@ impl WrittenValues {
         Ok(())
     }
 
-    /// Checks the values of all members once they have converged.
-    /// Returns an error if `damaged` stops answering.
-    async fn assert_stored(&self, [alpha, beta]: [&Daemon; 2], damaged: &Daemon) -> Result<(), Failure> {
-        let stopped = async {
-            loop {
-                damaged.client.status().await?;
-                tokio::time::sleep(Duration::from_millis(50)).await;
-            }
-        };
-        let all = [alpha, beta, damaged];
-        tokio::select! {
-            error = stopped => return error,
-            _ = wait_converged(&all) => {}
-        }
+    /// Checks the values of all members once they have converged, and `damaged` has finished its repair.
+    async fn assert_stored(&self, [alpha, beta]: [&Daemon; 2], damaged: &Daemon) {
+        wait_converged(&[alpha, beta, damaged]).await;
         self.assert_stored_on(alpha).await.unwrap();
         self.assert_stored_on(beta).await.unwrap();
-        self.assert_stored_on(damaged).await
+        eventually("the damaged member has healed", async || {
+            ensure(!damaged.data.join("store.repairing").exists(), || damaged.log())?;
+            self.assert_stored_on(damaged).await.map_err(|why| why.to_string())
+        })
+        .await;
     }
 }
 
-/// Waits until `daemon` exits, checks its error, and starts it without its store. `damaged_at` is the length
-/// of its log when the store was damaged. It is cleared, because the new store must not fail.
-async fn replace_store(daemon: &mut Daemon, damaged_at: &mut Option<usize>) {
-    let damaged_at = damaged_at.take().expect("a damaged store, because the daemon has failed");
-    daemon.wait_exit().await;
-    let log = &daemon.log()[damaged_at..];
-    // The number of the format has no checksum, so a damaged one is taken for that of another release.
-    assert!(log.contains("store.redb.damaged") || log.contains("its format is"), "{log}");
-    std::fs::rename(daemon.data.join("store.redb"), daemon.data.join("store.redb.damaged")).unwrap();
-    daemon.restart().await;
-}
-
-/// Whichever bytes are damaged, the member recovers everything: by itself, or after its store was moved away,
-/// as its error message says. The error may appear at the start, or at any time later, when the daemon first
-/// writes to a damaged page.
+/// Whichever bytes are damaged, the member recovers everything by itself. It may notice the damage at the
+/// start, or at any time later, when it first writes to a damaged page.
 #[tokio::test]
 async fn bit_flips_in_one_store_lose_no_replicated_write() {
     let rounds = if is_long_run() { 20 } else { 3 };
@@ -146,10 +123,7 @@ async fn bit_flips_in_one_store_lose_no_replicated_write() {
     let env = TestEnv::new();
     let [alpha, beta, mut gamma] = env.overlay(["alpha", "beta", "gamma"]).await;
     let mut written = WrittenValues::default();
-    let mut refused = 0;
-    let mut stopped = 0;
     for round in 0..rounds {
-        let mut damaged_at = (round > 0).then(|| gamma.log().len());
         if round > 0 {
             gamma.kill_9();
             let store = gamma.data.join("store.redb");
@@ -169,26 +143,18 @@ async fn bit_flips_in_one_store_lose_no_replicated_write() {
             // The other members still accept writes.
             alpha.write(vec![set("meanwhile", &round.to_string())]).await.unwrap();
             if gamma.try_restart().await.is_err() {
-                refused += 1;
-                replace_store(&mut gamma, &mut damaged_at).await;
+                // The number of the format has no checksum, so a damaged one is taken for another release's.
+                assert!(gamma.log().contains("its format is"), "{}", gamma.log());
+                std::fs::remove_file(store).unwrap();
+                gamma.restart().await;
             }
         }
         for n in 0..3 {
-            // A write fails only if gamma exits because of the damage.
-            if !written.write([&alpha, &beta, &gamma][n], n == 2, round).await {
-                stopped += 1;
-                replace_store(&mut gamma, &mut damaged_at).await;
-            }
+            // A write fails if it is the one that finds the damage.
+            written.write([&alpha, &beta, &gamma][n], n == 2, round).await;
         }
-        if let Err(error) = written.assert_stored([&alpha, &beta], &gamma).await {
-            assert_ne!(error.kind, Kind::NoSuchKey, "{error}");
-            stopped += 1;
-            replace_store(&mut gamma, &mut damaged_at).await;
-            written.assert_stored([&alpha, &beta], &gamma).await.unwrap();
-        }
+        written.assert_stored([&alpha, &beta], &gamma).await;
     }
-    let damaged = rounds - 1;
-    eprintln!("of {damaged} damaged stores {refused} were refused, and {stopped} given up later");
 }
 
 #[tokio::test]

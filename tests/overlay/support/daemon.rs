@@ -198,6 +198,11 @@ impl Daemon {
         std::fs::read_to_string(&self.log).unwrap()
     }
 
+    /// Empties the log of a daemon that has ended.
+    pub(crate) fn clear_log(&self) {
+        File::create(&self.log).unwrap();
+    }
+
     /// All events in the daemon's log, across restarts.
     pub(crate) fn all_events(&self) -> Vec<LogEvent> {
         self.log().lines().filter_map(|line| serde_json::from_str(line).ok()).collect()

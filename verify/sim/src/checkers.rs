@@ -19,6 +19,7 @@ pub mod convergence;
 pub mod counters;
 pub mod counts;
 pub mod crash_known;
+pub mod denial;
 pub mod erasure;
 pub mod eviction;
 pub mod false_death;
@@ -44,6 +45,7 @@ pub use convergence::Convergence;
 pub use counters::Counters;
 pub use counts::HolderCounts;
 pub use crash_known::{CrashDetection, Detection};
+pub use denial::Denial;
 pub use erasure::Erasure;
 pub use eviction::Eviction;
 pub use false_death::FalseDeath;
@@ -108,6 +110,7 @@ pub fn all(time_limits: TimeLimits) -> Checkers {
         Box::new(AcknowledgedWrites::default()),
         Box::new(Authorship::default()),
         Box::new(Erasure::default()),
+        Box::new(Denial::default()),
         Box::new(Eviction::default()),
         Box::new(SetFull::default()),
         Box::new(Resurrection::default()),

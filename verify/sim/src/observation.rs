@@ -318,6 +318,17 @@ pub enum Fact {
         /// The chunks on the disk that no file needs.
         unneeded: Vec<Id>,
     },
+    /// A client has read a key that is absent on the host, because the host has lost a write to it.
+    LostKeyRead {
+        host: Host,
+        key: Key,
+        /// Whether the answer was that there is no such key, and not that the host can't tell.
+        is_denied: bool,
+    },
+    /// At the end a host is incomplete, although a complete writer runs.
+    LeftIncomplete {
+        host: Host,
+    },
     /// A node's view of a member changed.
     MemberChanged {
         /// The host whose view changed.
@@ -379,7 +390,8 @@ pub enum Damage {
     Wiped,
     /// The disk is restored to an earlier state.
     RolledBack,
-    /// Some rows are corrupt. Their checksums reveal them, and they are skipped.
+    /// Some rows are corrupt. Their checksums reveal them, and they are skipped. At times the start can't
+    /// locate the damage, and replaces the store by the intact rows of its log.
     Corrupt,
 }
 

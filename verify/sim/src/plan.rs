@@ -375,7 +375,11 @@ pub enum Action {
     FullDisk {
         host: Host,
     },
-    /// Makes a disk fast again, with free space.
+    /// Unplugs the disk that has the chunks, unharmed.
+    AbsentDisk {
+        host: Host,
+    },
+    /// Makes a disk fast again and present, with free space.
     GoodDisk {
         host: Host,
     },
@@ -511,6 +515,7 @@ impl Action {
             | Action::Clock { host, .. }
             | Action::SlowDisk { host, .. }
             | Action::FullDisk { host }
+            | Action::AbsentDisk { host }
             | Action::GoodDisk { host } => vec![*host],
             Action::DamageChunks { host, spared } => vec![*host, *spared],
             Action::Cut { from, to } | Action::Restore { from, to } => vec![*from, *to],

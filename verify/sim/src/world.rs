@@ -14,6 +14,7 @@ mod finish;
 mod handoff_wait;
 mod hostile;
 mod links;
+mod losses;
 pub(crate) mod machine;
 mod members;
 mod network;
@@ -104,6 +105,8 @@ pub type Tally = BTreeMap<&'static str, u64>;
 
 /// How late a timer fires, in microseconds, as in a real process.
 const TIMER_DELAY_US: std::ops::Range<u64> = 50..1_000;
+/// The error of a disk that is unplugged.
+const ABSENT: &str = "its disk is absent";
 /// Interval at which a node receives the wall-clock time.
 const WALL_EVERY: Duration = Duration::from_secs(1);
 
@@ -354,7 +357,12 @@ impl World {
             }
             SimEvent::Loaded { host, process, load, id } => {
                 if self.is_alive(host, process) {
-                    let blob = Ok(self.machines[host.index()].disk.blobs.get(&id).cloned());
+                    let disk = &self.machines[host.index()].disk;
+                    let blob = if disk.is_absent {
+                        Err(ABSENT.to_owned())
+                    } else {
+                        Ok(disk.blobs.get(&id).cloned())
+                    };
                     self.feed(host, Dht::Loaded { load, blob });
                 }
             }
@@ -416,9 +424,20 @@ impl World {
         if self.machines[host.index()].is_running() {
             let wall = self.machines[host.index()].wall(self.now);
             self.feed(host, Input::Wall(wall));
+            self.report_blob_disk(host);
+            self.read_lost_keys(host);
             self.measure(host);
             self.compare_with_peers(host);
             self.poll_handoff_wait(host);
+        }
+    }
+
+    /// Tells the node whether the disk of its chunks is present. As in the daemon, that follows a change only
+    /// after a while.
+    fn report_blob_disk(&mut self, host: Host) {
+        let is_present = !self.machines[host.index()].disk.is_absent;
+        if self.node(host).is_some_and(|node| node.dht().store().is_blob_disk_absent() == is_present) {
+            self.feed(host, Dht::BlobDisk { is_present });
         }
     }
 
@@ -485,6 +504,9 @@ impl World {
         if machine.disk.full {
             let why = "no space left on device".to_owned();
             return self.feed(host, Dht::PersistFailed { batch, why });
+        }
+        if machine.disk.refuses_blobs_of(changes) {
+            return self.feed(host, Dht::PersistFailed { batch, why: ABSENT.to_owned() });
         }
         self.commit_records(host, changes);
         self.feed(host, Dht::Persisted { batch });

@@ -189,8 +189,14 @@ impl GetArgs {
 /// The hash and the attributes of a file, and the other files that were put under its name concurrently.
 async fn resolve(client: &Client, name: &str) -> Result<(BlobHash, FileAttributes, Vec<FileInfo>), Failure> {
     if let Ok(hash) = name.parse() {
-        let mut files = client.files(&FilesQuery::default()).await?.files;
-        files.extend(client.files(&FilesQuery { removed: true, ..FilesQuery::default() }).await?.files);
+        let mut files = Vec::new();
+        for removed in [false, true] {
+            match client.files(&FilesQuery { removed, ..FilesQuery::default() }).await {
+                // The hash verifies the content, also on a member that has lost the name.
+                Err(why) if why.kind == Kind::Inconclusive => {}
+                listed => files.extend(listed?.files),
+            }
+        }
         let attributes = files.iter().find(|file| file.hash == hash).map(|file| file.attributes);
         return Ok((hash, attributes.unwrap_or_default(), Vec::new()));
     }

@@ -10,7 +10,7 @@ use crate::destination::{keep_copy, write_failure};
 use crate::exit::Abort;
 use crate::render::time::{now_unix_ms, timestamp};
 use crate::select::{NAME_ENV, OVERLAY_ENV};
-use chinwag_api::{CellQuery, Client, Exit, Failure, Kind, Pattern, human};
+use chinwag_api::{CellQuery, Client, Exit, Failure, KeysQuery, Kind, Pattern, human};
 use chinwag_base::Digest;
 use std::ffi::OsString;
 use std::path::PathBuf;
@@ -57,7 +57,9 @@ impl EffectArgs {
         let mut effect = WatchAction { file, command: self.command, is_command_due: true };
         loop {
             match effect.follow(context, pattern).await {
-                Err(Abort::Failure(why)) if is_away(&why) || why.kind == Kind::Busy => {
+                Err(Abort::Failure(why))
+                    if is_away(&why) || matches!(why.kind, Kind::Busy | Kind::Inconclusive) =>
+                {
                     wait_for_restart(context, &why).await?;
                 }
                 ended => return ended,
@@ -79,6 +81,7 @@ impl WatchAction {
     /// Acts after each change, until the connection fails.
     async fn follow(&mut self, context: &mut Context, pattern: Option<&str>) -> Result<Exit, Abort> {
         let client = context.client()?;
+        wait_until_conclusive(context, &client, pattern).await?;
         let mut watch = client.watch(pattern).await?;
         // The first item confirms the subscription, so no change falls between it and the first read.
         watch.next().await?;
@@ -137,6 +140,27 @@ impl WatchAction {
         };
         report.push(format!("{}: {result} after {}", program.display(), human::duration(started.elapsed())));
         Ok((report, !self.is_command_due))
+    }
+}
+
+/// Waits while the daemon may have lost some of the keys. A command would take them for deleted.
+async fn wait_until_conclusive(
+    context: &mut Context,
+    client: &Client,
+    pattern: Option<&str>,
+) -> Result<(), Abort> {
+    let query = KeysQuery { pattern: pattern.map(str::to_owned), limit: Some(1), ..KeysQuery::default() };
+    let mut has_reported = false;
+    loop {
+        match client.keys(&query).await {
+            Err(why) if why.kind == Kind::Inconclusive => {
+                if !std::mem::replace(&mut has_reported, true) {
+                    context.out.note(&format!("! {}; waiting until it is repaired", why.message))?;
+                }
+                tokio::time::sleep(QUIET_TIME).await;
+            }
+            listed => return Ok(listed.map(drop)?),
+        }
     }
 }
 

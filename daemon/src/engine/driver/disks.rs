@@ -155,6 +155,13 @@ impl Disks {
             }
             RecordStorageEvent::Loaded(load, blob) => Ok(Dht::Loaded { load, blob }),
             RecordStorageEvent::Space(usable_bytes) => Ok(Dht::DiskSpace { usable_bytes }),
+            RecordStorageEvent::BlobDisk { is_present } => {
+                let mut gauges = lock(&self.gauges);
+                gauges.is_blob_disk_absent = !is_present;
+                // The absence explains a batch that has just failed.
+                gauges.records_fault = None;
+                Ok(Dht::BlobDisk { is_present })
+            }
             RecordStorageEvent::Fatal(why) => {
                 Err(format!("the state of the records' disk is unknown after a failed write: {why}"))
             }
@@ -193,21 +200,20 @@ impl Disks {
         let has_values = *node.gossip().replica().clock() != chinwag_crdt::Clock::default()
             || node.dht().store().usage().records > 0;
         if self.ages.is_due(now, has_values) {
-            self.ages.save(now, node.ages(now)).await;
+            self.ages.save(now, node).await;
         }
     }
 
     /// Stores the acknowledged vector clocks and the ages of expiring values a last time,
-    /// and closes both stores.
-    pub(super) async fn close(mut self, node: Node) {
+    /// and closes both stores. Returns the node, if it has received its replicated state.
+    pub(super) async fn close(mut self, mut node: Node) -> Option<Node> {
         if let Some(acknowledged) = &mut self.acknowledged {
             acknowledged.store(node.gossip(), &self.state);
         }
-        let now = clock::now();
-        let ages = node.ages(now);
-        self.ages.close(now, ages).await;
+        self.ages.close(clock::now(), &mut node).await;
         self.state.close();
         self.records.close();
+        self.acknowledged.map(|_| node)
     }
 }
 

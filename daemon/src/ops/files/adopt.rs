@@ -7,6 +7,7 @@
 use super::blobs::{FileLabel, FileSource, read_local};
 use crate::engine::{Command, Engine, State};
 use crate::events::LogEvent;
+use crate::ops::loss;
 use chinwag_api::event::Level;
 use chinwag_api::file::manifest::Manifest;
 use chinwag_api::{BlobHash, Failure, Kind};
@@ -117,15 +118,24 @@ async fn adopt_blob(engine: &Engine, hash: BlobHash, file: &FileVersion) -> Resu
     reply.result.map(|_| 1).map_err(|why| failure.because(why.to_string()))
 }
 
-pub(crate) fn unindexed_bytes(node: &Node) -> u64 {
+/// The size of the blobs that belong to no known file.
+pub(crate) fn unnamed_bytes(node: &Node) -> u64 {
+    unindexed_bytes(node) + node.dht().store().nameless_bytes() as u64
+}
+
+fn unindexed_bytes(node: &Node) -> u64 {
     (node.dht().store().bytes_on_disk() - node.dht().store().usage().blob_bytes) as u64
 }
 
-/// Deletes the unindexed blobs that belong to no file, and returns their size.
+/// Deletes the blobs that belong to no file, and returns their size. Those whose file has lost its name are
+/// only released, and the collection deletes them within seconds.
 pub(crate) async fn delete_unindexed(state: &State) -> Result<u64, Failure> {
-    adopt(state).await?;
     let engine = state.engine().await?;
-    let bytes = engine.query(|node, _, _| unindexed_bytes(node)).await?;
+    loss::check_complete(&engine)?;
+    loss::check_blob_disk(&engine).await?;
+    adopt(state).await?;
+    let bytes = engine.query(|node, _, _| unnamed_bytes(node)).await?;
+    engine.send(Command::Input(chinwag_gossip::Input::ForgetLoss.into()))?;
     engine.send(Command::Input(Input::DeleteUnindexed.into()))?;
     let progress = |node: &Node, _: &_, _| {
         let store = node.dht().store();

@@ -1,6 +1,6 @@
 //! Stores and fetches the single blobs of a file.
 
-use crate::engine::{Engine, State};
+use crate::engine::{Command, Engine, State};
 use crate::ops::dht::owners::Owners;
 use crate::ops::dht::request::{OwnerReplies, ask_owners};
 use chinwag_api::file::CHUNK_TIMEOUT_MS;
@@ -9,10 +9,10 @@ use chinwag_api::file::tree::{Seek, TreeCursor};
 use chinwag_api::{BlobHash, Failure, FilePutQuery, Kind};
 use chinwag_base::Blob;
 use chinwag_crdt::Dot;
-use chinwag_dht::{Content, DhtError, Outcome, Record, RecordKey, RecordOp, Refusal};
+use chinwag_dht::{Content, DhtError, Input, Outcome, Record, RecordKey, RecordOp, Refusal};
 use chinwag_node::{Node, files};
 use std::collections::BTreeSet;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 /// The attempts for one blob while its owners are busy.
 /// The delay between them doubles, for three seconds in total.
@@ -53,6 +53,10 @@ pub(super) async fn store(
     let full = Refusal::Full.to_string();
     let refusing = replies.trace.iter().filter(|asked| asked.why.as_ref() == Some(&full));
     let refusing: Vec<String> = refusing.map(|asked| asked.name.clone()).collect();
+    if replies.result.is_err() && refusing.iter().all(|name| *name == state.name().as_str()) {
+        // To the DHT, a member without its disk has no room.
+        crate::ops::loss::check_blob_disk(&engine).await?;
+    }
     if matches!(replies.result, Err(DhtError::Refused { why: Refusal::Full })) {
         // A member that stores no blobs at all is no owner, and is not in the trace.
         let announced = engine.query(|node, reporter, _| {
@@ -74,8 +78,10 @@ async fn fetch(state: &State, hash: BlobHash, timeout_ms: Option<u64>) -> Result
         Ok(Outcome::Found(Some(Record { content: Content::Blob(blob), .. }))) => Ok(FetchResult::Found(blob)),
         Err(failure) if failure.kind != Kind::Inconclusive => Err(failure),
         // This disk may have the blob without an index entry.
+        // If the disk is absent, the owners' answer stands.
         _ => Ok(read_local(&engine, hash)
-            .await?
+            .await
+            .unwrap_or_default()
             .map_or(FetchResult::Missing { unasked: replies.unasked }, FetchResult::Found)),
     }
 }
@@ -87,6 +93,36 @@ pub(super) async fn read_local(engine: &Engine, hash: BlobHash) -> Result<Option
     let blob =
         read.map_err(|panic| panic.to_string()).flatten().map_err(|why| Failure::new(Kind::Storage, why))?;
     Ok(blob.filter(|blob| blob.hash() == hash))
+}
+
+/// Makes the node fetch these damaged blobs from their other owners.
+/// Returns those that are intact afterwards.
+pub(crate) async fn repair(engine: &Engine, damaged: &[BlobHash]) -> Result<Vec<BlobHash>, Failure> {
+    /// The time for which a blob is awaited. After that, no owner that has it seems to be online.
+    const TIMEOUT: Duration = Duration::from_secs(3);
+    let mut is_waiting = true;
+    let mut repaired = Vec::new();
+    for &hash in damaged {
+        let id = RecordKey::Blob(hash).id();
+        // The node drops a damaged blob from its index even if no owner has it now,
+        // so a later handoff brings it.
+        engine.send(Command::Input(Input::Scrub(id).into()))?;
+        let began = Instant::now();
+        loop {
+            let is_intact = read_local(engine, hash).await.is_ok_and(|blob| blob.is_some());
+            if is_intact && engine.query(move |node, _, _| node.dht().store().digest(&id).is_some()).await? {
+                repaired.push(hash);
+                is_waiting = true;
+                break;
+            }
+            is_waiting &= began.elapsed() < TIMEOUT;
+            if !is_waiting {
+                break;
+            }
+            tokio::time::sleep(Duration::from_millis(10)).await;
+        }
+    }
+    Ok(repaired)
 }
 
 /// The names of the online members that hold a blob.

@@ -3,6 +3,7 @@
 //!
 //! The estimate is generous, and a file that passes may still be refused when the room ends.
 
+use crate::engine::health::GIVE_UP_DISK_HINT;
 use crate::events::Reporter;
 use chinwag_api::file::CHUNK_BYTES;
 use chinwag_api::{Failure, Kind, human};
@@ -35,6 +36,10 @@ pub(super) fn refusal(
     let mut members: Vec<String> =
         free.iter().map(|(id, bytes)| format!("{} ({})", reporter.name(id), human::size(*bytes))).collect();
     members.sort();
+    if node.dht().store().is_blob_disk_absent() {
+        let failure = Failure::new(Kind::Storage, format!("{name} does not fit on the other members"));
+        return Some(failure.because("the disk with this member's chunks is absent").hint(GIVE_UP_DISK_HINT));
+    }
     let piped = format!("chinwag file put - --as {} < PATH", quote(name.as_str()));
     let failure = Failure::new(Kind::Storage, format!("{name} does not fit"))
         .because(format!("too full for {}: {}", human::size(len), members.join(", ")))

@@ -3,7 +3,7 @@
 use super::{Credentials, DataDir};
 use crate::store::dht::read_entries;
 use crate::store::state::{journal_path, read_replica};
-use crate::store::{members, unsent};
+use crate::store::{matching_paths, members, repair, unsent};
 use chinwag_api::{Failure, Kind};
 use chinwag_base::{Keypair, Name, NodeId};
 use chinwag_crdt::Clock;
@@ -15,19 +15,22 @@ use std::path::{Path, PathBuf};
 
 /// The prefix of the directory with the data of a member that has left.
 const ARCHIVE_PREFIX: &str = "left-";
+/// The extension of that directory until all files are in it. Its existence commits the move.
+const UNFINISHED: &str = "new";
 /// The prefixes of the databases of an earlier membership.
 const OLD_STORE: &str = "store-before-join";
 const OLD_RECORDS: &str = "records-before-join";
 
 /// The files that move to an archive when a member leaves, by the beginning of their names.
 /// The root key is among them: it may be the only copy, so it is not erased.
+/// The store is first, so that a check of a half-moved directory finds no index without its blobs.
 const ARCHIVED: [&str; 12] = [
-    "store.",
-    OLD_STORE,
-    "records.",
-    OLD_RECORDS,
+    "store.redb",
+    "records",
+    "store",
     "history",
     "ages",
+    "scrub",
     "services.json",
     "snapshots",
     "replaced-",
@@ -54,7 +57,7 @@ impl DataDir {
         let is_same_key = self.identity()?.is_some_and(|old| old.id() == key.id());
         // The credentials are written last. Otherwise a crash would leave a member that replicates the old
         // store.
-        if *old.clock() != Clock::default() || self.members_path().exists() {
+        if *old.clock() != Clock::default() || old.loss().is_incomplete() || self.members_path().exists() {
             unsent::save(self.path(), &old)?;
             // A start that finds a saved port reports missing databases as lost.
             if self.last_port().is_some() {
@@ -76,11 +79,12 @@ impl DataDir {
         self.save_credentials(credentials)
     }
 
-    /// Calls [`unsent::reduce`] for each store that [`DataDir::begin_membership`] has set aside,
-    /// and returns the errors.
+    /// Calls [`unsent::reduce`] for each store that [`DataDir::begin_membership`] or a repair has set
+    /// aside, and returns the errors.
     pub(crate) fn reduce_unsent(&self, overlay: &Clock) -> Vec<Failure> {
         let reduce = |store: PathBuf| unsent::reduce(self.path(), &read_replica(&store)?, overlay);
-        self.old_databases(OLD_STORE).map(reduce).filter_map(Result::err).collect()
+        let stores = self.old_databases(OLD_STORE).chain(repair::salvaged_stores(self.path()));
+        stores.map(reduce).filter_map(Result::err).collect()
     }
 
     /// The files that `overlay` lacks, and all DHT records, in the databases that
@@ -114,33 +118,46 @@ impl DataDir {
     /// If a file can't be moved or removed. All other steps are still taken, so that the key is erased
     /// whatever else fails.
     pub(crate) fn archive(&self, id: NodeId) -> Result<(), Failure> {
-        let mut archive = self.archive_path(id);
-        // After an interrupted attempt, the new empty store must not replace the archived one.
+        let unfinished = self.archive_path(id).with_extension(UNFINISHED);
+        let created = create_private_dir(&unfinished).and_then(|()| sync_dir(self.path())).map_err(|e| {
+            Failure::new(Kind::Storage, format!("cannot create {}", unfinished.display()))
+                .because(e.to_string())
+        });
+        created.and(self.fill_archive(&unfinished))
+    }
+
+    /// Moves the member's files to the directory `unfinished`, erases the key,
+    /// and gives the directory its name.
+    fn fill_archive(&self, unfinished: &Path) -> Result<(), Failure> {
+        let mut results = Vec::new();
+        for prefix in ARCHIVED {
+            for file in self.file_names().into_iter().filter(|file| file.starts_with(prefix)) {
+                results.push(self.rename(&self.path().join(&file), &unfinished.join(&file)));
+            }
+        }
+        let blobs = self.path().join("blobs");
+        if !blobs.is_symlink() {
+            // A mount can't move. Like a link, it stays for the next membership.
+            let _ = self.rename(&blobs, &unfinished.join("blobs"));
+        }
+        let old_keys = self.file_names().into_iter().filter(|file| file.starts_with("identity-"));
+        results.extend(old_keys.map(|file| self.remove(&file)));
+        results.push(self.erase_identity());
+        results.into_iter().collect::<Result<(), Failure>>()?;
+        let mut archive = unfinished.with_extension("");
+        // Release 0.1.0 may have been interrupted, and its archive has the real data then.
         while archive.exists() {
             archive.push("again");
         }
-        let mut results = vec![create_private_dir(&archive).map_err(|e| {
-            Failure::new(Kind::Storage, format!("cannot create {}", archive.display())).because(e.to_string())
-        })];
-        for file in self.file_names() {
-            let from = self.path().join(&file);
-            let to = archive.join(&file);
-            if ARCHIVED.iter().any(|prefix| file.starts_with(prefix)) {
-                results.push(self.rename(&from, &to));
-            } else if file.starts_with("identity-") {
-                results.push(self.remove(&file));
-            } else if file == "blobs" && !from.is_symlink() {
-                // A mount can't move. Like a link, it stays for the next membership.
-                let _ = self.rename(&from, &to);
-            }
-        }
-        results.push(self.erase_identity());
-        results.into_iter().collect()
+        self.rename(unfinished, &archive)
     }
 
-    /// Erases the key of a member that has left, if a crash has interrupted [`DataDir::archive`] after the
-    /// grant's removal.
+    /// Completes a [`DataDir::archive`] that a crash has interrupted.
     pub(super) fn finish_archive(&self) -> Result<(), Failure> {
+        for unfinished in matching_paths(self.path(), ARCHIVE_PREFIX, &format!(".{UNFINISHED}")) {
+            self.fill_archive(&unfinished)?;
+        }
+        // Release 0.1.0 left the key beside an archive that had its final name.
         let has_left = self.identity().ok().flatten().is_some_and(|key| self.archive_path(key.id()).exists());
         if has_left && !self.path().join("overlay.toml").exists() { self.erase_identity() } else { Ok(()) }
     }

@@ -106,7 +106,7 @@ fn a_leave_erases_the_keys_even_if_no_file_can_be_archived() {
     let data_dir = DataDir::open(dir.path()).unwrap();
     data_dir.init_overlay(&"ada".parse().unwrap(), "home".parse().unwrap(), true, entropy()).unwrap();
     let id = data_dir.identity().unwrap().unwrap().id();
-    fs::write(data_dir.archive_path(id), "in the way").unwrap();
+    fs::write(data_dir.archive_path(id).with_extension("new"), "in the way").unwrap();
     fs::write(dir.path().join("identity-earlier.key"), "secret").unwrap();
     fs::create_dir(dir.path().join("port")).unwrap();
     assert!(data_dir.archive(id).is_err());

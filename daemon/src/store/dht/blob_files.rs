@@ -6,6 +6,10 @@
 //! *unindexed*: its index is lost, outdated or from an earlier membership.
 //! It may be the only copy of a chunk, so it stays.
 //!
+//! The directory may be a mount or a link. The hidden file [`PRESENCE`] shows that its disk is there. Without
+//! that file, a missing blob proves nothing. It is created with the first blob and not earlier, or it would
+//! stay in the mount point of a disk that is added later.
+//!
 //! The files of a batch and their directory are synced concurrently. The file system then joins the fsyncs
 //! into a few commits of its journal, which is about as fast as appending to one file, and three times faster
 //! than one fsync after the other.
@@ -15,17 +19,19 @@
 //! because a get often follows.
 
 use chinwag_base::limits::BLOB_BYTES_MAX;
-use chinwag_dht::{Blob, Id};
-use chinwag_os::fs::{create_private_dir, drop_from_cache, private_options, sync_dir};
+use chinwag_dht::{Blob, Id, RecordKey};
+use chinwag_os::fs::{create_private_dir, drop_from_cache, open_private, private_options, rename, sync_dir};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File};
-use std::io::{self, ErrorKind, Read as _, Seek as _, Write as _};
+use std::io::{self, ErrorKind, Read as _, Write as _};
 use std::path::{Path, PathBuf};
 use std::thread::{self, Builder};
 
 /// Files that are written and synced at a time, each by a thread. A batch of large blobs has fewer.
 pub(super) const CONCURRENT_SYNCS_MAX: usize = 16;
 const MARKER_SUFFIX: &str = ".pending";
+/// The name of the file whose presence shows that the directory is on its disk. Its content is ignored.
+const PRESENCE: &str = ".present";
 
 /// The directory of the blobs. It is created with the first one.
 #[derive(Debug, Clone)]
@@ -54,15 +60,56 @@ impl BlobFiles {
         self.dir.join(id.to_string())
     }
 
-    /// Reads and hashes a file; `None` if it is missing, or if reading it fails twice, as on a bad sector.
-    /// The blob is then repaired from another owner. A failure to open the file is an error, because it says
-    /// nothing about the bytes.
+    /// Whether the directory is known to be on its disk.
+    pub(super) fn is_present(&self) -> bool {
+        self.dir.join(PRESENCE).exists()
+    }
+
+    /// Records that the directory is on its disk, and creates it if necessary.
+    pub(super) fn mark_present(&self) -> io::Result<()> {
+        if !self.dir.is_dir() {
+            create_private_dir(&self.dir)?;
+            sync_dir(&self.data_dir)?;
+        }
+        open_private(&self.dir.join(PRESENCE))?;
+        sync_dir(&self.dir)
+    }
+
+    /// Continues without the absent disk, in the directory that is there now.
+    pub(super) fn give_up_disk(&self) -> io::Result<()> {
+        if self.dir.is_symlink() && !self.dir.is_dir() {
+            rename(&self.dir, self.dir.with_extension("absent"))?;
+        }
+        self.mark_present()
+    }
+
+    /// Reads and hashes a file. A wrong hash, and `None` for a file that is missing or unreadable, are
+    /// damage, which another owner repairs. So they are returned only by a second attempt,
+    /// on a disk that is present.
+    ///
+    /// # Errors
+    /// If the disk is absent, or the file can't be opened. Neither says anything about the bytes.
     pub(super) fn read(&self, id: &Id) -> io::Result<Option<Blob>> {
-        let Some(mut file) = if_exists(File::open(self.path(id)))? else { return Ok(None) };
+        let mut blob = None;
+        for _ in 0..2 {
+            blob = self.read_once(id)?;
+            if blob.as_ref().is_some_and(|blob| RecordKey::Blob(blob.hash()).id() == *id) {
+                break;
+            }
+            if !self.is_present() {
+                return Err(absent());
+            }
+        }
+        Ok(blob)
+    }
+
+    fn read_once(&self, id: &Id) -> io::Result<Option<Blob>> {
+        let Some(file) = if_exists(File::open(self.path(id)))? else { return Ok(None) };
         // One byte too many is enough to give an overlong file the wrong hash.
-        let mut bytes = vec![0; file.metadata()?.len().min(BLOB_BYTES_MAX as u64 + 1) as usize];
-        let is_read = file.read_exact(&mut bytes).is_ok()
-            || file.rewind().is_ok() && file.read_exact(&mut bytes).is_ok();
+        let len_max = BLOB_BYTES_MAX as u64 + 1;
+        // The length is only a hint: a FUSE file system may report 0 for a new file.
+        let mut bytes = Vec::with_capacity(file.metadata()?.len().min(len_max) as usize);
+        let is_read = (&file).take(len_max).read_to_end(&mut bytes).is_ok();
         drop_from_cache(&file);
         Ok(is_read.then(|| Blob::new(bytes)))
     }
@@ -70,15 +117,11 @@ impl BlobFiles {
     /// Makes at most [`CONCURRENT_SYNCS_MAX`] blobs durable. Marks the files that it creates, and appends
     /// their ids to `created`, also if it fails. Each blob comes with whether it stays in the page cache.
     pub(super) fn write(&self, blobs: &[(Id, &Blob, bool)], created: &mut Vec<Id>) -> io::Result<()> {
-        if !self.dir.is_dir() {
-            create_private_dir(&self.dir)?;
-            sync_dir(&self.data_dir)?;
-        }
         thread::scope(|scope| {
             let mut syncs = Vec::new();
             for &(id, blob, stays_cached) in blobs {
                 let (mut file, missing) = self.open_for_write(&id, blob, created)?;
-                let sync = move || {
+                let sync = move || -> io::Result<()> {
                     file.write_all(missing)?;
                     file.sync_data()?;
                     if !stays_cached {
@@ -92,7 +135,9 @@ impl BlobFiles {
             syncs
                 .into_iter()
                 .try_for_each(|sync| sync.join().expect("a result, because writing a file doesn't panic"))
-        })
+        })?;
+        // If the disk has gone meanwhile, the files may be in its mount point.
+        if self.is_present() { Ok(()) } else { Err(absent()) }
     }
 
     /// Returns the file of a blob, and the bytes that it lacks: all or none.
@@ -114,10 +159,11 @@ impl BlobFiles {
         // The marker is a second name of the file, because an inode of its own costs as much as the write.
         // FAT has no links.
         self.unmark(id);
-        let marker = self.mark(id)?;
-        let linked = fs::hard_link(self.marker_path(id), &path).map(|()| marker);
-        let file = linked.or_else(|_| private_options().write(true).create_new(true).open(&path))?;
-        Ok((file, blob))
+        self.mark(id)?;
+        let is_linked = fs::hard_link(self.marker_path(id), &path).is_ok();
+        // A FUSE file system may cache the length of each name,
+        // and show a write only under the name that made it.
+        Ok((private_options().write(true).create_new(!is_linked).open(&path)?, blob))
     }
 
     /// Removes a file, if it exists. Errors are ignored: the next start finds the file unindexed.
@@ -180,6 +226,10 @@ impl BlobFiles {
         }
         Ok(ids)
     }
+}
+
+pub(super) fn absent() -> io::Error {
+    io::Error::other("its disk is absent")
 }
 
 fn if_exists<T>(result: io::Result<T>) -> io::Result<Option<T>> {

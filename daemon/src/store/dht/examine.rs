@@ -2,7 +2,7 @@
 
 use super::{BlobFiles, CACHE_BYTES, FORMAT, INDEX, QUARANTINE, RecordReader, read_row};
 use super::{open_database, opener, shared::SharedDatabase};
-use crate::store::state::database::{read_guarded, table};
+use crate::store::state::database::{read_guarded, table, verify};
 use chinwag_api::{CheckedRecords, Failure};
 use chinwag_dht::{BlobHash, Id, IndexEntry, RecordKey};
 use redb::{ReadTransaction, ReadableDatabase, ReadableTable, ReadableTableMetadata};
@@ -13,6 +13,8 @@ pub(crate) struct ExaminedRecords {
     pub(crate) counts: CheckedRecords,
     /// A description of each damaged row or blob.
     pub(crate) bad: Vec<String>,
+    /// The blobs among them.
+    pub(crate) bad_blobs: Vec<BlobHash>,
 }
 
 /// Checks the DHT's database at `path`, which no daemon may have open, and changes nothing.
@@ -43,6 +45,11 @@ pub(crate) fn read_entries(path: &Path) -> Result<Vec<IndexEntry>, Failure> {
 }
 
 impl RecordReader {
+    /// Verifies the database, whose file is at `path`, on the disk. Commits wait meanwhile.
+    pub(crate) fn verify(&self, path: &Path) -> Result<(), Failure> {
+        self.db.while_closed(|| verify(path))
+    }
+
     /// Checks the index, and the hash of each blob if `blobs` is true. No transaction is open while the files
     /// are read, so a reopening never waits long.
     ///
@@ -51,6 +58,10 @@ impl RecordReader {
     pub(crate) fn examine(&self, blobs: bool) -> Result<ExaminedRecords, String> {
         let (mut examined, hashes) = self.db.read(read_index)?;
         examined.counts.blobs_read = blobs;
+        let exists = |hash: &BlobHash| self.files.path(&RecordKey::Blob(*hash).id()).exists();
+        if !hashes.is_empty() && !self.files.is_present() && !hashes.iter().any(exists) {
+            return Err(format!("the disk of {} is absent", self.files.dir().display()));
+        }
         for hash in hashes {
             let id = RecordKey::Blob(hash).id();
             let is_intact = match blobs {
@@ -71,12 +82,13 @@ impl RecordReader {
                 Err(why) => why,
             };
             examined.bad.push(format!("the blob {hash}: {why}"));
+            examined.bad_blobs.push(hash);
         }
         examined.counts.damaged = examined.bad.len() as u64;
         Ok(examined)
     }
 
-    fn has_row(&self, id: &Id) -> Result<bool, String> {
+    pub(super) fn has_row(&self, id: &Id) -> Result<bool, String> {
         self.db.read(|txn| Ok(txn.open_table(INDEX)?.get(id.as_bytes().as_slice())?.is_some()))
     }
 }

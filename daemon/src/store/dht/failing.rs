@@ -20,7 +20,7 @@ async fn faulty_store(dir: &Path, records: Vec<(Id, Change)>) -> (RecordStore, A
     let files = BlobFiles::beside(&path);
     let reopened = path.clone();
     let db = SharedDatabase::new(db, Box::new(move || again.open(&reopened)));
-    (RecordStore { db, path, commits: 1, files }, faults)
+    (RecordStore { db, path, commits: 1, files, has_blobs: false }, faults)
 }
 
 /// A reader of a database with these records, on a faulty file.
@@ -121,6 +121,7 @@ async fn a_commit_on_a_full_disk_fails_cleanly_and_the_next_one_succeeds() {
     let mut harness = Harness::start(RecordStore {
         db: SharedDatabase::new(faults.open(&path).unwrap(), opener(&path)),
         path: path.clone(),
+        has_blobs: false,
         commits: 0,
         files: BlobFiles::beside(&path),
     });

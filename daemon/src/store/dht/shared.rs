@@ -115,6 +115,13 @@ impl SharedDatabase {
         Ok(())
     }
 
+    /// Runs `work` while the file is closed. The next call opens it again, with an empty cache.
+    pub(super) fn while_closed<T>(&self, work: impl FnOnce() -> T) -> T {
+        let mut slot = self.0.slot.write().expect(UNPOISONED);
+        slot.db = None;
+        work()
+    }
+
     /// Closes the file for all clones, so that another node can open it. A clone may outlive its node in a
     /// request of a client.
     pub(super) fn close(&self) {

@@ -121,18 +121,23 @@ async fn a_bad_index_row_is_quarantined_and_its_blob_is_kept() {
         let last = row.len() - 1;
         row[last] ^= 1;
         index.insert(hello.0.as_bytes().as_slice(), row.as_slice()).unwrap();
-        let row = index.get(name.0.as_bytes().as_slice()).unwrap().unwrap().value().to_vec();
-        index.insert(other.0.as_bytes().as_slice(), row.as_slice()).unwrap();
     });
     let opened = open(&path).unwrap();
-    assert_eq!(opened.records.len(), 1);
-    let mut reasons: Vec<&str> = opened.bad_rows.iter().map(|bad| bad.why.as_str()).collect();
-    reasons.sort_unstable();
-    assert_eq!(reasons, ["the checksum is wrong", "the row is stored under the wrong id"]);
+    assert_eq!(opened.records.len(), 2);
+    let reasons: Vec<&str> = opened.bad_rows.iter().map(|bad| bad.why.as_str()).collect();
+    assert_eq!(reasons, ["the checksum is wrong"]);
     let mut harness = Harness::start(opened.store);
     assert_eq!(harness.load(hello.0).await.unwrap().as_deref(), Some(&b"hello"[..]));
     harness.close();
     assert!(open(&path).unwrap().bad_rows.is_empty(), "a row is reported once");
+
+    alter(&path, |txn| {
+        let mut index = txn.open_table(INDEX).unwrap();
+        let row = index.get(name.0.as_bytes().as_slice()).unwrap().unwrap().value().to_vec();
+        index.insert(other.0.as_bytes().as_slice(), row.as_slice()).unwrap();
+    });
+    let error = open(&path).unwrap_err();
+    assert_eq!(error.kind, Kind::Damaged, "a page that is out of order needs a new index: {error}");
 }
 
 #[tokio::test]
@@ -164,7 +169,7 @@ async fn a_start_removes_interrupted_files_and_rows_without_files() {
 }
 
 #[tokio::test]
-async fn blobs_that_were_absent_for_one_start_are_adopted_again() {
+async fn the_blobs_of_an_absent_disk_are_lost_only_once_it_is_given_up() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("records.redb");
     let files = BlobFiles::beside(&path);
@@ -172,7 +177,12 @@ async fn blobs_that_were_absent_for_one_start_are_adopted_again() {
     harness.commit(vec![blob_of(b"only copy")]).await;
     harness.close();
     std::fs::rename(files.dir(), dir.path().join("unmounted")).unwrap();
+    let opened = open(&path).unwrap();
+    assert_eq!((opened.records.len(), opened.lost_blobs), (1, 0));
+    drop(opened);
+    give_up_disk(&path).unwrap();
     assert_eq!(open(&path).unwrap().lost_blobs, 1);
+    std::fs::remove_dir_all(files.dir()).unwrap();
     std::fs::rename(dir.path().join("unmounted"), files.dir()).unwrap();
     assert_eq!(open(&path).unwrap().records.len(), 1);
     assert_eq!(files.ids().unwrap().len(), 1);
@@ -212,7 +222,8 @@ async fn a_start_completes_an_interrupted_deletion_only_if_it_was_committed() {
     });
     let opened = open(&path).unwrap();
     assert_eq!((opened.records.len(), opened.unindexed.len()), (1, 0));
-    assert_eq!((files.dir().read_dir().unwrap().count(), files.ids().unwrap()), (1, [ids[0]].into()));
+    assert_eq!(files.ids().unwrap(), [ids[0]].into());
+    assert_eq!(files.dir().read_dir().unwrap().count(), 2, "the blob, and the mark of the disk");
 }
 
 #[tokio::test]
@@ -248,6 +259,20 @@ async fn a_batch_with_an_unwritable_blob_fails_and_leaves_no_file() {
     harness.close();
 }
 
+/// Like a new file on some FUSE file systems, a file of the kernel reports a length of 0.
+#[cfg(target_os = "linux")]
+#[test]
+fn a_blob_is_read_to_its_end_whatever_length_its_file_reports() {
+    let dir = tempfile::tempdir().unwrap();
+    let files = BlobFiles::beside(&dir.path().join("records.redb"));
+    let bytes = std::fs::read("/proc/version").unwrap();
+    let (id, _) = blob_of(&bytes);
+    files.mark_present().unwrap();
+    std::os::unix::fs::symlink("/proc/version", files.path(&id)).unwrap();
+    assert_eq!(files.path(&id).metadata().unwrap().len(), 0);
+    assert_eq!(files.read(&id).unwrap(), Some(Blob::new(bytes)));
+}
+
 #[test]
 fn other_formats_and_foreign_files_are_refused_and_unchanged() {
     let dir = tempfile::tempdir().unwrap();
@@ -268,7 +293,7 @@ fn other_formats_and_foreign_files_are_refused_and_unchanged() {
     let large = b"somebody's letter".repeat(500);
     std::fs::write(&path, &large).unwrap();
     let error = open(&path).unwrap_err();
-    assert!(error.message.contains("cannot be used") && !error.tries.is_empty(), "{error}");
+    assert_eq!(error.kind, Kind::Damaged, "{error}");
     assert_eq!(std::fs::read(&path).unwrap(), large);
 }
 

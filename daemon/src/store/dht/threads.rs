@@ -1,6 +1,6 @@
 //! The thread that writes records, and the one that reads blobs.
 
-use super::blob_files::CONCURRENT_SYNCS_MAX;
+use super::blob_files::{CONCURRENT_SYNCS_MAX, absent};
 use super::shared::Attempt;
 use super::{INDEX, META, RecordReader, RecordStore, space};
 use crate::store::state::database::{catch_damage, is_disk_full};
@@ -17,6 +17,8 @@ use tokio::sync::mpsc;
 
 /// How often an idle writer measures the free space, which other programs change too.
 const SPACE_INTERVAL: Duration = Duration::from_secs(5);
+/// How often it looks for an absent disk.
+const ABSENT_DISK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// An event from the DHT's disk threads to the driver.
 #[derive(Debug)]
@@ -29,6 +31,8 @@ pub(crate) enum RecordStorageEvent {
     Loaded(LoadId, Result<Option<Blob>, String>),
     /// The bytes that further blobs may take on the disk, after all batches that were reported before.
     Space(i64),
+    /// The disk of the blobs has gone or returned. It is present until this event says otherwise.
+    BlobDisk { is_present: bool },
     /// The content of the disk is unknown. The process must exit.
     Fatal(String),
 }
@@ -84,7 +88,7 @@ impl RecordStorage {
         })?;
         let (batches, queue) = channel();
         let writing = Builder::new().name("records".into());
-        let writer = Writer { store, me, events, progress: writes.clone() };
+        let mut writer = Writer { store, me, events, progress: writes.clone(), is_disk_present: true };
         // Reported before the node starts, so that its first put already keeps the reserve.
         writer.report_space();
         let writing = writing.spawn(move || writer.run(&queue))?;
@@ -125,13 +129,16 @@ struct Writer {
     me: NodeId,
     events: mpsc::UnboundedSender<RecordStorageEvent>,
     progress: Progress,
+    /// The last reported state of the disk of the blobs.
+    is_disk_present: bool,
 }
 
 impl Writer {
     fn run(mut self, queue: &Receiver<Batch>) {
         let path = self.store.path.clone();
         loop {
-            let (batch, changes) = match queue.recv_timeout(SPACE_INTERVAL) {
+            let interval = if self.is_disk_present { SPACE_INTERVAL } else { ABSENT_DISK_INTERVAL };
+            let (batch, changes) = match queue.recv_timeout(interval) {
                 Ok(Batch::Commit(batch, changes)) => (batch, changes),
                 Err(RecvTimeoutError::Timeout) => {
                     self.report_space();
@@ -157,10 +164,16 @@ impl Writer {
         self.store.db.close();
     }
 
-    fn report_space(&self) {
+    /// Reports whether the disk of the blobs is present, if that has changed, and its free space.
+    fn report_space(&mut self) {
         self.progress.begin(COMMIT_STUCK_MS);
-        let usable = space::usable_bytes(&self.store.files);
+        let is_present = self.store.is_disk_present();
+        // The free space of another disk would make the node delete removed files.
+        let usable = space::usable_bytes(&self.store.files).filter(|_| is_present);
         self.progress.end();
+        if std::mem::replace(&mut self.is_disk_present, is_present) != is_present {
+            let _ = self.events.send(RecordStorageEvent::BlobDisk { is_present });
+        }
         // Without a measurement only `storage_max` limits the blobs.
         let _ = self.events.send(RecordStorageEvent::Space(usable.unwrap_or(i64::MAX)));
     }
@@ -189,12 +202,20 @@ impl Writer {
         Ok(failure)
     }
 
-    fn write_blobs(&self, changes: &[(Id, Change)], created: &mut Vec<Id>) -> std::io::Result<()> {
+    fn write_blobs(&mut self, changes: &[(Id, Change)], created: &mut Vec<Id>) -> std::io::Result<()> {
         let blobs = changes.iter().filter_map(|(id, change)| match change {
             Change::Write { blob, entry } => Some((*id, blob.as_ref()?, entry.publisher != self.me)),
             Change::Delete => None,
         });
-        blobs.collect::<Vec<_>>().chunks(CONCURRENT_SYNCS_MAX).try_for_each(|blobs| {
+        let blobs: Vec<_> = blobs.collect();
+        if !blobs.is_empty() && !self.store.files.is_present() {
+            if !self.store.is_disk_present() {
+                return Err(absent());
+            }
+            self.store.files.mark_present()?;
+        }
+        self.store.has_blobs |= !blobs.is_empty();
+        blobs.chunks(CONCURRENT_SYNCS_MAX).try_for_each(|blobs| {
             self.progress.begin(COMMIT_STUCK_MS);
             self.store.files.write(blobs, created)
         })

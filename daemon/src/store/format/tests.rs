@@ -26,7 +26,7 @@ fn contents(dir: &Path) -> BTreeMap<PathBuf, Option<Vec<u8>>> {
 }
 
 fn formats(dir: &Path) -> [u64; 6] {
-    let format = |file: PathBuf| stated_format(&file).or_else(|| file_format(&file).unwrap());
+    let format = |file: PathBuf| stated_format(&file).or_else(|| file_format(&file));
     FILES.map(|name| format(dir.join(name)).unwrap() - FIRST_FORMAT)
 }
 

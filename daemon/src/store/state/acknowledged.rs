@@ -13,7 +13,7 @@ use redb::{ReadableTable, WriteTransaction};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-pub(super) type Clocks = BTreeMap<NodeId, Clock>;
+pub(crate) type Clocks = BTreeMap<NodeId, Clock>;
 
 /// The members' acknowledged clocks as last sent to the writer thread. They are written again only after a
 /// change, so an idle daemon writes nothing.

@@ -1,17 +1,21 @@
-//! Opening and reading redb databases that may be damaged. A damaged file is reported, never deleted.
+//! Opening and reading redb databases that may be damaged. Wrong bytes give [`Kind::Damaged`], and all other
+//! errors [`Kind::Storage`].
 
 mod copy_on_write;
 
+use super::rows::checked_body;
 use crate::store::format::mismatch_failure;
+use crate::store::missing::is_missing_or_empty;
 use chinwag_api::{Failure, Kind};
-use chinwag_os::fs::{open_private, real_path, rename, sync_dir};
+use chinwag_os::fs::{drop_from_cache, open_private, real_path, rename, sync_dir};
 use chinwag_os::hints::quote;
 use copy_on_write::CopyOnWrite;
 use redb::backends::FileBackend;
-use redb::{Database, Key, ReadOnlyTable, ReadTransaction, ReadableDatabase};
-use redb::{TableDefinition, TableError, Value};
+use redb::{Database, Key, ReadOnlyTable, ReadTransaction, ReadableDatabase, ReadableTable as _};
+use redb::{TableDefinition, TableError, TableHandle as _, Value};
 use std::cell::RefCell;
-use std::io::Write as _;
+use std::fs::File;
+use std::io::{ErrorKind, Write as _};
 use std::ops::{Deref, DerefMut};
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::{Path, PathBuf};
@@ -85,7 +89,7 @@ pub(crate) fn open_database(
         Some(found) if found != format => Err(mismatch_failure(path, found, format)),
         _ => Ok(()),
     };
-    check(file_format(path)?)?;
+    check(file_format(path))?;
     let create = || -> Result<Database, redb::DatabaseError> {
         redb::Builder::new().set_cache_size(cache_bytes).create_with_backend(FileBackend::new(file)?)
     };
@@ -106,18 +110,86 @@ fn create_database(path: &Path) -> Result<(), ReadError> {
 }
 
 /// Reads the format of a database without opening it for writing, which would change it.
-/// `None` if the file is missing, in use or unreadable.
-pub(crate) fn file_format(path: &Path) -> Result<Option<u64>, Failure> {
-    let repair_in_memory = || redb::Builder::new().create_with_backend(CopyOnWrite::open(path)?);
-    match catch_damage(path, || redb::ReadOnlyDatabase::open(path)) {
-        Ok(Ok(db)) => read_format(&db, path),
+/// `None` if the file is missing, in use, unreadable or damaged.
+pub(crate) fn file_format(path: &Path) -> Option<u64> {
+    match catch_damage(path, || redb::ReadOnlyDatabase::open(path)).ok()? {
+        Ok(db) => read_format(&db, path).ok()?,
         // After a crash, redb reads a database only once it has repaired it.
-        Ok(Err(redb::DatabaseError::RepairAborted)) => match catch_damage(path, repair_in_memory) {
-            Ok(Ok(db)) => read_format(&*GuardedDatabase::new(db, path), path),
-            _ => Ok(None),
-        },
-        _ => Ok(None),
+        Err(redb::DatabaseError::RepairAborted) => {
+            read_format(&*read_guarded(path, || open_unchanged(path)).ok()?, path).ok()?
+        }
+        Err(_) => None,
     }
+}
+
+/// Opens the database at `path` so that all writes stay in memory. Call it within [`read_guarded`].
+pub(crate) fn open_unchanged(path: &Path) -> Result<GuardedDatabase, ReadError> {
+    /// Each page is read once or twice, so a cache would only take memory.
+    const CACHE_BYTES: usize = 1024 * 1024;
+    let db =
+        redb::Builder::new().set_cache_size(CACHE_BYTES).create_with_backend(CopyOnWrite::open(path)?)?;
+    Ok(GuardedDatabase::new(db, path))
+}
+
+/// Reads all pages of the closed database at `path` from the disk, and verifies redb's checksums of them, and
+/// those of the rows that memory can replace.
+///
+/// # Errors
+/// [`Kind::Damaged`] also if the file is missing.
+pub(crate) fn verify(path: &Path) -> Result<(), Failure> {
+    if is_missing_or_empty(path) {
+        return Err(damage_failure(path, "it was deleted or emptied"));
+    }
+    read_guarded(path, || {
+        // The system's cache may have good pages where the disk has bad ones.
+        drop_from_cache(&File::open(path)?);
+        let mut db = open_unchanged(path)?;
+        if !db.check_integrity()? {
+            return Err(corrupted("its pages do not match their checksums").into());
+        }
+        // A write to a neighbour of a damaged row gives their page a right checksum again.
+        let txn = db.begin_read()?;
+        verify_rows(&txn, super::ROWS)?;
+        verify_rows(&txn, super::CELLS)?;
+        verify_rows(&txn, super::CHECKPOINT)?;
+        verify_rows(&txn, crate::store::dht::INDEX)
+    })
+}
+
+fn verify_rows<K: Key + 'static>(
+    txn: &ReadTransaction,
+    rows: TableDefinition<K, &[u8]>,
+) -> Result<(), ReadError> {
+    let Some(rows) = table(txn, rows)? else { return Ok(()) };
+    rows.iter()?.try_for_each(|row| checked_body(row?.1.value()).map(drop).map_err(ReadError::Damaged))
+}
+
+/// Checks that the database has each of these tables, or is new. A table whose name is damaged would be
+/// created again, and look empty.
+pub(crate) fn check_tables(db: &Database, names: &[&str]) -> Result<(), ReadError> {
+    let found: Vec<String> = db.begin_read()?.list_tables()?.map(|table| table.name().to_owned()).collect();
+    match names.iter().find(|name| !found.is_empty() && found.iter().all(|found| found != *name)) {
+        Some(name) => Err(corrupted(&format!("the table `{name}` is missing")).into()),
+        None => Ok(()),
+    }
+}
+
+/// Creates a database at `path`, in place of any other, with the rows that `fill` writes.
+pub(crate) fn create_filled(
+    path: &Path,
+    fill: impl FnOnce(&redb::WriteTransaction) -> Result<(), redb::Error>,
+) -> Result<(), Failure> {
+    const CACHE_BYTES: usize = 8 * 1024 * 1024;
+    read_guarded(path, || {
+        let file = open_private(path)?;
+        file.set_len(0)?;
+        let db =
+            redb::Builder::new().set_cache_size(CACHE_BYTES).create_with_backend(FileBackend::new(file)?)?;
+        let mut txn = db.begin_write()?;
+        txn.set_quick_repair(true);
+        fill(&txn)?;
+        Ok(txn.commit()?)
+    })
 }
 
 /// Changes the format number of a database.
@@ -143,7 +215,7 @@ fn read_table_definitions(db: &Database) -> Result<(), ReadError> {
 #[derive(Debug)]
 pub(crate) enum ReadError {
     Disk(redb::Error),
-    /// Both copies of the checkpoint's metadata are damaged.
+    /// A row has a wrong checksum, and no other row can take its place.
     Damaged(String),
 }
 
@@ -165,11 +237,31 @@ pub(crate) fn read_guarded<T>(
 ) -> Result<T, Failure> {
     let why = match catch_damage(path, read) {
         Ok(Ok(found)) => return Ok(found),
-        Ok(Err(ReadError::Disk(error))) => error.to_string(),
-        Ok(Err(ReadError::Damaged(why))) => format!("it is damaged in two places at once: {why}"),
+        Ok(Err(ReadError::Disk(error))) if is_damage(&error) => error.to_string(),
+        Ok(Err(ReadError::Disk(error))) => return Err(unusable_database_failure(path, &error.to_string())),
+        Ok(Err(ReadError::Damaged(why))) => why,
         Err(_panic) => "its pages are inconsistent".to_owned(),
     };
-    Err(unusable_database_failure(path, &why))
+    Err(damage_failure(path, &why))
+}
+
+/// Whether the bytes of the file cause this error, and not the disk, a permission or another process.
+fn is_damage(error: &redb::Error) -> bool {
+    use redb::Error;
+    match error {
+        // redb makes these up for a file that is too short or has no header.
+        Error::Io(error) => matches!(error.kind(), ErrorKind::InvalidData | ErrorKind::UnexpectedEof),
+        Error::Corrupted(_) | Error::UpgradeRequired(_) | Error::LockPoisoned(_) => true,
+        Error::TableDoesNotExist(_) | Error::TableIsMultimap(_) | Error::TableTypeMismatch { .. } => true,
+        Error::TypeDefinitionChanged { .. } => true,
+        _ => false,
+    }
+}
+
+fn damage_failure(path: &Path, why: &str) -> Failure {
+    Failure::new(Kind::Damaged, format!("{} is damaged", path.display()))
+        .because(why)
+        .hint("start its daemon, which sets the file aside, saves what is intact, and fetches the rest")
 }
 
 /// Runs `work` on the database at `path`, and converts a panic to an error: redb panics on damaged pages.
@@ -231,11 +323,11 @@ pub(crate) fn table<K: Key + 'static, V: Value + 'static>(
     }
 }
 
-/// The format of a database; `None` before its first commit. Refuses a database of another program.
+/// The format of a database; `None` before its first commit. A database that states none is damaged.
 fn read_format(db: &impl ReadableDatabase, path: &Path) -> Result<Option<u64>, Failure> {
     let Some(meta) = read_guarded(path, || Ok(table(&db.begin_read()?, META)?))? else { return Ok(None) };
     match read_guarded(path, move || Ok(meta.get("format")?.map(|found| found.value())))? {
-        None => Err(unusable_database_failure(path, "it is a redb database, but not one of chinwag's")),
+        None => Err(damage_failure(path, "it states no format")),
         found => Ok(found),
     }
 }

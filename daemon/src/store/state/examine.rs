@@ -2,7 +2,7 @@
 //! the rows recover to.
 //!
 //! The check reads a redb snapshot, so it changes nothing and blocks no commit. The next start would find the
-//! same damage, and either quarantine it for peers to repair, or refuse the store.
+//! same damage, and either quarantine it for peers to repair, or replace the store.
 
 use super::cells::{MultiRowTable, scan};
 use super::database::{ReadError, table};
@@ -79,6 +79,7 @@ pub(crate) fn examine(path: &Path) -> Result<Option<ExaminedStore>, Failure> {
     if is_new {
         return Ok(None);
     }
+    read_guarded(path, || super::check_tables(&db, &super::TABLES))?;
     read_guarded(path, || Ok(Snapshot::take(&db, path, Arc::new(()))?))?.examine(path).map(Some)
 }
 

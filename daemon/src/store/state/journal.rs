@@ -197,13 +197,29 @@ pub(super) fn ids(txn: &ReadTransaction) -> Result<Vec<u64>, redb::Error> {
     ID_NAMES.iter().filter_map(|name| meta.get(name).transpose()).map(|id| Ok(id?.value())).collect()
 }
 
+/// The rows in the journal of the damaged database at `store`. If that has lost the `ids`, the latest ones
+/// are taken: the end mark and the first block each begin with theirs.
+pub(super) fn salvage(store: &Path, mut ids: Vec<u64>) -> io::Result<Log> {
+    let bytes = read_blocks(store)?;
+    if ids.is_empty() {
+        let first_id = |bytes: &[u8]| bytes.first_chunk().copied().map(u64::from_le_bytes);
+        ids.extend(first_id(&read_end_mark(store)).into_iter().chain(first_id(&bytes)));
+    }
+    Ok(Content::parse(&bytes, &ids).rows)
+}
+
+/// The bytes of the journal of the database at `store`; none if it is missing.
+fn read_blocks(store: &Path) -> io::Result<Vec<u8>> {
+    match std::fs::read(path_of(store)) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Vec::new()),
+        bytes => bytes,
+    }
+}
+
 impl Content {
     /// Reads the journal of the database at `store` without changing it.
     pub(super) fn read(store: &Path, txn: &ReadTransaction) -> Result<Self, redb::Error> {
-        let bytes = match std::fs::read(path_of(store)) {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => Vec::new(),
-            bytes => bytes?,
-        };
+        let bytes = read_blocks(store)?;
         let ids = ids(txn)?;
         Ok(Content::parse(&bytes, &ids).with_end_mark(&read_end_mark(store), &ids))
     }

@@ -155,7 +155,8 @@ impl Storage {
         self.send(Job::Acknowledged(clocks));
     }
 
-    /// Takes a read snapshot. The result is a [`StorageEvent`], ordered with those of commits.
+    /// Verifies the file, and takes a read snapshot.
+    /// The result is a [`StorageEvent`], ordered with those of commits.
     pub(crate) fn snapshot(&self) {
         self.send(Job::Snapshot);
     }

@@ -2,7 +2,7 @@
 //!
 //! The checkpoint's metadata (such as the clock and the pending removals) is small, and is stored twice to
 //! survive a bad sector. A damaged cell is recorded by its key, and peers repair it. A damaged row of the log
-//! becomes [`Row::Lost`], which marks the state as incomplete. A store that has lost other cells is refused:
+//! becomes [`Row::Lost`], which marks the state as incomplete. A store that has lost other cells is replaced:
 //! the clock would cover values that the cells lack, and a state transfer would delete them on the peers.
 
 use super::cells::{DamagedCellRow, MultiRowTable, ScannedCells, scan};
@@ -10,12 +10,11 @@ use super::database::{ReadError, corrupted};
 use super::rows::{Checksummed as _, to_row};
 use super::{CELLS, CHECKPOINT, QUARANTINE, QuarantinedRow, ROWS, journal};
 use chinwag_base::{Digest, Key};
-use chinwag_crdt::{CellStoreBuilder, Checkpoint, Clock, Dot, Row, Session};
+use chinwag_crdt::{CellStoreBuilder, Checkpoint, Clock, Dot, Loss, Row, Session};
 use chinwag_gossip::Recovered;
 use redb::{ReadableTable, WriteTransaction};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeSet;
 
 /// The fixed-size part of a checkpoint's metadata.
 #[derive(Debug, Default, Serialize, Deserialize)]
@@ -40,6 +39,9 @@ const CLOCK: &str = "clock";
 const TRANSFER_CLOCK: &str = "transfer clock";
 const PENDING_REMOVALS: &str = "pending removals";
 const DAMAGED: &str = "damaged";
+/// The keys of a [`Loss`], and its other fields. Release 0.1.0 ignores these rows.
+const LOST_KEYS: &str = "lost keys";
+const LOSS: &str = "loss";
 /// The key of the state's digest in the checkpoint.
 const DIGEST: &str = "digest";
 
@@ -88,6 +90,12 @@ pub(super) fn write(txn: &WriteTransaction, checkpoint: &Checkpoint, cut: u64) -
     ));
     lists.push((DIGEST, digest.iter().map(to_row).collect()));
     lists.push((DAMAGED, damaged.chunks(ITEMS_PER_ROW).map(|keys| to_row(&keys)).collect()));
+    let Loss { keys, has_lost_rows, noticed_by, has_lost_names } = &checkpoint.loss;
+    let keys: Vec<&Key> = keys.iter().collect();
+    lists.push((LOST_KEYS, keys.chunks(ITEMS_PER_ROW).map(|keys| to_row(&keys)).collect()));
+    if checkpoint.loss != Loss::default() || !damaged.is_empty() {
+        lists.push((LOSS, vec![to_row(&(has_lost_rows, noticed_by, has_lost_names))]));
+    }
     let mut table = txn.open_table(CHECKPOINT)?;
     table.retain(|_, _| false)?;
     for copy in COPIES {
@@ -143,7 +151,7 @@ pub(super) fn read(
     bad_rows: &mut Vec<QuarantinedRow>,
 ) -> Result<Recovered, ReadError> {
     let mut head = read_head(&txn.open_table(CHECKPOINT)?)?;
-    let cells = read_cells(txn, &mut head.damaged, bad_rows)?;
+    let cells = read_cells(txn, &mut head, bad_rows)?;
     let mut checkpoint = head.clone().with(cells);
     let digest = checkpoint.content_digest();
     if !bad_rows.is_empty() {
@@ -183,6 +191,7 @@ pub(super) fn read_copy(table: &impl MultiRowTable, copy: &str) -> Result<Checkp
         .pop()
         .ok_or_else(|| ReadError::Damaged("the head of the checkpoint is missing".into()))?;
     let transfer_clock = read_clock(table, copy, TRANSFER_CLOCK)?;
+    let damaged = read_metadata_rows::<Vec<Key>>(table, copy, DAMAGED)?.concat();
     Ok(Checkpoint {
         position: head.position,
         clock: read_clock(table, copy, CLOCK)?,
@@ -191,9 +200,22 @@ pub(super) fn read_copy(table: &impl MultiRowTable, copy: &str) -> Result<Checkp
         protocol_min: head.protocol_min,
         digest: read_metadata_rows::<Digest>(table, copy, DIGEST)?.pop(),
         pending_removals: read_metadata_rows::<Vec<(Dot, Key)>>(table, copy, PENDING_REMOVALS)?.concat(),
-        damaged: read_metadata_rows::<Vec<Key>>(table, copy, DAMAGED)?.into_iter().flatten().collect(),
+        loss: read_loss(table, copy, &damaged)?,
+        damaged: damaged.into_iter().collect(),
         cells: Vec::new(),
     })
+}
+
+fn read_loss(table: &impl MultiRowTable, copy: &str, damaged: &[Key]) -> Result<Loss, ReadError> {
+    let Some((has_lost_rows, noticed_by, has_lost_names)) = read_metadata_rows(table, copy, LOSS)?.pop()
+    else {
+        // Release 0.1.0 has quarantined these cells, if there are any.
+        let mut loss = Loss::default();
+        damaged.iter().for_each(|key| loss.add_key(key.clone()));
+        return Ok(loss);
+    };
+    let keys = read_metadata_rows::<Vec<Key>>(table, copy, LOST_KEYS)?.into_iter().flatten().collect();
+    Ok(Loss { keys, has_lost_rows, noticed_by, has_lost_names })
 }
 
 fn read_clock(table: &impl MultiRowTable, copy: &str, name: &str) -> Result<Clock, ReadError> {
@@ -220,7 +242,7 @@ fn read_metadata_rows<T: DeserializeOwned + Serialize>(
 
 fn read_cells(
     txn: &WriteTransaction,
-    damaged: &mut BTreeSet<Key>,
+    head: &mut Checkpoint,
     bad_rows: &mut Vec<QuarantinedRow>,
 ) -> Result<CellStoreBuilder, ReadError> {
     let mut table = txn.open_table(CELLS)?;
@@ -233,7 +255,7 @@ fn read_cells(
     }
     for key in keys {
         table.retain_in((key.as_str(), 0)..=(key.as_str(), u32::MAX), |_, _| false)?;
-        damaged.insert(key);
+        head.quarantine(key);
     }
     Ok(cells)
 }
@@ -273,11 +295,17 @@ pub(super) fn scan_log(
         let position = position.value();
         match <(u64, Row)>::from_row(bytes.value()) {
             Ok((at, row)) if at == position => rows.push((position, row)),
-            row => {
-                bad.push((position, bytes.value().to_vec(), row.err().unwrap_or_else(|| MISPLACED.into())));
+            // The row is intact, and the replacement of the store saves it.
+            Ok(_) => return Err(corrupted("a row of the log is stored under the wrong position")),
+            Err(why) => {
+                bad.push((position, bytes.value().to_vec(), why));
                 rows.push((position, Row::Lost));
             }
         }
+    }
+    // A damaged page can hide rows, and no gap would show that at the end of the log.
+    if rows.len() as u64 != table.len()? || !rows.is_sorted_by(|(one, _), (next, _)| one < next) {
+        return Err(corrupted("rows of the log are missing or out of order"));
     }
     rows.extend_from_slice(journal.rows());
     bad.extend_from_slice(journal.damaged_log_rows());

@@ -171,7 +171,7 @@ fn a_file_that_is_not_a_chinwag_store_is_refused_and_left_unchanged() {
     let text = b"this is not a database at all, but somebody's letter".repeat(200);
     std::fs::write(&path, &text).unwrap();
     let error = open(&path, NOW, 1).unwrap_err();
-    assert!(error.message.contains("cannot be used"), "{error}");
+    assert_eq!(error.kind, chinwag_api::Kind::Damaged, "{error}");
     assert_eq!(std::fs::read(&path).unwrap(), text);
 
     let other = dir.path().join("other.redb");
@@ -179,7 +179,7 @@ fn a_file_that_is_not_a_chinwag_store_is_refused_and_left_unchanged() {
         txn.open_table(TableDefinition::<u64, u64>::new("theirs")).unwrap();
         txn.open_table(META).unwrap();
     });
-    assert!(open(&other, NOW, 1).unwrap_err().to_string().contains("not one of chinwag's"));
+    assert!(open(&other, NOW, 1).unwrap_err().to_string().contains("it states no format"));
 }
 
 #[tokio::test]
@@ -452,14 +452,12 @@ async fn compaction_on_a_full_disk_fails_without_losing_data() {
 async fn examine_returns_an_error_if_the_disk_is_unreadable() {
     let (_dir, path) = temp_store();
     let faults = Arc::new(Faults::default());
-    let (storage, thread, mut stored) = start_writer_on_faulty_disk(&path, &faults).await;
-    storage.snapshot();
-    let Some(StorageEvent::Snapshot(Ok(snapshot))) = stored.recv().await else { panic!("a snapshot") };
+    write_checkpoint(open(&path, NOW, 1).unwrap().store, complex_replica().checkpoint(), 0).await;
+    let store = faulty_store(&path, &faults);
+    let snapshot = Snapshot::take(&store.db, &path, Arc::new(())).unwrap();
     faults.reads.store(usize::MAX, std::sync::atomic::Ordering::SeqCst);
     let failure = snapshot.examine(&path).unwrap_err();
     assert!(failure.because.iter().any(|why| why.contains("the sector cannot be read")), "{failure}");
-    drop(storage);
-    thread.join().unwrap();
 }
 
 /// A disk that hangs returns no error, so the hang shows only in the duration of the write.

@@ -3,13 +3,14 @@
 //! A checkpoint takes as long as dozens of commits. So a second thread writes it to the database, while this
 //! one keeps appending commits to the journal. Any other job waits for the checkpoint's end.
 
-use super::database::{META, catch_damage, is_disk_full, open_database};
+use super::database::{META, catch_damage, is_disk_full, open_database, verify};
 use super::invites::{self, JoinerProof, RedeemOutcome};
 use super::storage::{Job, StorageEvent};
 use super::{
     CACHE_BYTES, CommitMetrics, Compacted, FORMAT, Snapshot, Store, acknowledged, journal, replaced, tables,
 };
 use crate::store::export::ExportFile;
+use crate::store::missing::is_missing_or_empty;
 use chinwag_base::limits::{COMMIT_ENTRIES_MAX, COMMIT_STUCK_MS, COMPACTION_STUCK_MS};
 use chinwag_crdt::Checkpoint;
 use chinwag_os::{Progress, clock};
@@ -89,8 +90,6 @@ impl Writer {
             Job::Redeem { proof, reply, .. } if matches!(self.is_invite_known(&proof), Ok(false)) => {
                 let _ = reply.send(Ok(RedeemOutcome::Unknown));
             }
-            // The snapshot is taken between commits, so it includes exactly the commits that were reported.
-            Job::Snapshot => drop(self.events.send(StorageEvent::Snapshot(self.snapshot()))),
             // Values that a state transfer replaces are saved first.
             Job::Commit { batch, ref replaced, .. } if !replaced.is_empty() => {
                 self.progress.begin(COMMIT_STUCK_MS);
@@ -119,8 +118,8 @@ impl Writer {
 
     /// Runs all `jobs` and reports their results. An error means that the content of the disk is unknown.
     fn write(&mut self, jobs: Vec<Job>, saved: Vec<ExportFile>, queue: &Receiver<Job>) -> Result<(), String> {
-        let (compactions, mut jobs): (Vec<Job>, Vec<Job>) =
-            jobs.into_iter().partition(|job| matches!(job, Job::Compact { .. }));
+        let (maintenance, mut jobs): (Vec<Job>, Vec<Job>) =
+            jobs.into_iter().partition(|job| matches!(job, Job::Compact { .. } | Job::Snapshot));
         let started = Instant::now();
         let result = if jobs.is_empty() { Ok(()) } else { self.commit(&mut jobs)? };
         match result {
@@ -158,10 +157,11 @@ impl Writer {
             let event = result.map_or_else(StorageEvent::CheckpointFailed, |()| StorageEvent::Checkpointed);
             let _ = self.events.send(event);
         }
-        for job in compactions {
-            if let Job::Compact { cut, reply } = job {
-                self.progress.begin(COMPACTION_STUCK_MS);
-                let _ = reply.send(self.compact(cut)?);
+        for job in maintenance {
+            self.progress.begin(COMPACTION_STUCK_MS);
+            match job {
+                Job::Compact { cut, reply } => drop(reply.send(self.compact(cut)?)),
+                _ => self.snapshot()?,
             }
         }
         Ok(())
@@ -280,7 +280,7 @@ impl Writer {
         self.wait_for_readers();
         // The file is locked as long as it is open.
         self.store.db.close();
-        if !self.store.db.path().exists() {
+        if is_missing_or_empty(self.store.db.path()) {
             return Err(format!("{why}; and {} has been deleted", self.store.db.path().display()));
         }
         let (db, _) = open_database(self.store.db.path(), CACHE_BYTES, FORMAT)
@@ -289,8 +289,20 @@ impl Writer {
         Ok(())
     }
 
-    fn snapshot(&self) -> Result<Snapshot, String> {
-        Snapshot::take(&self.store.db, self.store.db.path(), self.readers.clone()).map_err(|e| e.to_string())
+    /// Verifies the file on the disk, and reports a snapshot of it. No commit runs meanwhile, so the snapshot
+    /// includes exactly the commits that were reported. An error means that the store is no longer open.
+    fn snapshot(&mut self) -> Result<(), String> {
+        // An open database answers from its cache, and on Windows no other handle may read its file.
+        self.wait_for_readers();
+        self.store.db.close();
+        let verified = verify(self.store.db.path()).map_err(|failure| failure.because.join("; "));
+        let reopened = self.reopen("the store was closed for a check");
+        let snapshot = verified.and(reopened.clone()).and_then(|()| {
+            let db = &self.store.db;
+            Snapshot::take(db, db.path(), self.readers.clone()).map_err(|error| error.to_string())
+        });
+        let _ = self.events.send(StorageEvent::Snapshot(snapshot));
+        reopened
     }
 
     /// Waits until all snapshots are dropped, because a snapshot keeps the file locked.

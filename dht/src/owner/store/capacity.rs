@@ -34,7 +34,8 @@ impl Store {
         self.disk_bytes_max?;
         // The blobs of removed files are deleted when their space is needed.
         let needed = self.bytes_on_disk() + self.new_blob_bytes() - self.pin_index.removed_bytes();
-        let free_bytes = if self.can_index_blob() { self.blob_bytes_max().saturating_sub(needed) } else { 0 };
+        let accepts_blobs = self.can_index_blob() && !self.is_blob_disk_absent;
+        let free_bytes = if accepts_blobs { self.blob_bytes_max().saturating_sub(needed) } else { 0 };
         let stores_blobs = self.limits.blob_bytes_max > 0 || self.all.blobs > 0;
         Some(Space { free_bytes: free_bytes as u64, stores_blobs })
     }

@@ -9,6 +9,7 @@ use crate::index_entry::IndexEntry;
 use crate::pins::{PinState, PinStates};
 use crate::record::ValidRecord;
 use chinwag_base::limits::{BLOB_PINS_MAX, SCAN_RECORDS_MAX};
+use chinwag_crdt::Dot;
 
 /// The changes of the store in one step of collection.
 #[derive(Default)]
@@ -25,6 +26,17 @@ impl Store {
     /// Whether any stored blob has a pin.
     pub fn has_pins(&self) -> bool {
         !self.pin_index.is_empty()
+    }
+
+    /// The pins of all stored blobs.
+    pub fn pins(&self) -> impl Iterator<Item = Dot> + '_ {
+        self.pin_index.pins()
+    }
+
+    /// The size of the blobs that are kept only because the names of their files may be lost.
+    pub fn nameless_bytes(&self) -> usize {
+        let entries = self.pin_index.nameless().into_iter().filter_map(|id| self.row(&id));
+        entries.filter(|entry| self.pin_index.is_removed(entry)).map(|entry| entry.blob_bytes()).sum()
     }
 
     pub(in crate::owner) fn set_pin_states(&mut self, states: PinStates) {
@@ -99,15 +111,15 @@ impl Store {
     }
 
     fn due_rows(&self) -> impl Iterator<Item = Id> + '_ {
-        self.pin_index.due().take(SCAN_RECORDS_MAX).filter(|id| !self.staged.contains_key(id))
+        self.pin_index.due().take(SCAN_RECORDS_MAX).filter(|id| self.can_change(id))
     }
 
     /// Blobs that only removed files need, each with its size.
     fn reclaimable_rows(&self) -> impl Iterator<Item = (Id, usize)> + '_ {
-        let ids = self.pin_index.removed().take(SCAN_RECORDS_MAX).filter(|id| !self.staged.contains_key(id));
+        let ids = self.pin_index.removed().take(SCAN_RECORDS_MAX).filter(|id| self.can_change(id));
         ids.filter_map(|id| {
             let entry = &self.rows.get(&id)?.entry;
-            self.pin_index.is_removed(entry).then(|| (id, entry.blob_bytes()))
+            self.pin_index.is_reclaimable(entry).then(|| (id, entry.blob_bytes()))
         })
     }
 }

@@ -39,7 +39,7 @@ impl PinIndex {
                 self.due.insert(id);
             }
         }
-        if self.is_removed(entry) && self.removed.insert(id) {
+        if self.is_reclaimable(entry) && self.removed.insert(id) {
             self.removed_bytes += entry.blob_bytes();
         }
     }
@@ -65,6 +65,21 @@ impl PinIndex {
     /// Whether the entry is a blob that no named file, no upload and no put without a pin needs.
     pub(super) fn is_removed(&self, entry: &IndexEntry) -> bool {
         entry.is_kept_by_pins_only() && entry.pins.iter().all(|pin| self.states.of(pin) < PinState::Held)
+    }
+
+    /// Whether the entry is a blob that may be deleted to make room.
+    pub(super) fn is_reclaimable(&self, entry: &IndexEntry) -> bool {
+        self.is_removed(entry) && self.at_least(PinState::Nameless, entry).is_empty()
+    }
+
+    pub(super) fn pins(&self) -> impl Iterator<Item = Dot> + '_ {
+        self.rows.keys().copied()
+    }
+
+    /// The rows with a [`PinState::Nameless`] pin.
+    pub(super) fn nameless(&self) -> BTreeSet<Id> {
+        let nameless = self.rows.iter().filter(|(pin, _)| self.states.of(**pin) == PinState::Nameless);
+        nameless.flat_map(|(_, ids)| ids).copied().collect()
     }
 
     /// The entry's pins whose state is `weakest` or stronger.

@@ -50,6 +50,10 @@ pub(super) fn draw(seed: u64, overrides: &Overrides) -> Plan {
         builder.add_faults_for_files();
     }
     builder.add_file_ops(overrides.writes.unwrap_or(30));
+    // Drawn last, so that the rest of each seed's plan is as it was before this fault existed.
+    if !overrides.quiet && builder.rng.random_bool(0.3) {
+        builder.add_absent_disks();
+    }
     super::keep_an_inviter(&mut plan);
     plan.steps.sort_by_key(|step| step.at_ms);
     plan
@@ -79,6 +83,24 @@ impl PlanBuilder<'_> {
             if self.rng.random_bool(if kind == FaultKind::Partitions { 0.5 } else { 0.2 }) {
                 self.draw(kind);
             }
+        }
+    }
+
+    /// Unplugs disks for a moment or for long, at times just before their host leaves.
+    fn add_absent_disks(&mut self) {
+        for _ in 0..self.rng.random_range(1..=3) {
+            let host = self.any_host();
+            let leave =
+                self.plan.steps.iter().find(|step| {
+                    step.action.hosts() == [host] && matches!(step.action, Action::Leave { .. })
+                });
+            let at = match leave.map(|step| step.at_ms) {
+                Some(leaves_at) => leaves_at.saturating_sub(self.rng.random_range(0..4_000)),
+                None => self.any_time(),
+            };
+            let lasts_ms = *[300, 3_000, 15_000].choose(self.rng).expect(NOT_EMPTY);
+            self.push(at, Action::AbsentDisk { host });
+            self.push(at + lasts_ms, Action::GoodDisk { host });
         }
     }
 

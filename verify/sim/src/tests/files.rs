@@ -294,6 +294,57 @@ fn a_leave_that_counts_a_damaged_copy_is_detected() {
     assert_mutant_detected("chunks", &[plan], || TrustsItsIndex);
 }
 
+/// A mutant that takes the chunks on an absent disk for lost.
+struct TakesAbsentForGone;
+
+impl Interceptor for TakesAbsentForGone {
+    fn input(&mut self, _: Host, input: Input) -> Option<Input> {
+        match input {
+            Input::Dht(Dht::BlobDisk { .. }) => None,
+            Input::Dht(Dht::Loaded { load, blob: Err(_) }) => {
+                Some(Dht::Loaded { load, blob: Ok(None) }.into())
+            }
+            input => Some(input),
+        }
+    }
+}
+
+/// Ada has the only copy of a file. Her disk is away just as Bob returns, and she leaves afterwards.
+#[test]
+fn a_leave_that_has_given_up_an_absent_disk_is_detected() {
+    let plan = two_host_plan([
+        (2_000, Action::Kill { host: BOB }),
+        (10_000, put(0, 0)),
+        (14_000, Action::AbsentDisk { host: ADA }),
+        (14_000, Action::Start { host: BOB, damage: None }),
+        (19_000, Action::GoodDisk { host: ADA }),
+        (22_000, Action::Leave { host: ADA, force: false }),
+    ]);
+    assert_mutant_detected("chunks", &[plan], || TakesAbsentForGone);
+}
+
+/// A mutant that starts on a lost store as if it were a new member.
+struct IgnoresItsLoss;
+
+impl Interceptor for IgnoresItsLoss {
+    fn input(&mut self, _: Host, input: Input) -> Option<Input> {
+        // Each start has this input.
+        Some(if let Input::Dht(Dht::DiskSpace { .. }) = input { Input::AcceptLoss } else { input })
+    }
+}
+
+#[test]
+fn a_member_that_denies_a_lost_name_is_detected() {
+    let plan = two_host_plan([
+        (3_000, put(0, 0)),
+        (6_000, Action::Kill { host: ADA }),
+        (6_000, Action::Kill { host: BOB }),
+        (7_000, Action::Start { host: BOB, damage: Some(Damage::Wiped) }),
+        (10_000, Action::Start { host: ADA, damage: None }),
+    ]);
+    assert_mutant_detected("denial", &[plan], || IgnoresItsLoss);
+}
+
 #[test]
 fn an_interrupted_put_leaves_no_chunks_after_a_restart_or_an_eviction() {
     let put =

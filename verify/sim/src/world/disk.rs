@@ -5,7 +5,7 @@
 //! written; the world draws which.
 
 use crate::observation::{Damage, Host};
-use chinwag_base::{Generation, Key, ReplicaId};
+use chinwag_base::{Generation, Key, ReplicaId, WallTime};
 use chinwag_crdt::{Checkpoint, Clock, Dot, Replica, Row};
 use chinwag_dht::{Blob, Change, Id, IndexEntry, IndexedContent};
 use chinwag_gossip::{MemoryStore, Recovered};
@@ -41,6 +41,8 @@ pub(crate) struct Disk {
     /// The ages of expiring values (leases) and of DHT records.
     pub(crate) ages: chinwag_node::Ages,
     pub(crate) full: bool,
+    /// Whether the separate disk with `blobs` is unplugged.
+    pub(crate) is_absent: bool,
     /// Duration of a commit in microseconds, if a fault has slowed the disk down.
     pub(crate) slow_us: Option<u64>,
     /// The earlier contents that a roll-back restores.
@@ -102,6 +104,11 @@ impl Disk {
         }
     }
 
+    pub(crate) fn refuses_blobs_of(&self, changes: &[(Id, Change)]) -> bool {
+        self.is_absent
+            && changes.iter().any(|(_, change)| matches!(change, Change::Write { blob: Some(_), .. }))
+    }
+
     pub(crate) fn holds_all(&self, dots: &[Dot]) -> bool {
         dots.iter().all(|dot| self.covers.covers(*dot))
     }
@@ -120,7 +127,8 @@ impl Disk {
     }
 
     /// Damages the disk. The caller finds the lost writes by comparing the disk before and after.
-    pub(crate) fn damage(&mut self, how: Damage, rng: &mut ChaCha8Rng) {
+    pub(crate) fn damage(&mut self, how: Damage, wall: WallTime, rng: &mut ChaCha8Rng) {
+        let is_absent = self.is_absent;
         let full = self.full;
         let slow_us = self.slow_us;
         let mut covered = std::mem::take(&mut self.covered);
@@ -130,22 +138,29 @@ impl Disk {
                 // The daemon notices that its list of members is lost.
                 let members = Arc::new(StoredMembers { is_partial: true, ..StoredMembers::default() });
                 *self = Disk { members, ..Disk::default() };
+                // It also notices that its store is missing.
+                self.state.salvage(wall);
             }
             Damage::RolledBack => {
                 if let Some(snapshot) = self.snapshot.take() {
                     *self = *snapshot;
                 }
             }
-            Damage::Corrupt => self.corrupt(rng),
+            Damage::Corrupt => self.corrupt(wall, rng),
         }
+        self.is_absent = is_absent;
         self.full = full;
         self.slow_us = slow_us;
         self.covered = covered;
     }
 
     /// Makes about one row in eight of each table fail its checksum.
-    fn corrupt(&mut self, rng: &mut ChaCha8Rng) {
+    fn corrupt(&mut self, wall: WallTime, rng: &mut ChaCha8Rng) {
         self.state.damage(|| rng.random_bool(0.125));
+        // The time decides, so that the random numbers of the seeds that are kept as tests stay the same.
+        if wall.unix_ms().is_multiple_of(3) {
+            self.state.salvage(wall);
+        }
         // The remaining state is what a process starting from this disk would recover.
         let recovered = self.state.read();
         let replica = Replica::recovered(ReplicaId::ZERO, recovered.checkpoint, recovered.rows);

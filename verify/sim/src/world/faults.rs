@@ -57,9 +57,14 @@ impl World {
                 self.count("full_disks");
                 self.machines[host.index()].disk.full = true;
             }
+            Action::AbsentDisk { host } => {
+                self.count("absent_disks");
+                self.machines[host.index()].disk.is_absent = true;
+            }
             Action::GoodDisk { host } => {
                 let disk = &mut self.machines[host.index()].disk;
                 disk.full = false;
+                disk.is_absent = false;
                 disk.slow_us = None;
             }
         }
@@ -136,6 +141,7 @@ impl World {
         if self.plan.files.is_some() {
             // Makes the node announce its room for chunks, which only the plan limits.
             self.feed(host, chinwag_dht::Input::DiskSpace { usable_bytes: 1 << 30 });
+            self.report_blob_disk(host);
         }
         let phase = std::time::Duration::from_micros(self.rng.random_range(0..1_000_000));
         self.queue.put(self.now + phase, SimEvent::Wall(host, process));
@@ -183,7 +189,9 @@ impl World {
                 machine.disk.commit(first, &rows);
                 self.archive_durable(host, &rows);
             }
-            self.commit_records(host, &changes);
+            if !self.machines[host.index()].disk.refuses_blobs_of(&changes) {
+                self.commit_records(host, &changes);
+            }
         } else if batch.is_some() || !changes.is_empty() {
             self.count("unsynced_writes_lost");
         }
@@ -315,7 +323,9 @@ impl World {
         });
         self.disks_lost += 1;
         let before = self.machines[host.index()].disk.clone();
-        self.machines[host.index()].disk.damage(how, &mut self.rng);
+        let wall = self.machines[host.index()].wall(self.now);
+        self.machines[host.index()].disk.damage(how, wall, &mut self.rng);
+        self.record_lost_writes(host, how, &before);
         let mut lost = self.writes_only_on_disk(&before);
         lost.extend(self.restored_records(host, &before));
         if !lost.is_empty() {
@@ -400,6 +410,7 @@ impl World {
             self.resume(host);
             let disk = &mut self.machines[host.index()].disk;
             disk.full = false;
+            disk.is_absent = false;
             disk.slow_us = None;
         }
         let retired: Vec<Host> = self.hosts().filter(|host| self.must_stop_at_healing(*host)).collect();
@@ -428,7 +439,8 @@ impl World {
     pub(crate) fn abandon_host(&mut self, host: Host) {
         self.disks_lost += 1;
         let disk = self.machines[host.index()].disk.clone();
-        self.machines[host.index()].disk.damage(Damage::Wiped, &mut self.rng);
+        let wall = self.machines[host.index()].wall(self.now);
+        self.machines[host.index()].disk.damage(Damage::Wiped, wall, &mut self.rng);
         let lost = self.writes_only_on_disk(&disk);
         if !lost.is_empty() {
             self.count("sole_copies_lost");

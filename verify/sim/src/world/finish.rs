@@ -111,6 +111,7 @@ impl World {
                 } else if is_read {
                     self.report_digests();
                     self.report_final_state();
+                    self.report_incomplete_hosts();
                     self.measure_traffic();
                     self.observe(Fact::Ended);
                     self.stage = Stage::Over;

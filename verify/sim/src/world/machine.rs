@@ -75,6 +75,8 @@ pub(crate) struct Machine {
     /// When the current process started; `None` for the host's first process.
     pub(crate) restarted: Option<Moment>,
     pub(crate) disk: Disk,
+    /// The writes that damage has taken from the disk, and that all other hosts have.
+    pub(crate) lost_writes: Vec<(Dot, chinwag_base::Key)>,
     /// Offset of the host's wall clock from the true time.
     pub(crate) ahead_ms: i64,
     /// Total time that has been skipped while the host slept or was off.
@@ -158,6 +160,7 @@ impl Machine {
             left: None,
             restarted: None,
             disk: Disk::default(),
+            lost_writes: Vec::new(),
             ahead_ms: 0,
             skipped: Duration::ZERO,
             booted,

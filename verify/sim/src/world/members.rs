@@ -177,7 +177,8 @@ impl World {
             return self.abandon_host(host);
         }
         let chunks: Vec<_> = self.machines[host.index()].disk.blobs.keys().copied().collect();
-        self.machines[host.index()].disk.damage(Damage::Wiped, &mut self.rng);
+        let machine = &mut self.machines[host.index()];
+        machine.disk.damage(Damage::Wiped, machine.wall(self.now), &mut self.rng);
         chunks.into_iter().for_each(|chunk| self.report_if_gone(host, chunk, true));
         self.observe(Fact::Damaged { host, how: Some(Damage::Wiped), lost: Vec::new() });
     }

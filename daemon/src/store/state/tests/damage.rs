@@ -141,7 +141,7 @@ async fn a_damaged_cell_is_marked_and_damaged_metadata_is_read_from_its_second_c
     corrupt(&path, CHECKPOINT, ("clock", 0));
     corrupt(&path, CHECKPOINT, ("copy of clock", 0));
     let error = open(&path, NOW, 5).unwrap_err();
-    assert!(error.to_string().contains("damaged in two places"), "{error}");
+    assert_eq!(error.kind, chinwag_api::Kind::Damaged, "{error}");
 }
 
 /// Changes the cells or the metadata of a new store, and returns why it is refused.
@@ -149,10 +149,10 @@ async fn refusal_after(damage: impl FnOnce(&Path)) -> String {
     let (_dir, path) = temp_store();
     write_checkpoint(open(&path, NOW, 1).unwrap().store, complex_replica().checkpoint(), 0).await;
     damage(&path);
-    let error = open(&path, NOW, 2).map(drop).unwrap_err().to_string();
-    assert!(error.contains("move it aside"), "{error}");
+    let error = open(&path, NOW, 2).map(drop).unwrap_err();
+    assert_eq!(error.kind, chinwag_api::Kind::Damaged, "{error}");
     assert!(open(&path, NOW, 3).is_err(), "the first start has removed the evidence");
-    error
+    error.to_string()
 }
 
 /// Replaces one row by what `change` returns.

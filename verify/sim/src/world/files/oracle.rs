@@ -118,12 +118,16 @@ impl World {
         let disk = &self.machines[host.index()].disk;
         let Some(node) = self.node(host).filter(|_| !disk.blobs.is_empty()) else { return Vec::new() };
         let replica = node.gossip().replica();
+        // Such a host keeps chunks that may have lost their name.
+        if replica.loss().is_incomplete() || replica.loss().has_lost_names {
+            return Vec::new();
+        }
         // An absent member may have the write that finishes an upload.
         let is_running = |host: Host| self.machines[host.index()].is_running();
         let all_run =
             node.membership().records().all(|record| self.host_of(&record.id()).is_some_and(is_running));
         let versions: Vec<Key> = if is_a_year_later && all_run {
-            [self.listed_versions(node), self.uploads_kept_alone(node)].concat()
+            [self.listed_versions(node), self.uploads_kept(node)].concat()
         } else {
             replica.stored_registers(ReservedPrefix::Files.as_str()).map(|(key, _)| key.clone()).collect()
         };
@@ -146,16 +150,22 @@ impl World {
             .collect()
     }
 
-    /// The unfinished uploads of other processes, if the node knows no other member.
-    /// A member that it has forgotten may have their last writes.
-    fn uploads_kept_alone(&self, node: &Node) -> Vec<Key> {
-        if node.membership().records().count() > 1 {
-            return Vec::new();
-        }
+    /// The unfinished uploads of other processes that may have finished: a member that the node has forgotten
+    /// may have their last writes if it knows no other member, or a damaged disk may have had them.
+    fn uploads_kept(&self, node: &Node) -> Vec<Key> {
+        let is_alone = node.membership().records().count() <= 1;
+        let precedes_loss = |pin: Dot| {
+            let mut losses = self.hosts().filter_map(|host| Some(self.node(host)?.gossip().replica().loss()));
+            losses.any(|loss| loss.follows(pin) || loss.is_incomplete())
+        };
         let registers = node.gossip().replica().stored_registers(ReservedPrefix::Files.as_str());
         let values: BTreeSet<Dot> =
             registers.flat_map(|(_, siblings)| siblings).map(|value| value.dot).collect();
-        let is_kept = |pin: Dot| pin.replica != node.gossip().replica().me() && values.contains(&pin);
+        let is_kept = |pin: Dot| {
+            (is_alone || precedes_loss(pin))
+                && pin.replica != node.gossip().replica().me()
+                && values.contains(&pin)
+        };
         let kept = self.files.iter().filter(|(_, version)| version.pin.is_some_and(is_kept));
         kept.map(|(key, _)| key.clone()).collect()
     }

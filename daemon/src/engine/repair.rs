@@ -1,0 +1,77 @@
+//! Replaces damaged databases when an engine starts or stops, and logs that.
+//!
+//! Only a stop writes a database from memory: no commit runs beside it then. So a running daemon repairs a
+//! database by restarting its engine.
+
+use super::State;
+use crate::events::{EventSink, LogEvent};
+use crate::store::data_dir::DataDir;
+use crate::store::state::database::verify;
+use crate::store::{dht, repair};
+use chinwag_api::event::Level;
+use chinwag_api::{Failure, Kind};
+use chinwag_node::Node;
+use std::path::{Path, PathBuf};
+use tokio::task::spawn_blocking;
+
+/// Replaces the store by what can be read in it. `damage` is `None` if the store is missing.
+pub(super) async fn salvage_store(state: &State, damage: Option<Failure>) -> Result<(), Failure> {
+    let path = state.data_dir().store_path();
+    if let Some(damage) = &damage {
+        repair::check_not_repairing(&path, damage)?;
+    }
+    let credentials = state.data_dir().credentials()?;
+    let store = path.clone();
+    let aside = spawn_blocking(move || repair::salvage_store(&store, credentials.as_ref())).await.map_err(
+        |panic| Failure::new(Kind::Internal, "the repair of the store panicked").because(panic.to_string()),
+    )??;
+    // `store.missing` reports the other case.
+    if let Some(damage) = damage {
+        state.events().emit(replaced_event("store.replaced", &path, &aside, &damage));
+    }
+    Ok(())
+}
+
+/// Opens the index of records, and replaces it first if it is damaged.
+pub(super) fn open_records(state: &State) -> Result<dht::Opened, Failure> {
+    let path = state.data_dir().records_path();
+    let damage = match dht::open(&path) {
+        Err(failure) if failure.kind == Kind::Damaged => failure,
+        opened => return opened,
+    };
+    repair::check_not_repairing(&path, &damage)?;
+    let aside = repair::salvage_records(&path)?;
+    state.events().emit(replaced_event("store.replaced", &path, &aside, &damage));
+    // The caller takes `Damaged` for damage of the store.
+    dht::open(&path).map_err(|failure| Failure::new(Kind::Storage, failure.to_string()))
+}
+
+/// Verifies the closed databases in the data directory `dir`, and writes each one that is damaged or deleted
+/// anew from `node`. Returns whether it has replaced any.
+pub(super) fn rewrite_damaged(dir: &Path, node: &Node, events: &EventSink) -> bool {
+    let data_dir = DataDir::read_only(dir);
+    // The user has deleted or moved the whole directory, and may have started another daemon there.
+    if data_dir.identity().is_ok_and(|key| key.is_none_or(|key| key.id() != node.membership().me())) {
+        return false;
+    }
+    let check = |path: PathBuf, rewrite: &dyn Fn(&Path) -> Result<PathBuf, Failure>| {
+        // A sector that can't be read counts too: the next start would refuse it.
+        let Err(damage) = verify(&path) else { return false };
+        let rewritten = rewrite(&path);
+        events.emit(match &rewritten {
+            Ok(aside) => replaced_event("store.rewritten", &path, aside, &damage),
+            Err(why) => LogEvent::new(Level::Error, "storage.failed").with("why", why.to_string()),
+        });
+        rewritten.is_ok()
+    };
+    let store = check(data_dir.store_path(), &|path| repair::rewrite_store(path, node.gossip()));
+    let records = check(data_dir.records_path(), &|path| repair::rewrite_records(path, node.dht().store()));
+    store || records
+}
+
+fn replaced_event(name: &'static str, path: &Path, aside: &Path, damage: &Failure) -> LogEvent {
+    LogEvent::new(Level::Error, name)
+        .with("path", path.display().to_string())
+        .with("why", damage.because.join("; "))
+        .with_some("kept", aside.exists().then(|| aside.display().to_string()))
+}

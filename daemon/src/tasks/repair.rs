@@ -1,0 +1,60 @@
+//! Replaces a database that was deleted or damaged under the running daemon, and ends the repairs that a
+//! start has begun.
+
+use crate::engine::{Command, State};
+use crate::ops::join::{review_unsent, wait_for_sync};
+use crate::ops::store::{is_database_missing, rewrite_databases};
+use crate::store::repair;
+use chinwag_os::clock;
+use std::sync::Arc;
+use std::time::Duration;
+
+const CHECK_INTERVAL: Duration = Duration::from_secs(5);
+/// The interval at which the store is verified on the disk, while its content is still in memory.
+const VERIFY_INTERVAL: Duration = Duration::from_secs(24 * 3_600);
+const COMPLETION_POLL_INTERVAL: Duration = Duration::from_millis(200);
+
+pub(super) async fn watch_databases(state: Arc<State>) {
+    let mut verified = clock::now();
+    loop {
+        clock::tick(CHECK_INTERVAL).await;
+        let mut is_damaged = is_database_missing(&state);
+        if !is_damaged && clock::now().since(verified) >= VERIFY_INTERVAL {
+            verified = clock::now();
+            let Ok(engine) = state.engine().await else { return };
+            is_damaged = matches!(engine.request(Command::Snapshot).await, Ok(Err(_)));
+        }
+        if is_damaged {
+            // The health check reports a file that stays missing.
+            let _ = rewrite_databases(&state).await;
+        }
+    }
+}
+
+/// Ends the repairs that the start of each engine has begun.
+pub(super) async fn finish(state: Arc<State>) {
+    while let Ok(stopped) = state.engine().await.map(|engine| engine.stopped()) {
+        if !repair::unfinished(state.data_dir().path()).is_empty() {
+            finish_repairs(&state).await;
+        }
+        stopped.await;
+        // An engine that has failed stays in its place for a moment.
+        tokio::time::sleep(COMPLETION_POLL_INTERVAL).await;
+    }
+}
+
+/// Waits until the peers have returned what they have. Only then is it known which saved keys they lack.
+async fn finish_repairs(state: &Arc<State>) {
+    while state.engine().await.is_ok_and(|engine| engine.is_incomplete()) {
+        tokio::time::sleep(COMPLETION_POLL_INTERVAL).await;
+    }
+    let _ = review_unsent(state).await;
+    // The loss of records alone leaves the member complete, and their handoff begins with the next sync.
+    let _ = wait_for_sync(state, None).await;
+    // A daemon that stops has not finished.
+    if state.engine().await.is_ok_and(|engine| !engine.is_incomplete()) {
+        for marker in repair::unfinished(state.data_dir().path()) {
+            let _ = tokio::fs::remove_file(marker).await;
+        }
+    }
+}

@@ -1,0 +1,64 @@
+//! Decides when a replica that has lost state is complete again (`chinwag_crdt::loss`).
+//!
+//! No cell may be in quarantine, and the replica must have caught up with a writer that isn't incomplete, or
+//! with each other member. An incomplete replica calls itself unsettled in its summaries. That flag travels
+//! with the digests that it qualifies, while a tag in the member's record could arrive after them.
+//!
+//! A replica without other members never becomes complete by itself: nothing can return what it has lost.
+
+use crate::state::State;
+use chinwag_base::NodeId;
+use chinwag_crdt::Clock;
+use std::collections::{BTreeMap, BTreeSet};
+
+#[derive(Debug, Default)]
+pub(crate) struct Completion {
+    /// A state that each connected peer has reported. Under constant writes two digests may never be equal,
+    /// but the local clock reaches a fixed target.
+    targets: BTreeMap<NodeId, Target>,
+    /// The members with which this process has caught up.
+    reached: BTreeSet<NodeId>,
+}
+
+#[derive(Debug)]
+struct Target {
+    clock: Clock,
+    is_settled: bool,
+}
+
+impl Completion {
+    /// The peer may return with another disk.
+    pub(crate) fn on_peer_disconnected(&mut self, peer: NodeId) {
+        self.targets.remove(&peer);
+    }
+
+    /// Compares the incomplete replica with the peers. Returns whether it is complete now.
+    pub(crate) fn check(&mut self, state: &State) -> bool {
+        let replica = state.replica();
+        if !replica.is_intact() || replica.session().is_some() {
+            return false;
+        }
+        for (&id, peer) in state.peers() {
+            let Some(summary) = peer.summary() else { continue };
+            let is_settled = !summary.unsettled;
+            if let Some(clock) = peer.clock_of_summary() {
+                self.targets.entry(id).or_insert_with(|| Target { clock: clock.clone(), is_settled });
+            }
+            let was_settled = match self.targets.get(&id) {
+                _ if state.is_in_sync(peer) => is_settled,
+                Some(target) if replica.clock().contains_all(&target.clock) => target.is_settled,
+                _ => continue,
+            };
+            if was_settled && state.members().may_write(id) {
+                return true;
+            }
+            // The peer may become complete first, and its next report is the next target.
+            self.targets.remove(&id);
+            self.reached.insert(id);
+        }
+        let members = state.members();
+        members.are_known()
+            && members.count() > 1
+            && members.others().all(|member| self.reached.contains(&member.node))
+    }
+}

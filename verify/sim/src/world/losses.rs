@@ -1,0 +1,61 @@
+//! The oracle for hosts that have lost state and know it.
+
+use super::World;
+use super::disk::Disk;
+use crate::observation::{Damage, Fact, Host};
+use chinwag_node::Node;
+
+impl World {
+    /// Records the writes that `host` had on the disk `before` and has lost, if each other host has them.
+    /// No peer can then make the host complete without them.
+    pub(super) fn record_lost_writes(&mut self, host: Host, how: Damage, before: &Disk) {
+        // This host no longer vouches for the writes that others have lost.
+        self.machines.iter_mut().for_each(|machine| machine.lost_writes.clear());
+        // A host can't notice that it runs on a backup, and a hostile one may claim any clock.
+        if how == Damage::RolledBack || !self.plan.hostile.is_empty() {
+            return;
+        }
+        let writes = self.archive.values().map(|entry| (entry.dot, entry.key.clone()));
+        let lost = writes.filter(|(dot, key)| {
+            let is_as_expected =
+                |other: Host| self.machines[other.index()].disk.holds(*dot, key) == (other != host);
+            before.holds(*dot, key) && self.hosts().all(is_as_expected)
+        });
+        self.machines[host.index()].lost_writes = lost.collect();
+    }
+
+    /// Reads each key of which the host still lacks a lost write, as a client would.
+    pub(super) fn read_lost_keys(&mut self, host: Host) {
+        let mut lost = std::mem::take(&mut self.machines[host.index()].lost_writes);
+        let mut facts = Vec::new();
+        if let Some(replica) = self.serving_node(host).map(|node| node.gossip().replica()) {
+            lost.retain(|(dot, key)| !replica.clock().covers(*dot) || replica.is_damaged(key));
+            for (_, key) in lost.iter().filter(|(_, key)| replica.get(key).is_none()) {
+                facts.push(Fact::LostKeyRead {
+                    host,
+                    key: key.clone(),
+                    is_denied: !replica.may_have_lost(key),
+                });
+            }
+        }
+        self.machines[host.index()].lost_writes = lost;
+        facts.into_iter().for_each(|fact| self.observe(fact));
+    }
+
+    /// Reports the hosts that are incomplete at the end, although a complete writer runs.
+    pub(super) fn report_incomplete_hosts(&mut self) {
+        let is_incomplete = |node: &Node| node.gossip().replica().loss().is_incomplete();
+        let running = self.running_hosts();
+        let is_source = |host: &Host| {
+            !self.plan.laptops.readers.contains(host)
+                && self.node(*host).is_some_and(|node| !is_incomplete(node))
+        };
+        if self.plan.hostile.is_empty() && running.iter().any(is_source) {
+            for host in running {
+                if self.node(host).is_some_and(is_incomplete) {
+                    self.observe(Fact::LeftIncomplete { host });
+                }
+            }
+        }
+    }
+}
