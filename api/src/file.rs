@@ -1,14 +1,16 @@
 //! Files of any size: their requests and replies, and their format in a DHT whose blobs are small.
 //!
-//! A file is cut into *chunks*, blobs of [`CHUNK_BYTES`] each except the last. Their hashes are listed in a
+//! A file is [`cut`] into *chunks*, blobs of at most [`CHUNK_BYTES`]. Their hashes are listed in a
 //! *manifest*, which is a blob too. If one manifest is full, a manifest above it lists several, and so on: a
 //! hash tree (Merkle, "A Digital Signature Based on a Conventional Encryption Function", CRYPTO 1987), as in
 //! IPFS and BitTorrent v2. The hash of the root manifest identifies the file, and verifies every byte
 //! regardless of its sender. [`manifest`] defines the encoding, and [`tree`] builds and searches the tree.
 //!
-//! Each file has exactly one tree: the same bytes have the same hash wherever they are put, and chunks that
-//! two files share are stored once. A file's name is in the replicated state, and refers to that hash.
+//! Each file has exactly one tree for its kind of cuts: the same bytes have the same hash wherever they are
+//! put, and chunks that two files share are stored once.
+//! A file's name is in the replicated state, and refers to that hash.
 
+pub mod cut;
 pub mod manifest;
 pub mod tree;
 
@@ -81,6 +83,12 @@ pub struct FileStored {
     pub full: Vec<String>,
     /// Whether the name referred to other content before, which now counts as removed.
     pub replaced: bool,
+    /// The name of the member that had put that content, if it is another member.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub replaced_put_by: Option<String>,
+    /// The size of the chunks that other members lacked, if the name was put before.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub sent_bytes: Option<u64>,
     /// The names of the members that did not answer, and were not waited for because they are not alive.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub silent: Vec<String>,
@@ -117,6 +125,29 @@ pub struct FileFetched {
     pub concurrent: Vec<BlobHash>,
     /// The duration of the command.
     pub after_ms: f64,
+    /// What `--update` has changed, or with `--dry-run` would change.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub update: Option<FileUpdate>,
+}
+
+/// The changes of `chinwag file get --update`. Each path begins with the name of the file or folder.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct FileUpdate {
+    /// The size of the chunks that were fetched.
+    pub fetched_bytes: u64,
+    /// The files and links that are new here.
+    pub added: Vec<String>,
+    /// The files and links that had other content, or have become a folder;
+    /// and those in a folder that has become a file.
+    pub replaced: Vec<String>,
+    /// The files and links that `--delete` has removed.
+    pub removed: Vec<String>,
+    /// The files and links that the folder doesn't have, and that stay without `--delete`.
+    pub extra: Vec<String>,
+    /// The replaced and removed files that no get has written. They may be local edits, and never expire.
+    pub edited: Vec<String>,
+    /// The directory that has the replaced and removed files now.
+    pub moved_to: Option<String>,
 }
 
 /// The query of `GET /v1/files`.

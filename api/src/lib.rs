@@ -136,8 +136,8 @@ pub use event::{AppliedOp, Change, EventsQuery, NodeEvent, Position, Ready, Rese
 pub use explain::{EvidenceEntry, EvidenceKind, Explanation};
 pub use failure::{Exit, Failure, Kind};
 pub use file::{
-    FileFetched, FileGetQuery, FileInfo, FilePutQuery, FileRemoveQuery, FileRemoved, FileStored, Files,
-    FilesQuery,
+    FileFetched, FileGetQuery, FileInfo, FilePutQuery, FileRemoveQuery, FileRemoved, FileStored, FileUpdate,
+    Files, FilesQuery,
 };
 pub use grants::{EvictRequest, Evicted, GrantRequest, GrantRow, Grants, Renewed};
 pub use history::{
@@ -163,8 +163,8 @@ pub use service::{
 };
 pub use snapshot::SnapshotTaken;
 pub use status::{
-    Counts, Gossip, Health, KadGatewayStatus, Phi, Problem, ReachKind, Reachability, StateTransfer, Status,
-    SyncCount, Version,
+    Counts, Gossip, Health, KadGatewayStatus, Phi, Problem, ReachKind, Reachability, Receiving,
+    StateTransfer, Status, SyncCount, Version,
 };
 pub use trace::{Trace, TraceMember, TracePath};
 pub use write::{

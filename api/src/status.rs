@@ -71,6 +71,9 @@ pub struct Status {
     /// The progress of an incoming state transfer, as after a join or a long absence.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub transfer: Option<StateTransfer>,
+    /// This daemon and the connected members that are receiving the chunks of a file.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub receiving: Vec<Receiving>,
     /// Replication's traffic rates, and its in-memory queue of entries that wait to be written to disk.
     pub gossip: Gossip,
     /// Counts of the DHT records on this daemon.
@@ -148,6 +151,19 @@ pub struct StateTransfer {
     /// The total number of cells expected, if known.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub of: Option<u64>,
+}
+
+/// A member's progress with the chunks of one file that it stores.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Receiving {
+    /// The member's name.
+    pub member: String,
+    /// The file's name.
+    pub file: String,
+    /// The size of the chunks that the member has.
+    pub bytes: u64,
+    /// The size of all that it must store.
+    pub of_bytes: u64,
 }
 
 /// A health problem.

@@ -427,6 +427,14 @@ pub const FILE_CHUNKS_MAX: usize = 14;
 /// Time for which the removal of a file can be undone, unless the owners need the space: long enough to
 /// notice a mistake.
 pub const REMOVED_FILE_TTL_MS: u64 = 7 * 24 * 3_600 * 1_000;
+/// How long the chunks of an interrupted put are kept for its repetition, unless their space is needed.
+pub const INTERRUPTED_PUT_TTL_MS: u64 = 24 * 3_600 * 1_000;
+/// The latest replaced versions of one name that a put keeps, besides the first of each day. Each version
+/// costs the owners' index 80 bytes for each of its chunks.
+pub const REPLACED_VERSIONS_MAX: usize = 10;
+/// Chunks of one file that a client lists in memory: 2 TiB in 160 MiB.
+/// A few forged manifests could list any number.
+pub const LISTED_CHUNKS_MAX: usize = 4 * 1024 * 1024;
 /// Files that share one blob. Each adds a pin of about 50 bytes, which travels in one frame with the blob.
 pub const BLOB_PINS_MAX: usize = 1_024;
 /// Records on one owner, whose index is in memory. Blobs may take seven eighths of this and of the next
@@ -478,6 +486,9 @@ pub const KAD_FETCHES_MAX: usize = 16;
 pub const KAD_FETCHED_BLOBS_MAX: usize = 16;
 /// Records in flight to one owner that lacks them (a handoff), so that they don't fill its bulk lane.
 pub const HANDOFF_RECORDS_MAX: usize = 4;
+/// Pins in flight to one owner in a handoff. They are small, but each one takes a blob's share of
+/// [`STAGED_RECORD_BYTES_MAX`] there.
+pub const HANDOFF_PINS_MAX: usize = 8;
 
 /// Peers up to which a writer pushes its entries to all of them directly: those of the largest full mesh,
 /// which has 72 members. In a larger overlay entries travel along a broadcast tree.

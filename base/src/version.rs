@@ -4,8 +4,10 @@ use serde::{Deserialize, Serialize};
 
 /// The protocol version of release 0.1.0.
 pub const PROTOCOL_0_1: u16 = 8;
+/// The protocol version of release 0.2.0. It sends pins without their chunks, and reads the second manifest.
+pub const PROTOCOL_0_2: u16 = 9;
 /// The newest protocol version that this build supports.
-pub const PROTOCOL_VERSION: u16 = PROTOCOL_0_1;
+pub const PROTOCOL_VERSION: u16 = PROTOCOL_0_2;
 /// The oldest protocol version that this build supports: that of the previous release, or an older one.
 pub const PROTOCOL_VERSION_MIN: u16 = PROTOCOL_0_1;
 

@@ -129,16 +129,18 @@ impl Destination {
     /// Unpacks the bytes as a folder, and gives that the destination's name.
     ///
     /// # Errors
-    /// `AlreadyExists` if the name is taken. Nothing stays after an error.
-    pub(crate) async fn finish_folder(mut self, bar: &ProgressBar) -> io::Result<()> {
+    /// `AlreadyExists` if the name is taken. The archive stays after an error, for the next attempt.
+    pub(crate) async fn finish_folder(&mut self, bar: &ProgressBar) -> io::Result<()> {
         let Some((part, path)) = &self.rename else { return Err(ErrorKind::AlreadyExists.into()) };
         let unpacked = part.with_extension(UNPACKED_EXTENSION);
         // A process that was killed may have left it.
         let _ = remove_tree(&unpacked);
-        let result =
-            folder::unpack(&self.file, &unpacked, bar).await.and_then(|()| rename(&unpacked, path, false));
+        let entries = folder::unpack(&self.file, &unpacked, bar).await?;
+        rename(&unpacked, path, false)?;
         self.len = 0;
-        result
+        // The folder is complete. Without the list, its first update only fetches and keeps more.
+        let _ = folder::remember(path, entries);
+        Ok(())
     }
 }
 

@@ -6,18 +6,70 @@
 
 mod pack;
 mod unpack;
+mod update;
 
 pub(crate) use pack::pack;
 pub(crate) use unpack::unpack;
+pub(crate) use update::{Update, remember};
 
+use chinwag_base::BlobHash;
 use chinwag_os::fs::entry_name;
-use std::io;
-use std::path::{Component, Path};
+use serde::{Deserialize, Serialize};
+use std::io::{self, Read};
+use std::path::{Component, Path, PathBuf};
 
 const UNSUPPORTED_TYPE: &str = "it is not a file, a folder or a symbolic link";
 
 /// The most levels of directories. Removing a tree takes a file descriptor for each level, and macOS has 256.
 const DEPTH_MAX: usize = 128;
+
+/// A file, a directory or a link of an archive.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub(crate) struct Entry {
+    /// The path in the folder; empty for the folder itself.
+    path: PathBuf,
+    content: Content,
+    mode: u32,
+    modified_unix_s: u64,
+    /// The [`file_hash`] or the [`link_hash`], once the archive has been read.
+    hash: Option<BlobHash>,
+    /// The offset of a file's bytes in that archive.
+    #[serde(skip)]
+    offset: u64,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+enum Content {
+    Dir,
+    File { len: u64 },
+    Link { target: PathBuf },
+}
+
+impl Entry {
+    fn new(path: PathBuf, content: Content, mode: u32, modified_unix_s: u64) -> Self {
+        Entry { path, content, mode, modified_unix_s, hash: None, offset: 0 }
+    }
+
+    /// The length of a file; 0 for other entries.
+    fn len(&self) -> u64 {
+        if let Content::File { len } = self.content { len } else { 0 }
+    }
+}
+
+fn file_hash(bytes: impl Read) -> io::Result<BlobHash> {
+    Ok(BlobHash::from_bytes(blake3::Hasher::new().update_reader(bytes)?.finalize().into()))
+}
+
+/// No file has the hash of a link.
+fn link_hash(target: &Path) -> BlobHash {
+    BlobHash::from_bytes(blake3::derive_key("chinwag symbolic link", target.as_os_str().as_encoded_bytes()))
+}
+
+/// Like [`Path::join`], but without a final separator if `inner` is empty.
+fn below(root: &Path, inner: &Path) -> PathBuf {
+    root.components().chain(inner.components()).collect()
+}
 
 fn check_depth(inner: &Path) -> io::Result<()> {
     match inner.components().count() <= DEPTH_MAX {
@@ -39,7 +91,8 @@ fn check_link(link: &Path, target: &Path) -> io::Result<()> {
     if ups < link.components().count() && parts().skip(ups).all(is_name) {
         return Ok(());
     }
-    Err(io::Error::other(format!("its link to {} may lead out of the folder", target.display())))
+    let why = format!("its link to {} may lead out of the folder", target.display());
+    Err(io::Error::new(io::ErrorKind::Unsupported, why))
 }
 
 #[cfg(test)]

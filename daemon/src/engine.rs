@@ -54,7 +54,7 @@ use driver::{Connections, Disks, DriverResources};
 pub(crate) use gauges::Gauges;
 use health::{Problem, ProblemKind, RESTART_HINT, check_disk_hint};
 use recovery::{quarantine_events, thread_start_failure};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex};
 use std::thread::JoinHandle;
@@ -462,6 +462,11 @@ impl Engine {
             self.send(Command::Input(chinwag_membership::Input::RequestReceipts.into()))?;
             tokio::time::sleep(RECEIPT_POLL_INTERVAL).await;
         }
+    }
+
+    /// Takes [`Gauges::received_chunks`].
+    pub(crate) fn take_received_chunks(&self) -> BTreeMap<chinwag_crdt::Dot, u64> {
+        std::mem::take(&mut lock(&self.gauges).received_chunks)
     }
 
     /// Whether the node has lost state, and has neither caught up with its peers nor accepted the loss.

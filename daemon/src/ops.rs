@@ -36,6 +36,7 @@ pub(crate) mod members;
 pub(crate) mod overlay;
 pub(crate) mod reach;
 pub(crate) mod read;
+mod secrets;
 pub(crate) mod services;
 pub mod snapshots;
 pub(crate) mod status;

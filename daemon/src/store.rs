@@ -16,7 +16,7 @@ pub(crate) mod unsent;
 use std::path::{Path, PathBuf};
 
 /// The paths in `dir` whose names have this prefix and suffix, sorted. Empty if `dir` can't be read.
-fn matching_paths(dir: &Path, prefix: &str, suffix: &str) -> Vec<PathBuf> {
+pub(crate) fn matching_paths(dir: &Path, prefix: &str, suffix: &str) -> Vec<PathBuf> {
     let entries = dir.read_dir().into_iter().flatten().flatten();
     let mut names: Vec<String> = entries.filter_map(|entry| entry.file_name().into_string().ok()).collect();
     names.retain(|name| name.starts_with(prefix) && name.ends_with(suffix));

@@ -6,6 +6,7 @@ mod engine_exit;
 mod health;
 mod hook;
 mod pending_join;
+mod reception;
 mod rendezvous;
 mod repair;
 mod runtime_dir;
@@ -42,6 +43,7 @@ pub(crate) fn spawn_all(
     tasks.spawn("databases", repair::watch_databases(state.clone()));
     tasks.spawn("repair", repair::finish(state.clone()));
     tasks.spawn("adoption", adoption::run(state.clone()));
+    tasks.spawn("reception", reception::run(state.clone()));
     if let Some(dir) = config.runtime_dir.clone() {
         tasks.spawn("runtime-entry", runtime_dir::publish(state.clone()));
         tasks.spawn("runtime-scan", runtime_dir::scan(state.clone(), dir));

@@ -5,6 +5,7 @@ use crate::distance::Id;
 use crate::event::Event;
 use crate::io::{Config, DhtError, LoadId, Outcome, Output, Reply, RequestId};
 use crate::message::{Message, RpcId, Want};
+use crate::pins::PinnedBlob;
 use chinwag_base::limits::BLOB_READS_MAX;
 use chinwag_base::{Moment, NodeId, ReplicaId, Uptime, UptimeClock, WallTime};
 use chinwag_crdt::Signer;
@@ -20,16 +21,27 @@ pub(crate) struct AttemptId {
 }
 
 /// Why a blob is read from disk.
-#[derive(Debug, Clone, Copy)]
+#[derive(Debug)]
 pub(crate) enum LoadPurpose {
     /// To answer a peer's get.
     PeerGet { from: NodeId, rpc: RpcId, want: Want },
+    /// To complete a peer's [`Message::Pin`] to a put.
+    PeerPin(PinRequest),
     /// To answer a get that this node coordinates.
     LocalGet(AttemptId),
     /// To hand the blob off to another owner.
     Handoff { to: NodeId },
     /// To check the blob against its hash.
     Scrub,
+}
+
+/// A peer's [`Message::Pin`].
+#[derive(Debug, Clone)]
+pub(crate) struct PinRequest {
+    pub(crate) from: NodeId,
+    pub(crate) rpc: RpcId,
+    pub(crate) blob: PinnedBlob,
+    pub(crate) forwarded: bool,
 }
 
 pub(crate) struct Context {

@@ -113,11 +113,12 @@ impl Coordinator {
         let request = if let Origin::Client(request) = origin { Some(request) } else { None };
         let (work, quorum) = self.writer.plan(cx, store, op)?;
         let operation = Operation::new(cx, members, origin, work, quorum, until)?;
-        if self.open.len() >= DHT_OPERATIONS_MAX {
-            self.close_oldest_lingering(cx);
-        }
-        if self.open.len() >= DHT_OPERATIONS_MAX || self.bytes + operation.bytes() > DHT_OPERATION_BYTES_MAX {
-            return Err(DhtError::Busy { open: self.open.len() });
+        while self.open.len() >= DHT_OPERATIONS_MAX
+            || self.bytes + operation.bytes() > DHT_OPERATION_BYTES_MAX
+        {
+            // An answered operation only waits for late owners, so the oldest one makes room.
+            let oldest = self.lingering.pop_front().ok_or(DhtError::Busy { open: self.open.len() })?;
+            self.close(cx, oldest);
         }
         self.last_number += 1;
         let number = self.last_number;
@@ -181,6 +182,20 @@ impl Coordinator {
         self.on_reply(cx, from, rpc, Answer::Get(result));
     }
 
+    /// Sends the bytes of a blob to a member that couldn't pin it, if it has room for them.
+    pub(crate) fn on_blob_missing(&mut self, cx: &mut Context, members: &Members, from: NodeId, rpc: RpcId) {
+        let Some(attempt) = self.rpcs.get(&rpc).copied() else { return };
+        let Some(operation) = self.open.get(&attempt.operation) else { return };
+        if operation.attempts().node(attempt.index) != from || !operation.attempts().is_pin(attempt.index) {
+            return;
+        }
+        self.rpcs.remove(&rpc);
+        match operation.round_kind().put_blob_len() {
+            Some(len) if members.has_room(&from, len) => self.resend(cx, attempt, false),
+            _ => self.on_answer(cx, attempt, Answer::Put(PutResult::Refused(Refusal::Full))),
+        }
+    }
+
     pub(crate) fn on_local_put(&mut self, cx: &Context, attempt: AttemptId, result: PutResult) {
         self.on_answer(cx, attempt, Answer::Put(result));
     }
@@ -195,7 +210,10 @@ impl Coordinator {
         if attempts.node(attempt.index) == from {
             self.rpcs.remove(&rpc);
             let rtt = cx.now().since(attempts.sent_at(attempt.index));
-            self.latencies.sample(from, matches!(answer, Answer::Put(_)), rtt);
+            // A pin is far quicker than the bytes, whose timeout these samples decide.
+            if !attempts.is_pin(attempt.index) {
+                self.latencies.sample(from, matches!(answer, Answer::Put(_)), rtt);
+            }
             self.on_answer(cx, attempt, answer);
         }
     }
@@ -226,7 +244,7 @@ impl Coordinator {
             let (index, _) = operation.attempts().unreachable_members().find(|(_, node)| *node == peer)?;
             Some(AttemptId { operation: *number, index })
         });
-        retries.collect::<Vec<_>>().into_iter().for_each(|attempt| self.retry(cx, attempt));
+        retries.collect::<Vec<_>>().into_iter().for_each(|attempt| self.retry(cx, members, attempt));
     }
 
     pub(crate) fn on_peer_down(&mut self, peer: NodeId) {
@@ -288,7 +306,7 @@ impl Coordinator {
                 Step::Advance(number) => self.advance(cx, members, number),
                 Step::Unreachable(attempt) => self.on_unreachable(attempt),
                 Step::RetryLater(number) => self.timers.extend([(cx.now() + RETRY_DELAY, number)]),
-                Step::RunTimers => self.run_next_timer(cx),
+                Step::RunTimers => self.run_next_timer(cx, members),
                 Step::Close(number) => self.close(cx, number),
             }
         }
@@ -302,8 +320,11 @@ impl Coordinator {
         let rpc = cx.next_rpc();
         let is_local = node == cx.me();
         let is_find = operation.round_kind().is_find();
-        if !is_local && operation.round_kind().put_blob_len().is_some_and(|len| !members.has_room(&node, len))
-        {
+        // A pin needs no room.
+        let is_pin = operation.round_kind().begins_with_pin() && members.accepts_pins(&node);
+        let lacks_room =
+            operation.round_kind().put_blob_len().is_some_and(|len| !members.has_room(&node, len));
+        if lacks_room && !is_local && !is_pin {
             let index = operation.add_attempt(cx, members, node, cx.now(), true);
             let full = Answer::Put(PutResult::Refused(Refusal::Full));
             return self.on_answer(cx, AttemptId { operation: number, index }, full);
@@ -313,7 +334,7 @@ impl Coordinator {
         let late_at = cx.now() + timeout.unwrap_or(LATE_ANSWER_TIMEOUT);
         let index = operation.add_attempt(cx, members, node, late_at, is_reachable);
         let attempt = AttemptId { operation: number, index };
-        let request = operation.round_kind().request(rpc);
+        let request = operation.round_kind().request(rpc, is_pin);
         if is_local {
             self.ask_locally(cx, attempt, request);
         } else if is_reachable {
@@ -346,20 +367,27 @@ impl Coordinator {
 
     fn send(&mut self, cx: &mut Context, attempt: AttemptId, rpc: RpcId, late_at: Moment, request: Message) {
         let Some(operation) = self.open.get_mut(&attempt.operation) else { return };
-        let node = operation.attempts_mut().mark_sent(attempt.index, cx.now(), rpc, late_at);
+        let is_pin = matches!(request, Message::Pin { .. });
+        let node = operation.attempts_mut().mark_sent(attempt.index, cx.now(), rpc, late_at, is_pin);
         self.rpcs.insert(rpc, attempt);
         self.timers.insert((late_at, attempt.operation));
         cx.send(node, request);
     }
 
     /// Repeats the request to a member that was unreachable, if it is connected now.
-    fn retry(&mut self, cx: &mut Context, attempt: AttemptId) {
+    fn retry(&mut self, cx: &mut Context, members: &Members, attempt: AttemptId) {
+        let node =
+            self.open.get(&attempt.operation).map(|operation| operation.attempts().node(attempt.index));
+        self.resend(cx, attempt, node.is_some_and(|node| members.accepts_pins(&node)));
+    }
+
+    fn resend(&mut self, cx: &mut Context, attempt: AttemptId, may_pin: bool) {
         let Some(operation) = self.open.get(&attempt.operation) else { return };
         let node = operation.attempts().node(attempt.index);
         if let Some(timeout) = self.latencies.request_timeout(&node, operation.round_kind()) {
             let rpc = cx.next_rpc();
             let late_at = cx.now() + timeout;
-            let request = operation.round_kind().request(rpc);
+            let request = operation.round_kind().request(rpc, may_pin);
             self.send(cx, attempt, rpc, late_at, request);
         }
     }
@@ -377,17 +405,17 @@ impl Coordinator {
         self.steps.push(Step::Advance(attempt.operation));
     }
 
-    fn run_next_timer(&mut self, cx: &mut Context) {
+    fn run_next_timer(&mut self, cx: &mut Context, members: &Members) {
         if let Some((at, number)) = self.timers.first().copied()
             && at <= cx.now()
         {
             self.timers.remove(&(at, number));
-            self.on_timer(cx, number);
+            self.on_timer(cx, members, number);
             self.steps.push(Step::RunTimers);
         }
     }
 
-    fn on_timer(&mut self, cx: &mut Context, number: u64) {
+    fn on_timer(&mut self, cx: &mut Context, members: &Members, number: u64) {
         let Some(operation) = self.open.get_mut(&number) else { return };
         if operation.close_at().is_some_and(|at| at <= cx.now()) {
             return self.close(cx, number);
@@ -398,7 +426,9 @@ impl Coordinator {
         }
         let unreachable: Vec<usize> =
             operation.attempts().unreachable_members().map(|(index, _)| index).collect();
-        unreachable.into_iter().for_each(|index| self.retry(cx, AttemptId { operation: number, index }));
+        unreachable
+            .into_iter()
+            .for_each(|index| self.retry(cx, members, AttemptId { operation: number, index }));
         (0..newly_late).for_each(|_| self.steps.push(Step::AskNext(number)));
         self.steps.push(Step::Advance(number));
     }
@@ -450,16 +480,6 @@ impl Coordinator {
             self.lingering.push_back(number);
         } else {
             self.steps.push(Step::Close(number));
-        }
-    }
-
-    /// Closes the oldest operation that is answered and only waits for late owners,
-    /// to make room for a new one.
-    fn close_oldest_lingering(&mut self, cx: &mut Context) {
-        while let Some(number) = self.lingering.pop_front() {
-            if self.open.contains_key(&number) {
-                return self.close(cx, number);
-            }
         }
     }
 

@@ -1,7 +1,7 @@
 //! The top-level [`Dht`]: routes each input to the coordinator, the owner or the handoff,
 //! and passes results between them.
 
-use crate::context::{Context, LoadPurpose};
+use crate::context::{Context, LoadPurpose, PinRequest};
 use crate::coordinator::{Coordinator, LocalRequest};
 use crate::distance::Id;
 use crate::handoff::{Comparison, Handoff};
@@ -11,6 +11,7 @@ use crate::io::{Config, Input, LoadId, Member, Output};
 use crate::members::Members;
 use crate::message::{GetResult, Message, PutResult, Refusal, RpcId, Want};
 use crate::owner::{Ages, Completion, Owner, PutSource, Store};
+use crate::receptions::{Reception, Receptions};
 use crate::record::{Record, RecordKey};
 use crate::space::{Space, SpaceAnnouncer};
 use chinwag_base::{Blob, Core, Moment, NodeId, ReplicaId};
@@ -29,6 +30,7 @@ pub struct Dht {
     handoff: Handoff,
     check: HandoffCheck,
     announcer: SpaceAnnouncer,
+    receptions: Receptions,
 }
 
 impl Dht {
@@ -55,6 +57,7 @@ impl Dht {
             handoff: Handoff::new(compare_at),
             check: HandoffCheck::default(),
             announcer: SpaceAnnouncer::default(),
+            receptions: Receptions::default(),
             cx,
         }
     }
@@ -85,6 +88,16 @@ impl Dht {
     /// The online owners of a record, nearest first, in this node's view.
     pub fn owners_of(&self, key: &RecordKey) -> Vec<NodeId> {
         self.members.online_owners(&key.id(), key.kind())
+    }
+
+    /// Whether this node is one of the members that must hold a record, online or not.
+    pub fn owns(&self, key: &RecordKey) -> bool {
+        self.members.owners(&key.id(), key.kind()).contains(&self.cx.me())
+    }
+
+    /// The files that this node and its connected peers are receiving. See [`Input::Receiving`].
+    pub fn receptions(&self, now: Moment) -> impl Iterator<Item = (NodeId, Reception)> + '_ {
+        self.receptions.current(now)
     }
 
     /// Number of owners that a record has while every member is online.
@@ -171,8 +184,8 @@ impl Core for Dht {
         match input {
             Input::Tick => self.on_tick(),
             Input::Message { from, message } => self.on_message(from, message),
-            Input::PeerUp { peer, role } => {
-                members.add_peer(peer, role);
+            Input::PeerUp { peer, role, protocol } => {
+                members.add_peer(peer, role, protocol);
                 // The owners of a blob depend on which members have room, and the peer has missed the earlier
                 // announcements.
                 send_space(cx, owner.store(), [peer]);
@@ -186,6 +199,7 @@ impl Core for Dht {
                 // owners are updated.
                 self.on_peer_leaving(peer, false);
                 self.members.remove_peer(peer);
+                self.receptions.set(now, peer, None);
                 self.handoff.on_peer_down(peer);
                 self.coordinator.on_peer_down(peer);
             }
@@ -211,7 +225,7 @@ impl Core for Dht {
             Input::CheckHandoffs { since } => {
                 // A handoff from before the last change of the owners shows nothing about the new ones.
                 let since = handoff.valid_since(since);
-                self.check.ask(cx, members, since, handoff.check(members, since));
+                self.check.ask(cx, members, since, handoff.check(members, owner.store(), since));
             }
             Input::RoundTrips(round_trips) => {
                 for (node, rtt) in round_trips {
@@ -246,6 +260,10 @@ impl Core for Dht {
             }
             Input::DeleteUnindexed => {
                 owner.delete_strays(cx, owner.store().unindexed().keys().copied().collect());
+            }
+            Input::Receiving(reception) => {
+                self.receptions.set(now, cx.me(), reception);
+                members.peers().for_each(|peer| cx.send(peer, Message::Receiving(reception)));
             }
             Input::Wall(wall) => cx.set_wall(wall),
             Input::Request { request, op, until } => {
@@ -346,6 +364,18 @@ impl Dht {
             Message::Put { rpc, record, forwarded } => {
                 owner.on_put(cx, members, from, rpc, record, forwarded)
             }
+            Message::Pin { rpc, blob, forwarded } => {
+                owner.on_pin(cx, members, PinRequest { from, rpc, blob, forwarded })
+            }
+            Message::BlobMissing { rpc } => {
+                if !handoff.on_blob_missing(cx, members, owner.store(), from, rpc) {
+                    coordinator.on_blob_missing(cx, members, from, rpc);
+                }
+            }
+            Message::Receiving(reception) if members.is_connected(&from) => {
+                self.receptions.set(cx.now(), from, reception)
+            }
+            Message::Receiving(_) => {}
             Message::Get { rpc, key, want } => {
                 if let Some(result) = owner.get(cx, key.id(), want, LoadPurpose::PeerGet { from, rpc, want })
                 {
@@ -372,7 +402,7 @@ impl Dht {
             }
             Message::HandoffQuery(query) => {
                 if self.check.on_query(cx, members, &query) {
-                    let progress = handoff.check(members, query.since(cx.now()));
+                    let progress = handoff.check(members, owner.store(), query.since(cx.now()));
                     cx.send(from, Message::HandoffReport(query.answer(members, progress)));
                 }
             }
@@ -457,6 +487,7 @@ impl Dht {
                 };
                 cx.send(from, Message::GetReply { rpc, result });
             }
+            LoadPurpose::PeerPin(pin) => owner.finish_pin(cx, members, pin, result),
             LoadPurpose::LocalGet(attempt) => coordinator.on_local_get(cx, attempt, result),
             LoadPurpose::Handoff { to } => handoff.on_loaded(cx, members, owner.store(), to, id, result),
             LoadPurpose::Scrub => {}

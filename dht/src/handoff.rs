@@ -9,7 +9,8 @@
 //! ([`Message::Compare`]). A receiver with a different sum offers its shared records by id and digest
 //! ([`Message::Offer`]); the other side lists the missing ones ([`Message::Missing`]) and receives them. Both
 //! sides do this, so both end with the join. No iterative lookup and no publisher is needed: one exchange per
-//! pair of owners synchronises all records between them.
+//! pair of owners synchronises all records between them. An owner may lack only a pin, so it is sent the pins
+//! of a blob first ([`Message::Pin`]), and the bytes on request.
 //!
 //! A record on a node that isn't one of its owners is a *stray*: its owners were late when it was put, or the
 //! set of members has changed. Strays are offered to every owner, and deleted once all owners have them. An
@@ -151,11 +152,12 @@ impl Handoff {
 
     /// Queues a session for each online owner that has had none since `since`, also during its back-off.
     /// Returns this node's progress.
-    pub(crate) fn check(&mut self, members: &Members, since: Moment) -> HandoffProgress {
+    pub(crate) fn check(&mut self, members: &Members, store: &Store, since: Moment) -> HandoffProgress {
         let me = members.me();
         let since = self.valid_since(since);
         let mut progress = HandoffProgress::default();
-        let mut is_finished = self.sums.is_ready();
+        // The room that a collection frees starts the check again, so this node doesn't count as full before.
+        let mut is_finished = self.sums.is_ready() && !store.is_collecting();
         for owner in self.owners.iter().filter(|owner| **owner != me && members.can_own(owner)) {
             let finished = self.finished.get(owner).filter(|it| it.began > since && it.read_error.is_none());
             is_finished &= finished.is_some();
@@ -458,6 +460,23 @@ impl Handoff {
         let Some(present) = session.on_missing(cx.now(), rpc, positions) else { return };
         present.into_iter().for_each(|copy| self.count_copy(cx, members, store, from, copy));
         self.run_sessions(cx, members, store);
+    }
+
+    /// Handles a peer's request for the bytes of a blob. Returns false if `rpc` belongs to no session.
+    pub(crate) fn on_blob_missing(
+        &mut self,
+        cx: &mut Context,
+        members: &Members,
+        store: &Store,
+        from: NodeId,
+        rpc: RpcId,
+    ) -> bool {
+        let is_known =
+            self.sessions.get_mut(&from).is_some_and(|session| session.on_blob_missing(cx.now(), rpc));
+        if is_known {
+            self.run_sessions(cx, members, store);
+        }
+        is_known
     }
 
     /// Counts `peer` as a holder of a stray, or asks it to verify its copy first.

@@ -6,6 +6,7 @@ use crate::event::Event;
 use crate::message::{Message, Refusal};
 use crate::owner::{Change, StoreLimits};
 use crate::pins::PinStates;
+use crate::receptions::Reception;
 use crate::record::{Record, RecordError, RecordKey};
 use chinwag_base::{Blob, Key, MemberState, Moment, NodeId, Role, WallTime};
 use chinwag_crdt::Dot;
@@ -76,6 +77,8 @@ pub enum Input {
         peer: NodeId,
         /// The peer's role. Used until membership reports the peer as a member.
         role: Role,
+        /// The protocol version of the connection.
+        protocol: u16,
     },
     /// The role of a connected peer has changed.
     PeerRole {
@@ -150,6 +153,8 @@ pub enum Input {
     },
     /// Deletes the unindexed blobs, except those that are being stored.
     DeleteUnindexed,
+    /// The file that this node is receiving, for its peers. Repeat it every few seconds while that lasts.
+    Receiving(Option<Reception>),
     /// A wall-clock reading. The monotonic clock extrapolates in between.
     Wall(WallTime),
     /// A client's request. Answered by [`Output::Reply`].
@@ -211,6 +216,9 @@ pub enum RecordOp {
         bytes: Blob,
         /// The pin of the file's upload.
         pin: Dot,
+        /// Whether the owners may have the blob from an earlier put. They are then sent the pin, and the
+        /// bytes only on request. That also happens if this node has the blob.
+        may_be_stored: bool,
         /// Number of owners that must store the blob and the pin durably before the reply;
         /// `None` for a majority.
         quorum: Option<usize>,
@@ -298,6 +306,8 @@ pub struct Attempt {
     pub after: Duration,
     /// Time from the request to the member's answer; `None` if the member hasn't answered.
     pub took: Option<Duration>,
+    /// Whether the member was sent only the pin of a blob.
+    pub is_pin: bool,
     pub status: AttemptStatus,
 }
 

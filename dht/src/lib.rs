@@ -69,6 +69,7 @@
 //! | · `Session` | offers and records on their way to one owner | | `handoff/session.rs` |
 //! | `HandoffCheck` | for clients that wait, the members that have finished their handoffs | | `handoff_check.rs` |
 //! | `SpaceAnnouncer` | the last announcement of this node's room for blobs | whether the next is due | `space.rs` |
+//! | `Receptions` | the file that each connected member is receiving | | `receptions.rs` |
 //!
 //! # Invariants
 //! - A [`Store`] accepts only a [`ValidRecord`], which only [`Record::validate`] creates.
@@ -97,6 +98,7 @@ mod message;
 mod owner;
 mod pins;
 mod placement;
+mod receptions;
 mod record;
 mod space;
 
@@ -113,8 +115,9 @@ pub use io::{
 };
 pub use message::{GetResult, Message, OfferedRecords, PutResult, Refusal, RpcId, Text, Want};
 pub use owner::{Ages, Change, PutError, Store, StoreLimits, Usage};
-pub use pins::{PinState, PinStates, Pins};
+pub use pins::{PinState, PinStates, PinnedBlob, Pins};
 pub use placement::OWNERS_DEFAULT;
+pub use receptions::Reception;
 pub use record::{Content, Record, RecordError, RecordKey, ValidRecord};
 pub use space::Space;
 

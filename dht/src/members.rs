@@ -10,7 +10,7 @@ use crate::placement::Placement;
 use crate::record::{Content, Record};
 use crate::space::Space;
 use absences::Absences;
-use chinwag_base::{MemberState, Moment, NodeId, Role};
+use chinwag_base::{MemberState, Moment, NodeId, PROTOCOL_0_2, Role};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
@@ -20,6 +20,7 @@ struct Peer {
     role: Role,
     /// Whether the peer has announced on this connection that it is leaving.
     is_leaving: bool,
+    protocol: u16,
 }
 
 pub(crate) struct Members {
@@ -114,8 +115,10 @@ impl Members {
         self.writers = writers;
     }
 
-    pub(crate) fn add_peer(&mut self, peer: NodeId, role: Role) {
-        self.peers.entry(peer).or_default().role = role;
+    pub(crate) fn add_peer(&mut self, peer: NodeId, role: Role, protocol: u16) {
+        let peer = self.peers.entry(peer).or_default();
+        peer.role = role;
+        peer.protocol = protocol;
     }
 
     pub(crate) fn remove_peer(&mut self, peer: NodeId) {
@@ -179,6 +182,11 @@ impl Members {
 
     pub(crate) fn is_connected(&self, node: &NodeId) -> bool {
         self.peers.contains_key(node)
+    }
+
+    /// Whether the node is a connected peer that knows [`Message::Pin`](crate::Message::Pin).
+    pub(crate) fn accepts_pins(&self, node: &NodeId) -> bool {
+        self.peers.get(node).is_some_and(|peer| peer.protocol >= PROTOCOL_0_2)
     }
 
     pub(crate) fn is_leaving(&self) -> bool {

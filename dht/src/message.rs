@@ -2,6 +2,8 @@
 
 use crate::distance::Id;
 use crate::handoff_check::{HandoffQuery, HandoffReport};
+use crate::pins::PinnedBlob;
+use crate::receptions::Reception;
 use crate::record::{Record, RecordKey};
 use crate::space::Space;
 use chinwag_base::Digest;
@@ -79,6 +81,21 @@ pub enum Message {
     /// A client waits until the receiver has handed off its records. Answered by [`Message::HandoffReport`].
     HandoffQuery(HandoffQuery),
     HandoffReport(HandoffReport),
+    /// A [`Message::Put`] of a blob that the receiver may have, without the bytes. The receiver verifies its
+    /// copy, and answers as for that put; or with [`Message::BlobMissing`].
+    Pin {
+        /// Repeated in the reply.
+        rpc: RpcId,
+        blob: PinnedBlob,
+        /// As in [`Message::Put`].
+        forwarded: bool,
+    },
+    /// The sender of this answer to a [`Message::Pin`] has no intact copy, and needs the bytes.
+    BlobMissing {
+        rpc: RpcId,
+    },
+    /// The file whose chunks the sender is receiving, repeated while that lasts; `None` at the end.
+    Receiving(Option<Reception>),
 }
 
 impl Message {

@@ -30,10 +30,11 @@ pub(crate) use review::PinReview;
 pub use upload::Upload;
 pub use version::FileVersion;
 
-use chinwag_base::limits::BATCH_OPS_MAX;
+use chinwag_base::limits::{BATCH_OPS_MAX, REPLACED_VERSIONS_MAX};
 use chinwag_base::{FileName, Key, ReservedPrefix, Value};
 use chinwag_crdt::{Clock, Op, Replica};
-use version::{Phase, StoredVersion, name_in, prefix_of};
+use std::collections::BTreeSet;
+use version::{Phase, StoredVersion, interrupted_prefix_of, name_in, prefix_of};
 
 const PREFIX: &str = ReservedPrefix::Files.as_str();
 
@@ -116,9 +117,35 @@ pub fn purge(replica: &Replica, name: &FileName) -> Vec<Op> {
         if replica.get(version.key()).is_none() {
             ops.push(version.removal());
         }
-        ops.push(Op::IfPresent { op: Box::new(delete(version.key().clone())) });
+        ops.push(delete_if_present(version.key().clone()));
     }
+    ops.extend(interrupted_puts(replica, name).map(delete_if_present).take(BATCH_OPS_MAX - ops.len()));
     ops
+}
+
+/// Whether the owners may have chunks from an earlier put of this name, finished or not.
+pub fn was_put_before(replica: &Replica, name: &FileName) -> bool {
+    // An upload that a crash has ended keeps its register for a while.
+    let prefixes = [prefix_of(name), interrupted_prefix_of(name)];
+    prefixes.iter().any(|prefix| replica.stored_registers(prefix).next().is_some())
+}
+
+/// The registers that [`Upload::interrupt`] has written for this name.
+fn interrupted_puts(replica: &Replica, name: &FileName) -> impl Iterator<Item = Key> + use<> {
+    replica.keys_with_prefix(&interrupted_prefix_of(name)).collect::<Vec<_>>().into_iter()
+}
+
+/// The removed versions of this name that are neither the first of their day, nor among the latest once
+/// `replaced` more are removed.
+fn surplus_versions(replica: &Replica, name: &FileName, replaced: usize) -> Vec<Key> {
+    let versions = shown(replica, &prefix_of(name), true);
+    let mut days = BTreeSet::new();
+    let oldest_first = versions.iter().skip(REPLACED_VERSIONS_MAX.saturating_sub(replaced)).rev();
+    oldest_first.filter(|version| !days.insert(version.day())).map(|version| version.key().clone()).collect()
+}
+
+fn delete_if_present(key: Key) -> Op {
+    Op::IfPresent { op: Box::new(delete(key)) }
 }
 
 fn delete(key: Key) -> Op {

@@ -224,7 +224,7 @@ impl Core for Node {
                 }
                 self.gossip.handle(now, input);
             }
-            Input::Dht(input) => self.dht.handle(now, input),
+            Input::Dht(input) => self.pass_to_dht(now, input),
         }
         self.drain(now);
         // Almost any input can complete a step of a leave, so the leave checks the cores after each one.
@@ -272,6 +272,19 @@ impl Node {
     /// All local DHT records count until a leave has started.
     pub fn sole_copies(&self) -> SoleCopies {
         SoleCopies::of(&self.gossip, &self.dht)
+    }
+
+    fn pass_to_dht(&mut self, now: Moment, input: chinwag_dht::Input) {
+        use chinwag_dht::Input::{CheckHandoffs, Message};
+        // A client waits. The latest removals may free room, without which this node would count as full.
+        let is_check = matches!(
+            input,
+            CheckHandoffs { .. } | Message { message: chinwag_dht::Message::HandoffQuery(_), .. }
+        );
+        if is_check && self.waiting.is_none() && !self.has_sent_leave() {
+            self.pins.update(now, self.gossip.replica(), &mut self.dht);
+        }
+        self.dht.handle(now, input);
     }
 
     fn accept_loss(&mut self, now: Moment) {
@@ -363,7 +376,8 @@ impl Node {
         if let Some(rtt) = self.membership.round_trip(&peer) {
             self.dht.handle(now, chinwag_dht::Input::RoundTrips(vec![(peer, rtt)]));
         }
-        self.dht.handle(now, chinwag_dht::Input::PeerUp { peer, role });
+        let protocol = self.admitted.version(&peer).unwrap_or(PROTOCOL_VERSION);
+        self.dht.handle(now, chinwag_dht::Input::PeerUp { peer, role, protocol });
     }
 
     fn peer_down(&mut self, now: Moment, peer: NodeId) {
@@ -413,7 +427,7 @@ impl Node {
             }
             Ok(Frame::Dht(message)) => {
                 self.membership.handle(now, chinwag_membership::Input::FrameReceived { peer: from });
-                self.dht.handle(now, chinwag_dht::Input::Message { from, message });
+                self.pass_to_dht(now, chinwag_dht::Input::Message { from, message });
             }
             Err(why) => {
                 self.outputs.push_back(Output::Event(Event::FrameRefused { from, lane, why }));

@@ -8,7 +8,9 @@
 //! one is appended to its enum, and [`MESSAGE_COUNTS`] keeps it from peers that don't know it.
 
 use chinwag_base::codec::{self, DecodeError};
-use chinwag_base::{Blob, Lane, OverlayId, PROTOCOL_0_1, PROTOCOL_VERSION, PROTOCOL_VERSION_MIN};
+use chinwag_base::{
+    Blob, Lane, OverlayId, PROTOCOL_0_1, PROTOCOL_0_2, PROTOCOL_VERSION, PROTOCOL_VERSION_MIN,
+};
 use chinwag_crdt::Verifier;
 use serde::{Deserialize, Serialize};
 
@@ -40,7 +42,7 @@ pub(crate) const GOSSIP_SLOT: u8 = 0;
 pub(crate) const DHT_SLOT: u8 = 1;
 
 /// For each protocol version, oldest first, how many messages membership, gossip and the DHT have.
-pub const MESSAGE_COUNTS: &[(u16, [u8; 3])] = &[(PROTOCOL_0_1, [19, 24, 10])];
+pub const MESSAGE_COUNTS: &[(u16, [u8; 3])] = &[(PROTOCOL_0_1, [19, 24, 10]), (PROTOCOL_0_2, [19, 24, 13])];
 
 const VERSION: u8 = PROTOCOL_VERSION as u8;
 

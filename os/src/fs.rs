@@ -113,8 +113,8 @@ pub fn starts_private(mode: u32) -> bool {
     cfg!(unix) || mode & 0o077 == 0
 }
 
-/// Sets the time of the last change and, on Unix, the mode without its setuid, setgid and sticky bits.
-/// A file system that lacks them, such as FAT, keeps its own.
+/// Sets the time of the last change and, on Unix, the mode without its setuid, setgid and sticky bits and
+/// without those of the umask. A file system that lacks them, such as FAT, keeps its own.
 pub fn set_attributes(file: &File, mode: Option<u32>, modified_unix_s: Option<u64>) -> io::Result<()> {
     let modified = modified_unix_s.and_then(|seconds| UNIX_EPOCH.checked_add(Duration::from_secs(seconds)));
     let results =
@@ -123,6 +123,11 @@ pub fn set_attributes(file: &File, mode: Option<u32>, modified_unix_s: Option<u6
         matches!(error.kind(), io::ErrorKind::PermissionDenied | io::ErrorKind::Unsupported)
     };
     results.into_iter().flatten().filter(|result| !result.as_ref().is_err_and(lacks)).collect()
+}
+
+/// Lets the owner change the entries of the open directory `dir`.
+pub fn make_writable(dir: &File) -> io::Result<()> {
+    imp::make_writable(dir)
 }
 
 /// Opens a directory for [`set_attributes`].

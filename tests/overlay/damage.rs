@@ -300,7 +300,7 @@ fn pristine(daemon: &Daemon) -> PathBuf {
     daemon.data.with_extension("pristine")
 }
 
-fn number_in(variable: &str, default: u64) -> u64 {
+pub(crate) fn number_in(variable: &str, default: u64) -> u64 {
     std::env::var(variable).map_or(default, |text| text.parse().unwrap())
 }
 

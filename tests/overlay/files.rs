@@ -102,7 +102,8 @@ async fn a_file_is_put_replaced_removed_and_restored_by_name() {
         ! note 6 B after [..]
         $ chinwag file get note
         ! error: note exists already
-        ! try: chinwag file get note -o note replaces it
+        ! try: chinwag file get note -o note --update keeps what it replaces
+        ! or: chinwag file get note -o note replaces it
         ? 4
         $ chinwag file put two --as note
         note 7 B · on 1 of 1 member after [..]
@@ -139,7 +140,7 @@ async fn a_file_is_put_replaced_removed_and_restored_by_name() {
     env.run("file rm note").await.exits(1).assert_stderr("no such file: note");
     env.run("file put one --as ../up").await.exits(2).assert_stderr("not a path");
     env.run("file put -").await.exits(2).assert_stderr("--as NAME");
-    env.run("file put run").await.exits(2).assert_stderr("not a file, a folder or a symbolic link");
+    env.run("file put run").await.exits(0).assert_stderr("not a file, a folder or a symbolic link");
     env.run("file put one --wait 2").await.exits(2).assert_stderr("cannot wait for 2 owners");
 
     let stored = env.run("file put one --json").await.exits(0).json();
@@ -332,13 +333,19 @@ async fn a_damaged_chunk_is_fetched_from_another_owner_and_repaired() {
 }
 
 #[tokio::test]
-async fn a_put_that_is_killed_on_either_side_leaves_nothing() {
+async fn a_put_that_is_killed_on_either_side_stores_no_file() {
     let env = TestEnv::new();
     let [mut ada, bob] = env.overlay(["ada", "bob"]).await;
     let film = local_file(&env, "film", 3, 1);
     let mut put = begin_put(&env, "ada", &film).await;
     wait_for_blobs(&[&ada, &bob], 2).await;
     put.kill().await.unwrap();
+    // The chunks stay for the repetition, which sends only the last one and the manifest.
+    wait_for_output(&env, "-n ada keys _files//", "film").await;
+    assert!(names(&bob).await.is_empty());
+    let stored = env.run("-n ada file put film --json").await.exits(0).json();
+    assert!(stored["sent_bytes"].as_u64().unwrap() < 2_000, "{stored}");
+    env.run("-n ada file rm film --purge").await.exits(0);
     wait_for_blobs(&[&ada, &bob], 0).await;
 
     let mut put = begin_put(&env, "ada", &film).await;

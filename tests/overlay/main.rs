@@ -73,3 +73,4 @@ mod store;
 mod support;
 mod transcripts;
 mod unauthenticated;
+mod updates;

@@ -27,7 +27,7 @@ pub(crate) const TIMEOUT: Duration = Duration::from_secs(30);
 /// Interval between two polls of `eventually`.
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// The daemons' listen address, unless a test needs another one.
-const LOOPBACK: &str = "127.0.0.1:0";
+pub(crate) const LOOPBACK: &str = "127.0.0.1:0";
 
 /// Waits until `poll` returns `Ok`, and panics with its last error after the timeout.
 pub(crate) async fn eventually<T>(what: &str, poll: impl AsyncFnMut() -> Result<T, String>) -> T {
@@ -298,7 +298,7 @@ impl Drop for KillOnDrop<'_> {
     }
 }
 
-async fn run_to_exit(mut command: Command) -> CmdOutput {
+pub(crate) async fn run_to_exit(mut command: Command) -> CmdOutput {
     let started = Instant::now();
     command.stdin(Stdio::piped());
     let mut command = tokio::process::Command::from(command);

@@ -4,7 +4,8 @@
 use super::request::{JSON, connection_lost, parse, read_body, with_timeout};
 use super::{Client, REPLY_BYTES_MAX};
 use crate::failure::{Failure, Kind};
-use crate::file::manifest::ManifestError;
+use crate::file::cut::Cuts;
+use crate::file::manifest::{Child, ManifestError};
 use crate::file::tree::{Seek, TreeCursor};
 use crate::file::{
     CHUNK_BYTES, CHUNK_TIMEOUT_MS, FileGetQuery, FilePutQuery, FileRemoveQuery, FileRemoved, FileStored,
@@ -13,6 +14,7 @@ use crate::file::{
 use crate::paths;
 use crate::schema::Schema;
 use chinwag_base::BlobHash;
+use chinwag_base::limits::LISTED_CHUNKS_MAX;
 use http_body_util::{BodyExt as _, Empty};
 use hyper::Method;
 use hyper::body::{Body, Bytes, Frame, Incoming};
@@ -116,6 +118,41 @@ impl Client {
         Ok(FileStream { client: self.clone(), hash, timeout_ms, body, opened_at: offset, offset, len })
     }
 
+    /// Lists the chunks of the file with this hash, and how it is cut.
+    ///
+    /// # Errors
+    /// As for [`get_file`](Self::get_file).
+    pub async fn file_chunks(
+        &self,
+        hash: BlobHash,
+        timeout_ms: Option<u64>,
+    ) -> Result<(Cuts, Vec<Child>), Failure> {
+        let invalid = |error: ManifestError| {
+            Failure::new(Kind::Incompatible, format!("{hash} is not a valid file: {error}"))
+        };
+        let mut cursor = TreeCursor::new(hash, &self.dht_blob(hash, timeout_ms).await?).map_err(invalid)?;
+        let mut offset = 0;
+        let mut chunks = Vec::new();
+        loop {
+            match cursor.seek(offset) {
+                Seek::End => return Ok((cursor.cuts(), chunks)),
+                Seek::Manifest(below) => {
+                    cursor.descend(offset, &self.dht_blob(below, timeout_ms).await?).map_err(invalid)?;
+                }
+                Seek::Chunk(..) if chunks.len() == LISTED_CHUNKS_MAX => {
+                    return Err(Failure::new(
+                        Kind::TooLarge,
+                        format!("{hash} has more than {LISTED_CHUNKS_MAX} chunks"),
+                    ));
+                }
+                Seek::Chunk(_, chunk) => {
+                    offset += chunk.len;
+                    chunks.push(chunk);
+                }
+            }
+        }
+    }
+
     /// Returns the number of bytes at the start of `partial` that are verified chunks of the file with this
     /// hash.
     ///
@@ -127,28 +164,17 @@ impl Client {
         partial: &mut impl Read,
         timeout_ms: Option<u64>,
     ) -> Result<u64, Failure> {
-        let invalid = |error: ManifestError| {
-            Failure::new(Kind::Incompatible, format!("{hash} is not a valid file: {error}"))
-        };
-        let mut cursor = TreeCursor::new(hash, &self.dht_blob(hash, timeout_ms).await?).map_err(invalid)?;
         let mut offset = 0;
         let mut bytes = Vec::new();
-        loop {
-            match cursor.seek(offset) {
-                Seek::End => return Ok(offset),
-                Seek::Manifest(below) => {
-                    cursor.descend(offset, &self.dht_blob(below, timeout_ms).await?).map_err(invalid)?;
-                }
-                Seek::Chunk(chunk) => {
-                    bytes.clear();
-                    partial.by_ref().take(chunk.len).read_to_end(&mut bytes).map_err(|e| read_failure(&e))?;
-                    if BlobHash::of(&bytes) != chunk.hash {
-                        return Ok(offset);
-                    }
-                    offset += chunk.len;
-                }
+        for chunk in self.file_chunks(hash, timeout_ms).await?.1 {
+            bytes.clear();
+            partial.by_ref().take(chunk.len).read_to_end(&mut bytes).map_err(|e| read_failure(&e))?;
+            if BlobHash::of(&bytes) != chunk.hash {
+                break;
             }
+            offset += chunk.len;
         }
+        Ok(offset)
     }
 
     /// Removes the files of a name.

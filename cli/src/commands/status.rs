@@ -1,6 +1,7 @@
 use crate::context::Context;
 use crate::exit::Abort;
 use crate::render::output::{Output, Tone};
+use crate::render::summary::format_receiving;
 use crate::render::text;
 use chinwag_api::status::CONFLICTS_COUNTED_MAX;
 use chinwag_api::{DhtStatus, Exit, Gossip, Status, SyncCount, human};
@@ -107,6 +108,7 @@ fn state_lines(status: &Status, out: &Output) -> Vec<String> {
         let from = printable(&transfer.from);
         lines.push(format!("         received {cells}{of} cells from {from}"));
     }
+    lines.extend(format_receiving(&status.receiving).map(|text| format!("files    {}", printable(&text))));
     lines
 }
 
@@ -184,7 +186,8 @@ fn sync_state(status: &Status) -> String {
         // unreachable.
         let is_cut_off = status.problems.iter().any(|p| ["offline", "silent"].contains(&p.kind.as_str()));
         let were = if is_cut_off { "were " } else { "" };
-        parts.push(format!("{in_sync} of {of} members {were}in sync"));
+        let keys = if status.receiving.is_empty() { "" } else { "the keys of " };
+        parts.push(format!("{keys}{in_sync} of {of} members {were}in sync"));
     }
     parts.extend(text::format_unreplicated_writes(status.only_here));
     parts.join(" · ")

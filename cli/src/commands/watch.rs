@@ -21,16 +21,17 @@ use std::time::Duration;
 /// the last 4,096 changes since its start. If the position is older, the watch says so and shows the current
 /// value of each key.
 ///
-/// With --to or a COMMAND the watch acts on the current state instead: once at the start, and again a moment
-/// after a change or a restart of the daemon. One command runs at a time, and a failed one is repeated after
-/// 1 s, 2 s, and so on up to a minute.
+/// With --to, --file or a COMMAND the watch acts on the current state instead: once at the start, and again a
+/// moment after a change or a restart of the daemon. One command runs at a time, and a failed one is repeated
+/// after 1 s, 2 s, and so on up to a minute.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Examples:
   chinwag watch
   chinwag watch cfg/ --current  # the values below cfg/, then their changes
   chinwag watch greeting --count 1  # waits for the next change
   chinwag watch dns/hosts --to /etc/dnsmasq.d/hosts -- systemctl reload dnsmasq
-  chinwag watch cfg/ -- ./apply")]
+  chinwag watch cfg/ -- ./apply
+  chinwag watch --file photos -- chinwag file get photos --update")]
 pub(crate) struct WatchArgs {
     #[command(flatten)]
     pattern: PatternArg,

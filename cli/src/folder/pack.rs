@@ -1,87 +1,166 @@
-use super::{UNSUPPORTED_TYPE, check_depth, check_link};
+use super::{Content, Entry, UNSUPPORTED_TYPE, check_depth, check_link};
 use crate::source::{self, Source, at};
+use chinwag_api::Pattern;
+use chinwag_api::file::normalize_name;
 use std::fs::{self, File};
-use std::io::{self, Cursor, Read};
+use std::io::{self, Cursor, ErrorKind, Read};
 use std::path::{Path, PathBuf};
+use std::sync::mpsc::Sender;
 use tar::{Builder, EntryType, Header};
 
-const BLOCK_BYTES: u64 = 512;
+pub(super) const BLOCK_BYTES: u64 = chinwag_api::file::cut::BLOCK_BYTES as u64;
+/// The zeros that end an archive.
+pub(super) const END_BYTES: u64 = 2 * BLOCK_BYTES;
 
-/// Returns the archive of the folder `root`, in which it is called `name`,
-/// and the archive's length if no file changes.
+/// Returns the archive of the folder `root`, in which it is called `name`, and the archive's length if no
+/// file changes. `omitted` receives the path of each entry that is left out without being `excluded`, and the
+/// reason; some only while the archive is read.
 ///
 /// # Errors
-/// If an entry can't be read, is the key in a data directory, or [`unpack`](super::unpack) would refuse it.
-pub(crate) fn pack(root: &Path, name: &str) -> io::Result<(impl Read + Send + use<>, u64)> {
-    // The final separator follows a link to the folder.
-    let mut packer =
-        Packer { root: root.join(""), name: name.into(), paths: Vec::new(), entry: Box::new(io::empty()) };
+/// If an entry can't be read, is the key in a data directory, or is too deep.
+pub(crate) fn pack(
+    root: &Path,
+    name: &str,
+    excluded: &[Pattern],
+    omitted: Sender<String>,
+) -> io::Result<(impl Read + Send + use<>, u64)> {
+    let entries = scan(root, excluded, &omitted)?;
+    let mut len = END_BYTES;
+    for entry in &entries {
+        len += headers(name, entry)?.len() as u64 + entry.len().next_multiple_of(BLOCK_BYTES);
+    }
+    let paths = entries.into_iter().rev().map(|entry| entry.path).collect();
+    let packer =
+        Packer { root: root.to_owned(), name: name.to_owned(), paths, entry: Box::new(io::empty()), omitted };
+    Ok((packer.chain(io::repeat(0).take(END_BYTES)), len))
+}
+
+/// Lists the entries of a folder in the order of its archive, without their hashes.
+pub(super) fn scan(root: &Path, excluded: &[Pattern], omitted: &Sender<String>) -> io::Result<Vec<Entry>> {
+    let mut entries = Vec::new();
     let mut waiting = vec![PathBuf::new()];
-    let mut len = 0;
     while let Some(inner) = waiting.pop() {
-        let path = packer.root.join(&inner);
-        len += packer.open(&inner).map_err(at(&path))?.1;
-        if path.symlink_metadata()?.is_dir() {
-            let below = path.read_dir().map_err(at(&path))?.map(|entry| Ok(inner.join(entry?.file_name())));
-            let mut below: Vec<PathBuf> = below.collect::<io::Result<_>>()?;
+        let Some((entry, _)) = open(root, &inner, omitted)? else { continue };
+        if entry.content == Content::Dir {
+            let path = root.join(&inner);
+            let names = match path.read_dir() {
+                // Its turn in the archive reports that.
+                Err(error) if error.kind() == ErrorKind::NotFound => Vec::new(),
+                names => names.and_then(Iterator::collect).map_err(at(&path))?,
+            };
+            let mut below: Vec<PathBuf> =
+                names.iter().map(|name: &fs::DirEntry| inner.join(name.file_name())).collect();
+            below.retain(|inner| !excluded.iter().any(|pattern| excludes(pattern, root, inner)));
             below.sort_by(|a, b| b.cmp(a));
             waiting.extend(below);
         }
-        packer.paths.push(inner);
+        entries.push(entry);
     }
-    packer.paths.reverse();
-    Ok((packer.chain(io::repeat(0).take(2 * BLOCK_BYTES)), len + 2 * BLOCK_BYTES))
+    Ok(entries)
+}
+
+/// A pattern matches a name at any depth, or the path in the folder if it has a slash before its end.
+/// A final slash restricts it to directories.
+fn excludes(pattern: &Pattern, root: &Path, inner: &Path) -> bool {
+    let is_path = pattern.as_str().trim_end_matches('/').contains('/');
+    let names = inner.iter().skip(if is_path { 0 } else { inner.iter().count() - 1 });
+    let names: Vec<_> = names.map(|name| normalize_name(&name.to_string_lossy())).collect();
+    let start = if pattern.as_str().starts_with('/') { "/" } else { "" };
+    let is_for_dir = pattern.as_str().ends_with('/') && root.join(inner).is_dir();
+    pattern.matches(&format!("{start}{}{}", names.join("/"), if is_for_dir { "/" } else { "" }))
+}
+
+/// The tar headers of an entry in the folder `name`.
+pub(super) fn headers(name: &str, entry: &Entry) -> io::Result<Vec<u8>> {
+    let path = Path::new(name).join(&entry.path);
+    let mut header = Header::new_gnu();
+    let mut builder = Builder::new(Vec::new());
+    header.set_size(entry.len());
+    header.set_mode(entry.mode);
+    if let Content::Link { target } = &entry.content {
+        header.set_entry_type(EntryType::Symlink);
+        builder.append_link(&mut header, path, target)?;
+    } else {
+        header.set_entry_type(if entry.content == Content::Dir {
+            EntryType::Directory
+        } else {
+            EntryType::Regular
+        });
+        header.set_mtime(entry.modified_unix_s);
+        builder.append_data(&mut header, path, io::empty())?;
+    }
+    Ok(std::mem::take(builder.get_mut()))
+}
+
+/// Describes an entry as it is now, and opens it if it is a file. `None` if it is left out.
+fn open(root: &Path, inner: &Path, omitted: &Sender<String>) -> io::Result<Option<(Entry, Option<Source>)>> {
+    // For the folder itself, the final separator follows a link to it.
+    let path = root.join(inner);
+    let why = match describe(&path, inner) {
+        Ok(opened) => return Ok(Some(opened)),
+        Err(error) if inner.as_os_str().is_empty() => return Err(at(&path)(error)),
+        Err(error) if matches!(error.kind(), ErrorKind::NotFound | ErrorKind::NotADirectory) => {
+            "it has vanished".to_owned()
+        }
+        Err(error) if error.kind() == ErrorKind::Unsupported => error.to_string(),
+        Err(error) => return Err(at(&path)(error)),
+    };
+    let _ = omitted.send(format!("{}: {why}", path.display()));
+    Ok(None)
+}
+
+/// # Errors
+/// `Unsupported` for an entry that an archive can't have.
+fn describe(path: &Path, inner: &Path) -> io::Result<(Entry, Option<Source>)> {
+    check_depth(inner)?;
+    let mut about = path.symlink_metadata()?;
+    let mut source = None;
+    // The daemon recognises the keys of its own overlay under any name. This rule covers other overlays.
+    if path.ends_with("identity.key") && path.with_file_name("store.redb").exists() {
+        let why = "it is a daemon's secret key, with which any member could act as that daemon";
+        return Err(io::Error::new(ErrorKind::PermissionDenied, why));
+    }
+    let content = if about.is_symlink() {
+        let target = fs::read_link(path)?;
+        check_link(inner, &target)?;
+        return Ok((Entry::new(inner.to_owned(), Content::Link { target }, 0o777, 0), None));
+    } else if about.is_dir() {
+        Content::Dir
+    } else if about.is_file() {
+        let file = File::open(path)?;
+        about = file.metadata()?;
+        source = Some(Source::new(path, file, about.clone()));
+        Content::File { len: about.len() }
+    } else {
+        return Err(io::Error::new(ErrorKind::Unsupported, UNSUPPORTED_TYPE));
+    };
+    let attributes = source::attributes(path, &about)?;
+    let modified_unix_s = attributes.modified_unix_s.unwrap_or_default();
+    Ok((Entry::new(inner.to_owned(), content, attributes.mode.unwrap_or_default(), modified_unix_s), source))
 }
 
 /// Reads the entries of an archive. Each file is taken as it is when its turn comes.
 struct Packer {
     root: PathBuf,
-    name: PathBuf,
+    name: String,
     /// The paths in the folder that remain, the next one last.
     paths: Vec<PathBuf>,
     entry: Box<dyn Read + Send>,
+    omitted: Sender<String>,
 }
 
 impl Packer {
-    /// Returns the bytes of an entry, and their number.
-    fn open(&self, inner: &Path) -> io::Result<(Box<dyn Read + Send>, u64)> {
-        let path = self.root.join(inner);
-        let name = self.name.join(inner);
-        check_depth(inner)?;
-        let mut about = path.symlink_metadata()?;
-        let mut header = Header::new_gnu();
-        let mut builder = Builder::new(Vec::new());
-        let mut content: Box<dyn Read + Send> = Box::new(io::empty());
-        let mut size: u64 = 0;
-        if path.ends_with("identity.key") && path.with_file_name("store.redb").exists() {
-            let why = "it is a daemon's secret key, with which any member could act as that daemon";
-            return Err(io::Error::new(io::ErrorKind::PermissionDenied, why));
-        } else if about.is_file() {
-            let file = File::open(&path)?;
-            about = file.metadata()?;
-            content = Box::new(Source::new(&path, file, about.clone()));
-            size = about.len();
+    fn open_entry(&mut self, inner: &Path) -> io::Result<Box<dyn Read + Send>> {
+        let opened = open(&self.root, inner, &self.omitted)?;
+        // An archive has no entry without its directory, even if that appears again.
+        if opened.as_ref().is_none_or(|(entry, _)| entry.content != Content::Dir) {
+            while self.paths.pop_if(|next| next.starts_with(inner)).is_some() {}
         }
-        header.set_size(size);
-        if about.is_symlink() {
-            let target = fs::read_link(&path)?;
-            check_link(inner, &target)?;
-            header.set_entry_type(EntryType::Symlink);
-            header.set_mode(0o777);
-            builder.append_link(&mut header, name, target)?;
-        } else if about.is_dir() || about.is_file() {
-            let attributes = source::attributes(&path, &about)?;
-            header.set_entry_type(if about.is_dir() { EntryType::Directory } else { EntryType::Regular });
-            header.set_mode(attributes.mode.unwrap_or_default());
-            header.set_mtime(attributes.modified_unix_s.unwrap_or_default());
-            builder.append_data(&mut header, name, io::empty())?;
-        } else {
-            return Err(io::Error::other(UNSUPPORTED_TYPE));
-        }
-        let headers = std::mem::take(builder.get_mut());
-        let padded = size.next_multiple_of(BLOCK_BYTES);
-        let len = headers.len() as u64 + padded;
-        Ok((Box::new(Cursor::new(headers).chain(content).chain(io::repeat(0).take(padded - size))), len))
+        let Some((entry, source)) = opened else { return Ok(Box::new(io::empty())) };
+        let headers = Cursor::new(headers(&self.name, &entry)?);
+        let Some(source) = source else { return Ok(Box::new(headers)) };
+        let padding = entry.len().next_multiple_of(BLOCK_BYTES) - entry.len();
+        Ok(Box::new(headers.chain(source).chain(io::repeat(0).take(padding))))
     }
 }
 
@@ -94,7 +173,7 @@ impl Read for Packer {
                 return Ok(count);
             }
             let Some(inner) = self.paths.pop() else { return Ok(0) };
-            self.entry = self.open(&inner).map_err(at(&self.root.join(&inner)))?.0;
+            self.entry = self.open_entry(&inner)?;
         }
     }
 }

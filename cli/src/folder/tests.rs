@@ -1,7 +1,8 @@
 use super::*;
 use indicatif::ProgressBar;
 use std::fs;
-use std::io::{Cursor, Read as _};
+use std::io::Cursor;
+use std::sync::mpsc::channel;
 use tar::EntryType::{
     self, Block, Char, Directory, Fifo, GNULongName, GNUSparse, Link, Regular, Symlink, XHeader,
 };
@@ -29,11 +30,11 @@ fn forge(entries: &[Forged]) -> Vec<u8> {
 }
 
 async fn unpack_at(archive: &[u8], root: &Path) -> io::Result<()> {
-    unpack(Cursor::new(archive), root, &ProgressBar::hidden()).await
+    unpack(Cursor::new(archive), root, &ProgressBar::hidden()).await.map(drop)
 }
 
 fn packed(root: &Path) -> Vec<u8> {
-    let (mut reader, len) = pack(root, "top").unwrap();
+    let (mut reader, len) = pack(root, "top", &[], channel().0).unwrap();
     let mut bytes = Vec::new();
     assert_eq!(reader.read_to_end(&mut bytes).unwrap() as u64, len);
     bytes
@@ -125,7 +126,7 @@ async fn an_unpacked_folder_packs_to_the_same_bytes() {
 fn a_file_that_is_rewritten_before_its_turn_is_packed_whole() {
     let dir = tempfile::tempdir().unwrap();
     fs::write(dir.path().join("draft"), "short").unwrap();
-    let (reader, _) = pack(dir.path(), "top").unwrap();
+    let (reader, _) = pack(dir.path(), "top", &[], channel().0).unwrap();
     fs::write(dir.path().join("draft"), "a longer text").unwrap();
     let mut parser = tar::Archive::new(reader);
     let entry = parser.entries().unwrap().nth(1).unwrap().unwrap();
@@ -139,16 +140,52 @@ async fn setuid_bits_are_dropped() {
     let dir = tempfile::tempdir().unwrap();
     let root = dir.path().join("out");
     unpack_at(&forge(&[TOP, (Regular, "top/x", "x")]), &root).await.unwrap();
-    assert_eq!([root.join("x"), root].map(|path| path.metadata().unwrap().mode() & 0o7777), [0o755; 2]);
+    assert_eq!([root.join("x"), root].map(|path| path.metadata().unwrap().mode() & 0o7700), [0o700; 2]);
+}
+
+fn paths_in(archive: impl Read) -> Vec<String> {
+    let mut parser = tar::Archive::new(archive);
+    parser.entries().unwrap().map(|entry| entry.unwrap().path().unwrap().display().to_string()).collect()
 }
 
 #[cfg(unix)]
 #[test]
-fn a_folder_that_could_not_be_unpacked_is_not_packed() {
+fn an_entry_that_an_archive_cannot_have_is_left_out_and_named() {
     let dir = tempfile::tempdir().unwrap();
-    let error = || pack(dir.path(), "top").map(drop).unwrap_err().to_string();
     std::os::unix::net::UnixListener::bind(dir.path().join("socket")).unwrap();
-    assert!(error().ends_with(&format!("socket: {UNSUPPORTED_TYPE}")), "{}", error());
     std::os::unix::fs::symlink("../x", dir.path().join("link")).unwrap();
-    assert!(error().ends_with("link: its link to ../x may lead out of the folder"), "{}", error());
+    fs::create_dir(dir.path().join("cache")).unwrap();
+    for name in ["cache/a", "kept", "swap"] {
+        fs::write(dir.path().join(name), "x").unwrap();
+    }
+    let (omit, omitted) = channel();
+    let (archive, _) = pack(dir.path(), "top", &[], omit).unwrap();
+    fs::remove_file(dir.path().join("swap")).unwrap();
+    fs::remove_dir_all(dir.path().join("cache")).unwrap();
+    assert_eq!(paths_in(archive), ["top/", "top/kept"]);
+    let omitted: Vec<String> =
+        omitted.try_iter().map(|line| line.replace(dir.path().to_str().unwrap(), "")).collect();
+    let socket = format!("/socket: {UNSUPPORTED_TYPE}");
+    let link = "/link: its link to ../x may lead out of the folder";
+    assert_eq!(omitted, [link, &socket, "/cache: it has vanished", "/swap: it has vanished"]);
+}
+
+#[cfg(unix)]
+#[test]
+fn a_pattern_excludes_a_name_at_any_depth_or_one_path() {
+    let dir = tempfile::tempdir().unwrap();
+    fs::create_dir_all(dir.path().join("src/build")).unwrap();
+    for name in ["a.tmp", "build", "src/a.tmp", "src/build/x"] {
+        fs::write(dir.path().join(name), "x").unwrap();
+    }
+    for (pattern, left) in [
+        ("*.tmp", "build src src/build src/build/x"),
+        ("build", "a.tmp src src/a.tmp"),
+        ("build/", "a.tmp build src src/a.tmp"),
+        ("/a.tmp", "build src src/a.tmp src/build src/build/x"),
+        ("src/*.tmp", "a.tmp build src src/build src/build/x"),
+    ] {
+        let (archive, _) = pack(dir.path(), "top", &[pattern.parse().unwrap()], channel().0).unwrap();
+        assert_eq!(paths_in(archive)[1..].join(" ").replace("top/", ""), left, "{pattern}");
+    }
 }

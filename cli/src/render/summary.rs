@@ -5,6 +5,7 @@
 //! here; the caller must do that.
 
 use super::text::{count, format_unreplicated_writes, list, thousands};
+use chinwag_api::{Receiving, human};
 use chinwag_base::{HealthKind, MemberHealth};
 use serde::Deserialize;
 
@@ -31,6 +32,8 @@ pub(crate) struct View {
     pub(crate) no_overlay: bool,
     /// The incoming state transfer, from the daemon's status.
     pub(crate) transfer: Option<Transfer>,
+    /// The members that are receiving a file, from the daemon's status.
+    pub(crate) receiving: Vec<Receiving>,
     /// The number of keys, from the daemon's status.
     pub(crate) keys: Option<u64>,
     /// The number of writes that no other member has, from the daemon's status.
@@ -153,6 +156,12 @@ fn summarize_live_view(view: &View) -> Summary {
     if let Some(only_here) = format_unreplicated_writes(view.only_here).filter(|_| !members.is_agreed) {
         members.line = format!("{} {only_here}.", members.line).trim_start().to_owned();
     }
+    if let Some(receiving) = format_receiving(&view.receiving) {
+        members = match members.is_agreed {
+            true => Summary::new("The keys agree.", format!("{receiving}.")),
+            false => Summary::new(members.heading, format!("{} {receiving}.", members.line).trim_start()),
+        };
+    }
     let (heading, line) = if problems.iter().any(|kind| DISK_PROBLEMS.contains(&kind.as_str())) {
         (format!("{name} can't write to its disk."), "Reads still work. `chinwag doctor` says more.".into())
     } else if let Some(Transfer { from, cells, of }) = &view.transfer {
@@ -165,6 +174,17 @@ fn summarize_live_view(view: &View) -> Summary {
         true => Summary::new(heading, line),
         false => Summary::new(heading, format!("{line} {}", members.heading)),
     }
+}
+
+/// `cleo is receiving photos: 12.0 MiB of 196.0 MiB`, for the first of these members.
+pub(crate) fn format_receiving(members: &[Receiving]) -> Option<String> {
+    let (Receiving { member, file, bytes, of_bytes }, others) = members.split_first()?;
+    let mut text =
+        format!("{member} is receiving {file}: {} of {}", human::size(*bytes), human::size(*of_bytes));
+    if !others.is_empty() {
+        text += &format!("; chunks are on their way to {} too", count(others.len() as u64, "other"));
+    }
+    Some(text)
 }
 
 fn summarize_past_view(view: &View, at: &str) -> Summary {

@@ -3,6 +3,7 @@
 use super::fetch::{Detail, DetailRequest, Replies};
 use super::timeline::{SPAN_S, Timeline};
 use crate::render::summary::{FetchError, MemberView, Summary, Transfer, View, summarize};
+use chinwag_api::Receiving;
 use chinwag_api::{Digest, Failure, LatestWrite, Member, MemberState, Members, Status};
 use chinwag_base::key::printable;
 use chinwag_base::{HealthKind, MemberHealth, NodeId};
@@ -221,6 +222,12 @@ impl Model {
             problems: problems.map(|problem| problem.kind.clone()).collect(),
             no_overlay: overlay.is_none(),
             transfer: transfer.as_ref().map(|c| Transfer { from: short(&c.from), cells: c.cells, of: c.of }),
+            receiving: self
+                .status
+                .receiving
+                .iter()
+                .map(|it| Receiving { member: short(&it.member), file: short(&it.file), ..*it })
+                .collect(),
             keys: Some(*keys),
             only_here: self.status.only_here,
             members: self.members.members.iter().map(member).collect(),

@@ -539,6 +539,13 @@ impl Driver {
                 lock(&self.gauges).loss = None;
                 self.services.invalidate_keys();
             }
+            Event::Dht(chinwag_dht::Event::ChunkReceived { pin, bytes }) => {
+                let chunks = &mut lock(&self.gauges).received_chunks;
+                *chunks.entry(*pin).or_default() += *bytes as u64;
+                if chunks.len() > chinwag_base::limits::LOG_PENDING_MAX {
+                    chunks.pop_first();
+                }
+            }
             Event::Gossip(Gossip::Forked { dot }) => {
                 let author = dot.replica.node;
                 if self.node.membership().member(clock::now(), &author).is_some() {

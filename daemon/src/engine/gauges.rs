@@ -42,6 +42,8 @@ pub(crate) struct Gauges {
     pub(crate) refused_versions: BTreeMap<NodeId, (u16, u16)>,
     /// Members that have signed two versions of one write.
     pub(crate) forked: BTreeSet<NodeId>,
+    /// The bytes of the chunks that other members have sent since they were last taken, by their file's pin.
+    pub(crate) received_chunks: BTreeMap<chinwag_crdt::Dot, u64>,
     samples: Vec<Sample>,
 }
 

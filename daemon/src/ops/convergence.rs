@@ -26,7 +26,8 @@ pub(crate) async fn wait(state: &State, query: ConvergenceQuery) -> Result<Conve
     let mut reply = loop {
         let engine = state.overlay_engine().await?;
         engine.send(Command::Input(gossip::Input::CompareAll { since }.into()))?;
-        if !query.keys {
+        // A member that lacks the removal of a file would report that it has no room for the next one.
+        if !query.keys && engine.query(move |node, _, _| !do_keys_differ(node, since)).await? {
             engine.send(Command::Input(chinwag_dht::Input::CheckHandoffs { since }.into()))?;
         }
         let reply =
@@ -53,6 +54,10 @@ pub(crate) async fn wait(state: &State, query: ConvergenceQuery) -> Result<Conve
     Ok(reply)
 }
 
+fn do_keys_differ(node: &Node, since: Moment) -> bool {
+    matches!(node.gossip().convergence_since(since), gossip::Convergence::Differing { .. })
+}
+
 fn progress(
     node: &Node,
     reporter: &Reporter,
@@ -65,7 +70,11 @@ fn progress(
         gossip::Convergence::Online { missing } => (query.online, Vec::new(), missing),
         gossip::Convergence::Differing { differing, missing } => (false, differing, missing),
     };
-    let handoffs = if query.keys { Default::default() } else { node.dht().handoffs_since(since) };
+    let handoffs = if query.keys || !differing.is_empty() {
+        Default::default()
+    } else {
+        node.dht().handoffs_since(since)
+    };
     let names = |ids: &[NodeId]| {
         let mut names: Vec<String> = ids.iter().map(|id| reporter.name(id)).collect();
         names.sort();

@@ -46,6 +46,9 @@ pub(crate) async fn write(state: &State, request: DhtWrite) -> Result<DhtWritten
         DhtOp::Rm { value } => Edit::Remove(to_value(value)?),
         DhtOp::Del {} => Edit::Delete,
     };
+    if let Edit::Set(value) | Edit::Add(value) = &edit {
+        super::secrets::check_values(state, &[value.as_bytes()]).await?;
+    }
     let expires = expiry_after(request.ttl_ms)?;
     let routing =
         Routing::start(&engine, RecordKey::Cell(key.clone()), request.lookup, request.timeout_ms).await?;
@@ -176,6 +179,7 @@ pub(crate) async fn put_blob(state: &State, bytes: &[u8], query: DhtBlobQuery) -
             .because(format!("a blob has at most {BLOB_BYTES_MAX} bytes"))
             .hint("chinwag file put PATH    splits a large file into blobs"));
     }
+    super::secrets::check_values(state, &[bytes]).await?;
     let expires = expiry_after(query.ttl_ms)?;
     let blob = chinwag_dht::Blob::from(bytes);
     let hash = blob.hash();

@@ -10,12 +10,14 @@ mod copies;
 mod download;
 mod pipeline;
 mod put;
+mod reception;
 mod room;
 
 pub(crate) use adopt::{adopt, delete_unindexed, unnamed_bytes};
 pub(crate) use blobs::repair as repair_blobs;
 pub(crate) use download::Download;
 pub(crate) use put::Put;
+pub(crate) use reception::count_owned_chunks;
 
 use super::key::parse_pattern;
 use super::loss;
@@ -155,10 +157,11 @@ pub(crate) async fn restore(
     };
     let FileAttributes { folder, mode, modified_unix_s } = file.attributes;
     let query = FilePutQuery { folder, mode, modified_unix_s, ..query };
-    let mut put = Put::begin(state, file.name.as_str(), query).await?;
     let from_start = FileGetQuery { offset: None, timeout_ms: query.timeout_ms };
     let mut download =
         Download::begin(state, file.hash, FileLabel::LookUp, from_start).await.map_err(explain_reclaimed)?;
+    // The same cuts give the same hash.
+    let mut put = Put::with_cuts(state, file.name.as_str(), query, download.cuts()).await?;
     while let Some(chunk) = download.next_chunk().await.map_err(explain_reclaimed)? {
         put.add_chunk(chunk).await?;
     }

@@ -11,11 +11,14 @@ use crate::net::nat::Report;
 use crate::net::transport::admission::Admission;
 use chinwag_api::status::CONFLICTS_COUNTED_MAX;
 use chinwag_api::{
-    Counts, DhtStatus, Failure, Gossip, Health, Phi, Problem, StateTransfer, Status, SyncCount, Version,
+    Counts, DhtStatus, Failure, Gossip, Health, Phi, Problem, Receiving, StateTransfer, Status, SyncCount,
+    Version,
 };
 use chinwag_base::limits::STAGED_ENTRIES_MAX;
 use chinwag_base::{Digest, MemberState, Moment, PROTOCOL_VERSION, PROTOCOL_VERSION_MIN};
-use chinwag_node::Node;
+use chinwag_dht::Reception;
+use chinwag_node::{Node, files};
+use std::cell::LazyCell;
 
 /// Returns the versions of the program and of its wire protocol.
 pub(crate) fn version() -> Version {
@@ -84,6 +87,7 @@ pub(crate) async fn status(state: &State) -> Result<Status, Failure> {
         in_sync: stats.in_sync,
         only_here: stats.unreplicated_writes,
         transfer: stats.transfer,
+        receiving: engine.query(receiving).await?,
         gossip: Gossip {
             queue: stats.queued_entries,
             queue_max: STAGED_ENTRIES_MAX as u64,
@@ -171,6 +175,18 @@ impl NodeStats {
             dht: dht_status(node),
         }
     }
+}
+
+fn receiving(node: &Node, reporter: &Reporter, now: Moment) -> Vec<Receiving> {
+    // Most of the time no member receives anything.
+    let named = LazyCell::new(|| files::list(node.gossip().replica()));
+    let describe = |(member, Reception { pin, bytes, of_bytes })| {
+        let file = named.iter().find(|file| file.pin == pin)?.name.to_string();
+        Some(Receiving { member: reporter.name(&member), file, bytes, of_bytes })
+    };
+    let mut all: Vec<Receiving> = node.dht().receptions(now).filter_map(describe).collect();
+    all.sort_by(|one, other| one.member.cmp(&other.member));
+    all
 }
 
 fn dht_status(node: &Node) -> DhtStatus {

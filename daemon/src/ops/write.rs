@@ -32,6 +32,8 @@ pub(crate) async fn write(state: &State, batch: Batch) -> Result<WriteReply, Fai
         failure
     };
     check_not_reserved(&ops).map_err(with_requested_index)?;
+    let values: Vec<&[u8]> = ops.iter().filter_map(written_value).collect();
+    super::secrets::check_values(state, &values).await?;
     super::loss::check_ops(&*state.overlay_engine().await?, &ops).await.map_err(with_requested_index)?;
     let written = match has_undo {
         true => undo::commit(state, ops, wait, timeout, undo_file).await,
@@ -89,6 +91,13 @@ fn name_older_members(failure: Failure) -> impl FnOnce(&Node, &Reporter, Moment)
                 failure.hint(format!("upgrade chinwag on {}, and let it connect once", names.join(", ")))
             }
         }
+    }
+}
+
+fn written_value(op: &Op) -> Option<&[u8]> {
+    match op.bare() {
+        Op::Set { value, .. } | Op::Add { element: value, .. } => Some(value.as_bytes()),
+        _ => None,
     }
 }
 

@@ -49,14 +49,23 @@ impl Attempts {
         late_at: Moment,
         status: AttemptStatus,
     ) -> usize {
-        let trace = Attempt { node, rank, after: now.since(self.started_at), took: None, status };
+        let trace =
+            Attempt { node, rank, after: now.since(self.started_at), took: None, is_pin: false, status };
         self.entries.push(AttemptState { trace, sent_at: now, late_at, rpc: None, reported_copy: None });
         self.entries.len() - 1
     }
 
     /// Records that the request of attempt `index` was sent. Returns the member that it was sent to.
-    pub(super) fn mark_sent(&mut self, index: usize, now: Moment, rpc: RpcId, late_at: Moment) -> NodeId {
+    pub(super) fn mark_sent(
+        &mut self,
+        index: usize,
+        now: Moment,
+        rpc: RpcId,
+        late_at: Moment,
+        is_pin: bool,
+    ) -> NodeId {
         let entry = &mut self.entries[index];
+        entry.trace.is_pin = is_pin;
         entry.trace.status = AttemptStatus::Waiting;
         entry.trace.after = now.since(self.started_at);
         entry.sent_at = now;
@@ -124,6 +133,15 @@ impl Attempts {
 
     pub(super) fn sent_at(&self, index: usize) -> Moment {
         self.entries[index].sent_at
+    }
+
+    pub(super) fn is_pin(&self, index: usize) -> bool {
+        self.entries[index].trace.is_pin
+    }
+
+    /// Whether a member may still ask for the bytes of a blob.
+    pub(super) fn has_unanswered_pin(&self) -> bool {
+        self.entries.iter().any(|entry| entry.trace.is_pin && entry.rpc.is_some())
     }
 
     pub(super) fn is_current(&self, index: usize) -> bool {

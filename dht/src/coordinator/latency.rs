@@ -76,7 +76,12 @@ impl Latencies {
     /// The time without an answer after which the peer is late; `None` if it isn't connected.
     pub(super) fn request_timeout(&self, peer: &NodeId, request: &RoundKind) -> Option<Duration> {
         let transfer_ms = request.put_blob_len().unwrap_or(0) / BLOB_BYTES_PER_MS;
-        Some(self.timeout(peer, request.is_put())? + Duration::from_millis(transfer_ms as u64))
+        // The samples may be of small records, and a wrong guess would fetch a whole blob twice.
+        let timeout_min = if request.is_blob_get() { PUT_RTO_MIN } else { Duration::ZERO };
+        Some(
+            self.timeout(peer, request.is_put())?.max(timeout_min)
+                + Duration::from_millis(transfer_ms as u64),
+        )
     }
 
     fn timeout(&self, peer: &NodeId, is_put: bool) -> Option<Duration> {

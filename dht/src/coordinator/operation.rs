@@ -176,7 +176,7 @@ impl Operation {
     }
 
     pub(super) fn next_member(&self) -> Option<NodeId> {
-        // An answered put has released its record, so it can't be sent to further members.
+        // An answered put may have released its record, so it isn't sent to further members.
         if self.is_answered() && self.work.is_put() {
             return None;
         }
@@ -268,7 +268,7 @@ impl Operation {
         if holders < self.quorum(members) {
             return self.next_without_quorum();
         }
-        let RoundKind::Put { record, retry, siblings } = &mut self.work else { return NextAction::Wait };
+        let RoundKind::Put { record, retry, siblings, .. } = &mut self.work else { return NextAction::Wait };
         let key = record.key.clone();
         let siblings = std::mem::take(siblings);
         writer.observe(cx, &siblings);
@@ -375,7 +375,9 @@ impl Operation {
     ) -> Reply {
         let unasked = self.unasked(members, &result);
         self.close_at = Some(close_at);
-        if let RoundKind::Put { record, .. } = &mut self.work {
+        if let RoundKind::Put { record, .. } = &mut self.work
+            && !self.attempts.has_unanswered_pin()
+        {
             // Release the record: late answers only matter for the round-trip times.
             record.content = Content::Cell(Cell::new());
             self.bytes = 0;

@@ -5,6 +5,7 @@ use crate::distance::Id;
 use crate::index_entry::IndexEntry;
 use crate::io::AttemptStatus;
 use crate::message::{GetResult, Message, PutResult, Refusal, RpcId, Text, Want};
+use crate::pins::PinnedBlob;
 use crate::record::{Content, Record, RecordError, RecordKey};
 use chinwag_base::WallTime;
 
@@ -21,6 +22,8 @@ pub(super) enum RoundKind {
         retry: Option<TimedEdit>,
         /// Other values that the owners reported.
         siblings: Cell,
+        /// The request that is sent first, if the owners may have the blob.
+        pin: Option<PinnedBlob>,
     },
     Get {
         key: RecordKey,
@@ -57,7 +60,16 @@ impl ReportedCopy {
 
 impl RoundKind {
     pub(super) fn put(record: Record, retry: Option<TimedEdit>) -> Self {
-        RoundKind::Put { record, retry, siblings: Cell::new() }
+        RoundKind::Put { record, retry, siblings: Cell::new(), pin: None }
+    }
+
+    /// A put of a file's blob that sends the bytes only to the owners that ask for them.
+    pub(super) fn pin(record: Record) -> Self {
+        RoundKind::Put { pin: PinnedBlob::of_record(&record), record, retry: None, siblings: Cell::new() }
+    }
+
+    pub(super) fn begins_with_pin(&self) -> bool {
+        matches!(self, RoundKind::Put { pin: Some(_), .. })
     }
 
     pub(super) fn key(&self) -> &RecordKey {
@@ -89,8 +101,11 @@ impl RoundKind {
     }
 
     /// Builds the request that is sent to each member in this round.
-    pub(super) fn request(&self, rpc: RpcId) -> Message {
+    pub(super) fn request(&self, rpc: RpcId, is_pin: bool) -> Message {
         match self {
+            RoundKind::Put { pin: Some(blob), .. } if is_pin => {
+                Message::Pin { rpc, blob: blob.clone(), forwarded: false }
+            }
             RoundKind::Put { record, .. } => Message::Put { rpc, record: record.clone(), forwarded: false },
             RoundKind::Get { key, .. } => Message::Get { rpc, key: key.clone(), want: Want::Record },
             RoundKind::Find { key } => Message::Get { rpc, key: key.clone(), want: Want::Digest },

@@ -46,9 +46,13 @@ impl CellWriter {
                 let record = Record::blob(bytes, cx.me(), wall).until(expires, wall).validate(wall)?;
                 (RoundKind::put(record.into_record(), None), quorum)
             }
-            RecordOp::PutChunk { bytes, pin, quorum } => {
-                let record = Record::blob(bytes, cx.me(), cx.wall()).pinned(pin).validate(cx.wall())?;
-                (RoundKind::put(record.into_record(), None), quorum)
+            RecordOp::PutChunk { bytes, pin, may_be_stored, quorum } => {
+                let record =
+                    Record::blob(bytes, cx.me(), cx.wall()).pinned(pin).validate(cx.wall())?.into_record();
+                match may_be_stored || store.held(&record.key.id()).is_some() {
+                    true => (RoundKind::pin(record), quorum),
+                    false => (RoundKind::put(record, None), quorum),
+                }
             }
             RecordOp::Get { key, quorum } => (RoundKind::Get { key, then: None, found: None }, quorum),
             RecordOp::Find { key } => (RoundKind::Find { key }, None),

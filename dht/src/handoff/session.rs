@@ -7,8 +7,9 @@ use crate::index_entry::IndexEntry;
 use crate::members::Members;
 use crate::message::{GetResult, Message, OfferedRecords, PutResult, Refusal, RpcId, Text, Want};
 use crate::owner::Store;
+use crate::pins::PinnedBlob;
 use crate::record::Record;
-use chinwag_base::limits::{HANDOFF_RECORDS_MAX, OFFER_RECORDS_MAX, SCAN_RECORDS_MAX};
+use chinwag_base::limits::{HANDOFF_PINS_MAX, HANDOFF_RECORDS_MAX, OFFER_RECORDS_MAX, SCAN_RECORDS_MAX};
 use chinwag_base::{Digest, Moment, NodeId};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
@@ -42,7 +43,11 @@ pub(super) struct Session {
     offered_all: bool,
     /// The unanswered offer.
     offer: Option<(RpcId, Vec<(Id, Digest)>)>,
-    /// Records that the peer has requested, and that are neither loading nor sent yet.
+    /// Records that the peer has requested, and of which it may lack only the pins.
+    requested: VecDeque<Id>,
+    /// The unanswered pins.
+    pinning: BTreeMap<RpcId, PeerCopy>,
+    /// Records that the peer needs whole, and that are neither loading nor sent yet.
     missing: VecDeque<Id>,
     loading: BTreeSet<Id>,
     /// The unacknowledged records, each with its size.
@@ -81,6 +86,8 @@ impl Session {
             cursor: None,
             offered_all: false,
             offer: None,
+            requested: VecDeque::new(),
+            pinning: BTreeMap::new(),
             missing: VecDeque::new(),
             loading: BTreeSet::new(),
             sent: BTreeMap::new(),
@@ -115,12 +122,15 @@ impl Session {
 
     /// Whether the last offer is finished and the next one is due.
     pub(super) fn is_between_offers(&self) -> bool {
-        self.offer.is_none() && self.missing.is_empty() && self.unverified.is_empty() && self.in_flight() == 0
+        let is_queue_empty =
+            self.requested.is_empty() && self.missing.is_empty() && self.unverified.is_empty();
+        self.offer.is_none() && is_queue_empty && self.pinning.is_empty() && self.in_flight() == 0
     }
 
     pub(super) fn last_rpc(&self) -> Option<RpcId> {
         self.sent
             .keys()
+            .chain(self.pinning.keys())
             .chain(self.verifying.keys())
             .chain(self.offer.as_ref().map(|(rpc, _)| rpc))
             .max()
@@ -135,6 +145,7 @@ impl Session {
     pub(super) fn advance(&mut self, cx: &mut Context, members: &Members, store: &Store) -> bool {
         if !self.is_between_offers() {
             self.send_verifications(cx, store);
+            self.send_pins(cx, members, store);
             self.send_missing(cx, members, store);
         } else if !self.offered_all {
             self.send_offer(cx, members, store);
@@ -187,8 +198,34 @@ impl Session {
             .into_iter()
             .enumerate()
             .partition(|(position, _)| positions.contains(&(*position as u16)));
-        self.missing = missing.into_iter().map(|(_, (id, _))| id).collect();
+        self.requested = missing.into_iter().map(|(_, (id, _))| id).collect();
         Some(present.into_iter().map(|(_, record)| record).collect())
+    }
+
+    /// Sends the pins of the requested blobs. They run ahead of the bytes, so they cost no round trips, and a
+    /// peer keeps the chunks that a new version shares with a replaced one when it needs room.
+    fn send_pins(&mut self, cx: &mut Context, members: &Members, store: &Store) {
+        while self.pinning.len() < HANDOFF_PINS_MAX
+            && let Some(id) = self.requested.pop_front()
+        {
+            let Some((entry, digest)) = store.shown(&id) else { continue };
+            match PinnedBlob::of_entry(entry, cx.uptime()) {
+                Some(blob) if members.accepts_pins(&self.peer) && self.fits(members, &id, entry) => {
+                    let rpc = cx.next_rpc();
+                    self.pinning.insert(rpc, (id, digest));
+                    cx.send(self.peer, Message::Pin { rpc, blob, forwarded: true });
+                }
+                _ => self.missing.push_back(id),
+            }
+        }
+    }
+
+    /// Returns false if this session didn't send `rpc`.
+    pub(super) fn on_blob_missing(&mut self, now: Moment, rpc: RpcId) -> bool {
+        let Some((id, _)) = self.pinning.remove(&rpc) else { return false };
+        self.last_progress = now;
+        self.missing.push_back(id);
+        true
     }
 
     /// Sends missing records, a few at a time.
@@ -242,7 +279,13 @@ impl Session {
         rpc: RpcId,
         result: &PutResult,
     ) -> Option<PutOutcome> {
-        let (id, digest, bytes) = self.sent.remove(&rpc)?;
+        let pinned = self.pinning.remove(&rpc).map(|(id, digest)| (id, digest, 0));
+        // Other senders' pins fill the peer's queue only for a moment. If that lasts, the session times out.
+        if let (Some((id, ..)), PutResult::Refused(Refusal::Busy)) = (pinned, result) {
+            self.requested.push_back(id);
+            return Some(PutOutcome::RecordRefused);
+        }
+        let (id, digest, bytes) = pinned.or_else(|| self.sent.remove(&rpc))?;
         self.last_progress = cx.now();
         if let PutResult::Refused(refusal) = result {
             if *refusal == Refusal::Expired && store.row(&id).is_none_or(|entry| entry.has_expired(cx.wall()))

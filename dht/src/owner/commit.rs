@@ -203,7 +203,7 @@ fn report(cx: &mut Context, store: &Store, change: &Change, puts: &[Waiter]) {
         cx.event(Event::Stored { key: key.clone(), is_deleted: entry.is_tombstone(), from });
     } else if from.is_some() {
         let old = store.get(&entry.key.id(), cx.wall());
-        let new = entry.pins.iter().filter(|pin| old.is_none_or(|old| old.pins.iter().all(|p| p != *pin)));
+        let new = entry.pins.iter().filter(|pin| old.is_none_or(|old| !old.pins.contains(*pin)));
         new.for_each(|pin| cx.event(Event::ChunkReceived { pin, bytes: entry.blob_bytes() }));
     }
 }

@@ -18,7 +18,12 @@ fn key_of(text: &str) -> RecordKey {
 
 /// Returns whether the put has succeeded.
 fn put_chunk(world: &mut World, text: &str, counter: u64) -> bool {
-    let put = RecordOp::PutChunk { bytes: text.as_bytes().into(), pin: pin(counter), quorum: None };
+    let put = RecordOp::PutChunk {
+        bytes: text.as_bytes().into(),
+        pin: pin(counter),
+        may_be_stored: false,
+        quorum: None,
+    };
     let is_stored = world.execute_op(1, put).0.result.is_ok();
     world.run(ms(200));
     is_stored
@@ -193,4 +198,88 @@ fn an_adopted_chunk_reaches_its_owners_and_is_deleted_with_its_last_file() {
     assert_eq!(stored_pins(&mut world, 2, "shared"), Some(vec![1, 2]));
     set_pins(&mut world, 2, &[]);
     assert!(world.disk(1).blobs.is_empty() && world.disk(2).blobs.is_empty());
+}
+
+/// Returns the number of owners that have stored the put.
+fn put_again(world: &mut World, text: &str, counter: u64, quorum: usize) -> usize {
+    let put = RecordOp::PutChunk {
+        bytes: text.as_bytes().into(),
+        pin: pin(counter),
+        may_be_stored: true,
+        quorum: Some(quorum),
+    };
+    world.execute_op(1, put);
+    world.run(ms(500));
+    let has_pin = |n: &u8| world.dht(*n).store().is_pinned(&key_of(text).id(), pin(counter));
+    world.running_nodes().into_iter().filter(has_pin).count()
+}
+
+#[test]
+fn a_first_put_sends_no_pin_and_a_second_one_no_bytes() {
+    let mut world = World::with_nodes(3);
+    assert!(put_chunk(&mut world, "photo", 1));
+    assert_eq!((world.blobs_sent, world.sent.get("pin")), (2, None));
+    assert!(put_chunk(&mut world, "photo", 2));
+    assert_eq!((world.blobs_sent, stored_pins(&mut world, 3, "photo")), (2, Some(vec![1, 2])));
+}
+
+#[test]
+fn an_owner_without_the_chunk_gets_the_bytes_even_after_the_quorum() {
+    let mut world = World::with_nodes(3);
+    assert_eq!(put_again(&mut world, "new", 1, 1), 3);
+    assert_eq!(world.blobs_sent, 2);
+}
+
+#[test]
+fn a_damaged_copy_is_replaced_before_it_is_pinned() {
+    let mut world = World::with_nodes(2);
+    let id = key_of("photo").id();
+    assert!(put_chunk(&mut world, "photo", 1));
+    world.disk(2).blobs.insert(id, Blob::from(*b"phoTo"));
+    assert_eq!(put_again(&mut world, "photo", 2, 2), 2);
+    assert_eq!(world.disk(2).blobs[&id], Blob::from(*b"photo"));
+    assert_eq!(stored_pins(&mut world, 2, "photo"), Some(vec![1, 2]));
+}
+
+#[test]
+fn a_full_owner_takes_a_pin_and_is_sent_no_bytes() {
+    let mut world = World::with_nodes(2);
+    assert!(put_chunk(&mut world, "old", 1));
+    world.measure_disk(2, 0);
+    world.run(ms(200));
+    assert_eq!([put_again(&mut world, "old", 2, 2), put_again(&mut world, "new", 2, 1)], [2, 1]);
+    assert_eq!(world.blobs_sent, 1);
+}
+
+#[test]
+fn a_handoff_sends_bytes_only_for_new_chunks_or_to_an_older_release() {
+    for (protocol, blobs_sent) in [(chinwag_base::PROTOCOL_0_2, 1), (chinwag_base::PROTOCOL_0_1, 2)] {
+        let mut world = World::with_nodes(2);
+        assert!(put_chunk(&mut world, "shared", 1));
+        world.stop(2);
+        assert!(put_chunk(&mut world, "shared", 2) && put_chunk(&mut world, "new", 2));
+        world.protocol = protocol;
+        world.sent.clear();
+        world.restart(2);
+        world.blobs_sent = 0;
+        world.run(ms(5_000));
+        assert_eq!(stored_pins(&mut world, 2, "shared"), Some(vec![1, 2]));
+        assert_eq!(stored_pins(&mut world, 2, "new"), Some(vec![2]));
+        // An older owner also hands its version of the shared chunk back.
+        assert!((blobs_sent..2 * blobs_sent).contains(&world.blobs_sent), "{}", world.blobs_sent);
+        assert_eq!(world.sent.contains_key("pin"), blobs_sent == 1);
+    }
+}
+
+#[test]
+fn peers_know_of_a_reception_until_it_ends_or_is_not_repeated() {
+    let mut world = World::with_nodes(2);
+    let reception = crate::Reception { pin: pin(1), bytes: 1, of_bytes: 9 };
+    for (announced, wait_ms, shown) in
+        [(Some(reception), 100, 1), (None, 100, 0), (Some(reception), 11_000, 0)]
+    {
+        world.handle(0, Input::Receiving(announced));
+        world.run(ms(wait_ms));
+        assert_eq!(world.dht(2).receptions(world.now()).count(), shown);
+    }
 }

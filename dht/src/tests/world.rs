@@ -54,6 +54,10 @@ pub(super) struct World {
     /// Share of lost messages.
     pub(super) loss: f64,
     pub(super) disk_latency: Duration,
+    /// The protocol version of the connections that open from now on.
+    pub(super) protocol: u16,
+    /// Number of messages that had the bytes of a blob.
+    pub(super) blobs_sent: usize,
 }
 
 impl World {
@@ -70,6 +74,8 @@ impl World {
             sent: BTreeMap::new(),
             loss: 0.0,
             disk_latency: DISK_LATENCY,
+            protocol: chinwag_base::PROTOCOL_VERSION,
+            blobs_sent: 0,
         };
         (0..nodes).for_each(|_| world.join());
         world.run(ms(2_000));
@@ -158,8 +164,11 @@ impl World {
     pub(super) fn link(&mut self, a: u8, b: u8, up: bool) {
         for (at, peer) in [(a, b), (b, a)] {
             let peer = node(peer);
-            let input =
-                if up { Input::PeerUp { peer, role: Role::Member } } else { Input::PeerDown { peer } };
+            let input = if up {
+                Input::PeerUp { peer, role: Role::Member, protocol: self.protocol }
+            } else {
+                Input::PeerDown { peer }
+            };
             self.handle(host(at), input);
         }
     }
@@ -277,6 +286,8 @@ impl chinwag_world::World for World {
                 assert_eq!(decoded, message);
                 let is_signed = |record: &Record| record.verify(&self.verifier, OVERLAY);
                 assert!(message.record().is_none_or(is_signed), "unsigned: {message:?}");
+                self.blobs_sent +=
+                    usize::from(message.record().is_some_and(|it| it.content.cell().is_none()));
                 *self.sent.entry(kind(&message)).or_default() += 1;
                 let to = self.hosts.host_of(&to).unwrap();
                 if !self.hosts.rng().random_bool(self.loss) {
@@ -384,5 +395,8 @@ fn kind(message: &Message) -> &'static str {
         Message::Space(_) => "space",
         Message::HandoffQuery(_) => "handoff query",
         Message::HandoffReport(_) => "handoff report",
+        Message::Pin { .. } => "pin",
+        Message::BlobMissing { .. } => "blob missing",
+        Message::Receiving(_) => "receiving",
     }
 }

@@ -53,13 +53,17 @@ impl PinReview {
         gossip: &mut Gossip,
         dht: &mut Dht,
     ) {
-        let replica = gossip.replica();
-        // While cells and clock may disagree, a covered pin without a value is no evidence of a removal.
-        if replica.is_unsettled()
-            || replica.session().is_some()
-            || !replica.is_intact()
-            || replica.loss().is_incomplete()
-        {
+        if self.next_scan <= now {
+            self.update(now, gossip.replica(), dht);
+        }
+        if is_conclusive(gossip.replica()) {
+            self.abandoned.run(now, &self.uploads, membership, gossip);
+        }
+    }
+
+    /// Passes the pins' states to the DHT if they may have changed.
+    pub(crate) fn update(&mut self, now: Moment, replica: &Replica, dht: &mut Dht) {
+        if !is_conclusive(replica) {
             return;
         }
         if !replica.loss().has_lost_names && !self.nameless.is_empty() {
@@ -67,17 +71,17 @@ impl PinReview {
             self.scanned = None;
         }
         let digests = Some((replica.clock_digest(), replica.digest()));
-        if self.scanned != digests && self.next_scan <= now {
-            let has_files = replica.stored_registers(PREFIX).next().is_some();
-            self.uploads.clear();
-            if has_files || dht.store().has_pins() {
-                self.scanned = digests;
-                if let Some(states) = self.scan(now, replica) {
-                    dht.handle(now, chinwag_dht::Input::Pins(states));
-                }
+        if self.scanned == digests {
+            return;
+        }
+        let has_files = replica.stored_registers(PREFIX).next().is_some();
+        self.uploads.clear();
+        if has_files || dht.store().has_pins() {
+            self.scanned = digests;
+            if let Some(states) = self.scan(now, replica) {
+                dht.handle(now, chinwag_dht::Input::Pins(states));
             }
         }
-        self.abandoned.run(now, &self.uploads, membership, gossip);
     }
 
     /// Returns `None` if a value is unreadable: a later release may have written it, and it may hold any pin.
@@ -112,4 +116,13 @@ impl PinReview {
         self.next_scan = now + PAUSE_PER_VERSION * present.len() as u32;
         is_readable.then(|| PinStates::new(replica.clock().clone(), present))
     }
+}
+
+/// Whether a covered pin without a value is evidence of a removal. It is none while cells and clock may
+/// disagree.
+fn is_conclusive(replica: &Replica) -> bool {
+    !replica.is_unsettled()
+        && replica.session().is_none()
+        && replica.is_intact()
+        && !replica.loss().is_incomplete()
 }

@@ -1,16 +1,21 @@
 //! The writes of one put, or of one undo.
 
-use super::version::{Phase, key_of};
-use super::{delete, remove};
-use chinwag_base::{BlobHash, FileAttributes, FileName, Key};
+use super::version::{Phase, interrupted_prefix_of, key_of};
+use super::{delete, delete_if_present, interrupted_puts, remove, surplus_versions};
+use chinwag_base::limits::{BATCH_OPS_MAX, INTERRUPTED_PUT_TTL_MS};
+use chinwag_base::{BlobHash, FileAttributes, FileName, Key, WallTime};
 use chinwag_crdt::{Condition, Dot, LeaseDuration, Op, Replica};
+
+/// The registers that one put deletes at most, so that its write stays small.
+const DELETIONS_MAX: usize = 64;
 
 /// A running put of one file. Its steps:
 ///
 /// 1. Write [`Upload::begin`]. The dot of that write is the pin.
 /// 2. Put *every* blob of the file with that pin ([`chinwag_dht::RecordOp::PutChunk`]). A blob that the
 ///    owners already have needs the pin too, because its other pins may be released at any time.
-/// 3. Once all blobs are stored, write [`Upload::finish`]. After any failure, write [`Upload::abort`].
+/// 3. Once all blobs are stored, write [`Upload::finish`]. After a failure, write [`Upload::abort`], or
+///    [`Upload::interrupt`] if the client may repeat the put.
 ///
 /// If the process ends before step 3, a later process of the node ends the upload, once all other members
 /// have been in sync.
@@ -39,7 +44,8 @@ impl Upload {
         self.pin
     }
 
-    /// The batch that names the file, and removes the versions of that name that `replica` has.
+    /// The batch that names the file, and removes the versions of that name that `replica` has. It also
+    /// deletes the oldest replaced versions, and what interrupted puts have left.
     /// It is refused with [`OpError::Unmet`](chinwag_crdt::OpError::Unmet) if the upload has ended.
     pub fn finish(
         &self,
@@ -55,7 +61,31 @@ impl Upload {
             Some(ms) => Op::Leased { term: LeaseDuration::Ms(ms), op: Box::new(set) },
             None => set,
         };
-        std::iter::once(if_uploading(set)).chain(remove(replica, &self.name)).collect()
+        let removals = remove(replica, &self.name);
+        let deletions = surplus_versions(replica, &self.name, removals.len());
+        let deletions =
+            deletions.into_iter().chain(interrupted_puts(replica, &self.name)).map(delete_if_present);
+        // The next put deletes the rest.
+        let deletions = deletions.take(DELETIONS_MAX);
+        std::iter::once(if_uploading(set)).chain(removals).chain(deletions).take(BATCH_OPS_MAX).collect()
+    }
+
+    /// Like [`Upload::abort`], but the owners keep the blobs for a day as those of a removed file, so that a
+    /// repetition of the put needn't send them again.
+    pub fn interrupt(&self) -> Vec<Op> {
+        let nonce = self.key.as_str().rsplit('/').next().unwrap_or_default();
+        let key =
+            (interrupted_prefix_of(&self.name) + nonce).parse().expect("a key, because the upload's is one");
+        let hash = BlobHash::from_bytes([0; 32]);
+        let added = WallTime::from_unix_ms(0);
+        let value =
+            Phase::Removed { pin: self.pin, hash, size: 0, attributes: FileAttributes::default(), added }
+                .encode();
+        let keep = Op::Leased {
+            term: LeaseDuration::Ms(INTERRUPTED_PUT_TTL_MS),
+            op: Box::new(Op::Set { key, value }),
+        };
+        vec![abort(self.key.clone()), keep]
     }
 
     /// The batch that releases the pin. It is refused with [`OpError::Unmet`](chinwag_crdt::OpError::Unmet)

@@ -71,6 +71,12 @@ pub(super) fn key_of(name: &FileName, nonce: u64) -> Key {
         .expect("a file name is printable, and short enough for a key")
 }
 
+/// The prefix of the keys that keep the chunks of interrupted puts of `name`. No listing shows them, in any
+/// release, because their name is empty.
+pub(super) fn interrupted_prefix_of(name: &FileName) -> String {
+    format!("{PREFIX}/{name}/")
+}
+
 pub(super) fn name_in(key: &Key) -> Option<FileName> {
     key.as_str().strip_prefix(PREFIX)?.split_once('/')?.0.parse().ok()
 }
@@ -125,6 +131,11 @@ impl StoredVersion {
 
     pub(super) fn is_removed(&self) -> bool {
         self.is_removed
+    }
+
+    /// The day on which the file was put, in UTC.
+    pub(super) fn day(&self) -> u64 {
+        self.file.added.unix_ms() / (24 * 3_600 * 1_000)
     }
 
     pub(super) fn into_file(self) -> FileVersion {

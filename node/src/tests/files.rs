@@ -36,7 +36,7 @@ impl World {
     fn upload_chunk(&mut self, id: NodeId, bytes: Blob) -> Upload {
         let nonce = self.now().as_millis();
         let upload = Upload::new(name(), nonce, self.write_batch(id, Upload::begin(&name(), nonce)).unwrap());
-        let put = RecordOp::PutChunk { bytes, pin: upload.pin(), quorum: Some(1) };
+        let put = RecordOp::PutChunk { bytes, pin: upload.pin(), may_be_stored: false, quorum: Some(1) };
         assert!(self.request_record_op(id, put).result.is_ok());
         upload
     }
@@ -247,4 +247,50 @@ fn nothing_is_collected_while_cells_and_clock_may_disagree() {
         let a = world.join_as(1, Role::Member, recovered);
         assert_eq!(world.collect(a, 0), bytes_left, "unsettled: {unsettled}");
     }
+}
+
+#[test]
+fn a_put_keeps_the_last_replaced_versions_and_the_first_of_each_day() {
+    let (mut world, a, _) = pair();
+    for size in 1..=30 {
+        world.collect(a, if size > 8 { DAY_MS } else { 0 });
+        world.put_file(a, size, None);
+    }
+    let kept: Vec<u64> = (20..=29).rev().chain([9, 1]).collect();
+    assert_eq!(sizes(files::list_removed(world.replica_of(a))), kept);
+    assert_eq!(world.collect(a, DAY_MS) as u64, 30 + kept.iter().sum::<u64>());
+}
+
+#[test]
+fn the_chunks_of_an_interrupted_put_stay_unlisted_until_the_next_put_or_a_purge() {
+    for is_purged in [false, true] {
+        let (mut world, a, b) = pair();
+        let upload = world.upload_chunk(a, Blob::new(vec![1; 10]));
+        world.write_batch(a, upload.interrupt()).unwrap();
+        assert_eq!(world.collect(b, 0), 10);
+        let replica = world.replica_of(b);
+        assert!(files::was_put_before(replica, &name()));
+        assert!(files::list(replica).is_empty() && files::list_stored(replica, true).is_empty());
+        match is_purged {
+            true => drop(world.write_batch(a, files::purge(world.replica_of(a), &name()))),
+            false => drop(world.put_file(a, 3, None)),
+        }
+        assert_eq!(world.collect(b, 0), if is_purged { 0 } else { 3 });
+    }
+}
+
+#[test]
+fn a_member_frees_its_room_before_it_reports_to_a_client_that_waits() {
+    let (mut world, a, b) = pair();
+    world.put_file(a, 10, None);
+    world.write_batch(a, files::purge(world.replica_of(a), &name())).unwrap();
+    let since = world.now();
+    for _ in 0..100 {
+        world.input(a, chinwag_dht::Input::CheckHandoffs { since });
+        if world.node(a).dht().handoffs_since(since).unfinished.is_empty() {
+            return assert_eq!(world.node(b).dht().store().usage().blob_bytes, 0);
+        }
+        world.run(Duration::from_millis(20));
+    }
+    panic!("the check doesn't end");
 }

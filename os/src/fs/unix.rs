@@ -10,6 +10,7 @@ use std::os::unix::fs::{
     DirBuilderExt as _, FileExt as _, MetadataExt as _, OpenOptionsExt as _, PermissionsExt as _,
 };
 use std::path::Path;
+use std::sync::LazyLock;
 
 const PRIVATE_FILE: u32 = 0o600;
 const PRIVATE_DIR: u32 = 0o700;
@@ -93,7 +94,27 @@ pub(super) fn entry_name(bytes: &[u8]) -> Option<&OsStr> {
 }
 
 pub(super) fn set_mode(file: &File, mode: u32) -> io::Result<()> {
-    file.set_permissions(Permissions::from_mode(mode))
+    let mode = mode & !*UMASK;
+    // A change of the inode would wake backups and other programs that watch the file.
+    if file.metadata()?.mode() & 0o777 == mode {
+        Ok(())
+    } else {
+        file.set_permissions(Permissions::from_mode(mode))
+    }
+}
+
+/// Only setting the umask returns it. A file that another thread creates in between is private.
+static UMASK: LazyLock<u32> = LazyLock::new(|| {
+    let umask = rustix::process::umask(Mode::RWXG | Mode::RWXO);
+    rustix::process::umask(umask);
+    umask.bits() as _
+});
+
+pub(super) fn make_writable(dir: &File) -> io::Result<()> {
+    match dir.metadata()?.mode() & 0o7777 {
+        mode if mode & PRIVATE_DIR == PRIVATE_DIR => Ok(()),
+        mode => dir.set_permissions(Permissions::from_mode(mode | PRIVATE_DIR)),
+    }
 }
 
 pub(super) fn open_dir(dir: &Path) -> io::Result<File> {

@@ -187,6 +187,10 @@ pub(super) fn set_mode(_: &File, _: u32) -> io::Result<()> {
     Ok(())
 }
 
+pub(super) fn make_writable(_: &File) -> io::Result<()> {
+    Ok(())
+}
+
 pub(super) fn open_dir(dir: &Path) -> io::Result<File> {
     open_with_rights(dir, GENERIC_WRITE)
 }

@@ -139,6 +139,9 @@ fn describe_frame(world: &World, frame: &Frame) -> String {
             Dht::Space(_) => "space for blobs",
             Dht::HandoffQuery(_) => "handoff query",
             Dht::HandoffReport(_) => "handoff report",
+            Dht::Pin { .. } => "chunk pin",
+            Dht::BlobMissing { .. } => "chunk missing",
+            Dht::Receiving(_) => "receiving a file",
         }
         .to_owned(),
     }

@@ -1,4 +1,5 @@
 mod escaper;
+mod update;
 
 use super::selection;
 use crate::context::Context;
@@ -16,19 +17,21 @@ use indicatif::ProgressBar;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
+use update::{Source, UpdateArgs};
 
 /// Fetch files and folders by their names or hashes
 ///
-/// A file or folder appears only once all of it has arrived and is verified, with the time and the
-/// permissions of the original. After an interruption, the same command continues where it stopped. Only a
-/// file that --output names is replaced; it keeps its permissions, and a symbolic link is followed.
-/// A folder is never replaced or merged.
+/// A file or folder appears only once all of it has arrived and is verified, with the time of the original,
+/// and its permissions as far as the umask allows. After an interruption, the same command continues where it
+/// stopped. Only a file that --output names is replaced; it keeps its permissions, and a symbolic link is
+/// followed. A folder that exists is changed only with --update.
 ///
 /// With -o -, a folder is a tar archive. On a terminal, control characters are escaped and binary content is
 /// refused.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Examples:
   chinwag file get film.mkv photos
+  chinwag file get photos --update
   chinwag file get '*.pdf' -o Documents
   chinwag file get photos -o - | tar -t")]
 pub(super) struct GetArgs {
@@ -41,6 +44,8 @@ pub(super) struct GetArgs {
     /// With -o -, write the exact bytes on a terminal too
     #[arg(long, requires = "output")]
     raw: bool,
+    #[command(flatten)]
+    update: UpdateArgs,
     /// Wait at most this long for one chunk, such as 30s or 5m [default: 1m]
     #[arg(long, value_name = "TIME", value_parser = timeout)]
     timeout: Option<Duration>,
@@ -59,7 +64,8 @@ impl GetArgs {
     async fn get(&self, context: &mut Context, name: &str) -> Result<Exit, Abort> {
         let client = context.client()?;
         let started = Instant::now();
-        let (hash, attributes, concurrent) = resolve(&client, name).await?;
+        let (hash, file, concurrent) = resolve(&client, name).await?;
+        let attributes = file.as_ref().map(|file| file.attributes).unwrap_or_default();
         for other in &concurrent {
             let sign = context.out.paint_message(Tone::Warning, "!");
             let get = context.out.localize_hint(&format!("chinwag file get {}", other.hash));
@@ -67,31 +73,53 @@ impl GetArgs {
                 .out
                 .note(&format!("{sign} {} put another file of this name: {get}", printable(&other.by)))?;
         }
-        if self.output.as_deref() == Some(Path::new("-")) {
+        let path = if self.update.is_update() {
+            self.target_of_update(file.as_ref().map_or(name, |file| &file.name))?
+        } else if self.output.as_deref() == Some(Path::new("-")) {
             return self.print(&client, name, hash, &mut context.out).await;
-        }
-        let path = self.target(name, attributes.folder)?;
+        } else {
+            self.target(name, attributes.folder)?
+        };
         let shown = printable(&path.to_string_lossy()).into_owned();
         let bar = progress::bytes_bar(context, Some(0));
+        let save = async {
+            if !self.update.is_update() {
+                let (bytes, resumed_bytes) = self.save(&client, hash, attributes, &path, &bar).await?;
+                return Ok((bytes, resumed_bytes, None));
+            }
+            let name = file.as_ref().map_or(name, |file| &file.name);
+            let source = Source { name, hash, attributes, timeout_ms: self.timeout.map(to_ms) };
+            self.update
+                .run(&client, source, &path, &bar)
+                .await
+                .map(|(bytes, changes)| (bytes, 0, Some(changes)))
+        };
+        // Neither kind of get pauses once it has begun to change the path.
         let saved = tokio::select! {
-            saved = self.save(&client, hash, attributes, &path, &bar) => saved,
+            saved = save => saved,
             () = chinwag_os::signal::ctrl_c() => {
                 let failure = Failure::new(Kind::Interrupted, format!("interrupted; {shown} is unchanged"));
                 Err(failure.hint("repeat the command to continue"))
             }
         };
         drop(bar);
-        let (bytes, resumed_bytes) = saved?;
+        let (bytes, resumed_bytes, update) = saved?;
         let after_ms = started.elapsed().as_secs_f64() * 1_000.0;
         let concurrent = concurrent.iter().map(|other| other.hash).collect();
-        if !context.out.json(&FileFetched { hash, bytes, resumed_bytes, concurrent, after_ms })? {
+        let fetched = FileFetched { hash, bytes, resumed_bytes, concurrent, after_ms, update };
+        if !context.out.json(&fetched)? {
             let resumed = match resumed_bytes {
                 0 => String::new(),
                 had => format!(" · continued from {}", human::size(had)),
             };
             let size = human::size(bytes);
             let took = human::duration_ms(after_ms);
-            context.out.note(&format!("{shown}  {size} after {took}{resumed}"))?;
+            match &fetched.update {
+                None => context.out.note(&format!("{shown}  {size} after {took}{resumed}"))?,
+                Some(changes) => self.update.print(&mut context.out, changes, |counts| {
+                    format!("{shown}  {size} · {counts} after {took}")
+                })?,
+            }
         }
         Ok(Exit::Yes)
     }
@@ -102,18 +130,35 @@ impl GetArgs {
             Some(path) if !path.is_dir() && !is_folder => return Ok(path.clone()),
             // A repeated `get photos -o new/photos` must not create `new/photos/photos`.
             Some(path) if !path.is_dir() || is_folder && path.ends_with(name) => path.clone(),
-            _ if chinwag_os::fs::entry_name(name.as_bytes()).is_none() => {
-                let message = format!("{name} is not a plain file name on this system");
-                return Err(Failure::new(Kind::BadRequest, message).hint(hint(name, "PATH")));
-            }
-            dir => dir.clone().unwrap_or_default().join(name),
+            dir => entry_of(dir.as_deref(), name)?,
         };
         match path.symlink_metadata() {
             Err(_) => Ok(path),
-            Ok(_) if is_folder || path.is_dir() => {
+            Ok(_) if is_folder != path.is_dir() || !path.ends_with(name) => {
                 Err(taken_failure(&path).hint(hint(name, "NEW_PATH") + "    or rename the old one first"))
             }
-            Ok(_) => Err(taken_failure(&path).hint(hint(name, &text::argument(&path)) + "    replaces it")),
+            Ok(_) => {
+                let here = hint(name, &text::argument(&path));
+                let failure = taken_failure(&path).hint(format!("{here} --update    keeps what it replaces"));
+                Err(if is_folder {
+                    failure.hint(hint(name, "NEW_PATH"))
+                } else {
+                    failure.hint(here + "    replaces it")
+                })
+            }
+        }
+    }
+
+    /// The path to update. It ends with the name, so that a mistyped --output can't replace another folder.
+    fn target_of_update(&self, name: &str) -> Result<PathBuf, Failure> {
+        match self.output.as_deref() {
+            Some(path) if path.ends_with(name) => Ok(path.components().collect()),
+            Some(path) if !path.is_dir() => {
+                let message =
+                    format!("{} is neither a directory nor a path that ends with {name}", path.display());
+                Err(Failure::new(Kind::BadRequest, message).hint(hint(name, "DIRECTORY") + " --update"))
+            }
+            dir => entry_of(dir, name),
         }
     }
 
@@ -147,14 +192,18 @@ impl GetArgs {
             bar.inc(bytes.len() as u64);
         }
         bar.reset();
-        let finished = match attributes.folder {
-            true => destination.finish_folder(bar).await,
-            false => destination.finish(self.output.as_deref() == Some(path)),
-        };
-        finished.map_err(|error| match error.kind() {
+        let unfinished = |error: io::Error| match error.kind() {
             io::ErrorKind::AlreadyExists => taken_failure(path).because("it was created during the transfer"),
             _ => failed(error),
-        })?;
+        };
+        let finished = match attributes.folder {
+            true => destination
+                .finish_folder(bar)
+                .await
+                .map_err(|error| destination.note_kept_bytes(unfinished(error))),
+            false => destination.finish(self.output.as_deref() == Some(path)).map_err(unfinished),
+        };
+        finished?;
         Ok((stream.file_bytes(), resumed))
     }
 
@@ -186,8 +235,12 @@ impl GetArgs {
     }
 }
 
-/// The hash and the attributes of a file, and the other files that were put under its name concurrently.
-async fn resolve(client: &Client, name: &str) -> Result<(BlobHash, FileAttributes, Vec<FileInfo>), Failure> {
+/// The hash of a file, its description unless only the hash is known, and the other files that were put under
+/// its name concurrently.
+async fn resolve(
+    client: &Client,
+    name: &str,
+) -> Result<(BlobHash, Option<FileInfo>, Vec<FileInfo>), Failure> {
     if let Ok(hash) = name.parse() {
         let mut files = Vec::new();
         for removed in [false, true] {
@@ -197,16 +250,25 @@ async fn resolve(client: &Client, name: &str) -> Result<(BlobHash, FileAttribute
                 listed => files.extend(listed?.files),
             }
         }
-        let attributes = files.iter().find(|file| file.hash == hash).map(|file| file.attributes);
-        return Ok((hash, attributes.unwrap_or_default(), Vec::new()));
+        return Ok((hash, files.into_iter().find(|file| file.hash == hash), Vec::new()));
     }
     let mut versions = client.file_versions(name).await?.files;
-    let newest =
-        versions.first().ok_or_else(|| Failure::new(Kind::Incompatible, "the reply lists no file"))?;
+    let newest = versions
+        .first()
+        .cloned()
+        .ok_or_else(|| Failure::new(Kind::Incompatible, "the reply lists no file"))?;
     let hash = newest.hash;
-    let attributes = newest.attributes;
     versions.retain(|file| file.hash != hash);
-    Ok((hash, attributes, versions))
+    Ok((hash, Some(newest), versions))
+}
+
+/// The path of the entry `name` in a directory, by default the current one.
+fn entry_of(dir: Option<&Path>, name: &str) -> Result<PathBuf, Failure> {
+    if chinwag_os::fs::entry_name(name.as_bytes()).is_none() {
+        let message = format!("{name} is not a plain file name on this system");
+        return Err(Failure::new(Kind::BadRequest, message).hint(hint(name, "PATH")));
+    }
+    Ok(dir.unwrap_or(Path::new("")).join(name))
 }
 
 fn taken_failure(path: &Path) -> Failure {

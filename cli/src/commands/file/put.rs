@@ -2,26 +2,31 @@ use super::selection::for_each;
 use super::storing::{StoreArgs, print_stored};
 use crate::context::Context;
 use crate::exit::Abort;
+use crate::render::output::Tone;
 use crate::render::text;
 use crate::source::{self, Source};
 use crate::{folder, input, progress};
 use chinwag_api::file::normalize_name;
 use chinwag_api::{Exit, Failure, FilePutQuery, Kind, Pattern};
+use chinwag_base::key::printable;
 use chinwag_base::{FileAttributes, FileName};
 use std::collections::BTreeSet;
 use std::fs::File;
 use std::io::{self, Read};
 use std::path::{Path, PathBuf};
+use std::sync::mpsc;
 
 /// Store files and folders under their names
 ///
 /// A file of the same name is replaced, and can be restored for a week. An interrupted put stores no file.
 /// If a file changes meanwhile, the put fails; if it only grows, its initial length is stored.
 ///
-/// A folder is stored as a whole. It may contain files, folders, and symbolic links that stay within it.
+/// A repeated put sends only the chunks that have changed. Of a folder it leaves out, and names, the links
+/// that lead outside, sockets and devices. A daemon's secret key is refused.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Examples:
   chinwag file put film.mkv photos/
+  chinwag file put project/ --exclude '*.tmp' --exclude .venv
   pg_dump shop | chinwag file put - --as shop.sql --ttl 7d")]
 pub(super) struct PutArgs {
     /// Files or folders, or patterns with * or ? in their last part; - reads standard input
@@ -30,6 +35,9 @@ pub(super) struct PutArgs {
     /// Store it under this name [default: the last part of the path]
     #[arg(long = "as", value_name = "NAME")]
     stored_as: Option<String>,
+    /// Leave out the entries of a folder that have this name, or this path in it; * and ? are wildcards
+    #[arg(long, value_name = "PATTERN")]
+    exclude: Vec<Pattern>,
     #[command(flatten)]
     store: StoreArgs,
 }
@@ -51,7 +59,8 @@ impl PutArgs {
     async fn put(&self, context: &mut Context, path: &Path, name: &FileName) -> Result<Exit, Abort> {
         let client = context.client()?;
         let mut query = self.store.query();
-        let reader = open(path, name, &mut query).map_err(|error| {
+        let (omit, omitted) = mpsc::channel();
+        let reader = open(path, name, &mut query, &self.exclude, omit).map_err(|error| {
             let failure = Failure::new(Kind::BadRequest, format!("cannot put {}", path.display()));
             let hint = format!("tar -c {} | chinwag file put - --as NAME.tar", text::argument(path));
             let is_unsupported = error.kind() == io::ErrorKind::Other;
@@ -63,7 +72,12 @@ impl PutArgs {
         let bar = progress::bytes_bar(context, query.expected_bytes);
         let stored = client.put_file(name.as_str(), reader, &query, |bytes| bar.set_position(bytes)).await;
         drop(bar);
-        print_stored(context, &stored?)
+        let stored = stored?;
+        let sign = context.out.paint_message(Tone::Warning, "!");
+        for omission in omitted.try_iter() {
+            context.out.note(&format!("{sign} left out {}", printable(&omission)))?;
+        }
+        print_stored(context, &stored)
     }
 
     fn name(&self, path: &Path) -> Result<FileName, Failure> {
@@ -99,13 +113,20 @@ fn expand(path: &Path) -> Option<Vec<PathBuf>> {
 }
 
 /// Opens a file, a folder, or standard input for `-`.
-/// Adds its length and its attributes to `query`, as far as it has them.
-fn open(path: &Path, name: &FileName, query: &mut FilePutQuery) -> io::Result<Box<dyn Read + Send>> {
+/// Adds its length and its attributes to `query`, as far as it has them. The other arguments are those of
+/// [`folder::pack`].
+fn open(
+    path: &Path,
+    name: &FileName,
+    query: &mut FilePutQuery,
+    excluded: &[Pattern],
+    omitted: mpsc::Sender<String>,
+) -> io::Result<Box<dyn Read + Send>> {
     if path == Path::new("-") {
         return Ok(Box::new(chinwag_os::stdio::stdin_file()?));
     }
     if path.is_dir() {
-        let (archive, len) = folder::pack(path, name.as_str())?;
+        let (archive, len) = folder::pack(path, name.as_str(), excluded, omitted)?;
         // The archive is private, because some of its files may be.
         query.folder = true;
         query.mode = Some(0o600);

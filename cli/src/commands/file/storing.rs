@@ -44,8 +44,10 @@ pub(super) fn print_stored(context: &mut Context, stored: &FileStored) -> Result
     let is_spreading = stored.copies < stored.owners
         && [&stored.offline, &stored.full, &stored.silent].iter().all(|names| names.is_empty());
     let spreading = if is_spreading { " · more copies follow" } else { "" };
+    let sent = stored.sent_bytes.filter(|sent| *sent < stored.bytes && stored.owners > 1);
+    let sent = sent.map(|sent| format!(" · {} sent", human::size(sent))).unwrap_or_default();
     out.line(&format!(
-        "{}  {} · on {} of {} after {}{spreading}{until}",
+        "{}  {}{sent} · on {} of {} after {}{spreading}{until}",
         printable(&stored.name),
         human::size(stored.bytes),
         stored.copies,
@@ -65,7 +67,11 @@ pub(super) fn print_stored(context: &mut Context, stored: &FileStored) -> Result
     warn_of_silent_members(out, &stored.silent)?;
     if stored.replaced {
         let undo = out.localize_hint(&format!("chinwag file restore {}", text::argument(&stored.name)));
-        out.note(&format!("It replaces an older file. To undo: {undo}"))?;
+        let older = match &stored.replaced_put_by {
+            Some(member) => format!("the file that {} has put", printable(member)),
+            None => "an older file".to_owned(),
+        };
+        out.note(&format!("It replaces {older}. To undo: {undo}"))?;
     }
     Ok(Exit::Yes)
 }

@@ -11,7 +11,8 @@ use crate::exit::Abort;
 use crate::render::time::{now_unix_ms, timestamp};
 use crate::select::{NAME_ENV, OVERLAY_ENV};
 use chinwag_api::{CellQuery, Client, Exit, Failure, KeysQuery, Kind, Pattern, human};
-use chinwag_base::Digest;
+use chinwag_base::key::printable;
+use chinwag_base::{BlobHash, Digest, FileName, ReservedPrefix};
 use std::ffi::OsString;
 use std::path::PathBuf;
 use std::process::Stdio;
@@ -35,9 +36,16 @@ pub(super) struct EffectArgs {
     /// or the value is empty.
     #[arg(long, value_name = "FILE")]
     to: Option<PathBuf>,
+    /// Watch the puts of this file or folder instead of keys
+    #[arg(long, value_name = "NAME", conflicts_with_all = ["to", "pattern"], value_parser = file_name)]
+    file: Option<FileName>,
     /// Run this program, without a shell; with --to, only at the start and for a new value
     #[arg(last = true)]
     command: Vec<OsString>,
+}
+
+fn file_name(text: &str) -> Result<FileName, <FileName as std::str::FromStr>::Err> {
+    chinwag_api::file::normalize_name(text).parse()
 }
 
 impl EffectArgs {
@@ -54,7 +62,14 @@ impl EffectArgs {
         };
         // Only a daemon that has answered is waited for, so that a mistyped name fails at once.
         context.client()?.status().await?;
-        let mut effect = WatchAction { file, command: self.command, is_command_due: true };
+        // Each put writes a key with this prefix.
+        let versions = self
+            .file
+            .as_ref()
+            .map(|name| format!("{}{}/", ReservedPrefix::Files.as_str(), Pattern::escape(name.as_str())));
+        let pattern = versions.as_deref().or(pattern);
+        let put = self.file.map(|name| WatchedPut { name, last: None });
+        let mut effect = WatchAction { file, put, command: self.command, is_command_due: true };
         loop {
             match effect.follow(context, pattern).await {
                 Err(Abort::Failure(why))
@@ -71,6 +86,7 @@ impl EffectArgs {
 /// What a watch does after a change: it writes a file, runs a command, or both.
 struct WatchAction {
     file: Option<WatchedFile>,
+    put: Option<WatchedPut>,
     command: Vec<OsString>,
     /// Whether the command has yet to succeed for the file's content. It is true at the start, because an
     /// earlier watch may have ended between the write and the command.
@@ -123,7 +139,11 @@ impl WatchAction {
                 Err(end) => return Err(end),
             }
         }
-        self.is_command_due |= self.file.is_none() || !report.is_empty();
+        if let Some(put) = &mut self.put {
+            report.extend(put.read(client).await?);
+            self.is_command_due &= put.last.is_some();
+        }
+        self.is_command_due |= self.file.is_none() && self.put.is_none() || !report.is_empty();
         let Some((program, args)) = self.command.split_first().filter(|_| self.is_command_due) else {
             return Ok((report, true));
         };
@@ -161,6 +181,28 @@ async fn wait_until_conclusive(
             }
             listed => return Ok(listed.map(drop)?),
         }
+    }
+}
+
+/// The name of a shared file, and the hash and the time of its newest put at the last read.
+struct WatchedPut {
+    name: FileName,
+    last: Option<(BlobHash, u64)>,
+}
+
+impl WatchedPut {
+    /// Returns a line about the newest put, unless that is the same as before.
+    async fn read(&mut self, client: &Client) -> Result<Option<String>, Failure> {
+        let newest = match client.file_versions(self.name.as_str()).await {
+            Err(why) if why.kind == Kind::NoSuchKey => None,
+            versions => versions?.files.into_iter().next(),
+        };
+        let before =
+            std::mem::replace(&mut self.last, newest.as_ref().map(|file| (file.hash, file.added_unix_ms)));
+        let new = newest.filter(|_| before != self.last);
+        Ok(new.map(|file| {
+            format!("{} has put {} ({})", printable(&file.by), self.name, human::size(file.bytes))
+        }))
     }
 }
 

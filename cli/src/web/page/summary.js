@@ -1,7 +1,7 @@
 // The summary: one sentence on what matters most, and a line on the rest. `chinwag top` has the same sentences, and
 // summaries.json has a view and its sentences for every case; the tests of both run it. Pure.
 import { stateOf } from "./history.js";
-import { count, list, thousands } from "./text.js";
+import { count, list, size, thousands } from "./text.js";
 
 /** Names in a sentence; more are counted instead. */
 const NAMES_MAX = 3;
@@ -14,8 +14,8 @@ const PAST = { is: "was", are: "were", agree: "agreed", can: "could", cannot: "c
 /**
  * The summary of a view: `{heading, line, agreed}`. Commands are between backticks. The view has the `name` of the
  * observer, its `members` (`{name, self, health, behind, down_in_ms}`), and as far as they apply `failure` ("daemon", "web"
- * or "token"), `at` (the time as text, unless it is live), `problems` (their kinds), `no_overlay`, `transfer`, `keys` and
- * `only_here`.
+ * or "token"), `at` (the time as text, unless it is live), `problems` (their kinds), `no_overlay`, `transfer`, `keys`,
+ * `receiving` and `only_here`.
  */
 export function summarize(view) {
   if (view.failure) return fetchError(view);
@@ -39,13 +39,19 @@ function present(view) {
   const { name, problems = [], transfer } = view;
   if (view.no_overlay)
     return result(`${name} belongs to no overlay yet.`, "Type `chinwag init NAME`, or `chinwag join INVITE`.");
-  const members = problems.includes("offline")
+  let members = problems.includes("offline")
     ? result(`${name} is offline.`, "No other member answers. Check this machine's network first.")
     : new MembersByHealth(view, PRESENT).summary();
   // While all agree, such writes are merely on their way.
   if (view.only_here && !members.agreed) {
     const writes = count(view.only_here, "write");
     members.line = `${members.line} ${writes} may be only on this machine.`.trimStart();
+  }
+  if (view.receiving?.length) {
+    const line = receiving(view.receiving);
+    members = members.agreed
+      ? result("The keys agree.", line)
+      : result(members.heading, `${members.line} ${line}`.trimStart());
   }
   let first;
   if (problems.some((kind) => DISK_PROBLEMS.includes(kind)))
@@ -55,6 +61,12 @@ function present(view) {
     first = result(`${name} is catching up.`, `${thousands(transfer.cells)}${of} values received from ${transfer.from}.`);
   } else return members;
   return members.agreed ? first : result(first.heading, `${first.line} ${members.heading}`);
+}
+
+/** The progress of the first member that is receiving a file. */
+function receiving([{ member, file, bytes, of_bytes }, ...others]) {
+  const more = others.length ? `; chunks are on their way to ${count(others.length, "other")} too` : "";
+  return `${member} is receiving ${file}: ${size(bytes)} of ${size(of_bytes)}${more}.`;
 }
 
 function past(view) {

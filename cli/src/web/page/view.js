@@ -39,6 +39,7 @@ function viewOf(page, members) {
     no_overlay: !status.overlay,
     transfer: status.transfer,
     keys: page.at == null ? status.keys : null,
+    receiving: status.receiving,
     only_here: status.only_here,
     members,
   };

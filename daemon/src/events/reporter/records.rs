@@ -1,8 +1,7 @@
 //! The default log's lines about files, and about conflicts of records.
 //!
-//! A file's name and its chunks arrive separately, in either order, and a put of a record may replace
-//! concurrent values in a second round. So received chunks and conflicts are logged once the changes of their
-//! file or record have settled.
+//! A put of a record may replace concurrent values in a second round. So a conflict is logged once the
+//! changes of its record have settled.
 
 use super::writes::conflict_line;
 use crate::events::LogEvent;
@@ -10,7 +9,7 @@ use crate::events::names::Names;
 use chinwag_api::event::Level;
 use chinwag_base::limits::LOG_PENDING_MAX;
 use chinwag_base::{FileName, Key, Moment, WallTime};
-use chinwag_crdt::{Change, ChangeKind, Conflict, Dot, KeyContent, Replica};
+use chinwag_crdt::{Change, ChangeKind, Conflict, KeyContent, Replica};
 use chinwag_dht::{Event, RecordKey};
 use chinwag_node::{Node, files};
 use std::collections::{BTreeMap, BTreeSet};
@@ -27,28 +26,16 @@ pub(super) struct RecordLog {
     records: BTreeMap<Key, Moment>,
     /// Names of files that have a new version.
     files: BTreeSet<FileName>,
-    /// The bytes of received chunks, and the time of the last, by the pin of their file.
-    /// They stay here until the file has a name.
-    chunks: BTreeMap<Dot, (u64, Moment)>,
 }
 
 impl RecordLog {
     pub(super) fn on_event(&mut self, (now, at): (Moment, WallTime), event: &Event, node: &Node) {
-        match event {
-            Event::Stored { key, .. } if conflict(key, at, node).is_some() => {
-                self.records.extend((self.records.len() < LOG_PENDING_MAX).then(|| (key.clone(), now)));
-            }
-            Event::ChunkReceived { pin, bytes } => {
-                let received = self.chunks.entry(*pin).or_default();
-                *received = (received.0 + *bytes as u64, now);
-            }
-            _ => return,
+        if let Event::Stored { key, .. } = event
+            && conflict(key, at, node).is_some()
+        {
+            self.records.extend((self.records.len() < LOG_PENDING_MAX).then(|| (key.clone(), now)));
+            self.has_changed = true;
         }
-        // The chunks of an abandoned upload never get a name.
-        if self.chunks.len() > LOG_PENDING_MAX {
-            self.chunks.pop_first();
-        }
-        self.has_changed = true;
     }
 
     /// Returns the line for a change of a file's register, if the change puts or removes the file.
@@ -69,7 +56,7 @@ impl RecordLog {
         files::versions(replica, &name).is_empty().then(|| file_line(Level::Info, "file.removed", &name))
     }
 
-    /// Returns the lines for the received files and for the conflicts that still exist, if they have settled
+    /// Returns the lines for the conflicts that still exist, if they have settled
     /// at `now`, or all of them without it.
     pub(super) fn flush(
         &mut self,
@@ -86,24 +73,11 @@ impl RecordLog {
             std::mem::take(&mut self.records).into_iter().partition(|(_, at)| has_settled(*at));
         self.records = unsettled;
         let mut lines: Vec<_> = settled.into_iter().filter_map(line).collect();
-        self.has_changed = !self.records.is_empty() || self.chunks.values().any(|(_, at)| !has_settled(*at));
-        let changed = std::mem::take(&mut self.files);
-        for versions in files::list(node.gossip().replica()).chunk_by(|one, next| one.name == next.name) {
-            let name = &versions[0].name;
-            let shown = &versions[0];
-            let others = &versions[1..];
-            for file in versions {
-                if let Some(&(bytes, changed_at)) = self.chunks.get(&file.pin)
-                    && has_settled(changed_at)
-                {
-                    self.chunks.remove(&file.pin);
-                    // The blobs of a file include its manifests, which its size doesn't count.
-                    lines.push(
-                        file_line(Level::Info, "file.received", name).with("bytes", bytes.min(file.size)),
-                    );
-                }
-            }
-            if changed.contains(name) && others.iter().any(|other| other.hash != shown.hash) {
+        self.has_changed = !self.records.is_empty();
+        for name in &std::mem::take(&mut self.files) {
+            if let [shown, others @ ..] = &files::versions(node.gossip().replica(), name)[..]
+                && others.iter().any(|other| other.hash != shown.hash)
+            {
                 let line =
                     file_line(Level::Warn, "file.conflict", name).with("shown", names.label(&shown.by));
                 lines.push(line.with_names("also", others.iter().map(|other| &other.by), names));

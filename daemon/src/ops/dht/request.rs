@@ -22,6 +22,8 @@ pub(in crate::ops) struct OwnerReplies {
     pub(in crate::ops) unasked: Vec<String>,
     /// The sorted names of the members that were asked, haven't answered, and are not alive.
     pub(in crate::ops) silent: Vec<String>,
+    /// Whether another member was sent more than the pin of a blob.
+    pub(in crate::ops) has_sent_record: bool,
     pub(super) owners: usize,
     pub(super) after_ms: f64,
     /// The Kademlia lookup, if one ran and finished.
@@ -58,7 +60,22 @@ pub(super) async fn ask_routed(
         let unanswered = reply.trace.iter().filter(|asked| asked.took.is_none()).map(|asked| asked.node);
         let silent = unanswered.filter(|id| node.membership().state(id) != Some(MemberState::Alive));
         let silent = Vec::from_iter(silent.map(|id| reporter.name(&id)).collect::<BTreeSet<_>>());
-        OwnerReplies { key, result: reply.result, trace, unasked, silent, owners, after_ms, lookup }
+        let was_sent = |asked: &Attempt| {
+            matches!(asked.status, AttemptStatus::Waiting | AttemptStatus::Late | AttemptStatus::Stored)
+        };
+        let mut others = reply.trace.iter().filter(|asked| asked.node != node.membership().me());
+        let has_sent_record = others.any(|asked| was_sent(asked) && !asked.is_pin);
+        OwnerReplies {
+            key,
+            result: reply.result,
+            trace,
+            unasked,
+            silent,
+            has_sent_record,
+            owners,
+            after_ms,
+            lookup,
+        }
     });
     Ok(replies.await?)
 }

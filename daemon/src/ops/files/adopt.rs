@@ -104,7 +104,7 @@ fn lacks_pin(node: &Node, hash: BlobHash, pin: Dot) -> bool {
     let store = node.dht().store();
     let id = RecordKey::Blob(hash).id();
     store.unindexed().contains_key(&id)
-        || store.get(&id, clock::wall()).is_some_and(|entry| entry.pins.iter().all(|held| held != pin))
+        || store.get(&id, clock::wall()).is_some_and(|entry| !entry.pins.contains(pin))
 }
 
 /// Returns the number of adopted blobs: 0 if this one is damaged.

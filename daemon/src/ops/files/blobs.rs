@@ -4,6 +4,7 @@ use crate::engine::{Command, Engine, State};
 use crate::ops::dht::owners::Owners;
 use crate::ops::dht::request::{OwnerReplies, ask_owners};
 use chinwag_api::file::CHUNK_TIMEOUT_MS;
+use chinwag_api::file::cut::Cuts;
 use chinwag_api::file::manifest::{Child, ManifestError};
 use chinwag_api::file::tree::{Seek, TreeCursor};
 use chinwag_api::{BlobHash, Failure, FilePutQuery, Kind};
@@ -21,8 +22,8 @@ const FIRST_RETRY_DELAY: Duration = Duration::from_millis(100);
 
 pub(super) enum StoreResult {
     /// The blob is durable on `copies` members. The members in `refusing` had no room, and those in `silent`
-    /// weren't waited for.
-    Stored { copies: usize, refusing: Vec<String>, silent: Vec<String> },
+    /// weren't waited for. `sent_bytes` is 0 if no other member lacked the blob.
+    Stored { copies: usize, sent_bytes: usize, refusing: Vec<String>, silent: Vec<String> },
     /// Too few members have room. These have none.
     Full(BTreeSet<String>),
 }
@@ -35,11 +36,12 @@ enum FetchResult {
     },
 }
 
-/// Stores a blob with the pin of its file.
+/// Stores a blob with the pin of its file. See [`RecordOp::PutChunk`].
 pub(super) async fn store(
     state: &State,
     blob: Blob,
     pin: Dot,
+    may_be_stored: bool,
     query: FilePutQuery,
 ) -> Result<StoreResult, Failure> {
     let engine = state.member_engine().await?;
@@ -48,8 +50,9 @@ pub(super) async fn store(
         None => None,
         wait => Owners::of(&engine, key.clone()).await?.quorum_for_blob(wait)?,
     };
-    let replies =
-        ask(state, &engine, RecordOp::PutChunk { bytes: blob, pin, quorum }, key, query.timeout_ms).await?;
+    let len = blob.len();
+    let put = RecordOp::PutChunk { bytes: blob, pin, may_be_stored, quorum };
+    let replies = ask(state, &engine, put, key, query.timeout_ms).await?;
     let full = Refusal::Full.to_string();
     let refusing = replies.trace.iter().filter(|asked| asked.why.as_ref() == Some(&full));
     let refusing: Vec<String> = refusing.map(|asked| asked.name.clone()).collect();
@@ -65,7 +68,8 @@ pub(super) async fn store(
         return Ok(StoreResult::Full(announced.await?.into_iter().chain(refusing).collect()));
     }
     let Outcome::Stored { holders, .. } = replies.outcome()? else { unreachable!("a put is stored") };
-    Ok(StoreResult::Stored { copies: holders, refusing, silent: replies.silent })
+    let sent_bytes = if replies.has_sent_record { len } else { 0 };
+    Ok(StoreResult::Stored { copies: holders, sent_bytes, refusing, silent: replies.silent })
 }
 
 /// Fetches a blob from any member that holds it.
@@ -263,12 +267,21 @@ impl Tree {
         self.cursor.file_bytes()
     }
 
-    /// The chunk that contains the byte at `offset`; `None` behind the end of the file.
-    pub(super) async fn chunk_at(&mut self, state: &State, offset: u64) -> Result<Option<Child>, Failure> {
+    pub(super) fn cuts(&self) -> Cuts {
+        self.cursor.cuts()
+    }
+
+    /// The chunk that contains the byte at `offset`, after the offset of its first byte; `None` behind the
+    /// end of the file.
+    pub(super) async fn chunk_at(
+        &mut self,
+        state: &State,
+        offset: u64,
+    ) -> Result<Option<(u64, Child)>, Failure> {
         loop {
             match self.cursor.seek(offset) {
                 Seek::End => return Ok(None),
-                Seek::Chunk(chunk) => return Ok(Some(chunk)),
+                Seek::Chunk(start, chunk) => return Ok(Some((start, chunk))),
                 Seek::Manifest(hash) => {
                     let manifest = self.source.blob(state, hash).await?;
                     self.cursor.descend(offset, &manifest).map_err(|why| self.source.invalid(&why))?;

@@ -46,7 +46,7 @@ async fn sample_holders(state: &State, root: BlobHash) -> Result<Vec<Vec<String>
     let mut sample = vec![root];
     for step in 0..SAMPLE_CHUNKS {
         let offset = last_chunk * step / (SAMPLE_CHUNKS - 1) * CHUNK_BYTES as u64;
-        sample.extend(tree.chunk_at(state, offset).await?.map(|chunk| chunk.hash));
+        sample.extend(tree.chunk_at(state, offset).await?.map(|(_, chunk)| chunk.hash));
     }
     sample.dedup();
     let finds: Vec<_> = sample.into_iter().map(|hash| holders(&engine, hash)).collect();

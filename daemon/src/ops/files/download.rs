@@ -4,7 +4,7 @@ use super::blobs::{FileLabel, FileSource, Tree};
 use super::pipeline::Pipeline;
 use crate::engine::State;
 use bytes::Bytes;
-use chinwag_api::file::CHUNK_BYTES;
+use chinwag_api::file::cut::Cuts;
 use chinwag_api::{BlobHash, Failure, FileGetQuery, Kind};
 use chinwag_base::Blob;
 use std::sync::Arc;
@@ -30,7 +30,7 @@ impl Download {
         query: FileGetQuery,
     ) -> Result<Self, Failure> {
         let fetches = Pipeline::new(state)?;
-        let tree = Tree::open(state, FileSource::new(hash, label, query.timeout_ms)).await?;
+        let mut tree = Tree::open(state, FileSource::new(hash, label, query.timeout_ms)).await?;
         let offset = query.offset.unwrap_or(0);
         let len = tree.file_bytes().checked_sub(offset).ok_or_else(|| {
             Failure::new(
@@ -38,7 +38,7 @@ impl Download {
                 format!("`offset` is beyond the file's {} bytes", tree.file_bytes()),
             )
         })?;
-        let skip = offset % CHUNK_BYTES as u64;
+        let skip = tree.chunk_at(state, offset).await?.map_or(0, |(start, _)| offset - start);
         Ok(Download {
             state: state.clone(),
             tree,
@@ -54,6 +54,10 @@ impl Download {
         self.len
     }
 
+    pub(super) fn cuts(&self) -> Cuts {
+        self.tree.cuts()
+    }
+
     /// The next bytes; `None` at the end of the file.
     ///
     /// # Errors
@@ -67,7 +71,7 @@ impl Download {
 
     pub(super) async fn next_chunk(&mut self) -> Result<Option<Blob>, Failure> {
         while self.fetches.has_room() {
-            let Some(chunk) = self.tree.chunk_at(&self.state, self.requested).await? else { break };
+            let Some((_, chunk)) = self.tree.chunk_at(&self.state, self.requested).await? else { break };
             self.requested += chunk.len;
             let state = self.state.clone();
             let source = self.tree.source().clone();

@@ -5,15 +5,18 @@ use super::pipeline::Pipeline;
 use super::{NAME_TIMEOUT, parse_name, room};
 use crate::engine::State;
 use crate::ops::dht::owners::Owners;
+use crate::ops::secrets;
 use crate::ops::write::{commit, summarize_members};
-use chinwag_api::file::CHUNK_BYTES;
+use chinwag_api::file::cut::{Cuts, Cutter};
 use chinwag_api::file::manifest::{Child, ManifestError};
 use chinwag_api::file::tree::TreeBuilder;
 use chinwag_api::{BlobHash, Failure, FilePutQuery, FileStored, Kind, human};
 use chinwag_base::limits::TTL_MS_MAX;
-use chinwag_base::{Blob, FileAttributes, FileName};
+use chinwag_base::{Blob, FileAttributes, FileName, PROTOCOL_0_2};
+use chinwag_crdt::Op;
 use chinwag_dht::RecordKey;
 use chinwag_gossip::Wait;
+use chinwag_node::Node;
 use chinwag_node::files::{self, Upload};
 use chinwag_os::clock;
 use std::collections::BTreeSet;
@@ -25,18 +28,20 @@ use tokio::time::Instant;
 const ABORT_RETRY_DELAY: Duration = Duration::from_secs(1);
 
 /// A running put. Dropping it before [`Put::finish`] has named the file releases the chunks that it has
-/// stored.
+/// stored, after a day if the put may be repeated.
 pub(crate) struct Put {
     state: Arc<State>,
     name: FileName,
     query: FilePutQuery,
     pin: PinGuard,
-    /// The bytes that don't fill a chunk yet.
-    pending: Vec<u8>,
+    /// Whether the name was put before, so that the owners may have most chunks.
+    is_repeat: bool,
+    cutter: Cutter,
     tree: TreeBuilder,
     stores: Pipeline<StoreResult>,
     /// The bytes of the chunks so far.
     len: u64,
+    sent_bytes: u64,
     fewest_copies: usize,
     full_members: BTreeSet<String>,
     silent_members: BTreeSet<String>,
@@ -47,7 +52,19 @@ impl Put {
     /// # Errors
     /// If the name or the query is invalid, or this node may not write.
     pub(crate) async fn begin(state: &Arc<State>, name: &str, query: FilePutQuery) -> Result<Self, Failure> {
-        state.overlay_engine().await?;
+        let engine = state.overlay_engine().await?;
+        let has_short_chunks =
+            query.folder && engine.query(|node, _, _| can_all_read_short_chunks(node)).await?;
+        Put::with_cuts(state, name, query, if has_short_chunks { Cuts::AtEntries } else { Cuts::Fixed }).await
+    }
+
+    pub(super) async fn with_cuts(
+        state: &Arc<State>,
+        name: &str,
+        query: FilePutQuery,
+        cuts: Cuts,
+    ) -> Result<Self, Failure> {
+        let engine = state.overlay_engine().await?;
         let name = parse_name(name)?;
         if name.as_str().parse::<BlobHash>().is_ok() {
             return Err(Failure::new(Kind::BadRequest, format!("invalid file name: {name}"))
@@ -59,6 +76,9 @@ impl Put {
         }
         let stores = Pipeline::new(state)?;
         let started = Instant::now();
+        let wanted = name.clone();
+        let is_repeat =
+            engine.query(move |node, _, _| files::was_put_before(node.gossip().replica(), &wanted)).await?;
         // On a task of its own, so that the pin gets its guard even if the caller is cancelled during the
         // write.
         let pin = tokio::spawn(PinGuard::write(state.clone(), name.clone())).await;
@@ -68,10 +88,12 @@ impl Put {
             name,
             query,
             pin,
-            pending: Vec::new(),
-            tree: TreeBuilder::default(),
+            is_repeat,
+            cutter: Cutter::new(cuts),
+            tree: TreeBuilder::new(cuts),
             stores,
             len: 0,
+            sent_bytes: 0,
             fewest_copies: usize::MAX,
             full_members: BTreeSet::new(),
             silent_members: BTreeSet::new(),
@@ -95,23 +117,15 @@ impl Put {
     /// # Errors
     /// `storage` if the members are full, or another failure of an earlier chunk. The put is over then.
     pub(crate) async fn write(&mut self, mut bytes: &[u8]) -> Result<(), Failure> {
-        while !bytes.is_empty() {
-            let room = CHUNK_BYTES - self.pending.len();
-            let (now, later) = bytes.split_at(room.min(bytes.len()));
-            self.pending.reserve_exact(room);
-            self.pending.extend_from_slice(now);
-            bytes = later;
-            if now.len() == room {
-                self.add_pending().await?;
-            }
+        while let Some(chunk) = self.cutter.cut(&mut bytes) {
+            self.add_new_chunk(chunk).await?;
         }
         Ok(())
     }
 
-    async fn add_pending(&mut self) -> Result<(), Failure> {
-        let mut chunk = std::mem::take(&mut self.pending);
-        chunk.shrink_to_fit();
-        self.add_chunk(Blob::new(chunk)).await
+    async fn add_new_chunk(&mut self, chunk: Blob) -> Result<(), Failure> {
+        secrets::check_chunk(&self.state, self.name.as_str(), &chunk).await?;
+        self.add_chunk(chunk).await
     }
 
     pub(super) async fn add_chunk(&mut self, chunk: Blob) -> Result<(), Failure> {
@@ -132,7 +146,9 @@ impl Put {
         let state = self.state.clone();
         let pin = self.pin.upload.pin();
         let query = self.query;
-        self.stores.start(async move { blobs::store(&state, blob, pin, query).await });
+        let is_repeat = self.is_repeat;
+        self.stores.start(async move { blobs::store(&state, blob, pin, is_repeat, query).await });
+        self.pin.keeps_chunks = true;
         Ok(())
     }
 
@@ -140,13 +156,15 @@ impl Put {
     async fn await_oldest(&mut self) -> Result<bool, Failure> {
         match self.stores.next().await? {
             None => Ok(false),
-            Some(StoreResult::Stored { copies, refusing, silent }) => {
+            Some(StoreResult::Stored { copies, sent_bytes, refusing, silent }) => {
+                self.sent_bytes += sent_bytes as u64;
                 self.fewest_copies = self.fewest_copies.min(copies);
                 self.full_members.extend(refusing);
                 self.silent_members.extend(silent);
                 Ok(true)
             }
             Some(StoreResult::Full(members)) => {
+                self.pin.keeps_chunks = false;
                 let members = Vec::from_iter(members);
                 Err(Failure::new(Kind::Storage, format!("{} does not fit", self.name))
                     .because(format!("full: {}", members.join(", ")))
@@ -165,8 +183,8 @@ impl Put {
     /// # Errors
     /// As for [`write`](Self::write). After `wait_not_met` the file is stored.
     pub(crate) async fn finish(mut self) -> Result<FileStored, Failure> {
-        if !self.pending.is_empty() {
-            self.add_pending().await?;
+        if let Some(chunk) = self.cutter.finish() {
+            self.add_new_chunk(chunk).await?;
         }
         let (manifests, Child { hash, len }) =
             std::mem::take(&mut self.tree).finish().map_err(invalid_tree)?;
@@ -185,12 +203,17 @@ impl Put {
         let attributes = FileAttributes { folder, mode, modified_unix_s };
         // The write removes the name's present versions, so it is planned on the driver's task, which has the
         // replica.
-        let planned = engine.query(move |node, _, _| {
+        let planned = engine.query(move |node, reporter, _| {
             let replica = node.gossip().replica();
-            let replaced = files::versions(replica, &name).iter().any(|old| old.hash != hash);
-            (upload.finish(replica, hash, len, attributes, ttl_ms), replaced)
+            let mut replaced = files::versions(replica, &name);
+            replaced.retain(|old| old.hash != hash);
+            let other = replaced
+                .iter()
+                .find(|old| old.by != node.membership().me())
+                .map(|old| reporter.name(&old.by));
+            (upload.finish(replica, hash, len, attributes, ttl_ms), !replaced.is_empty(), other)
         });
-        let (ops, replaced) = planned.await?;
+        let (ops, replaced, replaced_put_by) = planned.await?;
         let expires = ttl_ms.map(|ms| clock::wall().plus_ms(ms).unix_ms());
         let timeout = self.query.timeout_ms.map_or(NAME_TIMEOUT, Duration::from_millis);
         // The name waits for the online members even without --wait, so that a command that follows on one of
@@ -225,6 +248,8 @@ impl Put {
             owners: full_count,
             full: self.full_members.into_iter().collect(),
             replaced,
+            replaced_put_by,
+            sent_bytes: self.is_repeat.then_some(self.sent_bytes),
             // An offline owner is silent too, and is listed only once.
             silent: self.silent_members.into_iter().filter(|name| !offline.contains(name)).collect(),
             offline,
@@ -232,6 +257,15 @@ impl Put {
             expires_unix_ms: expires,
         })
     }
+}
+
+/// Whether all members have announced that they read the second form of manifests. An older one that this
+/// node doesn't know yet refuses such a folder, and nothing worse happens. So no peer has to confirm the
+/// list: a laptop that is alone would otherwise cut a folder in another way, and store all of it again.
+fn can_all_read_short_chunks(node: &Node) -> bool {
+    let membership = node.membership();
+    membership.knows_all_members()
+        && membership.records().all(|record| record.statement().protocols.1 >= PROTOCOL_0_2)
 }
 
 fn invalid_tree(why: ManifestError) -> Failure {
@@ -254,6 +288,8 @@ struct PinGuard {
     state: Weak<State>,
     upload: Upload,
     is_named: bool,
+    /// Whether the chunks stay for a repetition of the put.
+    keeps_chunks: bool,
 }
 
 impl PinGuard {
@@ -261,21 +297,22 @@ impl PinGuard {
         let nonce: u64 = rand::random();
         let written = commit(&state, Upload::begin(&name, nonce), Wait::Local, None).await?;
         let upload = Upload::new(name, nonce, written.token[0]);
-        Ok(PinGuard { state: Arc::downgrade(&state), upload, is_named: false })
+        Ok(PinGuard { state: Arc::downgrade(&state), upload, is_named: false, keeps_chunks: false })
     }
 }
 
 impl Drop for PinGuard {
     fn drop(&mut self) {
         if let (false, Ok(runtime)) = (self.is_named, tokio::runtime::Handle::try_current()) {
-            runtime.spawn(abort(self.state.clone(), self.upload.clone()));
+            let ops = if self.keeps_chunks { self.upload.interrupt() } else { self.upload.abort() };
+            runtime.spawn(abort(self.state.clone(), ops));
         }
     }
 }
 
-async fn abort(daemon: Weak<State>, upload: Upload) {
+async fn abort(daemon: Weak<State>, ops: Vec<Op>) {
     while let Some(state) = daemon.upgrade() {
-        match commit(&state, upload.abort(), Wait::Local, None).await {
+        match commit(&state, ops.clone(), Wait::Local, None).await {
             Err(Failure { kind: Kind::Busy | Kind::Storage, .. }) => drop(state),
             _ => return,
         }

@@ -43,6 +43,16 @@ impl Store {
         self.pin_index.set_states(states);
     }
 
+    /// Whether the pins' states are yet to be applied to some blobs, which may free room.
+    pub(crate) fn is_collecting(&self) -> bool {
+        !self.is_blob_disk_absent && self.pin_index.due().next().is_some()
+    }
+
+    /// Whether the durable blob `id` has this pin.
+    pub fn is_pinned(&self, id: &Id, pin: Dot) -> bool {
+        self.row(id).is_some_and(|entry| entry.pins.contains(pin))
+    }
+
     /// Whether [`Store::collect`] would change anything.
     pub(in crate::owner) fn has_blobs_to_collect(&self) -> bool {
         self.due_rows().next().is_some() || self.lacks_room(0) && self.reclaimable_rows().next().is_some()

@@ -42,6 +42,7 @@ pub(super) fn draw(seed: u64, overrides: &Overrides) -> Plan {
         files: Some(FilePlan {
             owners: rng.random_range(2..=3),
             chunks_max: rng.random_bool(0.2).then(|| rng.random_range(8..16)),
+            older_host: seed.is_multiple_of(4).then_some(Host(1)),
         }),
         steps: Vec::new(),
     };
@@ -53,6 +54,9 @@ pub(super) fn draw(seed: u64, overrides: &Overrides) -> Plan {
     // Drawn last, so that the rest of each seed's plan is as it was before this fault existed.
     if !overrides.quiet && builder.rng.random_bool(0.3) {
         builder.add_absent_disks();
+    }
+    if builder.rng.random_bool(0.25) {
+        builder.add_many_versions();
     }
     super::keep_an_inviter(&mut plan);
     plan.steps.sort_by_key(|step| step.at_ms);
@@ -101,6 +105,23 @@ impl PlanBuilder<'_> {
             let lasts_ms = *[300, 3_000, 15_000].choose(self.rng).expect(NOT_EMPTY);
             self.push(at, Action::AbsentDisk { host });
             self.push(at + lasts_ms, Action::GoodDisk { host });
+        }
+    }
+
+    /// Puts one name more often than versions are kept. Each version shares chunks with the one before.
+    fn add_many_versions(&mut self) {
+        let host = self.any_host();
+        let mut at = self.begin_ms;
+        for version in 0..self.rng.random_range(13..20) {
+            at += self.rng.random_range(100..1_000);
+            self.push(
+                at,
+                Action::File {
+                    host,
+                    name: 0,
+                    op: FileOp::Put { content: version / 2, ttl_ms: None, pause_ms: 0 },
+                },
+            );
         }
     }
 

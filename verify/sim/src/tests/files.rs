@@ -24,7 +24,7 @@ fn two_host_plan(steps: impl IntoIterator<Item = (u64, Action)>) -> Plan {
     let steps: Vec<Step> = steps.into_iter().map(|(at_ms, action)| Step { at_ms, action }).collect();
     let heal_ms = steps.last().map_or(0, |step| step.at_ms) + 3_000;
     let network = NetworkPlan::default();
-    let files = Some(FilePlan { owners: 2, chunks_max: None });
+    let files = Some(FilePlan { owners: 2, chunks_max: None, older_host: None });
     Plan { hosts: 2, heal_ms, network, files, steps, ..fault_free_plan(1, 0.0) }
 }
 

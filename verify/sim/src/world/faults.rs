@@ -166,7 +166,7 @@ impl World {
             ..chinwag_gossip::Config::default()
         };
         let mut dht = chinwag_dht::Config::default();
-        if let Some(FilePlan { owners, chunks_max }) = self.plan.files {
+        if let Some(FilePlan { owners, chunks_max, .. }) = self.plan.files {
             dht.owners = owners;
             if let Some(chunks) = chunks_max {
                 dht.limits.blob_bytes_max = chunks * super::files::CHUNK_BYTES;

@@ -46,6 +46,8 @@ pub(crate) struct FileTransfer {
     pause: Duration,
     /// Whether the chunks are read from the DHT.
     is_undo: bool,
+    /// Whether the name was put before.
+    is_repeat: bool,
     /// The request that is open, or is sent next.
     step: TransferStep,
 }
@@ -135,6 +137,8 @@ impl World {
         is_undo: bool,
     ) {
         let number = self.next_request();
+        let is_repeat =
+            self.node(host).is_some_and(|node| files::was_put_before(node.gossip().replica(), &name));
         let ops = Upload::begin(&name, number);
         let key = ops[0].key().clone();
         let chunks: Vec<Id> =
@@ -144,7 +148,7 @@ impl World {
         self.count("uploads");
         let pause = Duration::from_millis(pause_ms);
         let step = TransferStep::Begin;
-        let transfer = FileTransfer { key, name, content, ttl_ms, pause, is_undo, step };
+        let transfer = FileTransfer { key, name, content, ttl_ms, pause, is_undo, is_repeat, step };
         self.machines[host.index()].open.insert(number, OpenRequest::File(Box::new(transfer)));
         self.write_locally(host, number, ops);
     }
@@ -165,7 +169,12 @@ impl World {
                 self.submit_dht_op(host, number, get, CHUNK_TIMEOUT);
             }
             TransferStep::Store(upload, _, bytes) => {
-                let put = RecordOp::PutChunk { bytes, pin: upload.pin(), quorum: None };
+                let put = RecordOp::PutChunk {
+                    bytes,
+                    pin: upload.pin(),
+                    may_be_stored: transfer.is_repeat,
+                    quorum: None,
+                };
                 self.submit_dht_op(host, number, put, CHUNK_TIMEOUT);
             }
             TransferStep::Finish(upload) => {
@@ -182,6 +191,10 @@ impl World {
                     self.observe(Fact::FileEnds { version: transfer.key, after: Duration::from_millis(ms) });
                 }
                 self.write_locally(host, number, ops);
+            }
+            // The daemon chooses by the cause of the failure.
+            TransferStep::Abort(upload) if number.is_multiple_of(2) => {
+                self.write_locally(host, number, upload.interrupt())
             }
             TransferStep::Abort(upload) => self.write_locally(host, number, upload.abort()),
         }
@@ -241,8 +254,18 @@ impl World {
     /// name, nor a running upload, whatever the operations say.
     fn report_removals(&mut self, name: &FileName, ops: &[Op], is_purge: bool) {
         let may_lack_room = self.plan.files.is_some_and(|files| files.chunks_max.is_some());
-        let after = Duration::from_millis(if is_purge || may_lack_room { 0 } else { REMOVED_FILE_TTL_MS });
-        for key in ops.iter().map(Op::key) {
+        for op in ops {
+            let key = op.key();
+            // A put deletes the oldest of the versions that were replaced before.
+            let is_surplus = matches!(op.bare(), Op::Delete { .. });
+            if is_surplus && !is_purge {
+                self.count("versions_pruned");
+            }
+            let after = Duration::from_millis(if is_purge || is_surplus || may_lack_room {
+                0
+            } else {
+                REMOVED_FILE_TTL_MS
+            });
             if self.files.get(key).is_some_and(|version| version.name == *name)
                 && self.naming_write(key).is_some()
             {

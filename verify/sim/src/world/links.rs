@@ -157,6 +157,9 @@ impl World {
         }
         self.count("connections");
         let connection = self.network.open([from, to], [processes.0, processes.1]);
+        let is_older =
+            self.plan.files.and_then(|files| files.older_host).is_some_and(|host| host == from || host == to);
+        let version = if is_older { chinwag_base::PROTOCOL_0_1 } else { chinwag_base::PROTOCOL_VERSION };
         let mut inputs = Vec::new();
         for (end, host, peer, peer_process) in [(0, from, to, processes.1), (1, to, from, processes.0)] {
             let link = Link { connection, end, peer_process };
@@ -167,7 +170,7 @@ impl World {
                 inputs.push((host, Input::Disconnected { peer, reason: DisconnectCause::Local }));
                 self.forget_connection(before.connection);
             }
-            inputs.push((host, Input::Connected { peer, grant, version: chinwag_base::PROTOCOL_VERSION }));
+            inputs.push((host, Input::Connected { peer, grant, version }));
         }
         for (host, input) in inputs {
             self.feed(host, input);

@@ -129,7 +129,9 @@ impl World {
         let versions: Vec<Key> = if is_a_year_later && all_run {
             [self.listed_versions(node), self.uploads_kept(node)].concat()
         } else {
-            replica.stored_registers(ReservedPrefix::Files.as_str()).map(|(key, _)| key.clone()).collect()
+            // An interrupted put has the key of its upload with one more slash.
+            let keys = replica.stored_registers(ReservedPrefix::Files.as_str()).map(|(key, _)| key.as_str());
+            keys.filter_map(|key| key.replace("//", "/").parse().ok()).collect()
         };
         let needed: BTreeSet<&Id> = versions
             .iter()

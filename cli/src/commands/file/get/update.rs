@@ -1,0 +1,118 @@
+//! `chinwag file get --update`.
+
+use crate::destination::write_failure;
+use crate::folder::Update;
+use crate::render::output::{Output, Tone};
+use crate::render::text;
+use chinwag_api::file::CHUNK_TIMEOUT_MS;
+use chinwag_api::{BlobHash, Client, Failure, FileUpdate};
+use chinwag_base::key::printable;
+use chinwag_base::{Blob, FileAttributes};
+use futures::{StreamExt as _, stream};
+use indicatif::ProgressBar;
+use std::io;
+use std::path::Path;
+
+/// Chunks that are fetched at a time. On a slow link, more would make the last one time out.
+const CONCURRENT_CHUNKS: usize = 4;
+
+#[derive(Debug, Clone, Copy, clap::Args)]
+pub(super) struct UpdateArgs {
+    /// Change a copy that exists, and fetch only what differs
+    ///
+    /// Files that the folder lacks stay. Each replaced file is moved to the hidden folder .NAME.replaced, and
+    /// deleted after a week unless it may be a local edit. --output is then a directory that gets NAME, or a
+    /// path that ends with NAME.
+    #[arg(long, conflicts_with = "raw")]
+    update: bool,
+    /// With --update, move the files that the folder lacks to the hidden folder too
+    #[arg(long, requires = "update")]
+    delete: bool,
+    /// With --update, list the changes without making them
+    #[arg(long, requires = "update")]
+    dry_run: bool,
+}
+
+/// The stored file of an update.
+pub(super) struct Source<'a> {
+    pub(super) name: &'a str,
+    pub(super) hash: BlobHash,
+    pub(super) attributes: FileAttributes,
+    pub(super) timeout_ms: Option<u64>,
+}
+
+impl UpdateArgs {
+    pub(super) fn is_update(self) -> bool {
+        self.update
+    }
+
+    /// Updates `path`. Returns the file's length, and the changes.
+    pub(super) async fn run(
+        self,
+        client: &Client,
+        source: Source<'_>,
+        path: &Path,
+        bar: &ProgressBar,
+    ) -> Result<(u64, FileUpdate), Failure> {
+        let Source { name, hash, attributes, timeout_ms } = source;
+        let timeout_ms = timeout_ms.or(Some(CHUNK_TIMEOUT_MS));
+        let failed = |error: io::Error| write_failure(path, &error);
+        let unavailable = |mut failure: Failure| {
+            failure.message = format!("{name} is unavailable: {}", failure.message);
+            failure
+        };
+        let (cuts, chunks) = client.file_chunks(hash, timeout_ms).await.map_err(unavailable)?;
+        let len = chunks.iter().map(|chunk| chunk.len).sum();
+        let update = Update::begin(path, name, attributes, cuts, chunks).map_err(failed)?;
+        let missing = update.missing_chunks();
+        let fetched_bytes = missing.iter().map(|chunk| chunk.len).sum();
+        bar.set_length(fetched_bytes);
+        let fetches = missing.iter().map(|chunk| client.dht_blob(chunk.hash, timeout_ms));
+        let mut fetches = stream::iter(fetches).buffer_unordered(CONCURRENT_CHUNKS);
+        while let Some(chunk) = fetches.next().await {
+            let chunk = Blob::new(chunk.map_err(unavailable)?);
+            update.add_chunk(&chunk).map_err(failed)?;
+            bar.inc(chunk.len() as u64);
+        }
+        let changes = update.finish(self.delete, self.dry_run).await.map_err(failed)?;
+        Ok((len, FileUpdate { fetched_bytes, ..changes }))
+    }
+
+    /// Prints the changes. `describe` makes the main line from their numbers.
+    pub(super) fn print(
+        self,
+        out: &mut Output,
+        changes: &FileUpdate,
+        describe: impl Fn(&str) -> String,
+    ) -> io::Result<()> {
+        let kinds =
+            [("added", &changes.added), ("replaced", &changes.replaced), ("removed", &changes.removed)];
+        let mut counts = Vec::new();
+        for (kind, paths) in kinds.into_iter().filter(|(_, paths)| !paths.is_empty()) {
+            for path in paths.iter().filter(|_| self.dry_run) {
+                out.line(&format!("{kind:<8}  {}", printable(path)))?;
+            }
+            let would = if self.dry_run { "would be " } else { "" };
+            counts.push(format!("{} {would}{kind}", text::thousands(paths.len() as u64)));
+        }
+        out.note(&describe(&if counts.is_empty() { "up to date".to_owned() } else { counts.join(", ") }))?;
+        match changes.extra.len() as u64 {
+            0 => {}
+            1 => out.note("1 file here is not in it; --delete removes it")?,
+            count => out
+                .note(&format!("{} here are not in it; --delete removes them", text::count(count, "file")))?,
+        }
+        let moved_to = changes.moved_to.as_deref().map(printable);
+        let sign = out.paint_message(Tone::Warning, "!");
+        for path in &changes.edited {
+            let kept = moved_to.as_ref().map(|dir| format!("; it is kept in {dir}")).unwrap_or_default();
+            out.note(&format!("{sign} {} may have a local edit{kept}", printable(path)))?;
+        }
+        let kind = if changes.removed.is_empty() { "replaced" } else { "old" };
+        match (moved_to, changes.replaced.len() + changes.removed.len() - changes.edited.len()) {
+            (None, _) | (_, 0) => Ok(()),
+            (Some(dir), 1) => out.note(&format!("The {kind} file is in {dir} for a week")),
+            (Some(dir), _) => out.note(&format!("The {kind} files are in {dir} for a week")),
+        }
+    }
+}

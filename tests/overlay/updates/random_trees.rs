@@ -1,0 +1,135 @@
+//! Updates from one random tree to another, killed at each system call that changes a directory or a mode.
+//!
+//! The trees share a few names, some of which differ only in case, so that files, folders and links take each
+//! other's place. The local tree also has edits, and links that lead outside. `CHINWAG_SEED=N` is the first
+//! seed, and `CHINWAG_TRIALS=N` their number.
+
+use crate::damage::number_in;
+use crate::faults::rng::Rng;
+use crate::support::settings::has_programs;
+use crate::support::{TestEnv, run_to_exit};
+use std::collections::{BTreeMap, BTreeSet};
+use std::fs::{self, Permissions};
+use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _, symlink};
+use std::path::{Path, PathBuf};
+
+const NAMES: [&str; 3] = ["a", "A", "b"];
+/// Regular expressions for the system calls. strace counts each one separately.
+const STEPS: [&str; 5] = ["/^rename", "/^link", "/^mkdir", "/^unlink", "/^fchmod"];
+
+/// Creates a random tree. `outside` is the target of some of its links.
+fn grow(dir: &Path, depth: u32, outside: Option<&Path>, rng: &mut Rng) {
+    fs::create_dir(dir).unwrap();
+    for name in NAMES {
+        let path = dir.join(name);
+        match (rng.number_below(7), outside) {
+            (0, _) => {}
+            (1, Some(outside)) => symlink(outside, path).unwrap(),
+            (1 | 2, _) => symlink(NAMES[rng.number_below(3) as usize], path).unwrap(),
+            (3 | 4, _) if depth < 2 => grow(&path, depth + 1, outside, rng),
+            // Half of the files are the same in each tree.
+            _ => {
+                fs::write(&path, (rng.number_below(2) * rng.number_below(1 << 60)).to_string()).unwrap();
+                fs::set_permissions(
+                    path,
+                    Permissions::from_mode([0o644, 0o755][rng.number_below(2) as usize]),
+                )
+                .unwrap();
+            }
+        }
+    }
+    fs::set_permissions(dir, Permissions::from_mode([0o755, 0o555, 0o700][rng.number_below(3) as usize]))
+        .unwrap();
+}
+
+/// The mode, and the content or the target, of everything at and below `root`.
+fn describe(root: &Path) -> BTreeMap<PathBuf, (u32, Option<String>)> {
+    let mut found = BTreeMap::new();
+    let mut waiting = vec![root.to_owned()];
+    while let Some(path) = waiting.pop() {
+        let about = path.symlink_metadata().unwrap();
+        if about.is_dir() {
+            waiting.extend(path.read_dir().unwrap().map(|entry| entry.unwrap().path()));
+        }
+        let target = fs::read_link(&path).map(|target| format!("-> {}", target.display()));
+        let content = target.or_else(|_| fs::read_to_string(&path)).ok();
+        found.insert(path.strip_prefix(root).unwrap().to_owned(), (about.mode(), content));
+    }
+    found
+}
+
+fn contents(root: &Path) -> BTreeSet<String> {
+    describe(root).into_values().filter_map(|(_, content)| content).collect()
+}
+
+/// Updates the local tree of `seed`, at first with a kill at the `count`th call of a `step`.
+/// Returns whether that call was reached.
+async fn check_update(env: &TestEnv, seed: u64, kill: Option<(&str, u32)>) -> bool {
+    let [stored, out, outside] = ["tree", "out", "outside"].map(|name| env.path().join(name));
+    let _ = chinwag_os::fs::remove_tree(&out);
+    fs::create_dir(&out).unwrap();
+    grow(&out.join("tree"), 0, Some(&outside), &mut Rng::new(!seed));
+    let before = contents(&out);
+    let outside_before = describe(&outside);
+    let update = "file get tree -o out --update --delete";
+    let mut is_killed = false;
+    if let Some((step, count)) = kill {
+        let mut strace = env.command("strace");
+        strace.args([
+            "-fo",
+            "/dev/null",
+            "-e",
+            &format!("trace={step}"),
+            "-e",
+            &format!("inject={step}:signal=KILL:when={count}"),
+        ]);
+        strace.arg("chinwag").args(update.split(' '));
+        let output = run_to_exit(strace).await;
+        is_killed = output.code != 0;
+        assert!(!is_killed || output.err.is_empty(), "seed {seed}, {kill:?}: {output:?}");
+        assert!(contents(&out).is_superset(&before), "seed {seed}, {kill:?}: the kill has lost a file");
+    }
+    env.run(update).await.exits(0);
+    assert_eq!(describe(&out.join("tree")), describe(&stored), "seed {seed}, {kill:?}");
+    assert_eq!(describe(&outside), outside_before, "seed {seed}, {kill:?}");
+    assert!(contents(&out).is_superset(&before), "seed {seed}, {kill:?}: a file is lost");
+    assert_eq!(crate::folders::entries(&out), [".tree.replaced", "tree"]);
+    is_killed
+}
+
+async fn check_seeds(count: u64, steps: &[&str]) {
+    let env = TestEnv::new();
+    let [_ada] = env.overlay(["ada"]).await;
+    let [stored, out, outside] = ["tree", "out", "outside"].map(|name| env.path().join(name));
+    grow(&outside, 0, None, &mut Rng::new(0));
+    let mut kills = 0;
+    for seed in (number_in("CHINWAG_SEED", 1)..).take(number_in("CHINWAG_TRIALS", count) as usize) {
+        let _ = chinwag_os::fs::remove_tree(&stored);
+        grow(&stored, 0, None, &mut Rng::new(seed));
+        env.run("file put tree").await.exits(0);
+        check_update(&env, seed, None).await;
+        for step in steps {
+            let mut count = 1;
+            while check_update(&env, seed, Some((step, count))).await {
+                count += 1;
+                kills += 1;
+            }
+        }
+    }
+    eprintln!("{kills} updates were killed");
+    assert_eq!(kills > 0, !steps.is_empty());
+    [stored, out, outside].iter().for_each(|dir| chinwag_os::fs::remove_tree(dir).unwrap());
+}
+
+#[tokio::test]
+async fn an_update_makes_any_tree_equal_and_loses_no_file() {
+    check_seeds(10, &[]).await;
+}
+
+#[tokio::test]
+#[ignore = "slow"]
+async fn a_repeated_update_finishes_one_that_was_killed_at_any_step() {
+    if has_programs(&["strace"]) {
+        check_seeds(4, &STEPS).await;
+    }
+}
