@@ -179,7 +179,7 @@ fn write_random_file(path: &Path, mib: u32) -> Result<()> {
     Ok(file.sync_all()?)
 }
 
-fn write_random_folder(path: &Path, files: u32) -> Result<()> {
+pub fn write_random_folder(path: &Path, files: u32) -> Result<()> {
     let mut random = ChaCha8Rng::seed_from_u64(1);
     let mut content = vec![0; SMALL_FILE_BYTES];
     for n in 0..files {

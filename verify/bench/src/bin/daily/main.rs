@@ -6,6 +6,7 @@
 //! ```
 
 mod agents;
+mod change;
 mod chinwag;
 mod cluster;
 mod etcd;
@@ -97,6 +98,7 @@ enum Task {
     Recover(recover::RecoverArgs),
     File(file::FileArgs),
     Folder(file::FolderArgs),
+    Change(change::ChangeArgs),
 }
 
 #[derive(Debug, clap::Args)]
@@ -170,6 +172,7 @@ async fn run() -> Result<ExitCode> {
         Task::Recover(task) => task.run(&setup).await?,
         Task::File(task) => task.run(&setup).await?,
         Task::Folder(task) => task.run(&setup).await?,
+        Task::Change(task) => task.run(&setup).await?,
     };
     json["machine"] = json!(machine);
     report::print(args.json, &json, &format!("{text}\n{}\n", machine.line()))

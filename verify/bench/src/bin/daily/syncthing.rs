@@ -70,7 +70,7 @@ impl Syncthing {
     pub async fn share(&self, path: &Path) -> Result<PathBuf> {
         let [original, copy] = [0, 1].map(|member| self.shared_path(member));
         fs::hard_link(path, original)?;
-        self.apis[0].post("/rest/db/scan?folder=f", Vec::new()).await?;
+        self.scan().await?;
         until("Syncthing has copied the file", async || Ok(copy.exists())).await?;
         Ok(copy)
     }
@@ -79,7 +79,7 @@ impl Syncthing {
     /// [`Syncthing::shared_path`].
     pub async fn share_folder(&self, path: &Path, files: u32) -> Result<PathBuf> {
         fs::rename(path, self.shared_path(0))?;
-        self.apis[0].post("/rest/db/scan?folder=f", Vec::new()).await?;
+        self.scan().await?;
         until("Syncthing has copied the folder", async || {
             // Syncthing counts in its database for each request, which slows it down.
             tokio::time::sleep(STATUS_INTERVAL).await;
@@ -88,6 +88,11 @@ impl Syncthing {
         })
         .await?;
         Ok(self.shared_path(1))
+    }
+
+    /// Makes the first member look for changes.
+    pub async fn scan(&self) -> Result<()> {
+        self.apis[0].post("/rest/db/scan?folder=f", Vec::new()).await.map(drop)
     }
 
     pub fn shared_path(&self, member: usize) -> PathBuf {

@@ -1,0 +1,115 @@
+//! The bytes that cross the network when one byte of a folder has changed.
+//!
+//! They are counted on the loopback interface, with all headers, so no other program may use it meanwhile.
+
+use crate::chinwag::Chinwag;
+use crate::cluster::{Cluster, until};
+use crate::file::write_random_folder;
+use crate::syncthing::Syncthing;
+use crate::{Figures, Setup, peers};
+use anyhow::{Context as _, Result, ensure};
+use chinwag_bench::report::note;
+use std::fs::{self, File};
+use std::net::TcpStream;
+use std::os::unix::fs::FileExt as _;
+use std::path::Path;
+use std::process::Command;
+use std::time::{Duration, Instant, SystemTime};
+
+/// The time for the traffic that follows a transfer.
+const SETTLE_TIME: Duration = Duration::from_secs(1);
+const CHANGED_FILE: &str = "0/7";
+
+/// Count the bytes after a change of one byte in a folder, compared with rsync and Syncthing
+#[derive(Debug, clap::Args)]
+pub struct ChangeArgs {
+    /// The number of files, of 20 kB each
+    #[arg(long, value_name = "N", default_value_t = 5_000, value_parser = clap::value_parser!(u32).range(10..))]
+    files: u32,
+}
+
+impl ChangeArgs {
+    pub async fn run(self, setup: &Setup) -> Result<Figures> {
+        let dir = setup.directory()?;
+        let folder = dir.path().join("folder");
+        write_random_folder(&folder, self.files)?;
+
+        note("chinwag ...");
+        let overlay = Chinwag::start(setup, 2).await?;
+        overlay.update(&folder).await?;
+        let ours = measure(&folder, &overlay.cluster.dir().join("film"), overlay.update(&folder)).await?;
+        drop(overlay);
+
+        note("rsync ...");
+        let (server, url) = start_rsync(setup).await?;
+        let send = async || {
+            let mut command = tokio::process::Command::new("rsync");
+            ensure!(
+                command.args(["-a", "--fsync"]).arg(folder.join("")).arg(&url).status().await?.success(),
+                "rsync has failed"
+            );
+            Ok(())
+        };
+        send().await?;
+        let rsync = measure(&folder, &server.home(0), send()).await?;
+        drop(server);
+
+        note("Syncthing ...");
+        let devices = Syncthing::start(setup, 2).await?;
+        let copy = devices.share_folder(&folder, self.files).await?;
+        let syncthing = measure(&devices.shared_path(0), &copy, devices.scan()).await?;
+
+        let title = format!("bytes after a change of one byte in a folder of {} files", self.files);
+        let rows = [("chinwag", ours), ("rsync", rsync), ("syncthing", syncthing)];
+        Ok(Figures::table("change", &title, ["kilobytes", "seconds"], &rows))
+    }
+}
+
+/// Changes a byte in `folder`, runs `send`, and waits for the change in `copy`.
+/// Returns kilobytes and seconds.
+async fn measure(folder: &Path, copy: &Path, send: impl Future<Output = Result<()>>) -> Result<[f64; 2]> {
+    tokio::time::sleep(SETTLE_TIME).await;
+    let path = folder.join(CHANGED_FILE);
+    let file = File::options().write(true).open(&path)?;
+    file.write_all_at(&[!fs::read(&path)?[0]], 0)?;
+    file.set_modified(SystemTime::now())?;
+    let before = loopback_bytes()?;
+    let begun = Instant::now();
+    send.await?;
+    until("the change has arrived", async || {
+        Ok(fs::read(copy.join(CHANGED_FILE)).ok() == Some(fs::read(&path)?))
+    })
+    .await?;
+    let seconds = begun.elapsed().as_secs_f64();
+    tokio::time::sleep(SETTLE_TIME).await;
+    Ok([(loopback_bytes()? - before) as f64 / 1_000.0, seconds])
+}
+
+fn loopback_bytes() -> Result<u64> {
+    let devices = fs::read_to_string("/proc/net/dev")?;
+    let counters =
+        devices.lines().find_map(|line| line.trim().strip_prefix("lo:")).context("no loopback interface")?;
+    Ok(counters.split_whitespace().next().unwrap_or_default().parse()?)
+}
+
+/// Starts an rsync daemon that writes to the home of the cluster's member, and returns its URL.
+async fn start_rsync(setup: &Setup) -> Result<(Cluster, String)> {
+    let mut server = Cluster::new(setup.directory()?);
+    let [addresses] = peers::free_addresses(1)?;
+    let address = addresses[0];
+    fs::create_dir(server.home(0))?;
+    let config = server.dir().join("rsyncd.conf");
+    // As root, the daemon would otherwise act as `nobody`.
+    let user = if rustix::process::geteuid().is_root() { "uid = 0\ngid = 0\n" } else { "" };
+    fs::write(
+        &config,
+        format!("use chroot = no\n{user}[f]\npath = {}\nread only = no\n", server.home(0).display()),
+    )?;
+    let mut command = Command::new("rsync");
+    command.args(["--daemon", "--no-detach", "--address=127.0.0.1", &format!("--port={}", address.port())]);
+    command.arg(format!("--config={}", config.display()));
+    server.spawn(command)?;
+    until("rsync listens", async || server.check_running().map(|()| TcpStream::connect(address).is_ok()))
+        .await?;
+    Ok((server, format!("rsync://{address}/f/")))
+}
