@@ -13,7 +13,7 @@ const FLAGS: [&str; 4] = ["--listen", "127.0.0.1:0", "--http", "0"];
 
 /// A client that sends the same headers with each request.
 #[derive(Clone)]
-struct HttpClient {
+pub(crate) struct HttpClient {
     address: SocketAddr,
     headers: String,
 }
@@ -31,7 +31,7 @@ impl HttpClient {
         HttpClient { address: ([127, 0, 0, 1], port).into(), headers: "Host: localhost\r\n".into() }
     }
 
-    async fn with_write_token(env: &TestEnv, daemon: &Daemon) -> Self {
+    pub(crate) async fn with_write_token(env: &TestEnv, daemon: &Daemon) -> Self {
         let token = token(env, daemon, "--write").await;
         Self::without_token(daemon).await.with_header(&format!("X-Consul-Token: {token}"))
     }
@@ -58,6 +58,10 @@ impl HttpClient {
 
     async fn get(&self, target: &str) -> Response {
         self.send(&format!("GET {target}"), "").await
+    }
+
+    pub(crate) async fn status(&self, target: &str) -> u16 {
+        self.get(target).await.status
     }
 
     async fn put(&self, target: &str, body: &str) {

@@ -1,5 +1,6 @@
 //! What a user sees of a damaged or absent disk: refused reads, repairs, and the commands that end a wait.
 
+use crate::consul::HttpClient;
 use crate::dht::random_bytes;
 use crate::full_disk::Disk;
 use crate::support::{Daemon, TestEnv, ensure, eventually, register, set, wait_converged};
@@ -144,6 +145,7 @@ async fn a_damaged_cell_makes_only_its_key_inconclusive_also_in_consuls_api() {
     let [mut ada] = env.overlay(["ada"]).await;
     run_all(&env, "ada", &["set cfg/lost easy-to-find", "set cfg/kept v", "set other v", "data compact"])
         .await;
+    env.run("config set http 0").await.exits(0);
     shut_down(&mut ada).await;
     flip(&ada.data.join("store.redb"), b"easy-to-find", 0);
     ada.restart().await;
@@ -153,14 +155,9 @@ async fn a_damaged_cell_makes_only_its_key_inconclusive_also_in_consuls_api() {
     for line in ["get cfg/lost", "keys cfg/"] {
         env.run(&format!("-n ada {line}")).await.exits(7);
     }
-    for (path, status) in [("cfg/lost", "503"), ("cfg/?recurse", "503"), ("cfg/kept", "200"), ("none", "404")]
-    {
-        use std::io::{Read as _, Write as _};
-        let mut socket = std::os::unix::net::UnixStream::connect(env.runtime().join("ada.sock")).unwrap();
-        write!(socket, "GET /v1/kv/{path} HTTP/1.1\r\nHost: localhost\r\n\r\n").unwrap();
-        let mut line = [0; 12];
-        socket.read_exact(&mut line).unwrap();
-        assert!(line.ends_with(status.as_bytes()), "{path}: {}", String::from_utf8_lossy(&line));
+    let consul = HttpClient::with_write_token(&env, &ada).await;
+    for (path, status) in [("cfg/lost", 503), ("cfg/?recurse", 503), ("cfg/kept", 200), ("none", 404)] {
+        assert_eq!(consul.status(&format!("/v1/kv/{path}")).await, status, "{path}");
     }
     env.run("data accept-loss").await.exits(0);
     ada.kill_9();
