@@ -1,7 +1,7 @@
 //! Makes a local folder or file equal to a stored one, and fetches only the chunks that it lacks.
 //!
 //! 1. [`Archive`] cuts the local copy as a put would, and fetches the other chunks.
-//! 2. The entries are compared with the local ones, and created in the [`Hidden`] folder, the unchanged files
+//! 2. The entries are compared with the local ones, and created in the [`HiddenFolder`], the unchanged files
 //!    as empty ones. The file system then shows which names it takes for one, and which local names the
 //!    archive lacks.
 //! 3. Each changed entry is renamed into the [`Target`], after the old one has a name in the hidden folder.
@@ -21,24 +21,24 @@ use chinwag_api::file::cut::Cuts;
 use chinwag_api::file::manifest::Child;
 use chinwag_base::{Blob, BlobHash, FileAttributes};
 use chinwag_os::fs::{self as os, copy_access, set_attributes};
-use hidden::{Hidden, Written};
+use hidden::{HiddenFolder, Written};
 use std::collections::BTreeSet;
 use std::fs::File;
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 use std::time::UNIX_EPOCH;
-use target::{Node, Target};
+use target::{LocalEntry, Target};
 
 /// Records that a get has created the folder at `path` with these entries, for a later update.
 pub(crate) fn remember(path: &Path, entries: Vec<Entry>) -> io::Result<()> {
-    Hidden::open(path)?.save_written(Written::new(entries, Vec::new()))
+    HiddenFolder::open(path)?.save_written(Written::new(entries, Vec::new()))
 }
 
 /// One update of the file or folder at a path.
 pub(crate) struct Update {
     attributes: FileAttributes,
     target: Target,
-    hidden: Hidden,
+    hidden: HiddenFolder,
     written: Written,
     archive: Archive,
 }
@@ -81,7 +81,7 @@ impl Update {
             ));
         }
         let target = Target::open(&path)?;
-        let hidden = Hidden::open(&path)?;
+        let hidden = HiddenFolder::open(&path)?;
         let written = hidden.written();
         let mut archive = Archive::new(chunks, Target::open(&path)?, hidden.work_dir()?);
         match about {
@@ -161,12 +161,14 @@ impl Update {
         let mut plan = Plan::default();
         for (index, entry) in entries.iter().enumerate() {
             match self.target.node(&entry.path)? {
-                Node::Dir if entry.content == Content::Dir => continue,
-                Node::Leaf(hash @ Some(_)) if hash == entry.hash => continue,
-                Node::Absent
+                LocalEntry::Dir if entry.content == Content::Dir => continue,
+                LocalEntry::Leaf(hash @ Some(_)) if hash == entry.hash => continue,
+                LocalEntry::Absent
                     if entries.get(index + 1).is_some_and(|next| next.path.starts_with(&entry.path)) => {}
-                Node::Absent => plan.added.push(entry.path.clone()),
-                Node::Dir | Node::Leaf(_) => plan.replaced.extend(self.target.leaves(&entry.path)),
+                LocalEntry::Absent => plan.added.push(entry.path.clone()),
+                LocalEntry::Dir | LocalEntry::Leaf(_) => {
+                    plan.replaced.extend(self.target.leaves(&entry.path))
+                }
             }
             plan.changed.insert(entry.path.clone());
         }
@@ -202,9 +204,9 @@ impl Update {
         let mut edited = Vec::new();
         for path in paths {
             match self.target.node(path)? {
-                Node::Leaf(Some(hash)) if written.contains(&hash) => drop(known.insert(hash)),
-                Node::Leaf(_) => edited.push(path.clone()),
-                Node::Dir | Node::Absent => {}
+                LocalEntry::Leaf(Some(hash)) if written.contains(&hash) => drop(known.insert(hash)),
+                LocalEntry::Leaf(_) => edited.push(path.clone()),
+                LocalEntry::Dir | LocalEntry::Absent => {}
             }
         }
         Ok((known, edited))

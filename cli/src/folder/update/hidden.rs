@@ -8,7 +8,7 @@
 //! | `work/` | the fetched chunks and the new files of an unfinished update |
 //! | `lock` | locked by the running update |
 
-use super::target::{Node, Target};
+use super::target::{LocalEntry, Target};
 use crate::folder::{Entry, below};
 use crate::source::at;
 use cap_std::ambient_authority;
@@ -54,7 +54,7 @@ impl Written {
     }
 }
 
-pub(super) struct Hidden {
+pub(super) struct HiddenFolder {
     path: PathBuf,
     dir: Dir,
     lock: File,
@@ -65,7 +65,7 @@ pub(super) struct Hidden {
     moves: Option<String>,
 }
 
-impl Hidden {
+impl HiddenFolder {
     /// Creates and locks the folder beside `target`.
     pub(super) fn open(target: &Path) -> io::Result<Self> {
         // The target's name may have the maximum length already.
@@ -88,7 +88,7 @@ impl Hidden {
             return Err(io::Error::other("another process is updating it"));
         }
         let dir = Dir::open_ambient_dir(&path, ambient_authority())?;
-        Ok(Hidden { path, dir, lock, is_new, expiring: BTreeSet::new(), moves: None })
+        Ok(HiddenFolder { path, dir, lock, is_new, expiring: BTreeSet::new(), moves: None })
     }
 
     pub(super) fn written(&self) -> Written {
@@ -125,12 +125,12 @@ impl Hidden {
         os::sync_batch(&self.lock)
     }
 
-    /// Sets the hashes with which the files of [`Hidden::take`] expire.
+    /// Sets the hashes with which the files of [`HiddenFolder::take`] expire.
     pub(super) fn begin_moves(&mut self, expiring: BTreeSet<BlobHash>) {
         self.expiring = expiring;
     }
 
-    /// The directory with what [`Hidden::take`] has taken.
+    /// The directory with what [`HiddenFolder::take`] has taken.
     pub(super) fn moved_to(&self) -> Option<PathBuf> {
         self.moves.as_ref().map(|moves| self.path.join(moves))
     }
@@ -178,7 +178,7 @@ impl Hidden {
 
     /// Ends a dry run: removes what it has created.
     pub(super) fn abandon(self) -> io::Result<()> {
-        let Hidden { path, dir, lock, is_new, .. } = self;
+        let HiddenFolder { path, dir, lock, is_new, .. } = self;
         // Windows removes nothing that is open.
         drop((dir, lock));
         os::remove_tree(&if is_new { path } else { path.join(WORK) })
@@ -207,15 +207,15 @@ impl Hidden {
 /// empty. A file is hashed again, because a program may have written to it after its move.
 fn remove_known(moved: &Target, path: &Path, hashes: &BTreeSet<BlobHash>) -> io::Result<()> {
     match moved.node(path)? {
-        Node::Leaf(Some(hash)) if hashes.contains(&hash) => {
+        LocalEntry::Leaf(Some(hash)) if hashes.contains(&hash) => {
             let (dir, name) = moved.locate(path)?;
             cap_fs_ext::DirExt::remove_file_or_symlink(&dir, name)
         }
         // A directory that this user may not change stays.
-        Node::Dir if moved.make_writable(path).is_ok() => {
+        LocalEntry::Dir if moved.make_writable(path).is_ok() => {
             moved.children(path)?.iter().try_for_each(|child| remove_known(moved, child, hashes))?;
             moved.locate(path).map(|(dir, name)| drop(dir.remove_dir(name)))
         }
-        Node::Dir | Node::Leaf(_) | Node::Absent => Ok(()),
+        LocalEntry::Dir | LocalEntry::Leaf(_) | LocalEntry::Absent => Ok(()),
     }
 }

@@ -19,7 +19,7 @@ use std::path::{Path, PathBuf};
 
 /// What is at a path.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) enum Node {
+pub(super) enum LocalEntry {
     Absent,
     Dir,
     /// A file or a link with its hash. It is `None` for another type, and for a file that may not be read.
@@ -71,20 +71,26 @@ impl Target {
         Ok(opened.map_err(self.at(path))?.into_std())
     }
 
-    pub(super) fn node(&self, path: &Path) -> io::Result<Node> {
+    pub(super) fn node(&self, path: &Path) -> io::Result<LocalEntry> {
         let read = || {
             let (dir, name) = self.locate(path)?;
             let about = dir.symlink_metadata(&name)?;
             Ok(if about.is_dir() {
-                Node::Dir
+                LocalEntry::Dir
             } else if about.is_symlink() {
-                Node::Leaf(Some(link_hash(&dir.read_link_contents(&name)?)))
+                LocalEntry::Leaf(Some(link_hash(&dir.read_link_contents(&name)?)))
             } else {
-                Node::Leaf(about.is_file().then(|| self.open_file(path).and_then(file_hash).ok()).flatten())
+                LocalEntry::Leaf(
+                    about.is_file().then(|| self.open_file(path).and_then(file_hash).ok()).flatten(),
+                )
             })
         };
         read().or_else(|error: io::Error| {
-            if error.kind() == ErrorKind::NotFound { Ok(Node::Absent) } else { Err(self.at(path)(error)) }
+            if error.kind() == ErrorKind::NotFound {
+                Ok(LocalEntry::Absent)
+            } else {
+                Err(self.at(path)(error))
+            }
         })
     }
 
