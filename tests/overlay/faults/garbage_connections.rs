@@ -3,6 +3,7 @@
 use super::recorder::Recorder;
 use super::workload::{Load, check_converged};
 use crate::support::history::Answer;
+use crate::support::machine::MachineLock;
 use crate::support::{TIMEOUT, TestEnv, ensure, eventually};
 use crate::unauthenticated::{port, random_bytes, resident_kib};
 use chinwag_base::address::Transport;
@@ -19,7 +20,9 @@ const GROWTH_KIB_MAX: u64 = 200 * 1_024;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn garbage_connections_do_not_disrupt_writes() {
-    let env = TestEnv::new();
+    // The connections take all the processor time that the daemon gets. With a small share of a core, its
+    // acks are late, and its peers rightly suspect it.
+    let env = TestEnv::with_lock(MachineLock::exclusive().into());
     let recorder = Recorder::default();
     (0..3).for_each(|host| recorder.record_start(Host(host)));
     let daemons = env.overlay(["alpha", "beta", "gamma"]).await;
