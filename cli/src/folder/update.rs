@@ -21,7 +21,7 @@ use chinwag_api::file::cut::Cuts;
 use chinwag_api::file::manifest::Child;
 use chinwag_base::{Blob, BlobHash, FileAttributes};
 use chinwag_os::fs::{self as os, copy_access, set_attributes};
-use hidden::{HiddenFolder, Written};
+use hidden::{HiddenFolder, WrittenEntries};
 use std::collections::BTreeSet;
 use std::fs::File;
 use std::io::{self, ErrorKind};
@@ -31,7 +31,7 @@ use target::{LocalEntry, Target};
 
 /// Records that a get has created the folder at `path` with these entries, for a later update.
 pub(crate) fn remember(path: &Path, entries: Vec<Entry>) -> io::Result<()> {
-    HiddenFolder::open(path)?.save_written(Written::new(entries, Vec::new()))
+    HiddenFolder::open(path)?.save_written(WrittenEntries::new(entries, Vec::new()))
 }
 
 /// One update of the file or folder at a path.
@@ -39,13 +39,13 @@ pub(crate) struct Update {
     attributes: FileAttributes,
     target: Target,
     hidden: HiddenFolder,
-    written: Written,
+    written: WrittenEntries,
     archive: Archive,
 }
 
 /// The differences between the target and the archive, by paths in the folder.
 #[derive(Default)]
-struct Plan {
+struct UpdatePlan {
     /// The entries that the target lacks, or has with other content.
     changed: BTreeSet<PathBuf>,
     /// The topmost local paths that the archive lacks.
@@ -140,7 +140,7 @@ impl Update {
         report.moved_to = self.hidden.moved_to().map(|path| path.display().to_string());
         let extra: BTreeSet<&PathBuf> = plan.extra.iter().collect();
         let left = self.written.all().filter(|entry| extra.contains(&entry.path)).cloned().collect();
-        self.hidden.save_written(Written::new(entries, left))?;
+        self.hidden.save_written(WrittenEntries::new(entries, left))?;
         self.hidden.clean()?;
         Ok(report)
     }
@@ -157,8 +157,8 @@ impl Update {
         Ok(vec![Entry { hash: Some(file_hash(&mut self.archive)?), ..entry }])
     }
 
-    fn compare(&self, entries: &[Entry]) -> io::Result<Plan> {
-        let mut plan = Plan::default();
+    fn compare(&self, entries: &[Entry]) -> io::Result<UpdatePlan> {
+        let mut plan = UpdatePlan::default();
         for (index, entry) in entries.iter().enumerate() {
             match self.target.node(&entry.path)? {
                 LocalEntry::Dir if entry.content == Content::Dir => continue,
@@ -175,7 +175,7 @@ impl Update {
         Ok(plan)
     }
 
-    fn find_extra(&self, entries: &[Entry], staged: &Path, plan: &mut Plan) -> io::Result<()> {
+    fn find_extra(&self, entries: &[Entry], staged: &Path, plan: &mut UpdatePlan) -> io::Result<()> {
         for dir in entries
             .iter()
             .filter(|entry| entry.content == Content::Dir && !plan.changed.contains(&entry.path))
@@ -212,7 +212,13 @@ impl Update {
         Ok((known, edited))
     }
 
-    fn apply(&mut self, entries: &[Entry], plan: &Plan, staged: &Path, deletes: bool) -> io::Result<()> {
+    fn apply(
+        &mut self,
+        entries: &[Entry],
+        plan: &UpdatePlan,
+        staged: &Path,
+        deletes: bool,
+    ) -> io::Result<()> {
         let deleted = if deletes { &plan.unknown[..] } else { &[] };
         if !self.attributes.folder
             && let Ok(old) = self.target.open_file(Path::new(""))

@@ -31,7 +31,7 @@ const RECOUNT_INTERVAL: Duration = Duration::from_secs(30);
 const CONCURRENT_COUNTS: usize = 4;
 
 /// A file of which chunks have arrived.
-struct Arrival {
+struct IncomingFile {
     last_chunk: Moment,
     /// `None` until the file has a name.
     file: Option<FileVersion>,
@@ -41,7 +41,7 @@ struct Arrival {
     is_complete: bool,
 }
 
-impl Arrival {
+impl IncomingFile {
     fn needs_count(&self) -> bool {
         let is_outdated = |(reception, at): (Reception, Moment)| {
             reception.bytes >= reception.of_bytes || self.last_chunk > at + RECOUNT_INTERVAL
@@ -67,12 +67,12 @@ impl Arrival {
 }
 
 pub(super) async fn run(state: Arc<State>) {
-    let mut arrivals = BTreeMap::new();
+    let mut incoming_files = BTreeMap::new();
     let mut is_announcing = false;
     loop {
         clock::tick(if is_announcing { ANNOUNCING_INTERVAL } else { INTERVAL }).await;
         let Ok(engine) = state.engine().await else { return };
-        let reception = update(&state, &engine, &mut arrivals).await.unwrap_or_default();
+        let reception = update(&state, &engine, &mut incoming_files).await.unwrap_or_default();
         if std::mem::replace(&mut is_announcing, reception.is_some()) || is_announcing {
             let _ = engine.send(Command::Input(Input::Receiving(reception).into()));
         }
@@ -83,43 +83,43 @@ pub(super) async fn run(state: Arc<State>) {
 async fn update(
     state: &State,
     engine: &Engine,
-    arrivals: &mut BTreeMap<Dot, Arrival>,
+    incoming_files: &mut BTreeMap<Dot, IncomingFile>,
 ) -> Result<Option<Reception>, Failure> {
     let now = clock::now();
-    arrivals.retain(|_, arrival| now.since(arrival.last_chunk) < IDLE_TIMEOUT);
+    incoming_files.retain(|_, incoming| now.since(incoming.last_chunk) < IDLE_TIMEOUT);
     for (pin, bytes) in engine.take_received_chunks() {
-        let arrival = arrivals.entry(pin).or_insert(Arrival {
+        let incoming = incoming_files.entry(pin).or_insert(IncomingFile {
             last_chunk: now,
             file: None,
             counted: None,
             is_complete: false,
         });
-        arrival.last_chunk = now;
-        arrival.counted.iter_mut().for_each(|(reception, _)| reception.bytes += bytes);
+        incoming.last_chunk = now;
+        incoming.counted.iter_mut().for_each(|(reception, _)| reception.bytes += bytes);
     }
     // The chunks of an abandoned upload never get a name.
-    if arrivals.len() > LOG_PENDING_MAX {
-        arrivals.retain(|_, arrival| !arrival.is_complete);
+    if incoming_files.len() > LOG_PENDING_MAX {
+        incoming_files.retain(|_, incoming| !incoming.is_complete);
     }
-    while arrivals.len() > LOG_PENDING_MAX {
-        arrivals.pop_first();
+    while incoming_files.len() > LOG_PENDING_MAX {
+        incoming_files.pop_first();
     }
-    if arrivals.values().all(|arrival| arrival.is_complete) {
+    if incoming_files.values().all(|incoming| incoming.is_complete) {
         return Ok(None);
     }
-    if arrivals.values().any(|arrival| arrival.file.is_none()) {
+    if incoming_files.values().any(|incoming| incoming.file.is_none()) {
         for file in engine.query(|node, _, _| files::list(node.gossip().replica())).await? {
-            arrivals.entry(file.pin).and_modify(|arrival| arrival.file = Some(file));
+            incoming_files.entry(file.pin).and_modify(|incoming| incoming.file = Some(file));
         }
     }
-    let due = arrivals.values_mut().filter(|arrival| arrival.needs_count());
-    let counts: Vec<_> = due.map(|arrival| arrival.count(state)).collect();
+    let due = incoming_files.values_mut().filter(|incoming| incoming.needs_count());
+    let counts: Vec<_> = due.map(|incoming| incoming.count(state)).collect();
     stream::iter(counts).buffer_unordered(CONCURRENT_COUNTS).count().await;
     // Nothing is on its way to a full member.
     let is_full =
         |node: &Node, _: &_, _| node.dht().full_members().any(|member| member == node.membership().me());
     let is_full = engine.query(is_full).await?;
-    let receptions = arrivals.values().filter(|arrival| !arrival.is_complete && !is_full);
-    let receptions = receptions.filter_map(|arrival| Some(arrival.counted?.0));
+    let receptions = incoming_files.values().filter(|incoming| !incoming.is_complete && !is_full);
+    let receptions = receptions.filter_map(|incoming| Some(incoming.counted?.0));
     Ok(receptions.max_by_key(|reception| reception.of_bytes - reception.bytes))
 }

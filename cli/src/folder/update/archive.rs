@@ -52,7 +52,7 @@ impl Archive {
 
     /// Finds the chunks of the target, which is a file of `len` bytes.
     pub(super) fn index_file(&mut self, len: u64) {
-        self.local.parts.insert(0, Part::File { path: PathBuf::new(), len });
+        self.local.parts.insert(0, ArchivePart::File { path: PathBuf::new(), len });
         self.index(len, Cuts::Fixed);
     }
 
@@ -62,9 +62,11 @@ impl Archive {
         for entry in entries {
             let headers = headers(name, entry)?;
             let start = offset + headers.len() as u64;
-            self.local.parts.insert(offset, Part::Headers(headers));
+            self.local.parts.insert(offset, ArchivePart::Headers(headers));
             if entry.len() > 0 {
-                self.local.parts.insert(start, Part::File { path: entry.path.clone(), len: entry.len() });
+                self.local
+                    .parts
+                    .insert(start, ArchivePart::File { path: entry.path.clone(), len: entry.len() });
             }
             offset = start + entry.len().next_multiple_of(BLOCK_BYTES);
         }
@@ -142,10 +144,10 @@ impl Seek for Archive {
 struct LocalArchive {
     target: Target,
     /// The parts by their offset. The bytes between them are zeros.
-    parts: BTreeMap<u64, Part>,
+    parts: BTreeMap<u64, ArchivePart>,
 }
 
-enum Part {
+enum ArchivePart {
     Headers(Vec<u8>),
     File { path: PathBuf, len: u64 },
 }
@@ -159,10 +161,10 @@ impl LocalArchive {
             let skip = range.start.saturating_sub(offset);
             let room = &mut bytes[offset.saturating_sub(range.start) as usize..];
             let _ = match part {
-                Part::Headers(headers) => {
+                ArchivePart::Headers(headers) => {
                     headers.get(skip as usize..).unwrap_or_default().read(room).map(drop)
                 }
-                Part::File { path, len } => self.target.open_file(path).and_then(|mut file| {
+                ArchivePart::File { path, len } => self.target.open_file(path).and_then(|mut file| {
                     let count = len.saturating_sub(skip).min(room.len() as u64);
                     file.seek(SeekFrom::Start(skip))?;
                     file.read_exact(&mut room[..count as usize])

@@ -31,18 +31,18 @@ const HASHES: &str = "hashes";
 
 /// The entries that gets have written. Without this list an update fetches more, and keeps more.
 #[derive(Default, Serialize, Deserialize)]
-pub(super) struct Written {
+pub(super) struct WrittenEntries {
     /// The entries of the last archive, in its order.
     entries: Vec<Entry>,
     /// The entries of earlier archives that are still in the target.
     earlier: Vec<Entry>,
 }
 
-impl Written {
+impl WrittenEntries {
     pub(super) fn new(mut entries: Vec<Entry>, earlier: Vec<Entry>) -> Self {
         // JSON can't hold a name that isn't Unicode.
         entries.retain(|entry| serde_json::to_writer(io::sink(), entry).is_ok());
-        Written { entries, earlier }
+        WrittenEntries { entries, earlier }
     }
 
     pub(super) fn entries(&self) -> &[Entry] {
@@ -91,14 +91,14 @@ impl HiddenFolder {
         Ok(HiddenFolder { path, dir, lock, is_new, expiring: BTreeSet::new(), moves: None })
     }
 
-    pub(super) fn written(&self) -> Written {
+    pub(super) fn written(&self) -> WrittenEntries {
         fs::read(self.path.join(WRITTEN))
             .ok()
             .and_then(|json| serde_json::from_slice(&json).ok())
             .unwrap_or_default()
     }
 
-    pub(super) fn save_written(&self, written: Written) -> io::Result<()> {
+    pub(super) fn save_written(&self, written: WrittenEntries) -> io::Result<()> {
         os::replace(&self.path.join(WRITTEN), &serde_json::to_vec(&written)?)?;
         os::sync_dir(&self.path)
     }

@@ -74,11 +74,11 @@ fn read_table<K: redb::Key + 'static, T: Checksummed, O: Ord>(
     table: TableDefinition<K, &[u8]>,
     key_of: impl Fn(&T) -> O,
 ) -> Result<Vec<T>, Failure> {
-    let front = scan(path, table, End::Front)?;
+    let front = scan(path, table, TableEnd::Front)?;
     if front.is_whole {
         return Ok(front.rows);
     }
-    let back = scan(path, table, End::Back)?;
+    let back = scan(path, table, TableEnd::Back)?;
     let after = front.last_before_damage().map(&key_of);
     let before = back.last_before_damage().map(&key_of);
     let mut rows = Vec::from_iter(front.rows.into_iter().chain(back.rows));
@@ -97,26 +97,26 @@ pub(crate) fn read_current<T: Checksummed>(
     path: &Path,
     table: TableDefinition<&[u8], &[u8]>,
 ) -> Result<Vec<T>, Failure> {
-    let mut rows = scan(path, table, End::Front)?.rows;
-    rows.extend(scan(path, table, End::Back)?.rows);
+    let mut rows = scan(path, table, TableEnd::Front)?.rows;
+    rows.extend(scan(path, table, TableEnd::Back)?.rows);
     Ok(rows)
 }
 
 #[derive(Clone, Copy)]
-enum End {
+enum TableEnd {
     Front,
     Back,
 }
 
 /// The rows from one end of a table up to the first damage.
-struct Scan<T> {
+struct IntactRows<T> {
     rows: Vec<T>,
     is_whole: bool,
     /// Whether damage has ended the scan. A damaged page can also hide rows, and then its place is unknown.
     has_stopped: bool,
 }
 
-impl<T> Scan<T> {
+impl<T> IntactRows<T> {
     fn last_before_damage(&self) -> Option<&T> {
         self.rows.last().filter(|_| self.has_stopped)
     }
@@ -125,25 +125,25 @@ impl<T> Scan<T> {
 fn scan<K: redb::Key + 'static, T: Checksummed>(
     path: &Path,
     table: TableDefinition<K, &[u8]>,
-    from: End,
-) -> Result<Scan<T>, Failure> {
+    from: TableEnd,
+) -> Result<IntactRows<T>, Failure> {
     let mut rows = Vec::new();
     if is_missing_or_empty(path) {
-        return Ok(Scan { rows, is_whole: true, has_stopped: false });
+        return Ok(IntactRows { rows, is_whole: true, has_stopped: false });
     }
     let read = read_guarded(path, || {
         let db = open_unchanged(path)?;
         let table = db.begin_read()?.open_table(table)?;
         let mut range = table.iter()?;
-        while let Some(row) = if let End::Front = from { range.next() } else { range.next_back() } {
+        while let Some(row) = if let TableEnd::Front = from { range.next() } else { range.next_back() } {
             rows.push(T::from_row(row?.1.value()).map_err(ReadError::Damaged)?);
         }
         Ok(rows.len() as u64 == table.len()?)
     });
     match read {
-        Ok(is_whole) => Ok(Scan { rows, is_whole, has_stopped: false }),
+        Ok(is_whole) => Ok(IntactRows { rows, is_whole, has_stopped: false }),
         Err(failure) if failure.kind == Kind::Damaged => {
-            Ok(Scan { rows, is_whole: false, has_stopped: true })
+            Ok(IntactRows { rows, is_whole: false, has_stopped: true })
         }
         Err(failure) => Err(failure),
     }
