@@ -69,7 +69,8 @@ async fn a_repeated_put_and_an_update_cost_the_change_whatever_the_umask() {
         ["echo new >photos/00.txt", "rm photos/10.jpg", "printf x | dd of=photos/13.jpg conv=notrunc"]
     {
         let costs = cost_of(change).await;
-        assert!(costs.iter().all(|cost| (1..2 * PHOTO_BYTES).contains(cost)), "{change}: {costs:?}");
+        // A removal changes no chunk but the manifest, if the folder's time stays within its second.
+        assert!(costs[0] > 0 && costs.iter().all(|cost| *cost < 2 * PHOTO_BYTES), "{change}: {costs:?}");
     }
     assert_eq!(inode(), before, "an unchanged file isn't touched");
 
