@@ -41,7 +41,10 @@ impl MemberAddress {
         };
         let location = match connection.map(|path| path.address.filter(|_| path.is_direct())) {
             Some(Some(peer)) if peer.is_loopback() => Location::ThisMachine,
-            Some(Some(peer)) => match ipv4_instead_of(peer, announced, own).or(tcp_at(peer.socket.ip())) {
+            Some(Some(peer)) => match ipv4_instead_of(peer, announced, own)
+                .or(tcp_at(peer.socket.ip()))
+                .or(other_address(peer, announced, own))
+            {
                 Some(at) if is_own(at.ip()) => Location::ThisMachine,
                 Some(at) => {
                     socket = at;
@@ -103,6 +106,22 @@ fn ipv4_instead_of(peer: Address, announced: &[Address], own: &[Address]) -> Opt
         .filter(|at| at.is_open() || (is_neighbour(&peer) && is_neighbour(at)))
         // A VPN's address comes first, because the homes at its ends often have the same subnet.
         .min_by_key(|at| (at.network() != Network::Shared, is_home(at.socket.ip())))
+        .map(|at| at.socket)
+}
+
+/// An address of a member whose connection comes from `peer`, where it doesn't listen. That is no sign of a
+/// NAT if the address is public, or beside `peer`, or if this machine shares a network with both.
+fn other_address(peer: Address, announced: &[Address], own: &[Address]) -> Option<SocketAddr> {
+    let is_beside =
+        |one: &Address, other: &Address| address::is_same_subnet(one.socket.ip(), other.socket.ip());
+    let is_neighbour = |at: &Address| own.iter().any(|own| is_beside(own, at));
+    tcp(announced)
+        .filter(|at| at.network() < Network::Bridge && !address::is_here(&[**at], own))
+        .find(|at| {
+            at.is_open()
+                || is_beside(at, &peer)
+                || !peer.is_public() && is_neighbour(&peer) && is_neighbour(at)
+        })
         .map(|at| at.socket)
 }
 
@@ -181,6 +200,21 @@ mod tests {
                 true,
             );
         }
+    }
+
+    #[test]
+    fn a_connection_from_another_address_of_the_member_is_no_nat() {
+        for (listening, source) in [
+            ("192.168.1.50", "192.168.1.2"),
+            ("100.64.0.2", "192.168.1.2"),
+            ("203.0.113.5", "192.0.2.8"),
+            ("2001:db8::2", "2001:db8::bad"),
+        ] {
+            assert_choice(seen_from_home(&tcp_at(&[listening]), direct(source)), listening, true);
+        }
+        // Another home with the same subnet, and a router within this one.
+        assert_choice(seen_from_home(&tcp_at(&["192.168.1.50"]), direct("192.0.2.8")), "192.168.1.50", false);
+        assert_choice(seen_from_home(&tcp_at(&["192.168.8.2"]), direct("192.168.1.2")), "192.168.8.2", false);
     }
 
     #[test]
