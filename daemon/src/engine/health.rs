@@ -280,7 +280,9 @@ pub(super) fn fault_problems(gauges: &Gauges, now: Moment) -> impl Iterator<Item
 /// The message of the problem of an incomplete replica; `None` for a complete one.
 pub(super) fn describe_loss(loss: &Loss) -> Option<String> {
     let lost = match (loss.has_lost_rows, loss.keys.first(), loss.keys.len()) {
-        (true, ..) => "writes to unknown keys, and reads only the keys that were set since".to_owned(),
+        (true, ..) => {
+            "writes to unknown keys, and refuses to read any key that wasn't set afterwards".to_owned()
+        }
         (false, key, 1) => format!("the key {}, and refuses to read it", key?),
         (false, key, count) => format!("{} and {} more keys, and refuses to read them", key?, count - 1),
     };

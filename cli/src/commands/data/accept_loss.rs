@@ -28,7 +28,7 @@ impl AcceptLossArgs {
             (true, true) => "the disk is given up; other members send the chunks that they have",
             (true, false) => "the disk of the chunks is not absent",
             (false, true) => "the loss is accepted; this member serves the keys that it has",
-            (false, false) => "this member has no loss to accept",
+            (false, false) => "this member has lost no keys; to give up an absent disk, add --disk",
         })?;
         if reply.accepted && !self.disk {
             let imports = reply.unsent.iter().map(|file| {
