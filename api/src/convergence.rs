@@ -48,6 +48,10 @@ pub struct Convergence {
     /// Online members that may lack records and chunks, because they are full or have refused some.
     /// They aren't awaited.
     pub full: Vec<String>,
+    /// Online members on a metered network. They neither accept chunks nor hand off theirs, and aren't
+    /// awaited. They count as `full` too.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub metered: Vec<String>,
     /// The files that have no copy on the online members, by the estimate of
     /// [`FileInfo::copies`](crate::FileInfo::copies). Set only if `met`.
     pub unavailable: Vec<String>,

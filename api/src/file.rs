@@ -81,6 +81,9 @@ pub struct FileStored {
     /// The names of the members that had no room for a chunk.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub full: Vec<String>,
+    /// Those of `full` whose network is metered.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub metered: Vec<String>,
     /// Whether the name referred to other content before, which now counts as removed.
     pub replaced: bool,
     /// The name of the member that had put that content, if it is another member.

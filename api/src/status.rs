@@ -74,6 +74,9 @@ pub struct Status {
     /// This daemon and the connected members that are receiving the chunks of a file.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub receiving: Vec<Receiving>,
+    /// Whether the setting `metered` is on: this daemon accepts no chunks, and starts no handoff.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub metered: bool,
     /// Replication's traffic rates, and its in-memory queue of entries that wait to be written to disk.
     pub gossip: Gossip,
     /// Counts of the DHT records on this daemon.

@@ -6,6 +6,7 @@
 pub mod address;
 pub mod auth;
 pub mod blob;
+mod bulk_activity;
 pub mod codec;
 pub mod digest;
 mod file_attributes;
@@ -33,6 +34,7 @@ pub use auth::removal::Removal;
 pub use auth::role::Role;
 pub use auth::root_code::{RootCode, RootCodeError};
 pub use blob::{Blob, BlobHash};
+pub use bulk_activity::BulkActivity;
 pub use digest::Digest;
 pub use file_attributes::FileAttributes;
 pub use file_name::{FileName, FileNameError};

@@ -270,6 +270,11 @@ pub const BULK_QUEUE_FRAMES_MAX: usize = 4_096;
 /// Bytes of bulk frames queued for a slow peer: 16 of the largest blobs,
 /// which a slow link transfers in seconds.
 pub const BULK_QUEUE_BYTES_MAX: usize = 8 * 1024 * 1024;
+/// Time for which a request waits while bytes cross its lane: a chunk needs it at 70 kbit/s.
+pub const SLOW_REQUEST_MS_MAX: u64 = 60_000;
+/// Interval at which a receiver reports the progress of a long frame. It is below the shortest silence that
+/// makes a member suspect.
+pub const PARTIAL_FRAME_INTERVAL_MS: u64 = 250;
 /// Received frames waiting for the driver, per peer and lane; at the limit, reading from that lane pauses.
 /// The driver handles this many frames in one turn.
 pub const INBOX_FRAMES_MAX: usize = 64;
@@ -489,6 +494,8 @@ pub const HANDOFF_RECORDS_MAX: usize = 4;
 /// Pins in flight to one owner in a handoff. They are small, but each one takes a blob's share of
 /// [`STAGED_RECORD_BYTES_MAX`] there.
 pub const HANDOFF_PINS_MAX: usize = 8;
+/// Chunks that an owner fetches at once from the holders that pins name. They must fit a holder's bulk queue.
+pub const PIN_FETCHES_MAX: usize = FILE_CHUNKS_MAX;
 
 /// Peers up to which a writer pushes its entries to all of them directly: those of the largest full mesh,
 /// which has 72 members. In a larger overlay entries travel along a broadcast tree.

@@ -3,6 +3,10 @@
 
 use std::time::Duration;
 
+/// A peer is *near* if its shortest round trip takes no longer than this, as on one LAN;
+/// otherwise it is *far*.
+pub const NEAR_ROUND_TRIP_MAX: Duration = Duration::from_millis(10);
+
 /// The smoothed round-trip time to one peer, and its variation. Callers add their own bounds and back-off.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct RttEstimator {

@@ -7,6 +7,8 @@ use std::str::FromStr;
 /// The tag by which a member reports its own health problems, such as `health=disk_full`.
 /// A healthy member has none.
 pub const HEALTH: &str = "health";
+/// The tag of a member on a metered network, which neither accepts chunks nor hands off records.
+pub const METERED: &str = "_metered";
 
 /// A member's tags: names and values.
 pub type Tags = BTreeMap<String, String>;

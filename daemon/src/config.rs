@@ -93,6 +93,10 @@ pub struct Config {
         deserialize_with = "amount::deserialize_optional_bytes"
     )]
     pub storage_max: Option<usize>,
+    /// The network is paid by the byte: accept no chunks of files, and hand none off.
+    /// Keys, and your own puts and gets, still work
+    #[arg(long, default_value = "off")]
+    pub metered: bool,
     /// The timing of failure detection
     #[arg(long, value_enum, value_name = "PROFILE", default_value_t, help_heading = TUNING)]
     pub profile: ProfileName,

@@ -7,7 +7,7 @@ use crate::io::{Config, DhtError, LoadId, Outcome, Output, Reply, RequestId};
 use crate::message::{Message, RpcId, Want};
 use crate::pins::PinnedBlob;
 use chinwag_base::limits::BLOB_READS_MAX;
-use chinwag_base::{Moment, NodeId, ReplicaId, Uptime, UptimeClock, WallTime};
+use chinwag_base::{BulkActivity, Moment, NodeId, ReplicaId, Uptime, UptimeClock, WallTime};
 use chinwag_crdt::Signer;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
@@ -42,6 +42,7 @@ pub(crate) struct PinRequest {
     pub(crate) rpc: RpcId,
     pub(crate) blob: PinnedBlob,
     pub(crate) forwarded: bool,
+    pub(crate) holder: Option<NodeId>,
 }
 
 pub(crate) struct Context {
@@ -58,6 +59,10 @@ pub(crate) struct Context {
     loads: BTreeMap<LoadId, (Id, LoadPurpose)>,
     /// The reads of blobs that were deleted while the read was open.
     outdated_loads: BTreeSet<LoadId>,
+    activity: BulkActivity,
+    /// The chunks that the coordinator is putting, or fetching for a pin,
+    /// each with the number of its operation.
+    transfers: BTreeSet<(Id, u64)>,
     outputs: VecDeque<Output>,
 }
 
@@ -81,6 +86,8 @@ impl Context {
             last_load: 0,
             loads: BTreeMap::new(),
             outdated_loads: BTreeSet::new(),
+            activity: BulkActivity::default(),
+            transfers: BTreeSet::new(),
             outputs: VecDeque::new(),
         }
     }
@@ -171,6 +178,27 @@ impl Context {
 
     pub(crate) fn finish_load(&mut self, load: LoadId) -> Option<(Id, LoadPurpose)> {
         self.loads.remove(&load)
+    }
+
+    pub(crate) fn activity(&self) -> &BulkActivity {
+        &self.activity
+    }
+
+    pub(crate) fn activity_mut(&mut self) -> &mut BulkActivity {
+        &mut self.activity
+    }
+
+    pub(crate) fn begin_transfer(&mut self, id: Id, operation: u64) {
+        self.transfers.insert((id, operation));
+    }
+
+    pub(crate) fn end_transfer(&mut self, id: Id, operation: u64) {
+        self.transfers.remove(&(id, operation));
+    }
+
+    /// Whether this node may still be sending the chunk for a put, or receiving it for a pin.
+    pub(crate) fn is_in_transfer(&self, id: Id) -> bool {
+        self.transfers.range((id, 0)..=(id, u64::MAX)).next().is_some()
     }
 
     pub(crate) fn output(&mut self, output: Output) {

@@ -5,6 +5,8 @@
 //! well. The client is answered as soon as there is a quorum. The operation stays open a little longer, so
 //! that a read can repair owners with outdated records.
 //!
+//! A chunk for far owners is sent to one of them first (`members/distances.rs`).
+//!
 //! This node may be an owner itself, and then often answers at once. So inputs only schedule [`Step`]s, and
 //! [`Coordinator::poll`] runs them until one needs the local store.
 //! The caller serves that request and polls again.
@@ -19,22 +21,24 @@ mod writer;
 
 pub(crate) use steps::LocalRequest;
 
-use crate::context::{AttemptId, Context};
+use crate::context::{AttemptId, Context, PinRequest};
 use crate::event::Event;
 use crate::index_entry::IndexEntry;
 use crate::io::{DhtError, Outcome, Output, RecordOp, Reply, RequestId};
 use crate::members::Members;
 use crate::message::{GetResult, Message, PutResult, Refusal, RpcId, Text};
 use crate::owner::{PutSource, Store};
-use crate::record::Record;
-use chinwag_base::limits::{DHT_OPERATION_BYTES_MAX, DHT_OPERATIONS_MAX};
+use crate::record::{Content, Record, RecordKind};
+use chinwag_base::limits::{
+    DHT_OPERATION_BYTES_MAX, DHT_OPERATIONS_MAX, PIN_FETCHES_MAX, SLOW_REQUEST_MS_MAX,
+};
 use chinwag_base::{MemberState, Moment, NodeId};
 use latency::Latencies;
 use operation::{NextAction, Operation, Origin};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 use steps::{Step, Steps};
-use work::Answer;
+use work::{Answer, RoundKind};
 use writer::CellWriter;
 
 /// Time that an operation waits for late owners after its client was answered.
@@ -42,6 +46,13 @@ const LATE_ANSWER_TIMEOUT: Duration = Duration::from_secs(3);
 /// Delay before a request is repeated that wasn't sent because the bulk lane to the member was full.
 const RETRY_DELAY: Duration = Duration::from_millis(20);
 const BLOB_REPAIR_TIMEOUT: Duration = Duration::from_secs(30);
+/// The longest gap in a running transfer: a lost packet costs two round trips, and a slow link's queue may
+/// hold two seconds.
+const TRANSFER_PAUSE_MAX: Duration = Duration::from_secs(4);
+/// The same for a near peer, which is soon replaced if it hangs.
+const NEAR_TRANSFER_PAUSE_MAX: Duration = Duration::from_secs(1);
+/// Interval at which a request that waits for a transfer checks whether its member has become suspect.
+const TRANSFER_CHECK_INTERVAL: Duration = Duration::from_millis(500);
 
 #[derive(Default)]
 pub(crate) struct Coordinator {
@@ -96,6 +107,27 @@ impl Coordinator {
         }
     }
 
+    /// Starts to fetch the blob of a peer's pin from the holder that it names.
+    /// Returns false if the peer must send the bytes itself.
+    pub(crate) fn fetch_for_pin(
+        &mut self,
+        cx: &mut Context,
+        members: &Members,
+        store: &Store,
+        pin: PinRequest,
+    ) -> bool {
+        let would_store = !members.is_full(&cx.me()) && !members.is_reader(&pin.from);
+        let fetches = || self.open.values().filter(|operation| operation.is_for_pin()).count();
+        // A farther holder is another laptop, whose link the blob would cross a second time.
+        let is_fit = |holder: NodeId| !members.is_farther(&holder, &pin.from) && !members.is_metered(&holder);
+        if !pin.holder.is_some_and(is_fit) || !would_store || fetches() >= PIN_FETCHES_MAX {
+            return false;
+        }
+        let get = RecordOp::Get { key: pin.blob.key(), quorum: None };
+        let until = cx.now() + Duration::from_millis(SLOW_REQUEST_MS_MAX);
+        self.start(cx, members, store, Origin::Pin(pin), get, until).is_ok()
+    }
+
     fn start(
         &mut self,
         cx: &mut Context,
@@ -125,15 +157,21 @@ impl Coordinator {
         self.bytes += operation.bytes();
         self.requests.extend(request.map(|request| (request, number)));
         self.timers.insert((operation.deadline(), number));
+        if operation.round_kind().is_chunk_put() || operation.is_for_pin() {
+            cx.begin_transfer(operation.id(), number);
+        }
         self.open.insert(number, operation);
-        self.start_round(cx, number);
+        self.start_round(cx, members, number);
         Ok(())
     }
 
-    fn start_round(&mut self, cx: &Context, number: u64) {
+    fn start_round(&mut self, cx: &Context, members: &Members, number: u64) {
         let Some(operation) = self.open.get_mut(&number) else { return };
-        // A blob is read from this node first, then by round-trip time.
-        operation.order_blob_owners(|node| (*node != cx.me(), self.latencies.read_order(node)));
+        // A blob is read from this node first, then by round-trip time, and from a metered member last.
+        operation.order_blob_owners(|node| {
+            (*node != cx.me(), members.is_metered(node), self.latencies.read_order(node))
+        });
+        operation.defer_far_owners(members);
         (0..operation.fan_out()).for_each(|_| self.steps.push(Step::AskNext(number)));
         self.steps.push(Step::Advance(number));
     }
@@ -191,7 +229,7 @@ impl Coordinator {
         }
         self.rpcs.remove(&rpc);
         match operation.round_kind().put_blob_len() {
-            Some(len) if members.has_room(&from, len) => self.resend(cx, attempt, false),
+            Some(len) if members.has_room(&from, len) => self.resend(cx, members, attempt, false),
             _ => self.on_answer(cx, attempt, Answer::Put(PutResult::Refused(Refusal::Full))),
         }
     }
@@ -221,13 +259,24 @@ impl Coordinator {
     fn on_answer(&mut self, cx: &Context, attempt: AttemptId, answer: Answer) {
         let Some(operation) = self.open.get_mut(&attempt.operation) else { return };
         let is_full = matches!(answer, Answer::Put(PutResult::Refused(Refusal::Full)));
+        let is_stored = matches!(answer, Answer::Put(PutResult::Durable));
         self.bytes -= operation.bytes();
         operation.on_answer(cx, attempt.index, answer);
         self.bytes += operation.bytes();
         if operation.attempts().is_current(attempt.index) {
+            let node = operation.attempts().node(attempt.index);
             if is_full {
                 operation.skip_full_member(attempt.index);
-                self.steps.push(Step::AskNext(attempt.operation));
+                // This node's stand-in is far too, so it waits for the first holder like the owners.
+                let is_deferred = node == cx.me() && operation.defer_stand_in();
+                if !is_deferred {
+                    self.steps.push(Step::AskNext(attempt.operation));
+                }
+            }
+            // These precede the check of the quorum, because an answered put asks no further member.
+            if is_stored && node != cx.me() {
+                (0..operation.on_stored_by(node))
+                    .for_each(|_| self.steps.push(Step::AskNext(attempt.operation)));
             }
             self.steps.push(Step::Advance(attempt.operation));
         }
@@ -281,10 +330,6 @@ impl Coordinator {
         self.latencies.hint(peer, rtt);
     }
 
-    pub(crate) fn peers_without_rtt(&self) -> impl Iterator<Item = NodeId> + '_ {
-        self.latencies.peers_without_rtt()
-    }
-
     pub(crate) fn next_deadline(&self) -> Option<Moment> {
         self.timers.first().map(|(at, _)| *at)
     }
@@ -329,7 +374,7 @@ impl Coordinator {
             let full = Answer::Put(PutResult::Refused(Refusal::Full));
             return self.on_answer(cx, AttemptId { operation: number, index }, full);
         }
-        let timeout = self.latencies.request_timeout(&node, operation.round_kind());
+        let timeout = request_timeout(cx, members, &self.latencies, &node, operation);
         let is_reachable = is_local || timeout.is_some();
         let late_at = cx.now() + timeout.unwrap_or(LATE_ANSWER_TIMEOUT);
         let index = operation.add_attempt(cx, members, node, late_at, is_reachable);
@@ -378,13 +423,13 @@ impl Coordinator {
     fn retry(&mut self, cx: &mut Context, members: &Members, attempt: AttemptId) {
         let node =
             self.open.get(&attempt.operation).map(|operation| operation.attempts().node(attempt.index));
-        self.resend(cx, attempt, node.is_some_and(|node| members.accepts_pins(&node)));
+        self.resend(cx, members, attempt, node.is_some_and(|node| members.accepts_pins(&node)));
     }
 
-    fn resend(&mut self, cx: &mut Context, attempt: AttemptId, may_pin: bool) {
+    fn resend(&mut self, cx: &mut Context, members: &Members, attempt: AttemptId, may_pin: bool) {
         let Some(operation) = self.open.get(&attempt.operation) else { return };
         let node = operation.attempts().node(attempt.index);
-        if let Some(timeout) = self.latencies.request_timeout(&node, operation.round_kind()) {
+        if let Some(timeout) = request_timeout(cx, members, &self.latencies, &node, operation) {
             let rpc = cx.next_rpc();
             let late_at = cx.now() + timeout;
             let request = operation.round_kind().request(rpc, may_pin);
@@ -420,6 +465,18 @@ impl Coordinator {
         if operation.close_at().is_some_and(|at| at <= cx.now()) {
             return self.close(cx, number);
         }
+        if operation.round_kind().key().kind() == RecordKind::Blob {
+            let until = |node: &NodeId, sent_at| match members.has_state(node, MemberState::Suspect) {
+                true => Moment::ZERO,
+                false => {
+                    let pause =
+                        if members.is_near(node) { NEAR_TRANSFER_PAUSE_MAX } else { TRANSFER_PAUSE_MAX };
+                    cx.activity().busy_until(node, sent_at, pause).min(cx.now() + TRANSFER_CHECK_INTERVAL)
+                }
+            };
+            let postponed = operation.attempts_mut().postpone(cx.now(), until);
+            self.timers.extend(postponed.into_iter().map(|at| (at, number)));
+        }
         let newly_late = operation.attempts_mut().mark_late(cx.now());
         if operation.is_answered() {
             return;
@@ -438,7 +495,7 @@ impl Coordinator {
         match operation.advance(cx, members, &mut self.writer) {
             NextAction::Wait => {}
             NextAction::AskAnother => self.steps.push(Step::AskNext(number)),
-            NextAction::NewRound => self.start_round(cx, number),
+            NextAction::NewRound => self.start_round(cx, members, number),
             NextAction::Finish(result) => self.finish(cx, members, number, result),
             NextAction::Close => self.close(cx, number),
         }
@@ -454,7 +511,11 @@ impl Coordinator {
         result: Result<Outcome, DhtError>,
     ) {
         let Some(operation) = self.open.get_mut(&number) else { return };
-        let close_at = cx.now() + LATE_ANSWER_TIMEOUT;
+        // The owners that fetch a chunk report no progress here, and a handoff would send it a second time.
+        let close_at = match operation.round_kind() {
+            RoundKind::Put { holder: Some(_), .. } => cx.now() + Duration::from_millis(SLOW_REQUEST_MS_MAX),
+            _ => cx.now() + LATE_ANSWER_TIMEOUT,
+        };
         self.bytes -= operation.bytes();
         let reply = operation.finish(members, result, close_at);
         self.bytes += operation.bytes();
@@ -474,6 +535,12 @@ impl Coordinator {
                 }
             }
             (Some(Origin::BlobRepair { key, .. }), _) => cx.event(Event::Irreparable { key }),
+            (Some(Origin::Pin(pin)), reply) => match reply.result {
+                Ok(Outcome::Found(Some(Record { content: Content::Blob(bytes), .. }))) => {
+                    self.steps.push_local(LocalRequest::Pin { pin, bytes });
+                }
+                _ => cx.send(pin.from, Message::BlobMissing { rpc: pin.rpc }),
+            },
             (None, _) => {}
         }
         if operation.attempts().expects_answers() {
@@ -488,6 +555,7 @@ impl Coordinator {
     fn close(&mut self, cx: &mut Context, number: u64) {
         let Some(operation) = self.open.remove(&number) else { return };
         self.bytes -= operation.bytes();
+        cx.end_transfer(operation.id(), number);
         for rpc in operation.attempts().rpcs() {
             self.rpcs.remove(&rpc);
         }
@@ -508,4 +576,22 @@ impl Coordinator {
         }
         cx.event(Event::ReadRepaired { key: record.key, owners: stale.len() });
     }
+}
+
+/// The time after which `node` is late; `None` if it isn't connected.
+fn request_timeout(
+    cx: &Context,
+    members: &Members,
+    latencies: &Latencies,
+    node: &NodeId,
+    operation: &Operation,
+) -> Option<Duration> {
+    // The first bytes of a blob then wait behind other transfers, in the queue of this machine's link.
+    let is_link_busy = || {
+        members.is_far(node) && cx.activity().latest().is_some_and(|at| cx.now() < at + TRANSFER_PAUSE_MAX)
+    };
+    // If the holder of a pin is given up, the blob crosses the slow link of the pin's sender again.
+    let expects_slow_link =
+        operation.round_kind().is_blob_get() && (operation.is_for_pin() || is_link_busy());
+    latencies.request_timeout(node, operation.round_kind(), expects_slow_link)
 }

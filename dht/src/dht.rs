@@ -12,7 +12,7 @@ use crate::members::Members;
 use crate::message::{GetResult, Message, PutResult, Refusal, RpcId, Want};
 use crate::owner::{Ages, Completion, Owner, PutSource, Store};
 use crate::receptions::{Reception, Receptions};
-use crate::record::{Record, RecordKey};
+use crate::record::{Content, Record, RecordKey};
 use crate::space::{Space, SpaceAnnouncer};
 use chinwag_base::{Blob, Core, Moment, NodeId, ReplicaId};
 use chinwag_crdt::Signer;
@@ -108,13 +108,20 @@ impl Dht {
 
     /// The bytes of further blobs that a member accepts, as it last announced them; `None` if it hasn't done
     /// so since this node started. Includes the blobs of removed files.
-    /// Exact for this node, and to one blob for others.
+    /// Exact for this node, whose own puts need no network, and to one blob for others.
     pub fn free_bytes(&self, member: &NodeId) -> Option<u64> {
-        self.members.space(member).map(|space| space.free_bytes)
+        let space =
+            if *member == self.cx.me() { self.owner.store().space() } else { self.members.space(member) };
+        space.map(|space| space.free_bytes)
+    }
+
+    /// When a part of a large frame last crossed the connection to any peer.
+    pub fn last_bulk_activity(&self) -> Option<Moment> {
+        self.cx.activity().latest()
     }
 
     /// The members, online or not, that had no room for a blob of the largest size when they last announced
-    /// their space.
+    /// their space. A metered member announces none.
     pub fn full_members(&self) -> impl Iterator<Item = NodeId> + '_ {
         self.members.ids().filter(|member| self.members.is_full(member) && !self.members.is_reader(member))
     }
@@ -165,11 +172,6 @@ impl Dht {
     pub fn unavailable_members(&self) -> impl Iterator<Item = NodeId> + '_ {
         self.members.unavailable_members()
     }
-
-    /// Connected peers without a round-trip time. [`Input::RoundTrips`] provides one.
-    pub fn peers_without_rtt(&self) -> impl Iterator<Item = NodeId> + '_ {
-        self.coordinator.peers_without_rtt()
-    }
 }
 
 impl Core for Dht {
@@ -184,11 +186,18 @@ impl Core for Dht {
         match input {
             Input::Tick => self.on_tick(),
             Input::Message { from, message } => self.on_message(from, message),
+            Input::PartialFrame { from } => {
+                if members.is_connected(&from) {
+                    cx.activity_mut().record(from, now);
+                    cx.send(from, Message::Progress);
+                    handoff.on_partial_frame(cx, members, from);
+                }
+            }
             Input::PeerUp { peer, role, protocol } => {
                 members.add_peer(peer, role, protocol);
                 // The owners of a blob depend on which members have room, and the peer has missed the earlier
                 // announcements.
-                send_space(cx, owner.store(), [peer]);
+                send_space(cx, members, [peer]);
                 handoff.on_peer_up(cx, members, peer);
                 coordinator.on_peer_up(cx, members, peer);
             }
@@ -200,7 +209,8 @@ impl Core for Dht {
                 self.on_peer_leaving(peer, false);
                 self.members.remove_peer(peer);
                 self.receptions.set(now, peer, None);
-                self.handoff.on_peer_down(peer);
+                self.cx.activity_mut().remove(&peer);
+                self.handoff.on_peer_down(&mut self.cx, &self.members, self.owner.store(), peer);
                 self.coordinator.on_peer_down(peer);
             }
             // The refused message is the latest one to that peer.
@@ -227,11 +237,9 @@ impl Core for Dht {
                 let since = handoff.valid_since(since);
                 self.check.ask(cx, members, since, handoff.check(members, owner.store(), since));
             }
-            Input::RoundTrips(round_trips) => {
-                for (node, rtt) in round_trips {
-                    members.set_rtt(node, rtt);
-                    coordinator.hint_rtt(node, rtt);
-                }
+            Input::RoundTrip { peer, shortest } => {
+                members.set_shortest_rtt(peer, shortest);
+                coordinator.hint_rtt(peer, shortest);
             }
             Input::Pins(states) => owner.set_pin_states(states),
             Input::DiskSpace { usable_bytes } => owner.set_disk_space(usable_bytes),
@@ -281,6 +289,7 @@ impl Core for Dht {
             }
             Input::PersistFailed { batch, why } => {
                 let completions = owner.on_persist_failed(batch, &why);
+                handoff.on_persist_failed(cx, members, owner.store());
                 self.acknowledge(completions);
             }
             Input::Loaded { load, blob } => self.on_loaded(load, blob),
@@ -299,7 +308,7 @@ impl Core for Dht {
     fn next_deadline(&self) -> Option<Moment> {
         let deadlines = [
             self.coordinator.next_deadline(),
-            self.handoff.next_deadline(),
+            self.handoff.next_deadline(&self.cx, &self.members),
             self.owner.next_deadline(&self.cx),
         ];
         deadlines.into_iter().flatten().min()
@@ -322,6 +331,7 @@ impl Dht {
                         coordinator.on_local_get(cx, attempt, result);
                     }
                 }
+                LocalRequest::Pin { pin, bytes } => owner.on_pin(cx, members, pin, bytes),
             }
         }
     }
@@ -346,7 +356,7 @@ impl Dht {
         if handoff.compare_if_due(cx, members, owner.store()) {
             owner.update_sync_of_all_members(cx, members);
             // A full lane may have dropped the last announcement.
-            send_space(cx, owner.store(), members.peers());
+            send_space(cx, members, members.peers());
         }
         handoff.on_tick(cx, members, owner.store());
         let strays = handoff.deletable_strays(cx, members);
@@ -364,8 +374,12 @@ impl Dht {
             Message::Put { rpc, record, forwarded } => {
                 owner.on_put(cx, members, from, rpc, record, forwarded)
             }
-            Message::Pin { rpc, blob, forwarded } => {
-                owner.on_pin(cx, members, PinRequest { from, rpc, blob, forwarded })
+            Message::Pin { rpc, blob, forwarded, holder } => {
+                let id = blob.key().id();
+                let pin = PinRequest { from, rpc, blob, forwarded, holder };
+                if let Some(copy) = owner.get(cx, id, Want::Verified, LoadPurpose::PeerPin(pin.clone())) {
+                    self.on_pin_verified(pin, copy);
+                }
             }
             Message::BlobMissing { rpc } => {
                 if !handoff.on_blob_missing(cx, members, owner.store(), from, rpc) {
@@ -375,7 +389,12 @@ impl Dht {
             Message::Receiving(reception) if members.is_connected(&from) => {
                 self.receptions.set(cx.now(), from, reception)
             }
-            Message::Receiving(_) => {}
+            Message::Progress if members.is_connected(&from) => {
+                let now = cx.now();
+                cx.activity_mut().record(from, now);
+            }
+            Message::Receiving(_) | Message::Progress => {}
+            Message::OfferDeferred { rpc } => handoff.on_offer_deferred(cx, from, rpc),
             Message::Get { rpc, key, want } => {
                 if let Some(result) = owner.get(cx, key.id(), want, LoadPurpose::PeerGet { from, rpc, want })
                 {
@@ -394,7 +413,7 @@ impl Dht {
                 }
             }
             Message::Offer { rpc, records, .. } => {
-                handoff.on_offer(cx, members, owner.store(), from, rpc, &records.0);
+                handoff.on_offer(cx, members, owner.store(), from, rpc, records.0);
             }
             Message::Space(space) => self.on_space(from, space),
             Message::Missing { rpc, positions } => {
@@ -410,6 +429,26 @@ impl Dht {
         }
     }
 
+    /// Continues a peer's pin with this node's own `copy` of the blob.
+    fn on_pin_verified(&mut self, pin: PinRequest, copy: GetResult) {
+        let Dht { cx, members, coordinator, owner, .. } = self;
+        let PinRequest { from, rpc, .. } = pin;
+        match copy {
+            GetResult::Record(Record { content: Content::Blob(bytes), .. }) => {
+                owner.on_pin(cx, members, pin, bytes)
+            }
+            GetResult::Refused(Refusal::Busy) => {
+                cx.send(from, Message::PutReply { rpc, result: PutResult::Refused(Refusal::Busy) })
+            }
+            // That includes a copy that can't be read. The put then shows whether the disk works.
+            _ => {
+                if !coordinator.fetch_for_pin(cx, members, owner.store(), pin) {
+                    cx.send(from, Message::BlobMissing { rpc });
+                }
+            }
+        }
+    }
+
     fn on_put_reply(&mut self, from: NodeId, rpc: RpcId, result: PutResult) {
         let Dht { cx, members, coordinator, owner, handoff, .. } = self;
         if !handoff.on_put_reply(cx, members, owner.store(), from, rpc, &result) {
@@ -422,6 +461,9 @@ impl Dht {
         for member in &changed {
             if let Some(rtt) = member.rtt {
                 coordinator.hint_rtt(member.node, rtt);
+            }
+            if members.is_metered(&member.node) && !member.is_metered {
+                handoff.on_peer_has_room(cx, members, member.node);
             }
         }
         let have_absences_changed =
@@ -450,10 +492,14 @@ impl Dht {
     }
 
     fn announce_space(&mut self) {
-        let Some(space) = self.owner.store().space() else { return };
+        let Some(mut space) = self.owner.store().space() else { return };
+        // To its peers a metered member is a full one, which older releases understand too.
+        if self.members.is_metered(&self.cx.me()) {
+            space.free_bytes = 0;
+        }
         self.on_space(self.cx.me(), space);
         if self.announcer.announce_if_due(space, self.cx.now()) {
-            send_space(&mut self.cx, self.owner.store(), self.members.peers());
+            send_space(&mut self.cx, &self.members, self.members.peers());
         }
     }
 
@@ -487,7 +533,7 @@ impl Dht {
                 };
                 cx.send(from, Message::GetReply { rpc, result });
             }
-            LoadPurpose::PeerPin(pin) => owner.finish_pin(cx, members, pin, result),
+            LoadPurpose::PeerPin(pin) => self.on_pin_verified(pin, result),
             LoadPurpose::LocalGet(attempt) => coordinator.on_local_get(cx, attempt, result),
             LoadPurpose::Handoff { to } => handoff.on_loaded(cx, members, owner.store(), to, id, result),
             LoadPurpose::Scrub => {}
@@ -495,8 +541,8 @@ impl Dht {
     }
 }
 
-fn send_space(cx: &mut Context, store: &Store, peers: impl IntoIterator<Item = NodeId>) {
-    if let Some(space) = store.space() {
+fn send_space(cx: &mut Context, members: &Members, peers: impl IntoIterator<Item = NodeId>) {
+    if let Some(space) = members.space(&members.me()) {
         peers.into_iter().for_each(|peer| cx.send(peer, Message::Space(space)));
     }
 }

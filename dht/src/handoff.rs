@@ -10,7 +10,8 @@
 //! ([`Message::Offer`]); the other side lists the missing ones ([`Message::Missing`]) and receives them. Both
 //! sides do this, so both end with the join. No iterative lookup and no publisher is needed: one exchange per
 //! pair of owners synchronises all records between them. An owner may lack only a pin, so it is sent the pins
-//! of a blob first ([`Message::Pin`]), and the bytes on request.
+//! of a blob first ([`Message::Pin`]), and the bytes on request. It requests each record from one sender only
+//! (`offers.rs`). A node whose network is metered starts no handoff, but answers those of its peers.
 //!
 //! A record on a node that isn't one of its owners is a *stray*: its owners were late when it was put, or the
 //! set of members has changed. Strays are offered to every owner, and deleted once all owners have them. An
@@ -25,6 +26,7 @@
 //! A leaving node neither accepts nor confirms records.
 //! Otherwise two nodes that leave together could rely on each other.
 
+mod offers;
 mod session;
 mod strays;
 mod sums;
@@ -39,6 +41,7 @@ use crate::owner::{DigestChange, Store};
 use crate::record::RecordKind;
 use chinwag_base::limits::OFFER_RECORDS_MAX;
 use chinwag_base::{Digest, Moment, NodeId};
+use offers::Offers;
 use session::{FinishedSession, PeerCopy, PutOutcome, Session};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -85,6 +88,7 @@ pub(crate) struct Handoff {
     /// Members that wait for a handoff session, including those in back-off.
     queued: BTreeSet<NodeId>,
     sessions: BTreeMap<NodeId, Session>,
+    offers: Offers,
     /// For each full peer, the blobs that it has offered in another version than ours. It has room for those.
     differing_blobs: BTreeMap<NodeId, BTreeSet<Id>>,
     /// The members that own a record of this node, or have owned one since the last recount.
@@ -100,16 +104,19 @@ impl Handoff {
         Handoff { compare_at, ..Handoff::default() }
     }
 
-    pub(crate) fn next_deadline(&self) -> Option<Moment> {
+    pub(crate) fn next_deadline(&self, cx: &Context, members: &Members) -> Option<Moment> {
         let has_work =
-            self.next_in_queue().is_some() || self.sessions.values().any(Session::is_between_offers);
+            self.next_in_queue(members).is_some() || self.sessions.values().any(Session::is_between_offers);
         if self.sums.is_ready() && has_work {
             return Some(Moment::ZERO);
         }
-        let timeouts = self.sessions.values().map(Session::times_out_at);
+        // A recount pauses the sessions.
+        let wakeups = self.sessions.values().filter_map(Session::retry_at).filter(|_| self.sums.is_ready());
+        let timeouts = self.sessions.values().map(|session| session.times_out_at(cx)).chain(wakeups);
         let backoffs = self.backoff_until.iter().filter(|(peer, _)| self.queued.contains(peer));
         let retries = self.recheck_at.values().chain(backoffs.map(|(_, until)| until)).copied();
-        timeouts.chain(retries).chain(self.sums.next_deadline()).chain([self.compare_at]).min()
+        let others = [self.sums.next_deadline(), self.offers.next_deadline(), Some(self.compare_at)];
+        timeouts.chain(retries).chain(others.into_iter().flatten()).min()
     }
 
     /// See [`Dht::pending_handoffs`](crate::Dht::pending_handoffs).
@@ -128,9 +135,15 @@ impl Handoff {
 
     /// See [`Dht::leave_refusal`](crate::Dht::leave_refusal).
     pub(crate) fn leave_refusal(&self, members: &Members, store: &Store) -> Option<(NodeId, Refusal)> {
-        let is_idle = self.sums.is_ready() && self.sessions.is_empty() && self.next_in_queue().is_none();
+        let is_idle =
+            self.sums.is_ready() && self.sessions.is_empty() && self.next_in_queue(members).is_none();
         if !members.is_leaving() || !is_idle || self.strays.count_confirmed_by_no_owner() == 0 {
             return None;
+        }
+        // No refusal means "metered", because their format is frozen.
+        // The caller sees that in the member's tag.
+        if members.is_metered(&members.me()) {
+            return Some((members.me(), Refusal::Full));
         }
         let mut refusal = None;
         for owner in self.owners.iter().filter(|owner| members.can_own(owner)) {
@@ -156,6 +169,11 @@ impl Handoff {
         let me = members.me();
         let since = self.valid_since(since);
         let mut progress = HandoffProgress::default();
+        // The client would wait forever. It is told that copies may be missing.
+        if members.is_metered(&me) {
+            progress.full.insert(me);
+            return progress;
+        }
         // The room that a collection frees starts the check again, so this node doesn't count as full before.
         let mut is_finished = self.sums.is_ready() && !store.is_collecting();
         for owner in self.owners.iter().filter(|owner| **owner != me && members.can_own(owner)) {
@@ -205,6 +223,8 @@ impl Handoff {
         // confirmations from before the departure must not count.
         self.on_placement_changed(cx, members);
         self.backoff_until.clear();
+        // A leaving node confirms no record.
+        self.offers = Offers::default();
         for peer in members.peers() {
             self.send_sum(cx, members, peer, false, false);
         }
@@ -220,13 +240,15 @@ impl Handoff {
         }
     }
 
-    pub(crate) fn on_peer_down(&mut self, peer: NodeId) {
+    pub(crate) fn on_peer_down(&mut self, cx: &mut Context, members: &Members, store: &Store, peer: NodeId) {
+        self.offers.remove(&peer);
+        self.offers.answer(cx, members, store);
         self.sessions.remove(&peer);
         self.recheck_at.remove(&peer);
         self.differing_blobs.remove(&peer);
     }
 
-    /// Resumes the handoff of blobs to a peer that was full.
+    /// Resumes the handoff of blobs to a peer that was full or metered.
     pub(crate) fn on_peer_has_room(&mut self, cx: &Context, members: &Members, peer: NodeId) {
         self.changed_at = cx.now();
         if peer != members.me() && members.can_own(&peer) {
@@ -299,14 +321,21 @@ impl Handoff {
         self.sums.is_ready()
     }
 
-    /// Sends the sums again once the puts from before a change of the members are durable.
-    /// Their new owners have not received them.
+    /// Answers the offers that have waited for the batch. Sends the sums again once the puts from before a
+    /// change of the members are durable: their new owners have not received them.
     pub(crate) fn on_persisted(&mut self, cx: &mut Context, members: &Members, store: &Store) {
+        self.offers.on_persisted(cx, store);
+        self.offers.answer(cx, members, store);
         let Some(left) = self.commits_until_compare.checked_sub(1) else { return };
         self.commits_until_compare = if store.staged_records() > 0 { left } else { 0 };
         if self.commits_until_compare == 0 && self.sums.is_ready() {
             self.send_all_sums(cx, members, true);
         }
+    }
+
+    pub(crate) fn on_persist_failed(&mut self, cx: &mut Context, members: &Members, store: &Store) {
+        self.offers.on_persist_failed();
+        self.offers.answer(cx, members, store);
     }
 
     /// Sends every connected member the digest sum of the records shared with it.
@@ -373,17 +402,21 @@ impl Handoff {
                 self.queued.insert(peer);
             }
         }
-        self.sessions.retain(|_, session| session.times_out_at() > now);
+        if self.offers.next_deadline().is_some_and(|at| at <= now) {
+            self.offers.answer(cx, members, store);
+        }
+        self.sessions.retain(|_, session| session.times_out_at(cx) > now);
         self.backoff_until.retain(|_, until| *until > now);
         self.run_sessions(cx, members, store);
     }
 
     /// Returns the next queued member for which a session can start. A member with a running session stays
     /// queued until that session ends.
-    fn next_in_queue(&self) -> Option<NodeId> {
+    fn next_in_queue(&self, members: &Members) -> Option<NodeId> {
         let is_ready =
             |peer: &&NodeId| !self.sessions.contains_key(peer) && !self.backoff_until.contains_key(peer);
-        if self.sessions.len() < SESSIONS_MAX { self.queued.iter().find(is_ready).copied() } else { None }
+        let may_start = self.sessions.len() < SESSIONS_MAX && !members.is_metered(&members.me());
+        if may_start { self.queued.iter().find(is_ready).copied() } else { None }
     }
 
     /// Starts sessions for queued members, and advances all running sessions.
@@ -391,7 +424,10 @@ impl Handoff {
         if !self.sums.is_ready() {
             return;
         }
-        while let Some(peer) = self.next_in_queue() {
+        if members.is_metered(&cx.me()) {
+            self.queued.extend(std::mem::take(&mut self.sessions).into_keys());
+        }
+        while let Some(peer) = self.next_in_queue(members) {
             self.queued.remove(&peer);
             members.request_connection(cx, peer);
             if peer != cx.me() && members.is_connected(&peer) {
@@ -399,8 +435,9 @@ impl Handoff {
                 self.sessions.insert(peer, Session::new(peer, differing_blobs, cx.now()));
             }
         }
+        let receivers: Vec<NodeId> = self.sessions.keys().copied().collect();
         self.sessions.retain(|peer, session| {
-            let is_running = session.advance(cx, members, store);
+            let is_running = session.advance(cx, members, store, &receivers);
             self.finished.extend((!is_running).then(|| (*peer, session.finish())));
             is_running
         });
@@ -417,7 +454,7 @@ impl Handoff {
         });
     }
 
-    /// Answers an offer with the records that are missing here.
+    /// Answers an offer with the records that are missing here, now or once no other member is sending them.
     pub(crate) fn on_offer(
         &mut self,
         cx: &mut Context,
@@ -425,26 +462,31 @@ impl Handoff {
         store: &Store,
         from: NodeId,
         rpc: RpcId,
-        offered: &[(Id, Digest)],
+        offered: Vec<(Id, Digest)>,
     ) {
         if members.is_leaving() {
             return self.send_sum(cx, members, from, false, false);
         }
-        // A record that is about to be deleted counts as missing. A leaving peer offers hidden records too.
-        let is_missing = |(id, digest): &(Id, Digest)| {
-            store.held(id).is_none_or(|entry| store.digest(id) != Some(*digest) && entry.digest() != *digest)
-        };
         if members.is_full(&from) {
             let differs = |(id, digest): &&(Id, Digest)| store.digest(id).is_some_and(|ours| ours != *digest);
             let ids = self.differing_blobs.entry(from).or_default();
             let room = OFFER_RECORDS_MAX - ids.len();
             ids.extend(offered.iter().filter(differs).map(|(id, _)| *id).take(room));
         }
-        let missing = offered.iter().enumerate().filter(|(_, record)| is_missing(record));
-        cx.send(
-            from,
-            Message::Missing { rpc, positions: missing.map(|(position, _)| position as u16).collect() },
-        );
+        self.offers.insert(cx.now(), from, rpc, offered);
+        self.offers.answer(cx, members, store);
+    }
+
+    pub(crate) fn on_partial_frame(&mut self, cx: &Context, members: &Members, from: NodeId) {
+        if members.is_far(&from) {
+            self.offers.on_bytes_from_far_peer(cx.now(), from);
+        }
+    }
+
+    pub(crate) fn on_offer_deferred(&mut self, cx: &Context, from: NodeId, rpc: RpcId) {
+        if let Some(session) = self.sessions.get_mut(&from) {
+            session.on_offer_deferred(cx.now(), rpc);
+        }
     }
 
     pub(crate) fn on_missing(

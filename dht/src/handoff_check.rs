@@ -223,7 +223,14 @@ mod tests {
     #[test]
     fn the_digest_of_the_members_is_that_of_the_first_release() {
         let id = |n| NodeId::from_bytes([n; 32]);
-        let member = |(n, state, role)| Member { node: id(n), state, is_silent: false, role, rtt: None };
+        let member = |(n, state, role)| Member {
+            node: id(n),
+            state,
+            is_silent: false,
+            role,
+            rtt: None,
+            is_metered: false,
+        };
         let all = [
             (1, Alive, Role::Admin),
             (2, Alive, Role::Member),

@@ -61,6 +61,8 @@ pub struct Member {
     pub role: Role,
     /// The member's round-trip time as measured by the failure detector.
     pub rtt: Option<Duration>,
+    /// Whether the member's network is metered. It then announces no room, and starts no handoff.
+    pub is_metered: bool,
 }
 
 /// An input of [`Dht`](crate::Dht).
@@ -71,6 +73,10 @@ pub enum Input {
     Message {
         from: NodeId,
         message: Message,
+    },
+    /// A part of a bulk frame has arrived.
+    PartialFrame {
+        from: NodeId,
     },
     /// A peer is connected and admitted.
     PeerUp {
@@ -120,8 +126,11 @@ pub enum Input {
     CheckHandoffs {
         since: Moment,
     },
-    /// Round-trip times of peers, as measured by membership.
-    RoundTrips(Vec<(NodeId, Duration)>),
+    /// The shortest round trip to a connected peer, as measured by membership.
+    RoundTrip {
+        peer: NodeId,
+        shortest: Duration,
+    },
     /// The states of the pins, from a replica whose cells agree with its clock.
     /// Until the first such input, all pins are held.
     Pins(PinStates),

@@ -44,6 +44,9 @@
 //!   quorum waits for it, except a read that would otherwise find nothing.
 //! - **Full members** keep their blobs, and the next members store new ones in their place (`space.rs`).
 //!   The blobs of an offline member are copied only after a day (`members/owners.rs`).
+//! - **Slow links**. A chunk crosses one once: far owners fetch it from each other (`members/distances.rs`),
+//!   and an owner requests it from one sender (`handoff/offers.rs`). No peer is late while its bytes arrive.
+//! - **Metered members** count as full, and start no handoff.
 //! - **Leaving**. A node hands off all its records before it leaves permanently (`handoff.rs`).
 //!
 //! # Components
@@ -67,6 +70,7 @@
 //! | · `DigestSums` | per member, the sum of the shared records' digests | | `handoff/sums.rs` |
 //! | · `Strays` | records that this node holds and doesn't own | | `handoff/strays.rs` |
 //! | · `Session` | offers and records on their way to one owner | | `handoff/session.rs` |
+//! | · `Offers` | the offers of peers, and the records requested from each | | `handoff/offers.rs` |
 //! | `HandoffCheck` | for clients that wait, the members that have finished their handoffs | | `handoff_check.rs` |
 //! | `SpaceAnnouncer` | the last announcement of this node's room for blobs | whether the next is due | `space.rs` |
 //! | `Receptions` | the file that each connected member is receiving | | `receptions.rs` |

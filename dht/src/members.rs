@@ -2,6 +2,7 @@
 //! The other components of the DHT only read this state.
 
 mod absences;
+mod distances;
 mod owners;
 
 use crate::context::Context;
@@ -21,6 +22,8 @@ struct Peer {
     /// Whether the peer has announced on this connection that it is leaving.
     is_leaving: bool,
     protocol: u16,
+    /// See [`Input::RoundTrip`](crate::Input::RoundTrip).
+    shortest_rtt: Option<Duration>,
 }
 
 pub(crate) struct Members {
@@ -43,8 +46,14 @@ pub(crate) struct Members {
 impl Members {
     /// Creates the member list with this node as the only member.
     pub(crate) fn new(me: NodeId, owners_per_record: usize) -> Self {
-        let alone =
-            Member { node: me, state: MemberState::Alive, is_silent: false, role: Role::Member, rtt: None };
+        let alone = Member {
+            node: me,
+            state: MemberState::Alive,
+            is_silent: false,
+            role: Role::Member,
+            rtt: None,
+            is_metered: false,
+        };
         Members {
             me,
             is_leaving: false,
@@ -103,12 +112,6 @@ impl Members {
     /// Ends the grace periods that are over. Returns whether the owners of blobs have changed.
     pub(crate) fn expire_absences(&mut self, now: Moment) -> bool {
         self.absences.expire(now)
-    }
-
-    pub(crate) fn set_rtt(&mut self, node: NodeId, rtt: Duration) {
-        if let Some(member) = self.members.get_mut(&node) {
-            member.rtt = Some(rtt);
-        }
     }
 
     pub(crate) fn set_writers(&mut self, writers: BTreeSet<NodeId>) {
@@ -212,6 +215,10 @@ impl Members {
     /// Whether a quorum waits for this member.
     pub(crate) fn is_awaited(&self, node: &NodeId) -> bool {
         self.can_own(node) && !self.get(node).is_some_and(|member| member.is_silent)
+    }
+
+    pub(crate) fn is_metered(&self, node: &NodeId) -> bool {
+        self.get(node).is_some_and(|member| member.is_metered)
     }
 
     pub(crate) fn has_state(&self, node: &NodeId, state: MemberState) -> bool {

@@ -6,8 +6,8 @@ use crate::pins::PinnedBlob;
 use crate::receptions::Reception;
 use crate::record::{Record, RecordKey};
 use crate::space::Space;
-use chinwag_base::Digest;
 use chinwag_base::limits::OFFER_RECORDS_MAX;
+use chinwag_base::{Digest, NodeId};
 use serde::{Deserialize, Deserializer, Serialize, de};
 
 /// Matches a reply to its request, like Kademlia's RPC id. Unique per sender and connection.
@@ -89,6 +89,8 @@ pub enum Message {
         blob: PinnedBlob,
         /// As in [`Message::Put`].
         forwarded: bool,
+        /// A member from which the receiver fetches the blob if it has no copy.
+        holder: Option<NodeId>,
     },
     /// The sender of this answer to a [`Message::Pin`] has no intact copy, and needs the bytes.
     BlobMissing {
@@ -96,6 +98,13 @@ pub enum Message {
     },
     /// The file whose chunks the sender is receiving, repeated while that lasts; `None` at the end.
     Receiving(Option<Reception>),
+    /// Bytes of the receiver's bulk frames are arriving at the sender, which is therefore not late.
+    Progress,
+    /// The sender answers this offer later, because another member is sending it some of the records.
+    /// Repeated while that lasts.
+    OfferDeferred {
+        rpc: RpcId,
+    },
 }
 
 impl Message {

@@ -22,7 +22,7 @@ use crate::io::{BatchId, DhtError, Outcome};
 use crate::members::Members;
 use crate::message::{GetResult, Message, PutResult, Refusal, RpcId, Text, Want};
 use crate::pins::PinStates;
-use crate::record::{Content, Record, RecordError, RecordKey, ValidRecord};
+use crate::record::{Record, RecordError, RecordKey, ValidRecord};
 use chinwag_base::limits::SCAN_RECORDS_MAX;
 use chinwag_base::{Blob, Moment, NodeId, Uptime};
 use commit::Commits;
@@ -136,34 +136,11 @@ impl Owner {
         cx.send(from, Message::PutReply { rpc, result: PutResult::Refused(refusal) });
     }
 
-    /// Starts to verify the blob that a peer wants to pin.
-    pub(crate) fn on_pin(&mut self, cx: &mut Context, members: &Members, pin: PinRequest) {
-        let id = pin.blob.key().id();
-        if let Some(copy) = self.get(cx, id, Want::Verified, LoadPurpose::PeerPin(pin.clone())) {
-            self.finish_pin(cx, members, pin, copy);
-        }
-    }
-
-    /// Handles a pin as a put of this node's verified `copy`. The put has the bytes, so it doesn't matter if
-    /// the blob is deleted before the pin is durable.
-    pub(crate) fn finish_pin(
-        &mut self,
-        cx: &mut Context,
-        members: &Members,
-        pin: PinRequest,
-        copy: GetResult,
-    ) {
-        let PinRequest { from, rpc, blob, forwarded } = pin;
-        match copy {
-            GetResult::Record(Record { content: Content::Blob(bytes), .. }) => {
-                self.on_put(cx, members, from, rpc, blob.into_record(bytes), forwarded);
-            }
-            GetResult::Refused(Refusal::Busy) => {
-                cx.send(from, Message::PutReply { rpc, result: PutResult::Refused(Refusal::Busy) })
-            }
-            // That includes a copy that can't be read. The put then shows whether the disk works.
-            _ => cx.send(from, Message::BlobMissing { rpc }),
-        }
+    /// Handles a pin as a put of the blob's verified `bytes`. So it doesn't matter if this node's copy is
+    /// deleted before the pin is durable.
+    pub(crate) fn on_pin(&mut self, cx: &mut Context, members: &Members, pin: PinRequest, bytes: Blob) {
+        let PinRequest { from, rpc, blob, forwarded, .. } = pin;
+        self.on_put(cx, members, from, rpc, blob.into_record(bytes), forwarded);
     }
 
     /// Stages a record for the next batch. If the put is refused or changes nothing, acknowledges it at once

@@ -9,5 +9,6 @@ mod permissions;
 mod pins;
 mod random_faults;
 mod regressions;
+mod slow_links;
 mod space;
 mod world;

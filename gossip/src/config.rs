@@ -35,7 +35,7 @@ pub struct Config {
     pub difference_timeout: Duration,
     /// Minimum time between two exchanges outside the regular anti-entropy rounds.
     pub exchange_spacing: Duration,
-    /// Timeout of a request to a peer. Generous, because a chunk of entries takes seconds on a slow link.
+    /// Timeout of a request to a peer. Like the next one, it restarts while bytes cross the peer's bulk lane.
     pub exchange_timeout: Duration,
     /// Timeout after which entries requested from one peer may also be requested from another peer.
     pub chunk_retry_timeout: Duration,

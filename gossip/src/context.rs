@@ -3,7 +3,7 @@
 
 use crate::state::State;
 use crate::{Config, Event, Message, Output, Refusal, Reply, RequestId, WriteError, Written};
-use chinwag_base::{Moment, NodeId, ReplicaId, Uptime, UptimeClock, WallTime};
+use chinwag_base::{BulkActivity, Moment, NodeId, ReplicaId, Uptime, UptimeClock, WallTime};
 use chinwag_crdt::{Bundle, Dot, Signer};
 use rand::{RngExt, SeedableRng};
 use rand_chacha::ChaCha8Rng;
@@ -18,6 +18,7 @@ pub(crate) struct Context {
     /// The last wall-clock reading, and when it was taken; `None` before the first reading.
     wall: Option<(WallTime, Moment)>,
     uptime: UptimeClock,
+    activity: BulkActivity,
     rng: ChaCha8Rng,
     outputs: VecDeque<Output>,
 }
@@ -32,6 +33,7 @@ impl Context {
             now,
             wall: None,
             uptime: UptimeClock::new(now, Uptime::ZERO),
+            activity: BulkActivity::default(),
             rng,
             outputs: VecDeque::new(),
         }
@@ -62,6 +64,15 @@ impl Context {
 
     pub(crate) fn now(&self) -> Moment {
         self.now
+    }
+
+    pub(crate) fn activity_mut(&mut self) -> &mut BulkActivity {
+        &mut self.activity
+    }
+
+    /// The end of the `timeout` of a request to `peer`. It restarts while bytes cross the peer's bulk lane.
+    pub(crate) fn deadline(&self, peer: &NodeId, sent_at: Moment, timeout: Duration) -> Moment {
+        self.activity.deadline(peer, sent_at, timeout)
     }
 
     /// Continues the uptime clock from `uptime`, the total running time of this node's earlier processes.

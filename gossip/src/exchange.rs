@@ -82,7 +82,7 @@ impl Exchanges {
     }
 
     pub(crate) fn next_deadline(&self, cx: &Context) -> Moment {
-        let ends = self.open.values().map(|exchange| exchange.answered + cx.config().exchange_timeout);
+        let ends = self.timeouts(cx).map(|(_, at)| at);
         let free = self.planned.iter().filter(|(id, _)| !self.open.contains_key(id));
         let starts = free.map(|(_, at)| self.earliest_start(*at, cx));
         ends.chain(starts).fold(self.next_round, Moment::min)
@@ -258,8 +258,13 @@ impl Exchanges {
     }
 
     pub(crate) fn timed_out_peers(&self, cx: &Context) -> Vec<NodeId> {
-        let is_over = |exchange: &Exchange| exchange.answered + cx.config().exchange_timeout <= cx.now();
-        self.open.iter().filter(|(_, exchange)| is_over(exchange)).map(|(id, _)| *id).collect()
+        self.timeouts(cx).filter(|(_, at)| *at <= cx.now()).map(|(peer, _)| peer).collect()
+    }
+
+    /// The peer of each open exchange, and when it times out.
+    fn timeouts(&self, cx: &Context) -> impl Iterator<Item = (NodeId, Moment)> {
+        let timeout = cx.config().exchange_timeout;
+        self.open.iter().map(move |(peer, exchange)| (*peer, cx.deadline(peer, exchange.answered, timeout)))
     }
 
     /// Drops the open exchange with `peer`. Returns whether an exchange was open.

@@ -148,7 +148,13 @@ impl Core for Gossip {
                 state.members_mut().set_writers(writers);
                 self.anti_entropy.members_changed();
             }
+            Input::BulkProgress { peer } => {
+                if state.peers().contains_key(&peer) {
+                    cx.activity_mut().record(peer, now);
+                }
+            }
             Input::PeerDown { peer } => {
+                cx.activity_mut().remove(&peer);
                 self.catch_up.on_peer_disconnected(peer);
                 if state.disconnect(peer) {
                     self.broadcast.on_peer_disconnected(peer);

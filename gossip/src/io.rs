@@ -22,6 +22,10 @@ pub enum Input {
         from: NodeId,
         message: Message,
     },
+    /// A part of a bulk frame has arrived from this peer, or at it. Requests to the peer are not late yet.
+    BulkProgress {
+        peer: NodeId,
+    },
     /// A peer is connected and admitted. Its messages are accepted from now on.
     PeerUp {
         peer: NodeId,

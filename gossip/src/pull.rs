@@ -61,6 +61,18 @@ struct Chunk {
     is_graft: bool,
 }
 
+impl Chunk {
+    /// When the request to `peer` becomes late, or times out if it is late already.
+    fn deadline(&self, cx: &Context, peer: &NodeId) -> Option<Moment> {
+        let timeout = match self.state {
+            ChunkState::Asked => cx.config().chunk_retry_timeout,
+            ChunkState::Late => cx.config().exchange_timeout,
+            ChunkState::Arrived => return None,
+        };
+        Some(cx.deadline(peer, self.at, timeout))
+    }
+}
+
 #[derive(Debug, PartialEq, Eq)]
 enum ChunkState {
     /// The peer hasn't answered the request yet.
@@ -110,12 +122,10 @@ impl Pull {
     }
 
     pub(crate) fn next_deadline(&self, cx: &Context) -> Option<Moment> {
-        let config = cx.config();
-        let ends = self.open.values().flat_map(BTreeMap::values).filter_map(|chunk| match chunk.state {
-            ChunkState::Asked => Some(chunk.at + config.chunk_retry_timeout),
-            ChunkState::Late => Some(chunk.at + config.exchange_timeout),
-            ChunkState::Arrived => None,
-        });
+        let ends = self
+            .open
+            .iter()
+            .flat_map(|(peer, chunks)| chunks.values().filter_map(|chunk| chunk.deadline(cx, peer)));
         ends.chain(self.paused_until).min()
     }
 
@@ -536,16 +546,15 @@ impl Pull {
     /// Marks overdue requests as late, so that other peers may be asked too.
     /// Returns the peers whose request has timed out.
     pub(crate) fn expire(&mut self, cx: &Context) -> Vec<NodeId> {
-        let now = cx.now();
-        let config = cx.config();
         let mut over = Vec::new();
         for (id, chunks) in &mut self.open {
+            let is_due = |chunk: &Chunk| chunk.deadline(cx, id).is_some_and(|at| at <= cx.now());
             for chunk in chunks.values_mut() {
-                if chunk.state == ChunkState::Asked && chunk.at + config.chunk_retry_timeout <= now {
+                if chunk.state == ChunkState::Asked && is_due(chunk) {
                     chunk.state = ChunkState::Late;
                     self.exhausted.clear();
                 }
-                if chunk.state == ChunkState::Late && chunk.at + config.exchange_timeout <= now {
+                if chunk.state == ChunkState::Late && is_due(chunk) {
                     over.push(*id);
                 }
             }

@@ -161,7 +161,7 @@ impl Transfer {
     /// The deadline of the open request; `None` while the local disk is writing received cells.
     pub(crate) fn next_deadline(&self, cx: &Context) -> Option<Moment> {
         let request = self.request.as_ref().filter(|_| !self.waits_for_disk())?;
-        Some(request.sent_at + cx.config().exchange_timeout)
+        Some(cx.deadline(&request.peer, request.sent_at, cx.config().exchange_timeout))
     }
 
     fn waits_for_disk(&self) -> bool {

@@ -443,6 +443,12 @@ impl Detector {
         cx.effect(Effect::Stalled(stall));
     }
 
+    pub(crate) fn on_network_changed(&mut self, cx: &mut Context) {
+        // Pings may have been lost on the old network, which is no evidence against their receivers.
+        self.discard_evidence(cx, &Evidence::LocalOutage);
+        self.links.on_network_changed();
+    }
+
     /// Discards all evidence and restarts the investigations, because the silence was this node's fault.
     pub(crate) fn discard_evidence(&mut self, cx: &mut Context, reason: &Evidence) {
         self.indirect_probes.clear(cx);

@@ -17,13 +17,15 @@ pub enum Input {
     Tick,
     /// A frame from a member that the transport has authenticated and admitted.
     Message { from: NodeId, message: Message },
-    /// A frame of another protocol (replicated state, DHT) arrived: a sign of life.
+    /// A frame of another protocol (replicated state, DHT), or a part of any frame, arrived: a sign of life.
     FrameReceived { peer: NodeId },
     /// The first connection to this member opened.
     Connected { peer: NodeId },
     /// The route of a peer's connection, reported after `Connected` and when a new connection to the peer
     /// replaces the old one. The default is [`Route::Local`].
     Route { peer: NodeId, route: Route },
+    /// Pings a connected peer out of turn, to measure the round trip.
+    Measure { peer: NodeId },
     /// A network interface of this machine has gained or lost an address.
     NetworkChanged,
     /// The last connection to this member closed.

@@ -28,7 +28,8 @@ use crate::view::snapshots::{Snapshots, StoredMembers};
 use crate::view::version::{State, Version};
 use crate::view::{View, deadlines, merge};
 use chinwag_base::{
-    AccessChange, AccessList, Core, Digest, Grant, Lane, MemberState, Moment, NodeId, Removal, Role, WallTime,
+    AccessChange, AccessList, Core, Digest, Grant, Lane, MemberState, Moment, NodeId, Removal, Role,
+    WallTime, tag,
 };
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -120,10 +121,9 @@ impl Core for Membership {
             Input::Disconnected { peer, reason } => self.on_disconnected(peer, reason),
             Input::DialFailed { peer, why } => self.on_dial_failed(peer, why),
             Input::Route { peer, route } => self.nat.on_route(cx, view, peer, route, self.dialer.running()),
+            Input::Measure { peer } => cx.effect(Effect::Ping(peer)),
             Input::NetworkChanged => {
-                // Pings may have been lost on this machine's old network, which is no evidence against their
-                // receivers.
-                self.detector.discard_evidence(cx, &Evidence::LocalOutage);
+                self.detector.on_network_changed(cx);
                 self.nat.reset();
                 self.dialer.on_network_changed(cx, view, self.detector.links());
             }
@@ -676,6 +676,11 @@ impl Membership {
         self.view.get(id).is_some_and(|entry| entry.last_state() == MemberState::Alive)
     }
 
+    /// Whether a member, which may be this node, has announced that its network is metered.
+    pub fn is_metered(&self, id: &NodeId) -> bool {
+        self.record_of(id).is_some_and(|record| record.statement().tags.contains_key(tag::METERED))
+    }
+
     pub fn state(&self, id: &NodeId) -> Option<MemberState> {
         self.view.get(id).map(Entry::member_state)
     }
@@ -743,6 +748,11 @@ impl Membership {
     /// The smoothed round-trip time to a peer, if one was measured.
     pub fn round_trip(&self, peer: &NodeId) -> Option<Duration> {
         self.detector.links().round_trip(peer)
+    }
+
+    /// The shortest round trip to a peer since it connected, or since this machine changed its network.
+    pub fn shortest_round_trip(&self, peer: &NodeId) -> Option<Duration> {
+        self.detector.links().shortest_round_trip(peer)
     }
 
     /// Measured probability that a ping to a live peer fails, counting both directions.

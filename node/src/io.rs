@@ -59,6 +59,9 @@ pub enum Input {
     /// Like [`Input::Frame`], for a frame that [`wire::verify_ahead`](crate::wire::verify_ahead) has
     /// returned.
     DecodedFrame { from: NodeId, lane: Lane, frame: Box<crate::wire::Frame> },
+    /// Bytes of a frame have arrived, and the rest has not. Repeat this input while more arrive, at most
+    /// every [`PARTIAL_FRAME_INTERVAL_MS`](chinwag_base::limits::PARTIAL_FRAME_INTERVAL_MS).
+    PartialFrame { from: NodeId, lane: Lane },
     /// The first connection to a peer opened.
     Connected {
         peer: NodeId,

@@ -2,6 +2,7 @@
 //!
 //! The queues do no I/O, so the daemon and the simulator share them.
 
+use crate::wire::DHT_SLOT;
 use chinwag_base::Lane;
 use chinwag_base::limits::{
     BULK_QUEUE_BYTES_MAX, BULK_QUEUE_FRAMES_MAX, GOSSIP_QUEUE_BYTES_MAX, GOSSIP_QUEUE_FRAMES_MAX,
@@ -13,10 +14,30 @@ use std::collections::VecDeque;
 pub struct LaneQueues {
     /// The newest frame of each slot, in the order in which the slots were first filled. At most 256 slots.
     probe: VecDeque<(u8, Vec<u8>)>,
-    gossip: VecDeque<Vec<u8>>,
-    gossip_bytes: usize,
-    bulk: VecDeque<Vec<u8>>,
-    bulk_bytes: usize,
+    gossip: Queue,
+    /// The bulk frames of membership and gossip. They overtake `records`, so no write waits for a file.
+    bulk: Queue,
+    /// The bulk frames of the DHT.
+    records: Queue,
+}
+
+#[derive(Debug, Clone, Default)]
+struct Queue {
+    frames: VecDeque<Vec<u8>>,
+    bytes: usize,
+}
+
+impl Queue {
+    fn push(&mut self, frame: Vec<u8>) {
+        self.bytes += frame.len();
+        self.frames.push_back(frame);
+    }
+
+    fn pop(&mut self) -> Option<Vec<u8>> {
+        let frame = self.frames.pop_front()?;
+        self.bytes -= frame.len();
+        Some(frame)
+    }
 }
 
 /// The bulk lane is full. The frame wasn't queued.
@@ -37,22 +58,20 @@ impl LaneQueues {
                 None => self.probe.push_back((slot, frame)),
             },
             Lane::Gossip => {
-                self.gossip_bytes += frame.len();
-                self.gossip.push_back(frame);
-                while self.gossip.len() > GOSSIP_QUEUE_FRAMES_MAX
-                    || self.gossip_bytes > GOSSIP_QUEUE_BYTES_MAX
-                {
-                    let oldest = self.gossip.pop_front().expect("a frame, because one was just pushed");
-                    self.gossip_bytes -= oldest.len();
+                let queue = &mut self.gossip;
+                queue.push(frame);
+                while queue.frames.len() > GOSSIP_QUEUE_FRAMES_MAX || queue.bytes > GOSSIP_QUEUE_BYTES_MAX {
+                    queue.pop();
                 }
             }
             Lane::Bulk => {
-                let bytes = self.bulk_bytes + frame.len();
-                if self.bulk.len() >= BULK_QUEUE_FRAMES_MAX || bytes > BULK_QUEUE_BYTES_MAX {
+                let queue = if slot == DHT_SLOT { &mut self.records } else { &mut self.bulk };
+                if queue.frames.len() >= BULK_QUEUE_FRAMES_MAX
+                    || queue.bytes + frame.len() > BULK_QUEUE_BYTES_MAX
+                {
                     return Err(BulkFull);
                 }
-                self.bulk_bytes = bytes;
-                self.bulk.push_back(frame);
+                queue.push(frame);
             }
         }
         Ok(())
@@ -62,16 +81,8 @@ impl LaneQueues {
     pub fn pop(&mut self, lane: Lane) -> Option<Vec<u8>> {
         match lane {
             Lane::Probe => self.probe.pop_front().map(|(_, frame)| frame),
-            Lane::Gossip => {
-                let frame = self.gossip.pop_front()?;
-                self.gossip_bytes -= frame.len();
-                Some(frame)
-            }
-            Lane::Bulk => {
-                let frame = self.bulk.pop_front()?;
-                self.bulk_bytes -= frame.len();
-                Some(frame)
-            }
+            Lane::Gossip => self.gossip.pop(),
+            Lane::Bulk => self.bulk.pop().or_else(|| self.records.pop()),
         }
     }
 
@@ -79,18 +90,20 @@ impl LaneQueues {
     pub fn next_len(&self, lane: Lane) -> Option<usize> {
         match lane {
             Lane::Probe => self.probe.front().map(|(_, frame)| frame.len()),
-            Lane::Gossip => self.gossip.front().map(Vec::len),
-            Lane::Bulk => self.bulk.front().map(Vec::len),
+            Lane::Gossip => self.gossip.frames.front().map(Vec::len),
+            Lane::Bulk => self.bulk.frames.front().or(self.records.frames.front()).map(Vec::len),
         }
     }
 
     pub fn is_empty(&self) -> bool {
-        self.probe.is_empty() && self.gossip.is_empty() && self.bulk.is_empty()
+        Lane::ALL.into_iter().all(|lane| self.next_len(lane).is_none())
     }
 
-    /// Frames and bytes waiting on the gossip and the bulk lane.
+    /// Frames and bytes waiting on the gossip lane, and in the fuller queue of the bulk lane.
     pub fn usage(&self) -> [(usize, usize); 2] {
-        [(self.gossip.len(), self.gossip_bytes), (self.bulk.len(), self.bulk_bytes)]
+        let LaneQueues { gossip, bulk, records, .. } = self;
+        let bulk_usage = (bulk.frames.len().max(records.frames.len()), bulk.bytes.max(records.bytes));
+        [(gossip.frames.len(), gossip.bytes), bulk_usage]
     }
 }
 
@@ -133,5 +146,13 @@ mod tests {
         assert_eq!(taken, BULK_QUEUE_BYTES_MAX / large.len());
         queues.pop(Lane::Bulk);
         queues.push(Lane::Bulk, 0, large).unwrap();
+    }
+
+    #[test]
+    fn a_frame_of_gossip_overtakes_a_full_queue_of_chunks() {
+        let mut queues = LaneQueues::default();
+        while queues.push(Lane::Bulk, DHT_SLOT, vec![1; 512 * 1024]).is_ok() {}
+        queues.push(Lane::Bulk, crate::wire::GOSSIP_SLOT, vec![2]).unwrap();
+        assert_eq!(queues.pop(Lane::Bulk), Some(vec![2]));
     }
 }

@@ -6,6 +6,7 @@
 //! sends no acknowledgement, so no peer counts on a copy that is about to be deleted. It stores the leave
 //! first: peers that have the leave confirm no handoff any more, so a restarted node couldn't repeat it.
 
+use chinwag_base::limits::{HANDOFF_RECORDS_MAX, SLOW_REQUEST_MS_MAX};
 use chinwag_base::{Moment, NodeId, RequestId, Role};
 use chinwag_dht::{Dht, Refusal};
 use chinwag_gossip::Gossip;
@@ -14,6 +15,8 @@ use std::time::Duration;
 
 /// Handing the data over to other members fails after this long without progress.
 const STALL_TIMEOUT: Duration = Duration::from_secs(30);
+/// The same while bytes cross a slow link: the verification of a chunk waits behind all chunks in flight.
+const SLOW_STALL_TIMEOUT: Duration = Duration::from_millis(HANDOFF_RECORDS_MAX as u64 * SLOW_REQUEST_MS_MAX);
 /// A refusal ends the leave only after this long without progress. Members take a second or so to delete the
 /// chunks of a purged file: meanwhile this node offers chunks that its successor drops, or the successor
 /// lacks the room that they take.
@@ -76,8 +79,8 @@ pub(crate) struct Leave {
 #[derive(Debug)]
 enum Phase {
     /// The data is being handed over. `best` has the lowest remaining counts so far,
-    /// which last fell at `since`.
-    HandingOver { best: RemainingCounts, since: Moment, until: Option<Moment> },
+    /// which last fell at `since`. Without further progress it fails at `stalls_at`.
+    HandingOver { best: RemainingCounts, since: Moment, stalls_at: Moment, until: Option<Moment> },
     /// The data is handed over, and the signed leave is being written to the local disk.
     Storing { until: Moment },
     /// The signed leave is sent, and the node waits for a peer to confirm it.
@@ -131,7 +134,8 @@ pub(crate) enum Step {
 impl Leave {
     /// Starts a leave by handing the data over to other members, at the latest until `until`.
     pub(crate) fn new(request: RequestId, is_forced: bool, until: Option<Moment>, now: Moment) -> Self {
-        let phase = Phase::HandingOver { best: RemainingCounts::UNKNOWN, since: now, until };
+        let stalls_at = now + STALL_TIMEOUT;
+        let phase = Phase::HandingOver { best: RemainingCounts::UNKNOWN, since: now, stalls_at, until };
         Leave { request, is_forced, phase }
     }
 
@@ -161,7 +165,7 @@ impl Leave {
 
     pub(crate) fn deadline(&self) -> Option<Moment> {
         match self.phase {
-            Phase::HandingOver { since, until, .. } => until.into_iter().chain([since + STALL_TIMEOUT]).min(),
+            Phase::HandingOver { stalls_at, until, .. } => until.into_iter().chain([stalls_at]).min(),
             Phase::Storing { until } | Phase::Confirming { until, .. } => Some(until),
             Phase::Unconfirmed => None,
         }
@@ -176,10 +180,12 @@ impl Leave {
         dht: &Dht,
     ) -> Step {
         match &mut self.phase {
-            Phase::HandingOver { best, since, .. } => {
+            Phase::HandingOver { best, since, stalls_at, .. } => {
                 if best.update(gossip, dht) {
                     *since = now;
                 }
+                let last_activity = dht.last_bulk_activity().unwrap_or(Moment::ZERO).max(*since);
+                *stalls_at = (last_activity + STALL_TIMEOUT).min(*since + SLOW_STALL_TIMEOUT);
                 let stalled_for = now.since(*since);
                 self.advance_handoff(now, stalled_for, membership, gossip, dht)
             }

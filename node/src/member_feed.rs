@@ -30,7 +30,7 @@ impl MemberFeed {
         dht: &mut Dht,
     ) {
         membership.take_changed();
-        let converted = membership.members(now).map(convert);
+        let converted = membership.members(now).map(|member| convert(membership, member));
         let (members, owners): (Vec<_>, Vec<_>) = converted.unzip();
         self.knows_all_members = membership.knows_all_members();
         // Clear `MembersKnown` before passing the list and set it afterwards, so that no core treats a
@@ -87,7 +87,7 @@ impl MemberFeed {
         let mut owners = Vec::new();
         let mut gone = Vec::new();
         for id in changed {
-            match membership.member(now, &id).map(convert) {
+            match membership.member(now, &id).map(|member| convert(membership, member)) {
                 Some((member, owner)) => {
                     members.push(member);
                     owners.push(owner);
@@ -98,20 +98,15 @@ impl MemberFeed {
         gossip.handle(now, chinwag_gossip::Input::MembersChanged { members, gone: gone.clone() });
         dht.handle(now, chinwag_dht::Input::MembersChanged { members: owners, removed: gone });
         pass_common_protocol(now, membership, gossip);
-        let rtt = |peer: NodeId| Some((peer, membership.round_trip(&peer)?));
-        let round_trips: Vec<_> = dht.peers_without_rtt().filter_map(rtt).collect();
-        if !round_trips.is_empty() {
-            dht.handle(now, chinwag_dht::Input::RoundTrips(round_trips));
-        }
     }
 }
 
 /// Converts a member into the member types of gossip and of the DHT.
-fn convert(member: Member) -> (chinwag_gossip::Member, chinwag_dht::Member) {
+fn convert(membership: &Membership, member: Member) -> (chinwag_gossip::Member, chinwag_dht::Member) {
     let Member { id: node, state, is_silent, rtt, generation, role, .. } = member;
     (
         chinwag_gossip::Member { node, state, is_silent, generation, role },
-        chinwag_dht::Member { node, state, is_silent, role, rtt },
+        chinwag_dht::Member { node, state, is_silent, role, rtt, is_metered: membership.is_metered(&node) },
     )
 }
 

@@ -158,6 +158,7 @@ impl Core for Node {
                 self.on_frame(now, from, lane, wire::decode(lane, &bytes).map_err(FrameError::from))
             }
             Input::DecodedFrame { from, lane, frame } => self.on_frame(now, from, lane, Ok(*frame)),
+            Input::PartialFrame { from, lane } => self.on_partial_frame(now, from, lane),
             Input::Connected { peer, grant, version } => {
                 self.bad_frames.remove(&peer);
                 // Membership learns of every connection. Gossip and the DHT get only peers that have a role.
@@ -372,10 +373,6 @@ impl Node {
         } else {
             self.gossip.handle(now, chinwag_gossip::Input::PeerUp { peer, role });
         }
-        // Membership may know the round-trip time from an earlier connection.
-        if let Some(rtt) = self.membership.round_trip(&peer) {
-            self.dht.handle(now, chinwag_dht::Input::RoundTrips(vec![(peer, rtt)]));
-        }
         let protocol = self.admitted.version(&peer).unwrap_or(PROTOCOL_VERSION);
         self.dht.handle(now, chinwag_dht::Input::PeerUp { peer, role, protocol });
     }
@@ -414,7 +411,13 @@ impl Node {
         });
         match checked {
             Ok(Frame::Membership(message)) => {
+                let before = self.membership.shortest_round_trip(&from);
                 self.membership.handle(now, chinwag_membership::Input::Message { from, message });
+                if let Some(shortest) =
+                    self.membership.shortest_round_trip(&from).filter(|rtt| Some(*rtt) != before)
+                {
+                    self.dht.handle(now, chinwag_dht::Input::RoundTrip { peer: from, shortest });
+                }
             }
             Ok(Frame::Gossip(_) | Frame::Dht(_)) if self.admitted.is_excluded(&from) => {}
             Ok(Frame::Gossip(message)) => {
@@ -427,6 +430,10 @@ impl Node {
             }
             Ok(Frame::Dht(message)) => {
                 self.membership.handle(now, chinwag_membership::Input::FrameReceived { peer: from });
+                // Gossip's requests share the lane with the chunks that the peer is receiving.
+                if message == chinwag_dht::Message::Progress {
+                    self.gossip.handle(now, chinwag_gossip::Input::BulkProgress { peer: from });
+                }
                 self.pass_to_dht(now, chinwag_dht::Input::Message { from, message });
             }
             Err(why) => {
@@ -437,6 +444,17 @@ impl Node {
                     self.outputs.push_back(Output::Close { peer: from });
                 }
             }
+        }
+    }
+
+    fn on_partial_frame(&mut self, now: Moment, from: NodeId, lane: Lane) {
+        if self.admitted.is_excluded(&from) {
+            return;
+        }
+        self.membership.handle(now, chinwag_membership::Input::FrameReceived { peer: from });
+        if lane == Lane::Bulk {
+            self.gossip.handle(now, chinwag_gossip::Input::BulkProgress { peer: from });
+            self.dht.handle(now, chinwag_dht::Input::PartialFrame { from });
         }
     }
 

@@ -42,7 +42,7 @@ pub(crate) const GOSSIP_SLOT: u8 = 0;
 pub(crate) const DHT_SLOT: u8 = 1;
 
 /// For each protocol version, oldest first, how many messages membership, gossip and the DHT have.
-pub const MESSAGE_COUNTS: &[(u16, [u8; 3])] = &[(PROTOCOL_0_1, [19, 24, 10]), (PROTOCOL_0_2, [19, 24, 13])];
+pub const MESSAGE_COUNTS: &[(u16, [u8; 3])] = &[(PROTOCOL_0_1, [19, 24, 10]), (PROTOCOL_0_2, [19, 24, 15])];
 
 const VERSION: u8 = PROTOCOL_VERSION as u8;
 

@@ -18,6 +18,8 @@ pub struct InterfaceAddress {
     pub is_temporary: bool,
     /// Whether the interface is a bridge, as for containers and virtual machines. Only Linux reports this.
     pub is_bridge: bool,
+    /// Whether the interface is point-to-point, as those of most VPNs are.
+    pub is_tunnel: bool,
 }
 
 /// The addresses of all interfaces in this thread's network namespace. This call blocks and reads several
@@ -26,8 +28,14 @@ pub fn interface_addresses() -> Vec<InterfaceAddress> {
     let mut all = Vec::new();
     for interface in netdev::get_interfaces() {
         let is_bridge = imp::is_bridge(&interface.name);
-        let address =
-            |ip, is_temporary| InterfaceAddress { ip, interface: interface.index, is_temporary, is_bridge };
+        let is_tunnel = interface.is_point_to_point();
+        let address = |ip, is_temporary| InterfaceAddress {
+            ip,
+            interface: interface.index,
+            is_temporary,
+            is_bridge,
+            is_tunnel,
+        };
         all.extend(interface.ipv4.iter().map(|net| address(net.addr().into(), false)));
         let is_temporary = |n: usize| interface.ipv6_addr_flags.get(n).is_some_and(|flags| flags.temporary);
         all.extend(
@@ -57,6 +65,20 @@ pub fn bind_multicast(socket: &Socket, group: SocketAddr) -> io::Result<()> {
 /// The system's error. macOS and Windows always refuse.
 pub fn set_max_segment_size(socket: SockRef<'_>, bytes: u32) -> io::Result<()> {
     imp::set_max_segment_size(&socket, bytes)
+}
+
+/// Makes a TCP socket accept no more bytes while this many are waiting to be sent.
+///
+/// # Errors
+/// The system's error. Only Linux has the option here.
+pub fn limit_unsent_bytes(socket: SockRef<'_>, bytes: u32) -> io::Result<()> {
+    #[cfg(target_os = "linux")]
+    return socket.set_tcp_notsent_lowat(bytes);
+    #[cfg(not(target_os = "linux"))]
+    {
+        let _ = (socket, bytes);
+        Err(io::ErrorKind::Unsupported.into())
+    }
 }
 
 /// Checks that no other socket listens on a TCP address, not even one that offers to share its port.

@@ -101,6 +101,8 @@ pages! {
     several_laptops => "docs/src/several-laptops.md",
     working => "docs/src/working.md",
     sharing_files => "docs/src/files.md",
+    on_the_road => "docs/src/on-the-road.md",
+    raspberry_pi => "docs/src/raspberry-pi.md",
     services => "docs/src/services.md",
     running => "docs/src/operating/running.md",
     watching => "docs/src/operating/watching.md",

@@ -23,6 +23,7 @@ mod addresses;
 mod admission;
 mod as_root;
 mod autostart;
+mod away;
 mod backup;
 mod book;
 mod browser;

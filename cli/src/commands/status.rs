@@ -108,6 +108,10 @@ fn state_lines(status: &Status, out: &Output) -> Vec<String> {
         let from = printable(&transfer.from);
         lines.push(format!("         received {cells}{of} cells from {from}"));
     }
+    if status.metered {
+        let off = out.localize_hint("chinwag config set metered off");
+        lines.push(format!("metered  files are neither received nor handed off; to resume: {off}"));
+    }
     lines.extend(format_receiving(&status.receiving).map(|text| format!("files    {}", printable(&text))));
     lines
 }

@@ -14,7 +14,7 @@ const PROGRESS_INTERVAL_MS: u64 = 500;
 ///
 /// On success, this daemon has every write that any member acknowledged before the command started, and the
 /// DHT records and files that online members held then are on all their online owners that accept them.
-/// Members that are full or refuse, and files that no online member holds, are named.
+/// Members that are full, metered or refuse, and files that no online member holds, are named.
 /// Exits with 1 on a timeout. Members that write continuously may never be in sync.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Examples:
@@ -57,8 +57,10 @@ impl WaitArgs {
                 out.note(&format_convergence(&reply))?
             }
         }
+        let full = reply.full.iter().filter(|name| !reply.metered.contains(name)).cloned().collect();
         for (names, text) in [
-            (&reply.full, "Full or refusing records, so some copies may be missing"),
+            (&full, "Full or refusing records, so some copies may be missing"),
+            (&reply.metered, "Metered, so files are neither received nor handed off"),
             (&reply.unavailable, "Files that no online member has all of"),
         ] {
             if !names.is_empty() {

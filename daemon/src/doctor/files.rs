@@ -2,6 +2,7 @@
 
 use crate::engine::{Engine, State};
 use crate::ops::files;
+use crate::ops::members::metered_names;
 use crate::ops::status::NodeStats;
 use crate::store::{repair, state::read_replica};
 use chinwag_api::{Failure, FileInfo, Files, FilesQuery, Finding, human};
@@ -52,9 +53,10 @@ async fn examine_copies(state: &State, engine: &Engine) -> Vec<Finding> {
     };
     let Ok(NodeStats { members, in_sync, .. }) = NodeStats::query(engine).await else { return Vec::new() };
     let is_alone = members.online() == 1 && in_sync.of > 1;
-    let findings = findings(&listed, in_sync.of == 1).into_iter();
+    let metered = engine.query(metered_names).await.unwrap_or_default();
+    let findings = findings(&listed, &metered, in_sync.of == 1).into_iter();
     let mut findings: Vec<Finding> = findings.map(|finding| super::as_info_if(is_alone, finding)).collect();
-    if state.config().storage_max != Some(0) && !listed.files.is_empty() {
+    if state.config().storage_max != Some(0) && !state.is_metered() && !listed.files.is_empty() {
         findings.extend(full_finding(engine).await);
     }
     if let Ok(bytes @ 1..) = engine.query(|node, _, _| files::unnamed_bytes(node)).await {
@@ -82,13 +84,17 @@ async fn full_finding(engine: &Engine) -> Option<Finding> {
 }
 
 /// The only member of an overlay can have no second copy, so a single one is no problem then.
-fn findings(Files { files, offline }: &Files, is_only_member: bool) -> Vec<Finding> {
+fn findings(Files { files, offline }: &Files, metered: &[String], is_only_member: bool) -> Vec<Finding> {
     let (single_hint, missing_hint) = match offline.join(", ") {
         none if none.is_empty() => (
             "add a member, or raise storage_max on a full one".to_owned(),
             "put it again from the original".to_owned(),
         ),
         names => (format!("start {names}"), format!("start {names}")),
+    };
+    let single_hint = match metered {
+        [] => single_hint,
+        names => format!("on {}: chinwag config set metered off", names.join(", ")),
     };
     let mut findings = Vec::new();
     if let Some(names) = names(files, Some(0)) {

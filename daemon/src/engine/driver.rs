@@ -7,6 +7,7 @@
 mod budgets;
 mod connections;
 mod disks;
+mod upgrades;
 
 pub(super) use connections::Connections;
 pub(super) use disks::Disks;
@@ -221,6 +222,9 @@ impl Driver {
         self.reporter.check_records(now, clock::wall(), &self.node);
         self.cancel_abandoned_requests(now);
         self.advertise_addresses(now);
+        for ping in self.connections.seek_better_paths(now, self.node.membership()) {
+            self.handle(now, ping);
+        }
         // A member's addresses can change without an event.
         self.connections.mark_contacts_stale();
         self.connections.update_routing(self.node.membership());

@@ -19,6 +19,7 @@ use chinwag_base::limits::{FILE_CHUNKS_MAX, FILE_TRANSFERS_MAX, IMPORTS_MAX};
 use chinwag_base::{Address, Generation, Moment, Name, Tags, tag};
 use chinwag_os::{clock, lock};
 use std::net::SocketAddr;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 use tokio::sync::{RwLock, watch};
@@ -56,6 +57,7 @@ pub(crate) struct State {
     /// The operator's current tags. `config` keeps the tags from the daemon's start.
     tags: Mutex<Tags>,
     health_tag: Mutex<Option<&'static str>>,
+    is_metered: AtomicBool,
     lan: Mutex<MdnsStatus>,
     reported: Arc<Problems>,
 }
@@ -98,6 +100,7 @@ impl State {
             services: Arc::new(Services::open(data_dir.services_path())?),
             tags: Mutex::new(config.tags.clone()),
             health_tag: Mutex::default(),
+            is_metered: config.metered.into(),
             active_config: tokio::sync::Mutex::new(config.clone()),
             config,
             data_dir,
@@ -389,17 +392,30 @@ impl State {
         self.gossip_tags().await
     }
 
+    /// Sets or removes the tag that makes this member and its peers spare its network.
+    pub(crate) async fn set_metered(&self, is_metered: bool) -> Result<(), Failure> {
+        self.is_metered.store(is_metered, Ordering::Relaxed);
+        self.gossip_tags().await
+    }
+
+    pub(crate) fn is_metered(&self) -> bool {
+        self.is_metered.load(Ordering::Relaxed)
+    }
+
     async fn gossip_tags(&self) -> Result<(), Failure> {
         let tags = chinwag_membership::Input::Tags(self.all_tags());
         Ok(self.engine().await?.send(Command::Input(tags.into()))?)
     }
 
-    /// Returns the operator's tags plus the health tag.
+    /// Returns the operator's tags plus the daemon's.
     /// The health tag overrides an operator's tag of the same name.
     fn all_tags(&self) -> Tags {
         let mut tags = lock(&self.tags).clone();
         if let Some(health) = *lock(&self.health_tag) {
             tags.insert(tag::HEALTH.to_owned(), health.to_owned());
+        }
+        if self.is_metered() {
+            tags.insert(tag::METERED.to_owned(), "on".to_owned());
         }
         tags
     }

@@ -1,4 +1,4 @@
-//! Listing and reloading the settings. The log filter and the tags change at once;
+//! Listing and reloading the settings. The log filter, the tags and `metered` change at once;
 //! other settings need a restart.
 
 use crate::config::Config;
@@ -48,6 +48,10 @@ pub(crate) async fn reload(state: &State) -> Result<Settings, Failure> {
     if next.tags != active.tags {
         state.set_tags(next.tags.clone()).await?;
         active.tags.clone_from(&next.tags);
+    }
+    if next.metered != active.metered {
+        state.set_metered(next.metered).await?;
+        active.metered = next.metered;
     }
     events.emit(LogEvent::new(Level::Info, "config.reloaded").with("log", active.log.as_str()));
     let settings = compare(state, &active, &next);

@@ -1,6 +1,7 @@
 //! Waits until the members have the same keys, and the owners have their records and files.
 
 use super::files;
+use super::members::metered_names;
 use crate::engine::{Command, State};
 use crate::events::Reporter;
 use chinwag_api::convergence::CONVERGENCE_WAIT_MS;
@@ -91,6 +92,7 @@ fn progress(
         handing_off: names(&Vec::from_iter(handoffs.unfinished)),
         handed_off: handoffs.records,
         full: names(&Vec::from_iter(handoffs.full)),
+        metered: if query.keys { Vec::new() } else { metered_names(node, reporter, now) },
         unavailable: Vec::new(),
         unchecked: 0,
         keys: replica.unreserved_len() as u64,

@@ -2,7 +2,7 @@
 
 use crate::engine::State;
 use chinwag_api::{Failure, Kind, LeaveReply, PendingHandoff};
-use chinwag_base::{OverlayName, Role};
+use chinwag_base::{NodeId, OverlayName, Role};
 use chinwag_dht::Refusal;
 use chinwag_node::{Input, LeaveError, Left, Node, Reply, SoleCopies};
 use chinwag_os::clock;
@@ -95,6 +95,11 @@ async fn leave_failure(state: &State, error: LeaveError, overlay: &OverlayName) 
         LeaveError::Refused { lost, by, why } => {
             let member = super::write::summarize_members(state, vec![by]).await.pop();
             let name = member.map_or(by.to_string(), |member| member.name);
+            if why == Refusal::Full && is_metered(state, by).await {
+                return not_left(Kind::Refused, &format!("the network of {name} is metered"), lost)
+                    .hint(format!("on {name}: chinwag config set metered off"))
+                    .hint(FORCE_HINT);
+            }
             let failure = not_left(Kind::Refused, &format!("the handoff has failed at {name}: {why}"), lost);
             let failure = match why {
                 Refusal::Full => failure
@@ -114,4 +119,9 @@ async fn leave_failure(state: &State, error: LeaveError, overlay: &OverlayName) 
             .hint("chinwag leave"),
         LeaveError::InProgress => Failure::new(Kind::Busy, "this daemon is already leaving"),
     }
+}
+
+async fn is_metered(state: &State, member: NodeId) -> bool {
+    let Ok(engine) = state.engine().await else { return false };
+    engine.query(move |node, _, _| node.membership().is_metered(&member)).await.unwrap_or(false)
 }

@@ -205,6 +205,16 @@ pub(super) fn summarize(reporter: &Reporter, member: &membership::Member) -> Rea
     ReachMember { name: reporter.name(&member.id), id: member.id, state: member.state }
 }
 
+/// The sorted names of the online members whose network is metered, including this one.
+pub(crate) fn metered_names(node: &Node, reporter: &Reporter, _: Moment) -> Vec<String> {
+    let membership = node.membership();
+    let online = membership.alive_peers().chain([membership.me()]);
+    let mut names: Vec<String> =
+        online.filter(|id| membership.is_metered(id)).map(|id| reporter.name(&id)).collect();
+    names.sort();
+    names
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -88,6 +88,7 @@ pub(crate) async fn status(state: &State) -> Result<Status, Failure> {
         only_here: stats.unreplicated_writes,
         transfer: stats.transfer,
         receiving: engine.query(receiving).await?,
+        metered: state.is_metered(),
         gossip: Gossip {
             queue: stats.queued_entries,
             queue_max: STAGED_ENTRIES_MAX as u64,

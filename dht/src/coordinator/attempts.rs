@@ -17,6 +17,12 @@ struct AttemptState {
     reported_copy: Option<ReportedCopy>,
 }
 
+impl AttemptState {
+    fn is_overdue(&self, now: Moment) -> bool {
+        self.trace.status == AttemptStatus::Waiting && self.rpc.is_some() && self.late_at <= now
+    }
+}
+
 /// The requests of one operation, in up to two *rounds*, such as a get and then a put.
 /// Only the current round counts towards the quorum.
 #[derive(Debug)]
@@ -97,11 +103,25 @@ impl Attempts {
         Some((rpc, before == AttemptStatus::Waiting))
     }
 
+    /// Gives each request that has exceeded its RTO the time that `until` returns for its member and its
+    /// start, unless that has passed too. Returns the new timeouts.
+    pub(super) fn postpone(&mut self, now: Moment, until: impl Fn(&NodeId, Moment) -> Moment) -> Vec<Moment> {
+        let mut postponed = Vec::new();
+        for entry in self.entries[self.round_start..].iter_mut().filter(|entry| entry.is_overdue(now)) {
+            let late_at = until(&entry.trace.node, entry.sent_at);
+            if late_at > now {
+                entry.late_at = late_at;
+                postponed.push(late_at);
+            }
+        }
+        postponed
+    }
+
     /// Marks the peers that have exceeded their RTO, and returns their number.
     pub(super) fn mark_late(&mut self, now: Moment) -> usize {
         let mut late = 0;
         for entry in &mut self.entries[self.round_start..] {
-            if entry.trace.status == AttemptStatus::Waiting && entry.rpc.is_some() && entry.late_at <= now {
+            if entry.is_overdue(now) {
                 entry.trace.status = AttemptStatus::Late;
                 late += 1;
             }

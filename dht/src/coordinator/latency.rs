@@ -5,8 +5,9 @@
 //! wrong guess costs little.
 
 use super::work::RoundKind;
+use chinwag_base::limits::BLOB_BYTES_MAX;
 use chinwag_base::{NodeId, RttEstimator};
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 /// The RTO before the first measurement.
@@ -23,6 +24,9 @@ const GRANULARITY: Duration = Duration::from_millis(5);
 /// The bytes of a put's blob that add a millisecond to its timeout: two seconds for the largest.
 /// A wrong guess would send the blob to one more member, over the same slow link.
 const BLOB_BYTES_PER_MS: usize = 256;
+/// Added to the timeout of a blob's get, for the owner's disk. The samples may be of small records,
+/// and a wrong guess would fetch a whole blob twice.
+const BLOB_READ_TIME: Duration = Duration::from_millis(140);
 
 /// Round-trip estimates of one peer. Puts are measured separately from gets, because they include a write to
 /// the peer's disk.
@@ -36,14 +40,11 @@ struct PeerLatency {
 #[derive(Debug, Default)]
 pub(super) struct Latencies {
     peers: BTreeMap<NodeId, PeerLatency>,
-    /// Peers for which membership hasn't provided a round-trip time yet.
-    unmeasured: BTreeSet<NodeId>,
 }
 
 impl Latencies {
     pub(super) fn add(&mut self, peer: NodeId, hint: Option<Duration>) {
         self.peers.entry(peer).or_default();
-        self.unmeasured.insert(peer);
         if let Some(rtt) = hint {
             self.hint(peer, rtt);
         }
@@ -51,7 +52,6 @@ impl Latencies {
 
     pub(super) fn remove(&mut self, peer: NodeId) {
         self.peers.remove(&peer);
-        self.unmeasured.remove(&peer);
     }
 
     /// Uses a round-trip time measured by membership as the peer's first sample.
@@ -59,7 +59,6 @@ impl Latencies {
         if let Some(PeerLatency { puts, gets }) = self.peers.get_mut(&peer) {
             let unsampled = [puts, gets].into_iter().filter(|estimator| estimator.smoothed().is_none());
             unsampled.for_each(|estimator| estimator.sample(rtt));
-            self.unmeasured.remove(&peer);
         }
     }
 
@@ -69,19 +68,21 @@ impl Latencies {
         }
     }
 
-    pub(super) fn peers_without_rtt(&self) -> impl Iterator<Item = NodeId> + '_ {
-        self.unmeasured.iter().copied()
-    }
-
     /// The time without an answer after which the peer is late; `None` if it isn't connected.
-    pub(super) fn request_timeout(&self, peer: &NodeId, request: &RoundKind) -> Option<Duration> {
-        let transfer_ms = request.put_blob_len().unwrap_or(0) / BLOB_BYTES_PER_MS;
-        // The samples may be of small records, and a wrong guess would fetch a whole blob twice.
-        let timeout_min = if request.is_blob_get() { PUT_RTO_MIN } else { Duration::ZERO };
-        Some(
-            self.timeout(peer, request.is_put())?.max(timeout_min)
-                + Duration::from_millis(transfer_ms as u64),
-        )
+    /// If `expects_slow_link`, a get of a blob has as long as a put.
+    pub(super) fn request_timeout(
+        &self,
+        peer: &NodeId,
+        request: &RoundKind,
+        expects_slow_link: bool,
+    ) -> Option<Duration> {
+        let transfer_time = |bytes: usize| Duration::from_millis((bytes / BLOB_BYTES_PER_MS) as u64);
+        let allowance = match request.is_blob_get() {
+            true if expects_slow_link => transfer_time(BLOB_BYTES_MAX),
+            true => BLOB_READ_TIME,
+            false => transfer_time(request.put_blob_len().unwrap_or(0)),
+        };
+        Some(self.timeout(peer, request.is_put())? + allowance)
     }
 
     fn timeout(&self, peer: &NodeId, is_put: bool) -> Option<Duration> {

@@ -5,7 +5,7 @@ use super::attempts::Attempts;
 use super::work::{Answer, ReportedCopy, RoundKind};
 use super::writer::CellWriter;
 use crate::cell::{Cell, CellError};
-use crate::context::Context;
+use crate::context::{Context, PinRequest};
 use crate::distance::Id;
 use crate::io::{AttemptStatus, DhtError, Outcome, Reply, RequestId};
 use crate::members::Members;
@@ -36,6 +36,8 @@ pub(super) enum Origin {
         expires: Option<WallTime>,
         pins: Pins,
     },
+    /// A peer's pin, whose blob is fetched from the holder that it names.
+    Pin(PinRequest),
 }
 
 /// The coordinator's next action for an operation.
@@ -61,6 +63,10 @@ pub(super) struct Operation {
     /// The members after them may hold the blob in their place.
     full: BTreeSet<NodeId>,
     owners: usize,
+    /// The owners that are asked only once another member has stored the chunk.
+    deferred_owners: usize,
+    /// Whether a get sends its result to the owners that lack it.
+    may_repair: bool,
     /// The quorum that the client has chosen; `None` for a majority of the owners that are online.
     chosen_quorum: Option<usize>,
     attempts: Attempts,
@@ -81,7 +87,10 @@ impl Operation {
     ) -> Result<Self, DhtError> {
         let id = work.key().id();
         let kind = work.key().kind();
-        let ranking = members.ranking(&id, kind, OWNERS_MAX);
+        let ranking = match &origin {
+            Origin::Pin(pin) => Vec::from_iter(pin.holder),
+            Origin::Client(_) | Origin::BlobRepair { .. } => members.ranking(&id, kind, OWNERS_MAX),
+        };
         // Members are online, but none of them stores blobs.
         if work.is_put() && ranking.is_empty() && members.placement().len() > 0 {
             return Err(DhtError::Refused { why: Refusal::Full });
@@ -102,12 +111,23 @@ impl Operation {
             ranking,
             full,
             owners,
+            deferred_owners: 0,
+            may_repair: kind == RecordKind::Cell || !members.is_metered(&cx.me()),
             chosen_quorum: quorum,
             attempts: Attempts::new(cx.now(), owners),
             close_at: None,
             bytes: RECORD_OVERHEAD_BYTES + work.bytes(0),
             work,
         })
+    }
+
+    pub(super) fn id(&self) -> Id {
+        self.id
+    }
+
+    /// Whether the operation fetches the blob for a peer's pin, and hasn't finished.
+    pub(super) fn is_for_pin(&self) -> bool {
+        matches!(self.origin, Some(Origin::Pin(_)))
     }
 
     pub(super) fn round_kind(&self) -> &RoundKind {
@@ -156,7 +176,7 @@ impl Operation {
             // blob or is late.
             RoundKind::Get { key: RecordKey::Blob(_), .. } => 1,
             RoundKind::Find { .. } => self.members_max(),
-            RoundKind::Get { .. } | RoundKind::Put { .. } => self.owners,
+            RoundKind::Get { .. } | RoundKind::Put { .. } => self.owners - self.deferred_owners,
         }
     }
 
@@ -173,6 +193,33 @@ impl Operation {
             let owners = self.owners.min(self.ranking.len());
             self.ranking[..owners].sort_by_key(key);
         }
+    }
+
+    /// Defers all owners of a chunk but this node and the first holder, if there is one.
+    pub(super) fn defer_far_owners(&mut self, members: &Members) {
+        let Some(owners) = self.ranking.get_mut(..self.owners).filter(|_| self.work.is_chunk_put()) else {
+            return;
+        };
+        let Some(first) = members.first_holder(owners) else { return };
+        let is_deferred = |node: &NodeId| *node != first && *node != members.me();
+        // The first holder precedes this node, whose refusal would otherwise leave no request to wait for.
+        owners.sort_by_key(|node| (is_deferred(node), *node != first));
+        self.deferred_owners = owners.iter().filter(|node| is_deferred(node)).count();
+    }
+
+    /// Defers one more member, if any are deferred. Returns whether it did.
+    pub(super) fn defer_stand_in(&mut self) -> bool {
+        let has_deferred = self.deferred_owners > 0;
+        self.deferred_owners += usize::from(has_deferred);
+        has_deferred
+    }
+
+    /// Records that another member has stored the chunk. Returns the number of members to ask now.
+    pub(super) fn on_stored_by(&mut self, holder: NodeId) -> usize {
+        if self.deferred_owners > 0 {
+            self.work.set_holder(holder);
+        }
+        std::mem::take(&mut self.deferred_owners)
     }
 
     pub(super) fn next_member(&self) -> Option<NodeId> {
@@ -319,6 +366,9 @@ impl Operation {
             NextAction::Finish(Ok(Outcome::Found(found)))
         } else if self.attempts.is_waiting() {
             NextAction::Wait
+        } else if self.is_for_pin() {
+            // The pin's sender has the bytes, so a late holder isn't awaited.
+            NextAction::Finish(Ok(Outcome::Found(None)))
         } else if self.next_member().is_some() {
             NextAction::AskAnother
         } else if has_unreached(MemberState::Connecting) || has_unreached(MemberState::Suspect) {
@@ -416,6 +466,6 @@ impl Operation {
         let stale = self.attempts.trace().filter(|attempt| attempt.status == AttemptStatus::Stale);
         let stale: Vec<NodeId> =
             stale.map(|attempt| attempt.node).filter(|node| !self.full.contains(node)).collect();
-        (!stale.is_empty()).then_some((record, stale))
+        (self.may_repair && !stale.is_empty()).then_some((record, stale))
     }
 }

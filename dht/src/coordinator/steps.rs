@@ -1,16 +1,29 @@
 //! The coordinator's pending steps.
 
-use crate::context::AttemptId;
+use crate::context::{AttemptId, PinRequest};
 use crate::distance::Id;
 use crate::message::Want;
 use crate::owner::PutSource;
 use crate::record::ValidRecord;
+use chinwag_base::Blob;
 
 /// A request of the coordinator to this node's own store.
 #[derive(Debug)]
 pub(crate) enum LocalRequest {
-    Put { record: ValidRecord, source: PutSource },
-    Get { attempt: AttemptId, id: Id, want: Want },
+    Put {
+        record: ValidRecord,
+        source: PutSource,
+    },
+    Get {
+        attempt: AttemptId,
+        id: Id,
+        want: Want,
+    },
+    /// The holder that a peer's pin names has returned the blob.
+    Pin {
+        pin: PinRequest,
+        bytes: Blob,
+    },
 }
 
 /// A queued action of the coordinator. Each `u64` is the number of an operation, which may have closed since.

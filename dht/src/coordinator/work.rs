@@ -7,7 +7,7 @@ use crate::io::AttemptStatus;
 use crate::message::{GetResult, Message, PutResult, Refusal, RpcId, Text, Want};
 use crate::pins::PinnedBlob;
 use crate::record::{Content, Record, RecordError, RecordKey};
-use chinwag_base::WallTime;
+use chinwag_base::{NodeId, WallTime};
 
 /// A client's edit of a cell, with the expiry of the new value.
 pub(super) type TimedEdit = (Edit, Option<WallTime>);
@@ -24,6 +24,8 @@ pub(super) enum RoundKind {
         siblings: Cell,
         /// The request that is sent first, if the owners may have the blob.
         pin: Option<PinnedBlob>,
+        /// The member that the pin names, from which the others fetch the blob.
+        holder: Option<NodeId>,
     },
     Get {
         key: RecordKey,
@@ -60,12 +62,26 @@ impl ReportedCopy {
 
 impl RoundKind {
     pub(super) fn put(record: Record, retry: Option<TimedEdit>) -> Self {
-        RoundKind::Put { record, retry, siblings: Cell::new(), pin: None }
+        RoundKind::Put { record, retry, siblings: Cell::new(), pin: None, holder: None }
     }
 
     /// A put of a file's blob that sends the bytes only to the owners that ask for them.
     pub(super) fn pin(record: Record) -> Self {
-        RoundKind::Put { pin: PinnedBlob::of_record(&record), record, retry: None, siblings: Cell::new() }
+        let pin = PinnedBlob::of_record(&record);
+        RoundKind::Put { record, retry: None, siblings: Cell::new(), pin, holder: None }
+    }
+
+    /// Makes the further requests of a file's blob pins that name `node`, which has stored it.
+    pub(super) fn set_holder(&mut self, node: NodeId) {
+        if let RoundKind::Put { record, pin, holder, .. } = self {
+            *pin = PinnedBlob::of_record(record);
+            *holder = Some(node);
+        }
+    }
+
+    /// Whether this round puts a blob of a file.
+    pub(super) fn is_chunk_put(&self) -> bool {
+        matches!(self, RoundKind::Put { record, .. } if !record.pins.is_empty())
     }
 
     pub(super) fn begins_with_pin(&self) -> bool {
@@ -103,8 +119,8 @@ impl RoundKind {
     /// Builds the request that is sent to each member in this round.
     pub(super) fn request(&self, rpc: RpcId, is_pin: bool) -> Message {
         match self {
-            RoundKind::Put { pin: Some(blob), .. } if is_pin => {
-                Message::Pin { rpc, blob: blob.clone(), forwarded: false }
+            RoundKind::Put { pin: Some(blob), holder, .. } if is_pin => {
+                Message::Pin { rpc, blob: blob.clone(), forwarded: false, holder: *holder }
             }
             RoundKind::Put { record, .. } => Message::Put { rpc, record: record.clone(), forwarded: false },
             RoundKind::Get { key, .. } => Message::Get { rpc, key: key.clone(), want: Want::Record },

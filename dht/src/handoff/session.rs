@@ -1,5 +1,8 @@
 //! The handoff to one owner: offers its records page by page, and sends the ones that it reports missing.
 //! The owner then verifies the blobs that this node is about to delete, and receives the damaged ones again.
+//!
+//! A chunk for far owners leaves this node once (`members/distances.rs`). So a session waits for the one with
+//! the first holder, and then names that member in its pins.
 
 use crate::context::{Context, LoadPurpose};
 use crate::distance::Id;
@@ -8,7 +11,7 @@ use crate::members::Members;
 use crate::message::{GetResult, Message, OfferedRecords, PutResult, Refusal, RpcId, Text, Want};
 use crate::owner::Store;
 use crate::pins::PinnedBlob;
-use crate::record::Record;
+use crate::record::{Record, RecordKind};
 use chinwag_base::limits::{HANDOFF_PINS_MAX, HANDOFF_RECORDS_MAX, OFFER_RECORDS_MAX, SCAN_RECORDS_MAX};
 use chinwag_base::{Digest, Moment, NodeId};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -16,6 +19,8 @@ use std::time::Duration;
 
 /// A session without progress for this time is abandoned until the next comparison.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(10);
+/// Interval at which a session checks whether the transfer that it waits for has ended.
+const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 /// An owner that refuses this many records in a row is full. A single refusal may be caused by a publisher's
 /// quota or by a clock difference, and must not block the other records.
 const REFUSALS_MAX: usize = 16;
@@ -45,6 +50,8 @@ pub(super) struct Session {
     offer: Option<(RpcId, Vec<(Id, Digest)>)>,
     /// Records that the peer has requested, and of which it may lack only the pins.
     requested: VecDeque<Id>,
+    /// When to try the first of `requested` again, if it waits for another transfer of this node.
+    retry_at: Option<Moment>,
     /// The unanswered pins.
     pinning: BTreeMap<RpcId, PeerCopy>,
     /// Records that the peer needs whole, and that are neither loading nor sent yet.
@@ -87,6 +94,7 @@ impl Session {
             offered_all: false,
             offer: None,
             requested: VecDeque::new(),
+            retry_at: None,
             pinning: BTreeMap::new(),
             missing: VecDeque::new(),
             loading: BTreeSet::new(),
@@ -116,8 +124,12 @@ impl Session {
         }
     }
 
-    pub(super) fn times_out_at(&self) -> Moment {
-        self.last_progress + IDLE_TIMEOUT
+    pub(super) fn times_out_at(&self, cx: &Context) -> Moment {
+        cx.activity().deadline(&self.peer, self.last_progress, IDLE_TIMEOUT)
+    }
+
+    pub(super) fn retry_at(&self) -> Option<Moment> {
+        self.retry_at
     }
 
     /// Whether the last offer is finished and the next one is due.
@@ -142,11 +154,18 @@ impl Session {
     }
 
     /// Sends the next offer or the next missing records. Returns false once the session is finished.
-    pub(super) fn advance(&mut self, cx: &mut Context, members: &Members, store: &Store) -> bool {
+    /// `receivers` are the peers of all running sessions.
+    pub(super) fn advance(
+        &mut self,
+        cx: &mut Context,
+        members: &Members,
+        store: &Store,
+        receivers: &[NodeId],
+    ) -> bool {
         if !self.is_between_offers() {
             self.send_verifications(cx, store);
-            self.send_pins(cx, members, store);
-            self.send_missing(cx, members, store);
+            self.send_pins(cx, members, store, receivers);
+            self.send_missing(cx, members, store, receivers);
         } else if !self.offered_all {
             self.send_offer(cx, members, store);
         } else {
@@ -165,7 +184,10 @@ impl Session {
             self.cursor = Some(*id);
             let owners = members.owners(id, entry.key.kind());
             // A stray is offered to a full peer too, which may confirm that it holds it.
-            if owners.contains(&self.peer) && (self.fits(members, id, entry) || !owners.contains(&cx.me())) {
+            // A metered peer would pay for that list again and again, so it gets it only for a leave.
+            let is_stray = !owners.contains(&cx.me());
+            let asks_for_copy = is_stray && (members.is_leaving() || !members.is_metered(&self.peer));
+            if owners.contains(&self.peer) && (self.fits(members, id, entry) || asks_for_copy) {
                 offered.push((*id, digest));
             }
         }
@@ -188,6 +210,12 @@ impl Session {
             || !self.is_peer_full && members.has_room(&self.peer, entry.blob_bytes())
     }
 
+    pub(super) fn on_offer_deferred(&mut self, now: Moment, rpc: RpcId) {
+        if self.offer.as_ref().is_some_and(|(offer, _)| *offer == rpc) {
+            self.last_progress = now;
+        }
+    }
+
     /// Handles the answer to an offer. Returns the offered records that the peer already holds;
     /// `None` for an unknown `rpc`.
     pub(super) fn on_missing(&mut self, now: Moment, rpc: RpcId, positions: &[u16]) -> Option<Vec<PeerCopy>> {
@@ -204,20 +232,35 @@ impl Session {
 
     /// Sends the pins of the requested blobs. They run ahead of the bytes, so they cost no round trips, and a
     /// peer keeps the chunks that a new version shares with a replaced one when it needs room.
-    fn send_pins(&mut self, cx: &mut Context, members: &Members, store: &Store) {
+    fn send_pins(&mut self, cx: &mut Context, members: &Members, store: &Store, receivers: &[NodeId]) {
+        self.retry_at = None;
         while self.pinning.len() < HANDOFF_PINS_MAX
             && let Some(id) = self.requested.pop_front()
         {
             let Some((entry, digest)) = store.shown(&id) else { continue };
             match PinnedBlob::of_entry(entry, cx.uptime()) {
                 Some(blob) if members.accepts_pins(&self.peer) && self.fits(members, &id, entry) => {
+                    let holder = self.holder(members, &id);
+                    // The peer would ask for bytes that are about to reach it or the holder.
+                    if cx.is_in_transfer(id) || holder.is_some_and(|holder| receivers.contains(&holder)) {
+                        self.requested.push_front(id);
+                        self.retry_at = Some(cx.now() + RETRY_INTERVAL);
+                        self.last_progress = cx.now();
+                        return;
+                    }
                     let rpc = cx.next_rpc();
                     self.pinning.insert(rpc, (id, digest));
-                    cx.send(self.peer, Message::Pin { rpc, blob, forwarded: true });
+                    cx.send(self.peer, Message::Pin { rpc, blob, forwarded: true, holder });
                 }
                 _ => self.missing.push_back(id),
             }
         }
+    }
+
+    /// The member at which the peer should fetch a blob; `None` if it gets the bytes from this node.
+    fn holder(&self, members: &Members, id: &Id) -> Option<NodeId> {
+        let holder = members.first_holder(&members.owners(id, RecordKind::Blob))?;
+        (holder != self.peer && members.accepts_pins(&self.peer)).then_some(holder)
     }
 
     /// Returns false if this session didn't send `rpc`.
@@ -229,7 +272,7 @@ impl Session {
     }
 
     /// Sends missing records, a few at a time.
-    fn send_missing(&mut self, cx: &mut Context, members: &Members, store: &Store) {
+    fn send_missing(&mut self, cx: &mut Context, members: &Members, store: &Store, receivers: &[NodeId]) {
         while self.in_flight() < HANDOFF_RECORDS_MAX
             && cx.can_load()
             && let Some(id) = self.missing.pop_front()
@@ -238,6 +281,14 @@ impl Session {
             let Some((entry, _)) = store.shown(&id) else { continue };
             if !self.fits(members, &id, entry) {
                 self.refusal = Some(Refusal::Full);
+                continue;
+            }
+            // Another member has become the first holder since the pin.
+            if PinnedBlob::of_entry(entry, cx.uptime()).is_some()
+                && self.holder(members, &id).is_some_and(|holder| receivers.contains(&holder))
+            {
+                self.requested.push_back(id);
+                self.retry_at = Some(cx.now() + RETRY_INTERVAL);
                 continue;
             }
             match entry.to_record(None) {

@@ -113,7 +113,14 @@ fn a_wait_lasts_until_the_holder_sees_the_returning_member() {
     world.restart(2);
     let show = |world: &mut World, alive| {
         let state = if alive { chinwag_base::MemberState::Alive } else { chinwag_base::MemberState::Down };
-        let member = Member { node: node(2), state, is_silent: false, role: Role::Member, rtt: None };
+        let member = Member {
+            node: node(2),
+            state,
+            is_silent: false,
+            role: Role::Member,
+            rtt: None,
+            is_metered: false,
+        };
         world.handle(0, Input::MembersChanged { members: vec![member], removed: Vec::new() });
     };
     show(&mut world, false);
@@ -237,6 +244,7 @@ fn a_wait_ends_despite_a_reader_a_leaving_member_and_a_member_without_storage() 
         is_silent: false,
         role: Role::Reader,
         rtt: None,
+        is_metered: false,
     };
     for host in 0..5 {
         world.handle(host, Input::MembersChanged { members: vec![reader.clone()], removed: Vec::new() });

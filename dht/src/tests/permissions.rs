@@ -17,8 +17,14 @@ fn role(node: u8) -> Role {
 /// Creates node 1's DHT, connected to member 2 and reader 3. Node 9 is unknown to it.
 fn owner() -> Dht {
     let mut dht = Dht::new(Config::default(), replica(1), signer(1).clone(), Vec::new(), 1, Moment::ZERO);
-    let member =
-        |n| Member { node: node(n), state: MemberState::Alive, is_silent: false, role: role(n), rtt: None };
+    let member = |n| Member {
+        node: node(n),
+        state: MemberState::Alive,
+        is_silent: false,
+        role: role(n),
+        rtt: None,
+        is_metered: false,
+    };
     for input in [
         Input::Wall(NOW),
         Input::Members { members: (1..=3).map(member).collect() },

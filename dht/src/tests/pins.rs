@@ -218,16 +218,16 @@ fn put_again(world: &mut World, text: &str, counter: u64, quorum: usize) -> usiz
 fn a_first_put_sends_no_pin_and_a_second_one_no_bytes() {
     let mut world = World::with_nodes(3);
     assert!(put_chunk(&mut world, "photo", 1));
-    assert_eq!((world.blobs_sent, world.sent.get("pin")), (2, None));
+    assert_eq!((world.blob_routes.len(), world.sent.get("pin")), (2, None));
     assert!(put_chunk(&mut world, "photo", 2));
-    assert_eq!((world.blobs_sent, stored_pins(&mut world, 3, "photo")), (2, Some(vec![1, 2])));
+    assert_eq!((world.blob_routes.len(), stored_pins(&mut world, 3, "photo")), (2, Some(vec![1, 2])));
 }
 
 #[test]
 fn an_owner_without_the_chunk_gets_the_bytes_even_after_the_quorum() {
     let mut world = World::with_nodes(3);
     assert_eq!(put_again(&mut world, "new", 1, 1), 3);
-    assert_eq!(world.blobs_sent, 2);
+    assert_eq!(world.blob_routes.len(), 2);
 }
 
 #[test]
@@ -248,7 +248,7 @@ fn a_full_owner_takes_a_pin_and_is_sent_no_bytes() {
     world.measure_disk(2, 0);
     world.run(ms(200));
     assert_eq!([put_again(&mut world, "old", 2, 2), put_again(&mut world, "new", 2, 1)], [2, 1]);
-    assert_eq!(world.blobs_sent, 1);
+    assert_eq!(world.blob_routes.len(), 1);
 }
 
 #[test]
@@ -261,12 +261,16 @@ fn a_handoff_sends_bytes_only_for_new_chunks_or_to_an_older_release() {
         world.protocol = protocol;
         world.sent.clear();
         world.restart(2);
-        world.blobs_sent = 0;
+        world.blob_routes.clear();
         world.run(ms(5_000));
         assert_eq!(stored_pins(&mut world, 2, "shared"), Some(vec![1, 2]));
         assert_eq!(stored_pins(&mut world, 2, "new"), Some(vec![2]));
         // An older owner also hands its version of the shared chunk back.
-        assert!((blobs_sent..2 * blobs_sent).contains(&world.blobs_sent), "{}", world.blobs_sent);
+        assert!(
+            (blobs_sent..2 * blobs_sent).contains(&world.blob_routes.len()),
+            "{}",
+            world.blob_routes.len()
+        );
         assert_eq!(world.sent.contains_key("pin"), blobs_sent == 1);
     }
 }

@@ -289,6 +289,7 @@ fn a_non_owner_deletes_a_record_only_when_all_owners_have_its_latest_version() {
         is_silent: false,
         role: Role::Member,
         rtt: None,
+        is_metered: false,
     };
     owners.feed(Moment::ZERO, Input::Members { members: (1..=9).map(member).collect() });
     (3..=9).for_each(|n| {

@@ -56,8 +56,10 @@ pub(super) struct World {
     pub(super) disk_latency: Duration,
     /// The protocol version of the connections that open from now on.
     pub(super) protocol: u16,
-    /// Number of messages that had the bytes of a blob.
-    pub(super) blobs_sent: usize,
+    /// The sender and the receiver of each message that had the bytes of a blob.
+    pub(super) blob_routes: Vec<(u8, u8)>,
+    /// The members whose network is metered.
+    metered: BTreeSet<u8>,
 }
 
 impl World {
@@ -75,7 +77,8 @@ impl World {
             loss: 0.0,
             disk_latency: DISK_LATENCY,
             protocol: chinwag_base::PROTOCOL_VERSION,
-            blobs_sent: 0,
+            blob_routes: Vec::new(),
+            metered: BTreeSet::new(),
         };
         (0..nodes).for_each(|_| world.join());
         world.run(ms(2_000));
@@ -175,8 +178,28 @@ impl World {
 
     /// Changes the state in which node `n` sees node `of`.
     pub(super) fn set_state(&mut self, n: u8, of: u8, state: MemberState, is_silent: bool) {
-        let members = vec![Member { node: node(of), state, is_silent, role: Role::Member, rtt: None }];
+        let members = vec![Member {
+            node: node(of),
+            state,
+            is_silent,
+            role: Role::Member,
+            rtt: None,
+            is_metered: false,
+        }];
         self.handle(host(n), Input::MembersChanged { members, removed: Vec::new() });
+    }
+
+    pub(super) fn set_metered(&mut self, n: u8, is_metered: bool) {
+        self.metered.retain(|other| *other != n);
+        self.metered.extend(is_metered.then_some(n));
+        self.broadcast_members();
+    }
+
+    /// Tells both ends of a connection its shortest round trip. Their messages take as long as before.
+    pub(super) fn set_round_trip(&mut self, a: u8, b: u8, shortest: Duration) {
+        for (at, peer) in [(a, b), (b, a)] {
+            self.handle(host(at), Input::RoundTrip { peer: node(peer), shortest });
+        }
     }
 
     fn broadcast_members(&mut self) {
@@ -187,6 +210,7 @@ impl World {
             is_silent: false,
             role: Role::Member,
             rtt,
+            is_metered: self.metered.contains(n),
         };
         let members: Vec<Member> = self.running_nodes().iter().chain(&self.stopped).map(member).collect();
         for n in self.running_nodes() {
@@ -286,10 +310,11 @@ impl chinwag_world::World for World {
                 assert_eq!(decoded, message);
                 let is_signed = |record: &Record| record.verify(&self.verifier, OVERLAY);
                 assert!(message.record().is_none_or(is_signed), "unsigned: {message:?}");
-                self.blobs_sent +=
-                    usize::from(message.record().is_some_and(|it| it.content.cell().is_none()));
                 *self.sent.entry(kind(&message)).or_default() += 1;
                 let to = self.hosts.host_of(&to).unwrap();
+                if message.record().is_some_and(|it| it.content.cell().is_none()) {
+                    self.blob_routes.push((host as u8 + 1, to as u8 + 1));
+                }
                 if !self.hosts.rng().random_bool(self.loss) {
                     self.hosts.put(
                         now + ONE_WAY_LATENCY,
@@ -398,5 +423,7 @@ fn kind(message: &Message) -> &'static str {
         Message::Pin { .. } => "pin",
         Message::BlobMissing { .. } => "blob missing",
         Message::Receiving(_) => "receiving",
+        Message::Progress => "progress",
+        Message::OfferDeferred { .. } => "offer deferred",
     }
 }

@@ -36,6 +36,9 @@ const OPEN_ROUNDS_MAX: usize = 8;
 const OVERLOAD_DELAY_PERIODS: u32 = 2;
 /// Growth factor of the round interval, up to one period.
 const ROUND_GROWTH: f64 = 1.25;
+/// Interval of rounds on a path with a long RTO, such as a link whose queue is full of chunks.
+/// They overlap there, so that a member that has vanished is still down within ten seconds.
+const SLOW_ROUND_INTERVAL: Duration = Duration::from_millis(1_250);
 /// Delay added to the time at which a threshold is reached, so that rounding can't make the check too early.
 const ROUNDING_MARGIN: Duration = Duration::from_millis(1);
 
@@ -200,7 +203,7 @@ impl Investigations {
     pub(super) fn start_round(&mut self, cx: &mut Context, view: &View, links: &Links, subject: NodeId) {
         let rto = links.rto(cx, &subject);
         let Some(investigation) = self.open.get_mut(&subject) else { return };
-        let shortest = rto.mul_f64(2.2);
+        let shortest = rto.mul_f64(2.2).min(SLOW_ROUND_INTERVAL);
         let longest = cx.period().max(shortest);
         investigation.interval = investigation.interval.mul_f64(ROUND_GROWTH).clamp(shortest, longest);
         // A dial that is still running has had a whole round.

@@ -27,6 +27,8 @@ struct Link {
     /// Time at which we last sent this peer the version that we hold for it, outside the regular pings.
     last_belief_sent: Option<Moment>,
     rtt: RoundTrip,
+    /// The shortest round trip on the current connection and network. Queues don't lengthen it.
+    shortest_rtt: Option<Duration>,
     arrivals: Arrivals,
     /// Sequence number of the last ping.
     sequence: u64,
@@ -70,6 +72,7 @@ impl Links {
         let Some(link) = self.links.get_mut(&from) else { return };
         let Some(at) = link.unanswered.iter().position(|(s, _)| *s == sequence) else { return };
         let rtt = now.since(link.unanswered[at].1);
+        link.shortest_rtt = Some(link.shortest_rtt.map_or(rtt, |shortest| shortest.min(rtt)));
         if rtt <= rto {
             link.rtt.sample(rtt);
         } else {
@@ -133,6 +136,12 @@ impl Links {
         link.unanswered.clear();
         link.is_refused = false;
         link.last_belief_sent = None;
+        link.shortest_rtt = None;
+    }
+
+    /// A VPN keeps its connections when this machine moves, but their paths change.
+    pub(super) fn on_network_changed(&mut self) {
+        self.links.values_mut().for_each(|link| link.shortest_rtt = None);
     }
 
     pub(super) fn set_refused(&mut self, peer: NodeId, is_refused: bool) {
@@ -187,6 +196,10 @@ impl Links {
     /// The smoothed round-trip time to a peer.
     pub(crate) fn round_trip(&self, peer: &NodeId) -> Option<Duration> {
         self.links.get(peer)?.rtt.smoothed()
+    }
+
+    pub(crate) fn shortest_round_trip(&self, peer: &NodeId) -> Option<Duration> {
+        self.links.get(peer)?.shortest_rtt
     }
 
     /// Measured probability that a ping to a live peer fails, counting both directions.

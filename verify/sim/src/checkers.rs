@@ -31,6 +31,7 @@ pub mod records;
 pub mod resurrection;
 pub mod set_full;
 pub mod sleep;
+pub mod slow_links;
 pub mod tokens;
 pub mod ttl;
 
@@ -57,6 +58,7 @@ pub use records::Records;
 pub use resurrection::Resurrection;
 pub use set_full::SetFull;
 pub use sleep::Sleep;
+pub use slow_links::{ArrivingBytes, ChunkCopies};
 pub use tokens::Tokens;
 pub use ttl::Ttl;
 
@@ -124,6 +126,8 @@ pub fn all(time_limits: TimeLimits) -> Checkers {
         Box::new(Bounds::default()),
         Box::new(Records::default()),
         Box::new(Chunks::default()),
+        Box::new(ChunkCopies::default()),
+        Box::new(ArrivingBytes::default()),
         Box::new(Reach::default()),
         Box::new(HolderCounts::default()),
         Box::new(Majority::default()),

@@ -129,6 +129,17 @@ pub enum Fact {
         /// The hostile member.
         from: Host,
     },
+    /// A part of a long frame arrived at a running node.
+    BytesArrived {
+        host: Host,
+        from: Host,
+    },
+    /// The bytes of a chunk arrived at a node, in a run with [large
+    /// chunks](crate::plan::FilePlan::chunk_bytes).
+    ChunkArrived {
+        host: Host,
+        chunk: Id,
+    },
     /// A link was cut in one direction.
     Cut {
         from: Host,

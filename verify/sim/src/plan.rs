@@ -379,6 +379,11 @@ pub enum Action {
     AbsentDisk {
         host: Host,
     },
+    /// Sets whether the host's network is metered, until its process ends.
+    Meter {
+        host: Host,
+        is_metered: bool,
+    },
     /// Makes a disk fast again and present, with free space.
     GoodDisk {
         host: Host,
@@ -516,6 +521,7 @@ impl Action {
             | Action::SlowDisk { host, .. }
             | Action::FullDisk { host }
             | Action::AbsentDisk { host }
+            | Action::Meter { host, .. }
             | Action::GoodDisk { host } => vec![*host],
             Action::DamageChunks { host, spared } => vec![*host, *spared],
             Action::Cut { from, to } | Action::Restore { from, to } => vec![*from, *to],

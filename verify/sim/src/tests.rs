@@ -8,3 +8,4 @@ mod mutants;
 mod scale;
 mod seeds;
 mod sleep;
+mod slow_links;

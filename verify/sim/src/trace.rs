@@ -141,6 +141,8 @@ fn describe_frame(world: &World, frame: &Frame) -> String {
             Dht::HandoffReport(_) => "handoff report",
             Dht::Pin { .. } => "chunk pin",
             Dht::BlobMissing { .. } => "chunk missing",
+            Dht::Progress => "progress",
+            Dht::OfferDeferred { .. } => "offer deferred",
             Dht::Receiving(_) => "receiving a file",
         }
         .to_owned(),

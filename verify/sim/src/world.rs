@@ -327,6 +327,10 @@ impl World {
             SimEvent::Wall(host, process) => self.on_wall_timer(host, process),
             SimEvent::FileStep(host, process, number) => self.continue_transfer(host, process, number),
             SimEvent::Frame { connection, to, lane, bytes } => self.frame(connection, to, lane, bytes),
+            SimEvent::Slice { connection, from, lane, bytes, left } => {
+                self.on_slice(connection, from, lane, bytes, left)
+            }
+            SimEvent::PartialFrame { connection, to, lane } => self.partial_frame(connection, to, lane),
             SimEvent::Retry { connection, from, stream } => self.on_retry(connection, from, stream),
             SimEvent::LinkFree { connection, from } => self.on_link_free(connection, from),
             SimEvent::Dialled { from, to, dial, attempt } => self.on_dialled(from, to, dial, attempt),
@@ -451,8 +455,17 @@ impl World {
         if self.plan.is_hostile(peer) {
             self.observe(Fact::HostileFrame { host, from: peer });
         }
+        self.report_chunk_in(host, lane, &bytes);
         let from = self.id_of(peer);
         self.feed(host, Input::Frame { from, lane, bytes });
+    }
+
+    fn partial_frame(&mut self, connection: ConnectionId, to: u8, lane: chinwag_base::Lane) {
+        let Some((host, peer)) = self.hosts_at_ends(connection, to) else { return };
+        if self.machines[host.index()].is_running() {
+            self.observe(Fact::BytesArrived { host, from: peer });
+            self.feed(host, Input::PartialFrame { from: self.id_of(peer), lane });
+        }
     }
 
     fn on_log_written(&mut self, host: Host, process: ProcessId, batch: BatchId, first: u64, rows: &[Row]) {

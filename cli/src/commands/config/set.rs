@@ -11,8 +11,9 @@ use clap_complete::{ArgValueCandidates, CompletionCandidate};
 
 /// Change a setting
 ///
-/// The value is saved in config.toml, whose comments are kept. A running daemon applies `log` and `tags` at
-/// once, and other settings after `chinwag restart`. `chinwag daemon --help` describes each setting.
+/// The value is saved in config.toml, whose comments are kept. A running daemon applies `log`, `metered` and
+/// `tags` at once, and other settings after `chinwag restart`.
+/// `chinwag daemon --help` describes each setting.
 ///
 /// An address on which the daemon could not listen is refused.
 #[derive(Debug, clap::Args)]

@@ -55,7 +55,8 @@ pub(super) fn print_stored(context: &mut Context, stored: &FileStored) -> Result
         human::duration_ms(stored.after_ms)
     ))?;
     let sign = out.paint_message(Tone::Warning, "!");
-    for (names, state) in [(&stored.offline, "offline"), (&stored.full, "full")] {
+    let full = stored.full.iter().filter(|name| !stored.metered.contains(name)).cloned().collect();
+    for (names, state) in [(&stored.offline, "offline"), (&full, "full"), (&stored.metered, "metered")] {
         if !names.is_empty() && stored.copies < stored.owners {
             let are = if names.len() == 1 { "is" } else { "are" };
             out.note(&format!(

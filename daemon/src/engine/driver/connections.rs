@@ -2,6 +2,7 @@
 //! sends and dials.
 
 use super::budgets::Budgets;
+use super::upgrades::{UpgradeStep, Upgrades};
 use crate::engine::gauges::Gauges;
 use crate::events::{LogEvent, Reporter};
 use crate::net::dns::{self, LOOKUP_TIMEOUT};
@@ -26,6 +27,7 @@ pub(in crate::engine) struct Connections {
     transport: Option<(Network, Inbox)>,
     mapper: Option<Mapper>,
     budgets: Budgets,
+    upgrades: Upgrades,
     listen_addresses: watch::Sender<Vec<Address>>,
     external_addresses: Arc<Mutex<ExternalAddresses>>,
     gauges: Arc<Mutex<Gauges>>,
@@ -46,6 +48,7 @@ impl Connections {
             transport,
             mapper,
             budgets: Budgets::default(),
+            upgrades: Upgrades::default(),
             listen_addresses,
             external_addresses,
             gauges,
@@ -98,6 +101,7 @@ impl Connections {
             NetEvent::DecodedFrame { peer, lane, frame, .. } => {
                 return vec![Input::DecodedFrame { from: peer, lane, frame }];
             }
+            NetEvent::PartialFrame { peer, lane } => return vec![Input::PartialFrame { from: peer, lane }],
             NetEvent::Connected { peer, path, grant, version } => {
                 reporter.emit(path_event("connection.opened", peer, path, reporter));
                 // The order matters: membership takes a route only for a connected peer.
@@ -113,9 +117,11 @@ impl Connections {
                 if let Some(mapper) = &self.mapper {
                     mapper.on_moved();
                 }
+                self.upgrades.on_moved();
                 return vec![Membership::NetworkChanged.into()];
             }
             NetEvent::Disconnected { peer, reason } => {
+                self.upgrades.remove(&peer);
                 let path = lock(&self.gauges).connections.remove(&peer);
                 let closed =
                     LogEvent::new(Level::Debug, "connection.closed").with("peer", reporter.name(&peer));
@@ -165,6 +171,7 @@ impl Connections {
     fn on_path(&mut self, peer: NodeId, path: Path) -> Input {
         let source = path.address.and_then(|to| crate::net::transport::source_for(to.socket.ip()));
         lock(&self.gauges).connections.insert(peer, path);
+        self.upgrades.on_path(peer, path);
         if path.route == Route::Internet && !path.dialled {
             lock(&self.external_addresses).record_inbound_connection();
         }
@@ -172,6 +179,23 @@ impl Connections {
             lock(&self.external_addresses).record_used_address(source);
         }
         Membership::Route { peer, route: path.route }.into()
+    }
+
+    /// Dials the peers that may have a better path. Returns the inputs that measure the paths in use.
+    pub(super) fn seek_better_paths(
+        &mut self,
+        now: Moment,
+        membership: &chinwag_membership::Membership,
+    ) -> Vec<Membership> {
+        let Some((network, _)) = &self.transport else { return Vec::new() };
+        let mut pings = Vec::new();
+        for (peer, step) in self.upgrades.poll(now, membership) {
+            match step {
+                UpgradeStep::Ping => pings.push(Membership::Measure { peer }),
+                UpgradeStep::Dial { addresses, is_far } => network.upgrade(peer, addresses, is_far),
+            }
+        }
+        pings
     }
 
     /// Updates and returns the addresses that belong in our member record.

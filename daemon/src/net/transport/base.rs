@@ -1,5 +1,6 @@
 //! The base transports: TCP, QUIC and relay circuits, encrypted and multiplexed, but without admission.
 
+use super::backpressure::{WithBackpressure, limit_unsent_bytes};
 use super::relay::Circuits;
 use super::segments::SmallSegmentTcp;
 use super::{HANDSHAKE_MS_MAX, NetworkError, QUIC_IDLE_MS_MAX, QUIC_KEEP_ALIVE_MS};
@@ -68,7 +69,12 @@ where
     let noise = noise::Config::new(keypair).map_err(|error| NetworkError::Transport(error.to_string()))?;
     let mut yamux = yamux::Config::default();
     yamux.set_max_num_streams(streams_max);
-    Ok(streams.map_err(IoErrorAsSource).upgrade(Version::V1Lazy).authenticate(noise).multiplex(yamux).boxed())
+    Ok(streams
+        .map_err(IoErrorAsSource)
+        .upgrade(Version::V1Lazy)
+        .authenticate(noise)
+        .multiplex(WithBackpressure(yamux))
+        .boxed())
 }
 
 fn tcp_and_quic(
@@ -77,7 +83,10 @@ fn tcp_and_quic(
     quic_streams_max: usize,
 ) -> Result<Boxed<Muxed>, NetworkError> {
     let keypair = libp2p_keypair(keypair)?;
-    let tcp = SmallSegmentTcp::new().map(|stream, _| BufReader::with_capacity(READ_BUFFER_BYTES, stream));
+    let tcp = SmallSegmentTcp::new().map(|stream, _| {
+        limit_unsent_bytes(&stream);
+        BufReader::with_capacity(READ_BUFFER_BYTES, stream)
+    });
     let tcp = with_noise_and_yamux(tcp, &keypair, tcp_streams_max)?.map_err(IoErrorAsSource);
     let mut config = quic::Config::new(&keypair);
     config.handshake_timeout = Duration::from_millis(HANDSHAKE_MS_MAX);

@@ -4,16 +4,20 @@
 //! last such connection is gone. A peer that has restarted or moved sends another `instance` number during
 //! admission, and is reported as disconnected and connected again.
 
-use super::address::{circuit_multiaddr, from_multiaddr, relay_of, to_multiaddr, to_node, to_peer};
+use super::address::{
+    circuit_multiaddr, from_multiaddr, relay_of, source_for, to_multiaddr, to_node, to_peer,
+};
 use super::auth::Shared;
 use super::connection::Connection;
-use super::dialling::{dial_order, failure_of};
+use super::dialling::{dial_order, failure_of, untried_quic};
 use super::handler::{Handler, HandlerEvent};
+use super::host::Host;
 use super::inbox::{FrameSender, QueuedEvent};
 use super::links::{Link, Links};
 use super::relay::Relay;
+use super::upgrade::{CurrentPath, better_addresses};
 use super::{CONNECTIONS_INBOUND_MAX, ConnectedPeers, DialFailure, DisconnectReason, NetEvent, Path};
-use chinwag_base::limits::{CONNECTIONS_MAX, MEMBERS_MAX};
+use chinwag_base::limits::{CONNECTIONS_MAX, DIALS_MAX, MEMBERS_MAX};
 use chinwag_base::{Address, NodeId, address};
 use chinwag_membership::Route;
 use chinwag_os::lock;
@@ -39,6 +43,13 @@ enum Dial {
     Failed(DialFailure),
 }
 
+/// A direct dial that the driver hasn't asked for, and whose failure isn't reported.
+struct ExtraDial {
+    id: ConnectionId,
+    /// Whether it replaces an open connection.
+    is_upgrade: bool,
+}
+
 /// The swarm behaviour that tracks the dials and connections of all peers, and reports connects and
 /// disconnects to the driver.
 pub(super) struct ConnectionManager {
@@ -51,6 +62,8 @@ pub(super) struct ConnectionManager {
     own: Vec<Address>,
     peers: BTreeMap<NodeId, Links>,
     dials: BTreeMap<NodeId, Dial>,
+    /// At most [`DIALS_MAX`].
+    extra_dials: BTreeMap<NodeId, ExtraDial>,
     /// The IP address of the last direct connection to each peer, for up to [`MEMBERS_MAX`] peers.
     last_ips: BTreeMap<NodeId, IpAddr>,
     /// Running dials through a relay, each with the relays to try next.
@@ -76,6 +89,7 @@ impl ConnectionManager {
             own: Vec::new(),
             peers: BTreeMap::new(),
             dials: BTreeMap::new(),
+            extra_dials: BTreeMap::new(),
             last_ips: BTreeMap::new(),
             relay_dials: BTreeMap::new(),
             actions: VecDeque::new(),
@@ -96,10 +110,42 @@ impl ConnectionManager {
             self.dials.insert(peer, Dial::Failed(DialFailure::NoAddress));
             return self.report_dial_failure(peer);
         };
+        let id = self.start_direct_dial(peer_id, &order);
+        self.dials.insert(peer, Dial::Running(id, order));
+    }
+
+    /// See [`Network::upgrade`](super::Network::upgrade).
+    pub(super) fn upgrade(&mut self, peer: NodeId, addresses: &[Address], is_far: bool, host: &mut Host) {
+        let Some(link) = self.peers.get(&peer).and_then(Links::only).filter(|link| link.can_be_replaced())
+        else {
+            return;
+        };
+        // A default route appears a moment after its address, and without an event.
+        host.refresh(&self.own);
+        let path = link.path();
+        let has_new_route = path.address.and_then(|to| source_for(to.socket.ip())) != link.source();
+        let better =
+            better_addresses(CurrentPath { path, has_new_route, is_far }, addresses, &self.own, host);
+        self.start_extra_dial(peer, &better);
+    }
+
+    fn start_extra_dial(&mut self, peer: NodeId, order: &[Address]) {
+        let may_start = self.extra_dials.len() < DIALS_MAX && !self.extra_dials.contains_key(&peer);
+        if let Some(peer_id) = to_peer(&peer).filter(|_| may_start && !order.is_empty()) {
+            let id = self.start_direct_dial(peer_id, order);
+            self.extra_dials.insert(peer, ExtraDial { id, is_upgrade: self.is_direct(&peer) });
+        }
+    }
+
+    fn end_extra_dial(&mut self, peer: NodeId, id: ConnectionId) -> Option<ExtraDial> {
+        self.extra_dials.get(&peer).filter(|dial| dial.id == id)?;
+        self.extra_dials.remove(&peer)
+    }
+
+    fn start_direct_dial(&mut self, peer_id: PeerId, order: &[Address]) -> ConnectionId {
         let multiaddrs: Vec<Multiaddr> = order.iter().map(to_multiaddr).collect();
         self.shared.dial_plans().register(peer_id, &multiaddrs);
-        let id = self.start_dial(peer_id, multiaddrs);
-        self.dials.insert(peer, Dial::Running(id, order));
+        self.start_dial(peer_id, multiaddrs)
     }
 
     /// See [`Network::dial_through`](super::Network::dial_through).
@@ -144,6 +190,7 @@ impl ConnectionManager {
     /// Pending dials are forgotten, because the driver dials again.
     pub(super) fn report_move(&mut self) {
         self.dials.clear();
+        self.extra_dials.clear();
         self.relay_dials.clear();
         self.emit((NetEvent::Moved, None));
     }
@@ -193,13 +240,14 @@ impl ConnectionManager {
         }
         let relay = relay_of(address);
         let address = from_multiaddr(address);
-        let is_far = address.is_some_and(|to| to.is_public() && !address::is_here(&[to], &self.own));
-        let route = relay.map_or(if is_far { Route::Internet } else { Route::Local }, Route::Relay);
+        let is_remote = address.is_some_and(|to| to.is_public() && !address::is_here(&[to], &self.own));
+        let route = relay.map_or(if is_remote { Route::Internet } else { Route::Local }, Route::Relay);
         let path = Path { route, address, dialled };
         let connection = Arc::new(Connection::default());
         let own_instance = handshake.own_instance;
         let link = Link::new(id, connection.clone(), path, handshake);
-        self.peers.entry(peer).or_default().add(link).map_err(ConnectionDenied::new)?;
+        let is_upgrade = self.end_extra_dial(peer, id).is_some_and(|dial| dial.is_upgrade);
+        self.peers.entry(peer).or_default().add(link, is_upgrade).map_err(ConnectionDenied::new)?;
         self.shared.set_instance(peer, own_instance);
         self.shared.on_connection_opened();
         Ok(Handler::new(connection, self.inbox.clone(), self.relay.clone(), peer, path))
@@ -360,7 +408,12 @@ impl NetworkBehaviour for ConnectionManager {
             }
             FromSwarm::DialFailure(SwarmDialFailure { peer_id, error, connection_id }) => {
                 if let Some(peer) = peer_id.as_ref().and_then(to_node) {
+                    let is_upgrade =
+                        self.end_extra_dial(peer, connection_id).is_some_and(|dial| dial.is_upgrade);
                     self.end_dial(peer, connection_id, failure_of(error, &self.own));
+                    if is_upgrade || !self.is_direct(&peer) {
+                        self.start_extra_dial(peer, &untried_quic(error, &self.own));
+                    }
                 }
             }
             FromSwarm::ListenFailure(failure) => {

@@ -5,6 +5,7 @@
 //! decides. Each next address starts when all earlier ones have failed, or a quarter of a second after the
 //! one before it (Happy Eyeballs, RFC 8305; later on loopback), and the first connection wins. Where TCP was
 //! refused or cut off, QUIC at the same IP address is not waited for: the process is gone, or overloaded.
+//! But a firewall may refuse TCP too, so QUIC gets a dial of its own afterwards ([`untried_quic`]).
 
 use super::address::{from_multiaddr, to_node, without_peer};
 use super::auth::AuthTransportError;
@@ -94,6 +95,23 @@ pub(super) fn failure_of(error: &DialError, own: &[Address]) -> DialFailure {
     }
 }
 
+/// The QUIC addresses on other machines that a failed dial has given up because TCP was refused there.
+pub(super) fn untried_quic(error: &DialError, own: &[Address]) -> Vec<Address> {
+    let DialError::Transport(failures) = error else { return Vec::new() };
+    let refused = failures.iter().filter(|(_, error)| transport_dial_failure(error) == DialFailure::Refused);
+    let refused: Vec<Address> = refused.filter_map(|(address, _)| from_multiaddr(address)).collect();
+    remote_quic(&refused, own)
+}
+
+/// Those of `addresses` that are QUIC, on another machine, and beside a TCP address.
+pub(super) fn remote_quic(addresses: &[Address], own: &[Address]) -> Vec<Address> {
+    let has_tcp = |ip| addresses.iter().any(|at| at.transport == Transport::Tcp && at.socket.ip() == ip);
+    let is_wanted = |at: &Address| {
+        at.transport == Transport::Quic && has_tcp(at.socket.ip()) && !address::is_here(&[*at], own)
+    };
+    addresses.iter().copied().filter(is_wanted).collect()
+}
+
 fn transport_dial_failure(error: &TransportError<io::Error>) -> DialFailure {
     match error {
         TransportError::Other(error) => {
@@ -177,7 +195,9 @@ impl DialSlot {
         if let Err(failure) = &result {
             slot.progress.send_modify(|progress| {
                 progress.failed += 1;
-                if slot.address.transport == Transport::Tcp && *failure != DialFailure::TimedOut {
+                if slot.address.transport == Transport::Tcp
+                    && matches!(failure, DialFailure::Refused | DialFailure::Reset)
+                {
                     progress.tcp_failures.push((slot.address.socket.ip(), failure.clone()));
                 }
             });

@@ -144,6 +144,8 @@ pub(crate) enum NetEvent {
         /// The length of the encoded frame in bytes.
         len: usize,
     },
+    /// Bytes of a frame have arrived, and the rest has not. It is queued like a probe.
+    PartialFrame { peer: NodeId, lane: Lane },
     /// This node refused an incoming connection. The event is dropped if the inbox is half full.
     Refused {
         /// The source of the connection.
@@ -171,6 +173,7 @@ impl NetEvent {
         match self {
             NetEvent::Frame { peer, lane, bytes } => Some((*peer, *lane, bytes.len())),
             NetEvent::DecodedFrame { peer, lane, len, .. } => Some((*peer, *lane, *len)),
+            NetEvent::PartialFrame { peer, .. } => Some((*peer, Lane::Probe, 0)),
             _ => None,
         }
     }

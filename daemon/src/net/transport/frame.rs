@@ -31,6 +31,11 @@ impl Reader {
         Reader { lane, head: [0; LENGTH_PREFIX_BYTES], body: Vec::new(), read: 0 }
     }
 
+    /// The bytes of the next frame that have arrived.
+    pub(super) fn partial_bytes(&self) -> usize {
+        self.read
+    }
+
     /// The next frame, or `None` for a goodbye. The error is the reason to close the connection.
     pub(super) fn poll(
         &mut self,

@@ -6,9 +6,11 @@ use super::frame::{Reader, Writer, is_timeout};
 use super::inbox::{FrameSender, PendingFrame};
 use super::relay::Relay;
 use super::relay_stream::{RelayStream, RelayStreamKind};
-use super::{CLOSE_MS_MAX, DRAIN_MS_MAX, DisconnectReason, OPEN_LANES_MS_MAX, Path, RETIRE_DELAY_MS};
+use super::{
+    CLOSE_MS_MAX, DRAIN_MS_MAX, DisconnectReason, NetEvent, OPEN_LANES_MS_MAX, Path, RETIRE_DELAY_MS,
+};
 use chinwag_base::address::Transport;
-use chinwag_base::limits::{CIRCUITS_PER_QUIC_MAX, CIRCUITS_PER_TCP_MAX};
+use chinwag_base::limits::{CIRCUITS_PER_QUIC_MAX, CIRCUITS_PER_TCP_MAX, PARTIAL_FRAME_INTERVAL_MS};
 use chinwag_base::{Lane, NodeId};
 use libp2p::Stream;
 use libp2p::core::UpgradeInfo;
@@ -22,7 +24,7 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot};
-use tokio::time::{Sleep, sleep};
+use tokio::time::{Instant, Sleep, sleep};
 
 /// Frames read per lane in one poll, so that other lanes and connections get their turn.
 const FRAMES_PER_POLL_MAX: usize = 64;
@@ -102,6 +104,19 @@ struct OpenLane {
     received: Option<PendingFrame>,
     /// Whether the peer has sent a goodbye (an empty frame) on this lane.
     ended: bool,
+    /// The earliest time of the next [`NetEvent::PartialFrame`].
+    report_at: Instant,
+}
+
+impl OpenLane {
+    /// Reports that bytes of a frame have arrived, unless that was done a moment ago.
+    fn report_partial_frame(&mut self, inbox: &FrameSender, peer: &Peer, lane: Lane) {
+        let now = Instant::now();
+        if now >= self.report_at && matches!(inbox.poll_ready(peer, Lane::Probe), Poll::Ready(Ok(()))) {
+            self.report_at = now + Duration::from_millis(PARTIAL_FRAME_INTERVAL_MS);
+            inbox.put(NetEvent::PartialFrame { peer: peer.id(), lane });
+        }
+    }
 }
 
 /// The lifecycle state of a connection.
@@ -194,8 +209,14 @@ impl Handler {
             return;
         }
         let reader = Reader::new(lane);
-        self.lanes[lane as usize] =
-            Some(OpenLane { stream, reader, writer: Writer::default(), received: None, ended: false });
+        self.lanes[lane as usize] = Some(OpenLane {
+            stream,
+            reader,
+            writer: Writer::default(),
+            received: None,
+            ended: false,
+            report_at: Instant::now(),
+        });
     }
 
     /// Records why the connection ends, and returns the event that asks the behaviour to close it.
@@ -290,8 +311,14 @@ impl Handler {
                     Poll::Ready(Err(_)) => return Err(DisconnectReason::ClosedByUs),
                     Poll::Pending => break,
                 }
+                let bytes_before = open.reader.partial_bytes();
                 match open.reader.poll(&mut open.stream, cx)? {
-                    Poll::Pending => break,
+                    Poll::Pending => {
+                        if open.reader.partial_bytes() > bytes_before {
+                            open.report_partial_frame(&self.inbox, peer, lane);
+                        }
+                        break;
+                    }
                     Poll::Ready(None) => open.ended = true,
                     Poll::Ready(Some(bytes)) => {
                         open.received = Some(self.inbox.prepare(peer.id(), lane, bytes))

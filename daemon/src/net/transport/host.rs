@@ -54,6 +54,12 @@ impl Host {
         })
     }
 
+    /// Whether this machine's address `ip` is on its LAN: the network of a default route that is no VPN.
+    pub(super) fn is_lan(&self, ip: IpAddr) -> bool {
+        let is_tunnel = self.find(ip).is_some_and(|address| address.is_tunnel);
+        self.is_default(ip) && !is_tunnel && Network::of(ip) != Network::Shared
+    }
+
     fn find(&self, ip: IpAddr) -> Option<&InterfaceAddress> {
         self.interfaces.iter().find(|address| address.ip == ip)
     }
@@ -95,7 +101,13 @@ mod tests {
     use chinwag_base::address::Transport;
 
     fn interface(ip: &str) -> InterfaceAddress {
-        InterfaceAddress { ip: ip.parse().unwrap(), interface: 1, is_temporary: false, is_bridge: false }
+        InterfaceAddress {
+            ip: ip.parse().unwrap(),
+            interface: 1,
+            is_temporary: false,
+            is_bridge: false,
+            is_tunnel: false,
+        }
     }
 
     fn announced_ips(host: &Host, ips: &[&str]) -> Vec<String> {

@@ -9,7 +9,7 @@ use super::connection::{CloseMode, Connection, Peer};
 use super::exchange::Handshake;
 use super::frame::{TRUNCATED, is_timeout};
 use super::inbox::QueuedEvent;
-use super::{DisconnectReason, NetEvent, Path, SIMULTANEOUS_DIAL_WINDOW_MS};
+use super::{DIAL_MS_MAX, DisconnectReason, NetEvent, Path, SIMULTANEOUS_DIAL_WINDOW_MS};
 use chinwag_base::NodeId;
 use chinwag_base::limits::CONNECTIONS_PER_PEER_MAX;
 use libp2p::swarm::{ConnectionError, ConnectionId};
@@ -50,6 +50,13 @@ impl Link {
 
     pub(super) fn source(&self) -> Option<IpAddr> {
         self.source
+    }
+
+    /// Whether both ends would prefer a connection that this node dials now. Within the window of
+    /// simultaneous dials, the peer's may win. The margin is for the time that a dial takes.
+    pub(super) fn can_be_replaced(&self) -> bool {
+        let window = Duration::from_millis(SIMULTANEOUS_DIAL_WINDOW_MS + DIAL_MS_MAX);
+        self.path.dialled || !self.path.is_direct() || self.established.elapsed() > window
     }
 
     /// The instance number that the peer sent during admission.
@@ -96,8 +103,14 @@ impl Links {
         self.reported.as_ref().map(|(_, path)| *path)
     }
 
+    /// The peer's connection, unless another one is opening or retiring.
+    pub(super) fn only(&self) -> Option<&Link> {
+        self.all.first().filter(|link| link.ready && self.all.len() == 1)
+    }
+
     /// Adds a connection whose lanes are not open yet, or returns the reason for refusing it.
-    pub(super) fn add(&mut self, link: Link) -> Result<(), &'static str> {
+    /// An *upgrade* was dialled to replace an open connection.
+    pub(super) fn add(&mut self, link: Link, is_upgrade: bool) -> Result<(), &'static str> {
         if self.all.len() >= CONNECTIONS_PER_PEER_MAX {
             return Err("too many connections to this peer");
         }
@@ -112,7 +125,7 @@ impl Links {
                 && other.path.is_direct() == link.path.is_direct()
                 && other.instance() == link.instance()
         };
-        if link.path.dialled && self.all.iter().any(is_duplicate) {
+        if link.path.dialled && !is_upgrade && self.all.iter().any(is_duplicate) {
             return Err("another dial of this peer has succeeded");
         }
         self.all.push(link);

@@ -6,7 +6,7 @@ use super::address::{to_multiaddr, to_node};
 use super::admission::{Issued, Proof, RefusalReason};
 use super::auth::connect;
 use super::base::base_transport;
-use super::dialling::{DialSlot, dial_order, most_informative_failure};
+use super::dialling::{DialSlot, dial_order, most_informative_failure, remote_quic};
 use super::exchange::{self, Hello};
 use super::{DialFailure, NetworkError};
 use crate::net::backoff::Backoff;
@@ -30,6 +30,8 @@ const RESOLVE_AGAIN_AFTER_MS: [u64; 3] = [250, 1_000, 2_000];
 /// The first and the longest delay before a busy inviter is tried again.
 const BUSY_DELAY_MIN: Duration = Duration::from_millis(200);
 const BUSY_DELAY_MAX: Duration = Duration::from_secs(2);
+/// Time for QUIC after TCP was refused. It delays the error if no daemon runs there.
+const QUIC_AFTER_REFUSAL_TIMEOUT: Duration = Duration::from_millis(1_500);
 
 /// Why redeeming an invite failed. The joiner can always try again: if the inviter's reply was lost, the same
 /// key gets its grant on the next attempt, as long as the invite hasn't expired.
@@ -89,7 +91,7 @@ async fn redeem_at(
     let remaining = || limit.saturating_sub(started.elapsed());
     loop {
         let delay = backoff.next_delay();
-        match first_answer_from_addresses(keypair, &addresses, remaining(), request).await {
+        match first_answer(keypair, &addresses, remaining(), request).await {
             Ok(((grant, inviter), address)) => return Ok(Redeemed { grant, inviter, address }),
             Err(RedeemError::Failed(failure)) if may_be_busy(&failure) && delay < remaining() => {
                 sleep(delay).await
@@ -184,7 +186,7 @@ pub(crate) async fn identify(
 ) -> Result<(NodeId, Address), RedeemError> {
     at_addresses_or_host(invite, limit, |addresses, limit| async move {
         let request = |node, muxer| close(muxer).map(move |()| Ok(node)).boxed();
-        first_answer_from_addresses(keypair, &addresses, limit, request).await
+        first_answer(keypair, &addresses, limit, request).await
     })
     .await
 }
@@ -192,6 +194,24 @@ pub(crate) async fn identify(
 async fn close(mut muxer: StreamMuxerBox) {
     let closing = poll_fn(|cx| muxer.poll_close_unpin(cx));
     let _closed = timeout(Duration::from_millis(ADMISSION_LINGER_MS / 4), closing).await;
+}
+
+/// Like [`first_answer_from_addresses`], also through a firewall that refuses TCP and passes UDP.
+async fn first_answer<'a, T>(
+    keypair: &Keypair,
+    addresses: &[Address],
+    limit: Duration,
+    request: impl Fn(NodeId, StreamMuxerBox) -> BoxFuture<'a, Result<T, RedeemError>>,
+) -> Result<(T, Address), RedeemError> {
+    let answer = first_answer_from_addresses(keypair, addresses, limit, &request).await;
+    let quic = remote_quic(addresses, &[]);
+    if quic.is_empty() || !matches!(answer, Err(RedeemError::Failed(DialFailure::Refused))) {
+        return answer;
+    }
+    match first_answer_from_addresses(keypair, &quic, limit.min(QUIC_AFTER_REFUSAL_TIMEOUT), &request).await {
+        Err(RedeemError::Failed(DialFailure::TimedOut | DialFailure::Other(_))) => answer,
+        by_quic => by_quic,
+    }
 }
 
 /// Connects to the addresses, each a little later than the one before it, and returns the first answer to

@@ -35,6 +35,7 @@ const ROUTE_DELAY: Duration = Duration::from_millis(200);
 pub(super) enum Command {
     Dial(NodeId, Vec<Address>),
     DialThrough(NodeId, Vec<NodeId>),
+    Upgrade { peer: NodeId, addresses: Vec<Address>, is_far: bool },
     Listen(Vec<Address>),
     SetContacts(kad::Contacts),
     Buckets(oneshot::Sender<Vec<kad::KBucket>>),
@@ -148,6 +149,9 @@ impl Task {
                     Some(Command::Dial(peer, addresses)) => self.swarm.behaviour_mut().connections.dial(peer, &addresses),
                     Some(Command::DialThrough(peer, relays)) => {
                         self.swarm.behaviour_mut().connections.dial_through(peer, &relays)
+                    }
+                    Some(Command::Upgrade { peer, addresses, is_far }) => {
+                        self.swarm.behaviour_mut().connections.upgrade(peer, &addresses, is_far, &mut self.host)
                     }
                     Some(Command::Listen(addresses)) => Listening::add(&mut self.swarm, &addresses),
                     Some(Command::SetContacts(contacts)) => {

@@ -5,6 +5,7 @@ use super::pipeline::Pipeline;
 use super::{NAME_TIMEOUT, parse_name, room};
 use crate::engine::State;
 use crate::ops::dht::owners::Owners;
+use crate::ops::members::metered_names;
 use crate::ops::secrets;
 use crate::ops::write::{commit, summarize_members};
 use chinwag_api::file::cut::{Cuts, Cutter};
@@ -166,12 +167,14 @@ impl Put {
             Some(StoreResult::Full(members)) => {
                 self.pin.keeps_chunks = false;
                 let members = Vec::from_iter(members);
-                Err(Failure::new(Kind::Storage, format!("{} does not fit", self.name))
+                let failure = Failure::new(Kind::Storage, format!("{} does not fit", self.name))
                     .because(format!("full: {}", members.join(", ")))
                     .because(format!(
                         "the room ended within its first {}; nothing is kept",
                         human::size(self.len)
-                    ))
+                    ));
+                let metered = self.state.member_engine().await?.query(metered_names).await?;
+                Err(room::explain_metered(failure, &metered)
                     .hint("chinwag file ls")
                     .hint(room::STORAGE_MAX_HINT))
             }
@@ -240,6 +243,8 @@ impl Put {
         let lacking =
             summarize_members(&self.state, written.lacking).await.into_iter().map(|member| member.name);
         self.silent_members.extend(lacking);
+        let mut metered = engine.query(metered_names).await?;
+        metered.retain(|name| self.full_members.contains(name));
         Ok(FileStored {
             name: self.name.to_string(),
             hash,
@@ -247,6 +252,7 @@ impl Put {
             copies,
             owners: full_count,
             full: self.full_members.into_iter().collect(),
+            metered,
             replaced,
             replaced_put_by,
             sent_bytes: self.is_repeat.then_some(self.sent_bytes),

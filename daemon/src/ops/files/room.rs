@@ -5,6 +5,7 @@
 
 use crate::engine::health::GIVE_UP_DISK_HINT;
 use crate::events::Reporter;
+use crate::ops::members::metered_names;
 use chinwag_api::file::CHUNK_BYTES;
 use chinwag_api::{Failure, Kind, human};
 use chinwag_base::{FileName, Moment, NodeId};
@@ -41,11 +42,26 @@ pub(super) fn refusal(
         return Some(failure.because("the disk with this member's chunks is absent").hint(GIVE_UP_DISK_HINT));
     }
     let piped = format!("chinwag file put - --as {} < PATH", quote(name.as_str()));
-    let failure = Failure::new(Kind::Storage, format!("{name} does not fit"))
-        .because(format!("too full for {}: {}", human::size(len), members.join(", ")))
+    let failure = Failure::new(Kind::Storage, format!("{name} does not fit")).because(format!(
+        "too full for {}: {}",
+        human::size(len),
+        members.join(", ")
+    ));
+    let failure = explain_metered(failure, &metered_names(node, reporter, now))
         .hint(STORAGE_MAX_HINT)
         .hint(format!("{piped}    skips this check, if most of its chunks repeat or are stored already"));
     Some(failure)
+}
+
+/// Adds to a lack of room that these members announce none.
+pub(super) fn explain_metered(failure: Failure, metered: &[String]) -> Failure {
+    if metered.is_empty() {
+        return failure;
+    }
+    let names = metered.join(", ");
+    failure
+        .because(format!("metered, and so accepting no chunks from others: {names}"))
+        .hint(format!("`chinwag config set metered off`    on {names}"))
 }
 
 /// `None` if the room of one of them is unknown. Only connected members keep announcing theirs.

@@ -15,6 +15,9 @@ pub struct FilePlan {
     /// The host whose connections have the protocol of release 0.1.0, which sends no pin without its chunk.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub older_host: Option<Host>,
+    /// The size of each chunk, in a run that counts their copies on the network; `None` for a few bytes.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub chunk_bytes: Option<usize>,
 }
 
 /// A client's operation on the file with a given name.

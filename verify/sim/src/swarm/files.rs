@@ -43,10 +43,15 @@ pub(super) fn draw(seed: u64, overrides: &Overrides) -> Plan {
             owners: rng.random_range(2..=3),
             chunks_max: rng.random_bool(0.2).then(|| rng.random_range(8..16)),
             older_host: seed.is_multiple_of(4).then_some(Host(1)),
+            chunk_bytes: None,
         }),
         steps: Vec::new(),
     };
     let mut builder = PlanBuilder { rng: &mut rng, plan: &mut plan, begin_ms: BEGIN_MS };
+    if seed % 8 == 5 && hosts > 1 {
+        builder.add_slow_transfers(overrides);
+        return plan;
+    }
     if !overrides.quiet {
         builder.add_faults_for_files();
     }
@@ -57,6 +62,9 @@ pub(super) fn draw(seed: u64, overrides: &Overrides) -> Plan {
     }
     if builder.rng.random_bool(0.25) {
         builder.add_many_versions();
+    }
+    if !overrides.quiet && builder.rng.random_bool(0.25) {
+        builder.add_metered_networks();
     }
     super::keep_an_inviter(&mut plan);
     plan.steps.sort_by_key(|step| step.at_ms);
@@ -106,6 +114,57 @@ impl PlanBuilder<'_> {
             self.push(at, Action::AbsentDisk { host });
             self.push(at + lasts_ms, Action::GoodDisk { host });
         }
+    }
+
+    fn add_metered_networks(&mut self) {
+        for _ in 0..self.rng.random_range(1..=3) {
+            let host = self.any_host();
+            let at = self.any_time();
+            let lasts_ms = self.rng.random_range(500..20_000);
+            self.push(at, Action::Meter { host, is_metered: true });
+            self.push(at + lasts_ms, Action::Meter { host, is_metered: false });
+        }
+    }
+
+    /// Makes the plan one with slow links, on which a chunk takes seconds. Files that share no chunk are put
+    /// one after the other. The last host may miss them, and may lose its power while it catches up.
+    fn add_slow_transfers(&mut self, overrides: &Overrides) {
+        const BYTES_PER_SECOND: u64 = 16_000;
+        let chunk_ms = *[1_000, 4_000, 12_000].choose(self.rng).expect(NOT_EMPTY);
+        self.plan.network.bytes_per_second = Some(BYTES_PER_SECOND);
+        self.plan.network.loss = overrides.loss.unwrap_or(0.0);
+        self.plan.files = self.plan.files.map(|files| FilePlan {
+            owners: files.owners + 1,
+            chunks_max: None,
+            chunk_bytes: Some((BYTES_PER_SECOND * chunk_ms / 1_000) as usize),
+            ..files
+        });
+        let laptop = Host(self.plan.hosts - 1);
+        let is_away = self.rng.random_bool(0.6);
+        let mut at = self.begin_ms;
+        if is_away {
+            self.push(at, Action::Stop { host: laptop });
+        }
+        // Each of a file's four chunks may take two hops.
+        let file_ms = 8 * chunk_ms + 3_000;
+        for name in 0..2 {
+            let host = Host(self.rng.random_range(0..self.plan.hosts - u32::from(is_away)));
+            let op = FileOp::Put { content: 3 * name, ttl_ms: None, pause_ms: 0 };
+            self.push(at + 1_000, Action::File { host, name, op });
+            self.push(
+                at + 2_000,
+                Action::Write { host, ops: vec![PlannedOp::Set(0)], wait: WaitFor::Online },
+            );
+            at += file_ms;
+        }
+        self.push(at, Action::Start { host: laptop, damage: None });
+        if !overrides.quiet && self.rng.random_bool(0.3) {
+            let host = self.any_host();
+            let cut_at = at + 3_000 + self.rng.random_range(0..3 * chunk_ms);
+            self.push(cut_at, Action::PowerCut { host });
+            self.push(cut_at + 15_000, Action::Start { host, damage: None });
+        }
+        self.plan.heal_ms = at + 2 * file_ms + 20_000;
     }
 
     /// Puts one name more often than versions are kept. Each version shares chunks with the one before.

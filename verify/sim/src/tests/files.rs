@@ -24,7 +24,7 @@ fn two_host_plan(steps: impl IntoIterator<Item = (u64, Action)>) -> Plan {
     let steps: Vec<Step> = steps.into_iter().map(|(at_ms, action)| Step { at_ms, action }).collect();
     let heal_ms = steps.last().map_or(0, |step| step.at_ms) + 3_000;
     let network = NetworkPlan::default();
-    let files = Some(FilePlan { owners: 2, chunks_max: None, older_host: None });
+    let files = Some(FilePlan { owners: 2, chunks_max: None, older_host: None, chunk_bytes: None });
     Plan { hosts: 2, heal_ms, network, files, steps, ..fault_free_plan(1, 0.0) }
 }
 
@@ -388,6 +388,8 @@ fn the_regression_seeds_with_files_pass() {
         (51_300_432, "the simulator replaced a half-open connection without telling its node"),
         (51_502_076, "the simulator lost a packet five times after the faults, which delayed convergence"),
         (51_504_814, "the simulator lost a packet six times after the faults, which delayed a reach report"),
+        (57_000_149, "an owner that was fetching a chunk for a pin requested it from a second member"),
+        (57_001_101, "a handoff sent a chunk that its receiver was still fetching for the put"),
     ] {
         let outcome = run(&draw(seed, &Overrides { files: true, ..Overrides::default() }));
         assert!(outcome.failed.is_empty(), "seed {seed} ({fault}): {:#?}", outcome.failed);

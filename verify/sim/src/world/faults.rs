@@ -6,7 +6,7 @@ use super::sim_event::SimEvent;
 use super::{World, clients};
 use crate::observation::{Damage, Fact, Host, LostWrite, Stop};
 use crate::plan::{Action, FilePlan, StatePlan, Transport};
-use chinwag_base::{Generation, Key, Moment, PROTOCOL_VERSION, PROTOCOL_VERSION_MIN, Value};
+use chinwag_base::{Generation, Key, Moment, PROTOCOL_VERSION, PROTOCOL_VERSION_MIN, Value, tag};
 use chinwag_crdt::{Effect, Entry};
 use chinwag_dht::{IndexEntry, RecordKey};
 use chinwag_membership::DisconnectCause;
@@ -61,6 +61,7 @@ impl World {
                 self.count("absent_disks");
                 self.machines[host.index()].disk.is_absent = true;
             }
+            Action::Meter { host, is_metered } => self.set_metered(host, is_metered),
             Action::GoodDisk { host } => {
                 let disk = &mut self.machines[host.index()].disk;
                 disk.full = false;
@@ -408,6 +409,7 @@ impl World {
         self.network.loss = self.plan.network.loss;
         for host in self.hosts() {
             self.resume(host);
+            self.set_metered(host, false);
             let disk = &mut self.machines[host.index()].disk;
             disk.full = false;
             disk.is_absent = false;
@@ -424,6 +426,15 @@ impl World {
         self.observe(Fact::Healed);
         self.enter(super::finish::Stage::Mesh);
         self.queue.put(self.now, SimEvent::CheckProgress);
+    }
+
+    fn set_metered(&mut self, host: Host, is_metered: bool) {
+        let node = self.node(host).filter(|_| self.machines[host.index()].is_running());
+        if node.is_some_and(|node| node.membership().is_metered(&self.id_of(host)) != is_metered) {
+            self.count("metered_changes");
+            let tag = is_metered.then(|| (tag::METERED.to_owned(), "on".to_owned()));
+            self.feed(host, chinwag_membership::Input::Tags(tag.into_iter().collect()));
+        }
     }
 
     /// Starts the process of a host after the faults, unless the host is gone permanently.

@@ -8,21 +8,22 @@ use super::machine::OpenRequest;
 use super::sim_event::{ProcessId, SimEvent};
 use crate::observation::{Fact, Host};
 use crate::plan::FileOp;
-use chinwag_base::limits::REMOVED_FILE_TTL_MS;
-use chinwag_base::{Blob, FileName, Key, RequestId, ReservedPrefix, Value};
+use chinwag_base::limits::{REMOVED_FILE_TTL_MS, SLOW_REQUEST_MS_MAX};
+use chinwag_base::{Blob, FileName, Key, Lane, RequestId, ReservedPrefix, Value};
 use chinwag_crdt::{Dot, Op};
 use chinwag_dht::{Content, Id, Outcome, Record, RecordKey, RecordOp};
 use chinwag_gossip::Reply::Written;
 use chinwag_gossip::{Wait, WriteError};
 use chinwag_node::Reply;
 use chinwag_node::files::{self, Upload};
+use chinwag_node::wire::{self, Frame};
 use std::time::Duration;
 
-/// Size of every chunk and manifest.
+/// Size of every chunk and manifest, unless the plan has another.
 pub(super) const CHUNK_BYTES: usize = 32;
 /// The key that each import writes.
 pub(crate) const IMPORTED_KEY: &str = "imported";
-/// A client's timeout for one chunk.
+/// A client's timeout for one small chunk.
 const CHUNK_TIMEOUT: Duration = Duration::from_secs(5);
 /// Delay before a step is repeated, while the process is paused or the disk refuses an abort.
 const RETRY_DELAY: Duration = Duration::from_millis(500);
@@ -42,6 +43,7 @@ pub(crate) struct FileTransfer {
     key: Key,
     name: FileName,
     content: u32,
+    chunks: [Blob; 4],
     ttl_ms: Option<u64>,
     pause: Duration,
     /// Whether the chunks are read from the DHT.
@@ -63,8 +65,12 @@ enum TransferStep {
 }
 
 /// Three chunks, of which the next contents share two and one, and last a manifest that no other content has.
-fn chunks_of(content: u32) -> [Blob; 4] {
-    let blob = |kind: &str, number: u64| Blob::new(format!("{kind:<12}{number:>20}").into_bytes());
+fn chunks_of(content: u32, len: usize) -> [Blob; 4] {
+    let blob = |kind: &str, number: u64| {
+        let mut bytes = format!("{kind:<12}{number:>20}").into_bytes();
+        bytes.resize(len.max(CHUNK_BYTES), 0);
+        Blob::new(bytes)
+    };
     let first = u64::from(content);
     [blob("chunk", first), blob("chunk", first + 1), blob("chunk", first + 2), blob("manifest", first)]
 }
@@ -72,7 +78,7 @@ fn chunks_of(content: u32) -> [Blob; 4] {
 impl FileTransfer {
     /// The first step for the chunk at `position`, or the last write if there is no such chunk.
     fn step_for(&self, upload: Upload, position: usize) -> TransferStep {
-        match chunks_of(self.content).get(position) {
+        match self.chunks.get(position) {
             None => TransferStep::Finish(upload),
             Some(_) if self.is_undo => TransferStep::Read(upload, position),
             Some(chunk) => TransferStep::Store(upload, position, chunk.clone()),
@@ -141,14 +147,14 @@ impl World {
             self.node(host).is_some_and(|node| files::was_put_before(node.gossip().replica(), &name));
         let ops = Upload::begin(&name, number);
         let key = ops[0].key().clone();
-        let chunks: Vec<Id> =
-            chunks_of(content).iter().map(|chunk| RecordKey::Blob(chunk.hash()).id()).collect();
-        self.observe(Fact::UploadBegan { host, version: key.clone(), chunks: chunks.clone() });
-        self.files.insert(key.clone(), KnownVersion { name: name.clone(), chunks, pin: None });
+        let chunks = chunks_of(content, self.large_chunk_bytes().unwrap_or(CHUNK_BYTES));
+        let ids: Vec<Id> = chunks.iter().map(|chunk| RecordKey::Blob(chunk.hash()).id()).collect();
+        self.observe(Fact::UploadBegan { host, version: key.clone(), chunks: ids.clone() });
+        self.files.insert(key.clone(), KnownVersion { name: name.clone(), chunks: ids, pin: None });
         self.count("uploads");
         let pause = Duration::from_millis(pause_ms);
         let step = TransferStep::Begin;
-        let transfer = FileTransfer { key, name, content, ttl_ms, pause, is_undo, is_repeat, step };
+        let transfer = FileTransfer { key, name, content, chunks, ttl_ms, pause, is_undo, is_repeat, step };
         self.machines[host.index()].open.insert(number, OpenRequest::File(Box::new(transfer)));
         self.write_locally(host, number, ops);
     }
@@ -161,12 +167,14 @@ impl World {
         let Some(node) = self.serving_node(host) else {
             return self.queue.put(self.now + RETRY_DELAY, SimEvent::FileStep(host, process, number));
         };
-        let chunks = chunks_of(transfer.content);
+        let chunks = &transfer.chunks;
+        let timeout =
+            self.large_chunk_bytes().map_or(CHUNK_TIMEOUT, |_| Duration::from_millis(SLOW_REQUEST_MS_MAX));
         match transfer.step {
             TransferStep::Begin => {}
             TransferStep::Read(_, position) => {
                 let get = RecordOp::Get { key: RecordKey::Blob(chunks[position].hash()), quorum: None };
-                self.submit_dht_op(host, number, get, CHUNK_TIMEOUT);
+                self.submit_dht_op(host, number, get, timeout);
             }
             TransferStep::Store(upload, _, bytes) => {
                 let put = RecordOp::PutChunk {
@@ -175,10 +183,10 @@ impl World {
                     may_be_stored: transfer.is_repeat,
                     quorum: None,
                 };
-                self.submit_dht_op(host, number, put, CHUNK_TIMEOUT);
+                self.submit_dht_op(host, number, put, timeout);
             }
             TransferStep::Finish(upload) => {
-                let [.., manifest] = &chunks;
+                let [.., manifest] = chunks;
                 let ops = upload.finish(
                     node.gossip().replica(),
                     manifest.hash(),
@@ -271,6 +279,20 @@ impl World {
             {
                 self.observe(Fact::FileEnds { version: key.clone(), after });
             }
+        }
+    }
+
+    fn large_chunk_bytes(&self) -> Option<usize> {
+        self.plan.files?.chunk_bytes
+    }
+
+    /// Reports the large chunk that a frame to `host` has, if any.
+    pub(super) fn report_chunk_in(&mut self, host: Host, lane: Lane, bytes: &[u8]) {
+        if self.large_chunk_bytes().is_some_and(|len| bytes.len() > len)
+            && let Ok(Frame::Dht(message)) = wire::decode(lane, bytes)
+            && let Some(record) = message.record()
+        {
+            self.observe(Fact::ChunkArrived { host, chunk: record.key.id() });
         }
     }
 

@@ -3,6 +3,7 @@
 
 use super::World;
 use crate::observation::{Fact, Host};
+use crate::plan::Action;
 use chinwag_base::Moment;
 use chinwag_dht::{Id, IndexEntry, Input};
 use chinwag_node::{Node, files};
@@ -50,6 +51,10 @@ impl World {
         let holders = node.membership().alive_peers().chain([node.membership().me()]);
         let mut lacking = Vec::new();
         for holder in holders.filter(|id| !unavailable.contains(id)).filter_map(|id| self.host_of(&id)) {
+            // A wait names a metered member, and doesn't wait for its handoffs.
+            if self.plan.has(|action| matches!(action, Action::Meter { host, .. } if *host == holder)) {
+                continue;
+            }
             let disk = &self.machines[holder.index()].disk;
             let kept =
                 wait.records[holder.index()].iter().filter(|(id, old)| disk.records.get(id) == Some(old));

@@ -10,6 +10,9 @@
 //! Each lane has a receive window. Beyond it, and while a link is busy, frames wait at their sender in the
 //! daemon's own queues ([`chinwag_node::lanes`]): the probe lane keeps the newest frame of each kind, the
 //! gossip lane drops its oldest, the bulk lane refuses new frames.
+//!
+//! On a link with a rate, a long frame leaves in slices, which its receiver notices, and which end if its
+//! sender does. No other frame passes it, as over TCP with long buffers.
 
 use super::World;
 use super::finish::Stage;
@@ -17,6 +20,7 @@ use super::sim_event::{ConnectionId, ProcessId, SimEvent};
 use crate::observation::{Fact, Host};
 use crate::plan::Transport;
 use crate::trace::LineKind;
+use chinwag_base::limits::PARTIAL_FRAME_INTERVAL_MS;
 use chinwag_base::{Lane, Moment};
 use chinwag_node::lanes::{BulkFull, LaneQueues};
 use rand::RngExt;
@@ -38,6 +42,7 @@ const FAST_RETRANSMIT_THRESHOLD: u32 = 3;
 const DUPLICATE_DELAY_MAX: Duration = Duration::from_secs(5);
 /// Overhead of a frame: packet header, encryption, length.
 const OVERHEAD_BYTES: u64 = 60;
+const SLICE_TIME: Duration = Duration::from_millis(PARTIAL_FRAME_INTERVAL_MS);
 
 /// One connection between two hosts.
 #[derive(Debug)]
@@ -260,6 +265,40 @@ impl World {
     }
 
     fn transmit(&mut self, id: ConnectionId, from: u8, lane: Lane, bytes: Vec<u8>) {
+        let time_at =
+            |rate| Duration::from_nanos((bytes.len() as u64 + OVERHEAD_BYTES) * 1_000_000_000 / rate);
+        let takes = self.plan.network.bytes_per_second.map_or(Duration::ZERO, time_at);
+        self.transmit_rest(id, from, lane, bytes, takes);
+    }
+
+    /// Continues a long frame. A cut stalls it.
+    pub(crate) fn on_slice(
+        &mut self,
+        id: ConnectionId,
+        from: u8,
+        lane: Lane,
+        bytes: Vec<u8>,
+        mut left: Duration,
+    ) {
+        let Some((sender, receiver)) = self.hosts_at_ends(id, from) else { return };
+        if self.network.is_cut(sender, receiver) {
+            left += SLICE_TIME;
+        } else {
+            let at = self.now + self.latency(sender, receiver);
+            self.queue.put(at, SimEvent::PartialFrame { connection: id, to: 1 - from, lane });
+        }
+        self.transmit_rest(id, from, lane, bytes, left);
+    }
+
+    /// Transmits the part of a frame that `takes` this long.
+    fn transmit_rest(&mut self, id: ConnectionId, from: u8, lane: Lane, bytes: Vec<u8>, takes: Duration) {
+        let start = self.now + takes;
+        let Some(direction) = self.network.direction(id, from) else { return };
+        direction.busy_until = start;
+        if takes > SLICE_TIME {
+            let slice = SimEvent::Slice { connection: id, from, lane, bytes, left: takes - SLICE_TIME };
+            return self.queue.put(self.now + SLICE_TIME, slice);
+        }
         let Some(connection) = self.network.get(id) else { return };
         let sender = connection.hosts[from as usize];
         let receiver = connection.hosts[1 - from as usize];
@@ -274,16 +313,8 @@ impl World {
             let how = if is_cut { "is blocked by a cut" } else { "is lost" };
             self.trace(LineKind::Input, &format!("{sender} -> {receiver}  {kind} {how}"));
         }
-        let now = self.now;
         let transport = self.plan.network.transport;
-        let rate = self.plan.network.bytes_per_second;
         let Some(direction) = self.network.direction(id, from) else { return };
-        let mut start = now;
-        if let Some(rate) = rate {
-            let takes = Duration::from_nanos((bytes.len() as u64 + OVERHEAD_BYTES) * 1_000_000_000 / rate);
-            start = now.max(direction.busy_until) + takes;
-            direction.busy_until = start;
-        }
         let Some(stream) = stream_of(transport, lane) else {
             if !is_cut && !is_lost {
                 self.send_datagram(id, from, lane, start, bytes);

@@ -6,6 +6,7 @@ use chinwag_crdt::{Checkpoint, Row};
 use chinwag_dht::{Change, Id, LoadId};
 use chinwag_gossip::BatchId;
 use chinwag_membership::{DialFailure, DisconnectCause};
+use std::time::Duration;
 
 /// The number of a process, unique over all hosts of a run.
 pub(crate) type ProcessId = u32;
@@ -37,6 +38,20 @@ pub(crate) enum SimEvent {
         to: u8,
         lane: Lane,
         bytes: Vec<u8>,
+    },
+    /// The next slice of a long frame has left the end `from`. The rest takes the time `left`.
+    Slice {
+        connection: ConnectionId,
+        from: u8,
+        lane: Lane,
+        bytes: Vec<u8>,
+        left: Duration,
+    },
+    /// A slice of a long frame arrives at the end `to`.
+    PartialFrame {
+        connection: ConnectionId,
+        to: u8,
+        lane: Lane,
     },
     /// Retransmits a lost packet of a stream.
     Retry {
@@ -150,6 +165,8 @@ impl SimEvent {
             SimEvent::Evict(_) => 19,
             SimEvent::Recover(..) => 20,
             SimEvent::FileStep(..) => 21,
+            SimEvent::Slice { .. } => 22,
+            SimEvent::PartialFrame { .. } => 23,
         }
     }
 }

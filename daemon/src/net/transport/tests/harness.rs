@@ -182,8 +182,10 @@ impl Node {
     }
 
     /// Waits for the next event in the node's inbox.
+    /// Any long frame may arrive in parts, so these don't count.
     pub(super) async fn next(&mut self) -> NetEvent {
-        timeout(TIMEOUT, self.inbox.next()).await.expect("an event in time").expect("the network is running")
+        self.wait_for_event(|event| (!matches!(event, NetEvent::PartialFrame { .. })).then(|| event.clone()))
+            .await
     }
 
     /// Discards events until `wanted` returns a value.

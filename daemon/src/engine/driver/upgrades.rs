@@ -1,0 +1,133 @@
+//! When to look for a better path to each connected peer. The transport decides which addresses are better.
+//!
+//! A search begins with a connection, and again when it leaves a relay or either machine has other addresses.
+//! It has a few attempts, because a new network takes a while to work, and then ends, so that two ends that
+//! disagree don't move their connection back and forth.
+
+use crate::net::transport::Path;
+use chinwag_base::address::Transport;
+use chinwag_base::limits::DIALS_MAX;
+use chinwag_base::rtt::NEAR_ROUND_TRIP_MAX;
+use chinwag_base::{Address, Moment, NodeId};
+use chinwag_membership::Membership;
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+/// Seconds from each attempt to the next.
+const DELAYS_S: [u64; 4] = [5, 15, 30, 120];
+/// Further pings before a path counts as far. The first one of a connection is often slow on a LAN too.
+const PINGS: u8 = 3;
+
+#[derive(Debug, Default)]
+pub(super) struct Upgrades(BTreeMap<NodeId, Search>);
+
+#[derive(Debug, Default)]
+struct Search {
+    /// The peer's addresses when the search began.
+    addresses: Vec<Address>,
+    attempts: usize,
+    due: Moment,
+    is_tcp: bool,
+    is_relayed: bool,
+    /// The pings that were sent on this path.
+    pings: u8,
+}
+
+#[derive(Debug, PartialEq, Eq)]
+pub(super) enum UpgradeStep {
+    Ping,
+    Dial { addresses: Vec<Address>, is_far: bool },
+}
+
+impl Upgrades {
+    pub(super) fn on_path(&mut self, peer: NodeId, path: Path) {
+        if path.address.is_some_and(|at| at.is_loopback()) {
+            return self.remove(&peer);
+        }
+        let search = self.0.entry(peer).or_default();
+        if search.is_relayed && path.is_direct() {
+            search.restart();
+        }
+        search.is_relayed = !path.is_direct();
+        search.is_tcp = path.address.is_some_and(|at| at.transport == Transport::Tcp);
+        search.pings = 0;
+    }
+
+    pub(super) fn remove(&mut self, peer: &NodeId) {
+        self.0.remove(peer);
+    }
+
+    pub(super) fn on_moved(&mut self) {
+        self.0.values_mut().for_each(Search::restart);
+    }
+
+    /// The steps that are due, as many as the transport dials at once. Call it every second.
+    pub(super) fn poll(&mut self, now: Moment, membership: &Membership) -> Vec<(NodeId, UpgradeStep)> {
+        let steps = self.0.iter_mut().filter_map(|(peer, search)| {
+            let addresses = &membership.record_of(peer)?.statement().addresses;
+            Some((*peer, search.poll(now, addresses, membership.shortest_round_trip(peer))?))
+        });
+        steps.take(DIALS_MAX).collect()
+    }
+}
+
+impl Search {
+    fn restart(&mut self) {
+        self.attempts = 0;
+        self.due = Moment::ZERO;
+        self.pings = 0;
+    }
+
+    fn poll(
+        &mut self,
+        now: Moment,
+        addresses: &[Address],
+        shortest_rtt: Option<Duration>,
+    ) -> Option<UpgradeStep> {
+        if self.addresses != addresses {
+            self.addresses = addresses.to_vec();
+            self.restart();
+        }
+        if self.attempts > DELAYS_S.len() {
+            return None;
+        }
+        let is_far = shortest_rtt.is_none_or(|rtt| rtt > NEAR_ROUND_TRIP_MAX);
+        if self.is_tcp && is_far && self.pings < PINGS {
+            self.pings += 1;
+            return Some(UpgradeStep::Ping);
+        }
+        if now < self.due {
+            return None;
+        }
+        self.due = now + Duration::from_secs(DELAYS_S.get(self.attempts).copied().unwrap_or_default());
+        self.attempts += 1;
+        Some(UpgradeStep::Dial { addresses: addresses.to_vec(), is_far })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The seconds of the pings and of the dials within an hour.
+    fn run(search: &mut Search, address: &str, rtt_ms: u64) -> [Vec<u64>; 2] {
+        let mut seconds = [Vec::new(), Vec::new()];
+        for second in 0..3_600 {
+            let now = Moment::from_millis(second * 1_000);
+            if let Some(step) =
+                search.poll(now, &[address.parse().unwrap()], Some(Duration::from_millis(rtt_ms)))
+            {
+                seconds[usize::from(step != UpgradeStep::Ping)].push(second);
+            }
+        }
+        seconds
+    }
+
+    #[test]
+    fn a_search_ends_after_five_attempts_and_begins_again_for_a_new_address() {
+        let mut search = Search { is_tcp: true, ..Search::default() };
+        assert_eq!(run(&mut search, "/ip4/10.8.0.1/tcp/7", 80), [vec![0, 1, 2], vec![3, 8, 23, 53, 173]]);
+        assert_eq!(run(&mut search, "/ip4/10.8.0.1/tcp/7", 80), [[0; 0]; 2]);
+        assert_eq!(run(&mut search, "/ip4/192.168.1.1/tcp/7", 2), [vec![], vec![0, 5, 20, 50, 170]]);
+    }
+}

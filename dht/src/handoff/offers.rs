@@ -1,0 +1,167 @@
+//! The offers that this node receives: each missing record is requested from one sender.
+//!
+//! A member that returns is offered the same chunks by all their other owners. Its answer must list each
+//! record that it lacks, because a sender takes the others for copies, and may delete its own. So an answer
+//! isn't shortened but *deferred*, while one of the records is on its way from another member. Afterwards it
+//! lists what is still missing, which is usually nothing. If the other member disconnects or stalls, the
+//! nearest sender of a deferred offer is next.
+
+use crate::context::Context;
+use crate::distance::Id;
+use crate::members::Members;
+use crate::message::{Message, RpcId};
+use crate::owner::Store;
+use chinwag_base::limits::SLOW_REQUEST_MS_MAX;
+use chinwag_base::{Digest, Moment, NodeId};
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+/// The time without progress after which a sender has failed. It is below the timeout of a session of release
+/// 0.1.0, which knows no [`Message::OfferDeferred`].
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
+/// The time without bytes after which the transfer from a far peer has ended.
+const QUIET_TIME: Duration = Duration::from_secs(2);
+/// Interval at which deferred offers are examined again, because the reason for one may have timed out.
+const CHECK_INTERVAL: Duration = Duration::from_millis(500);
+/// Interval of [`Message::OfferDeferred`].
+const NOTICE_INTERVAL: Duration = Duration::from_secs(3);
+
+#[derive(Debug, Default)]
+pub(super) struct Offers {
+    /// The unanswered offer of each peer.
+    deferred: BTreeMap<NodeId, Offer>,
+    /// The records that each peer was last asked for, and that haven't arrived.
+    requests: BTreeMap<NodeId, Request>,
+    /// When the bulk bytes of each far peer last arrived.
+    far_senders: BTreeMap<NodeId, Moment>,
+    check_at: Moment,
+}
+
+#[derive(Debug)]
+struct Offer {
+    rpc: RpcId,
+    records: Vec<(Id, Digest)>,
+    received_at: Moment,
+    notice_at: Moment,
+}
+
+#[derive(Debug)]
+struct Request {
+    /// Each record with the digest that this node had for it.
+    records: BTreeMap<Id, Option<Digest>>,
+    last_progress: Moment,
+}
+
+impl Offers {
+    pub(super) fn next_deadline(&self) -> Option<Moment> {
+        (!self.deferred.is_empty()).then_some(self.check_at)
+    }
+
+    /// Adds an offer, which ends the sender's last one. Call [`Offers::answer`] next.
+    pub(super) fn insert(&mut self, now: Moment, from: NodeId, rpc: RpcId, records: Vec<(Id, Digest)>) {
+        // Its last bytes were this offer.
+        self.remove(&from);
+        self.deferred
+            .insert(from, Offer { rpc, records, received_at: now, notice_at: now + NOTICE_INTERVAL });
+    }
+
+    pub(super) fn remove(&mut self, peer: &NodeId) {
+        self.deferred.remove(peer);
+        self.requests.remove(peer);
+        self.far_senders.remove(peer);
+    }
+
+    pub(super) fn on_bytes_from_far_peer(&mut self, now: Moment, peer: NodeId) {
+        self.far_senders.insert(peer, now);
+    }
+
+    /// Ends all requests, because their senders give up when the disk refuses a record.
+    pub(super) fn on_persist_failed(&mut self) {
+        self.requests.clear();
+    }
+
+    /// Counts the requested records that have become durable as progress of their senders.
+    pub(super) fn on_persisted(&mut self, cx: &Context, store: &Store) {
+        self.requests.retain(|peer, request| {
+            let before = request.records.len();
+            request.records.retain(|id, digest| store.digest(id) == *digest);
+            if request.records.len() < before {
+                request.last_progress = cx.now();
+            }
+            !request.records.is_empty() && request.is_running(cx, peer)
+        });
+    }
+
+    /// Answers the offers that no longer have to wait, the nearest sender's first.
+    pub(super) fn answer(&mut self, cx: &mut Context, members: &Members, store: &Store) {
+        self.check_at = cx.now() + CHECK_INTERVAL;
+        let mut offers = Vec::from_iter(std::mem::take(&mut self.deferred));
+        offers.sort_by_key(|(from, _)| members.shortest_rtt(from).unwrap_or(Duration::MAX));
+        for (from, mut offer) in offers {
+            // A full member is sent no chunks, and the client of a leaving one waits for each confirmation.
+            let may_defer = !members.is_full(&cx.me()) && members.can_own(&from);
+            if !may_defer || !self.may_be_on_its_way(cx, members, store, from, &offer) {
+                self.request(cx, store, from, &offer);
+                continue;
+            }
+            if offer.notice_at <= cx.now() {
+                offer.notice_at = cx.now() + NOTICE_INTERVAL;
+                cx.send(from, Message::OfferDeferred { rpc: offer.rpc });
+            }
+            self.deferred.insert(from, offer);
+        }
+    }
+
+    /// Whether this node may be about to get an offered record without asking `from` for it.
+    fn may_be_on_its_way(
+        &self,
+        cx: &Context,
+        members: &Members,
+        store: &Store,
+        from: NodeId,
+        offer: &Offer,
+    ) -> bool {
+        // A near sender is done long before a far one, and its copy costs little.
+        let is_worth_waiting =
+            |peer: &NodeId| *peer != from && !(members.is_near(&from) && members.is_far(peer));
+        // A put announces no chunks, and up to a whole bulk queue of them may be waiting for a slow link.
+        let is_sending =
+            |(peer, at): (&NodeId, &Moment)| is_worth_waiting(peer) && cx.now() < *at + QUIET_TIME;
+        let is_far_peer_sending = self.far_senders.iter().any(is_sending)
+            && cx.now() < offer.received_at + Duration::from_millis(SLOW_REQUEST_MS_MAX);
+        let is_requested = |id: &Id| {
+            self.requests
+                .iter()
+                .filter(|(peer, _)| is_worth_waiting(peer))
+                .any(|(peer, request)| request.records.contains_key(id) && request.is_running(cx, peer))
+        };
+        let mut lacking = offer.records.iter().map(|(id, _)| id).filter(|id| store.row(id).is_none());
+        lacking.any(|id| {
+            is_far_peer_sending || store.staged(id).is_some() || cx.is_in_transfer(*id) || is_requested(id)
+        })
+    }
+
+    fn request(&mut self, cx: &mut Context, store: &Store, from: NodeId, offer: &Offer) {
+        let mut positions = Vec::new();
+        let mut records = BTreeMap::new();
+        for (position, (id, digest)) in offer.records.iter().enumerate() {
+            // A record that is about to be deleted counts as missing.
+            // A leaving peer offers hidden records too.
+            let ours = store.digest(id);
+            if store.held(id).is_none_or(|entry| ours != Some(*digest) && entry.digest() != *digest) {
+                positions.push(position as u16);
+                records.insert(*id, ours);
+            }
+        }
+        cx.send(from, Message::Missing { rpc: offer.rpc, positions });
+        if !records.is_empty() {
+            self.requests.insert(from, Request { records, last_progress: cx.now() });
+        }
+    }
+}
+
+impl Request {
+    fn is_running(&self, cx: &Context, peer: &NodeId) -> bool {
+        cx.now() < cx.activity().deadline(peer, self.last_progress, REQUEST_TIMEOUT)
+    }
+}

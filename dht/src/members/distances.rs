@@ -1,0 +1,58 @@
+//! The network's distance to peers, and the owner through which a chunk reaches the others.
+//!
+//! If all other owners of a chunk are far, this node is probably behind a slow link that each copy would
+//! cross. So it sends the bytes to one of them, the *first holder*, and names that member in a pin to the
+//! others, which fetch the chunk there. With a near owner, this node is rather at home, and the far ones are
+//! the laptops: a copy through one of those would cross its link twice.
+
+use super::Members;
+use chinwag_base::rtt::NEAR_ROUND_TRIP_MAX;
+use chinwag_base::{MemberState, NodeId};
+use std::time::Duration;
+
+impl Members {
+    pub(crate) fn set_shortest_rtt(&mut self, peer: NodeId, rtt: Duration) {
+        if let Some(peer) = self.peers.get_mut(&peer) {
+            peer.shortest_rtt = Some(rtt);
+        }
+    }
+
+    /// `None` unless the node is a connected peer that has answered a ping.
+    pub(crate) fn shortest_rtt(&self, node: &NodeId) -> Option<Duration> {
+        self.peers.get(node)?.shortest_rtt
+    }
+
+    pub(crate) fn is_far(&self, node: &NodeId) -> bool {
+        self.shortest_rtt(node).is_some_and(|rtt| rtt > NEAR_ROUND_TRIP_MAX)
+    }
+
+    /// False for a peer that hasn't been measured.
+    pub(crate) fn is_near(&self, node: &NodeId) -> bool {
+        self.shortest_rtt(node).is_some_and(|rtt| rtt <= NEAR_ROUND_TRIP_MAX)
+    }
+
+    /// Whether both peers are measured, and `node` is clearly farther than `other`.
+    pub(crate) fn is_farther(&self, node: &NodeId, other: &NodeId) -> bool {
+        self.distance_class(node).zip(self.distance_class(other)).is_some_and(|(node, other)| node > other)
+    }
+
+    /// The shortest round trip in steps of a factor of √2, so that noise doesn't reorder the machines of one
+    /// home. A new first holder would get the chunks that the last one has.
+    fn distance_class(&self, node: &NodeId) -> Option<u32> {
+        Some(self.shortest_rtt(node)?.max(NEAR_ROUND_TRIP_MAX).as_millis().pow(2).ilog2())
+    }
+
+    /// The one of a chunk's `owners` that gets its bytes from this node; `None` if all of them do.
+    /// The order of the candidates is the same for each chunk, so no two sessions wait for each other.
+    pub(crate) fn first_holder(&self, owners: &[NodeId]) -> Option<NodeId> {
+        let measured = || owners.iter().copied().filter(|owner| self.shortest_rtt(owner).is_some());
+        if measured().count() < 2 || !measured().all(|owner| self.is_far(&owner)) {
+            return None;
+        }
+        measured().min_by_key(|owner| {
+            let is_unfit = self.is_full(owner) || self.has_state(owner, MemberState::Suspect);
+            // An owner that knows no pins needs the bytes anyway.
+            (is_unfit, self.accepts_pins(owner), self.distance_class(owner), *owner)
+        })
+    }
+}
