@@ -24,6 +24,17 @@ fn flip(file: &Path, text: &[u8], offset: usize) {
     found.iter().for_each(|at| open.write_all_at(&[bytes[at + offset] ^ 1], (at + offset) as u64).unwrap());
 }
 
+/// Overwrites the used pages of a file, in place: a full disk has no room to fill its holes.
+fn overwrite(file: &Path) {
+    use std::os::unix::fs::FileExt as _;
+    let open = fs::File::options().write(true).open(file).unwrap();
+    for (n, page) in fs::read(file).unwrap().chunks(4_096).enumerate() {
+        if page.iter().any(|byte| *byte != 0) {
+            open.write_all_at(&vec![0xff; page.len()], n as u64 * 4_096).unwrap();
+        }
+    }
+}
+
 fn zero_header(file: &Path) {
     let mut bytes = fs::read(file).unwrap();
     bytes[..4_096].fill(0);
@@ -305,16 +316,21 @@ async fn a_running_daemon_writes_a_damaged_or_deleted_database_anew() {
 
 #[tokio::test]
 async fn a_restart_is_refused_while_a_damaged_store_has_no_room_for_its_replacement() {
-    let env = TestEnv::new();
-    let Some(_disk) = Disk::mount(&env.data_dir("ada"), "8m") else { return };
-    let [ada] = env.overlay(["ada"]).await;
-    run_all(&env, "ada", &["set precious the-only-copy", "data compact"]).await;
-    let filler = ada.data.join("filler");
-    fs::write(&filler, vec![1; 8 << 20]).unwrap_err();
-    flip(&ada.data.join("store.redb"), b"the-only-copy", 4);
-    env.run("restart").await.exits(4).assert_stderr("data export");
-    fs::remove_file(filler).unwrap();
-    run_all(&env, "ada", &["restart", "get precious"]).await;
+    // After the second damage the check can't open the store again.
+    let damages: [fn(&Path); 2] = [|store| flip(store, b"the-only-copy", 4), overwrite];
+    for damage in damages {
+        let env = TestEnv::new();
+        let Some(_disk) = Disk::mount(&env.data_dir("ada"), "8m") else { return };
+        let [ada] = env.overlay(["ada"]).await;
+        run_all(&env, "ada", &["set precious the-only-copy", "data compact"]).await;
+        let filler = ada.data.join("filler");
+        fs::write(&filler, vec![1; 8 << 20]).unwrap_err();
+        damage(&ada.data.join("store.redb"));
+        env.run("restart").await.exits(4).assert_stderr("data export");
+        run_all(&env, "ada", &["get precious"]).await;
+        fs::remove_file(filler).unwrap();
+        run_all(&env, "ada", &["restart", "get precious"]).await;
+    }
 }
 
 #[tokio::test]

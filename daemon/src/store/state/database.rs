@@ -43,6 +43,10 @@ impl GuardedDatabase {
         &self.path
     }
 
+    pub(crate) fn is_open(&self) -> bool {
+        self.db.is_some()
+    }
+
     /// Closes and unlocks the file, which can then be opened again.
     pub(crate) fn close(&mut self) {
         let _closed = catch_damage(&self.path, || drop(self.db.take()));

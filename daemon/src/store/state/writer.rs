@@ -26,6 +26,8 @@ use tokio::sync::mpsc;
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
 /// The key in [`META`] of a random number that each checkpoint replaces.
 const CHECKPOINT_ID: &str = "checkpoint";
+/// The error of all jobs after a check has closed a store that is too damaged to open again.
+const CLOSED: &str = "the store is damaged; `chinwag doctor --store` writes it anew";
 
 pub(super) struct Writer {
     store: Store,
@@ -87,7 +89,9 @@ impl Writer {
     fn prepare(&self, job: Job, all_saved: &mut Vec<ExportFile>) -> Option<Job> {
         match job {
             // An unauthenticated peer must not be able to cause an fsync.
-            Job::Redeem { proof, reply, .. } if matches!(self.is_invite_known(&proof), Ok(false)) => {
+            Job::Redeem { proof, reply, .. }
+                if self.store.db.is_open() && matches!(self.is_invite_known(&proof), Ok(false)) =>
+            {
                 let _ = reply.send(Ok(RedeemOutcome::Unknown));
             }
             // Values that a state transfer replaces are saved first.
@@ -161,7 +165,7 @@ impl Writer {
             self.progress.begin(COMPACTION_STUCK_MS);
             match job {
                 Job::Compact { cut, reply } => drop(reply.send(self.compact(cut)?)),
-                _ => self.snapshot()?,
+                _ => self.snapshot(),
             }
         }
         Ok(())
@@ -171,6 +175,9 @@ impl Writer {
     /// inner error means that the jobs certainly had no effect,
     /// the outer error that the content of the disk is unknown.
     fn commit(&mut self, jobs: &mut [Job]) -> Result<Result<(), String>, String> {
+        if !self.store.db.is_open() {
+            return Ok(Err(CLOSED.to_owned()));
+        }
         if let [Job::Commit { first, rows, .. }] = jobs
             && self.store.journal.append(*first, rows).map_err(|e| e.to_string())?
         {
@@ -290,19 +297,21 @@ impl Writer {
     }
 
     /// Verifies the file on the disk, and reports a snapshot of it. No commit runs meanwhile, so the snapshot
-    /// includes exactly the commits that were reported. An error means that the store is no longer open.
-    fn snapshot(&mut self) -> Result<(), String> {
+    /// includes exactly the commits that were reported.
+    ///
+    /// A store that can't be opened again stays closed, and refuses all writes. The node keeps running,
+    /// because its memory may be the only good copy, and the disk may have no room for a new store.
+    fn snapshot(&mut self) {
         // An open database answers from its cache, and on Windows no other handle may read its file.
         self.wait_for_readers();
         self.store.db.close();
         let verified = verify(self.store.db.path()).map_err(|failure| failure.because.join("; "));
         let reopened = self.reopen("the store was closed for a check");
-        let snapshot = verified.and(reopened.clone()).and_then(|()| {
+        let snapshot = verified.and(reopened).and_then(|()| {
             let db = &self.store.db;
             Snapshot::take(db, db.path(), self.readers.clone()).map_err(|error| error.to_string())
         });
         let _ = self.events.send(StorageEvent::Snapshot(snapshot));
-        reopened
     }
 
     /// Waits until all snapshots are dropped, because a snapshot keeps the file locked.
@@ -318,6 +327,9 @@ impl Writer {
     /// # Errors
     /// If the content of the disk is unknown.
     fn compact(&mut self, cut: u64) -> Result<Result<Compacted, String>, String> {
+        if !self.store.db.is_open() {
+            return Ok(Err(CLOSED.to_owned()));
+        }
         if Arc::strong_count(&self.readers) > 1 {
             return Ok(Err("a check is under way, and is reading the store".into()));
         }
