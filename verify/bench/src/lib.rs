@@ -5,8 +5,8 @@
 //!   [`report`]: output.
 //! - [`program`], [`http`], [`scratch`]: real processes and their directories.
 //! - [`membership`], [`spread`]: overlays in virtual time, on one simulated [`network`].
-//! - [`ours`], [`kad`]: the two systems of `dht`; [`hung`]: their hanging members; [`wire`]:
-//!   a network with a delay.
+//! - [`ours`], [`kad`]: the two systems of `dht`; [`hung`]: their hanging members.
+//! - [`wire`]: a network with a delay; [`link`]: two hosts with a slow link; [`packets`]: the delay of both.
 
 pub mod cost;
 pub mod figures;
@@ -16,6 +16,7 @@ pub mod hung;
 #[cfg(feature = "in-process")]
 pub mod kad;
 pub mod latency;
+pub mod link;
 pub mod load;
 pub mod machine;
 #[cfg(feature = "in-process")]
@@ -23,6 +24,7 @@ pub mod membership;
 pub mod network;
 #[cfg(feature = "in-process")]
 pub mod ours;
+pub mod packets;
 pub mod ping;
 pub mod program;
 pub mod report;
@@ -30,5 +32,4 @@ pub mod scratch;
 #[cfg(feature = "in-process")]
 pub mod spread;
 pub mod summary;
-#[cfg(feature = "in-process")]
 pub mod wire;

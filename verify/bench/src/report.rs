@@ -53,9 +53,10 @@ pub fn us(us: f64) -> String {
     }
 }
 
-/// A rate or ratio with about three digits.
+/// A rate or ratio with about three digits; a dash for NaN, which stands for a figure that doesn't apply.
 pub fn number(number: f64) -> String {
     match number {
+        n if n.is_nan() => "-".to_owned(),
         n if n >= 100.0 => format!("{n:.0}"),
         n if n >= 10.0 => format!("{n:.1}"),
         n => format!("{n:.2}"),

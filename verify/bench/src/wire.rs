@@ -9,15 +9,12 @@
 //! The delay is constant and nothing is lost. The delaying process is separate, so its processor time isn't
 //! counted; it does share the machine.
 
+use crate::packets::{self, Shape};
 use anyhow::{Context as _, Result, bail, ensure};
-use std::collections::VecDeque;
 use std::io::{BufRead as _, BufReader, Write as _};
 use std::net::{IpAddr, Ipv4Addr};
 use std::process::{Child, Command, ExitCode, Stdio};
-use std::sync::{Arc, Condvar, Mutex};
-use std::thread;
-use std::time::{Duration, Instant};
-use tun_rs::{DeviceBuilder, SyncDevice};
+use std::time::Duration;
 
 /// Set for the program in its own namespace.
 const IN_NAMESPACE_ENV: &str = "CHINWAG_BENCH_ENCLOSED";
@@ -31,12 +28,6 @@ const DEVICE: &str = "cw0";
 const NETWORK: &str = "10.77.0.0/16";
 /// The address that all members listen on.
 const ADDRESS: Ipv4Addr = Ipv4Addr::new(10, 77, 0, 1);
-/// The largest packet, as on Ethernet.
-const MTU: u16 = 1_500;
-/// Packets queued between the kernel and the delaying process: enough for 64 members that all send at once.
-const QUEUE_PACKETS: u32 = 10_000;
-/// Packets in flight. Beyond this the delaying process stops reading, and the kernel drops packets.
-const IN_FLIGHT_MAX: usize = 100_000;
 
 /// Restarts this program in its own network namespace, unless it is in one already.
 /// `Some` is the exit code of that run, with which this process should end.
@@ -51,8 +42,7 @@ pub fn enter_namespace() -> Result<Option<ExitCode>> {
     }
     let program = std::env::current_exe().context("cannot tell which program this is")?;
     command.arg(program).args(std::env::args_os().skip(1)).env(IN_NAMESPACE_ENV, "1");
-    let status =
-        command.status().context("cannot run unshare; try: apt install util-linux, or --delay-ms 0")?;
+    let status = command.status().context("cannot run unshare; try: apt install util-linux")?;
     let code = status.code().and_then(|code| u8::try_from(code).ok()).unwrap_or(1);
     Ok(Some(ExitCode::from(code)))
 }
@@ -104,6 +94,8 @@ fn route_through_device() -> Result<()> {
     set_sysctl(&format!("{DEVICE}/accept_local"), "1")?;
     let commands = [
         "link set lo up".to_owned(),
+        format!("address add {ADDRESS}/16 dev {DEVICE}"),
+        format!("link set {DEVICE} up"),
         format!("rule add pref 10 iif {DEVICE} lookup local"),
         "rule add pref 20 to 127.0.0.0/8 lookup local".to_owned(),
         format!("route add {NETWORK} dev {DEVICE} src {ADDRESS} table 77"),
@@ -112,11 +104,14 @@ fn route_through_device() -> Result<()> {
         // The rule that delivers local packets directly.
         "rule del pref 0".to_owned(),
     ];
-    for command in commands {
-        let output = Command::new("ip").args(command.split(' ')).output();
-        let output = output.context("cannot run ip; try: apt install iproute2, or --delay-ms 0")?;
-        ensure!(output.status.success(), "ip {command}: {}", String::from_utf8_lossy(&output.stderr).trim());
-    }
+    commands.iter().try_for_each(|arguments| run_ip(Command::new("ip"), arguments))
+}
+
+/// Runs `ip`, which is the program of that name in some namespace.
+pub(crate) fn run_ip(mut ip: Command, arguments: &str) -> Result<()> {
+    let output = ip.args(arguments.split(' ')).output();
+    let output = output.context("cannot run ip; try: apt install iproute2 util-linux")?;
+    ensure!(output.status.success(), "ip {arguments}: {}", String::from_utf8_lossy(&output.stderr).trim());
     Ok(())
 }
 
@@ -125,67 +120,14 @@ fn set_sysctl(name: &str, value: &str) -> Result<()> {
     std::fs::write(&path, value).with_context(|| format!("cannot write {path}"))
 }
 
-/// A packet and its arrival time.
-type Packet = (Instant, Vec<u8>);
-
-/// Packets in flight, oldest first: with a constant delay, their order doesn't change.
-#[derive(Default)]
-struct InFlight {
-    packets: Mutex<VecDeque<Packet>>,
-    changed: Condvar,
-}
-
-const UNPOISONED: &str = "nothing panics while it holds the packets";
-
 /// The main function of the packet-delaying process, whose first argument is [`CARRY`].
 /// It ends when its standard input closes.
 pub fn carry(one_way: Duration) -> Result<()> {
-    let device = DeviceBuilder::new().name(DEVICE).mtu(MTU).ipv4(ADDRESS, 16, None);
-    let device = device.with(|options| {
-        options.tx_queue_len(QUEUE_PACKETS);
-    });
-    let device = Arc::new(device.build_sync().context("cannot make a TUN device")?);
-    let in_flight = Arc::new(InFlight::default());
-    let threads = (device.clone(), in_flight.clone());
-    thread::spawn(move || receive_packets(&threads.0, &threads.1, one_way));
-    thread::spawn(move || return_packets(&device, &in_flight));
+    let device = packets::create_device(DEVICE)?;
+    packets::forward(device.clone(), device, Shape::delay(one_way));
     let mut stdout = std::io::stdout().lock();
     writeln!(stdout, "{READY_LINE}").and_then(|()| stdout.flush()).context("standard output is closed")?;
     // No input ever arrives: it ends when the parent process does.
-    //
     std::io::copy(&mut std::io::stdin(), &mut std::io::sink()).context("cannot wait for the end")?;
     Ok(())
-}
-
-/// Reads packets from the device.
-fn receive_packets(device: &SyncDevice, in_flight: &InFlight, one_way: Duration) {
-    let mut buffer = vec![0; usize::from(MTU)];
-    while let Ok(length) = device.recv(&mut buffer) {
-        let arrives = Instant::now() + one_way;
-        let mut packets = in_flight.packets.lock().expect(UNPOISONED);
-        while packets.len() >= IN_FLIGHT_MAX {
-            packets = in_flight.changed.wait(packets).expect(UNPOISONED);
-        }
-        packets.push_back((arrives, buffer[..length].to_vec()));
-        in_flight.changed.notify_all();
-    }
-}
-
-/// Returns each packet to the device when it is due.
-fn return_packets(device: &SyncDevice, in_flight: &InFlight) {
-    loop {
-        let mut packets = in_flight.packets.lock().expect(UNPOISONED);
-        let (arrives, packet) = loop {
-            match packets.pop_front() {
-                Some(first) => break first,
-                None => packets = in_flight.changed.wait(packets).expect(UNPOISONED),
-            }
-        };
-        in_flight.changed.notify_all();
-        drop(packets);
-        thread::sleep(arrives.saturating_duration_since(Instant::now()));
-        // A packet that the kernel refuses is lost, as on any network.
-        //
-        let _ = device.send(&packet);
-    }
 }

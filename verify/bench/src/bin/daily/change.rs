@@ -3,17 +3,17 @@
 //! They are counted on the loopback interface, with all headers, so no other program may use it meanwhile.
 
 use crate::chinwag::Chinwag;
-use crate::cluster::{Cluster, until};
+use crate::cluster::{run, until};
 use crate::file::write_random_folder;
+use crate::rsync::Rsync;
 use crate::syncthing::Syncthing;
-use crate::{Figures, Setup, peers};
-use anyhow::{Context as _, Result, ensure};
+use crate::{Figures, Setup};
+use anyhow::{Context as _, Result};
 use chinwag_bench::report::note;
 use std::fs::{self, File};
-use std::net::TcpStream;
+use std::net::Ipv4Addr;
 use std::os::unix::fs::FileExt as _;
 use std::path::Path;
-use std::process::Command;
 use std::time::{Duration, Instant, SystemTime};
 
 /// The time for the traffic that follows a transfer.
@@ -41,17 +41,10 @@ impl ChangeArgs {
         drop(overlay);
 
         note("rsync ...");
-        let (server, url) = start_rsync(setup).await?;
-        let send = async || {
-            let mut command = tokio::process::Command::new("rsync");
-            ensure!(
-                command.args(["-a", "--fsync"]).arg(folder.join("")).arg(&url).status().await?.success(),
-                "rsync has failed"
-            );
-            Ok(())
-        };
+        let server = Rsync::start(setup, Ipv4Addr::LOCALHOST).await?;
+        let send = async || run(server.send_command(&folder.join(""))).await;
         send().await?;
-        let rsync = measure(&folder, &server.home(0), send()).await?;
+        let rsync = measure(&folder, &server.destination(), send()).await?;
         drop(server);
 
         note("Syncthing ...");
@@ -90,26 +83,4 @@ fn loopback_bytes() -> Result<u64> {
     let counters =
         devices.lines().find_map(|line| line.trim().strip_prefix("lo:")).context("no loopback interface")?;
     Ok(counters.split_whitespace().next().unwrap_or_default().parse()?)
-}
-
-/// Starts an rsync daemon that writes to the home of the cluster's member, and returns its URL.
-async fn start_rsync(setup: &Setup) -> Result<(Cluster, String)> {
-    let mut server = Cluster::new(setup.directory()?);
-    let [addresses] = peers::free_addresses(1)?;
-    let address = addresses[0];
-    fs::create_dir(server.home(0))?;
-    let config = server.dir().join("rsyncd.conf");
-    // As root, the daemon would otherwise act as `nobody`.
-    let user = if rustix::process::geteuid().is_root() { "uid = 0\ngid = 0\n" } else { "" };
-    fs::write(
-        &config,
-        format!("use chroot = no\n{user}[f]\npath = {}\nread only = no\n", server.home(0).display()),
-    )?;
-    let mut command = Command::new("rsync");
-    command.args(["--daemon", "--no-detach", "--address=127.0.0.1", &format!("--port={}", address.port())]);
-    command.arg(format!("--config={}", config.display()));
-    server.spawn(command)?;
-    until("rsync listens", async || server.check_running().map(|()| TcpStream::connect(address).is_ok()))
-        .await?;
-    Ok((server, format!("rsync://{address}/f/")))
 }

@@ -1,8 +1,8 @@
 //! An overlay of chinwag's daemons with default settings.
 
 use crate::Setup;
-use crate::cluster::{Cluster, until};
-use anyhow::{Context as _, Result, ensure};
+use crate::cluster::{Cluster, run, until};
+use anyhow::Result;
 use chinwag_api::Client;
 use chinwag_api::runtime::RUNTIME_DIR_ENV;
 use chinwag_bench::http::{Connections, Endpoint};
@@ -22,14 +22,27 @@ pub struct Chinwag {
 impl Chinwag {
     /// Starts `size` daemons, and waits until all see each other.
     pub async fn start(setup: &Setup, size: usize) -> Result<Self> {
+        Self::start_with(setup, size, |_, mut daemon| {
+            daemon.args(["--listen", "127.0.0.1:0"]);
+            daemon
+        })
+        .await
+    }
+
+    /// Like [`Chinwag::start`]. `place` adds the address to a member's command, and may wrap that.
+    pub async fn start_with(
+        setup: &Setup,
+        size: usize,
+        place: impl Fn(usize, Command) -> Command,
+    ) -> Result<Self> {
         // A short path, because it contains sockets.
         let sockets = tempfile::Builder::new().prefix("cw-bench-").tempdir_in("/tmp")?;
         let cluster = Cluster::new(setup.directory()?);
         let mut overlay = Chinwag { cluster, program: setup.program.clone(), sockets };
         let invite = overlay.cluster.dir().join("invite");
         for member in 0..size {
-            let mut command = overlay.isolate(overlay.program.daemon());
-            command.args(["--name", &name(member), "--listen", "127.0.0.1:0", "--mdns=off"]);
+            let mut command = overlay.isolate(place(member, overlay.program.daemon()));
+            command.args(["--name", &name(member), "--mdns=off"]);
             command.args(["--port-mapping=off", "--log-format", "json"]);
             command.arg("--data").arg(overlay.cluster.home(member));
             match member {
@@ -74,12 +87,18 @@ impl Chinwag {
         Connections::to(Endpoint::Unix(self.socket(member)))
     }
 
-    async fn run(&self, member: usize, args: &[&str], path: &Path) -> Result<()> {
+    /// The command line of a member's user.
+    pub fn command(&self, member: usize, args: &[&str]) -> Command {
         let mut command = self.isolate(self.program.chinwag());
-        command.args(["-n", &name(member)]).args(args).arg(path);
-        let output = tokio::process::Command::from(command).output().await.context("cannot run chinwag")?;
-        ensure!(output.status.success(), "{args:?}: {}", String::from_utf8_lossy(&output.stderr).trim());
-        Ok(())
+        command.args(["-n", &name(member)]).args(args);
+        command
+    }
+
+    /// Runs a command whose last argument is `path`.
+    pub async fn run(&self, member: usize, args: &[&str], path: &Path) -> Result<()> {
+        let mut command = self.command(member, args);
+        command.arg(path);
+        run(command).await
     }
 
     /// Brings the file or folder at `path` from the first member to the second,

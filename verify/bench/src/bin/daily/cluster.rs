@@ -1,6 +1,6 @@
 //! The processes of one system, and what they cost.
 
-use anyhow::{Context as _, Result, bail};
+use anyhow::{Context as _, Result, bail, ensure};
 use chinwag_bench::cost;
 use std::collections::BTreeSet;
 use std::fs::{self, File};
@@ -151,6 +151,15 @@ fn disk_usage(path: &Path) -> u64 {
         .flatten()
         .map(|entry| disk_usage(&entry.path()))
         .sum::<u64>()
+}
+
+/// Runs `command` to its end.
+pub async fn run(command: Command) -> Result<()> {
+    let text = format!("{command:?}");
+    let output = tokio::process::Command::from(command).output().await;
+    let output = output.with_context(|| format!("cannot run {text}"))?;
+    ensure!(output.status.success(), "{text}: {}", String::from_utf8_lossy(&output.stderr).trim());
+    Ok(())
 }
 
 /// Polls until `condition` holds.

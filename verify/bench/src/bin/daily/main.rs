@@ -15,12 +15,14 @@ mod file;
 mod grpc;
 mod idle;
 mod keys;
+mod link;
 mod meet;
 mod nats;
 mod peers;
 mod plot;
 mod recover;
 mod requests;
+mod rsync;
 mod store;
 mod store_client;
 mod syncthing;
@@ -28,8 +30,8 @@ mod syncthing;
 use anyhow::{Context as _, Result};
 use chinwag_bench::machine::Machine;
 use chinwag_bench::program::Program;
-use chinwag_bench::report;
 use chinwag_bench::scratch::{self, Store};
+use chinwag_bench::{report, wire};
 use clap::{Parser, Subcommand};
 use serde_json::{Value, json};
 use std::path::PathBuf;
@@ -99,6 +101,10 @@ enum Task {
     File(file::FileArgs),
     Folder(file::FolderArgs),
     Change(change::ChangeArgs),
+    /// Send a file over a slow link, and write meanwhile, compared with rsync
+    Link(link::LinkArgs),
+    /// Count the copies of a file that cross the slow link of one of four members, compared with rsync
+    Copies(link::LinkArgs),
 }
 
 #[derive(Debug, clap::Args)]
@@ -158,6 +164,11 @@ fn main() -> ExitCode {
 #[tokio::main]
 async fn run() -> Result<ExitCode> {
     let args = Args::parse();
+    if matches!(args.task, Task::Link(_) | Task::Copies(_))
+        && let Some(code) = wire::enter_namespace()?
+    {
+        return Ok(code);
+    }
     let machine = Machine::here();
     let setup = Setup { program: Program::find(args.bin_dir.as_deref())?, dir: args.dir };
     let Figures { mut json, text } = match args.task {
@@ -173,6 +184,8 @@ async fn run() -> Result<ExitCode> {
         Task::File(task) => task.run(&setup).await?,
         Task::Folder(task) => task.run(&setup).await?,
         Task::Change(task) => task.run(&setup).await?,
+        Task::Link(task) => task.transfer(&setup).await?,
+        Task::Copies(task) => task.copies(&setup).await?,
     };
     json["machine"] = json!(machine);
     report::print(args.json, &json, &format!("{text}\n{}\n", machine.line()))
