@@ -256,7 +256,11 @@ fn every_command_survives_a_cut_at_each_fsync() {
         .keys()
         .filter(|name| only.as_ref().is_none_or(|only| only.split(',').any(|only| only == *name)));
     let losses = [Loss::Everything, Loss::Nothing].into_iter().chain(is_long_run().then_some(Loss::Bytes));
-    let plays: Vec<_> = losses.flat_map(|loss| names.clone().map(move |name| (name, loss))).collect();
+    let mut plays: Vec<_> = losses.flat_map(|loss| names.clone().map(move |name| (name, loss))).collect();
+    // A repair has many fsyncs, so only a long run cuts it with each kind of loss.
+    plays.retain(|(name, loss)| {
+        is_long_run() || matches!(loss, Loss::Everything) || !scenes.scenes[*name].is_damaged
+    });
     assert!(!plays.is_empty(), "no scene is named {only:?}");
     let plays = Mutex::new(plays.into_iter());
     let violations = Mutex::new(Vec::new());
