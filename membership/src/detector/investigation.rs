@@ -212,8 +212,11 @@ impl Investigations {
         }
         investigation.is_own_probe_open = true;
         cx.set_timer(Timer::InvestigationRound(subject), cx.now() + investigation.interval);
-        if cx.is_connected(&subject) {
+        if cx.is_connected(&subject) && rto < investigation.interval {
             cx.set_timer(Timer::PingTimeout(subject), cx.now() + rto);
+        } else if cx.is_connected(&subject) {
+            // Overlapping rounds would otherwise postpone the timeout forever.
+            cx.set_timer_earlier(Timer::PingTimeout(subject), cx.now() + rto);
         }
         cx.effect(Effect::Probe(subject, Purpose::Check));
         for prober in self.silent_probers(cx, view, links, &subject) {
