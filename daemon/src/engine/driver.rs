@@ -7,7 +7,7 @@
 mod budgets;
 mod connections;
 mod disks;
-mod upgrades;
+mod reroutes;
 
 pub(super) use connections::Connections;
 pub(super) use disks::Disks;

@@ -18,7 +18,7 @@
 //!   the peer that has cost least time. While a lane's queue is full the lane is not read, and the
 //!   transport's flow control slows the sender down.
 //! - **One connection per peer**: both ends keep the same connection (`links`), and prefer a direct one to a
-//!   circuit through a `relay`. A connection on a better path replaces it without losing a frame (`upgrade`).
+//!   circuit through a `relay`. A connection on a better path replaces it without losing a frame (`reroute`).
 
 mod address;
 pub(crate) mod admission;
@@ -42,11 +42,11 @@ mod listening;
 mod redeem;
 mod relay;
 mod relay_stream;
+mod reroute;
 mod segments;
 mod task;
 #[cfg(test)]
 mod tests;
-mod upgrade;
 
 pub(crate) use clocks::{ClockOffset, PeerClocks};
 pub(crate) use event::{DialFailure, DisconnectReason, NetEvent, Path};
@@ -206,8 +206,8 @@ impl Network {
     /// Dials those of a connected peer's `addresses` that are better than its path, if any. Success is
     /// reported as [`NetEvent::Rerouted`], failure not at all.
     /// `is_far` says that the path's round trip is long.
-    pub(crate) fn upgrade(&self, peer: NodeId, addresses: Vec<Address>, is_far: bool) {
-        let _full = self.commands.try_send(Command::Upgrade { peer, addresses, is_far });
+    pub(crate) fn reroute(&self, peer: NodeId, addresses: Vec<Address>, is_far: bool) {
+        let _full = self.commands.try_send(Command::Reroute { peer, addresses, is_far });
     }
 
     /// Dials `peer` through each of `relays` in turn; success is reported as [`NetEvent::Connected`], failure

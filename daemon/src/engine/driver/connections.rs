@@ -2,7 +2,7 @@
 //! sends and dials.
 
 use super::budgets::Budgets;
-use super::upgrades::{UpgradeStep, Upgrades};
+use super::reroutes::{RerouteStep, Reroutes};
 use crate::engine::gauges::Gauges;
 use crate::events::{LogEvent, Reporter};
 use crate::net::dns::{self, LOOKUP_TIMEOUT};
@@ -27,7 +27,7 @@ pub(in crate::engine) struct Connections {
     transport: Option<(Network, Inbox)>,
     mapper: Option<Mapper>,
     budgets: Budgets,
-    upgrades: Upgrades,
+    reroutes: Reroutes,
     listen_addresses: watch::Sender<Vec<Address>>,
     external_addresses: Arc<Mutex<ExternalAddresses>>,
     gauges: Arc<Mutex<Gauges>>,
@@ -48,7 +48,7 @@ impl Connections {
             transport,
             mapper,
             budgets: Budgets::default(),
-            upgrades: Upgrades::default(),
+            reroutes: Reroutes::default(),
             listen_addresses,
             external_addresses,
             gauges,
@@ -117,11 +117,11 @@ impl Connections {
                 if let Some(mapper) = &self.mapper {
                     mapper.on_moved();
                 }
-                self.upgrades.on_moved();
+                self.reroutes.on_moved();
                 return vec![Membership::NetworkChanged.into()];
             }
             NetEvent::Disconnected { peer, reason } => {
-                self.upgrades.remove(&peer);
+                self.reroutes.remove(&peer);
                 let path = lock(&self.gauges).connections.remove(&peer);
                 let closed =
                     LogEvent::new(Level::Debug, "connection.closed").with("peer", reporter.name(&peer));
@@ -171,7 +171,7 @@ impl Connections {
     fn on_path(&mut self, peer: NodeId, path: Path) -> Input {
         let source = path.address.and_then(|to| crate::net::transport::source_for(to.socket.ip()));
         lock(&self.gauges).connections.insert(peer, path);
-        self.upgrades.on_path(peer, path);
+        self.reroutes.on_path(peer, path);
         if path.route == Route::Internet && !path.dialled {
             lock(&self.external_addresses).record_inbound_connection();
         }
@@ -189,10 +189,10 @@ impl Connections {
     ) -> Vec<Membership> {
         let Some((network, _)) = &self.transport else { return Vec::new() };
         let mut pings = Vec::new();
-        for (peer, step) in self.upgrades.poll(now, membership) {
+        for (peer, step) in self.reroutes.poll(now, membership) {
             match step {
-                UpgradeStep::Ping => pings.push(Membership::Measure { peer }),
-                UpgradeStep::Dial { addresses, is_far } => network.upgrade(peer, addresses, is_far),
+                RerouteStep::Ping => pings.push(Membership::Measure { peer }),
+                RerouteStep::Dial { addresses, is_far } => network.reroute(peer, addresses, is_far),
             }
         }
         pings

@@ -15,7 +15,7 @@ use super::host::Host;
 use super::inbox::{FrameSender, QueuedEvent};
 use super::links::{Link, Links};
 use super::relay::Relay;
-use super::upgrade::{CurrentPath, better_addresses};
+use super::reroute::{CurrentPath, better_addresses};
 use super::{CONNECTIONS_INBOUND_MAX, ConnectedPeers, DialFailure, DisconnectReason, NetEvent, Path};
 use chinwag_base::limits::{CONNECTIONS_MAX, DIALS_MAX, MEMBERS_MAX};
 use chinwag_base::{Address, NodeId, address};
@@ -47,7 +47,7 @@ enum Dial {
 struct ExtraDial {
     id: ConnectionId,
     /// Whether it replaces an open connection.
-    is_upgrade: bool,
+    is_reroute: bool,
 }
 
 /// The swarm behaviour that tracks the dials and connections of all peers, and reports connects and
@@ -114,8 +114,8 @@ impl ConnectionManager {
         self.dials.insert(peer, Dial::Running(id, order));
     }
 
-    /// See [`Network::upgrade`](super::Network::upgrade).
-    pub(super) fn upgrade(&mut self, peer: NodeId, addresses: &[Address], is_far: bool, host: &mut Host) {
+    /// See [`Network::reroute`](super::Network::reroute).
+    pub(super) fn reroute(&mut self, peer: NodeId, addresses: &[Address], is_far: bool, host: &mut Host) {
         let Some(link) = self.peers.get(&peer).and_then(Links::only).filter(|link| link.can_be_replaced())
         else {
             return;
@@ -133,7 +133,7 @@ impl ConnectionManager {
         let may_start = self.extra_dials.len() < DIALS_MAX && !self.extra_dials.contains_key(&peer);
         if let Some(peer_id) = to_peer(&peer).filter(|_| may_start && !order.is_empty()) {
             let id = self.start_direct_dial(peer_id, order);
-            self.extra_dials.insert(peer, ExtraDial { id, is_upgrade: self.is_direct(&peer) });
+            self.extra_dials.insert(peer, ExtraDial { id, is_reroute: self.is_direct(&peer) });
         }
     }
 
@@ -246,8 +246,8 @@ impl ConnectionManager {
         let connection = Arc::new(Connection::default());
         let own_instance = handshake.own_instance;
         let link = Link::new(id, connection.clone(), path, handshake);
-        let is_upgrade = self.end_extra_dial(peer, id).is_some_and(|dial| dial.is_upgrade);
-        self.peers.entry(peer).or_default().add(link, is_upgrade).map_err(ConnectionDenied::new)?;
+        let is_reroute = self.end_extra_dial(peer, id).is_some_and(|dial| dial.is_reroute);
+        self.peers.entry(peer).or_default().add(link, is_reroute).map_err(ConnectionDenied::new)?;
         self.shared.set_instance(peer, own_instance);
         self.shared.on_connection_opened();
         Ok(Handler::new(connection, self.inbox.clone(), self.relay.clone(), peer, path))
@@ -408,10 +408,10 @@ impl NetworkBehaviour for ConnectionManager {
             }
             FromSwarm::DialFailure(SwarmDialFailure { peer_id, error, connection_id }) => {
                 if let Some(peer) = peer_id.as_ref().and_then(to_node) {
-                    let is_upgrade =
-                        self.end_extra_dial(peer, connection_id).is_some_and(|dial| dial.is_upgrade);
+                    let is_reroute =
+                        self.end_extra_dial(peer, connection_id).is_some_and(|dial| dial.is_reroute);
                     self.end_dial(peer, connection_id, failure_of(error, &self.own));
-                    if is_upgrade || !self.is_direct(&peer) {
+                    if is_reroute || !self.is_direct(&peer) {
                         self.start_extra_dial(peer, &untried_quic(error, &self.own));
                     }
                 }

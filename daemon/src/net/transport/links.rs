@@ -109,8 +109,8 @@ impl Links {
     }
 
     /// Adds a connection whose lanes are not open yet, or returns the reason for refusing it.
-    /// An *upgrade* was dialled to replace an open connection.
-    pub(super) fn add(&mut self, link: Link, is_upgrade: bool) -> Result<(), &'static str> {
+    /// A *reroute* was dialled to replace an open connection.
+    pub(super) fn add(&mut self, link: Link, is_reroute: bool) -> Result<(), &'static str> {
         if self.all.len() >= CONNECTIONS_PER_PEER_MAX {
             return Err("too many connections to this peer");
         }
@@ -125,7 +125,7 @@ impl Links {
                 && other.path.is_direct() == link.path.is_direct()
                 && other.instance() == link.instance()
         };
-        if link.path.dialled && !is_upgrade && self.all.iter().any(is_duplicate) {
+        if link.path.dialled && !is_reroute && self.all.iter().any(is_duplicate) {
             return Err("another dial of this peer has succeeded");
         }
         self.all.push(link);

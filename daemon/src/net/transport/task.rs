@@ -35,7 +35,7 @@ const ROUTE_DELAY: Duration = Duration::from_millis(200);
 pub(super) enum Command {
     Dial(NodeId, Vec<Address>),
     DialThrough(NodeId, Vec<NodeId>),
-    Upgrade { peer: NodeId, addresses: Vec<Address>, is_far: bool },
+    Reroute { peer: NodeId, addresses: Vec<Address>, is_far: bool },
     Listen(Vec<Address>),
     SetContacts(kad::Contacts),
     Buckets(oneshot::Sender<Vec<kad::KBucket>>),
@@ -150,8 +150,8 @@ impl Task {
                     Some(Command::DialThrough(peer, relays)) => {
                         self.swarm.behaviour_mut().connections.dial_through(peer, &relays)
                     }
-                    Some(Command::Upgrade { peer, addresses, is_far }) => {
-                        self.swarm.behaviour_mut().connections.upgrade(peer, &addresses, is_far, &mut self.host)
+                    Some(Command::Reroute { peer, addresses, is_far }) => {
+                        self.swarm.behaviour_mut().connections.reroute(peer, &addresses, is_far, &mut self.host)
                     }
                     Some(Command::Listen(addresses)) => Listening::add(&mut self.swarm, &addresses),
                     Some(Command::SetContacts(contacts)) => {

@@ -19,10 +19,10 @@ const DELAYS_S: [u64; 4] = [5, 15, 30, 120];
 const PINGS: u8 = 3;
 
 #[derive(Debug, Default)]
-pub(super) struct Upgrades(BTreeMap<NodeId, Search>);
+pub(super) struct Reroutes(BTreeMap<NodeId, PathSearch>);
 
 #[derive(Debug, Default)]
-struct Search {
+struct PathSearch {
     /// The peer's addresses when the search began.
     addresses: Vec<Address>,
     attempts: usize,
@@ -34,12 +34,12 @@ struct Search {
 }
 
 #[derive(Debug, PartialEq, Eq)]
-pub(super) enum UpgradeStep {
+pub(super) enum RerouteStep {
     Ping,
     Dial { addresses: Vec<Address>, is_far: bool },
 }
 
-impl Upgrades {
+impl Reroutes {
     pub(super) fn on_path(&mut self, peer: NodeId, path: Path) {
         if path.address.is_some_and(|at| at.is_loopback()) {
             return self.remove(&peer);
@@ -58,11 +58,11 @@ impl Upgrades {
     }
 
     pub(super) fn on_moved(&mut self) {
-        self.0.values_mut().for_each(Search::restart);
+        self.0.values_mut().for_each(PathSearch::restart);
     }
 
     /// The steps that are due, as many as the transport dials at once. Call it every second.
-    pub(super) fn poll(&mut self, now: Moment, membership: &Membership) -> Vec<(NodeId, UpgradeStep)> {
+    pub(super) fn poll(&mut self, now: Moment, membership: &Membership) -> Vec<(NodeId, RerouteStep)> {
         let steps = self.0.iter_mut().filter_map(|(peer, search)| {
             let addresses = &membership.record_of(peer)?.statement().addresses;
             Some((*peer, search.poll(now, addresses, membership.shortest_round_trip(peer))?))
@@ -71,7 +71,7 @@ impl Upgrades {
     }
 }
 
-impl Search {
+impl PathSearch {
     fn restart(&mut self) {
         self.attempts = 0;
         self.due = Moment::ZERO;
@@ -83,7 +83,7 @@ impl Search {
         now: Moment,
         addresses: &[Address],
         shortest_rtt: Option<Duration>,
-    ) -> Option<UpgradeStep> {
+    ) -> Option<RerouteStep> {
         if self.addresses != addresses {
             self.addresses = addresses.to_vec();
             self.restart();
@@ -94,14 +94,14 @@ impl Search {
         let is_far = shortest_rtt.is_none_or(|rtt| rtt > NEAR_ROUND_TRIP_MAX);
         if self.is_tcp && is_far && self.pings < PINGS {
             self.pings += 1;
-            return Some(UpgradeStep::Ping);
+            return Some(RerouteStep::Ping);
         }
         if now < self.due {
             return None;
         }
         self.due = now + Duration::from_secs(DELAYS_S.get(self.attempts).copied().unwrap_or_default());
         self.attempts += 1;
-        Some(UpgradeStep::Dial { addresses: addresses.to_vec(), is_far })
+        Some(RerouteStep::Dial { addresses: addresses.to_vec(), is_far })
     }
 }
 
@@ -110,14 +110,14 @@ mod tests {
     use super::*;
 
     /// The seconds of the pings and of the dials within an hour.
-    fn run(search: &mut Search, address: &str, rtt_ms: u64) -> [Vec<u64>; 2] {
+    fn run(search: &mut PathSearch, address: &str, rtt_ms: u64) -> [Vec<u64>; 2] {
         let mut seconds = [Vec::new(), Vec::new()];
         for second in 0..3_600 {
             let now = Moment::from_millis(second * 1_000);
             if let Some(step) =
                 search.poll(now, &[address.parse().unwrap()], Some(Duration::from_millis(rtt_ms)))
             {
-                seconds[usize::from(step != UpgradeStep::Ping)].push(second);
+                seconds[usize::from(step != RerouteStep::Ping)].push(second);
             }
         }
         seconds
@@ -125,7 +125,7 @@ mod tests {
 
     #[test]
     fn a_search_ends_after_five_attempts_and_begins_again_for_a_new_address() {
-        let mut search = Search { is_tcp: true, ..Search::default() };
+        let mut search = PathSearch { is_tcp: true, ..PathSearch::default() };
         assert_eq!(run(&mut search, "/ip4/10.8.0.1/tcp/7", 80), [vec![0, 1, 2], vec![3, 8, 23, 53, 173]]);
         assert_eq!(run(&mut search, "/ip4/10.8.0.1/tcp/7", 80), [[0; 0]; 2]);
         assert_eq!(run(&mut search, "/ip4/192.168.1.1/tcp/7", 2), [vec![], vec![0, 5, 20, 50, 170]]);
