@@ -1,6 +1,5 @@
 //! The parts of a plan that concern files.
 
-use crate::observation::Host;
 use serde::{Deserialize, Serialize};
 
 /// The DHT's settings in a run with files.
@@ -12,9 +11,6 @@ pub struct FilePlan {
     /// Number of chunks that each host has room for; `None` for the daemon's limit.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub chunks_max: Option<usize>,
-    /// The host whose connections have the protocol of release 0.1.0, which sends no pin without its chunk.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub older_host: Option<Host>,
     /// The size of each chunk, in a run that counts their copies on the network; `None` for a few bytes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub chunk_bytes: Option<usize>,

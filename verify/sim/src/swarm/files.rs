@@ -3,7 +3,7 @@
 use super::laptops::{DAY_MS, HOUR_MS};
 use super::{BEGIN_MS, FaultKind, NOT_EMPTY, Overrides, PlanBuilder, draw_network, draw_state};
 use crate::observation::{Damage, Host};
-use crate::plan::{Action, DiskPlan, FileOp, FilePlan, LaptopPlan, Plan, PlannedOp, WaitFor};
+use crate::plan::{Action, DiskPlan, FileOp, FilePlan, LaptopPlan, OlderHost, Plan, PlannedOp, WaitFor};
 use chinwag_membership::Profile;
 use rand::seq::IndexedRandom;
 use rand::{RngExt, SeedableRng};
@@ -36,13 +36,15 @@ pub(super) fn draw(seed: u64, overrides: &Overrides) -> Plan {
         disk: DiskPlan::default(),
         state: draw_state(seed),
         newer_protocol: Vec::new(),
+        older_hosts: Vec::from_iter(
+            seed.is_multiple_of(4).then_some(OlderHost { host: Host(1), upgrade_ms: None }),
+        ),
         never_restarted: Vec::new(),
         hostile: Vec::new(),
         laptops: LaptopPlan::default(),
         files: Some(FilePlan {
             owners: rng.random_range(2..=3),
             chunks_max: rng.random_bool(0.2).then(|| rng.random_range(8..16)),
-            older_host: seed.is_multiple_of(4).then_some(Host(1)),
             chunk_bytes: None,
         }),
         steps: Vec::new(),
@@ -65,6 +67,9 @@ pub(super) fn draw(seed: u64, overrides: &Overrides) -> Plan {
     }
     if !overrides.quiet && builder.rng.random_bool(0.25) {
         builder.add_metered_networks();
+    }
+    if !overrides.quiet && !overrides.no_upgrades && plan.older_hosts.is_empty() {
+        super::draw_upgrades(&mut plan);
     }
     super::keep_an_inviter(&mut plan);
     plan.steps.sort_by_key(|step| step.at_ms);
@@ -137,7 +142,6 @@ impl PlanBuilder<'_> {
             owners: files.owners + 1,
             chunks_max: None,
             chunk_bytes: Some((BYTES_PER_SECOND * chunk_ms / 1_000) as usize),
-            ..files
         });
         let laptop = Host(self.plan.hosts - 1);
         let is_away = self.rng.random_bool(0.6);

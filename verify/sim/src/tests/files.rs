@@ -24,7 +24,7 @@ fn two_host_plan(steps: impl IntoIterator<Item = (u64, Action)>) -> Plan {
     let steps: Vec<Step> = steps.into_iter().map(|(at_ms, action)| Step { at_ms, action }).collect();
     let heal_ms = steps.last().map_or(0, |step| step.at_ms) + 3_000;
     let network = NetworkPlan::default();
-    let files = Some(FilePlan { owners: 2, chunks_max: None, older_host: None, chunk_bytes: None });
+    let files = Some(FilePlan { owners: 2, chunks_max: None, chunk_bytes: None });
     Plan { hosts: 2, heal_ms, network, files, steps, ..fault_free_plan(1, 0.0) }
 }
 
@@ -391,7 +391,7 @@ fn the_regression_seeds_with_files_pass() {
         (57_000_149, "an owner that was fetching a chunk for a pin requested it from a second member"),
         (57_001_101, "a handoff sent a chunk that its receiver was still fetching for the put"),
     ] {
-        let outcome = run(&draw(seed, &Overrides { files: true, ..Overrides::default() }));
+        let outcome = run(&draw(seed, &Overrides { files: true, no_upgrades: true, ..Overrides::default() }));
         assert!(outcome.failed.is_empty(), "seed {seed} ({fault}): {:#?}", outcome.failed);
     }
 }

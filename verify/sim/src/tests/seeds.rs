@@ -122,7 +122,8 @@ fn the_first_seeds_and_all_regression_seeds_pass() {
     let regressions = regressions.chain(LAPTOP_REGRESSIONS.iter().map(|(seed, _)| (*seed, Some(true))));
     let mut meaningful = 0;
     for (seed, laptops) in (0..12).map(|seed| (seed, None)).chain(regressions) {
-        let outcome = run(&draw(seed, &Overrides { laptops, ..Overrides::default() }));
+        let outcome =
+            run(&draw(seed, &Overrides { laptops, no_upgrades: laptops.is_some(), ..Overrides::default() }));
         assert!(outcome.failed.is_empty(), "seed {seed}: {:#?}", outcome.failed);
         meaningful += usize::from(outcome.is_meaningful());
     }
@@ -140,4 +141,21 @@ fn seeds_reach_evictions_that_end() {
         ended += outcome.checked["evictions ended"];
     }
     assert!(ended > 0);
+}
+
+#[test]
+#[ignore = "slow"]
+fn seeds_upgrade_hosts_that_have_had_older_connections() {
+    for files in [false, true] {
+        let plans = (0..).map(|seed| draw(seed, &Overrides { files, ..Overrides::default() }));
+        let has_upgrade = |plan: &Plan| plan.older_hosts.iter().any(|older| older.upgrade_ms.is_some());
+        let mut mixed_runs = 0;
+        for plan in plans.filter(|plan| plan.hosts <= 4 && has_upgrade(plan)).take(3) {
+            let outcome = run(&plan);
+            assert!(outcome.failed.is_empty(), "seed {}: {:#?}", plan.seed, outcome.failed);
+            let has_had = |what| outcome.exercised.contains_key(what);
+            mixed_runs += usize::from(has_had("older_connections") && has_had("upgrades"));
+        }
+        assert!(mixed_runs > 0);
+    }
 }

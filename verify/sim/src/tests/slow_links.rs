@@ -25,8 +25,7 @@ fn slow_plan(
     let steps = steps.into_iter().map(|(at_ms, action)| Step { at_ms, action }).collect();
     let network =
         NetworkPlan { latency_us: (39_000, 41_000), bytes_per_second: Some(4_000), ..NetworkPlan::default() };
-    let files =
-        FilePlan { owners: 5, chunks_max: None, older_host: None, chunk_bytes: Some(4_000 * chunk_s) };
+    let files = FilePlan { owners: 5, chunks_max: None, chunk_bytes: Some(4_000 * chunk_s) };
     let profile = chinwag_membership::Profile::Lan;
     Plan { hosts, profile, heal_ms, network, files: Some(files), steps, ..fault_free_plan(1, 0.0) }
 }

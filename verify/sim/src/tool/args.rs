@@ -97,6 +97,7 @@ impl Args {
             quiet: self.quiet,
             laptops: self.laptops,
             files: self.files,
+            no_upgrades: false,
         }
     }
 

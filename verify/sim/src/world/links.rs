@@ -157,9 +157,10 @@ impl World {
         }
         self.count("connections");
         let connection = self.network.open([from, to], [processes.0, processes.1]);
-        let is_older =
-            self.plan.files.and_then(|files| files.older_host).is_some_and(|host| host == from || host == to);
-        let version = if is_older { chinwag_base::PROTOCOL_0_1 } else { chinwag_base::PROTOCOL_VERSION };
+        let version = self.machines[from.index()].protocol.min(self.machines[to.index()].protocol);
+        if version < chinwag_base::PROTOCOL_VERSION {
+            self.count("older_connections");
+        }
         let mut inputs = Vec::new();
         for (end, host, peer, peer_process) in [(0, from, to, processes.1), (1, to, from, processes.0)] {
             let link = Link { connection, end, peer_process };
