@@ -1,17 +1,18 @@
 //! The output file of a command.
 //!
 //! The bytes go to a hidden *part file* beside the destination, which is renamed once it is complete and
-//! durable. So the destination never holds half a file, even after a crash. The part file's name depends only
-//! on the destination's, and a later get continues it. A device or a pipe is written directly. The part file
-//! of a folder is its archive, which is unpacked into a hidden directory; that directory is renamed.
+//! durable. So the destination never holds half a file, even after a crash, unless [`move_over`] must write
+//! it in place. The part file's name depends only on the destination's, and a later get continues it. A
+//! device or a pipe is written directly. The part file of a folder is its archive, which is unpacked into a
+//! hidden directory; that directory is renamed.
 
 use crate::folder;
 use chinwag_api::{BlobHash, Failure, Kind, human};
 use chinwag_base::FileAttributes;
 use chinwag_os::User;
 use chinwag_os::fs::{
-    Access, FileId, copy_access, drop_from_cache, follow_links, private_options, remove_tree, set_attributes,
-    starts_private, sync_dir, try_lock,
+    Access, FileId, copy_access, drop_from_cache, follow_links, move_over, open_untrusted, private_options,
+    remove_tree, set_attributes, staging_path, starts_private, sync_dir, try_lock,
 };
 use indicatif::ProgressBar;
 use std::fs::{self, File, TryLockError};
@@ -38,7 +39,7 @@ pub(crate) struct Destination {
 }
 
 impl Destination {
-    /// A file that is replaced keeps its permissions, instead of getting the mode in `attributes`.
+    /// A file that is replaced [keeps its access](copy_access), instead of getting the mode in `attributes`.
     ///
     /// # Errors
     /// If `path` or its directory can't be written, [`follow_links`] refuses it, or another process is
@@ -49,14 +50,20 @@ impl Destination {
             Ok(file) if !file.metadata()?.is_file() => {
                 return Ok(Destination { file, rename: None, attributes, len: 0, synced_len: 0, sync: None });
             }
-            Ok(file) => Some(file.metadata()?),
+            Ok(file) => Some(file),
             Err(error) if error.kind() == ErrorKind::NotFound => None,
             Err(error) => return Err(error),
         };
         // A hash, because the destination's name may have the maximum length already.
         let name_hash = BlobHash::of(path.file_name().unwrap_or_default().as_encoded_bytes()).to_string();
-        let part = path.with_file_name(format!(".chinwag-{}.part", &name_hash[..16]));
-        let file = open_part(&part, replaced.is_some() || attributes.mode.is_some_and(starts_private))?;
+        let part = staging_path(&path, format!(".chinwag-{}.part", &name_hash[..16]));
+        let is_private = replaced.is_some() || attributes.mode.is_some_and(starts_private);
+        let file = open_part(&part, is_private).map_err(|error| match error.kind() {
+            ErrorKind::PermissionDenied if replaced.is_some() => {
+                io::Error::new(error.kind(), format!("the new file can't be created beside it: {error}"))
+            }
+            _ => error,
+        })?;
         if let Some(replaced) = &replaced {
             copy_access(replaced, &file)?;
             attributes.mode = None;
@@ -172,7 +179,7 @@ pub(crate) fn update(path: &Path, bytes: &[u8]) -> Result<bool, Failure> {
     write().map_err(|error| write_failure(path, &error))
 }
 
-/// Gives the file at `path` a second name, which it returns, unless the file has one of the `known` contents.
+/// Copies the file at `path` to a hidden file, which it returns, unless it has one of the `known` contents.
 /// The next [`update`] makes that name durable.
 pub(crate) fn keep_copy(path: &Path, known: &[&[u8]]) -> io::Result<Option<PathBuf>> {
     let path = follow_links(path)?;
@@ -180,20 +187,19 @@ pub(crate) fn keep_copy(path: &Path, known: &[&[u8]]) -> io::Result<Option<PathB
     let Some(old) = old.filter(|old| !known.contains(&old.as_slice())) else { return Ok(None) };
     // Programs that read a whole directory of settings skip a name with the dot, or one with the tilde.
     let name = path.file_name().unwrap_or_default().to_string_lossy();
-    let copy = path.with_file_name(format!(
-        ".{:.60}.{:.8}~",
-        name.trim_start_matches('.'),
-        BlobHash::of(&old).to_string()
-    ));
+    let copy = staging_path(
+        &path,
+        format!(".{:.60}.{:.8}~", name.trim_start_matches('.'), BlobHash::of(&old).to_string()),
+    );
     // The name is predictable, so another user may have prepared a link.
-    if copy.is_symlink() {
+    if copy.symlink_metadata().is_ok() {
         fs::remove_file(&copy)?;
     }
-    if !copy.exists() {
-        // FAT has no links.
-        fs::hard_link(&path, &copy)
-            .or_else(|_| private_options().write(true).create_new(true).open(&copy)?.write_all(&old))?;
-    }
+    // No hard link, because the file may be written in place.
+    let mut file = private_options().write(true).create_new(true).open(&copy)?;
+    copy_access(&open_untrusted(&path)?, &file)?;
+    file.write_all(&old)?;
+    file.sync_all()?;
     Ok(Some(copy))
 }
 
@@ -205,7 +211,7 @@ fn rename(from: &Path, to: &Path, may_replace: bool) -> io::Result<()> {
     if !may_replace && to.symlink_metadata().is_ok() {
         return Err(ErrorKind::AlreadyExists.into());
     }
-    chinwag_os::fs::rename(from, to)?;
+    move_over(from, to)?;
     // The directory may be one that this user can write but not open, or on a file system that can't sync it.
     let _ = sync_dir(&to.with_file_name("."));
     Ok(())

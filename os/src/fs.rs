@@ -7,14 +7,20 @@
 //! Under `sudo`, a file's directory may belong to the daemon's user. So root writes through no link that
 //! another user has made. [`follow_links`] has the rule.
 
+#[cfg(unix)]
+mod attributes;
 #[cfg_attr(unix, path = "fs/unix.rs")]
 #[cfg_attr(windows, path = "fs/windows.rs")]
 mod imp;
 mod links;
 mod options;
+mod replacement;
 
 pub use links::follow_links;
 pub use options::PrivateOptions;
+pub use replacement::{
+    copy_access, move_into, move_over, must_write_in_place, replace_keeping_access, staging_path,
+};
 
 use crate::User;
 use std::ffi::OsStr;
@@ -163,53 +169,6 @@ pub fn try_lock(file: &File) -> Result<(), TryLockError> {
     imp::try_lock(file)
 }
 
-/// Replaces a file that a person maintains, atomically and durably. Follows a symbolic link, and keeps the
-/// file's permissions and, on Unix, its owner.
-/// A missing file is created private, for the owner of its directory.
-///
-/// If writing fails, the file is unchanged and no temporary file is left.
-pub fn replace_keeping_access(path: &Path, bytes: &[u8]) -> io::Result<()> {
-    let path = std::path::absolute(follow_links(path)?)?;
-    let dir = path.parent().unwrap_or(&path);
-    let old = path.symlink_metadata().ok().filter(|old| !old.is_symlink());
-    if old.as_ref().is_some_and(|old| old.permissions().readonly()) {
-        return Err(io::Error::new(io::ErrorKind::PermissionDenied, "the file is read-only"));
-    }
-    let mut temporary = path.as_os_str().to_owned();
-    temporary.push(format!(".{}.new", std::process::id()));
-    let write = || {
-        // Never opens an existing file: under `sudo`, another user could have put a link there.
-        let mut file = private_options().write(true).create_new(true).open(&temporary)?;
-        match &old {
-            Some(old) => copy_access(old, &file)?,
-            None => copy_owner(&dir.metadata()?, &file),
-        }
-        file.write_all(bytes)?;
-        file.sync_all()?;
-        drop(file);
-        rename(&temporary, &path)
-    };
-    write().inspect_err(|_| _ = std::fs::remove_file(&temporary))?;
-    sync_dir(dir)
-}
-
-/// Gives `file` the permissions of `model` and, on Unix and as far as this user may, its owner and group.
-pub fn copy_access(model: &Metadata, file: &File) -> io::Result<()> {
-    copy_owner(model, file);
-    file.set_permissions(model.permissions())
-}
-
-#[cfg_attr(not(unix), allow(unused_variables))]
-fn copy_owner(model: &Metadata, file: &File) {
-    #[cfg(unix)]
-    {
-        use std::os::unix::fs::{MetadataExt as _, fchown};
-        // Only root may give a file away, but a user may choose any of their groups.
-        let _ = fchown(file, Some(model.uid()), Some(model.gid()))
-            .or_else(|_| fchown(file, None, Some(model.gid())));
-    }
-}
-
 /// Makes the creation, renaming and removal of the files in `dir` durable.
 pub fn sync_dir(dir: &Path) -> io::Result<()> {
     imp::sync_dir(dir)
@@ -328,23 +287,6 @@ mod tests {
             let access = Access::of(&path, &path.metadata().unwrap()).unwrap();
             assert!(access.is_private() && access.owner() == User::current(), "{path:?}: {access}");
         }
-    }
-
-    #[cfg(unix)]
-    #[test]
-    fn replace_keeping_access_follows_a_link_and_keeps_the_mode() {
-        use std::os::unix::fs::{PermissionsExt as _, symlink};
-        let dir = tempfile::tempdir().unwrap();
-        let file = dir.path().join("file");
-        let link = dir.path().join("link");
-        replace_keeping_access(&file, b"old").unwrap();
-        std::fs::set_permissions(&file, std::fs::Permissions::from_mode(0o644)).unwrap();
-        symlink(&file, &link).unwrap();
-        replace_keeping_access(&link, b"new").unwrap();
-        assert!(link.is_symlink());
-        assert_eq!(std::fs::read(&file).unwrap(), b"new");
-        assert_eq!(file.metadata().unwrap().permissions().mode() & 0o777, 0o644);
-        assert_eq!(dir.path().read_dir().unwrap().count(), 2);
     }
 
     #[test]

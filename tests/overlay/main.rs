@@ -61,6 +61,7 @@ mod operations;
 mod process_env;
 mod releases;
 mod removal;
+mod replacing;
 mod replication;
 mod requests;
 mod service;

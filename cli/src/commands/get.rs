@@ -34,7 +34,7 @@ pub(crate) struct GetArgs {
     /// Print the exact bytes on a terminal too; fails for a counter, set, flag or map
     #[arg(long, conflicts_with_all = ["siblings", "json"])]
     raw: bool,
-    /// Write the exact bytes to this file, atomically; it keeps its permissions,
+    /// Write the exact bytes to this file, atomically; it keeps its owner and permissions,
     /// and is left alone if it has these bytes
     ///
     /// A key has no permissions, so a new file gets the usual ones. For a private file, create it first.

@@ -20,7 +20,7 @@ use chinwag_api::FileUpdate;
 use chinwag_api::file::cut::Cuts;
 use chinwag_api::file::manifest::Child;
 use chinwag_base::{Blob, BlobHash, FileAttributes};
-use chinwag_os::fs::{self as os, copy_access, set_attributes};
+use chinwag_os::fs::{self as os, copy_access, must_write_in_place, set_attributes};
 use hidden::{HiddenFolder, WrittenEntries};
 use std::collections::BTreeSet;
 use std::fs::File;
@@ -220,13 +220,19 @@ impl Update {
         deletes: bool,
     ) -> io::Result<()> {
         let deleted = if deletes { &plan.unknown[..] } else { &[] };
-        if !self.attributes.folder
-            && let Ok(old) = self.target.open_file(Path::new(""))
-        {
-            // As with a plain get, a single file keeps its permissions.
+        // As with a plain get, a replaced file keeps its access. In a folder it gets the stored mode later.
+        for Entry { path, content, .. } in entries.iter().filter(|entry| plan.changed.contains(&entry.path)) {
+            let (Content::File { .. }, Ok(old)) = (content, self.target.open_file(path)) else { continue };
+            if !old.metadata()?.is_file() {
+                continue;
+            }
             // Windows needs the right to write for that, which on Unix the new mode may deny.
-            let new = File::options().write(true).open(staged).or_else(|_| File::open(staged))?;
-            copy_access(&old.metadata()?, &new)?;
+            let new = below(staged, path);
+            copy_access(&old, &File::options().write(true).open(&new).or_else(|_| File::open(&new))?)?;
+            if !self.attributes.folder && must_write_in_place(&old, &new)? {
+                self.hidden.copy(&self.target, path)?;
+                return self.hidden.overwrite(&self.target, path);
+            }
         }
         // A name must not lead to bytes that a power cut can lose.
         self.hidden.sync_all()?;

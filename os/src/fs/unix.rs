@@ -7,7 +7,7 @@ use std::fs::{DirBuilder, File, Metadata, OpenOptions, Permissions, TryLockError
 use std::io;
 use std::os::unix::ffi::OsStrExt as _;
 use std::os::unix::fs::{
-    DirBuilderExt as _, FileExt as _, MetadataExt as _, OpenOptionsExt as _, PermissionsExt as _,
+    DirBuilderExt as _, FileExt as _, MetadataExt as _, OpenOptionsExt as _, PermissionsExt as _, fchown,
 };
 use std::path::Path;
 use std::sync::LazyLock;
@@ -109,6 +109,47 @@ static UMASK: LazyLock<u32> = LazyLock::new(|| {
     rustix::process::umask(umask);
     umask.bits() as _
 });
+
+pub(super) fn copy_owner(old: &Metadata, file: &File) {
+    // Only root may give a file away, but a user may choose any of their groups.
+    let _ = fchown(file, Some(old.uid()), Some(old.gid())).or_else(|_| fchown(file, None, Some(old.gid())));
+}
+
+pub(super) fn has_same_owner(one: &Metadata, other: &Metadata) -> bool {
+    (one.uid(), one.gid()) == (other.uid(), other.gid())
+}
+
+pub(super) fn copy_access(old: &File, file: &File) -> io::Result<()> {
+    let about = old.metadata()?;
+    copy_owner(&about, file);
+    super::attributes::copy(old, file)?;
+    file.set_permissions(Permissions::from_mode(about.mode() & 0o777))
+}
+
+/// The system does this at a write too, but not for root.
+pub(super) fn clear_set_id(file: &File) -> io::Result<()> {
+    let mode = file.metadata()?.mode();
+    if mode & 0o6000 == 0 || !rustix::process::geteuid().is_root() {
+        return Ok(());
+    }
+    file.set_permissions(Permissions::from_mode(mode & 0o777))
+}
+
+pub(super) fn may_write(path: &Path) -> bool {
+    rustix::fs::access(path, rustix::fs::Access::WRITE_OK).is_ok()
+}
+
+#[cfg(target_os = "linux")]
+pub(super) fn is_mount_root(file: &File) -> bool {
+    use rustix::fs::{AtFlags, StatxAttributes, StatxFlags, statx};
+    statx(file, "", AtFlags::EMPTY_PATH, StatxFlags::empty())
+        .is_ok_and(|about| about.stx_attributes.contains(StatxAttributes::MOUNT_ROOT))
+}
+
+#[cfg(not(target_os = "linux"))]
+pub(super) fn is_mount_root(_: &File) -> bool {
+    false
+}
 
 pub(super) fn make_writable(dir: &File) -> io::Result<()> {
     match dir.metadata()?.mode() & 0o7777 {

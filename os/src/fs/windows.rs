@@ -187,6 +187,28 @@ pub(super) fn set_mode(_: &File, _: u32) -> io::Result<()> {
     Ok(())
 }
 
+pub(super) fn copy_owner(_: &Metadata, _: &File) {}
+
+pub(super) fn has_same_owner(_: &Metadata, _: &Metadata) -> bool {
+    true
+}
+
+pub(super) fn copy_access(old: &File, file: &File) -> io::Result<()> {
+    file.set_permissions(old.metadata()?.permissions())
+}
+
+pub(super) fn clear_set_id(_: &File) -> io::Result<()> {
+    Ok(())
+}
+
+pub(super) fn may_write(_: &Path) -> bool {
+    true
+}
+
+pub(super) fn is_mount_root(_: &File) -> bool {
+    false
+}
+
 pub(super) fn make_writable(_: &File) -> io::Result<()> {
     Ok(())
 }

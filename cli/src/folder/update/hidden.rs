@@ -11,8 +11,9 @@
 use super::target::{LocalEntry, Target};
 use crate::folder::{Entry, below};
 use crate::source::at;
+use cap_fs_ext::{FollowSymlinks, OpenOptionsFollowExt as _};
 use cap_std::ambient_authority;
-use cap_std::fs::Dir;
+use cap_std::fs::{Dir, OpenOptions};
 use chinwag_base::BlobHash;
 use chinwag_base::limits::REMOVED_FILE_TTL_MS;
 use chinwag_os::User;
@@ -152,15 +153,44 @@ impl HiddenFolder {
         }
         // FAT has no links.
         if is_dir || !may_stay || dir.hard_link(&name, &self.dir, &kept).is_err() {
-            dir.rename(&name, &self.dir, &kept).map_err(target.at(path))?;
+            match dir.rename(&name, &self.dir, &kept) {
+                // A file that is mounted by itself can't move.
+                Err(error) if error.kind() == ErrorKind::ResourceBusy && !is_dir && may_stay => {
+                    self.copy(target, path)?;
+                }
+                renamed => renamed.map_err(target.at(path))?,
+            }
         }
         os::sync_dir(&parent)
     }
 
+    /// Like [`HiddenFolder::take`], for a file that will be written in place.
+    pub(super) fn copy(&mut self, target: &Target, path: &Path) -> io::Result<()> {
+        let kept = below(&self.moves_dir()?.join(target.name()), path);
+        let kept = self.path.join(kept);
+        os::create_private_dir_all(&kept.with_file_name(""))?;
+        let mut copy = os::open_private(&kept)?;
+        io::copy(&mut target.open_file(path)?, &mut copy)?;
+        copy.sync_all()?;
+        os::sync_dir(&kept.with_file_name(""))
+    }
+
+    /// Like [`HiddenFolder::give`], but writes the target's file in place.
+    pub(super) fn overwrite(&self, target: &Target, path: &Path) -> io::Result<()> {
+        let (dir, name) = target.locate(path).map_err(target.at(path))?;
+        let old = dir.open_with(&name, OpenOptions::new().write(true).follow(FollowSymlinks::No));
+        let new = self.path.join(below(Path::new(STAGING), path));
+        old.and_then(|old| os::move_into(&new, &old.into_std())).map_err(target.at(path))
+    }
+
     /// Moves the new file or link at `path` into the target.
     pub(super) fn give(&self, target: &Target, path: &Path) -> io::Result<()> {
-        let rename = |(dir, name)| self.dir.rename(below(Path::new(STAGING), path), &dir, name);
-        target.locate(path).and_then(rename).map_err(target.at(path))
+        let new = below(Path::new(STAGING), path);
+        let (dir, name) = target.locate(path).map_err(target.at(path))?;
+        match self.dir.rename(&new, &dir, &name) {
+            Err(error) if error.kind() == ErrorKind::ResourceBusy => self.overwrite(target, path),
+            renamed => renamed.map_err(target.at(path)),
+        }
     }
 
     fn moves_dir(&mut self) -> io::Result<PathBuf> {

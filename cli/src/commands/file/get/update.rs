@@ -22,7 +22,7 @@ pub(super) struct UpdateArgs {
     ///
     /// Files that the folder lacks stay. Each replaced file is moved to the hidden folder .NAME.replaced, and
     /// deleted after a week unless it may be a local edit. --output is then a directory that gets NAME, or a
-    /// path that ends with NAME.
+    /// path that ends with NAME. All entries of a folder get their stored mode, also the unchanged ones.
     #[arg(long, conflicts_with = "raw")]
     update: bool,
     /// With --update, move the files that the folder lacks to the hidden folder too
