@@ -46,6 +46,8 @@ pub(crate) struct Agreement {
     /// The last time at which all members agreed, which caps the age of later writes.
     /// `None` after a restart, because a write may then have been missing for days.
     converged_at: Option<Moment>,
+    /// The last time at which a member connected, or was alive again.
+    reachable_at: Moment,
     /// Whether the local state has changed since the last `Converged` or `Partial` event.
     has_unreported_change: bool,
     /// The lowest number of agreeing members since the last `Converged` or `Partial` event.
@@ -89,6 +91,7 @@ impl Agreement {
             status: Status::Differing { since: now },
             oldest_write: None,
             converged_at: is_newcomer.then_some(now),
+            reachable_at: now,
             has_unreported_change: false,
             fewest_agreeing: 1,
             partial_from: now,
@@ -136,6 +139,10 @@ impl Agreement {
         has_grown
     }
 
+    pub(crate) fn on_member_reachable(&mut self, now: Moment) {
+        self.reachable_at = now;
+    }
+
     /// Records that some member has lacked a write for `age`. The age comes from two wall clocks that may
     /// differ, so it is capped at the time since the last convergence.
     pub(crate) fn record_missing_write(&mut self, age: Duration, now: Moment) {
@@ -169,7 +176,9 @@ impl Agreement {
             Status::Converged if before != Status::Converged || has_changed => {
                 let lacked = self.oldest_write.take().map_or(Duration::ZERO, |oldest| oldest.at(now));
                 let after = lacked.max(now.since(since));
-                cx.event(Event::Converged { digest: state.replica().digest(), members: agreeing, after });
+                let took = now.since(since.max(self.reachable_at));
+                let digest = state.replica().digest();
+                cx.event(Event::Converged { digest, members: agreeing, after, took });
                 self.converged_at = Some(now);
                 self.has_unreported_change = false;
                 self.fewest_agreeing = agreeing;

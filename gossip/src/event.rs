@@ -68,6 +68,8 @@ pub enum Event {
         /// Time since the first write that some member lacked; without such a write,
         /// since a member's state became unknown.
         after: Duration,
+        /// The part of `after` in which all members were reachable, and were known to differ.
+        took: Duration,
     },
     /// All online members have this node's state, but some members are offline.
     /// Emitted after a state change or the return of a member, at most once a second.

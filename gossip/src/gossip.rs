@@ -22,7 +22,7 @@ use crate::{
     BatchId, Config, Diff, Event, Input, Member, Message, Output, Path, PeerView, Recovered, Refusal,
     WriteError, diff, expiry,
 };
-use chinwag_base::{Core, Digest, Lane, Moment, NodeId, ReplicaId, WallTime};
+use chinwag_base::{Core, Digest, Lane, MemberState, Moment, NodeId, ReplicaId, WallTime};
 use chinwag_crdt::{Bundle, Change, Clock, Dot, LeaseAges, Replica, Signer};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -131,6 +131,7 @@ impl Core for Gossip {
                     state.connect(peer, Peer::new(role));
                     self.indirect_agreement.on_peer_disconnected(peer);
                     self.completion.on_peer_disconnected(peer);
+                    self.agreement.on_member_reachable(cx.now());
                     self.catch_up.on_peer_connected(cx, state, peer);
                     self.broadcast.on_peer_connected(cx, state, peer);
                     self.anti_entropy.on_peer_connected(cx, state, peer);
@@ -509,6 +510,10 @@ impl Gossip {
     fn on_members(&mut self, members: Vec<Member>, gone: Vec<NodeId>) {
         for member in members.iter().filter(|member| member.state.is_online()) {
             self.catch_up.expect_return(&mut self.cx, &self.state, member.node);
+            let before = self.state.members().get(member.node).map(|before| before.state);
+            if before != Some(member.state) && before != Some(MemberState::Alive) {
+                self.agreement.on_member_reachable(self.cx.now());
+            }
         }
         members.into_iter().for_each(|member| self.state.set_member(member));
         gone.into_iter().for_each(|node| self.state.remove_member(node));

@@ -403,3 +403,24 @@ fn only_waits_for_all_and_for_the_online_members_count_readers() {
     world.run(S);
     assert_eq!((world.written(request).holders, world.written(request).writers), (3, 1));
 }
+
+#[test]
+fn the_time_that_convergence_took_leaves_out_an_absence() {
+    for is_declared_down in [true, false] {
+        let mut world = converged_world(2, 18);
+        if is_declared_down { world.crash(1) } else { world.cut(0, 1) };
+        world.write(0, vec![set("k", "v")]);
+        world.run(70 * S);
+        let seen = world.events.len();
+        if is_declared_down {
+            world.start(1);
+        }
+        world.connect(0, 1);
+        world.run(5 * S);
+        let times = world.events[seen..].iter().find_map(|(_, at, event)| match event {
+            Event::Converged { after, took, .. } if *at == 0 => Some((after.as_secs() >= 70, *took < S)),
+            _ => None,
+        });
+        assert_eq!(times, Some((true, true)));
+    }
+}

@@ -106,13 +106,13 @@ async fn every_members_default_log_shows_a_partition_and_its_repair() {
     for (tail, missing, synced) in
         [(ada, &NAMES[2..], (3, 2)), (bob, &NAMES[2..], (3, 2)), (cleo, &NAMES[..2], (2, 3))]
     {
-        let (agreed, after) = tail
-            .wait_for_line(&format!(r"converged members=3/3 keys=5 digest={} after=(\w+.*)", &digest[..8]))
+        let (agreed, took) = tail
+            .wait_for_line(&format!(r"converged members=3/3 keys=5 digest={} took=(\w+.*)", &digest[..8]))
             .await;
         let text = tail.text();
         eprintln!("--- {}:\n{text}", tail.daemon.name);
         assert_eq!(text.find("converged"), Some(agreed), "no member has converged during the cut");
-        assert!(seconds(&after[0]) <= cut.elapsed().as_secs_f64() + 1.0);
+        assert!(seconds(&took[0]) <= cut.elapsed().as_secs_f64() - at_least + 1.0);
         for name in missing {
             let (back, away) = tail.wait_for_line(&format!(r"member.alive name={name} away=(\S+)")).await;
             // The logged absence starts at the peer's last message, a little before the cut.

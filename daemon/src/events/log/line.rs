@@ -9,6 +9,7 @@
 //! | `"members":2,"of":3` | `members=2/3` |
 //! | `"from":["ada","cleo"]` | `from=ada,cleo` |
 //! | `"id":"12D3KooW…"` | left out, because the name is there |
+//! | `"after_ms":73060,"took_ms":60` | `took=60ms`, because the rest was an absence |
 
 use chinwag_api::event::Level;
 use chinwag_api::{NodeEvent, human};
@@ -50,6 +51,7 @@ pub fn line(event: &NodeEvent, style: Style) -> String {
     for (field, value) in &event.fields {
         let (field, value) = match (field.as_str(), field.strip_suffix("_ms").zip(value.as_f64())) {
             ("id", _) => continue,
+            ("after_ms", _) if event.fields.contains_key("took_ms") => continue,
             ("of", _) if value.is_number() => {
                 line += &format!("/{value}");
                 continue;

@@ -235,12 +235,13 @@ impl<'a> Describer<'a> {
                     .with("by", if *by_cells { "state-transfer" } else { "anti-entropy" })
                     .with("after_ms", millis(after))
             }
-            Gossip::Converged { digest, members, after } => LogEvent::new(Level::Info, "converged")
+            Gossip::Converged { digest, members, after, took } => LogEvent::new(Level::Info, "converged")
                 .with("members", *members)
                 // Always equal to `members`. The line has the same counts as `sync.partial`.
                 .with("of", *members)
                 .with("digest", short_digest(digest))
-                .with("after_ms", millis(after)),
+                .with("after_ms", millis(after))
+                .with("took_ms", millis(took)),
             Gossip::Diverged { digest } => {
                 LogEvent::new(Level::Debug, "diverged").with("digest", short_digest(digest))
             }
