@@ -305,14 +305,19 @@ async fn importing_a_field_keeps_the_other_fields() {
         !   try: chinwag data import value --existing skip
         !    or: chinwag data import value --existing overwrite
         ? 6
+        $ chinwag data import value --existing overwrite --dry-run
+        m[a]: "1" → "2"
+        1 key would be imported (1 overwritten)
         $ chinwag data import value --existing overwrite
         1 key imported (1 overwritten) · on 1 of 1 member after [..]
+        the overwritten values: chinwag data import [..].jsonl --existing overwrite
         $ chinwag data import map --existing skip
         0 keys imported · 1 unchanged
         $ chinwag data import other --existing skip
         0 keys imported · 1 kept (m[n])
         $ chinwag data import other --existing overwrite
         1 key imported (1 overwritten) · on 1 of 1 member after [..]
+        the overwritten values: chinwag data import [..].jsonl --existing overwrite
         $ chinwag get m
         FIELD  TYPE      VALUE
         a      register  "2"
@@ -336,6 +341,7 @@ async fn importing_a_field_keeps_the_other_fields() {
         1 key imported · on 1 of 1 member after [..]
         $ chinwag data import small --existing overwrite
         3 keys imported (3 overwritten) · on 1 of 1 member after [..]
+        the overwritten values: chinwag data import [..].jsonl --existing overwrite
         $ chinwag get large2
         on
         "#,
@@ -423,6 +429,7 @@ async fn invalid_import_line_is_reported_and_aborts_its_batch() {
         ? 6
         $ chinwag data import set --existing overwrite
         1 key imported (1 overwritten) · on 1 of 1 member after [..]
+        the overwritten values: chinwag data import [..].jsonl --existing overwrite
         $ chinwag data export
         {"schema":"chinwag.cell/1","key":"a","kind":"set","elements":["x"],"version":"[..]","lines":1,"checksum":"[..]"}
         ! 1 key exported

@@ -20,6 +20,8 @@ use std::path::PathBuf;
 /// again with `--existing skip`, or with `--existing overwrite` if the file has sets or maps of more than 256
 /// values, which may have been written in part.
 ///
+/// Overwritten values are saved first, in a file that can be imported again.
+///
 /// A value with a --ttl gets the time that it has left, or is omitted if it has expired. Values written with
 /// --ephemeral are skipped, and so are keys that another client writes during the import. A key that was in
 /// conflict gets all its values again. From Consul, flags other than 0 are skipped, and so are keys and
@@ -37,6 +39,9 @@ pub(crate) struct ImportArgs {
     /// Accept an export with missing lines, such as the output of grep or head
     #[arg(long)]
     partial: bool,
+    /// Show what would be imported, and write nothing
+    #[arg(long)]
+    dry_run: bool,
     #[command(flatten)]
     wait: WaitArgs,
 }
@@ -63,18 +68,29 @@ impl ImportArgs {
             ExistingArg::Overwrite => Existing::Overwrite,
             ExistingArg::AddType => Existing::AddType,
         };
-        let query = ImportQuery { existing, partial: self.partial, ..query(&self.wait) };
+        let query = ImportQuery {
+            existing,
+            partial: self.partial,
+            undo: true,
+            dry_run: self.dry_run,
+            ..query(&self.wait)
+        };
         let input = input::lines(self.file.as_deref(), CELL_JSON_BYTES_MAX, &mut context.out)?.into_input();
         let done = client.import(input, &query).await.map_err(|failure| self.with_hints(failure))?;
         report(context, &client, &self.wait, &done).await
     }
 
-    /// Adds this command's file and `--partial` to the hints that suggest another import.
+    /// Adds this command's file and flags to the hints that suggest another import.
     fn with_hints(&self, mut failure: Failure) -> Failure {
         let file = self.file.as_ref().map_or_else(String::new, |file| format!(" {}", text::argument(file)));
         let partial = if self.partial { " --partial" } else { "" };
+        let dry_run = if self.dry_run { " --dry-run" } else { "" };
         for hint in &mut failure.tries {
-            *hint = hint.replacen("chinwag data import", &format!("chinwag data import{file}{partial}"), 1);
+            *hint = hint.replacen(
+                "chinwag data import",
+                &format!("chinwag data import{file}{partial}{dry_run}"),
+                1,
+            );
         }
         match failure.kind {
             Kind::CheckFailed => {
@@ -130,11 +146,13 @@ pub(super) async fn report(
 /// Formats `3 keys imported (1 overwritten) · 2 unchanged · 1 value expired`.
 fn format_counts(done: &Imported) -> String {
     let keys = text::count(done.imported, "key");
+    let would_be = if done.replication.is_none() { "would be " } else { "" };
     let first = match (&done.snapshot, done.overwritten) {
-        (Some(name), _) if done.replication.is_none() => format!("{keys} would be restored from {name}"),
-        (Some(name), _) => format!("{keys} restored from {name}"),
-        (None, 0) => format!("{keys} imported"),
-        (None, overwritten) => format!("{keys} imported ({} overwritten)", text::thousands(overwritten)),
+        (Some(name), _) => format!("{keys} {would_be}restored from {name}"),
+        (None, 0) => format!("{keys} {would_be}imported"),
+        (None, overwritten) => {
+            format!("{keys} {would_be}imported ({} overwritten)", text::thousands(overwritten))
+        }
     };
     let others = [
         (done.unchanged, format!("{} unchanged", text::thousands(done.unchanged))),
