@@ -16,6 +16,8 @@ const REPLIES: &str = r#"{"schema":"chinwag.index/1","endpoints":[{"method":"GET
 {"schema":"chinwag.trace/1","key":"k","dot":"12D3…q7Vf.19a0:7","writer":"gamma","writer_id":"12D3KooWAHoEkEqnKzM5PXFygh2movVBCSX3k8tDsT2cneU68Gyt","written_unix_ms":5,"members":[{"name":"beta","id":"12D3KooWAHoEkEqnKzM5PXFygh2movVBCSX3k8tDsT2cneU68Gyt","path":"pushed","from":"gamma","from_id":"12D3KooWAHoEkEqnKzM5PXFygh2movVBCSX3k8tDsT2cneU68Gyt","arrived_unix_ms":6,"durable_unix_ms":null}]}
 {"schema":"chinwag.check/1","name":null,"data":"/d","healthy":false,"store":null,"records":null,"findings":[{"check":"rows","status":"bad","message":"one is damaged","try":["chinwag leave"]}]}
 {"schema":"chinwag.check/1","name":"ada","data":"/d","healthy":true,"store":{"log_rows":1,"cell_rows":2,"checkpoint_rows":3,"invite_rows":5,"quarantined_rows":6,"damaged_rows":7,"cells":8,"keys":9,"notes":10,"unrepaired":11,"position":12,"digest":"9c1fa07e000000000000000000000000","clock_digest":"00000000000000000000000000000000"},"records":{"rows":1,"blobs":2,"blobs_read":true,"quarantined_rows":3,"damaged":4},"findings":[]}
+{"schema":"chinwag.past/1","key":"k","field":["f"],"writes":[{"what":"del","origin":null,"at_unix_ms":7,"current":false,"concurrent":false},{"back":1,"what":"set","value":"v","origin":"ada","at_unix_ms":5,"current":false,"concurrent":true}],"recording":true}
+{"schema":"chinwag.past_cleared/1","values":2}
 {"schema":"chinwag.loss_accepted/1","accepted":true,"unsent":["/data/unsent-0a1b2c3d.jsonl"]}
 {"schema":"chinwag.compacted/1","before_bytes":9,"after_bytes":5,"log_entries":2,"log_for":["gamma"]}
 {"schema":"chinwag.snapshot/1","name":"2026-12-23-023713","keys":2,"bytes":104,"unchanged":false}

@@ -53,6 +53,8 @@
 //! | `GET /v1/convergence?online&keys&began=&timeout_ms=` | [`Convergence`] |
 //! | `GET /v1/diff/NAME`, with a member's name, id, or a unique prefix | [`Diff`] |
 //! | `GET /v1/trace/KEY`, `GET /v1/trace/KEY/FIELD` | [`Trace`] |
+//! | `GET /v1/past/KEY`, `GET /v1/past/KEY/FIELD` | [`Past`] |
+//! | `DELETE /v1/past/KEY`, `DELETE /v1/past/KEY/FIELD` | [`PastCleared`] |
 //! | `GET /v1/files?pattern=&removed&copies`, `GET /v1/files/NAME/versions` | [`Files`] |
 //! | `PUT /v1/files/NAME?ttl_ms=&wait=&timeout_ms=`, the file as its body; `POST /v1/files/NAME/restore` | [`FileStored`] |
 //! | `GET /v1/files/NAME?offset=&timeout_ms=`, with a name or a hash | the file, as `application/octet-stream` |
@@ -99,6 +101,7 @@ pub mod lines;
 pub mod loss;
 pub mod member;
 pub mod overlay;
+pub mod past;
 pub mod paths;
 pub mod precondition;
 pub mod reach;
@@ -155,6 +158,7 @@ pub use overlay::{
     InitReply, InitRequest, InviteReply, InviteRequest, Inviter, JoinReply, JoinRequest, Overlay, StopReply,
     StopRequest, Unsent,
 };
+pub use past::{Past, PastCleared, PastWrite};
 pub use reach::{Reach, ReachAnswer, ReachFailure, ReachMember, UnreachableMember};
 pub use schema::{Schema, from_json, to_json, to_printable_json};
 pub use service::{

@@ -67,6 +67,9 @@ pub const EVICT: &str = "/v1/evict";
 pub const DIFF: &str = "/v1/diff";
 /// `GET`, followed by the escaped key and each escaped field name as path segments: [`Trace`](crate::Trace).
 pub const TRACE: &str = "/v1/trace";
+/// Followed by the escaped key and each escaped field name as path segments: [`Past`](crate::Past) for `GET`,
+/// and [`PastCleared`](crate::PastCleared) for `DELETE`.
+pub const PAST: &str = "/v1/past";
 /// `POST`: [`LossAccepted`](crate::LossAccepted).
 pub const ACCEPT_LOSS: &str = "/v1/accept-loss";
 /// `POST`: [`Compacted`](crate::Compacted).
@@ -116,6 +119,11 @@ pub fn trace(key: &str, field: &[String]) -> String {
     key_path(TRACE, key, field)
 }
 
+/// The URL path of the past of a key, or of one of its fields.
+pub fn past(key: &str, field: &[String]) -> String {
+    key_path(PAST, key, field)
+}
+
 fn key_path(base: &str, key: &str, field: &[String]) -> String {
     let fields: String = field.iter().map(|name| format!("/{}", escape(name))).collect();
     format!("{base}/{}{fields}", escape(key))
@@ -130,6 +138,11 @@ pub fn parse_cell_path(path: &str) -> Option<(String, Vec<String>)> {
 /// Like [`parse_cell_path`], for a trace's path.
 pub fn parse_trace_path(path: &str) -> Option<(String, Vec<String>)> {
     parse_key_path(TRACE, path)
+}
+
+/// Like [`parse_cell_path`], for the path of a key's past.
+pub fn parse_past_path(path: &str) -> Option<(String, Vec<String>)> {
+    parse_key_path(PAST, path)
 }
 
 fn parse_key_path(base: &str, path: &str) -> Option<(String, Vec<String>)> {

@@ -89,6 +89,8 @@ schemas! {
     crate::GrantRow => "chinwag.grant/1",
     crate::Grants => "chinwag.grants/1",
     crate::Trace => "chinwag.trace/1",
+    crate::Past => "chinwag.past/1",
+    crate::PastCleared => "chinwag.past_cleared/1",
     crate::Check => "chinwag.check/1",
     crate::LossAccepted => "chinwag.loss_accepted/1",
     crate::Compacted => "chinwag.compacted/1",

@@ -360,6 +360,13 @@ pub const BACKLOG_BYTES_MAX: usize = 2 * 1024 * 1024;
 /// Bytes of past `debug` events that a daemon keeps, in memory only: about 1,000, enough to look at an
 /// incident right after it.
 pub const BACKLOG_DEBUG_BYTES_MAX: usize = 256 * 1024;
+/// Earlier values that a daemon keeps of one key, for `chinwag history`: the edits of a few days.
+pub const PAST_VALUES_MAX: usize = 10;
+/// How long an earlier value is kept after it was replaced or deleted: longer than a holiday.
+pub const PAST_TTL_MS: u64 = 30 * 24 * 3_600 * 1_000;
+/// Memory for the earlier values of all keys: 25,000 small values, or 125 of the largest.
+/// Their file is at most twice as large.
+pub const PAST_BYTES_MAX: usize = 8 * 1024 * 1024;
 /// Lines per second about the replicated state in the default log: about what a person can follow.
 pub const LOG_LINES_PER_SECOND_MAX: usize = 10;
 /// Keys, records or files that a summary in the default log names: what a person changes in a day, in a few

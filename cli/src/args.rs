@@ -48,6 +48,7 @@ pub(crate) enum Command {
     #[command(alias = "ls")]
     Keys(commands::keys::KeysArgs),
     Watch(commands::watch::WatchArgs),
+    History(commands::history::HistoryArgs),
     Incr(commands::incr::IncrArgs),
     Sadd(commands::sadd::SaddArgs),
     Srem(commands::srem::SremArgs),
@@ -94,7 +95,7 @@ pub(crate) enum Command {
 /// The headings of `--help`, each with its commands, the most used first.
 /// A test checks that they cover [`Command`].
 const GROUPS: [(&str, &[&str]); 5] = [
-    ("Keys and files", &["set", "get", "del", "keys", "watch", "incr", "sadd", "srem", "file"]),
+    ("Keys and files", &["set", "get", "del", "keys", "watch", "history", "incr", "sadd", "srem", "file"]),
     ("Overlay", &["init", "invite", "join", "leave", "grant", "evict"]),
     ("Observe", &["status", "members", "ip", "logs", "top", "web", "wait", "explain", "trace", "doctor"]),
     ("Daemon", &["up", "down", "restart", "daemon", "autostart", "config", "lab"]),

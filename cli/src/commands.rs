@@ -15,6 +15,7 @@ pub(crate) mod explain;
 pub(crate) mod file;
 pub(crate) mod get;
 pub(crate) mod grant;
+pub(crate) mod history;
 pub(crate) mod incr;
 pub(crate) mod init;
 pub(crate) mod invite;

@@ -71,6 +71,7 @@ pub(crate) async fn dispatch(command: Command, context: &mut Context) -> Result<
         Command::Sadd(args) => args.run(context).await,
         Command::Srem(args) => args.run(context).await,
         Command::Keys(args) => args.run(context).await,
+        Command::History(args) => args.run(context).await,
         Command::Watch(args) => until_output_closed(context.out.closed(), args.run(context)).await,
         Command::Data(args) => args.run(context).await,
         Command::File(args) => args.run(context).await,

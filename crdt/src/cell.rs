@@ -133,6 +133,16 @@ impl Cell {
         cell
     }
 
+    /// The register's values without a lease for whose dot `is_removed` is true, the winner last.
+    pub(crate) fn unleased_siblings(&self, is_removed: impl Fn(Dot) -> bool) -> Vec<Sibling> {
+        let has_lease = |dot| self.rest.as_ref().is_some_and(|rest| rest.leases.contains(dot));
+        let stored = self.register.stored().iter();
+        let removed = stored.filter(|stored| is_removed(stored.dot()) && !has_lease(stored.dot()));
+        let mut siblings: Vec<Sibling> = removed.map(|stored| stored.sibling()).collect();
+        siblings.sort_by_key(|sibling| (sibling.hlc, sibling.dot));
+        siblings
+    }
+
     /// The live dots of a kind.
     pub(crate) fn dots(&self, kind: Kind) -> Dots {
         match kind {

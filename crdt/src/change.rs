@@ -1,7 +1,7 @@
 //! The visible changes of a commit or a received cell: the source of `watch` and of the event for each
 //! applied write.
 
-use crate::{Dot, Hlc, Kind};
+use crate::{Dot, Hlc, Kind, Sibling};
 use chinwag_base::{Key, Value};
 
 /// The effect of one write or transferred cell on what readers see, which may be no effect.
@@ -15,6 +15,8 @@ pub struct Change {
     pub hlc: Option<Hlc>,
     /// What readers see of the write.
     pub what: ChangeKind,
+    /// The register's values that the change has removed, but for those with a lease. The winner is last.
+    pub replaced: Vec<Sibling>,
     /// Whether this replica made the write.
     pub local: bool,
 }

@@ -117,6 +117,10 @@ impl Leases {
         self.0.is_empty()
     }
 
+    pub(crate) fn contains(&self, dot: Dot) -> bool {
+        self.0.contains_key(&dot)
+    }
+
     pub(crate) fn iter(&self) -> impl Iterator<Item = (Dot, Lease)> + '_ {
         self.0.iter().map(|(dot, lease)| (*dot, *lease))
     }

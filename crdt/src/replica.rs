@@ -21,7 +21,7 @@ use crate::store::{CellStore, CellStoreBuilder};
 use crate::transfer::{Extent, Session, Slice, TransferContext};
 use crate::{
     Bundle, Change, ChangeKind, Checkpoint, Clock, Dot, Effect, Entry, Hlc, HlcClock, KeyContent, Loss, Op,
-    OpError, Outcome, Part, Refusal, Replaced, Row, Signer,
+    OpError, Outcome, Part, Refusal, Replaced, Row, Sibling, Signer,
 };
 use chinwag_base::limits::{
     BATCH_OPS_MAX, CLOCK_GAPS_MAX, ENTRY_BYTES_MAX, GENERATIONS_MAX, STAGED_BYTES_MAX, STAGED_ENTRIES_MAX,
@@ -327,9 +327,9 @@ impl Replica {
             let dot = entry.dot;
             let hlc = entry.hlc;
             self.record_removal_of_other_kinds(&entry);
-            let what = self.apply(&entry);
+            let (what, replaced) = self.apply(&entry);
             let local = dot.replica == me;
-            changes.push(Change { key, dot: Some(dot), hlc: Some(hlc), what, local });
+            changes.push(Change { key, dot: Some(dot), hlc: Some(hlc), what, replaced, local });
         }
         bundles.into_iter().for_each(|bundle| self.log.push(bundle));
         self.cells.settle();
@@ -348,8 +348,9 @@ impl Replica {
 
     /// Applies an entry to the cells and adds its dot to the clock; does nothing for a duplicate.
     /// The caller must log the entry's bundle and call `CellStore::settle`.
-    fn apply(&mut self, entry: &Entry) -> ChangeKind {
-        let Some(is_first) = self.clock.cover(entry.dot) else { return ChangeKind::NoEffect };
+    /// Returns [`Change::what`] and [`Change::replaced`].
+    fn apply(&mut self, entry: &Entry) -> (ChangeKind, Vec<Sibling>) {
+        let Some(is_first) = self.clock.cover(entry.dot) else { return (ChangeKind::NoEffect, Vec::new()) };
         self.generations += usize::from(is_first);
         self.protocol_min = self.protocol_min.max(entry.effect.protocol());
         if entry.dot.replica == self.me {
@@ -359,7 +360,10 @@ impl Replica {
         for dot in entry.removed.iter() {
             self.cells.add_pending_removal(&self.clock, &entry.key, dot);
         }
-        self.cells.alter(&entry.key, |cell, delta| cell.apply(entry, is_removed, delta))
+        self.cells.alter(&entry.key, |cell, delta| {
+            let replaced = cell.unleased_siblings(|dot| entry.removed.contains(dot));
+            (cell.apply(entry, is_removed, delta), replaced)
+        })
     }
 }
 

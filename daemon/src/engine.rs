@@ -37,6 +37,7 @@ use crate::store::ages::AgesFile;
 use crate::store::data_dir::Credentials;
 use crate::store::dht::RecordStorage;
 use crate::store::members::MembersWriter;
+use crate::store::past::Past;
 use crate::store::state::{self as storage, OpenInvite, Opened, PendingWriter, Storage, Store};
 use authorizer::Authorizer;
 use blob_store::OverlayBlobStore;
@@ -85,10 +86,11 @@ pub(crate) struct Engine {
     clocks: PeerClocks,
     storage: Storage,
     records: RecordStorage,
+    past: Past,
     adopted_pins: Option<tokio::sync::Mutex<BTreeSet<Dot>>>,
     commands: mpsc::Sender<Command>,
     stopped: watch::Receiver<Option<StopReason>>,
-    /// The tasks of the driver, the port mapper and the gateway.
+    /// The tasks of the driver, the past, the port mapper and the gateway.
     tasks: Supervisor,
     /// The storage threads.
     threads: Mutex<Vec<JoinHandle<()>>>,
@@ -222,6 +224,8 @@ impl Engine {
         let members_writer = credentials
             .as_ref()
             .map(|credentials| MembersWriter::start(data_dir.members_path(), credentials.overlay()));
+        let past = Past::open(data_dir.past_path(), config.past);
+        tasks.spawn("past", past.clone().persist());
         let parts = DriverResources {
             node,
             connections,
@@ -231,6 +235,7 @@ impl Engine {
             commands: queue,
             reporter,
             recorder: Recorder::new(state.history().clone(), clock::now()),
+            past: past.clone(),
             gauges: gauges.clone(),
             services: state.services().clone(),
             progress: driver_progress.clone(),
@@ -262,6 +267,7 @@ impl Engine {
             clocks,
             storage,
             records,
+            past,
             adopted_pins,
             commands,
             stopped,
@@ -368,6 +374,10 @@ impl Engine {
 
     pub(crate) fn records(&self) -> &RecordStorage {
         &self.records
+    }
+
+    pub(crate) fn past(&self) -> &Past {
+        &self.past
     }
 
     /// The pins of the files whose chunks are adopted; `None` if the start has found no unindexed blob.
@@ -582,7 +592,9 @@ impl Engine {
         self.storage.close();
         self.records.close();
         let threads = std::mem::take(&mut *lock(&self.threads));
+        let past = self.past.clone();
         let join_all = move || {
+            past.close();
             for thread in threads {
                 let _ = thread.join();
             }

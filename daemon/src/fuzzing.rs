@@ -63,6 +63,11 @@ pub fn invite_row(row: &[u8]) -> Option<Vec<u8>> {
     OpenInvite::from_row(row).ok().map(|invite| invite.to_row())
 }
 
+/// Decodes a row of the file `past`, and encodes it again.
+pub fn past_row(row: &[u8]) -> Option<Vec<u8>> {
+    crate::store::state::rows::row_at::<crate::store::past::PastValue>(row).map(|(value, _)| value.to_row())
+}
+
 /// Decodes a row of the DHT's index that is stored under `id`, and encodes it again.
 pub fn record_row(id: &[u8], row: &[u8]) -> Option<Vec<u8>> {
     crate::store::dht::read_row(id, row).ok().map(|entry| entry.to_row())
@@ -149,7 +154,7 @@ mod tests {
                 prop_assert!(frames.iter().all(|frame| (1..=kind.frame_bytes_max()).contains(&frame.len())));
                 prop_assert_eq!(lane(kind, &bytes, usize::MAX), (frames, goodbye));
             }
-            for read in [log_row, members_file, invite_row] {
+            for read in [log_row, members_file, invite_row, past_row] {
                 prop_assert_eq!(read(&bytes), None, "random bytes fail the checksum");
                 if let Some(encoded) = read(&row(&bytes)) {
                     prop_assert_eq!(read(&encoded), Some(encoded));

@@ -25,8 +25,8 @@ pub use write::Write;
 pub use chinwag_api::{
     AppliedOp, BlobHash, Bytes, Cell, CellKind, Change, Condition, Content, Convergence, Count, Digest,
     Existing, Expiry, Failure as Error, FileInfo, FileStored, ImportQuery as ImportOptions, Imported,
-    KeyList, Kind as ErrorKind, Member, MemberState, Outcome, PlannedChange, Position, Problem, ReachMember,
-    Ready, Reset, Sibling, SkipReason, Token, Via, Wait, WatchItem, WriteReply,
+    KeyList, Kind as ErrorKind, Member, MemberState, Outcome, Past, PastWrite, PlannedChange, Position,
+    Problem, ReachMember, Ready, Reset, Sibling, SkipReason, Token, Via, Wait, WatchItem, WriteReply,
 };
 pub use chinwag_base::address::Transport;
 pub use chinwag_base::{Address, Generation, NodeId, Role, Tags};

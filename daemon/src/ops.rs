@@ -34,6 +34,7 @@ pub(crate) mod loss;
 mod member_name;
 pub(crate) mod members;
 pub(crate) mod overlay;
+pub(crate) mod past;
 pub(crate) mod reach;
 pub(crate) mod read;
 mod secrets;

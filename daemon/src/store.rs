@@ -8,6 +8,7 @@ pub(crate) mod export;
 pub(crate) mod format;
 pub(crate) mod members;
 pub(crate) mod missing;
+pub(crate) mod past;
 pub(crate) mod repair;
 pub(crate) mod state;
 pub mod undo;

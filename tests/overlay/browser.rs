@@ -164,6 +164,11 @@ async fn check_faults_and_recovery(browser: &mut Browser) {
     let merged =
         ["alpha", "beta", "gamma", "delta", "epsilon"].map(|name| format!("{name}, hello from beta, 3"));
     wait_for_rows(browser, &merged.each_ref().map(String::as_str)).await;
+    browser.evaluate("location.hash = '#/keys/greeting'").await;
+    browser
+        .wait_until("document.querySelector('.past')?.textContent.includes('delta · was in conflict')")
+        .await;
+    browser.evaluate("location.hash = '#/lab'").await;
 }
 
 async fn check_small_screens(browser: &mut Browser) {

@@ -58,6 +58,7 @@ mod logs;
 mod offline;
 mod offline_members;
 mod operations;
+mod past;
 mod process_env;
 mod releases;
 mod removal;

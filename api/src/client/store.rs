@@ -3,8 +3,8 @@
 use super::Client;
 use crate::{
     AcceptLossQuery, Check, CheckQuery, CompactQuery, Compacted, Diff, EvictRequest, Evicted, Failure,
-    GrantRequest, GrantRow, Grants, ImportQuery, Imported, LabCut, LossAccepted, Settings, SnapshotTaken,
-    Trace, paths,
+    GrantRequest, GrantRow, Grants, ImportQuery, Imported, LabCut, LossAccepted, Past, PastCleared, Settings,
+    SnapshotTaken, Trace, paths,
 };
 use chinwag_base::NodeId;
 use hyper::Method;
@@ -136,5 +136,22 @@ impl Client {
     /// `no_such_key` if the daemon remembers no write to the key, `busy`, or a transport error.
     pub async fn trace(&self, key: &str, field: &[String]) -> Result<Trace, Failure> {
         self.get(&paths::trace(key, field), self.timeout).await
+    }
+
+    /// Lists the current and the earlier values of a key or field.
+    ///
+    /// # Errors
+    /// `no_such_key` or `wrong_kind` if it has neither, or a transport error.
+    pub async fn past(&self, key: &str, field: &[String]) -> Result<Past, Failure> {
+        self.get(&paths::past(key, field), self.timeout).await
+    }
+
+    /// Erases the daemon's earlier values of a key or field, and of the fields below it.
+    ///
+    /// # Errors
+    /// `storage` if they may still be on the disk, or a transport error.
+    pub async fn clear_past(&self, key: &str, field: &[String]) -> Result<PastCleared, Failure> {
+        let path = paths::past(key, field);
+        self.call(Method::DELETE, &path, Default::default(), super::request::JSON, self.timeout).await
     }
 }

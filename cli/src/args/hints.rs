@@ -24,7 +24,7 @@ const COMMANDS: &Guesses = &[
     (&["ssh", "address", "addr", "resolve"], "chinwag ip MEMBER    prints the address to give to ssh"),
     (&["log", "events", "journal", "monitor"], "chinwag logs -f"),
     (&["ui", "dashboard"], "chinwag web    or: chinwag top"),
-    (&["history", "audit"], "chinwag trace KEY    or: chinwag logs"),
+    (&["audit", "past"], "chinwag history KEY    or: chinwag logs --all"),
     (&["conflicts", "conflict", "siblings"], "chinwag keys --conflicts"),
     (&["diff", "why"], "chinwag explain MEMBER"),
     (&["check", "verify", "fsck"], "chinwag doctor    or: chinwag doctor --store"),

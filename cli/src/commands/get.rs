@@ -1,4 +1,5 @@
 use super::after::AfterArgs;
+use super::history::earlier_cell;
 use super::write::{FieldArgs, with_key_hint};
 use crate::context::Context;
 use crate::exit::Abort;
@@ -19,7 +20,8 @@ use std::path::{Path, PathBuf};
 #[command(after_help = "Examples:
   chinwag get greeting
   chinwag get user --field city
-  chinwag get logo -o logo.png")]
+  chinwag get logo -o logo.png
+  chinwag get notes --back 1")]
 pub(crate) struct GetArgs {
     /// The key
     #[arg(add = complete::keys())]
@@ -27,6 +29,9 @@ pub(crate) struct GetArgs {
     /// Show all concurrent values with their writers and times, the winner first
     #[arg(long)]
     siblings: bool,
+    /// Print an earlier or a concurrent value instead, by its number in `chinwag history`
+    #[arg(long, value_name = "N", conflicts_with_all = ["siblings", "after"])]
+    back: Option<u32>,
     #[command(flatten)]
     field: FieldArgs,
     #[command(flatten)]
@@ -48,10 +53,11 @@ impl GetArgs {
         let (token, timeout_ms) = self.after.query();
         let output = self.output.as_deref().filter(|path| *path != Path::new("-"));
         let query = CellQuery { siblings: self.siblings || output.is_some(), token, timeout_ms };
-        let cell = client
-            .field(&self.key, &self.field.field, &query)
-            .await
-            .map_err(|e| with_key_hint(e, "chinwag keys"))?;
+        let cell = match self.back {
+            Some(back) => earlier_cell(&client.past(&self.key, &self.field.field).await?, back),
+            None => client.field(&self.key, &self.field.field, &query).await,
+        };
+        let cell = cell.map_err(|e| with_key_hint(e, "chinwag keys"))?;
         if let Some(path) = output {
             let wrote = write_to(context, &cell, path)?;
             context.out.note(&wrote.unwrap_or_else(|| format!("{} is up to date", path.display())))?;
@@ -208,7 +214,7 @@ fn append_field_rows(fields: &BTreeMap<String, Content>, above: &str, rows: &mut
 }
 
 /// Formats a key and its field path as command-line arguments: `user --field address`.
-fn key_arguments(key: &str, field: &[String]) -> String {
+pub(super) fn key_arguments(key: &str, field: &[String]) -> String {
     let fields: String = field.iter().map(|name| format!(" --field {}", text::argument(name))).collect();
     format!("{}{fields}", text::argument(key))
 }

@@ -30,7 +30,7 @@ const FORWARDED_READ_PATHS: [&str; 8] = [
     paths::FILES,
 ];
 /// The forwarded read paths that are followed by a member's name or a key, as in `/v1/explain/NAME`.
-const FORWARDED_READ_PATHS_WITH_NAME: [&str; 3] = [paths::EXPLAIN, paths::DIFF, paths::TRACE];
+const FORWARDED_READ_PATHS_WITH_NAME: [&str; 4] = [paths::EXPLAIN, paths::DIFF, paths::TRACE, paths::PAST];
 
 /// The daemons that the page can ask.
 pub(crate) trait Daemons: Clone + Send + Sync + 'static {

@@ -187,6 +187,8 @@ async fn the_proxy_forwards_only_allowed_read_endpoints() {
         "/v1/diff/NAME",
         "/v1/trace/KEY",
         "/v1/trace/KEY/FIELD",
+        "/v1/past/KEY",
+        "/v1/past/KEY/FIELD",
     ];
     for endpoint in chinwag_api::Index::all().endpoints {
         let path = endpoint.path.split('?').next().unwrap();

@@ -120,7 +120,10 @@ fn digests_and_messages_are_unchanged() {
     world.converge();
     let after: Vec<String> = world.replicas.iter_mut().map(short).collect();
     let digest = world.replicas[0].digest().to_string();
-    let changes_digest = Digest::of("changes", format!("{changes:?}").as_bytes()).to_string();
+    // The digest is older than the field `replaced`.
+    let changes = Vec::from_iter(changes.into_iter().map(|change| Change { replaced: Vec::new(), ..change }));
+    let changes = format!("{changes:?}").replace(", replaced: []", "");
+    let changes_digest = Digest::of("changes", changes.as_bytes()).to_string();
     let entries = Digest::of("entries", &encoded).to_string();
     assert!(pending_removals.iter().sum::<usize>() > 10, "{pending_removals:?}");
     let pinned = [

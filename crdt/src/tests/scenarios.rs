@@ -645,3 +645,19 @@ fn the_memory_estimate_includes_the_length_of_keys() {
     };
     assert_eq!(remaining(&"k".repeat(500)) - remaining("k"), 499);
 }
+
+#[test]
+fn a_change_names_the_values_without_a_lease_that_it_has_replaced() {
+    let mut world = World::new(3);
+    let first = world.write(0, set("k", "first")).unwrap();
+    let second = world.write(1, set("k", "second")).unwrap();
+    world.write(2, with_lease(LeaseDuration::Ms(5_000), set("k", "leased"))).unwrap();
+    world.converge();
+    let deletion = world.write(0, delete("k", None)).unwrap();
+    world.replicas[1].stage_remote((*deletion).clone(), NOON);
+    let changes = world.replicas[1].commit();
+    let replaced: Vec<_> = changes[0].replaced.iter().map(|old| (old.hlc, old.dot)).collect();
+    let mut expected = [first, second].map(|entry| (entry.hlc, entry.dot));
+    expected.sort();
+    assert_eq!(replaced, expected);
+}

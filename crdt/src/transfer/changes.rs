@@ -2,7 +2,7 @@
 
 use crate::Part;
 use crate::cell::Cell;
-use crate::{Change, ChangeKind, Dot, Hlc, Kind};
+use crate::{Change, ChangeKind, Dot, Hlc, Kind, PartId, Sibling};
 use chinwag_base::{Key, Value};
 use std::collections::BTreeSet;
 
@@ -13,6 +13,7 @@ pub(crate) struct CellBeforeMerge {
     was_on: bool,
     elements: BTreeSet<Value>,
     total: i128,
+    replaced: Vec<Sibling>,
 }
 
 impl CellBeforeMerge {
@@ -23,20 +24,29 @@ impl CellBeforeMerge {
             _ => None,
         });
         let had_counter = cell.counter().is_some_and(|counter| counter.is_live());
-        CellBeforeMerge { had_counter, was_on: cell.is_on(), elements: elements.collect(), total }
+        // A repair may remove a damaged part and add it again.
+        let is_replaced = |dot| {
+            let is_it = |part: &Part| part.id() == PartId::Sibling(dot);
+            removed.iter().any(is_it) && !new.iter().copied().any(is_it)
+        };
+        let replaced = cell.unleased_siblings(is_replaced);
+        CellBeforeMerge { had_counter, was_on: cell.is_on(), elements: elements.collect(), total, replaced }
     }
 
     /// Appends to `changes` the differences that readers see between this snapshot and the cell `after`.
     pub(crate) fn changes(
-        self,
+        mut self,
         key: &Key,
         removed: &[Part],
         new: &[&Part],
         after: &Cell,
         changes: &mut Vec<Change>,
     ) {
+        let mut replaced = std::mem::take(&mut self.replaced);
         let mut emit = |what, dot: Option<Dot>, hlc: Option<Hlc>| {
-            changes.push(Change { key: key.clone(), dot, hlc, what, local: false });
+            // The first change is the register's, if it has lost a value.
+            let replaced = std::mem::take(&mut replaced);
+            changes.push(Change { key: key.clone(), dot, hlc, what, replaced, local: false });
         };
         register_changes(removed, new, after, &mut emit);
         self.set_changes(new, after, &mut emit);

@@ -21,6 +21,7 @@ use crate::events::history::Recorder;
 use crate::events::reporter::has_left;
 use crate::net::transport::NetEvent;
 use crate::store::members::MembersWriter;
+use crate::store::past::Past;
 use chinwag_base::limits::TASK_STUCK_MS;
 use chinwag_base::{Core, Generation, Lane, Moment, RequestId};
 use chinwag_gossip::Input as Gossip;
@@ -62,6 +63,7 @@ pub(super) struct DriverResources {
     pub(super) commands: mpsc::Receiver<Command>,
     pub(super) reporter: Reporter,
     pub(super) recorder: Recorder,
+    pub(super) past: Past,
     pub(super) gauges: Arc<Mutex<Gauges>>,
     pub(super) services: Arc<Services>,
     pub(super) progress: Progress,
@@ -79,6 +81,7 @@ pub(super) async fn run(parts: DriverResources) -> (StopReason, Option<Node>) {
         commands: parts.commands,
         reporter: parts.reporter,
         recorder: parts.recorder,
+        past: parts.past,
         gauges: parts.gauges,
         services: parts.services,
         clients: BTreeMap::new(),
@@ -100,6 +103,7 @@ struct Driver {
     commands: mpsc::Receiver<Command>,
     reporter: Reporter,
     recorder: Recorder,
+    past: Past,
     gauges: Arc<Mutex<Gauges>>,
     services: Arc<Services>,
     /// Clients that wait for a reply of the node.
@@ -566,6 +570,9 @@ impl Driver {
             _ => {}
         }
         let wall = clock::wall();
+        if let Event::Gossip(Gossip::Applied { change, .. }) = event {
+            self.past.record(wall, change);
+        }
         self.recorder.on_event(wall, event);
         self.reporter.on_event(clock::now(), wall, event, &self.node);
         self.services.on_event(event);

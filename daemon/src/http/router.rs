@@ -94,6 +94,7 @@ fn key_routes() -> Router<Api> {
         .route(paths::WATCH, get(sse::watch))
         .route(paths::WRITES, get(async |d: Daemon, Query(q)| json(history::latest_writes(&d, q).await)))
         .route(&format!("{}/{{*key}}", paths::TRACE), get(trace))
+        .route(&format!("{}/{{*key}}", paths::PAST), get(past).delete(clear_past))
 }
 
 fn service_routes() -> Router<Api> {
@@ -194,6 +195,16 @@ async fn cells(daemon: Daemon, Query(query): Query<CellsQuery>) -> ApiResult {
 async fn trace(daemon: Daemon, uri: Uri) -> ApiResult {
     let (key, field) = paths::parse_trace_path(uri.path()).ok_or_else(invalid_path)?;
     json(ops::trace::trace(&daemon, &key, &field).await)
+}
+
+async fn past(daemon: Daemon, uri: Uri) -> ApiResult {
+    let (key, field) = paths::parse_past_path(uri.path()).ok_or_else(invalid_path)?;
+    json(ops::past::list(&daemon, &key, &field).await)
+}
+
+async fn clear_past(daemon: Daemon, uri: Uri) -> ApiResult {
+    let (key, field) = paths::parse_past_path(uri.path()).ok_or_else(invalid_path)?;
+    json(ops::past::clear(&daemon, &key, &field).await)
 }
 
 async fn list_services(daemon: Daemon) -> ApiResult {

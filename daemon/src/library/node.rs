@@ -4,7 +4,7 @@ use super::files::io_error;
 use super::write::wait_not_met;
 use super::{
     Address, Builder, Bytes, Cell, Content, Convergence, Dht, Error, ErrorKind, Events, Files, ImportOptions,
-    Imported, InviteBuilder, Member, NodeId, Problem, Result, Tags, Token, WatchBuilder, Write, to_ms,
+    Imported, InviteBuilder, Member, NodeId, Past, Problem, Result, Tags, Token, WatchBuilder, Write, to_ms,
 };
 use crate::engine::{State, StopMode};
 use crate::handle::Handle;
@@ -169,6 +169,23 @@ impl Node {
     /// As for [`get`](Self::get).
     pub async fn cell(&self, key: &str) -> Result<Option<Cell>> {
         ops::read::find(self.state(), key).await
+    }
+
+    /// Lists the current values of `key`, and the last ones that this node has seen replaced or deleted.
+    /// `field` is the path to a field of a map, and empty for the key itself.
+    ///
+    /// # Errors
+    /// `no_such_key` or `wrong_kind` if there is no such value.
+    pub async fn past(&self, key: &str, field: &[String]) -> Result<Past> {
+        ops::past::list(self.state(), key, field).await
+    }
+
+    /// Erases this node's earlier values of `key` and of its fields, and returns their number.
+    ///
+    /// # Errors
+    /// `storage` if they may still be on the disk.
+    pub async fn clear_past(&self, key: &str) -> Result<u64> {
+        Ok(ops::past::clear(self.state(), key, &[]).await?.values)
     }
 
     /// Lists the keys that match `pattern`, sorted.

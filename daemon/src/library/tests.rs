@@ -321,7 +321,7 @@ fn futures_are_send(builder: Builder) -> impl Future<Output = Result<()>> + Send
 
 /// The endpoints that a former member still serves.
 /// A new endpoint must fail on a former member, or be added here.
-const OPEN_TO_FORMER_MEMBERS: [(&str, &str); 22] = [
+const OPEN_TO_FORMER_MEMBERS: [(&str, &str); 24] = [
     ("GET", paths::ROOT),
     ("GET", paths::V1),
     ("GET", paths::VERSION),
@@ -337,6 +337,8 @@ const OPEN_TO_FORMER_MEMBERS: [(&str, &str); 22] = [
     ("GET", paths::CELLS),
     ("GET", paths::GRANTS),
     ("GET", paths::LEAVE),
+    ("DELETE", "/v1/past/KEY"),
+    ("DELETE", "/v1/past/KEY/FIELD"),
     ("POST", paths::COMPACT),
     ("POST", paths::ACCEPT_LOSS),
     ("POST", paths::SNAPSHOT),
@@ -359,6 +361,7 @@ async fn the_library_and_http_refuse_an_evicted_node() {
         bob.del("k").with_undo().await.map(drop),
         bob.import(&b""[..], ImportOptions::default()).await.map(drop),
         bob.get("k").await.map(drop),
+        bob.past("k", &[]).await.map(drop),
         bob.keys("*").await.map(drop),
         bob.cells("*").await.map(drop),
         bob.watch("*").await.map(drop),
@@ -370,7 +373,7 @@ async fn the_library_and_http_refuse_an_evicted_node() {
         bob.files().put("f", &b"blob"[..]).await.map(drop),
         bob.files().get(&hash.to_string(), Vec::new()).await.map(drop),
     ];
-    assert_eq!(results.map(|result| result.map_err(|error| error.kind)), [Err(ErrorKind::NotMember); 14]);
+    assert_eq!(results.map(|result| result.map_err(|error| error.kind)), [Err(ErrorKind::NotMember); 15]);
 
     for endpoint in Index::all().endpoints {
         let method = endpoint.method.as_str();

@@ -16,6 +16,7 @@
 //! | `http.key` | the secret of the tokens for `--http`, once `chinwag config token` has run | 0600 |
 //! | `events.jsonl` | the latest events, for `chinwag logs` | 0600 |
 //! | `history` | the state of each member in each minute of the last day | 0600 |
+//! | `past` | the earlier values of keys, for `chinwag history` | 0600 |
 //! | `ages` | how long the values that expire have been here | 0600 |
 //! | `scrub` | how far the check of the blobs has come | 0600 |
 //! | `*-damaged-*`, `*.repairing` | damaged databases, and the files of their repair: see `repair.rs` | 0600 |
@@ -32,8 +33,8 @@
 //! | `lock` | locked by the process that uses the directory | 0600 |
 //!
 //! Each file is written under a temporary name, synced and renamed, so a crash leaves either the old or the
-//! new content. `history`, `events.jsonl` and `store.end` are written in place and never synced: damaged
-//! parts are ignored, and the daemon does without them.
+//! new content. `history`, `past`, `events.jsonl` and `store.end` are written in place and never synced:
+//! damaged parts are ignored, and the daemon does without them.
 
 mod archive;
 mod credentials;
@@ -187,6 +188,11 @@ impl DataDir {
 
     pub(crate) fn events_path(&self) -> PathBuf {
         self.dir.join("events.jsonl")
+    }
+
+    /// The path of the earlier values of keys.
+    pub(crate) fn past_path(&self) -> PathBuf {
+        self.dir.join("past")
     }
 
     /// The path of the ages of values that expire.

@@ -408,7 +408,11 @@ fn only_waits_for_all_and_for_the_online_members_count_readers() {
 fn the_time_that_convergence_took_leaves_out_an_absence() {
     for is_declared_down in [true, false] {
         let mut world = converged_world(2, 18);
-        if is_declared_down { world.crash(1) } else { world.cut(0, 1) };
+        if is_declared_down {
+            world.crash(1)
+        } else {
+            world.cut(0, 1)
+        };
         world.write(0, vec![set("k", "v")]);
         world.run(70 * S);
         let seen = world.events.len();

@@ -12,7 +12,7 @@ use libfuzzer_sys::fuzz_target;
 fuzz_target!(|bytes: &[u8]| {
     let Some((which, bytes)) = bytes.split_first() else { return };
     let row = [&crc32fast::hash(bytes).to_le_bytes(), bytes].concat();
-    match which % 6 {
+    match which % 7 {
         0 => assert_round_trip(&row, fuzzing::log_row),
         1 => assert_round_trip(&row, fuzzing::members_file),
         2 => assert_round_trip(&row, fuzzing::invite_row),
@@ -23,6 +23,7 @@ fuzz_target!(|bytes: &[u8]| {
             assert_eq!(fuzzing::record_row(&[7; 32], &row), None, "a row is valid only under its id");
         }
         4 => assert_round_trip(&row, fuzzing::cell_row),
+        6 => assert_round_trip(&row, fuzzing::past_row),
         _ => {
             if let Some(credentials) = text(bytes).and_then(|text| fuzzing::credentials(text).ok()) {
                 let written = fuzzing::credentials_text(&credentials);

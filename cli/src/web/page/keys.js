@@ -1,7 +1,7 @@
 // The screen Keys: what each key holds, concurrent values side by side, and how the last write travelled.
 import { h, isolated, time } from "./draw.js";
 import { observerSwitch } from "./lab.js";
-import { brief, clock, count, duration, thousands, value } from "./text.js";
+import { brief, clock, count, day, duration, thousands, value } from "./text.js";
 import { command, screenHead } from "./view.js";
 
 /** Without a change the keys are read this often, because leases expire. */
@@ -65,7 +65,7 @@ function heading(page, cell, cells, total) {
     if (cell.kind === "register" && !hasSiblings(cell)) {
       const text = value(cell);
       if (text.length > SHORT) return [key(cell.key), ` holds ${count(text.length, "character")}.`];
-      return [key(cell.key), " is ", isolated(text)];
+      return [key(cell.key), " is ", text === "" ? "empty." : isolated(text)];
     }
     const verb = ["counter", "flag"].includes(cell.kind) ? "is" : "has";
     return [key(cell.key), ` ${verb} ${summary(cell)}.`];
@@ -204,6 +204,36 @@ function traceTable(known) {
   ];
 }
 
+/** The values that the key had before, which are read again after each change. */
+function earlier(page, key, version) {
+  const path = `/v1/past/${encodeURIComponent(key)}`;
+  const isDue = page.replies.past?.path !== path || page.pastVersion !== version;
+  if (isDue && !page.failure && !page.isCalling("past")) {
+    page.pastVersion = version;
+    page.call("past", path);
+  }
+  const writes = page.reply("past", path)?.writes.filter((write) => !write.current) ?? [];
+  if (!writes.length) return null;
+  const row = (write) =>
+    h(
+      "tr",
+      h("td.num", write.back ?? ""),
+      h("td.by", `${write.origin ?? "another member"}, ${day(write.at_unix_ms)}`),
+      h(
+        "td",
+        write.back == null ? h("span.muted", "deleted") : h("code", isolated(brief(value(write), 200) || '""')),
+        write.concurrent && h("span.muted", " · was in conflict"),
+      ),
+    );
+  const argument = shell(key);
+  return h(
+    "section.block",
+    h("h2", "Earlier values"),
+    h("table.past", h("tbody", writes.map(row))),
+    argument && h("p.muted.note", "To print one: ", h("code", isolated(command(page, `get ${argument} --back 1`)))),
+  );
+}
+
 function picker(page, cells, cell, isPartial) {
   const item = (each) =>
     h(
@@ -274,7 +304,9 @@ export const keys = {
               h("h2", "How the last write travelled", known && h("span.aside", `asked at ${clock(known.at)}`)),
               traceTable(known),
             ),
+            earlier(page, cell.key, cell.version),
           ),
+        !cell && isChosen && h("article", earlier(page, page.argument, null)),
       ),
     ];
   },

@@ -33,12 +33,16 @@ export function size(bytes) {
 const formatter = (options) => new Intl.DateTimeFormat("en-GB", options);
 const SECONDS = formatter({ timeStyle: "medium" });
 const MINUTES = formatter({ timeStyle: "short" });
+const DAYS = formatter({ dateStyle: "medium", timeStyle: "medium" });
 
 /** A Unix time in the browser's zone: `02:44:11`. */
 export const clock = (ms) => SECONDS.format(ms);
 
 /** Like `clock`, without seconds. */
 export const minute = (ms) => MINUTES.format(ms);
+
+/** Like `clock`, with the date. */
+export const day = (ms) => DAYS.format(ms);
 
 /** A Unix time as the daemon's log prints it: `2026-12-18 02:44:11 UTC`. */
 export const utc = (ms) => `${new Date(ms).toISOString().slice(0, 19).replace("T", " ")} UTC`;

@@ -34,7 +34,11 @@ impl HiddenCells {
             return Some(Vec::new());
         }
         let visible = self.on_visibility_changed(&change.key, &[], replica).into_iter();
-        Some(visible.map(|one| Change { key: one.key, what: one.what, ..*change }).collect())
+        Some(
+            visible
+                .map(|one| Change { dot: change.dot, hlc: change.hlc, local: change.local, ..one })
+                .collect(),
+        )
     }
 
     /// The changes when values of a cell are hidden by an expired lease, or shown again.
@@ -57,7 +61,14 @@ impl HiddenCells {
         }
         effects
             .into_iter()
-            .map(|what| Change { key: key.clone(), dot: None, hlc: None, what, local: false })
+            .map(|what| Change {
+                key: key.clone(),
+                dot: None,
+                hlc: None,
+                what,
+                replaced: Vec::new(),
+                local: false,
+            })
             .collect()
     }
 }

@@ -24,11 +24,12 @@ const OLD_RECORDS: &str = "records-before-join";
 /// The files that move to an archive when a member leaves, by the beginning of their names.
 /// The root key is among them: it may be the only copy, so it is not erased.
 /// The store is first, so that a check of a half-moved directory finds no index without its blobs.
-const ARCHIVED: [&str; 12] = [
+const ARCHIVED: [&str; 13] = [
     "store.redb",
     "records",
     "store",
     "history",
+    "past",
     "ages",
     "scrub",
     "services.json",
@@ -71,6 +72,9 @@ impl DataDir {
             if self.store_path().exists() {
                 self.rename_store(&self.store_path(), &self.unused_path(OLD_STORE))?;
             }
+        }
+        if self.past_path().exists() {
+            self.rename(&self.past_path(), &self.path().join(crate::store::past::OLD_PAST))?;
         }
         if !is_same_key {
             self.change_key(key)?;

@@ -188,7 +188,12 @@ impl Interceptor for ConvergesWithoutOfflineMembers {
         let Output::Event(Event::Gossip(Gossip::Partial { digest, members, .. })) = output else {
             return vec![output];
         };
-        vec![Output::Event(Event::Gossip(Gossip::Converged { digest, members, after: Default::default(), took: Default::default() }))]
+        vec![Output::Event(Event::Gossip(Gossip::Converged {
+            digest,
+            members,
+            after: Default::default(),
+            took: Default::default(),
+        }))]
     }
 }
 

@@ -1,0 +1,96 @@
+//! Lists and erases the earlier values of a key.
+
+use super::key::parse_field;
+use super::loss;
+use crate::engine::State;
+use crate::events::Reporter;
+use crate::events::names::key_as_arguments;
+use chinwag_api::{AppliedOp, Failure, Kind, Past, PastCleared, PastWrite};
+use chinwag_base::Key;
+use chinwag_crdt::{KeyContent, Sibling};
+use chinwag_node::Node;
+use chinwag_os::clock;
+
+/// The fields that the error for a map suggests.
+const SUGGESTED_FIELDS_MAX: usize = 5;
+
+/// Lists the current and the earlier values of a key or field.
+///
+/// # Errors
+/// `no_such_key` or `wrong_kind` if it has neither.
+pub(crate) async fn list(state: &State, key: &str, field: &[String]) -> Result<Past, Failure> {
+    let engine = state.member_engine().await?;
+    let key = parse_field(key, field)?;
+    let past = engine.past().clone();
+    // The driver records the earlier values, so in its task a value is either current or earlier.
+    let list = move |node: &Node, reporter: &Reporter, _| {
+        let replica = node.gossip().replica();
+        loss::check_key(replica, &key)?;
+        let content = replica.get(&key);
+        let current = content.as_ref().map_or(&[][..], siblings);
+        let describe = |sibling: &Sibling| PastWrite {
+            back: None,
+            what: AppliedOp::Set { value: (&sibling.value).into() },
+            origin: Some(reporter.name(&sibling.dot.replica.node)),
+            at_unix_ms: sibling.hlc.millis(),
+            current: true,
+            concurrent: current.len() > 1,
+        };
+        let mut writes: Vec<PastWrite> = current.iter().map(describe).collect();
+        writes.extend(past.writes(&key, clock::wall(), |id| reporter.name(id)));
+        if writes.is_empty() {
+            return Err(no_values_failure(
+                &key,
+                content.as_ref(),
+                &past.fields(&key, SUGGESTED_FIELDS_MAX),
+                past.is_recording(),
+            ));
+        }
+        let values = writes.iter_mut().filter(|write| write.what.value().is_some());
+        for (write, back) in values.zip(u32::from(current.is_empty())..) {
+            write.back = Some(back);
+        }
+        let field = key.fields().map(str::to_owned).collect();
+        Ok(Past { key: key.root_str().to_owned(), field, writes, recording: past.is_recording() })
+    };
+    engine.query(list).await?
+}
+
+/// The values of a register, the winner first. Empty for other types.
+fn siblings(content: &KeyContent) -> &[Sibling] {
+    match content {
+        KeyContent::Register { siblings, .. } => siblings,
+        KeyContent::Conflict(contents) => {
+            contents.iter().map(siblings).find(|all| !all.is_empty()).unwrap_or(&[])
+        }
+        _ => &[],
+    }
+}
+
+fn no_values_failure(key: &Key, content: Option<&KeyContent>, fields: &[Key], is_recording: bool) -> Failure {
+    let failure = match content.and_then(KeyContent::kind) {
+        Some(kind) => Failure::new(Kind::WrongKind, format!("{key} is a {}", kind.as_str()))
+            .because("only values have a past, also those in the fields of a map"),
+        None => Failure::new(Kind::NoSuchKey, format!("no such key: {key}")).because(
+            match (is_recording, fields) {
+                (false, _) => "this member keeps no earlier values, because its setting `past` is off",
+                (true, []) => "this member has no earlier value of it either; another member may have one",
+                (true, _) => "its fields have earlier values",
+            },
+        ),
+    };
+    let hint = |failure: Failure, field| failure.hint(format!("chinwag history {}", key_as_arguments(field)));
+    fields.iter().fold(failure, hint)
+}
+
+/// Durably erases the earlier values of a key and of its fields on this member, which may be a former one.
+pub(crate) async fn clear(state: &State, key: &str, field: &[String]) -> Result<PastCleared, Failure> {
+    let past = state.engine().await?.past().clone();
+    let key = parse_field(key, field)?;
+    let cleared = tokio::task::spawn_blocking(move || past.clear(&key)).await;
+    match cleared.map_err(|panic| Failure::new(Kind::Internal, panic.to_string()))? {
+        Ok(values) => Ok(PastCleared { values }),
+        Err(error) => Err(Failure::new(Kind::Storage, "the earlier values may still be on the disk")
+            .because(format!("{}: {error}", state.data_dir().past_path().display()))),
+    }
+}

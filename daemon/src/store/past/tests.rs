@@ -1,0 +1,147 @@
+use super::*;
+use chinwag_base::limits::{PAST_TTL_MS, PAST_VALUES_MAX, VALUE_BYTES_MAX};
+use chinwag_base::{ReplicaId, Value, hex};
+use chinwag_crdt::{ChangeKind, Dot, Hlc, Sibling};
+use tempfile::TempDir;
+
+const NOON: WallTime = WallTime::from_unix_ms(1_800_000_000_000);
+
+fn open(dir: &TempDir) -> Past {
+    Past::open(dir.path().join("past"), true)
+}
+
+fn file(dir: &TempDir) -> Vec<u8> {
+    fs::read(dir.path().join("past")).unwrap_or_default()
+}
+
+/// Records that `new` has replaced `old`, or that `old` was deleted, `ms` after noon.
+fn replace(past: &Past, ms: u64, key: &str, old: &str, new: Option<&str>) {
+    let value = |text: &str| Value::new(text.as_bytes()).unwrap();
+    let was = vec![value(old)];
+    let what = match new {
+        Some(new) => ChangeKind::Set { value: value(new), was, concurrent: false, shown: true },
+        None => ChangeKind::Deleted { kind: chinwag_crdt::Kind::Register, was, survives: false },
+    };
+    let replaced = vec![Sibling { value: value(old), hlc: Hlc::ZERO, dot: Dot::new(ReplicaId::ZERO, 1) }];
+    let change = Change { key: key.parse().unwrap(), dot: None, hlc: None, what, replaced, local: false };
+    past.record(NOON.plus_ms(ms), &change);
+}
+
+fn writes(past: &Past, ms: u64, key: &str) -> Vec<String> {
+    let writes = past.writes(&key.parse().unwrap(), NOON.plus_ms(ms), NodeId::short);
+    let text =
+        |write: &PastWrite| write.what.value().map_or("del", |value| value.as_text().unwrap()).to_owned();
+    writes.iter().map(text).collect()
+}
+
+#[test]
+fn a_key_keeps_its_last_values_and_deletions_but_no_repetitions() {
+    let dir = tempfile::tempdir().unwrap();
+    let past = open(&dir);
+    for n in 0..30 {
+        replace(&past, n, "k", &n.to_string(), Some("next"));
+        replace(&past, n, "k", "same", Some("same"));
+        replace(&past, n, "_files/f", "reserved", None);
+    }
+    replace(&past, 30, "k", "last", None);
+    let listed = writes(&past, 30, "k");
+    assert_eq!(listed[..4], ["del", "last", "29", "28"]);
+    assert_eq!(listed.len(), 1 + PAST_VALUES_MAX);
+    assert_eq!(writes(&past, 30, "_files/f"), [""; 0]);
+    past.close();
+    assert_eq!(writes(&open(&dir), 30, "k"), listed);
+}
+
+#[test]
+fn busy_keys_and_bulk_writes_displace_only_their_own_values() {
+    let dir = tempfile::tempdir().unwrap();
+    let past = open(&dir);
+    replace(&past, 0, "notes", "first", Some("second"));
+    replace(&past, 1, "notes", "second", Some(""));
+    let large = "v".repeat(VALUE_BYTES_MAX);
+    // Each has a second of its own.
+    for n in 1..600 {
+        replace(&past, n * 1_000, &format!("busy/{}", n % 20), &large, Some("next"));
+        past.save();
+    }
+    for n in 0..40_000 {
+        replace(&past, 700_000 + n / 10, &format!("bulk/{n}"), &large[..500], Some("next"));
+    }
+    replace(&past, 705_000, "later", "typo", None);
+    past.save();
+    for past in [past, open(&dir)] {
+        assert_eq!(writes(&past, 0, "notes"), ["second", "first"]);
+        assert_eq!(writes(&past, 0, "later"), ["del", "typo"]);
+        assert!(lock(&past.0.memory).values.all().map(PastValue::bytes).sum::<usize>() <= PAST_BYTES_MAX);
+    }
+    assert!(file(&dir).len() <= FILE_BYTES_MAX);
+}
+
+#[test]
+fn an_old_value_is_hidden_at_once_and_erased_later() {
+    let dir = tempfile::tempdir().unwrap();
+    let past = open(&dir);
+    replace(&past, 0, "k", "old", Some("young"));
+    replace(&past, 1_000, "k", "young", Some("new"));
+    past.save();
+    assert_eq!(writes(&past, PAST_TTL_MS + 1, "k"), ["young"]);
+    assert_eq!(writes(&past, 0, "k"), ["young", "old"], "the clock was wrong");
+    past.expire(NOON.plus_ms(PAST_TTL_MS + 1));
+    assert_eq!(writes(&open(&dir), 0, "k"), ["young"]);
+    past.expire(NOON.plus_ms(2 * PAST_TTL_MS));
+    assert_eq!(file(&dir), b"");
+}
+
+#[test]
+fn a_cleared_value_leaves_the_file_and_the_setting_removes_it() {
+    let dir = tempfile::tempdir().unwrap();
+    let past = open(&dir);
+    replace(&past, 0, "pin", "secret", None);
+    replace(&past, 0, "pins", "other", None);
+    past.save();
+    replace(&past, 0, "pin", "secret and unsaved", None);
+    assert_eq!(past.clear(&"pin".parse().unwrap()).unwrap(), 2);
+    past.close();
+    assert!(!String::from_utf8_lossy(&file(&dir)).contains("secret"));
+    assert_eq!(writes(&open(&dir), 0, "pins"), ["del", "other"]);
+
+    let past = Past::open(dir.path().join("past"), false);
+    replace(&past, 0, "pin", "secret", None);
+    past.close();
+    assert_eq!(dir.path().read_dir().unwrap().count(), 0);
+}
+
+#[test]
+fn a_damaged_file_loses_only_later_values_and_is_written_anew() {
+    let dir = tempfile::tempdir().unwrap();
+    let past = open(&dir);
+    for old in ["a", "b", "c"] {
+        replace(&past, 0, "k", old, Some("next"));
+    }
+    past.close();
+    let intact = file(&dir);
+    for at in 0..intact.len() {
+        let mut flipped = intact.clone();
+        flipped[at] ^= 4;
+        for damaged in [&intact[..at], &flipped] {
+            fs::write(dir.path().join("past"), damaged).unwrap();
+            let past = open(&dir);
+            replace(&past, 0, "k", "new", Some("next"));
+            past.close();
+            let listed = writes(&open(&dir), 0, "k").concat();
+            assert!(["new", "newa", "newba"].contains(&listed.as_str()), "{listed} at {at}");
+        }
+    }
+}
+
+/// The file of release 0.2.0. Don't change it.
+#[test]
+fn the_released_file_is_read_and_written_alike() {
+    let dir = tempfile::tempdir().unwrap();
+    let past = open(&dir);
+    replace(&past, 0, "k", "old", None);
+    past.close();
+    let released = "6368696e776167207061737420310acf8d91f8016b036f6c64000000000000000000000000000000\
+        000000000000000000000000000000000000fd00505c18a3010000000100fd00505c18a301000000";
+    assert_eq!(hex::encode(&file(&dir)), released);
+}
