@@ -53,6 +53,7 @@ const REPLIES: &str = r#"{"schema":"chinwag.index/1","endpoints":[{"method":"GET
 {"schema":"chinwag.change/1","at_unix_ms":9,"key":"k","what":"srem","value":"x","origin":"gamma","age_ms":63,"was":[],"concurrent":false}
 {"schema":"chinwag.reset/1","message":"too slow"}
 {"schema":"chinwag.event/1","at_unix_ms":9,"level":"info","event":"member.suspect","fields":{"phi":1.5}}
+{"schema":"chinwag.log/1","events":[{"at_unix_ms":9,"level":"info","event":"daemon.stopped","fields":{}}],"cursor":"9.0","more":false,"gap":true,"ahead_ms":-3}
 {"schema":"chinwag.init/1","overlay":{"name":"home","id":"0123456789abcdef0123456789abcdef"},"name":"ada","id":"12D3KooWAHoEkEqnKzM5PXFygh2movVBCSX3k8tDsT2cneU68Gyt","root":"cwroot-7QX4"}
 {"schema":"chinwag.invite/1","token":"cw2home-X","overlay":{"name":"home","id":"0123456789abcdef0123456789abcdef"},"uses":1,"role":"member","expires_unix_ms":600000,"expires_in_s":600,"addresses":[]}
 {"schema":"chinwag.join/1","overlay":{"name":"home","id":"0123456789abcdef0123456789abcdef"},"inviter":{"name":"ada","address":"/ip4/192.168.1.20/tcp/7171"},"after_ms":400,"members":2,"keys":14}

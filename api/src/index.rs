@@ -49,6 +49,7 @@ const ENDPOINTS: &[(&str, &str, &str, &str)] = &[
     ("DELETE", paths::PAST, "/KEY/FIELD", "erases the earlier values of a field on this daemon"),
     ("GET", paths::WATCH, "", "changes as they become visible: server-sent events"),
     ("GET", paths::EVENTS, "", "the daemon's events: server-sent events"),
+    ("GET", paths::LOGS, "/NAME", "the events that a member shares, in pages"),
     ("GET", paths::CONVERGENCE, "", "waits until the members are in sync"),
     ("GET", paths::DIFF, "/NAME", "the writes that a member or this daemon is missing"),
     ("GET", paths::FILES, "", "the files"),

@@ -32,6 +32,7 @@
 //! | `POST /v1/import?` [`ImportQuery`], an export as its body | [`Imported`] |
 //! | `GET /v1/watch?pattern=&current&position=` | server-sent [`WatchItem`] |
 //! | `GET /v1/events?level=&since_unix_ms=` | server-sent [`NodeEvent`] |
+//! | `GET /v1/logs/NAME?` [`LogQuery`], with a member's name, id, or a unique prefix | [`LogPage`] |
 //! | `GET /v1/services` | [`Catalog`] |
 //! | `PUT /v1/services/ID` [`Registration`] | [`Instance`] |
 //! | `DELETE /v1/services/ID` | [`Deregistered`] |
@@ -98,6 +99,7 @@ mod kad;
 pub mod lab;
 pub mod leave;
 pub mod lines;
+pub mod log;
 pub mod loss;
 pub mod member;
 pub mod overlay;
@@ -152,6 +154,7 @@ pub use index::{Endpoint, Index};
 pub use kad::{DhtBucket, DhtBucketMember, DhtBuckets, DhtLookup, DhtLookupStep, LookupCause};
 pub use lab::LabCut;
 pub use leave::{LeaveReply, LeaveRequest, PendingHandoff};
+pub use log::{LogPage, LogQuery};
 pub use loss::{AcceptLossQuery, LossAccepted};
 pub use member::{FormerMember, Member, MemberState, Members, MembersQuery, RemovalReason, Via};
 pub use overlay::{

@@ -38,6 +38,8 @@ pub const IMPORT: &str = "/v1/import";
 pub const WATCH: &str = "/v1/watch";
 /// `GET`: server-sent [`NodeEvent`](crate::NodeEvent).
 pub const EVENTS: &str = "/v1/events";
+/// `GET`, followed by a slash and the escaped name or id of a member: [`LogPage`](crate::LogPage).
+pub const LOGS: &str = "/v1/logs";
 /// `GET`: [`Catalog`](crate::Catalog). Followed by a slash and the escaped id: [`Instance`](crate::Instance)
 /// for `PUT`, and [`Deregistered`](crate::Deregistered) for `DELETE`.
 pub const SERVICES: &str = "/v1/services";

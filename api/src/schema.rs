@@ -110,6 +110,7 @@ schemas! {
     crate::Change => "chinwag.change/1",
     crate::Reset => "chinwag.reset/1",
     crate::NodeEvent => "chinwag.event/1",
+    crate::LogPage => "chinwag.log/1",
     crate::Catalog => "chinwag.services/1",
     crate::CatalogMember => "chinwag.ip/1",
     crate::Instance => "chinwag.service/1",

@@ -360,6 +360,13 @@ pub const BACKLOG_BYTES_MAX: usize = 2 * 1024 * 1024;
 /// Bytes of past `debug` events that a daemon keeps, in memory only: about 1,000, enough to look at an
 /// incident right after it.
 pub const BACKLOG_DEBUG_BYTES_MAX: usize = 256 * 1024;
+/// Bytes of events in one page of a log that another member reads: about 200 events, which a slow link
+/// carries in a tenth of a second.
+pub const LOG_PAGE_BYTES_MAX: usize = 32 * 1024;
+/// Time between two such pages, for all peers together. The driver needs about a millisecond for one.
+pub const LOG_PAGE_SPACING_MS: u64 = 20;
+/// Queries for pages that wait for one peer: one for each of its clients. Further ones are dropped.
+pub const LOG_QUERIES_PER_PEER_MAX: usize = 8;
 /// Earlier values that a daemon keeps of one key, for `chinwag history`: the edits of a few days.
 pub const PAST_VALUES_MAX: usize = 10;
 /// How long an earlier value is kept after it was replaced or deleted: longer than a holiday.

@@ -4,7 +4,8 @@ use serde::{Deserialize, Serialize};
 
 /// The protocol version of release 0.1.0.
 pub const PROTOCOL_0_1: u16 = 8;
-/// The protocol version of release 0.2.0. It sends pins without their chunks, and reads the second manifest.
+/// The protocol version of release 0.2.0. It sends pins without their chunks, reads the second manifest, and
+/// shares its log.
 pub const PROTOCOL_0_2: u16 = 9;
 /// The newest protocol version that this build supports.
 pub const PROTOCOL_VERSION: u16 = PROTOCOL_0_2;

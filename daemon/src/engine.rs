@@ -125,6 +125,8 @@ impl Engine {
         let credentials = data_dir.credentials()?;
         let grant = recovery::own_grant(credentials.as_ref(), &keypair)?;
 
+        events.set_membership(credentials.as_ref().map(|credentials| (credentials.overlay(), keypair.id())));
+
         // Opening a store creates its missing files, so they are listed first.
         let missing = crate::store::missing::lost_files_at_start(data_dir, credentials.is_some());
         // A link that leads nowhere may be to a disk that isn't mounted, and fails below.
@@ -236,6 +238,7 @@ impl Engine {
             reporter,
             recorder: Recorder::new(state.history().clone(), clock::now()),
             past: past.clone(),
+            events: events.clone(),
             gauges: gauges.clone(),
             services: state.services().clone(),
             progress: driver_progress.clone(),
@@ -363,7 +366,7 @@ impl Engine {
         self.network.as_ref()
     }
 
-    /// The other members' wall clocks, as measured when they connected.
+    /// The other members' wall clocks, as last measured.
     pub(crate) fn clocks(&self) -> &PeerClocks {
         &self.clocks
     }

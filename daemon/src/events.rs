@@ -3,7 +3,7 @@
 //! ```text
 //! Node ──► Reporter ── LogEvent ──► EventSink ──► counts for /metrics
 //!             │           ▲            ├────────► log: standard error
-//!             │  tasks, net, http      ├────────► backlog: `chinwag logs`
+//!             │  tasks, net, http      ├────────► backlog: `chinwag logs`, other members
 //!             │                        ▼
 //!             └─────── Change ──────► EventBus ─► GET /v1/events, GET /v1/watch, --on-member
 //! ```
@@ -18,6 +18,7 @@ pub mod log;
 mod log_event;
 pub(crate) mod names;
 pub(crate) mod reporter;
+pub(crate) mod shared;
 mod sink;
 
 pub(crate) use log_event::LogEvent;

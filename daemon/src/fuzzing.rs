@@ -73,6 +73,14 @@ pub fn record_row(id: &[u8], row: &[u8]) -> Option<Vec<u8>> {
     crate::store::dht::read_row(id, row).ok().map(|entry| entry.to_row())
 }
 
+/// The lines that `chinwag logs --all` prints for the events in a member's page.
+pub fn log_page(events: &str, ahead_ms: i64) -> Vec<String> {
+    use crate::events::log::{Style, line};
+    let page = chinwag_node::logs::Page { events: events.to_owned(), ..Default::default() };
+    let page = crate::ops::logs::shift(page, ahead_ms, chinwag_base::WallTime::from_unix_ms(1 << 40));
+    page.events.iter().map(|event| line(event, Style::default())).collect()
+}
+
 /// Parses `overlay.toml`.
 pub fn credentials(text: &str) -> Result<Credentials, String> {
     Credentials::parse(text)

@@ -30,6 +30,7 @@ pub(crate) mod join;
 pub(crate) mod key;
 pub(crate) mod lab;
 pub(crate) mod leave;
+pub(crate) mod logs;
 pub(crate) mod loss;
 mod member_name;
 pub(crate) mod members;

@@ -2,6 +2,7 @@
 
 use crate::event::Event;
 use crate::leave::{LeaveError, Left};
+use crate::logs::{LogError, Page, Start};
 use chinwag_base::{Address, Grant, Lane, Moment, NodeId, RequestId, WallTime};
 use chinwag_crdt::{Checkpoint, Dot, Replaced, Row, Verifier};
 use chinwag_gossip::BatchId;
@@ -105,6 +106,11 @@ pub enum Input {
         /// with `None` the handoff lasts as long as it makes progress.
         until: Option<Moment>,
     },
+    /// A client asks another member for a page of its log. Answered by [`Reply::Log`], but without a timeout:
+    /// the client cancels the request.
+    QueryLog { request: RequestId, member: NodeId, start: Start },
+    /// The answer to [`Output::ReadLog`].
+    LogRead { peer: NodeId, number: u64, page: Page },
     /// Cancels the request of a client that disconnected, in whichever core has the request.
     Cancel { request: RequestId },
     /// An operator accepts that this node has lost keys or its list of members,
@@ -180,6 +186,8 @@ pub enum Output {
         load: chinwag_dht::LoadId,
         id: chinwag_dht::Id,
     },
+    /// Read a page of this member's log for a peer's query, then answer with [`Input::LogRead`].
+    ReadLog { peer: NodeId, number: u64, start: Start },
     /// Atomically replace the stored snapshot of members and access list, then answer the membership with
     /// `Stored`. An older snapshot that still waits for the disk may be skipped.
     Store { serial: u64, members: Arc<StoredMembers> },
@@ -200,6 +208,8 @@ pub enum Reply {
     Visible(Option<bool>),
     /// Whether this node has left.
     Left(Result<Left, LeaveError>),
+    /// A page of another member's log.
+    Log(Result<Page, LogError>),
     Membership(chinwag_membership::Reply),
     Gossip(chinwag_gossip::Reply),
     Dht(chinwag_dht::Reply),

@@ -2,7 +2,7 @@
 //!
 //! The queues do no I/O, so the daemon and the simulator share them.
 
-use crate::wire::DHT_SLOT;
+use crate::wire::{DHT_SLOT, LOG_SLOT};
 use chinwag_base::Lane;
 use chinwag_base::limits::{
     BULK_QUEUE_BYTES_MAX, BULK_QUEUE_FRAMES_MAX, GOSSIP_QUEUE_BYTES_MAX, GOSSIP_QUEUE_FRAMES_MAX,
@@ -15,8 +15,11 @@ pub struct LaneQueues {
     /// The newest frame of each slot, in the order in which the slots were first filled. At most 256 slots.
     probe: VecDeque<(u8, Vec<u8>)>,
     gossip: Queue,
-    /// The bulk frames of membership and gossip. They overtake `records`, so no write waits for a file.
+    /// The bulk frames of membership and gossip. They overtake the others, so no write waits for a file or
+    /// a log.
     bulk: Queue,
+    /// The pages of logs, and their queries. They overtake `records`, so that a transfer can be watched.
+    logs: Queue,
     /// The bulk frames of the DHT.
     records: Queue,
 }
@@ -65,7 +68,11 @@ impl LaneQueues {
                 }
             }
             Lane::Bulk => {
-                let queue = if slot == DHT_SLOT { &mut self.records } else { &mut self.bulk };
+                let queue = match slot {
+                    DHT_SLOT => &mut self.records,
+                    LOG_SLOT => &mut self.logs,
+                    _ => &mut self.bulk,
+                };
                 if queue.frames.len() >= BULK_QUEUE_FRAMES_MAX
                     || queue.bytes + frame.len() > BULK_QUEUE_BYTES_MAX
                 {
@@ -82,7 +89,9 @@ impl LaneQueues {
         match lane {
             Lane::Probe => self.probe.pop_front().map(|(_, frame)| frame),
             Lane::Gossip => self.gossip.pop(),
-            Lane::Bulk => self.bulk.pop().or_else(|| self.records.pop()),
+            Lane::Bulk => {
+                [&mut self.bulk, &mut self.logs, &mut self.records].into_iter().find_map(Queue::pop)
+            }
         }
     }
 
@@ -91,7 +100,9 @@ impl LaneQueues {
         match lane {
             Lane::Probe => self.probe.front().map(|(_, frame)| frame.len()),
             Lane::Gossip => self.gossip.frames.front().map(Vec::len),
-            Lane::Bulk => self.bulk.frames.front().or(self.records.frames.front()).map(Vec::len),
+            Lane::Bulk => [&self.bulk, &self.logs, &self.records]
+                .into_iter()
+                .find_map(|queue| queue.frames.front().map(Vec::len)),
         }
     }
 
@@ -149,10 +160,11 @@ mod tests {
     }
 
     #[test]
-    fn a_frame_of_gossip_overtakes_a_full_queue_of_chunks() {
+    fn a_frame_of_gossip_overtakes_a_log_and_both_a_full_queue_of_chunks() {
         let mut queues = LaneQueues::default();
         while queues.push(Lane::Bulk, DHT_SLOT, vec![1; 512 * 1024]).is_ok() {}
+        queues.push(Lane::Bulk, LOG_SLOT, vec![3]).unwrap();
         queues.push(Lane::Bulk, crate::wire::GOSSIP_SLOT, vec![2]).unwrap();
-        assert_eq!(queues.pop(Lane::Bulk), Some(vec![2]));
+        assert_eq!([(); 2].map(|()| queues.pop(Lane::Bulk)), [Some(vec![2]), Some(vec![3])]);
     }
 }

@@ -19,6 +19,7 @@ pub mod files;
 mod io;
 pub mod lanes;
 mod leave;
+pub mod logs;
 mod member_feed;
 mod node;
 mod pending_reads;

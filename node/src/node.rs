@@ -5,13 +5,14 @@ use crate::event::{Event, FrameError};
 use crate::files::PinReview;
 use crate::io::{Ages, Config, Identity, Input, Output, Recovered, Reply};
 use crate::leave::{Leave, LeaveError, Left, SoleCopies, Step};
+use crate::logs::{self, LogError, LogQueries};
 use crate::member_feed::{MemberFeed, pass_writers};
 use crate::pending_reads::PendingReads;
-use crate::wire::{self, DHT_SLOT, Frame};
+use crate::wire::{self, DHT_SLOT, Frame, LOG_SLOT};
 use chinwag_base::limits::BAD_FRAMES_MAX;
 use chinwag_base::{
-    Core, Grant, Lane, Moment, NodeId, OverlayId, PROTOCOL_VERSION, PROTOCOL_VERSION_MIN, ReplicaId,
-    RequestId, Role, WallTime,
+    Core, Grant, Lane, Moment, NodeId, OverlayId, PROTOCOL_0_2, PROTOCOL_VERSION, PROTOCOL_VERSION_MIN,
+    ReplicaId, RequestId, Role, WallTime,
 };
 use chinwag_crdt::{Signer, Verifier};
 use chinwag_dht::Dht;
@@ -28,6 +29,7 @@ pub struct Node {
     admitted: AdmittedPeers,
     protocol_min: u16,
     pending_reads: PendingReads,
+    log_queries: LogQueries,
     feed: MemberFeed,
     /// Since when a write may have waited for the online members.
     awaited_since: Option<Moment>,
@@ -82,6 +84,7 @@ impl Node {
             admitted: AdmittedPeers::default(),
             protocol_min: PROTOCOL_VERSION_MIN,
             pending_reads: PendingReads::default(),
+            log_queries: LogQueries::default(),
             feed: MemberFeed::new(),
             awaited_since: None,
             pins: PinReview::default(),
@@ -152,6 +155,7 @@ impl Core for Node {
                 self.gossip.handle(now, chinwag_gossip::Input::Tick);
                 self.dht.handle(now, chinwag_dht::Input::Tick);
                 self.outputs.extend(self.pending_reads.expire(now));
+                self.outputs.extend(self.log_queries.poll_read(now));
                 self.probe_awaited_members(now);
             }
             Input::Frame { from, lane, bytes } => {
@@ -181,6 +185,8 @@ impl Core for Node {
             Input::SendRefused { to, lane: Lane::Bulk, slot: DHT_SLOT } => {
                 self.dht.handle(now, chinwag_dht::Input::SendRefused { to });
             }
+            // The client's request times out.
+            Input::SendRefused { lane: Lane::Bulk, slot: LOG_SLOT, .. } => {}
             Input::SendRefused { to, lane, .. } => {
                 self.gossip.handle(now, chinwag_gossip::Input::SendRefused { to, lane });
             }
@@ -205,6 +211,10 @@ impl Core for Node {
                 let refusal = chinwag_gossip::Reply::Written(Err(chinwag_gossip::WriteError::Leaving));
                 self.outputs.push_back(Output::Reply { request, reply: Reply::Gossip(refusal) });
             }
+            Input::QueryLog { request, member, start } => self.on_log_request(now, request, member, start),
+            Input::LogRead { peer, number, page } => {
+                self.send([peer], Lane::Bulk, &Frame::Log(logs::Message::Page { number, page }));
+            }
             Input::Cancel { request } => {
                 // Once the data is handed over, a peer may store the leave, so it goes on without its client.
                 if self.leave.as_ref().is_some_and(|leave| leave.request() == request && !leave.is_sent()) {
@@ -212,6 +222,7 @@ impl Core for Node {
                 }
                 // The id doesn't show which part has the request. The others ignore it.
                 self.pending_reads.cancel(request);
+                self.log_queries.cancel(request);
                 self.gossip.handle(now, chinwag_gossip::Input::Cancel { request });
                 self.dht.handle(now, chinwag_dht::Input::Cancel { request });
             }
@@ -243,6 +254,7 @@ impl Core for Node {
             .chain([
                 self.leave.as_ref().and_then(Leave::deadline),
                 self.pending_reads.next_deadline(),
+                self.log_queries.next_deadline(),
                 self.awaited_since.map(|since| since + AWAITED_PROBE_DELAY),
             ])
             .flatten()
@@ -304,6 +316,31 @@ impl Node {
         for peer in self.gossip.awaited_members() {
             self.membership.handle(now, chinwag_membership::Input::Awaited { peer, since });
             self.awaited_since = Some(now);
+        }
+    }
+
+    fn on_log_request(&mut self, now: Moment, request: RequestId, member: NodeId, start: logs::Start) {
+        if !self.log_queries.add_request(request, member, start) {
+            return self.outputs.push_back(Output::Reply { request, reply: Reply::Log(Err(LogError::Busy)) });
+        }
+        // A partial mesh connects the member, and stays connected while the client polls.
+        self.membership.handle(now, chinwag_membership::Input::ConnectionNeeded { peer: member });
+        self.send_log_query(request, member, start);
+    }
+
+    /// Does nothing until the member is connected.
+    fn send_log_query(&mut self, request: RequestId, member: NodeId, start: logs::Start) {
+        match self.admitted.version(&member) {
+            Some(version) if version < PROTOCOL_0_2 => {
+                self.log_queries.cancel(request);
+                self.outputs.push_back(Output::Reply { request, reply: Reply::Log(Err(LogError::TooOld)) });
+            }
+            Some(_) => self.send(
+                [member],
+                Lane::Bulk,
+                &Frame::Log(logs::Message::Query { number: request.0, start }),
+            ),
+            None => {}
         }
     }
 
@@ -375,6 +412,9 @@ impl Node {
         }
         let protocol = self.admitted.version(&peer).unwrap_or(PROTOCOL_VERSION);
         self.dht.handle(now, chinwag_dht::Input::PeerUp { peer, role, protocol });
+        for (request, start) in self.log_queries.requests_to(peer) {
+            self.send_log_query(request, peer, start);
+        }
     }
 
     fn peer_down(&mut self, now: Moment, peer: NodeId) {
@@ -383,6 +423,7 @@ impl Node {
         }
         self.gossip.handle(now, chinwag_gossip::Input::PeerDown { peer });
         self.dht.handle(now, chinwag_dht::Input::PeerDown { peer });
+        self.log_queries.on_peer_down(peer);
     }
 
     /// Applies a change of the access list, or of the oldest protocol version, to the open connections.
@@ -419,7 +460,7 @@ impl Node {
                     self.dht.handle(now, chinwag_dht::Input::RoundTrip { peer: from, shortest });
                 }
             }
-            Ok(Frame::Gossip(_) | Frame::Dht(_)) if self.admitted.is_excluded(&from) => {}
+            Ok(Frame::Gossip(_) | Frame::Dht(_) | Frame::Log(_)) if self.admitted.is_excluded(&from) => {}
             Ok(Frame::Gossip(message)) => {
                 self.membership.handle(now, chinwag_membership::Input::FrameReceived { peer: from });
                 match self.waiting.as_mut().and_then(|waiting| waiting.get_mut(&from)) {
@@ -435,6 +476,10 @@ impl Node {
                     self.gossip.handle(now, chinwag_gossip::Input::BulkProgress { peer: from });
                 }
                 self.pass_to_dht(now, chinwag_dht::Input::Message { from, message });
+            }
+            Ok(Frame::Log(message)) => {
+                self.outputs.extend(self.log_queries.on_message(from, message));
+                self.outputs.extend(self.log_queries.poll_read(now));
             }
             Err(why) => {
                 self.outputs.push_back(Output::Event(Event::FrameRefused { from, lane, why }));

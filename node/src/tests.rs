@@ -25,6 +25,7 @@ use std::time::Duration;
 mod examples;
 mod files;
 mod leave;
+mod logs;
 mod misbehaviour;
 mod records;
 mod recovery;
@@ -58,6 +59,8 @@ struct World {
     are_disks_full: bool,
     /// Each blob that any node has stored.
     blobs: BTreeMap<chinwag_dht::Id, chinwag_dht::Blob>,
+    /// When any node has read a page of its log.
+    log_reads: Vec<Moment>,
 }
 
 impl World {
@@ -76,6 +79,7 @@ impl World {
             stored_members: BTreeMap::new(),
             are_disks_full: false,
             blobs: BTreeMap::new(),
+            log_reads: Vec::new(),
         }
     }
 
@@ -294,6 +298,10 @@ impl chinwag_world::World for World {
             }
             Output::LoadBlob { load, id: record } => {
                 self.input(id, Dht::Loaded { load, blob: Ok(self.blobs.get(&record).cloned()) });
+            }
+            Output::ReadLog { peer, number, .. } => {
+                self.log_reads.push(self.now());
+                self.input(id, Input::LogRead { peer, number, page: Default::default() });
             }
             Output::Dial { peer, .. } if self.hosts.up().iter().any(|host| self.hosts.id(*host) == peer) => {
                 self.dial(id, peer)

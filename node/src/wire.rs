@@ -21,6 +21,7 @@ pub enum Frame {
     /// A message of the replication protocol.
     Gossip(chinwag_gossip::Message),
     Dht(chinwag_dht::Message),
+    Log(crate::logs::Message),
 }
 
 /// The reason why a frame can't be decoded.
@@ -40,9 +41,12 @@ pub enum WireError {
 pub(crate) const GOSSIP_SLOT: u8 = 0;
 /// The send-queue slot number that marks a frame as sent by the DHT.
 pub(crate) const DHT_SLOT: u8 = 1;
+/// The send-queue slot number that marks a frame as a query for a log, or as its answer.
+pub(crate) const LOG_SLOT: u8 = u8::MAX;
 
-/// For each protocol version, oldest first, how many messages membership, gossip and the DHT have.
-pub const MESSAGE_COUNTS: &[(u16, [u8; 3])] = &[(PROTOCOL_0_1, [19, 24, 10]), (PROTOCOL_0_2, [19, 24, 15])];
+/// For each protocol version, oldest first, how many messages membership, gossip, the DHT and the log have.
+pub const MESSAGE_COUNTS: &[(u16, [u8; 4])] =
+    &[(PROTOCOL_0_1, [19, 24, 10, 0]), (PROTOCOL_0_2, [19, 24, 15, 2])];
 
 const VERSION: u8 = PROTOCOL_VERSION as u8;
 
@@ -114,6 +118,7 @@ impl Frame {
             Frame::Membership(message) => message.slot(),
             Frame::Gossip(_) => GOSSIP_SLOT,
             Frame::Dht(_) => DHT_SLOT,
+            Frame::Log(_) => LOG_SLOT,
         }
     }
 
@@ -128,7 +133,7 @@ impl Frame {
         match self {
             Frame::Gossip(message) => message.bundles().iter().all(|bundle| verifier.verify(bundle, overlay)),
             Frame::Dht(message) => message.record().is_none_or(|record| record.verify(verifier, overlay)),
-            Frame::Membership(_) => true,
+            Frame::Membership(_) | Frame::Log(_) => true,
         }
     }
 
@@ -140,7 +145,7 @@ impl Frame {
             }
             Frame::Membership(_) => lane != Lane::Probe,
             Frame::Gossip(message) => lane == message.lane(),
-            Frame::Dht(_) => lane == Lane::Bulk,
+            Frame::Dht(_) | Frame::Log(_) => lane == Lane::Bulk,
         }
     }
 }

@@ -55,6 +55,7 @@ mod linearizability;
 mod live_view;
 mod load;
 mod logs;
+mod merged_log;
 mod offline;
 mod offline_members;
 mod operations;

@@ -3,8 +3,8 @@
 use super::Client;
 use crate::{
     AcceptLossQuery, Check, CheckQuery, CompactQuery, Compacted, Diff, EvictRequest, Evicted, Failure,
-    GrantRequest, GrantRow, Grants, ImportQuery, Imported, LabCut, LossAccepted, Past, PastCleared, Settings,
-    SnapshotTaken, Trace, paths,
+    GrantRequest, GrantRow, Grants, ImportQuery, Imported, LabCut, LogPage, LogQuery, LossAccepted, Past,
+    PastCleared, Settings, SnapshotTaken, Trace, paths,
 };
 use chinwag_base::NodeId;
 use hyper::Method;
@@ -136,6 +136,16 @@ impl Client {
     /// `no_such_key` if the daemon remembers no write to the key, `busy`, or a transport error.
     pub async fn trace(&self, key: &str, field: &[String]) -> Result<Trace, Failure> {
         self.get(&paths::trace(key, field), self.timeout).await
+    }
+
+    /// Reads a page of the log of a member, given by name or id.
+    ///
+    /// # Errors
+    /// `no_such_member`, `inconclusive` if the member is offline or doesn't answer, `incompatible` if it is
+    /// too old, or a transport error.
+    pub async fn log(&self, member: &str, query: &LogQuery) -> Result<LogPage, Failure> {
+        let path = format!("{}/{}{}", paths::LOGS, paths::escape(member), paths::query(query));
+        self.get(&path, self.timeout_for(Some(chinwag_base::limits::WAIT_DEFAULT_MS))).await
     }
 
     /// Lists the current and the earlier values of a key or field.

@@ -1,13 +1,17 @@
+mod all;
+mod merge;
+
 use super::watch::{is_away, wait_for_restart};
 use crate::context::Context;
 use crate::duration::{self, to_ms};
 use crate::exit::Abort;
-use crate::render::output::Tone;
+use crate::render::output::{Output, Tone};
 use crate::render::time::now_unix_ms;
-use crate::{daemon, select, stopped};
+use crate::{complete, daemon, select, stopped};
+use all::MergedLog;
 use chinwag_api::client::EventItem;
 use chinwag_api::event::Level;
-use chinwag_api::{Client, EventsQuery, Exit, Failure, Kind, NodeEvent};
+use chinwag_api::{Client, EventsQuery, Exit, Failure, Kind, NodeEvent, Pattern};
 use chinwag_base::key::printable;
 use clap::builder::{PossibleValuesParser, TypedValueParser};
 use std::path::{Path, PathBuf};
@@ -16,22 +20,36 @@ use std::time::Duration;
 /// The number of past events that `--follow` shows first, unless `--since` is given.
 const FOLLOW_PAST_EVENTS: usize = 20;
 
-/// Show the daemon's log
+/// Show the daemon's log, or the logs of all members
 ///
 /// The daemon keeps its last 10,000 or so events at level info and above, across restarts, and its last 1,000
 /// at debug, regardless of its `log` setting. Debug events of single writes and requests, and all trace
 /// events, appear only with --follow.
 ///
 /// If no daemon is running, this shows the log that is saved in the data directory.
+///
+/// With --all, each member gives its events about members, keys, files and services, and their times are
+/// shifted to this machine's clock. A member that is offline or too old is named, and without --follow the
+/// exit code is then 1.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Examples:
   chinwag logs -f
-  chinwag logs --tail 5
+  chinwag logs --all -f
+  chinwag logs --member cleo --key 'cfg/*' --tail 5
   chinwag logs --since 1h --level warn")]
 pub(crate) struct LogsArgs {
     /// Show the last 20 events, then new ones as they happen, also after a restart of the daemon
     #[arg(long, short)]
     follow: bool,
+    /// Merge the logs of all members
+    #[arg(long, short, conflicts_with = "data")]
+    all: bool,
+    /// Merge the logs of only these members; may be repeated
+    #[arg(long, value_name = "NAME", value_delimiter = ',', conflicts_with = "data", add = complete::members())]
+    member: Vec<String>,
+    /// Show only events that name a matching key or file, such as note or 'cfg/*'
+    #[arg(long, value_name = "PATTERN", add = complete::keys())]
+    key: Option<Pattern>,
     /// Show only events newer than this, such as 10m or 1h
     #[arg(long, value_name = "TIME", value_parser = duration::parse)]
     since: Option<Duration>,
@@ -65,14 +83,26 @@ impl LogsArgs {
         }
     }
 
+    /// How many of the past events are shown; `None` for all.
+    fn tail(&self) -> Option<usize> {
+        self.tail.or((self.follow && self.since.is_none()).then_some(FOLLOW_PAST_EVENTS))
+    }
+
     /// How many of `past` events are too old to be shown.
     fn skipped(&self, past: usize) -> usize {
-        let default = (self.follow && self.since.is_none()).then_some(FOLLOW_PAST_EVENTS);
-        self.tail.or(default).map_or(0, |shown| past.saturating_sub(shown))
+        self.tail().map_or(0, |shown| past.saturating_sub(shown))
+    }
+
+    fn is_shown(&self, event: &NodeEvent) -> bool {
+        let names_key = |pattern: &Pattern| named_keys(event).any(|key| pattern.matches(key));
+        event.level >= self.level && self.key.as_ref().is_none_or(names_key)
     }
 
     async fn print(&self, context: &mut Context) -> Result<Exit, Abort> {
         let since = self.since.map_or(0, |since| now_unix_ms().saturating_sub(to_ms(since)));
+        if self.all || !self.member.is_empty() {
+            return MergedLog::open(self, context.client()?, since).await?.print(context).await;
+        }
         let running = match &self.data {
             Some(data) => select::find_at(data, &context.runtime)?,
             None => select::find(&context.selector(), &context.runtime)?,
@@ -119,7 +149,7 @@ impl LogsArgs {
         let mut events = client.events_with_query(query).await?;
         let mut past = Vec::new();
         while let EventItem::Event(event) = events.next().await? {
-            past.push(event);
+            past.extend(self.is_shown(&event).then_some(event));
         }
         let skipped = seen.as_ref().map_or(self.skipped(past.len()), |last| count_seen(&past, last.as_ref()));
         past[skipped..].iter().try_for_each(|event| print_event(context, event))?;
@@ -129,14 +159,14 @@ impl LogsArgs {
         }
         loop {
             match events.next().await? {
-                EventItem::Event(event) => print_event(context, last.insert(event))?,
+                EventItem::Event(event) if self.is_shown(&event) => print_event(context, last.insert(event))?,
                 EventItem::Reset(reset) => {
                     if !context.out.json(&reset)? {
                         let text = context.out.paint_message(Tone::Warning, &printable(&reset.message));
                         context.out.note(&text)?;
                     }
                 }
-                EventItem::Ready(_) => {}
+                EventItem::Event(_) | EventItem::Ready(_) => {}
             }
         }
     }
@@ -148,7 +178,7 @@ impl LogsArgs {
         let events = daemon::stored_events(data)
             .map_err(|error| not_running().because(format!("its log can't be read: {error}")).hint(&up))?;
         let wanted: Vec<&NodeEvent> =
-            events.iter().filter(|event| event.level >= self.level && event.at_unix_ms >= since).collect();
+            events.iter().filter(|event| self.is_shown(event) && event.at_unix_ms >= since).collect();
         wanted[self.skipped(wanted.len())..].iter().try_for_each(|event| print_event(context, event))?;
         if self.follow || self.level < Level::Info {
             return Err(not_running().because("only past events from info up are kept").hint(&up).into());
@@ -168,8 +198,25 @@ fn count_seen(past: &[NodeEvent], last: Option<&NodeEvent>) -> usize {
 fn print_event(context: &mut Context, event: &NodeEvent) -> Result<(), Abort> {
     let out = &mut context.out;
     if !out.json(event)? {
-        let style = daemon::Style { local_time: out.is_terminal(), color: out.has_color() };
-        out.line(&daemon::line(event, style))?;
+        out.line(&format_event(out, event))?;
     }
     Ok(())
+}
+
+fn format_event(out: &Output, event: &NodeEvent) -> String {
+    daemon::line(event, daemon::Style { local_time: out.is_terminal(), color: out.has_color() })
+}
+
+/// The keys, records and files that an event names. A summary of many has a list, which may be cut.
+fn named_keys(event: &NodeEvent) -> impl Iterator<Item = &str> {
+    let is_file = event.event.starts_with("file.");
+    let has_subject = is_file || event.fields.contains_key("key");
+    let names = [Some("key"), Some("keys"), is_file.then_some("name"), has_subject.then_some("more")];
+    let values = names.into_iter().flatten().filter_map(|name| Some((name, event.fields.get(name)?)));
+    values.flat_map(|(name, value)| match value.as_array() {
+        Some(list) => list.iter().filter_map(|item| item.as_str()).collect(),
+        // The keys of a loss are one text.
+        None if name == "keys" => value.as_str().unwrap_or_default().split_whitespace().collect(),
+        None => Vec::from_iter(value.as_str()),
+    })
 }

@@ -16,9 +16,9 @@ use super::authorizer::Authorizer;
 use super::gauges::Gauges;
 use super::services::Services;
 use super::{Command, StopMode, StopReason};
-use crate::events::Reporter;
 use crate::events::history::Recorder;
 use crate::events::reporter::has_left;
+use crate::events::{EventSink, Reporter};
 use crate::net::transport::NetEvent;
 use crate::store::members::MembersWriter;
 use crate::store::past::Past;
@@ -64,6 +64,7 @@ pub(super) struct DriverResources {
     pub(super) reporter: Reporter,
     pub(super) recorder: Recorder,
     pub(super) past: Past,
+    pub(super) events: EventSink,
     pub(super) gauges: Arc<Mutex<Gauges>>,
     pub(super) services: Arc<Services>,
     pub(super) progress: Progress,
@@ -82,6 +83,7 @@ pub(super) async fn run(parts: DriverResources) -> (StopReason, Option<Node>) {
         reporter: parts.reporter,
         recorder: parts.recorder,
         past: parts.past,
+        events: parts.events,
         gauges: parts.gauges,
         services: parts.services,
         clients: BTreeMap::new(),
@@ -104,6 +106,7 @@ struct Driver {
     reporter: Reporter,
     recorder: Recorder,
     past: Past,
+    events: EventSink,
     gauges: Arc<Mutex<Gauges>>,
     services: Arc<Services>,
     /// Clients that wait for a reply of the node.
@@ -502,6 +505,9 @@ impl Driver {
             }
             Output::PersistRecords { batch, changes } => self.disks.records().commit(batch, changes),
             Output::LoadBlob { load, id } => self.disks.records().load(load, id),
+            Output::ReadLog { peer, number, start } => {
+                return Some(Input::LogRead { peer, number, page: self.events.page(start) });
+            }
             Output::Reply { request, reply } => {
                 // Record a successful leave even if its client has disconnected,
                 // because the leave has taken effect.

@@ -3,12 +3,17 @@
 //! The log itself goes to standard error, which may be a terminal, a pipe or a service manager's journal. So
 //! the daemon keeps the latest events on its own, and those from `info` up also in a file with one JSON
 //! object a line. The file is never synced, and the daemon works without it.
+//!
+//! The file outlasts `leave`. So each event has the number of the membership in which it happened, and other
+//! members get only those of the current one.
 
 use crate::events::bus::EncodedEvent;
+use crate::events::shared;
 use chinwag_api::NodeEvent;
 use chinwag_api::event::Level;
 use chinwag_base::WallTime;
-use chinwag_base::limits::{BACKLOG_BYTES_MAX, BACKLOG_DEBUG_BYTES_MAX};
+use chinwag_base::limits::{BACKLOG_BYTES_MAX, BACKLOG_DEBUG_BYTES_MAX, LOG_PAGE_BYTES_MAX};
+use chinwag_node::logs::{Cursor, Page, Start};
 use chinwag_os::fs::private_options;
 use std::collections::VecDeque;
 use std::fs::{self, File};
@@ -17,6 +22,8 @@ use std::path::{Path, PathBuf};
 
 /// The size at which the file is rewritten from the events in memory.
 const FILE_BYTES_MAX: usize = 2 * BACKLOG_BYTES_MAX;
+/// The start of a line in the file whose event has a membership.
+const MEMBERSHIP_PREFIX: &str = "{\"membership\":";
 
 /// The latest events. Debug events have a separate budget, so that they don't displace events of higher
 /// levels.
@@ -26,6 +33,8 @@ pub(super) struct Backlog {
     debug: Queue,
     /// The serial number of the next event.
     next: u64,
+    /// The membership of the next event; `None` outside an overlay.
+    membership: Option<u32>,
 }
 
 #[derive(Debug, Default)]
@@ -37,7 +46,8 @@ struct Queue {
 #[derive(Debug, Clone)]
 pub(super) struct Entry {
     serial: u64,
-    at_unix_ms: u64,
+    cursor: Cursor,
+    membership: Option<u32>,
     level: Level,
     encoded: EncodedEvent,
 }
@@ -51,9 +61,13 @@ impl Backlog {
             Level::Info | Level::Warn | Level::Error => (&mut self.persistent, BACKLOG_BYTES_MAX),
         };
         queue.bytes += encoded.frame().len();
+        let at = WallTime::from_unix_ms(event.at_unix_ms);
+        let rank =
+            queue.events.back().filter(|last| last.cursor.at == at).map_or(0, |last| last.cursor.rank + 1);
         queue.events.push_back(Entry {
             serial: self.next,
-            at_unix_ms: event.at_unix_ms,
+            cursor: Cursor { at, rank },
+            membership: self.membership,
             level: event.level,
             encoded,
         });
@@ -69,9 +83,66 @@ impl Backlog {
     pub(super) fn since(&self, level: Level, since: WallTime) -> Vec<EncodedEvent> {
         let all = self.persistent.events.iter().chain(&self.debug.events);
         let mut found: Vec<&Entry> =
-            all.filter(|entry| entry.level >= level && entry.at_unix_ms >= since.unix_ms()).collect();
+            all.filter(|entry| entry.level >= level && entry.cursor.at >= since).collect();
         found.sort_by_key(|entry| entry.serial);
         found.into_iter().map(|entry| entry.encoded.clone()).collect()
+    }
+
+    pub(super) fn set_membership(&mut self, membership: Option<u32>) {
+        self.membership = membership;
+    }
+
+    /// A page of the events that other members may read.
+    pub(super) fn page(&self, start: Start, now: WallTime) -> Page {
+        let events = &self.persistent.events;
+        let (first, has_gap) = self.find(start, now);
+        let cursor = first.checked_sub(1).map(|last| events[last].cursor).unwrap_or_default();
+        let mut page = Page { cursor, has_gap, read_at: now, ..Page::default() };
+        for entry in events.range(first..) {
+            let event = self.is_shared(entry).then(|| shared::parse(entry.encoded.json())).flatten();
+            let line = event.and_then(|event| serde_json::to_string(&event).ok()).map(|json| json + "\n");
+            let line = line.unwrap_or_default();
+            if line.len() > LOG_PAGE_BYTES_MAX {
+                page.has_gap = true;
+            } else if page.events.len() + line.len() > LOG_PAGE_BYTES_MAX {
+                page.has_more = true;
+                break;
+            } else {
+                page.events += &line;
+            }
+            page.cursor = entry.cursor;
+        }
+        page
+    }
+
+    /// The index of the first event of a page, and whether events before it may be missing.
+    fn find(&self, start: Start, now: WallTime) -> (usize, bool) {
+        let events = &self.persistent.events;
+        let after_last = |is_it: &dyn Fn(Cursor) -> bool| {
+            events.iter().rposition(|entry| is_it(entry.cursor)).map(|last| last + 1)
+        };
+        match start {
+            Start::After(cursor) => match after_last(&|it| it == cursor) {
+                Some(first) => (first, false),
+                // The event was displaced, or lost in a crash. Only then do times decide, because the clock
+                // may have been set back.
+                None => (after_last(&|it| it.at <= cursor.at).unwrap_or(0), cursor != Cursor::default()),
+            },
+            Start::Past { age_ms_max, tail, tail_age_ms } => {
+                let age_ms = |it: Cursor| now.unix_ms().saturating_sub(it.at.unix_ms());
+                let young = events.iter().position(|entry| age_ms(entry.cursor) <= age_ms_max);
+                let tail_end = after_last(&|it| age_ms(it) >= tail_age_ms).unwrap_or(0);
+                let left_out =
+                    (0..tail_end).rev().filter(|at| self.is_shared(&events[*at])).nth(tail as usize);
+                (young.unwrap_or(events.len()).max(left_out.map_or(0, |last| last + 1)), false)
+            }
+        }
+    }
+
+    fn is_shared(&self, entry: &Entry) -> bool {
+        entry.membership.is_some()
+            && entry.membership == self.membership
+            && shared::is_shared(entry.encoded.subject())
     }
 
     /// The events that belong in the file (`info` and higher) whose serial number is at least `first`.
@@ -95,7 +166,11 @@ impl BacklogFile {
     pub(super) fn open(path: PathBuf) -> (Self, Backlog) {
         let text = read_bytes(&path).unwrap_or_default();
         let mut backlog = Backlog::default();
-        parse(&text).for_each(|event| backlog.push(&event, EncodedEvent::from_event(&event)));
+        for (event, membership) in parse(&text) {
+            backlog.set_membership(membership);
+            backlog.push(&event, EncodedEvent::from_event(&event));
+        }
+        backlog.set_membership(None);
         let bytes = text.ends_with(b"\n").then_some(text.len());
         (BacklogFile { path, next: backlog.next, bytes }, backlog)
     }
@@ -134,7 +209,11 @@ impl BacklogFile {
 }
 
 fn to_json_lines(events: &[Entry]) -> String {
-    events.iter().flat_map(|entry| [entry.encoded.json(), "\n"]).collect()
+    let line = |entry: &Entry| match entry.membership.zip(entry.encoded.json().strip_prefix('{')) {
+        Some((membership, fields)) => format!("{MEMBERSHIP_PREFIX}{membership},{fields}\n"),
+        None => format!("{}\n", entry.encoded.json()),
+    };
+    events.iter().map(line).collect()
 }
 
 fn read_bytes(path: &Path) -> io::Result<Vec<u8>> {
@@ -143,12 +222,17 @@ fn read_bytes(path: &Path) -> io::Result<Vec<u8>> {
     Ok(bytes)
 }
 
-/// Parses one event per line, and skips damaged lines.
-fn parse(text: &[u8]) -> impl Iterator<Item = NodeEvent> {
-    text.split(|byte| *byte == b'\n').filter_map(|line| serde_json::from_slice(line).ok())
+/// Parses one event per line, with its membership, and skips damaged lines.
+fn parse(text: &[u8]) -> impl Iterator<Item = (NodeEvent, Option<u32>)> {
+    text.split(|byte| *byte == b'\n').filter_map(|line| {
+        let line = str::from_utf8(line).ok()?;
+        let membership =
+            line.strip_prefix(MEMBERSHIP_PREFIX).and_then(|rest| rest.split_once(',')?.0.parse().ok());
+        Some((serde_json::from_str(line).ok()?, membership))
+    })
 }
 
 /// The events in a backlog's file, oldest first.
 pub(crate) fn read(path: &Path) -> io::Result<Vec<NodeEvent>> {
-    Ok(parse(&read_bytes(path)?).collect())
+    Ok(parse(&read_bytes(path)?).map(|(event, _)| event).collect())
 }

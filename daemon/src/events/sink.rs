@@ -5,7 +5,8 @@ use crate::events::backlog::{Backlog, BacklogFile};
 use crate::events::bus::{EncodedEvent, EventBus, Subscription};
 use chinwag_api::NodeEvent;
 use chinwag_api::event::Level;
-use chinwag_base::WallTime;
+use chinwag_base::{NodeId, OverlayId, WallTime, codec};
+use chinwag_node::logs::{Page, Start};
 use chinwag_os::{clock, lock};
 use serde_json::json;
 use std::collections::BTreeMap;
@@ -114,6 +115,17 @@ impl EventSink {
         let inner = lock(&self.inner);
         let past = since.map_or_else(Vec::new, |since| inner.backlog.since(level, since));
         (past, self.bus.events(level))
+    }
+
+    /// Sets the membership to which later events belong: the overlay, and this node's id in it.
+    pub(crate) fn set_membership(&self, membership: Option<(OverlayId, NodeId)>) {
+        let number = membership.map(|membership| crc32fast::hash(&codec::encode(&membership)));
+        lock(&self.inner).backlog.set_membership(number);
+    }
+
+    /// A page of the events of the current membership that other members may read.
+    pub(crate) fn page(&self, start: Start) -> Page {
+        lock(&self.inner).backlog.page(start, clock::wall())
     }
 
     /// Appends new events to the backlog's file. Blocks.
@@ -307,6 +319,105 @@ mod tests {
         start("second");
         start("third");
         assert_eq!(names(backlog::read(&path).unwrap()), ["first", "second", "third"]);
+    }
+
+    const WHOLE_LOG: Start = Start::Past { age_ms_max: u64::MAX, tail: u32::MAX, tail_age_ms: 0 };
+
+    fn open_member(dir: &tempfile::TempDir, overlay: u8) -> EventSink {
+        let sink = EventSink::open(EventBus::new(1), dir.path().join("events.jsonl"));
+        let id = |n| NodeId::from_bytes([n; 32]);
+        sink.set_membership(Some((OverlayId::of_root(&id(overlay)), id(9))));
+        sink
+    }
+
+    fn log_write(sink: &EventSink, at: WallTime, key: &str) {
+        sink.emit_at(at, LogEvent::new(Level::Info, "write.local").with("key", key));
+    }
+
+    fn keys(page: &Page) -> Vec<String> {
+        let events = page.events.lines().map(|line| serde_json::from_str::<NodeEvent>(line).unwrap());
+        events.map(|event| event.fields["key"].as_str().unwrap().to_owned()).collect()
+    }
+
+    #[test]
+    fn a_page_has_only_the_shared_events_and_fields_of_the_current_membership() {
+        let dir = tempfile::tempdir().unwrap();
+        let earlier = open_member(&dir, 1);
+        log_write(&earlier, EVENT_TIME, "secret");
+        earlier.save();
+        let sink = open_member(&dir, 2);
+        sink.emit(LogEvent::new(Level::Warn, "invite.ignored").with("key", "secret"));
+        sink.emit(LogEvent::new(Level::Debug, "sync.done").with("key", "secret"));
+        let private = ["file", "why", "output", "invited_by", "generation", "incarnation", "value"];
+        let event = LogEvent::new(Level::Info, "state.replaced").with("key", "shown");
+        sink.emit(private.into_iter().fold(event, |event, field| event.with(field, "secret")));
+        sink.save();
+        for sink in [sink, open_member(&dir, 2)] {
+            let page = sink.page(WHOLE_LOG);
+            assert!(keys(&page) == ["shown"] && !page.events.contains("secret"), "{page:?}");
+        }
+    }
+
+    #[test]
+    fn a_cursor_gives_each_event_once_across_pages_restarts_and_a_clock_that_is_set_back() {
+        let dir = tempfile::tempdir().unwrap();
+        let mut sink = open_member(&dir, 1);
+        let mut cursor = sink.page(WHOLE_LOG).cursor;
+        let mut written = Vec::new();
+        let mut read = Vec::new();
+        for round in 0..8 {
+            for n in 0..100 {
+                written.push(format!("{round}/{n:0>400}"));
+                log_write(&sink, EVENT_TIME.plus_ms(1_000 - round), written.last().unwrap());
+            }
+            let page = sink.page(Start::After(cursor));
+            assert!(page.has_more && !page.has_gap);
+            read.extend(keys(&page));
+            cursor = page.cursor;
+            sink.save();
+            sink = open_member(&dir, 1);
+        }
+        assert!(read.len() > 400 && read == written[..read.len()]);
+    }
+
+    #[test]
+    fn a_lost_cursor_is_a_gap_and_repeats_nothing() {
+        let dir = tempfile::tempdir().unwrap();
+        let sink = open_member(&dir, 1);
+        log_write(&sink, EVENT_TIME, "saved");
+        sink.save();
+        log_write(&sink, EVENT_TIME.plus_ms(1), "lost in a crash");
+        let cursor = sink.page(WHOLE_LOG).cursor;
+        let sink = open_member(&dir, 1);
+        log_write(&sink, EVENT_TIME.plus_ms(2), "new");
+        let page = sink.page(Start::After(cursor));
+        assert!(page.has_gap && keys(&page) == ["new"], "{page:?}");
+        assert!(!sink.page(Start::After(page.cursor)).has_gap);
+
+        log_write(&sink, EVENT_TIME.plus_ms(3), &"x".repeat(BACKLOG_BYTES_MAX));
+        log_write(&sink, EVENT_TIME.plus_ms(4), "last");
+        let page = sink.page(Start::After(page.cursor));
+        assert!(page.has_gap && keys(&page) == ["last"], "{page:?}");
+    }
+
+    #[test]
+    fn a_page_starts_by_age_and_by_tail() {
+        let dir = tempfile::tempdir().unwrap();
+        let sink = open_member(&dir, 1);
+        const HOUR_MS: u64 = 3_600_000;
+        for hours in [9, 7, 5, 3, 1] {
+            log_write(
+                &sink,
+                WallTime::from_unix_ms(clock::wall().unix_ms() - hours * HOUR_MS),
+                &hours.to_string(),
+            );
+            sink.emit_at(EVENT_TIME, LogEvent::new(Level::Debug, "detail"));
+        }
+        let past = |hours, tail, tail_hours| {
+            let start = Start::Past { age_ms_max: hours * HOUR_MS, tail, tail_age_ms: tail_hours * HOUR_MS };
+            keys(&sink.page(start)).concat()
+        };
+        assert_eq!([past(6, 9, 0), past(24, 2, 0), past(24, 1, 4), past(24, 0, 0)], ["531", "31", "531", ""]);
     }
 
     #[test]

@@ -66,6 +66,7 @@ fn daemon_routes() -> Router<Api> {
 
 fn member_routes() -> Router<Api> {
     let explain = format!("{}/{{*name}}", paths::EXPLAIN);
+    let logs = format!("{}/{{*name}}", paths::LOGS);
     let diff = format!("{}/{{*name}}", paths::DIFF);
     Router::new()
         .route(paths::INIT, post(async |d: Daemon, b: Body| json(overlay::init(&d, parse(&b)?).await)))
@@ -79,6 +80,10 @@ fn member_routes() -> Router<Api> {
         .route(paths::REACH, get(async |d: Daemon| json(reach::reach(&d).await)))
         .route(paths::HISTORY, get(async |d: Daemon, Query(q)| json(history::history(&d, q).await)))
         .route(paths::CONVERGENCE, get(async |d: Daemon, Query(q)| json(convergence::wait(&d, q).await)))
+        .route(
+            &logs,
+            get(async |d: Daemon, Segment(name), Query(q)| json(ops::logs::page(&d, name, q).await)),
+        )
         .route(&explain, get(async |d: Daemon, Segment(name)| json(explain::explain(&d, name).await)))
         .route(&diff, get(async |d: Daemon, Segment(name)| json(diff::diff(&d, name).await)))
 }
@@ -253,7 +258,8 @@ pub(super) async fn budget_and_log(State(api): State<Api>, request: Request, nex
     let uri = request.uri().clone();
     let response = budget::charge(&api.responses, next.run(request).await).await;
     let events = api.state.events();
-    if events.is_enabled(Level::Debug) {
+    // A client that follows the logs of all members would fill this one.
+    if events.is_enabled(Level::Debug) && !uri.path().starts_with(paths::LOGS) {
         // The query may contain a token, and so may a path of Consul's ACL API.
         let path = if uri.path().starts_with("/v1/acl/") { "/v1/acl" } else { uri.path() };
         let event = LogEvent::new(Level::Debug, "api.call").with("call", format!("{method} {path}"));

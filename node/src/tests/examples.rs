@@ -36,7 +36,7 @@ fn add_frame(variants: &mut Variants, frame: &Frame) -> bool {
         Frame::Gossip(chinwag_gossip::Message::Slice { slice, .. }) => variants.add(slice),
         Frame::Gossip(message) => variants.add(&message.bundles().to_vec()),
         Frame::Dht(message) => message.record().is_some_and(|record| variants.add(&record.content)),
-        Frame::Membership(_) => false,
+        Frame::Membership(_) | Frame::Log(_) => false,
     };
     variants.add(frame) | packed
 }
@@ -102,7 +102,7 @@ fn a_message_is_sent_from_the_version_that_brought_it() {
             known.map(|(_, frame)| wire::encode(frame)[1..3].to_vec()).collect();
         assert_eq!(
             counts,
-            [0, 1, 2].map(|core| messages.iter().filter(|tags| tags[0] == core).count() as u8)
+            [0, 1, 2, 3].map(|core| messages.iter().filter(|tags| tags[0] == core).count() as u8)
         );
     }
     for (since, frame) in frames {

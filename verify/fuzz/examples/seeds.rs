@@ -306,6 +306,7 @@ fn frame_kind_name(lane: Lane, bytes: &[u8]) -> String {
         wire::Frame::Membership(message) => format!("membership-{message:?}"),
         wire::Frame::Gossip(message) => format!("gossip-{}", message.name()),
         wire::Frame::Dht(message) => format!("dht-{message:?}"),
+        wire::Frame::Log(message) => format!("log-{message:?}"),
     };
     shown.chars().take_while(|c| c.is_ascii_alphanumeric() || *c == '-').collect::<String>().to_lowercase()
 }
@@ -612,6 +613,9 @@ mod daemon {
         ] {
             write("dns", name, &fuzzing::dns_query(name, record_type, edns_bytes));
         }
+        let event = r#"{"at_unix_ms":9,"level":"info","event":"writes","fields":{"keys":["a b"],"took_ms":1.5,"of":3}}"#;
+        assert_eq!(fuzzing::log_page(event, 0).len(), 1, "the event isn't shared");
+        write("logs", "writes", &[&[0; 8], event.as_bytes()].concat());
         write("mdns", "question", &fuzzing::mdns_question(samples::overlay()));
         write("mdns", "quic", b"\x80\0\0\0\0\x088 bytes.\0\0\0\x01");
 

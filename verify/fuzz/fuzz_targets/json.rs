@@ -16,7 +16,7 @@ use std::fmt::Debug;
 
 fuzz_target!(|bytes: &[u8]| {
     let Some((which, json)) = bytes.split_first() else { return };
-    match which % 31 {
+    match which % 32 {
         0 => request(json, WriteRequest::from_json),
         1 => request(json, DhtWrite::from_json),
         2 => read::<InitRequest>(json),
@@ -47,6 +47,7 @@ fuzz_target!(|bytes: &[u8]| {
         27 => read::<Diff>(json),
         28 => read::<Trace>(json),
         30 => read::<chinwag_api::Past>(json),
+        31 => read::<chinwag_api::LogPage>(json),
         _ => read::<Check>(json),
     }
 });

@@ -447,6 +447,9 @@ impl World {
                     Dht::Loaded { load, blob: Err("unreadable".into()) },
                 )
             }
+            Output::ReadLog { peer, number, .. } => {
+                Some(Input::LogRead { peer, number, page: Default::default() })
+            }
             Output::DialThrough { .. } => unreachable!("all simulated routes are near"),
             Output::Close { peer } => {
                 let closed = self.links.remove(&peer);

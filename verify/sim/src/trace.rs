@@ -45,6 +45,7 @@ pub(crate) fn frame_kind(lane: chinwag_base::Lane, bytes: &[u8]) -> Option<&'sta
         },
         Frame::Gossip(message) => message.name(),
         Frame::Dht(_) => "record",
+        Frame::Log(_) => "log",
     })
 }
 
@@ -146,6 +147,7 @@ fn describe_frame(world: &World, frame: &Frame) -> String {
             Dht::Receiving(_) => "receiving a file",
         }
         .to_owned(),
+        Frame::Log(_) => "log".into(),
     }
 }
 

@@ -72,11 +72,32 @@ fn format_value(value: &Value) -> String {
         Value::Array(items) => items.iter().map(plain).collect::<Vec<_>>().join(","),
         value => plain(value),
     };
-    if text.is_empty() || text.contains([' ', '"', '=']) {
-        format!("\"{}\"", printable(&text.replace('"', "\\\"")))
+    if text.is_empty() || text.contains(|c: char| is_blank(c) && !c.is_control() || c == '"' || c == '=') {
+        format!("\"{}\"", escape_padding(&printable(&text.replace('"', "\\\""))))
     } else {
         printable(&text).into_owned()
     }
+}
+
+/// Escapes each space that follows another. A value could otherwise fill the terminal's row, and continue
+/// like a line of its own.
+fn escape_padding(text: &str) -> String {
+    let mut escaped = String::new();
+    let mut follows_space = false;
+    for c in text.chars() {
+        match is_blank(c) && follows_space {
+            true => escaped.extend(c.escape_unicode()),
+            false => escaped.push(c),
+        }
+        // Marks and format characters have no width. Rust escapes them for debugging.
+        follows_space = is_blank(c) || follows_space && !c.is_ascii() && c.escape_debug().len() > 1;
+    }
+    escaped
+}
+
+/// Whether a terminal shows `c` as a space. That includes the empty Braille pattern and the Hangul fillers.
+fn is_blank(c: char) -> bool {
+    c.is_whitespace() || matches!(c, '\u{2800}' | '\u{115f}' | '\u{1160}' | '\u{3164}' | '\u{ffa0}')
 }
 
 /// Formats a duration as one word: `0.4ms`, `140ms`, `6.1s`, `52s`, `4m12s`.
@@ -105,6 +126,14 @@ mod tests {
     use serde_json::json;
 
     const AT_MS: u64 = 1_700_000_001_234;
+
+    #[test]
+    fn no_kind_of_space_can_fill_a_row() {
+        for padding in [" ", "\u{a0}", " \u{200b}", " \u{301}", "\u{2800}", "\u{3164}"] {
+            let shown = format_value(&json!(padding.repeat(80)));
+            assert_eq!(shown.chars().filter(|c| is_blank(*c)).count(), 1, "{shown}");
+        }
+    }
 
     fn event(name: &str, fields: Value) -> NodeEvent {
         let Value::Object(fields) = fields else { panic!("{fields}") };

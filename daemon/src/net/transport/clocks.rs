@@ -6,7 +6,8 @@
 //! listener doesn't know how long the dialler's message took,
 //! and underestimates the dialler's clock by that time.
 //!
-//! There are no later readings: one per connection is enough to find a clock that is wrong.
+//! One reading per connection is enough to find a clock that is wrong. A page of a member's log has its time
+//! too, and corrects the reading.
 
 use chinwag_base::limits::CONNECTIONS_MAX;
 use chinwag_base::{Moment, NodeId, WallTime};
@@ -81,17 +82,42 @@ impl PeerClocks {
         }
     }
 
+    /// Returns how far `peer`'s clock is ahead, in milliseconds. It showed `theirs` between the moment
+    /// `asked` and `now`.
+    ///
+    /// Either message may have waited for seconds, so the middle may be far off. The earlier reading is only
+    /// moved as far as these two bounds demand.
+    pub(crate) fn correct(
+        &self,
+        peer: NodeId,
+        theirs: WallTime,
+        asked: Moment,
+        (now, wall): (Moment, WallTime),
+    ) -> i64 {
+        let took_ms = now.since(asked).as_millis() as u64;
+        let least = ms_ahead(theirs, wall);
+        // Both wall clocks are rounded to milliseconds.
+        let most = least.saturating_add_unsigned(took_ms + 2);
+        let earlier = lock(&self.0).get(&peer).map(|kept| offset(kept, now, wall).ahead_ms);
+        let ahead_ms = earlier.unwrap_or(least).clamp(least, most);
+        if earlier != Some(ahead_ms) {
+            self.insert(peer, ClockReading { ahead_ms, error_ms: Some(took_ms), at: wall }, now);
+        }
+        ahead_ms
+    }
+
     /// The offset of each peer's clock at `now`, when the local wall clock reads `wall`.
     /// The offsets are corrected for any step of the local clock since the reading.
     pub(crate) fn offsets(&self, now: Moment, wall: WallTime) -> BTreeMap<NodeId, ClockOffset> {
-        let difference = |(reading, taken_at): &(ClockReading, Moment)| {
-            let age = now.since(*taken_at);
-            let expected = reading.at.plus_ms(age.as_millis() as u64);
-            let ahead_ms = reading.ahead_ms.saturating_add(ms_ahead(expected, wall));
-            ClockOffset { ahead_ms, error_ms: reading.error_ms, age }
-        };
-        lock(&self.0).iter().map(|(peer, kept)| (*peer, difference(kept))).collect()
+        lock(&self.0).iter().map(|(peer, kept)| (*peer, offset(kept, now, wall))).collect()
     }
+}
+
+fn offset((reading, taken_at): &(ClockReading, Moment), now: Moment, wall: WallTime) -> ClockOffset {
+    let age = now.since(*taken_at);
+    let expected = reading.at.plus_ms(age.as_millis() as u64);
+    let ahead_ms = reading.ahead_ms.saturating_add(ms_ahead(expected, wall));
+    ClockOffset { ahead_ms, error_ms: reading.error_ms, age }
 }
 
 /// Readings within this time belong to one pair of simultaneous connections.
@@ -116,6 +142,24 @@ mod tests {
         assert_eq!(ClockReading::one_way(wall_time(1_000), wall_time(3_000)).ahead_ms, -2_000);
         let absurd = ClockReading::round_trip(wall_time(5), wall_time(u64::MAX), wall_time(4));
         assert_eq!((absurd.ahead_ms, absurd.error_ms), (i64::MAX, Some(0)));
+    }
+
+    #[test]
+    fn a_delayed_answer_keeps_the_reading_and_a_clock_that_was_set_corrects_it() {
+        let clocks = PeerClocks::default();
+        let correct = |asked_ms, theirs_ms, now_ms| {
+            let now = (Moment::from_millis(now_ms), wall_time(now_ms));
+            clocks.correct(
+                NodeId::from_bytes([1; 32]),
+                wall_time(theirs_ms),
+                Moment::from_millis(asked_ms),
+                now,
+            )
+        };
+        assert_eq!(correct(1_000, 61_010, 1_020), 59_990);
+        assert_eq!(correct(2_000, 67_000, 7_010), 59_990, "the query waited for 5 s");
+        assert_eq!(correct(8_000, 68_010, 13_000), 59_990, "the answer did");
+        assert_eq!(correct(14_000, 14_010, 14_020), 12);
     }
 
     #[test]

@@ -1,0 +1,259 @@
+//! `logs --all`: polls the daemon for each member's log, and prints the merged events.
+//!
+//! This process keeps the cursors, so no line is lost or repeated when any daemon restarts.
+
+use super::merge::{self, Absence, MemberLog};
+use super::{LogsArgs, format_event};
+use crate::commands::watch::{is_away, wait_for_restart};
+use crate::context::Context;
+use crate::exit::Abort;
+use crate::render::output::{Output, Tone};
+use crate::render::time::{now_unix_ms, timestamp};
+use chinwag_api::event::Level;
+use chinwag_api::{Client, Exit, Failure, Kind, LogQuery, NodeEvent, Schema};
+use chinwag_base::NodeId;
+use chinwag_base::key::printable;
+use chinwag_base::limits::CONNECTIONS_ON_DEMAND_MAX;
+use futures::StreamExt as _;
+use futures::stream::FuturesUnordered;
+use serde::Serialize;
+use std::collections::VecDeque;
+use std::io;
+use std::time::Duration;
+use tokio::time::{MissedTickBehavior, interval};
+
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
+/// The time for which `--follow` waits for one member before it prints the later events of the others.
+const SLOW_ANSWER_MS: u64 = 1_000;
+/// Open requests. Each is a connection to the daemon.
+const REQUESTS_MAX: usize = 64;
+
+/// With `--json`, each line names its member.
+#[derive(Serialize)]
+struct Line<'a, T> {
+    member: &'a str,
+    member_id: NodeId,
+    #[serde(flatten)]
+    content: &'a T,
+}
+
+/// A line about a member's log, instead of from it.
+#[derive(Serialize)]
+#[serde(tag = "notice", rename_all = "snake_case")]
+enum Notice {
+    Absent { why: Absence },
+    Back { since_unix_ms: u64 },
+    Gap,
+}
+
+impl Schema for Line<'_, NodeEvent> {
+    const SCHEMA: &'static str = NodeEvent::SCHEMA;
+}
+
+impl Schema for Line<'_, Notice> {
+    const SCHEMA: &'static str = "chinwag.log_notice/1";
+}
+
+pub(super) struct MergedLog<'a> {
+    args: &'a LogsArgs,
+    client: Client,
+    /// The members of `--member`; empty for all.
+    selected: Vec<NodeId>,
+    /// The first query to each member.
+    first_query: LogQuery,
+    started_unix_ms: u64,
+    logs: Vec<MemberLog>,
+    /// The last past events, with the index of their member, until it is known that they are the last.
+    tail: Option<(usize, VecDeque<(usize, NodeEvent)>)>,
+    is_daemon_away: bool,
+}
+
+impl<'a> MergedLog<'a> {
+    pub(super) async fn open(
+        args: &'a LogsArgs,
+        client: Client,
+        since_unix_ms: u64,
+    ) -> Result<Self, Failure> {
+        if args.level < Level::Info {
+            return Err(Failure::new(Kind::BadRequest, "members share only events from info up")
+                .hint("--level debug without --all and --member, for this daemon's own"));
+        }
+        let mut selected = Vec::new();
+        for name in &args.member {
+            selected.push(client.explain(name).await?.member.id);
+        }
+        let started_unix_ms = now_unix_ms();
+        // A member doesn't know which of its events the filters will leave.
+        let is_filtered = args.key.is_some() || args.level > Level::Info;
+        let first_query = LogQuery {
+            cursor: None,
+            since_unix_ms: Some(since_unix_ms),
+            tail: args.tail().filter(|_| !is_filtered).and_then(|tail| tail.try_into().ok()),
+            tail_unix_ms: Some(started_unix_ms),
+        };
+        let tail = args.tail().map(|count| (count, VecDeque::new()));
+        Ok(MergedLog {
+            args,
+            client,
+            selected,
+            first_query,
+            started_unix_ms,
+            logs: Vec::new(),
+            tail,
+            is_daemon_away: false,
+        })
+    }
+
+    /// Without `--follow`, it ends with [`Exit::No`] if a member's log is missing.
+    pub(super) async fn print(mut self, context: &mut Context) -> Result<Exit, Abort> {
+        self.update_members(&mut context.out).await?;
+        let mut requests = FuturesUnordered::new();
+        let mut polls = interval(POLL_INTERVAL);
+        polls.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        polls.reset();
+        loop {
+            self.print_released(&mut context.out)?;
+            if !self.args.follow && self.logs.iter().all(MemberLog::is_finished) {
+                self.print_tail(&mut context.out)?;
+                return Ok(if self.logs.iter().any(MemberLog::is_absent) { Exit::No } else { Exit::Yes });
+            }
+            while requests.len() < REQUESTS_MAX
+                && let Some(at) = merge::next_to_ask(&self.logs)
+            {
+                let query = LogQuery { cursor: self.logs[at].ask(now_unix_ms()), ..self.first_query.clone() };
+                let member = self.logs[at].id().to_string();
+                let client = self.client.clone();
+                requests.push(async move { (at, client.log(&member, &query).await) });
+            }
+            let result = tokio::select! {
+                Some((at, page)) = requests.next() => self.on_reply(&mut context.out, at, page),
+                _ = polls.tick() => self.update_members(&mut context.out).await,
+            };
+            match result {
+                Err(Abort::Failure(failure)) if self.args.follow && is_away(&failure) => {
+                    if !std::mem::replace(&mut self.is_daemon_away, true) {
+                        wait_for_restart(context, &Failure { kind: Kind::Gone, ..failure }).await?;
+                    }
+                }
+                result => result?,
+            }
+        }
+    }
+
+    /// Adds new members, and names those that are offline. With `--follow`, the others are due again.
+    async fn update_members(&mut self, out: &mut Output) -> Result<(), Abort> {
+        let mut members = self.client.members().await?.members;
+        self.is_daemon_away = false;
+        members.retain(|member| self.selected.is_empty() || self.selected.contains(&member.id));
+        if members.iter().filter(|member| member.state.is_online()).count() > CONNECTIONS_ON_DEMAND_MAX {
+            let message = format!("the logs of at most {CONNECTIONS_ON_DEMAND_MAX} members can be merged");
+            return Err(Failure::new(Kind::TooLarge, message).hint("chinwag logs --member NAME").into());
+        }
+        for member in &members {
+            match self.logs.iter_mut().find(|log| log.id() == member.id) {
+                Some(log) => log.rename(member.name.clone()),
+                None => self.logs.push(MemberLog::new(member.id, member.name.clone())),
+            }
+        }
+        for log in self.logs.iter_mut().filter(|log| self.args.follow || !log.is_finished()) {
+            match members.iter().find(|member| member.id == log.id()) {
+                None => report_absence(out, log, Absence::Removed)?,
+                Some(member) if !member.state.is_online() => report_absence(out, log, Absence::Offline)?,
+                Some(_) if self.args.follow => log.poll_again(),
+                Some(_) => {}
+            }
+        }
+        Ok(())
+    }
+
+    fn on_reply(
+        &mut self,
+        out: &mut Output,
+        at: usize,
+        page: Result<chinwag_api::LogPage, Failure>,
+    ) -> Result<(), Abort> {
+        let log = &mut self.logs[at];
+        let page = match page {
+            Ok(page) => page,
+            Err(failure) => {
+                log.on_failure();
+                let absence = match failure.kind {
+                    Kind::Inconclusive | Kind::Busy => Absence::Silent,
+                    Kind::NoSuchMember => Absence::Removed,
+                    Kind::Incompatible => Absence::TooOld,
+                    _ => return Err(failure.into()),
+                };
+                return Ok(report_absence(out, log, absence)?);
+            }
+        };
+        let has_gap = page.gap;
+        if let Some(since_unix_ms) = log.on_page(page, self.args.follow) {
+            print_notice(out, log, &Notice::Back { since_unix_ms })?;
+        }
+        if has_gap {
+            print_notice(out, log, &Notice::Gap)?;
+        }
+        Ok(())
+    }
+
+    fn print_released(&mut self, out: &mut Output) -> io::Result<()> {
+        let is_live = self.args.follow && self.tail.is_none();
+        let slow_before = if is_live { now_unix_ms().saturating_sub(SLOW_ANSWER_MS) } else { 0 };
+        while let Some((at, event)) = merge::pop(&mut self.logs, slow_before) {
+            if !self.args.is_shown(&event) {
+                continue;
+            }
+            if self.args.follow && event.at_unix_ms >= self.started_unix_ms {
+                self.print_tail(out)?;
+            }
+            match &mut self.tail {
+                Some((count, events)) => {
+                    events.push_back((at, event));
+                    events.drain(..events.len().saturating_sub(*count));
+                }
+                None => self.print_event(out, at, &event)?,
+            }
+        }
+        if self.args.follow && merge::complete_until(&self.logs, slow_before) >= self.started_unix_ms {
+            self.print_tail(out)?;
+        }
+        Ok(())
+    }
+
+    fn print_tail(&mut self, out: &mut Output) -> io::Result<()> {
+        let (_, events) = self.tail.take().unwrap_or_default();
+        events.iter().try_for_each(|(at, event)| self.print_event(out, *at, event))
+    }
+
+    fn print_event(&self, out: &mut Output, at: usize, event: &NodeEvent) -> io::Result<()> {
+        let log = &self.logs[at];
+        if out.json(&Line { member: log.name(), member_id: log.id(), content: event })? {
+            return Ok(());
+        }
+        let width = self.logs.iter().map(|log| log.name().chars().count()).max().unwrap_or(0);
+        let name = out.paint(Tone::Source(at), &format!("{:<width$}", printable(log.name())));
+        out.line(&format!("{name}  {}", format_event(out, event)))
+    }
+}
+
+fn report_absence(out: &mut Output, log: &mut MemberLog, why: Absence) -> io::Result<()> {
+    if log.on_absence(why) { print_notice(out, log, &Notice::Absent { why }) } else { Ok(()) }
+}
+
+fn print_notice(out: &mut Output, log: &MemberLog, notice: &Notice) -> io::Result<()> {
+    if out.json(&Line { member: log.name(), member_id: log.id(), content: notice })? {
+        return Ok(());
+    }
+    let name = printable(log.name());
+    let text = match notice {
+        Notice::Absent { why: Absence::Silent } => format!("{name} does not answer"),
+        Notice::Absent { why: Absence::Offline } => format!("{name} is offline"),
+        Notice::Absent { why: Absence::TooOld } => format!("{name} shares no log; upgrade chinwag on {name}"),
+        Notice::Absent { why: Absence::Removed } => format!("{name} is no longer a member"),
+        Notice::Back { since_unix_ms } => {
+            format!("{name} is back; its log since {}", timestamp(*since_unix_ms))
+        }
+        Notice::Gap => format!("{name} no longer has all its events; some may be missing"),
+    };
+    out.line(&out.paint(Tone::Warning, &format!("— {text} —")))
+}

@@ -1,0 +1,133 @@
+//! Queries for the log of another member, for `chinwag logs --all`.
+//!
+//! A client's request becomes one [`Message::Query`], and the member answers with one [`Page`] of its events.
+//! It keeps no state for the asker, so nothing is sent while no client asks.
+//! The node has no log: its driver reads each page, at most one in [`LOG_PAGE_SPACING_MS`].
+
+use crate::io::{Output, Reply};
+use chinwag_base::limits::{
+    CONNECTIONS_ON_DEMAND_MAX, LOG_PAGE_BYTES_MAX, LOG_PAGE_SPACING_MS, LOG_QUERIES_PER_PEER_MAX,
+};
+use chinwag_base::{Moment, NodeId, RequestId, WallTime};
+use serde::{Deserialize, Serialize};
+use std::collections::{BTreeMap, VecDeque};
+use std::time::Duration;
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Message {
+    Query {
+        number: u64,
+        start: Start,
+    },
+    /// The answer to the query with this number.
+    Page {
+        number: u64,
+        page: Page,
+    },
+}
+
+/// The first event of a page. Times are ages, because the two clocks may differ.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Start {
+    /// The event after this one.
+    After(Cursor),
+    /// The oldest event of at most `age_ms_max`, but with only the last `tail` of those that are older than
+    /// `tail_age_ms`.
+    Past { age_ms_max: u64, tail: u32, tail_age_ms: u64 },
+}
+
+/// Identifies an event in a member's log, also after the member's restart. The default precedes all events.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
+pub struct Cursor {
+    /// The event's time, by the member's clock.
+    pub at: WallTime,
+    /// The number of events directly before it that have the same time.
+    pub rank: u32,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+pub struct Page {
+    /// One JSON object a line, oldest first, in at most [`LOG_PAGE_BYTES_MAX`]. The text is untrusted.
+    pub events: String,
+    /// Where the next page starts.
+    pub cursor: Cursor,
+    /// Whether events may be missing between the query's cursor and the end of this page.
+    pub has_gap: bool,
+    /// Whether the log has further events.
+    pub has_more: bool,
+    /// The member's clock when it read the page.
+    pub read_at: WallTime,
+}
+
+/// The reason why a member is not asked.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum LogError {
+    /// The member's protocol version has no such query.
+    TooOld,
+    /// Too many requests are open.
+    Busy,
+}
+
+/// The requests of this node's clients, and the queries of its peers.
+#[derive(Debug, Default)]
+pub(crate) struct LogQueries {
+    /// A request stays until it is answered or cancelled. Its id is the number of its query.
+    requests: BTreeMap<RequestId, (NodeId, Start)>,
+    received: VecDeque<(NodeId, u64, Start)>,
+    next_read: Moment,
+}
+
+impl LogQueries {
+    /// Returns false if too many requests are open.
+    pub(crate) fn add_request(&mut self, request: RequestId, member: NodeId, start: Start) -> bool {
+        let has_room = self.requests.len() < CONNECTIONS_ON_DEMAND_MAX;
+        self.requests.extend(has_room.then_some((request, (member, start))));
+        has_room
+    }
+
+    pub(crate) fn cancel(&mut self, request: RequestId) {
+        self.requests.remove(&request);
+    }
+
+    /// The open requests to `member`, which a new connection must send again.
+    pub(crate) fn requests_to(&self, member: NodeId) -> Vec<(RequestId, Start)> {
+        let requests = self.requests.iter().filter(|(_, (asked, _))| *asked == member);
+        requests.map(|(request, (_, start))| (*request, *start)).collect()
+    }
+
+    /// Returns the reply to a client, if the message answers its request.
+    pub(crate) fn on_message(&mut self, from: NodeId, message: Message) -> Option<Output> {
+        match message {
+            Message::Query { number, start } => {
+                let waiting = self.received.iter().filter(|(peer, ..)| *peer == from).count();
+                self.received.extend((waiting < LOG_QUERIES_PER_PEER_MAX).then_some((from, number, start)));
+                None
+            }
+            Message::Page { number, page } => {
+                let request = RequestId(number);
+                let is_expected = self.requests.get(&request).is_some_and(|(asked, _)| *asked == from);
+                (is_expected && page.events.len() <= LOG_PAGE_BYTES_MAX).then(|| {
+                    self.cancel(request);
+                    Output::Reply { request, reply: Reply::Log(Ok(page)) }
+                })
+            }
+        }
+    }
+
+    /// Drops the peer's queries. Its next process may use their numbers again.
+    pub(crate) fn on_peer_down(&mut self, peer: NodeId) {
+        self.received.retain(|(from, ..)| *from != peer);
+    }
+
+    /// The next page for the driver to read, if it is due.
+    pub(crate) fn poll_read(&mut self, now: Moment) -> Option<Output> {
+        self.next_deadline().filter(|due| *due <= now)?;
+        let (peer, number, start) = self.received.pop_front()?;
+        self.next_read = now + Duration::from_millis(LOG_PAGE_SPACING_MS);
+        Some(Output::ReadLog { peer, number, start })
+    }
+
+    pub(crate) fn next_deadline(&self) -> Option<Moment> {
+        (!self.received.is_empty()).then_some(self.next_read)
+    }
+}

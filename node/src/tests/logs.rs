@@ -1,0 +1,107 @@
+//! Queries for the log of another member.
+
+use super::*;
+use crate::logs::{Cursor, LogError, Message, Page, Start};
+use chinwag_base::PROTOCOL_0_1;
+use chinwag_base::limits::{LOG_PAGE_BYTES_MAX, LOG_PAGE_SPACING_MS, LOG_QUERIES_PER_PEER_MAX};
+
+const START: Start = Start::After(Cursor { at: WALL, rank: 0 });
+const SECOND: Duration = Duration::from_secs(1);
+
+fn ask(world: &mut World, at: NodeId, member: NodeId) {
+    world.input(at, Input::QueryLog { request: RequestId(1), member, start: START });
+}
+
+fn deliver(world: &mut World, to: NodeId, from: NodeId, message: Message) {
+    let bytes = wire::encode(&wire::Frame::Log(message));
+    world.input(to, Input::Frame { from, lane: Lane::Bulk, bytes });
+}
+
+#[test]
+fn a_query_is_answered_once_and_causes_no_event() {
+    let (mut world, a, b) = pair();
+    let is_about_logs = |(_, event): &&(NodeId, Event)| {
+        !matches!(event, Event::Gossip(chinwag_gossip::Event::ExchangeDone { .. }))
+    };
+    let seen = world.events.len();
+    ask(&mut world, a, b);
+    world.run(10 * SECOND);
+    assert_eq!(world.replies[&(a, RequestId(1))], Reply::Log(Ok(Page::default())));
+    assert_eq!(world.log_reads.len(), 1);
+    assert_eq!(world.events[seen..].iter().find(is_about_logs), None);
+}
+
+#[test]
+fn a_query_is_sent_again_on_a_new_connection_unless_it_was_cancelled() {
+    for is_cancelled in [false, true] {
+        let (mut world, a, b) = pair();
+        world.disconnect(a, b);
+        ask(&mut world, a, b);
+        if is_cancelled {
+            world.input(a, Input::Cancel { request: RequestId(1) });
+        }
+        world.run(5 * SECOND);
+        assert_eq!(world.replies.contains_key(&(a, RequestId(1))), !is_cancelled);
+    }
+}
+
+#[test]
+fn a_member_of_the_first_release_is_not_asked() {
+    for is_connected_first in [true, false] {
+        let (mut world, a, _) = pair();
+        let peer = keypair(7).id();
+        let grant = Box::new(Grant::by_root(&world.root, peer, Role::Member));
+        let connected = Input::Connected { peer, grant, version: PROTOCOL_0_1 };
+        if is_connected_first {
+            world.input(a, connected);
+            ask(&mut world, a, peer);
+        } else {
+            ask(&mut world, a, peer);
+            world.input(a, connected);
+        }
+        assert_eq!(world.replies[&(a, RequestId(1))], Reply::Log(Err(LogError::TooOld)));
+    }
+}
+
+#[test]
+fn only_a_bounded_page_of_the_asked_member_is_accepted() {
+    let (mut world, a, b) = pair();
+    let silent = keypair(7).id();
+    world.admit(a, silent, Role::Member);
+    ask(&mut world, a, silent);
+    let page =
+        |bytes| Message::Page { number: 1, page: Page { events: "x".repeat(bytes), ..Page::default() } };
+    deliver(&mut world, a, b, page(1));
+    deliver(&mut world, a, silent, page(LOG_PAGE_BYTES_MAX + 1));
+    assert!(world.replies.is_empty());
+    // The world asserts that the second one gives no second reply.
+    deliver(&mut world, a, silent, page(LOG_PAGE_BYTES_MAX));
+    deliver(&mut world, a, silent, page(LOG_PAGE_BYTES_MAX));
+    assert_eq!(world.replies.len(), 1);
+}
+
+#[test]
+fn a_flood_of_queries_is_answered_slowly_and_starves_no_other_peer() {
+    let (mut world, a, b) = pair();
+    let reader = keypair(7).id();
+    world.admit(a, reader, Role::Reader);
+    (0..1_000).for_each(|number| deliver(&mut world, a, reader, Message::Query { number, start: START }));
+    ask(&mut world, b, a);
+    world.run(SECOND);
+    assert!(world.replies.contains_key(&(b, RequestId(1))));
+    assert_eq!(world.log_reads.len(), 1 + LOG_QUERIES_PER_PEER_MAX + 1);
+    let spacing = Duration::from_millis(LOG_PAGE_SPACING_MS);
+    assert!(world.log_reads.windows(2).all(|pair| pair[1].since(pair[0]) >= spacing));
+}
+
+#[test]
+fn a_removed_member_gets_no_page() {
+    let (mut world, a, _) = pair();
+    let peer = keypair(7).id();
+    world.admit(a, peer, Role::Member);
+    let eviction = chinwag_base::Removal::by_root(&world.root, peer, "n7".parse().unwrap(), WALL);
+    world.input(a, Membership::AccessChanges(vec![Arc::new(chinwag_base::AccessChange::Removal(eviction))]));
+    deliver(&mut world, a, peer, Message::Query { number: 1, start: START });
+    world.run(SECOND);
+    assert_eq!(world.log_reads, []);
+}
