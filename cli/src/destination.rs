@@ -180,17 +180,19 @@ pub(crate) fn update(path: &Path, bytes: &[u8]) -> Result<bool, Failure> {
 }
 
 /// Copies the file at `path` to a hidden file, which it returns, unless it has one of the `known` contents.
-/// The next [`update`] makes that name durable.
-pub(crate) fn keep_copy(path: &Path, known: &[&[u8]]) -> io::Result<Option<PathBuf>> {
+/// The `earlier` contents share one name, so only the last of them stays. The next [`update`] makes the name
+/// durable.
+pub(crate) fn keep_copy(path: &Path, known: &[&[u8]], earlier: &[&[u8]]) -> io::Result<Option<PathBuf>> {
     let path = follow_links(path)?;
     let old = path.is_file().then(|| fs::read(&path)).transpose()?;
     let Some(old) = old.filter(|old| !known.contains(&old.as_slice())) else { return Ok(None) };
     // Programs that read a whole directory of settings skip a name with the dot, or one with the tilde.
     let name = path.file_name().unwrap_or_default().to_string_lossy();
-    let copy = staging_path(
-        &path,
-        format!(".{:.60}.{:.8}~", name.trim_start_matches('.'), BlobHash::of(&old).to_string()),
-    );
+    let label = match earlier.contains(&old.as_slice()) {
+        true => "previous".to_owned(),
+        false => BlobHash::of(&old).to_string(),
+    };
+    let copy = staging_path(&path, format!(".{:.60}.{label:.8}~", name.trim_start_matches('.')));
     // The name is predictable, so another user may have prepared a link.
     if copy.symlink_metadata().is_ok() {
         fs::remove_file(&copy)?;
@@ -334,10 +336,10 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let [path, victim] = ["out", "victim"].map(|name| dir.path().join(name));
         fs::write(&path, "edited").unwrap();
-        let copy = keep_copy(&path, &[]).unwrap().unwrap();
+        let copy = keep_copy(&path, &[], &[]).unwrap().unwrap();
         fs::remove_file(&copy).unwrap();
         symlink(&victim, &copy).unwrap();
-        keep_copy(&path, &[]).unwrap();
+        keep_copy(&path, &[], &[]).unwrap();
         assert_eq!(fs::read_to_string(&copy).unwrap(), "edited");
         assert!(!victim.exists());
     }

@@ -1,6 +1,6 @@
 //! The ways in which a command ends early.
 
-use chinwag_api::Failure;
+use chinwag_api::{Exit, Failure};
 
 /// The reason why a command ends early.
 #[derive(Debug, derive_more::From)]
@@ -19,5 +19,17 @@ impl From<std::io::Error> for Abort {
                     .because(error.to_string()),
             ),
         }
+    }
+}
+
+/// Runs a streaming command, and cancels it when the future `closed` reports that standard output was closed.
+pub(crate) async fn until_output_closed(
+    closed: impl Future<Output = ()>,
+    command: impl Future<Output = Result<Exit, Abort>>,
+) -> Result<Exit, Abort> {
+    tokio::select! {
+        biased;
+        ended = command => ended,
+        () = closed => Err(Abort::BrokenPipe),
     }
 }

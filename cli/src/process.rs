@@ -1,6 +1,6 @@
 //! Waits for a daemon's process to exit, and listens for the signals that stop the CLI's own process.
 
-use chinwag_api::{Failure, Kind, StopReply};
+use chinwag_api::{Exit, Failure, Kind, StopReply};
 use chinwag_os::process::is_running;
 use chinwag_os::signal::{ProcessSignal, Signals};
 use std::time::{Duration, Instant};
@@ -25,15 +25,37 @@ pub(crate) async fn wait_for_exit(daemon: &StopReply) -> Result<(), Failure> {
     Ok(())
 }
 
+pub(crate) fn listen(signals: &[ProcessSignal]) -> Result<Signals, Failure> {
+    Signals::listen(signals)
+        .map_err(|e| Failure::new(Kind::Permission, "cannot listen for signals").because(e.to_string()))
+}
+
+/// Ends this process `timeout` after INT or TERM. A command that listens for them may be blocked, for example
+/// by a pipe that nobody reads.
+pub(crate) fn exit_after_signal(timeout: Duration) {
+    let wait = move || {
+        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().ok()?;
+        runtime.block_on(async {
+            listen(&[ProcessSignal::Interrupt, ProcessSignal::Terminate]).ok()?.recv().await;
+            tokio::time::sleep(timeout).await;
+            Some(())
+        })
+    };
+    // Without the thread, only a blocked command misses the signal.
+    let _ = std::thread::Builder::new().spawn(move || {
+        if wait().is_some() {
+            std::process::exit(Exit::Interrupted.code().into());
+        }
+    });
+}
+
 /// Listens for INT, TERM and HUP, which stop a long-running command. Without a handler, a shell's background
 /// job ignores INT.
 pub(crate) struct StopSignals(Signals);
 
 impl StopSignals {
     pub(crate) fn new() -> Result<Self, Failure> {
-        Signals::listen(&[ProcessSignal::Interrupt, ProcessSignal::Terminate, ProcessSignal::Hangup])
-            .map(StopSignals)
-            .map_err(|e| Failure::new(Kind::Permission, "cannot listen for signals").because(e.to_string()))
+        listen(&[ProcessSignal::Interrupt, ProcessSignal::Terminate, ProcessSignal::Hangup]).map(StopSignals)
     }
 
     pub(crate) async fn wait(&mut self) {

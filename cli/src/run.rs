@@ -3,7 +3,7 @@
 use crate::args::{Cli, Command};
 use crate::context::Context;
 use crate::daemon;
-use crate::exit::Abort;
+use crate::exit::{Abort, until_output_closed};
 use crate::render::output::Output;
 use chinwag_api::runtime::Runtime;
 use chinwag_api::{Exit, Failure, Kind};
@@ -72,7 +72,7 @@ pub(crate) async fn dispatch(command: Command, context: &mut Context) -> Result<
         Command::Srem(args) => args.run(context).await,
         Command::Keys(args) => args.run(context).await,
         Command::History(args) => args.run(context).await,
-        Command::Watch(args) => until_output_closed(context.out.closed(), args.run(context)).await,
+        Command::Watch(args) => args.run(context).await,
         Command::Data(args) => args.run(context).await,
         Command::File(args) => args.run(context).await,
         Command::Services(args) => args.run(context).await,
@@ -82,18 +82,6 @@ pub(crate) async fn dispatch(command: Command, context: &mut Context) -> Result<
             Ok(context.out.raw(Cli::command().render_version().as_bytes()).map(|()| Exit::Yes)?)
         }
         Command::Man(args) => args.run(Cli::command(), context),
-    }
-}
-
-/// Runs a streaming command, and cancels it when the future `closed` reports that standard output was closed.
-async fn until_output_closed(
-    closed: impl Future<Output = ()>,
-    command: impl Future<Output = Result<Exit, Abort>>,
-) -> Result<Exit, Abort> {
-    tokio::select! {
-        biased;
-        ended = command => ended,
-        () = closed => Err(Abort::BrokenPipe),
     }
 }
 

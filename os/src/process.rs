@@ -7,7 +7,7 @@ mod group;
 mod imp;
 
 #[cfg(feature = "tokio")]
-pub use group::ProcessGroup;
+pub use group::{EXIT_TIMEOUT, ProcessGroup};
 
 use std::io;
 use std::process::Command;

@@ -18,6 +18,13 @@ pub fn redirect_output(file: &File) {
     imp::redirect_output(file);
 }
 
+/// Sends standard output and error to the null device, like [`redirect_output`].
+pub fn discard_output() {
+    if let Ok(null) = File::options().write(true).open("/dev/null") {
+        redirect_output(&null);
+    }
+}
+
 /// Blocks until the reader of standard output closes its pipe, socket or terminal. Blocks forever if the
 /// output is a file.
 ///

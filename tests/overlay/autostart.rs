@@ -266,20 +266,30 @@ fn job_in(env: &TestEnv, name: &str) -> Job {
     Job { program: dir.join("chinwag"), log: dir.join("log"), runtime_dir: Some(dir.join("run")), data: dir }
 }
 
+/// The book's unit for a watch.
+fn watch_unit(env: &TestEnv) -> String {
+    fs::create_dir_all(env.path().join(".cargo/bin")).unwrap();
+    symlink(CHINWAG, env.path().join(".cargo/bin/chinwag")).unwrap();
+    let (_, rest) = include_str!("../../docs/src/operating/autostart.md").split_once("```ini\n").unwrap();
+    rest.split_once("```").unwrap().0.to_owned()
+}
+
 #[test]
-fn systemd_accepts_the_unit_without_a_warning() {
+fn systemd_accepts_the_units_without_a_warning() {
     let env = TestEnv::new();
-    for name in ["plain", "Zoë 100%h ", ODD_NAME] {
+    let units = ["plain", "Zoë 100%h ", ODD_NAME].map(|name| systemd::render(&job_in(&env, name)).unwrap());
+    for text in units.into_iter().chain([watch_unit(&env)]) {
         let unit = env.path().join("chinwag-test.service");
-        fs::write(&unit, systemd::render(&job_in(&env, name)).unwrap()).unwrap();
+        fs::write(&unit, &text).unwrap();
         let mut verify = env.command("systemd-analyze");
+        verify.env("HOME", env.path());
         verify.env("XDG_RUNTIME_DIR", env.runtime()).args(["--user", "--man=no", "verify"]).arg(&unit);
         let Ok(output) = verify.output() else {
             return skip("systemd-analyze is not installed (Debian's package systemd)", is_root_in_ci());
         };
         // Other lines are about the machine's own units.
         let has_warning = String::from_utf8_lossy(&output.stderr).contains("chinwag-test");
-        assert!(output.status.success() && !has_warning, "{name}: {output:?}");
+        assert!(output.status.success() && !has_warning, "{text}: {output:?}");
     }
 }
 

@@ -2,9 +2,12 @@
 
 use crate::support::transcript::assert_transcript;
 use crate::support::{TestEnv, add, del, ensure, eventually, set};
+use chinwag_os::process::is_running;
+use rustix::process::{Pid, Signal, kill_process};
 use std::collections::BTreeSet;
 use std::fs::{self, File, Permissions};
 use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _};
+use std::process::Stdio;
 use tokio::process::{Child, Command};
 
 /// Starts `chinwag LINE -- sh -c SCRIPT`, with all its output in the file `said`.
@@ -24,6 +27,17 @@ async fn wait_for(env: &TestEnv, file: &str, text: &str) {
         ensure(read(env, file).contains(text), || read(env, file) + &read(env, "said"))
     })
     .await;
+}
+
+fn send(watch: &Child, signal: Signal) {
+    kill_process(Pid::from_raw(watch.id().unwrap().cast_signed()).unwrap(), signal).unwrap();
+}
+
+/// The contents of the hidden copies of `.vimrc`.
+fn copies(env: &TestEnv) -> BTreeSet<String> {
+    let names = env.path().read_dir().unwrap().map(|entry| entry.unwrap().file_name());
+    let names = names.map(|name| name.into_string().unwrap()).filter(|name| name.starts_with(".vimrc."));
+    names.map(|name| read(env, &name)).collect()
 }
 
 #[tokio::test]
@@ -61,11 +75,6 @@ async fn a_watch_loses_no_content_that_it_has_not_written() {
     let env = TestEnv::new();
     let [mut ada] = env.overlay(["ada"]).await;
     let path = env.path().join(".vimrc");
-    let copies = || {
-        let names = env.path().read_dir().unwrap().map(|entry| entry.unwrap().file_name());
-        let names = names.map(|name| name.into_string().unwrap()).filter(|name| name.starts_with(".vimrc."));
-        BTreeSet::from_iter(names.map(|name| read(&env, &name)))
-    };
     fs::write(&path, "mine").unwrap();
     ada.write(vec![set("vimrc", "1")]).await.unwrap();
     let _watch = watch(&env, "watch vimrc --to .vimrc", "true");
@@ -76,14 +85,106 @@ async fn a_watch_loses_no_content_that_it_has_not_written() {
     fs::write(&path, "edited").unwrap();
     ada.kill_9();
     ada.restart().await;
-    // Time to reconnect.
+    ada.write(vec![set("vimrc", "22")]).await.unwrap();
+    // Time to reconnect, and to act on the equal value.
     tokio::time::sleep(std::time::Duration::from_secs(1)).await;
     assert_eq!(read(&env, ".vimrc"), "edited");
     for value in ["333", ""] {
         ada.write(vec![set("vimrc", value)]).await.unwrap();
         wait_for(&env, "said", &format!("wrote .vimrc  {} B", value.len())).await;
     }
-    assert_eq!(copies(), ["mine", "edited", "333"].map(String::from).into());
+    assert_eq!(copies(&env), ["mine", "edited", "333"].map(String::from).into());
+}
+
+#[tokio::test]
+async fn a_watch_at_each_login_keeps_an_edit_and_only_the_last_earlier_value() {
+    let env = TestEnv::new();
+    let [ada] = env.overlay(["ada"]).await;
+    fs::write(env.path().join(".vimrc"), "mine").unwrap();
+    for value in ["1", "2", "3", "4"] {
+        ada.write(vec![set("vimrc", value)]).await.unwrap();
+        let exit = watch(&env, "watch vimrc --to .vimrc", "kill $PPID").wait().await.unwrap();
+        assert_eq!((exit.code(), read(&env, ".vimrc")), (Some(0), value.into()));
+    }
+    assert_eq!(copies(&env), ["mine", "3"].map(String::from).into());
+}
+
+#[tokio::test]
+async fn a_watch_that_starts_before_its_daemon_waits_and_says_so_once() {
+    let env = TestEnv::new();
+    let [mut ada] = env.overlay(["ada"]).await;
+    ada.write(vec![set("vimrc", "1")]).await.unwrap();
+    ada.terminate();
+    ada.wait_exit().await;
+    let _watch = watch(&env, "watch vimrc --to .vimrc", "true");
+    wait_for(&env, "said", "; waiting").await;
+    // Time for more attempts.
+    tokio::time::sleep(std::time::Duration::from_millis(600)).await;
+    assert_eq!(read(&env, "said").lines().count(), 1);
+    ada.restart().await;
+    wait_for(&env, "said", "wrote .vimrc").await;
+}
+
+#[tokio::test]
+async fn the_descendants_of_a_command_end_with_the_watch() {
+    let env = TestEnv::new();
+    let [_ada] = env.overlay(["ada"]).await;
+    for (signal, code) in
+        [(Signal::TERM, Some(0)), (Signal::INT, Some(130)), (Signal::HUP, None), (Signal::KILL, None)]
+    {
+        fs::write(env.path().join("pid"), "").unwrap();
+        // The pause lets the guard of the process group start.
+        let script = "trap 'wait; exit' TERM; sleep 0.3; sleep 100 & echo $! > pid; wait";
+        let mut watch = watch(&env, "watch cfg/", script);
+        wait_for(&env, "pid", "\n").await;
+        let pid = read(&env, "pid").trim().parse().unwrap();
+        send(&watch, signal);
+        assert_eq!(watch.wait().await.unwrap().code(), code);
+        assert!(code.is_none() || !is_running(pid), "the next watch would run beside it");
+        eventually("the command ends", async || ensure(!is_running(pid), || format!("{signal:?}"))).await;
+    }
+}
+
+#[tokio::test]
+async fn a_command_that_never_ends_is_reported_and_the_file_stays_current() {
+    let env = TestEnv::new();
+    let [ada] = env.overlay(["ada"]).await;
+    ada.write(vec![set("hosts", "one")]).await.unwrap();
+    let _watch = watch(&env, "watch hosts --to hosts", "cat hosts >> runs; exec sleep 100");
+    wait_for(&env, "runs", "one").await;
+    ada.write(vec![set("hosts", "two")]).await.unwrap();
+    wait_for(&env, "hosts", "two").await;
+    wait_for(&env, "said", "sh: still running after 1").await;
+    assert_eq!(read(&env, "runs"), "one");
+}
+
+#[tokio::test]
+async fn a_command_that_writes_an_equal_value_comes_to_rest() {
+    let env = TestEnv::new();
+    let [ada] = env.overlay(["ada"]).await;
+    let _watch = watch(&env, "watch cfg/", "chinwag set cfg/applied yes; echo run >> runs");
+    wait_for(&env, "runs", "run\nrun\n").await;
+    ada.write(vec![set("cfg/applied", "yes")]).await.unwrap();
+    // Time for a third run.
+    tokio::time::sleep(std::time::Duration::from_secs(1)).await;
+    assert_eq!(read(&env, "runs"), "run\nrun\n");
+}
+
+#[tokio::test]
+async fn a_watch_and_its_command_outlast_their_output() {
+    let env = TestEnv::new();
+    let [ada] = env.overlay(["ada"]).await;
+    let full = File::options().write(true).open("/dev/full").ok().map(|full| (Stdio::from(full), "true"));
+    for (output, print) in [(Stdio::piped(), "echo")].into_iter().chain(full) {
+        let mut command = Command::from(env.chinwag());
+        command.args(["watch", "k", "--to", "k", "--", "sh", "-c", &format!("{print} && cat k > ran")]);
+        let mut watch = command.stdout(output).stderr(Stdio::null()).kill_on_drop(true).spawn().unwrap();
+        drop(watch.stdout.take());
+        for value in ["one", "two"] {
+            ada.write(vec![set("k", value)]).await.unwrap();
+            wait_for(&env, "ran", value).await;
+        }
+    }
 }
 
 #[tokio::test]
@@ -154,7 +255,9 @@ async fn get_writes_a_file_once_and_a_watch_needs_one_key_for_a_file() {
         ? 2";
     assert_transcript(&env, session).await;
     env.run("get missing -o note").await.exits(1);
-    env.run("watch motto --count 1 -- true").await.exits(2);
-    env.run("-n nobody watch motto -- true").await.exits(3);
+    for line in ["watch motto --count 1 -- true", "watch motto --to -", "watch motto --to ."] {
+        env.run(line).await.exits(2);
+    }
+    env.run(&format!("watch {} --to note", "k".repeat(2_000))).await.assert_stderr("error: ");
     assert_eq!(read(&env, "note"), "idle talk");
 }

@@ -14,7 +14,7 @@ const WRITERS: [&str; 5] = [
     "chinwag get key -o $f",
     "chinwag file get config.toml -o $f",
     "chinwag file get config.toml -o $f --update",
-    "chinwag watch key --to $f -- sh -c 'kill $PPID' || true",
+    "chinwag watch key --to $f -- sh -c 'kill $PPID'",
     "chinwag config set metered on",
 ];
 const ACL: &str = "system.posix_acl_access";

@@ -1,9 +1,10 @@
+mod command;
 mod effect;
 
 use super::pattern::PatternArg;
 use crate::context::Context;
-use crate::exit::Abort;
-use crate::render::output::Tone;
+use crate::exit::{Abort, until_output_closed};
+use crate::render::output::{Output, Tone};
 use crate::render::time::timestamp_ms;
 use crate::render::value::{change_value, key_path, quoted_value, summary};
 use chinwag_api::{AppliedOp, Change, Exit, Failure, Kind, Position, WatchItem, WatchQuery};
@@ -22,8 +23,9 @@ use std::time::Duration;
 /// value of each key.
 ///
 /// With --to, --file or a COMMAND the watch acts on the current state instead: once at the start, and again a
-/// moment after a change or a restart of the daemon. One command runs at a time, and a failed one is repeated
-/// after 1 s, 2 s, and so on up to a minute.
+/// moment after a new value or a restart of the daemon. One command runs at a time, and a failed one is
+/// repeated after 1 s, 2 s, and so on up to a minute. Such a watch waits for its daemon, and runs until a
+/// signal ends it together with its command. The command can't read from the terminal.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Examples:
   chinwag watch
@@ -56,9 +58,13 @@ const RECONNECT_DELAY: Duration = Duration::from_millis(250);
 
 impl WatchArgs {
     pub(crate) async fn run(self, context: &mut Context) -> Result<Exit, Abort> {
-        if let Some(effect) = self.effect {
-            return effect.run(context, self.pattern.pattern.as_deref()).await;
+        match self.effect {
+            Some(effect) => effect.run(context, self.pattern.pattern.as_deref()).await,
+            None => until_output_closed(context.out.closed(), self.print(context)).await,
         }
+    }
+
+    async fn print(self, context: &mut Context) -> Result<Exit, Abort> {
         let mut printer = WatchPrinter {
             left: self.count,
             position: self.position.clone().map(Position),
@@ -103,11 +109,14 @@ pub(super) fn is_away(failure: &Failure) -> bool {
 /// Pauses before the next attempt to reach a daemon that [`is_away`].
 pub(super) async fn wait_for_restart(context: &mut Context, failure: &Failure) -> std::io::Result<()> {
     if failure.kind == Kind::Gone {
-        let text = context.out.paint_message(Tone::Warning, "the daemon stopped; waiting for it");
-        context.out.note(&text)?;
+        note_stopped_daemon(&mut context.out)?;
     }
     tokio::time::sleep(RECONNECT_DELAY).await;
     Ok(())
+}
+
+pub(super) fn note_stopped_daemon(out: &mut Output) -> std::io::Result<()> {
+    out.note(&out.paint_message(Tone::Warning, "the daemon stopped; waiting for it"))
 }
 
 /// Prints the items of a watch, and tracks the position in the daemon's stream of changes from which to

@@ -4,7 +4,7 @@ use super::text::{Align, table};
 use crate::invocation::Invocation;
 use anstyle::{AnsiColor, Style};
 use chinwag_api::{Failure, Schema, to_printable_json};
-use chinwag_os::stdio::wait_for_stdout_close;
+use chinwag_os::stdio::{discard_output, wait_for_stdout_close};
 use std::io::{self, IsTerminal as _, Write};
 
 /// The value of `--color`.
@@ -65,6 +65,7 @@ pub(crate) struct Output {
     is_terminal: bool,
     /// Whether `data` is the process's standard output.
     is_standard: bool,
+    ignores_errors: bool,
     json: bool,
     invocation: Invocation,
 }
@@ -84,6 +85,7 @@ impl Output {
             color_message: colored(message.is_terminal(), anstream::AutoStream::choice(&message)),
             is_terminal: data.is_terminal(),
             is_standard: true,
+            ignores_errors: false,
             data: Box::new(data),
             message: Box::new(message),
             json,
@@ -104,6 +106,7 @@ impl Output {
             color_message: false,
             is_terminal: true,
             is_standard: false,
+            ignores_errors: false,
             json,
             invocation: Invocation::default(),
         }
@@ -143,6 +146,24 @@ impl Output {
         }
     }
 
+    /// Makes every later write succeed, for a command that must outlast a full disk and its reader.
+    pub(crate) fn ignore_errors(&mut self) {
+        self.ignores_errors = true;
+    }
+
+    fn check(&self, written: io::Result<()>) -> io::Result<()> {
+        match written {
+            Err(error) if self.ignores_errors => {
+                // A child process would inherit the pipe, and die at its first write.
+                if self.is_standard && error.kind() == io::ErrorKind::BrokenPipe {
+                    discard_output();
+                }
+                Ok(())
+            }
+            written => written,
+        }
+    }
+
     pub(crate) fn is_json(&self) -> bool {
         self.json
     }
@@ -175,8 +196,8 @@ impl Output {
 
     /// Writes bytes to standard output unchanged.
     pub(crate) fn raw(&mut self, bytes: &[u8]) -> io::Result<()> {
-        self.data.write_all(bytes)?;
-        self.data.flush()
+        let written = self.data.write_all(bytes).and_then(|()| self.data.flush());
+        self.check(written)
     }
 
     /// Prints `reply` as one JSON object if `--json` is set. Returns whether it was printed.
@@ -194,8 +215,9 @@ impl Output {
 
     /// Prints a line to standard error, even if `--json` is set.
     pub(crate) fn message(&mut self, text: &str) -> io::Result<()> {
-        self.message.write_all(format!("{text}\n").as_bytes())?;
-        self.message.flush()
+        let written =
+            self.message.write_all(format!("{text}\n").as_bytes()).and_then(|()| self.message.flush());
+        self.check(written)
     }
 
     /// Whether [`Self::paint`] adds colours.

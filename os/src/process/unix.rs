@@ -51,10 +51,14 @@ pub(super) fn new_group(command: &mut Command) {
     command.process_group(0);
 }
 
-/// A process group, by the id of its leader.
 #[cfg(feature = "tokio")]
 #[derive(Debug)]
-pub(super) struct Group(Pid);
+pub(super) struct Group {
+    leader: Pid,
+    /// A shell in the group that ends it when its input is closed, which is when this process has died.
+    /// `None` on a system without a shell.
+    guard: Option<tokio::process::Child>,
+}
 
 #[cfg(feature = "tokio")]
 impl Group {
@@ -63,11 +67,33 @@ impl Group {
     }
 
     pub(super) fn of(leader: u32) -> io::Result<Self> {
-        to_pid(leader).map(Group).ok_or_else(|| io::ErrorKind::InvalidInput.into())
+        use std::process::Stdio;
+        let leader = to_pid(leader).ok_or(io::ErrorKind::InvalidInput)?;
+        let timeout_s = super::group::EXIT_TIMEOUT.as_secs();
+        let script = format!("trap '' HUP TERM; read _; kill -TERM 0; sleep {timeout_s}; kill -KILL 0");
+        let mut guard = tokio::process::Command::from(shell(&script));
+        guard.stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::null());
+        guard.process_group(leader.as_raw_nonzero().get()).kill_on_drop(true);
+        Ok(Group { leader, guard: guard.spawn().ok() })
+    }
+
+    /// Sends `SIGTERM`, and returns when the group is empty.
+    pub(super) async fn terminate(&mut self, leader: &mut tokio::process::Child) {
+        // A process that was stopped for reading from the terminal takes the signal only when it continues.
+        for signal in [sys::Signal::TERM, sys::Signal::CONT] {
+            let _ = sys::kill_process_group(self.leader, signal);
+        }
+        let _ = leader.wait().await;
+        if let Some(guard) = &mut self.guard {
+            let _ = guard.kill().await;
+        }
+        while sys::test_kill_process_group(self.leader).is_ok() {
+            tokio::time::sleep(std::time::Duration::from_millis(10)).await;
+        }
     }
 
     pub(super) fn kill(&self) {
-        let _ = sys::kill_process_group(self.0, sys::Signal::KILL);
+        let _ = sys::kill_process_group(self.leader, sys::Signal::KILL);
     }
 }
 

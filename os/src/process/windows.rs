@@ -138,13 +138,20 @@ impl Group {
     /// The child starts suspended, so that it can't start a process before it is in the job.
     pub(super) fn prepare(command: &mut Command) {
         use windows_sys::Win32::System::Threading::CREATE_SUSPENDED;
-        command.creation_flags(CREATE_NEW_PROCESS_GROUP | CREATE_NO_WINDOW | CREATE_SUSPENDED);
+        // Without a window the child gets a console of its own, and its output would not be seen.
+        let window = if io::IsTerminal::is_terminal(&io::stdout()) { 0 } else { CREATE_NO_WINDOW };
+        command.creation_flags(CREATE_NEW_PROCESS_GROUP | window | CREATE_SUSPENDED);
     }
 
     pub(super) fn of(leader: u32) -> io::Result<Self> {
         let job = new_job(leader, 0)?;
         send(leader, Signal::Resume);
         Ok(Group(job))
+    }
+
+    pub(super) async fn terminate(&mut self, leader: &mut tokio::process::Child) {
+        self.kill();
+        let _ = leader.wait().await;
     }
 
     pub(super) fn kill(&self) {

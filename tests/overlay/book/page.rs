@@ -65,7 +65,7 @@ impl Page {
 }
 
 /// The allowed languages of code blocks. Only `console` blocks run, and only they may have a prompt.
-const LANGUAGES: [&str; 8] = ["console", "text", "toml", "json", "rust", "rust,ignore", "ini", "yaml"];
+const LANGUAGES: [&str; 9] = ["console", "text", "toml", "json", "rust", "rust,ignore", "ini", "yaml", "xml"];
 
 /// The console blocks of a page.
 pub(crate) fn blocks(text: &str) -> Result<Vec<Block>, String> {

@@ -4,7 +4,7 @@
 
 use super::merge::{self, Absence, MemberLog};
 use super::{LogsArgs, format_event};
-use crate::commands::watch::{is_away, wait_for_restart};
+use crate::commands::watch::{is_away, note_stopped_daemon};
 use crate::context::Context;
 use crate::exit::Abort;
 use crate::render::output::{Output, Tone};
@@ -132,7 +132,7 @@ impl<'a> MergedLog<'a> {
             match result {
                 Err(Abort::Failure(failure)) if self.args.follow && is_away(&failure) => {
                     if !std::mem::replace(&mut self.is_daemon_away, true) {
-                        wait_for_restart(context, &Failure { kind: Kind::Gone, ..failure }).await?;
+                        note_stopped_daemon(&mut context.out)?;
                     }
                 }
                 result => result?,

@@ -1,24 +1,33 @@
 //! A watch that keeps a file equal to a key, or runs a command.
 //!
+//! It is a service: it waits out every failure, and only a signal or a mistake in its arguments ends it.
 //! A change only wakes the watch, which then reads the current state. So changes may be merged, and a lost
 //! connection loses nothing. An edit of the file stays until the key changes, and then remains in a copy.
 
-use super::{is_away, wait_for_restart};
+use super::command::{CommandEvent, WatchCommand};
+use super::{RECONNECT_DELAY, is_away, note_stopped_daemon};
 use crate::commands::get::{register, write_to};
 use crate::context::Context;
 use crate::destination::{keep_copy, write_failure};
 use crate::exit::Abort;
+use crate::process::{exit_after_signal, listen};
+use crate::render::output::Tone;
 use crate::render::time::{now_unix_ms, timestamp};
-use crate::select::{NAME_ENV, OVERLAY_ENV};
-use chinwag_api::{CellQuery, Client, Exit, Failure, KeysQuery, Kind, Pattern, human};
+use chinwag_api::client::Watch;
+use chinwag_api::{
+    AppliedOp, CellQuery, Change, Client, Exit, Failure, KeysQuery, Kind, Pattern, WatchItem, human,
+};
 use chinwag_base::key::printable;
-use chinwag_base::{BlobHash, Digest, FileName, ReservedPrefix};
+use chinwag_base::{BlobHash, FileName, ReservedPrefix};
+use chinwag_os::process::EXIT_TIMEOUT;
+use chinwag_os::signal::ProcessSignal;
+use std::collections::HashSet;
+use std::convert::Infallible;
 use std::ffi::OsString;
+use std::io;
 use std::path::PathBuf;
-use std::process::Stdio;
 use std::time::Duration;
-use tokio::process::Command;
-use tokio::time::{Instant, timeout};
+use tokio::time::{Instant, sleep_until, timeout};
 
 /// The time without a change after which the watch acts.
 const QUIET_TIME: Duration = Duration::from_millis(200);
@@ -33,13 +42,13 @@ pub(super) struct EffectArgs {
     /// Write the key to this file, as `get --output` does; a deleted key leaves the file
     ///
     /// The old file is kept as a hidden copy if it has content that this watch has not written,
-    /// or the value is empty.
+    /// or the value is empty. Of the values that `chinwag history` lists, only the last such copy stays.
     #[arg(long, value_name = "FILE")]
     to: Option<PathBuf>,
     /// Watch the puts of this file or folder instead of keys
     #[arg(long, value_name = "NAME", conflicts_with_all = ["to", "pattern"], value_parser = file_name)]
     file: Option<FileName>,
-    /// Run this program, without a shell; with --to, only at the start and for a new value
+    /// Run this program, without a shell, at the start and for each new value
     #[arg(last = true)]
     command: Vec<OsString>,
 }
@@ -51,85 +60,163 @@ fn file_name(text: &str) -> Result<FileName, <FileName as std::str::FromStr>::Er
 impl EffectArgs {
     pub(super) async fn run(self, context: &mut Context, pattern: Option<&str>) -> Result<Exit, Abort> {
         let key = pattern.and_then(|pattern| Some(pattern.parse::<Pattern>().ok()?.literal()?.to_owned()));
-        let file = match (self.to, key.filter(|key| !key.ends_with('/'))) {
-            (Some(_), None) => {
+        let (source, pattern) = match (self.file, self.to, key.filter(|key| !key.ends_with('/'))) {
+            (Some(name), ..) => {
+                // Each put writes a key with this prefix.
+                let versions =
+                    format!("{}{}/", ReservedPrefix::Files.as_str(), Pattern::escape(name.as_str()));
+                (Source::Put(WatchedPut { name, hash: None }), Some(versions))
+            }
+            (None, Some(path), _) if path.as_os_str() == "-" || path.is_dir() => {
+                let failure = Failure::new(Kind::BadRequest, "--to needs a file, not a directory or -");
+                return Err(failure.hint("chinwag watch KEY --to FILE").into());
+            }
+            (None, Some(path), Some(key)) => (
+                Source::File(WatchedFile { key, path, ..WatchedFile::default() }),
+                pattern.map(str::to_owned),
+            ),
+            (None, Some(_), None) => {
                 let failure = Failure::new(Kind::BadRequest, "--to needs one key, not a pattern");
                 return Err(failure.hint("chinwag watch KEY --to FILE").into());
             }
-            (path, key) => {
-                key.zip(path).map(|(key, path)| WatchedFile { key, path, ..WatchedFile::default() })
-            }
+            (None, None, _) => (Source::Keys(WatchedKeys::default()), pattern.map(str::to_owned)),
         };
-        // Only a daemon that has answered is waited for, so that a mistyped name fails at once.
-        context.client()?.status().await?;
-        // Each put writes a key with this prefix.
-        let versions = self
-            .file
-            .as_ref()
-            .map(|name| format!("{}{}/", ReservedPrefix::Files.as_str(), Pattern::escape(name.as_str())));
-        let pattern = versions.as_deref().or(pattern);
-        let put = self.file.map(|name| WatchedPut { name, last: None });
-        let mut effect = WatchAction { file, put, command: self.command, is_command_due: true };
-        loop {
-            match effect.follow(context, pattern).await {
-                Err(Abort::Failure(why))
-                    if is_away(&why) || matches!(why.kind, Kind::Busy | Kind::Inconclusive) =>
-                {
-                    wait_for_restart(context, &why).await?;
-                }
-                ended => return ended,
-            }
+        let command = self.command.split_first();
+        let mut action = WatchAction {
+            source,
+            pattern,
+            command: command.map(|(program, args)| WatchCommand::new(program, args, &context.global)),
+            is_command_due: true,
+            due: None,
+            retry_delay: RETRY_DELAY_MIN,
+            report: Vec::new(),
+            last_failure: None,
+        };
+        // HUP keeps its action, which `nohup` sets.
+        let mut interrupt = listen(&[ProcessSignal::Interrupt])?;
+        let mut terminate = listen(&[ProcessSignal::Terminate])?;
+        exit_after_signal(2 * EXIT_TIMEOUT);
+        context.out.ignore_errors();
+        let ended = tokio::select! {
+            Err(mistake) = action.serve(context) => Err(mistake),
+            () = interrupt.recv() => Ok(Exit::Interrupted),
+            () = terminate.recv() => Ok(Exit::Yes),
+        };
+        if let Some(command) = action.command {
+            command.terminate().await;
         }
+        ended
     }
 }
 
 /// What a watch does after a change: it writes a file, runs a command, or both.
 struct WatchAction {
-    file: Option<WatchedFile>,
-    put: Option<WatchedPut>,
-    command: Vec<OsString>,
-    /// Whether the command has yet to succeed for the file's content. It is true at the start, because an
-    /// earlier watch may have ended between the write and the command.
+    source: Source,
+    pattern: Option<String>,
+    command: Option<WatchCommand>,
+    /// Whether the command has yet to run for the current state. It is true at the start, because an earlier
+    /// watch may have ended between the write and the command.
     is_command_due: bool,
+    /// The time of the next [`WatchAction::act`].
+    due: Option<Instant>,
+    retry_delay: Duration,
+    /// The results that are not printed yet. The write of a file shares its line with the command.
+    report: Vec<String>,
+    /// The failure that the watch is waiting out, and has reported.
+    last_failure: Option<Failure>,
+}
+
+enum Source {
+    Keys(WatchedKeys),
+    File(WatchedFile),
+    Put(WatchedPut),
 }
 
 impl WatchAction {
-    /// Acts after each change, until the connection fails.
-    async fn follow(&mut self, context: &mut Context, pattern: Option<&str>) -> Result<Exit, Abort> {
+    /// Follows the daemon through all failures, except a mistake in the arguments.
+    async fn serve(&mut self, context: &mut Context) -> Result<Infallible, Abort> {
+        let mut has_connected = false;
+        loop {
+            let failure = match self.connect(context).await {
+                Ok((client, watch)) => {
+                    has_connected = true;
+                    let Err(ended) = self.follow(context, &client, watch).await;
+                    let Abort::Failure(failure) = ended else { return Err(ended) };
+                    failure
+                }
+                Err(failure) if !has_connected && is_mistake(&failure) => return Err(failure.into()),
+                Err(failure) => failure,
+            };
+            self.note_failure(context, failure)?;
+            if let Ok(event) = timeout(RECONNECT_DELAY, next_event(&mut self.command)).await {
+                self.on_command_event(context, event)?;
+            }
+        }
+    }
+
+    /// Subscribes to the changes.
+    ///
+    /// # Errors
+    /// `inconclusive` while the daemon may have lost some of the keys. A command would take them for deleted.
+    async fn connect(&self, context: &Context) -> Result<(Client, Watch), Failure> {
         let client = context.client()?;
-        wait_until_conclusive(context, &client, pattern).await?;
-        let mut watch = client.watch(pattern).await?;
+        client
+            .keys(&KeysQuery { pattern: self.pattern.clone(), limit: Some(1), ..KeysQuery::default() })
+            .await?;
+        let mut watch = client.watch(self.pattern.as_deref()).await?;
         // The first item confirms the subscription, so no change falls between it and the first read.
         watch.next().await?;
-        let mut retry_delay = RETRY_DELAY_MIN;
+        Ok((client, watch))
+    }
+
+    /// Acts at once and after each change, until a request fails.
+    async fn follow(
+        &mut self,
+        context: &mut Context,
+        client: &Client,
+        mut watch: Watch,
+    ) -> Result<Infallible, Abort> {
+        if let Source::Keys(keys) = &mut self.source {
+            *keys = WatchedKeys::default();
+            self.is_command_due = true;
+        }
+        self.due = Some(Instant::now());
+        let mut first_change = None;
         loop {
-            let (mut report, is_done) = self.act(context, &client).await?;
-            report.extend((!is_done).then(|| format!("again in {}", human::duration(retry_delay))));
-            if !report.is_empty() {
-                context.out.line(&format!("{}  {}", timestamp(now_unix_ms()), report.join(" · ")))?;
-            }
-            let mut wait = if is_done { Duration::MAX } else { retry_delay };
-            retry_delay = if is_done { RETRY_DELAY_MIN } else { RETRY_DELAY_MAX.min(2 * retry_delay) };
-            let mut first_change = None;
-            while let Ok(item) = timeout(wait, watch.next()).await {
-                item?;
-                wait = QUIET_TIME;
-                if first_change.get_or_insert_with(Instant::now).elapsed() >= DELAY_MAX {
-                    break;
+            tokio::select! {
+                item = watch.next() => {
+                    if self.on_item(&item?) {
+                        let now = Instant::now();
+                        self.due = Some((now + QUIET_TIME).min(*first_change.get_or_insert(now) + DELAY_MAX));
+                    }
+                }
+                event = next_event(&mut self.command) => self.on_command_event(context, event)?,
+                () = sleep_until(self.due.unwrap_or_else(Instant::now)), if self.due.is_some() => {
+                    (self.due, first_change) = (None, None);
+                    self.act(context, client).await?;
+                    self.last_failure = None;
                 }
             }
         }
     }
 
-    /// Writes the file and runs the command, as far as needed.
-    /// Returns their results, and false if either has failed.
-    async fn act(&mut self, context: &mut Context, client: &Client) -> Result<(Vec<String>, bool), Abort> {
-        let mut report = Vec::new();
-        if let Some(file) = &mut self.file {
-            match file.write(context, client).await {
-                Ok(line) => report.extend(line),
+    /// Returns whether `item` is a reason to act.
+    fn on_item(&mut self, item: &WatchItem) -> bool {
+        let Source::Keys(keys) = &mut self.source else { return true };
+        let is_new = keys.is_new(item);
+        self.is_command_due |= is_new;
+        is_new
+    }
+
+    /// Writes the file and starts the command, as far as needed.
+    async fn act(&mut self, context: &mut Context, client: &Client) -> Result<(), Abort> {
+        self.print_report(context)?;
+        match &mut self.source {
+            Source::Keys(_) => {}
+            Source::File(file) => match file.write(context, client).await {
+                Ok(line) => self.report.extend(line),
                 Err(Abort::Failure(why)) if why.kind == Kind::Permission => {
-                    return Ok((vec![format!("{}: {}", why.message, why.because.join("; "))], false));
+                    return self.retry(context, format!("{}: {}", why.message, why.because.join("; ")));
                 }
                 Err(Abort::Failure(why)) if matches!(why.kind, Kind::NoSuchKey | Kind::WrongKind) => {
                     let path = &file.path;
@@ -137,69 +224,135 @@ impl WatchAction {
                     self.is_command_due &= path.exists();
                 }
                 Err(end) => return Err(end),
+            },
+            Source::Put(put) => {
+                self.report.extend(put.read(client).await?);
+                self.is_command_due &= put.hash.is_some();
             }
         }
-        if let Some(put) = &mut self.put {
-            report.extend(put.read(client).await?);
-            self.is_command_due &= put.last.is_some();
-        }
-        self.is_command_due |= self.file.is_none() && self.put.is_none() || !report.is_empty();
-        let Some((program, args)) = self.command.split_first().filter(|_| self.is_command_due) else {
-            return Ok((report, true));
-        };
-        let mut command = Command::new(program);
-        let started = Instant::now();
-        // A `chinwag` in the command reaches the same daemon.
-        command.envs(context.global.name.as_ref().map(|name| (NAME_ENV, name.to_string())));
-        command.envs(context.global.overlay.as_ref().map(|overlay| (OVERLAY_ENV, overlay.to_string())));
-        let status = command.args(args).stdin(Stdio::null()).status().await;
-        self.is_command_due = !status.as_ref().is_ok_and(|status| status.success());
-        let result = match status {
-            Ok(status) => status.code().map_or_else(|| status.to_string(), |code| format!("exit {code}")),
-            Err(error) => error.to_string(),
-        };
-        report.push(format!("{}: {result} after {}", program.display(), human::duration(started.elapsed())));
-        Ok((report, !self.is_command_due))
-    }
-}
-
-/// Waits while the daemon may have lost some of the keys. A command would take them for deleted.
-async fn wait_until_conclusive(
-    context: &mut Context,
-    client: &Client,
-    pattern: Option<&str>,
-) -> Result<(), Abort> {
-    let query = KeysQuery { pattern: pattern.map(str::to_owned), limit: Some(1), ..KeysQuery::default() };
-    let mut has_reported = false;
-    loop {
-        match client.keys(&query).await {
-            Err(why) if why.kind == Kind::Inconclusive => {
-                if !std::mem::replace(&mut has_reported, true) {
-                    context.out.note(&format!("! {}; waiting until it is repaired", why.message))?;
+        self.is_command_due |= !self.report.is_empty();
+        match &mut self.command {
+            Some(command) if command.is_running() => self.print_report(context),
+            Some(command) if self.is_command_due => match command.start() {
+                Ok(()) => {
+                    self.is_command_due = false;
+                    Ok(())
                 }
-                tokio::time::sleep(QUIET_TIME).await;
+                Err(line) => self.retry(context, line),
+            },
+            _ => {
+                self.retry_delay = RETRY_DELAY_MIN;
+                self.print_report(context)
             }
-            listed => return Ok(listed.map(drop)?),
         }
+    }
+
+    fn on_command_event(&mut self, context: &mut Context, event: CommandEvent) -> Result<(), Abort> {
+        match event {
+            CommandEvent::StillRunning(line) => self.report.push(line),
+            CommandEvent::Failed(line) if !self.is_command_due => {
+                self.is_command_due = true;
+                return self.retry(context, line);
+            }
+            CommandEvent::Succeeded(line) | CommandEvent::Failed(line) => {
+                self.report.push(line);
+                self.retry_delay = RETRY_DELAY_MIN;
+                // The state has changed during the run.
+                self.due = self.due.or(self.is_command_due.then(Instant::now));
+            }
+        }
+        self.print_report(context)
+    }
+
+    /// Reports the failure of a write or of the command, and schedules the next attempt.
+    fn retry(&mut self, context: &mut Context, line: String) -> Result<(), Abort> {
+        self.report.extend([line, format!("again in {}", human::duration(self.retry_delay))]);
+        self.due.get_or_insert(Instant::now() + self.retry_delay);
+        self.retry_delay = RETRY_DELAY_MAX.min(2 * self.retry_delay);
+        self.print_report(context)
+    }
+
+    fn print_report(&mut self, context: &mut Context) -> Result<(), Abort> {
+        if !self.report.is_empty() {
+            let report = std::mem::take(&mut self.report).join(" · ");
+            context.out.line(&format!("{}  {report}", timestamp(now_unix_ms())))?;
+        }
+        Ok(())
+    }
+
+    /// Says what the watch waits for, unless it has said so already.
+    fn note_failure(&mut self, context: &mut Context, failure: Failure) -> io::Result<()> {
+        let is_repeated = |last: &Failure| last.kind == failure.kind || is_away(last) && is_away(&failure);
+        if self.last_failure.as_ref().is_some_and(is_repeated) {
+            return Ok(());
+        }
+        let failure = self.last_failure.insert(failure);
+        let text = match failure.kind {
+            Kind::Gone => return note_stopped_daemon(&mut context.out),
+            Kind::Inconclusive => format!("! {}; waiting until it is repaired", failure.message),
+            _ => format!("! {}; waiting", failure.message),
+        };
+        let text = context.out.paint_message(Tone::Warning, &text);
+        context.out.note(&text)
     }
 }
 
-/// The name of a shared file, and the hash and the time of its newest put at the last read.
+/// Whether waiting can't help, because the command line is wrong.
+fn is_mistake(failure: &Failure) -> bool {
+    failure.exit() == Exit::Usage || failure.kind == Kind::TooLarge
+}
+
+async fn next_event(command: &mut Option<WatchCommand>) -> CommandEvent {
+    match command {
+        Some(command) => command.next_event().await,
+        None => std::future::pending().await,
+    }
+}
+
+/// Tells writes of an equal value from changes. Otherwise a command that writes a watched key would never
+/// come to rest.
+#[derive(Default)]
+struct WatchedKeys {
+    /// The keys and fields that were written since the last change, including it. They have a value.
+    written: HashSet<(String, Vec<String>)>,
+}
+
+impl WatchedKeys {
+    fn is_new(&mut self, item: &WatchItem) -> bool {
+        let WatchItem::Change(
+            change @ Change { what: AppliedOp::Set { value } | AppliedOp::Merge { value }, .. },
+        ) = item
+        else {
+            self.written.clear();
+            return true;
+        };
+        let place = (change.key.clone(), change.field.clone());
+        // A merge of equal values lists none, whether or not the key had a value before.
+        let had_value = !change.was.is_empty() || self.written.contains(&place);
+        let is_new = !had_value || change.was.iter().any(|was| was != value);
+        if is_new {
+            self.written.clear();
+        }
+        self.written.insert(place);
+        is_new
+    }
+}
+
+/// The name of a shared file, and the hash of its newest put at the last read.
 struct WatchedPut {
     name: FileName,
-    last: Option<(BlobHash, u64)>,
+    hash: Option<BlobHash>,
 }
 
 impl WatchedPut {
-    /// Returns a line about the newest put, unless that is the same as before.
+    /// Returns a line about the newest put, unless that has the same content as before.
     async fn read(&mut self, client: &Client) -> Result<Option<String>, Failure> {
         let newest = match client.file_versions(self.name.as_str()).await {
             Err(why) if why.kind == Kind::NoSuchKey => None,
             versions => versions?.files.into_iter().next(),
         };
-        let before =
-            std::mem::replace(&mut self.last, newest.as_ref().map(|file| (file.hash, file.added_unix_ms)));
-        let new = newest.filter(|_| before != self.last);
+        let before = std::mem::replace(&mut self.hash, newest.as_ref().map(|file| file.hash));
+        let new = newest.filter(|_| before != self.hash);
         Ok(new.map(|file| {
             format!("{} has put {} ({})", printable(&file.by), self.name, human::size(file.bytes))
         }))
@@ -210,8 +363,7 @@ impl WatchedPut {
 struct WatchedFile {
     key: String,
     path: PathBuf,
-    /// The version and the value of the key at the last read.
-    version: Option<Digest>,
+    /// The value of the key at the last read.
     value: Option<Vec<u8>>,
     /// Whether this watch has written `value` to the file.
     /// Otherwise it may be an edit that no other machine keeps.
@@ -219,26 +371,58 @@ struct WatchedFile {
 }
 
 impl WatchedFile {
-    /// Writes the key to the file, if the key has changed. Returns a line about that, also if the new value
+    /// Writes the key to the file, if its value has changed. Returns a line about that, also if the new value
     /// came from the file.
     async fn write(&mut self, context: &mut Context, client: &Client) -> Result<Option<String>, Abort> {
         let cell = client.cell(&self.key, &CellQuery { siblings: true, ..CellQuery::default() }).await?;
         let path = &self.path;
         let old = self.value.as_deref();
         let new = register(&cell)?.0;
-        if self.version == cell.version && path.exists() {
+        if old == Some(new) && path.exists() {
             return Ok(None);
         }
         // An empty value often comes from a pipe whose first command has failed.
         let own = old.filter(|_| self.has_written && !new.is_empty()).unwrap_or_default();
-        if let Some(copy) = keep_copy(path, &[b"", new, own]).map_err(|error| write_failure(path, &error))? {
+        // Without the past, an earlier value is kept like an edit.
+        let past = client.past(&self.key, &[]).await.map(|past| past.writes).unwrap_or_default();
+        let earlier = past.iter().filter_map(|write| Some(write.what.value()?.as_bytes())).chain(old);
+        let copy = keep_copy(path, &[b"", new, own], &Vec::from_iter(earlier));
+        if let Some(copy) = copy.map_err(|error| write_failure(path, &error))? {
             context.out.note(&format!("! the old {} is kept as {}", path.display(), copy.display()))?;
         }
         let line = write_to(context, &cell, path)?;
         let is_new = old != Some(new);
         self.has_written = line.is_some() || self.has_written && !is_new;
-        self.version = cell.version;
         self.value = Some(new.to_vec());
         Ok(line.or_else(|| is_new.then(|| format!("{} is up to date", path.display()))))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_write_that_is_known_to_leave_the_value_as_it_was_is_ignored() {
+        let set = || AppliedOp::Set { value: "yes".into() };
+        let merge = || AppliedOp::Merge { value: "yes".into() };
+        let changes: [(AppliedOp, &[&str], bool); 9] = [
+            (set(), &["yes"], false),
+            (merge(), &[], false),
+            (set(), &["yes", "yes"], false),
+            (set(), &["yes", "no"], true),
+            (merge(), &["no"], true),
+            (AppliedOp::Del {}, &["yes"], true),
+            // A state transfer brings two concurrent values at once.
+            (merge(), &[], true),
+            (merge(), &[], false),
+            (AppliedOp::Add { value: "yes".into() }, &[], true),
+        ];
+        let mut keys = WatchedKeys::default();
+        for (what, was, is_new) in changes {
+            let was = was.iter().map(|was| (*was).into()).collect();
+            let change = Change { was, ..crate::fixtures::change("applied", what, "ada") };
+            assert_eq!(keys.is_new(&WatchItem::Change(change.clone())), is_new, "{change:?}");
+        }
     }
 }
