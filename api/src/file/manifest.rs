@@ -188,6 +188,25 @@ mod tests {
         }
     }
 
+    /// The hash of a manifest names its file, on every member and in every release.
+    #[test]
+    fn the_released_forms_never_change() {
+        let chunks = [CHUNK_BYTES, 1].map(|len| Child { hash: BlobHash::of(&vec![0; len]), len: len as u64 });
+        let first = Manifest::new(Cuts::Fixed, 0, chunks.into()).unwrap().to_blob();
+        assert_eq!(
+            BlobHash::of(&first).to_string(),
+            "2582a2519fdb067171307f7b43b7713cc8f049161eb2de8b201ccffd77b2db01"
+        );
+
+        let second = Manifest::new(Cuts::AtEntries, 0, vec![child(1, 512), child(2, 5)]).unwrap();
+        let expected: [&[u8]; 6] =
+            [b"chinwag file 2\n", &[0, 251, 5, 2, 2], &[1; 32], &[251, 0, 2], &[2; 32], &[5]];
+        assert_eq!(second.to_blob(), expected.concat());
+
+        let guard: [&[u8]; 4] = [b"chinwag file 1\n", &[3, 5, 1], &[1; 32], &[5]];
+        assert_eq!(Manifest::from_blob(&guard.concat()).unwrap().cuts(), Cuts::AtEntries);
+    }
+
     #[test]
     fn non_canonical_manifests_are_refused() {
         let whole = CHUNK_BYTES as u64;

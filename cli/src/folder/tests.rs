@@ -122,6 +122,24 @@ async fn an_unpacked_folder_packs_to_the_same_bytes() {
     assert!(paths.len() == 6 && paths.is_sorted(), "{paths:?}");
 }
 
+/// With other bytes, the first put after an upgrade would send each folder again.
+#[test]
+#[cfg(unix)]
+fn a_folder_packs_to_the_bytes_of_release_0_1_0() {
+    let dir = tempfile::tempdir().unwrap();
+    let file = dir.path().join("dir").join("n".repeat(120));
+    fs::create_dir(dir.path().join("dir")).unwrap();
+    fs::write(&file, "hello").unwrap();
+    std::os::unix::fs::symlink("dir", dir.path().join("link")).unwrap();
+    for (path, mode) in file.ancestors().zip([0o640, 0o755, 0o755]) {
+        let opened = fs::File::open(path).unwrap();
+        chinwag_os::fs::set_attributes(&opened, None, Some(1_700_000_000)).unwrap();
+        opened.set_permissions(std::os::unix::fs::PermissionsExt::from_mode(mode)).unwrap();
+    }
+    let hash = BlobHash::of(&packed(dir.path())).to_string();
+    assert_eq!(hash, "64f9e5d150c2a777833edaedb0a65c42bbbebc9652e1cec9db4b4758b9569980");
+}
+
 #[test]
 fn a_file_that_is_rewritten_before_its_turn_is_packed_whole() {
     let dir = tempfile::tempdir().unwrap();

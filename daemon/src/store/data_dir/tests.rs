@@ -30,6 +30,19 @@ fn key_and_credentials_survive_reopening_and_are_private() {
 }
 
 #[test]
+fn the_root_key_and_the_gateway_key_of_release_0_1_0_are_read() {
+    let dir = tempfile::tempdir().unwrap();
+    let data_dir = DataDir::open(dir.path()).unwrap();
+    for file in ["root.key", "gateway.key"] {
+        data_dir.write(file, b"d4edac407e27fbce93b75e0fd728ddbee5dc54bdfdd10a2d0a10bc81c76f8c55\n").unwrap();
+    }
+    for key in [data_dir.root(), data_dir.gateway_identity()] {
+        let id = key.unwrap().unwrap().id();
+        assert_eq!(id.to_string(), "12D3KooWDWiNsPinX9x4xTgjUSwtqubr9WAAAjCszbKuagm6giSL");
+    }
+}
+
+#[test]
 fn a_members_missing_identity_key_is_an_error_and_is_not_regenerated() {
     let dir = tempfile::tempdir().unwrap();
     let data_dir = DataDir::open(dir.path()).unwrap();
