@@ -1,5 +1,4 @@
 //! The default log of each of three machines, as text, after one machine was cut off.
-//! The README shows bob's log.
 
 use super::net::Net;
 use super::recorder::Recorder;
