@@ -1,10 +1,14 @@
 //! Cuts the bytes of a file into chunks.
 //!
 //! A plain file is cut every [`CHUNK_BYTES`]. In a folder's tar archive, one added entry would move all later
-//! cuts, so that every chunk changes. [`Cuts::AtEntries`] therefore also cuts before some entries, which
-//! their own names and sizes select: content-defined chunking (Muthitacharoen, Chen, Mazières, "A
-//! Low-bandwidth Network File System", SOSP 2001, section 3.1), with entries in place of a rolling hash.
-//! A change then alters only the chunks up to the next such entry.
+//! cuts, so that every chunk changes. [`Cuts::AtEntries`] therefore cuts before entries that their own names
+//! and sizes select: content-defined chunking (Muthitacharoen, Chen, Mazières, "A Low-bandwidth Network File
+//! System", SOSP 2001, section 3.1), with entries in place of a rolling hash.
+//!
+//! Each entry has a pseudo-random *score*, which is lower for a larger entry. A chunk ends before the entry
+//! with the lowest score in its last part. That keeps chunks large, since each costs a file and an fsync, and
+//! mostly selects the same entry after a change. A chunk also ends before each *anchor*, a rare entry with a
+//! very low score, so no change alters the chunks behind the next anchor.
 //!
 //! The rule is part of the format: with another one, the next put of each folder would send all of it.
 
@@ -13,8 +17,12 @@ use chinwag_base::{Blob, BlobHash};
 
 /// The unit of a tar archive. Each cut is at a multiple of it.
 pub const BLOCK_BYTES: usize = 512;
-/// A chunk begins at an entry of this size, and at a smaller one with a probability in proportion.
-const MEAN_DISTANCE_BYTES: u64 = 256 * 1024;
+/// Where the last part of a chunk begins.
+const PREFERRED_BYTES_MIN: usize = 320 * 1024;
+/// The mean distance between anchors.
+const ANCHOR_DISTANCE_BYTES: u64 = 2 << 20;
+/// Anchors have a score below this.
+const ANCHOR_SCORE: u64 = (1 << u32::BITS) / (ANCHOR_DISTANCE_BYTES / BLOCK_BYTES as u64);
 
 /// Where a file is cut.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -22,7 +30,7 @@ pub enum Cuts {
     /// Every [`CHUNK_BYTES`]. Release 0.1.0 reads only such files.
     #[default]
     Fixed,
-    /// Before some entries of a tar archive and those that don't fit a chunk, and at most [`CHUNK_BYTES`]
+    /// Before some entries of a tar archive, and at most [`CHUNK_BYTES`]
     /// apart. Any bytes are accepted.
     AtEntries,
 }
@@ -32,17 +40,25 @@ pub enum Cuts {
 pub struct Cutter {
     /// The start of the next chunk.
     pending: Vec<u8>,
+    /// The entries that begin within `pending`.
+    starts: Vec<EntryStart>,
     /// The bytes up to the end of the next tar header.
     header_ends_in: u64,
     /// Whether that header follows the rest of a name that is too long for it.
     has_long_name: bool,
 }
 
+#[derive(Debug)]
+struct EntryStart {
+    offset: usize,
+    score: u64,
+}
+
 impl Cutter {
     /// A cutter at the start of a file.
     pub fn new(cuts: Cuts) -> Self {
         let header_ends_in = if cuts == Cuts::AtEntries { BLOCK_BYTES as u64 } else { u64::MAX };
-        Cutter { pending: Vec::new(), header_ends_in, has_long_name: false }
+        Cutter { pending: Vec::new(), starts: Vec::new(), header_ends_in, has_long_name: false }
     }
 
     /// Removes bytes from the front of `bytes` until a chunk is complete, and returns that chunk.
@@ -55,12 +71,19 @@ impl Cutter {
             self.pending.extend_from_slice(&bytes[..count]);
             *bytes = &bytes[count..];
             self.header_ends_in -= count as u64;
-            if self.header_ends_in == 0 && self.read_header() && self.pending.len() > BLOCK_BYTES {
-                let header = self.pending.split_off(self.pending.len() - BLOCK_BYTES);
-                return Some(to_blob(std::mem::replace(&mut self.pending, header)));
+            if self.header_ends_in == 0
+                && let Some(start) = self.read_header().filter(|start| start.offset > 0)
+            {
+                if start.score < ANCHOR_SCORE {
+                    return Some(self.cut_at(start.offset));
+                }
+                self.starts.push(start);
             }
             if self.pending.len() == CHUNK_BYTES {
-                return self.finish();
+                let preferred = self.starts.iter().filter(|start| start.offset >= PREFERRED_BYTES_MIN);
+                // A cut within an entry would move with each earlier change, and one before it doesn't.
+                let best = preferred.min_by_key(|start| start.score).or(self.starts.last());
+                return Some(self.cut_at(best.map_or(CHUNK_BYTES, |start| start.offset)));
             }
         }
         None
@@ -68,11 +91,20 @@ impl Cutter {
 
     /// Returns the last chunk, unless the file has ended at a cut.
     pub fn finish(&mut self) -> Option<Blob> {
-        (!self.pending.is_empty()).then(|| to_blob(std::mem::take(&mut self.pending)))
+        (!self.pending.is_empty()).then(|| self.cut_at(self.pending.len()))
     }
 
-    /// Reads the header at the end of the pending bytes. Returns whether a chunk begins with it.
-    fn read_header(&mut self) -> bool {
+    fn cut_at(&mut self, offset: usize) -> Blob {
+        let rest = self.pending.split_off(offset);
+        let mut chunk = std::mem::replace(&mut self.pending, rest);
+        self.starts.retain(|start| start.offset > offset);
+        self.starts.iter_mut().for_each(|start| start.offset -= offset);
+        chunk.shrink_to_fit();
+        Blob::new(chunk)
+    }
+
+    /// Reads the header at the end of the pending bytes. `None` if it only announces a long name.
+    fn read_header(&mut self) -> Option<EntryStart> {
         const GNU_LONG_NAME: u8 = b'L';
         let (before, header) = self.pending.split_at(self.pending.len() - BLOCK_BYTES);
         let blocks = content_bytes(&header[124..136]).div_ceil(BLOCK_BYTES as u64);
@@ -82,11 +114,12 @@ impl Cutter {
             true => &before[before.len().saturating_sub(BLOCK_BYTES)..],
             false => &header[..100],
         };
-        let [a, b, c, ..] = *BlobHash::of(name).as_bytes();
-        let threshold = u64::from_le_bytes([a, b, c, 0, 0, 0, 0, 0]) % MEAN_DISTANCE_BYTES;
-        // A cut within a small entry would move with each earlier change, and one before it rarely does.
-        let fits = self.header_ends_in <= (CHUNK_BYTES - before.len()) as u64;
-        (threshold < self.header_ends_in || !fits) && !self.has_long_name
+        let [a, b, c, d, ..] = *BlobHash::of(name).as_bytes();
+        let score = match self.header_ends_in > CHUNK_BYTES as u64 {
+            true => 0,
+            false => u64::from(u32::from_le_bytes([a, b, c, d])) / (blocks + 1),
+        };
+        (!self.has_long_name).then_some(EntryStart { offset: before.len(), score })
     }
 }
 
@@ -97,11 +130,6 @@ fn content_bytes(field: &[u8]) -> u64 {
     }
     let digits = field.iter().filter(|byte| matches!(byte, b'0'..=b'7'));
     digits.fold(0, |size, digit| size << 3 | u64::from(digit - b'0'))
-}
-
-fn to_blob(mut bytes: Vec<u8>) -> Blob {
-    bytes.shrink_to_fit();
-    Blob::new(bytes)
 }
 
 #[cfg(test)]
@@ -154,10 +182,18 @@ mod tests {
     }
 
     #[test]
+    fn small_entries_need_few_more_chunks_than_a_plain_file() {
+        let bytes = archive("photos", 0..600);
+        let [at_entries, fixed] =
+            [Cuts::AtEntries, Cuts::Fixed].map(|cuts| chunks(cuts, &bytes, 70_000).len());
+        assert!(2 * at_entries < 3 * fixed, "{at_entries} and {fixed}");
+    }
+
+    #[test]
     fn the_cuts_of_an_archive_never_change() {
         let lengths: Vec<usize> =
             chunks(Cuts::AtEntries, &archive("photos", 0..80), 999).iter().map(|it| it.len()).collect();
-        assert_eq!(lengths, [356_864, 209_920, 41_984, 503_808, 377_856, 188_928]);
+        assert_eq!(lengths, [146_944, 419_840, 503_808, 377_856, 230_912]);
     }
 
     proptest! {
