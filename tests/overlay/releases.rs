@@ -51,6 +51,11 @@ async fn the_data_directory_of_each_release_opens_with_all_that_it_had() {
         assert_eq!([&members["former"][0]["name"], &members["former"][0]["removal"]], ["c", "evicted"]);
         assert_eq!(env.run("config token").await.out.as_bytes(), read("http-token"));
         assert!(str::from_utf8(&read("invite")).unwrap().trim().parse::<chinwag_base::Invite>().is_ok());
+        if !archive.ends_with("0.1.0.tar.gz") {
+            assert_eq!(env.run("get register --back 1").await.out, "earlier");
+            env.run("config root-code").await.exits(0);
+            env.run("file get notes -o copy --update").await.exits(0);
+        }
         env.run("data import keys.jsonl --existing overwrite").await.exits(0);
         env.run("data restore latest *").await.exits(0);
         env.run("doctor --store --blobs").await.exits(0);
