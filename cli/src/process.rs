@@ -31,7 +31,7 @@ pub(crate) fn listen(signals: &[ProcessSignal]) -> Result<Signals, Failure> {
 }
 
 /// Ends this process `timeout` after INT or TERM. A command that listens for them may be blocked, for example
-/// by a pipe that nobody reads.
+/// by a full pipe.
 pub(crate) fn exit_after_signal(timeout: Duration) {
     let wait = move || {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().ok()?;
