@@ -2,7 +2,7 @@
 
 use crate::event::Event;
 use crate::leave::{LeaveError, Left};
-use crate::logs::{LogError, Page, Start};
+use crate::logs::{LogError, Page, PageStart};
 use chinwag_base::{Address, Grant, Lane, Moment, NodeId, RequestId, WallTime};
 use chinwag_crdt::{Checkpoint, Dot, Replaced, Row, Verifier};
 use chinwag_gossip::BatchId;
@@ -108,7 +108,7 @@ pub enum Input {
     },
     /// A client asks another member for a page of its log. Answered by [`Reply::Log`], but without a timeout:
     /// the client cancels the request.
-    QueryLog { request: RequestId, member: NodeId, start: Start },
+    QueryLog { request: RequestId, member: NodeId, start: PageStart },
     /// The answer to [`Output::ReadLog`].
     LogRead { peer: NodeId, number: u64, page: Page },
     /// Cancels the request of a client that disconnected, in whichever core has the request.
@@ -187,7 +187,7 @@ pub enum Output {
         id: chinwag_dht::Id,
     },
     /// Read a page of this member's log for a peer's query, then answer with [`Input::LogRead`].
-    ReadLog { peer: NodeId, number: u64, start: Start },
+    ReadLog { peer: NodeId, number: u64, start: PageStart },
     /// Atomically replace the stored snapshot of members and access list, then answer the membership with
     /// `Stored`. An older snapshot that still waits for the disk may be skipped.
     Store { serial: u64, members: Arc<StoredMembers> },

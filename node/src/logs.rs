@@ -17,7 +17,7 @@ use std::time::Duration;
 pub enum Message {
     Query {
         number: u64,
-        start: Start,
+        start: PageStart,
     },
     /// The answer to the query with this number.
     Page {
@@ -28,7 +28,7 @@ pub enum Message {
 
 /// The first event of a page. Times are ages, because the two clocks may differ.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Start {
+pub enum PageStart {
     /// The event after this one.
     After(Cursor),
     /// The oldest event of at most `age_ms_max`, but with only the last `tail` of those that are older than
@@ -72,14 +72,14 @@ pub enum LogError {
 #[derive(Debug, Default)]
 pub(crate) struct LogQueries {
     /// A request stays until it is answered or cancelled. Its id is the number of its query.
-    requests: BTreeMap<RequestId, (NodeId, Start)>,
-    received: VecDeque<(NodeId, u64, Start)>,
+    requests: BTreeMap<RequestId, (NodeId, PageStart)>,
+    received: VecDeque<(NodeId, u64, PageStart)>,
     next_read: Moment,
 }
 
 impl LogQueries {
     /// Returns false if too many requests are open.
-    pub(crate) fn add_request(&mut self, request: RequestId, member: NodeId, start: Start) -> bool {
+    pub(crate) fn add_request(&mut self, request: RequestId, member: NodeId, start: PageStart) -> bool {
         let has_room = self.requests.len() < CONNECTIONS_ON_DEMAND_MAX;
         self.requests.extend(has_room.then_some((request, (member, start))));
         has_room
@@ -90,7 +90,7 @@ impl LogQueries {
     }
 
     /// The open requests to `member`, which a new connection must send again.
-    pub(crate) fn requests_to(&self, member: NodeId) -> Vec<(RequestId, Start)> {
+    pub(crate) fn requests_to(&self, member: NodeId) -> Vec<(RequestId, PageStart)> {
         let requests = self.requests.iter().filter(|(_, (asked, _))| *asked == member);
         requests.map(|(request, (_, start))| (*request, *start)).collect()
     }

@@ -319,7 +319,7 @@ impl Node {
         }
     }
 
-    fn on_log_request(&mut self, now: Moment, request: RequestId, member: NodeId, start: logs::Start) {
+    fn on_log_request(&mut self, now: Moment, request: RequestId, member: NodeId, start: logs::PageStart) {
         if !self.log_queries.add_request(request, member, start) {
             return self.outputs.push_back(Output::Reply { request, reply: Reply::Log(Err(LogError::Busy)) });
         }
@@ -329,7 +329,7 @@ impl Node {
     }
 
     /// Does nothing until the member is connected.
-    fn send_log_query(&mut self, request: RequestId, member: NodeId, start: logs::Start) {
+    fn send_log_query(&mut self, request: RequestId, member: NodeId, start: logs::PageStart) {
         match self.admitted.version(&member) {
             Some(version) if version < PROTOCOL_0_2 => {
                 self.log_queries.cancel(request);

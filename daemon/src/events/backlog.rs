@@ -13,7 +13,7 @@ use chinwag_api::NodeEvent;
 use chinwag_api::event::Level;
 use chinwag_base::WallTime;
 use chinwag_base::limits::{BACKLOG_BYTES_MAX, BACKLOG_DEBUG_BYTES_MAX, LOG_PAGE_BYTES_MAX};
-use chinwag_node::logs::{Cursor, Page, Start};
+use chinwag_node::logs::{Cursor, Page, PageStart};
 use chinwag_os::fs::private_options;
 use std::collections::VecDeque;
 use std::fs::{self, File};
@@ -93,7 +93,7 @@ impl Backlog {
     }
 
     /// A page of the events that other members may read.
-    pub(super) fn page(&self, start: Start, now: WallTime) -> Page {
+    pub(super) fn page(&self, start: PageStart, now: WallTime) -> Page {
         let events = &self.persistent.events;
         let (first, has_gap) = self.find(start, now);
         let cursor = first.checked_sub(1).map(|last| events[last].cursor).unwrap_or_default();
@@ -116,19 +116,19 @@ impl Backlog {
     }
 
     /// The index of the first event of a page, and whether events before it may be missing.
-    fn find(&self, start: Start, now: WallTime) -> (usize, bool) {
+    fn find(&self, start: PageStart, now: WallTime) -> (usize, bool) {
         let events = &self.persistent.events;
         let after_last = |is_it: &dyn Fn(Cursor) -> bool| {
             events.iter().rposition(|entry| is_it(entry.cursor)).map(|last| last + 1)
         };
         match start {
-            Start::After(cursor) => match after_last(&|it| it == cursor) {
+            PageStart::After(cursor) => match after_last(&|it| it == cursor) {
                 Some(first) => (first, false),
                 // The event was displaced, or lost in a crash. Only then do times decide, because the clock
                 // may have been set back.
                 None => (after_last(&|it| it.at <= cursor.at).unwrap_or(0), cursor != Cursor::default()),
             },
-            Start::Past { age_ms_max, tail, tail_age_ms } => {
+            PageStart::Past { age_ms_max, tail, tail_age_ms } => {
                 let age_ms = |it: Cursor| now.unix_ms().saturating_sub(it.at.unix_ms());
                 let young = events.iter().position(|entry| age_ms(entry.cursor) <= age_ms_max);
                 let tail_end = after_last(&|it| age_ms(it) >= tail_age_ms).unwrap_or(0);

@@ -6,7 +6,7 @@ use crate::events::bus::{EncodedEvent, EventBus, Subscription};
 use chinwag_api::NodeEvent;
 use chinwag_api::event::Level;
 use chinwag_base::{NodeId, OverlayId, WallTime, codec};
-use chinwag_node::logs::{Page, Start};
+use chinwag_node::logs::{Page, PageStart};
 use chinwag_os::{clock, lock};
 use serde_json::json;
 use std::collections::BTreeMap;
@@ -124,7 +124,7 @@ impl EventSink {
     }
 
     /// A page of the events of the current membership that other members may read.
-    pub(crate) fn page(&self, start: Start) -> Page {
+    pub(crate) fn page(&self, start: PageStart) -> Page {
         lock(&self.inner).backlog.page(start, clock::wall())
     }
 
@@ -321,7 +321,7 @@ mod tests {
         assert_eq!(names(backlog::read(&path).unwrap()), ["first", "second", "third"]);
     }
 
-    const WHOLE_LOG: Start = Start::Past { age_ms_max: u64::MAX, tail: u32::MAX, tail_age_ms: 0 };
+    const WHOLE_LOG: PageStart = PageStart::Past { age_ms_max: u64::MAX, tail: u32::MAX, tail_age_ms: 0 };
 
     fn open_member(dir: &tempfile::TempDir, overlay: u8) -> EventSink {
         let sink = EventSink::open(EventBus::new(1), dir.path().join("events.jsonl"));
@@ -370,7 +370,7 @@ mod tests {
                 written.push(format!("{round}/{n:0>400}"));
                 log_write(&sink, EVENT_TIME.plus_ms(1_000 - round), written.last().unwrap());
             }
-            let page = sink.page(Start::After(cursor));
+            let page = sink.page(PageStart::After(cursor));
             assert!(page.has_more && !page.has_gap);
             read.extend(keys(&page));
             cursor = page.cursor;
@@ -390,13 +390,13 @@ mod tests {
         let cursor = sink.page(WHOLE_LOG).cursor;
         let sink = open_member(&dir, 1);
         log_write(&sink, EVENT_TIME.plus_ms(2), "new");
-        let page = sink.page(Start::After(cursor));
+        let page = sink.page(PageStart::After(cursor));
         assert!(page.has_gap && keys(&page) == ["new"], "{page:?}");
-        assert!(!sink.page(Start::After(page.cursor)).has_gap);
+        assert!(!sink.page(PageStart::After(page.cursor)).has_gap);
 
         log_write(&sink, EVENT_TIME.plus_ms(3), &"x".repeat(BACKLOG_BYTES_MAX));
         log_write(&sink, EVENT_TIME.plus_ms(4), "last");
-        let page = sink.page(Start::After(page.cursor));
+        let page = sink.page(PageStart::After(page.cursor));
         assert!(page.has_gap && keys(&page) == ["last"], "{page:?}");
     }
 
@@ -414,7 +414,8 @@ mod tests {
             sink.emit_at(EVENT_TIME, LogEvent::new(Level::Debug, "detail"));
         }
         let past = |hours, tail, tail_hours| {
-            let start = Start::Past { age_ms_max: hours * HOUR_MS, tail, tail_age_ms: tail_hours * HOUR_MS };
+            let start =
+                PageStart::Past { age_ms_max: hours * HOUR_MS, tail, tail_age_ms: tail_hours * HOUR_MS };
             keys(&sink.page(start)).concat()
         };
         assert_eq!([past(6, 9, 0), past(24, 2, 0), past(24, 1, 4), past(24, 0, 0)], ["531", "31", "531", ""]);

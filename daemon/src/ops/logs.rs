@@ -7,7 +7,7 @@ use crate::events::{Reporter, shared};
 use chinwag_api::{Failure, Kind, LogPage, LogQuery, NodeEvent, ReachMember};
 use chinwag_base::WallTime;
 use chinwag_base::limits::WAIT_DEFAULT_MS;
-use chinwag_node::logs::{Cursor, LogError, Page, Start};
+use chinwag_node::logs::{Cursor, LogError, Page, PageStart};
 use chinwag_node::{Input, Node, Reply};
 use chinwag_os::clock;
 use std::time::Duration;
@@ -35,23 +35,26 @@ pub(crate) async fn page(state: &State, name: String, query: LogQuery) -> Result
     Ok(shift(page, ahead_ms, received))
 }
 
-fn start_of(query: &LogQuery, now: WallTime) -> Result<Start, Failure> {
+fn start_of(query: &LogQuery, now: WallTime) -> Result<PageStart, Failure> {
     let age_ms = |unix_ms: u64| now.unix_ms().saturating_sub(unix_ms);
     let Some(cursor) = &query.cursor else {
-        return Ok(Start::Past {
+        return Ok(PageStart::Past {
             age_ms_max: query.since_unix_ms.filter(|since| *since > 0).map_or(u64::MAX, age_ms),
             tail: query.tail.unwrap_or(u32::MAX),
             tail_age_ms: query.tail_unix_ms.map_or(0, age_ms),
         });
     };
     let parse = |(at, rank): (&str, &str)| {
-        Some(Start::After(Cursor { at: WallTime::from_unix_ms(at.parse().ok()?), rank: rank.parse().ok()? }))
+        Some(PageStart::After(Cursor {
+            at: WallTime::from_unix_ms(at.parse().ok()?),
+            rank: rank.parse().ok()?,
+        }))
     };
     let start = cursor.split_once('.').and_then(parse);
     start.ok_or_else(|| Failure::new(Kind::BadRequest, "that is not the cursor of a log"))
 }
 
-async fn ask(engine: &Engine, member: &ReachMember, start: Start) -> Result<Page, Failure> {
+async fn ask(engine: &Engine, member: &ReachMember, start: PageStart) -> Result<Page, Failure> {
     let ReachMember { name, id, state, .. } = member.clone();
     if !state.is_online() {
         return Err(Failure::new(Kind::Inconclusive, format!("{name} is offline")));

@@ -40,14 +40,14 @@ pub(crate) struct Past(Arc<Inner>);
 
 struct Inner {
     is_recording: bool,
-    memory: Mutex<Memory>,
+    memory: Mutex<PastMemory>,
     /// `None` once it is closed. It has a lock of its own, because a write to the disk may hang.
     file: Mutex<Option<PastFile>>,
     has_unsaved: Notify,
 }
 
 #[derive(Default)]
-struct Memory {
+struct PastMemory {
     values: PastValues,
     /// The values to append to the file. Above [`PAST_BYTES_MAX`] they are only counted, and the file is
     /// rewritten.
@@ -65,7 +65,7 @@ struct PastFile {
 impl Past {
     /// Loads the file at `path` as far as it is intact, or removes it if `is_recording` is false.
     pub(crate) fn open(path: PathBuf, is_recording: bool) -> Self {
-        let mut memory = Memory::default();
+        let mut memory = PastMemory::default();
         let mut file = PastFile { path, bytes: None, rows: 0 };
         // A process that was killed during a rewrite has left it.
         let _absent = fs::remove_file(file.path.with_extension("new"));
@@ -91,7 +91,7 @@ impl Past {
         {
             return;
         }
-        let Memory { values, unsaved, unsaved_bytes } = &mut *lock(&self.0.memory);
+        let PastMemory { values, unsaved, unsaved_bytes } = &mut *lock(&self.0.memory);
         values.record(now, change, |value| {
             if *unsaved_bytes == 0 {
                 self.0.has_unsaved.notify_one();
@@ -194,7 +194,7 @@ impl Past {
     }
 }
 
-impl Memory {
+impl PastMemory {
     fn take_unsaved(&mut self) -> (Vec<PastValue>, usize) {
         (std::mem::take(&mut self.unsaved), std::mem::take(&mut self.unsaved_bytes))
     }

@@ -1,11 +1,11 @@
 //! Queries for the log of another member.
 
 use super::*;
-use crate::logs::{Cursor, LogError, Message, Page, Start};
+use crate::logs::{Cursor, LogError, Message, Page, PageStart};
 use chinwag_base::PROTOCOL_0_1;
 use chinwag_base::limits::{LOG_PAGE_BYTES_MAX, LOG_PAGE_SPACING_MS, LOG_QUERIES_PER_PEER_MAX};
 
-const START: Start = Start::After(Cursor { at: WALL, rank: 0 });
+const START: PageStart = PageStart::After(Cursor { at: WALL, rank: 0 });
 const SECOND: Duration = Duration::from_secs(1);
 
 fn ask(world: &mut World, at: NodeId, member: NodeId) {

@@ -30,7 +30,7 @@ const REQUESTS_MAX: usize = 64;
 
 /// With `--json`, each line names its member.
 #[derive(Serialize)]
-struct Line<'a, T> {
+struct MemberLine<'a, T> {
     member: &'a str,
     member_id: NodeId,
     #[serde(flatten)]
@@ -46,11 +46,11 @@ enum Notice {
     Gap,
 }
 
-impl Schema for Line<'_, NodeEvent> {
+impl Schema for MemberLine<'_, NodeEvent> {
     const SCHEMA: &'static str = NodeEvent::SCHEMA;
 }
 
-impl Schema for Line<'_, Notice> {
+impl Schema for MemberLine<'_, Notice> {
     const SCHEMA: &'static str = "chinwag.log_notice/1";
 }
 
@@ -227,7 +227,7 @@ impl<'a> MergedLog<'a> {
 
     fn print_event(&self, out: &mut Output, at: usize, event: &NodeEvent) -> io::Result<()> {
         let log = &self.logs[at];
-        if out.json(&Line { member: log.name(), member_id: log.id(), content: event })? {
+        if out.json(&MemberLine { member: log.name(), member_id: log.id(), content: event })? {
             return Ok(());
         }
         let width = self.logs.iter().map(|log| log.name().chars().count()).max().unwrap_or(0);
@@ -241,7 +241,7 @@ fn report_absence(out: &mut Output, log: &mut MemberLog, why: Absence) -> io::Re
 }
 
 fn print_notice(out: &mut Output, log: &MemberLog, notice: &Notice) -> io::Result<()> {
-    if out.json(&Line { member: log.name(), member_id: log.id(), content: notice })? {
+    if out.json(&MemberLine { member: log.name(), member_id: log.id(), content: notice })? {
         return Ok(());
     }
     let name = printable(log.name());

@@ -16,10 +16,10 @@ const REPORT_INTERVAL_MAX: Duration = Duration::from_secs(3_600);
 
 pub(super) struct WatchCommand {
     command: Command,
-    run: Option<Run>,
+    run: Option<RunningCommand>,
 }
 
-struct Run {
+struct RunningCommand {
     child: Child,
     group: ProcessGroup,
     started: Instant,
@@ -55,7 +55,7 @@ impl WatchCommand {
             self.line(error) + if is_script { "; a line for the shell needs sh -c" } else { "" }
         })?;
         let started = Instant::now();
-        self.run = Some(Run { child, group, started, next_report: started + REPORT_INTERVAL_MIN });
+        self.run = Some(RunningCommand { child, group, started, next_report: started + REPORT_INTERVAL_MIN });
         Ok(())
     }
 

@@ -60,30 +60,30 @@ fn file_name(text: &str) -> Result<FileName, <FileName as std::str::FromStr>::Er
 impl EffectArgs {
     pub(super) async fn run(self, context: &mut Context, pattern: Option<&str>) -> Result<Exit, Abort> {
         let key = pattern.and_then(|pattern| Some(pattern.parse::<Pattern>().ok()?.literal()?.to_owned()));
-        let (source, pattern) = match (self.file, self.to, key.filter(|key| !key.ends_with('/'))) {
+        let (watched, pattern) = match (self.file, self.to, key.filter(|key| !key.ends_with('/'))) {
             (Some(name), ..) => {
                 // Each put writes a key with this prefix.
                 let versions =
                     format!("{}{}/", ReservedPrefix::Files.as_str(), Pattern::escape(name.as_str()));
-                (Source::Put(WatchedPut { name, hash: None }), Some(versions))
+                (Watched::Put(WatchedPut { name, hash: None }), Some(versions))
             }
             (None, Some(path), _) if path.as_os_str() == "-" || path.is_dir() => {
                 let failure = Failure::new(Kind::BadRequest, "--to needs a file, not a directory or -");
                 return Err(failure.hint("chinwag watch KEY --to FILE").into());
             }
             (None, Some(path), Some(key)) => (
-                Source::File(WatchedFile { key, path, ..WatchedFile::default() }),
+                Watched::File(WatchedFile { key, path, ..WatchedFile::default() }),
                 pattern.map(str::to_owned),
             ),
             (None, Some(_), None) => {
                 let failure = Failure::new(Kind::BadRequest, "--to needs one key, not a pattern");
                 return Err(failure.hint("chinwag watch KEY --to FILE").into());
             }
-            (None, None, _) => (Source::Keys(WatchedKeys::default()), pattern.map(str::to_owned)),
+            (None, None, _) => (Watched::Keys(WatchedKeys::default()), pattern.map(str::to_owned)),
         };
         let command = self.command.split_first();
         let mut action = WatchAction {
-            source,
+            watched,
             pattern,
             command: command.map(|(program, args)| WatchCommand::new(program, args, &context.global)),
             is_command_due: true,
@@ -111,7 +111,7 @@ impl EffectArgs {
 
 /// What a watch does after a change: it writes a file, runs a command, or both.
 struct WatchAction {
-    source: Source,
+    watched: Watched,
     pattern: Option<String>,
     command: Option<WatchCommand>,
     /// Whether the command has yet to run for the current state. It is true at the start, because an earlier
@@ -126,7 +126,7 @@ struct WatchAction {
     last_failure: Option<Failure>,
 }
 
-enum Source {
+enum Watched {
     Keys(WatchedKeys),
     File(WatchedFile),
     Put(WatchedPut),
@@ -176,7 +176,7 @@ impl WatchAction {
         client: &Client,
         mut watch: Watch,
     ) -> Result<Infallible, Abort> {
-        if let Source::Keys(keys) = &mut self.source {
+        if let Watched::Keys(keys) = &mut self.watched {
             *keys = WatchedKeys::default();
             self.is_command_due = true;
         }
@@ -202,7 +202,7 @@ impl WatchAction {
 
     /// Returns whether `item` is a reason to act.
     fn on_item(&mut self, item: &WatchItem) -> bool {
-        let Source::Keys(keys) = &mut self.source else { return true };
+        let Watched::Keys(keys) = &mut self.watched else { return true };
         let is_new = keys.is_new(item);
         self.is_command_due |= is_new;
         is_new
@@ -211,9 +211,9 @@ impl WatchAction {
     /// Writes the file and starts the command, as far as needed.
     async fn act(&mut self, context: &mut Context, client: &Client) -> Result<(), Abort> {
         self.print_report(context)?;
-        match &mut self.source {
-            Source::Keys(_) => {}
-            Source::File(file) => match file.write(context, client).await {
+        match &mut self.watched {
+            Watched::Keys(_) => {}
+            Watched::File(file) => match file.write(context, client).await {
                 Ok(line) => self.report.extend(line),
                 Err(Abort::Failure(why)) if why.kind == Kind::Permission => {
                     return self.retry(context, format!("{}: {}", why.message, why.because.join("; ")));
@@ -225,7 +225,7 @@ impl WatchAction {
                 }
                 Err(end) => return Err(end),
             },
-            Source::Put(put) => {
+            Watched::Put(put) => {
                 self.report.extend(put.read(client).await?);
                 self.is_command_due &= put.hash.is_some();
             }
