@@ -317,10 +317,12 @@ pub(crate) async fn run_to_exit(mut command: Command) -> CmdOutput {
     }
 }
 
-/// Waits until all daemons see each other alive and have the same state. Returns the digest of that state.
+/// Waits until all daemons see each other alive, have stored each other and have the same state. Returns the
+/// digest of that state.
 pub(crate) async fn wait_converged(daemons: &[&Daemon]) -> String {
     eventually("all members converge", async || {
         let mut digests = Vec::new();
+        let mut ids = Vec::new();
         for daemon in daemons {
             let status = daemon.client.status().await.map_err(|e| format!("{}: {e}", daemon.name))?;
             let alive = status.members.alive;
@@ -328,6 +330,14 @@ pub(crate) async fn wait_converged(daemons: &[&Daemon]) -> String {
                 format!("{} sees {:?}", daemon.name, status.members)
             })?;
             digests.push(status.digest.to_string());
+            ids.push(status.id);
+        }
+        // A member stores a new peer a moment after it has met it. A test that killed it earlier would find
+        // it alone at its next start.
+        for (daemon, own) in daemons.iter().zip(&ids) {
+            let Some(stored) = daemon.stored_members() else { continue };
+            let has_all = ids.iter().all(|id| id == own || stored.contains(id));
+            ensure(has_all, || format!("{} has stored only {stored:?}", daemon.name))?;
         }
         ensure(digests.iter().all(|digest| *digest == digests[0]), || format!("{digests:?}"))?;
         Ok(digests.swap_remove(0))

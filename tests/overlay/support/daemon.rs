@@ -6,6 +6,9 @@ use chinwag_api::{
     Cell, CellQuery, Client, Content, Failure, Member, MemberState, Status, Wait, WriteOp, WriteReply,
     WriteRequest,
 };
+use chinwag_base::limits::MEMBERS_FILE_BYTES_MAX;
+use chinwag_base::{NodeId, OverlayId, codec};
+use chinwag_membership::StoredMembers;
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::{Map, Value};
 use std::fs::File;
@@ -116,6 +119,17 @@ impl Daemon {
     pub(crate) fn kill_9(&mut self) {
         self.child.kill().unwrap();
         self.child.wait().unwrap();
+    }
+
+    /// The other members in the file `members`. `None` if the test can't see or decode the file.
+    pub(crate) fn stored_members(&self) -> Option<Vec<NodeId>> {
+        const CHECKSUM_BYTES: usize = 4;
+        let file = std::fs::read(self.data.join("members")).ok()?;
+        let header_bytes = file.iter().position(|byte| *byte == b'\n')? + 1;
+        let body = file.get(header_bytes + CHECKSUM_BYTES..)?;
+        let (_, stored): (OverlayId, StoredMembers) =
+            codec::decode::<MEMBERS_FILE_BYTES_MAX, _>(body).ok()?;
+        Some(stored.members.iter().map(|member| member.record.id()).collect())
     }
 
     pub(crate) fn pause(&self) {
