@@ -34,8 +34,12 @@ impl StorageBackend for CopyOnWrite {
     fn read(&self, offset: u64, out: &mut [u8]) -> io::Result<()> {
         let Content { file, writes, .. } = &mut *lock(&self.0);
         out.fill(0);
-        file.seek(SeekFrom::Start(offset))?;
-        io::copy(&mut file.take(out.len() as u64), &mut &mut *out)?;
+        // A damaged page can point beyond the largest file that the file system allows. A seek there fails,
+        // which would look like a fault of the disk.
+        if offset < file.metadata()?.len() {
+            file.seek(SeekFrom::Start(offset))?;
+            io::copy(&mut file.take(out.len() as u64), &mut &mut *out)?;
+        }
         for (at, bytes) in writes.iter() {
             let written = bytes.iter().skip(offset.saturating_sub(*at) as usize);
             out.iter_mut()
@@ -58,5 +62,22 @@ impl StorageBackend for CopyOnWrite {
     fn write(&self, offset: u64, data: &[u8]) -> io::Result<()> {
         lock(&self.0).writes.push((offset, data.to_vec()));
         Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn bytes_beyond_the_end_of_the_file_are_zeros_at_any_offset() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        std::fs::write(&file, [1, 2]).unwrap();
+        let backend = CopyOnWrite::open(file.path()).unwrap();
+        for (offset, expected) in [(1, [2, 0]), (2, [0, 0]), (1 << 50, [0, 0]), (u64::MAX - 2, [0, 0])] {
+            let mut read = [9; 2];
+            backend.read(offset, &mut read).unwrap();
+            assert_eq!(read, expected, "at {offset}");
+        }
     }
 }
