@@ -3,6 +3,9 @@
 //! Every blob that is read from disk is checked against its hash. A blob whose bytes have changed or are
 //! missing is *damaged*: it is removed from the index, so that this node doesn't claim to hold it, fetched
 //! from the other owners, and written again.
+//!
+//! The *scrub* reads one blob after the other, slowly. A fault of a disk seldom hits a single file, so after
+//! each damaged blob it reads the next ones fast.
 
 mod commit;
 mod expiry;
@@ -29,6 +32,13 @@ use commit::Commits;
 use expiry::Expiry;
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::Duration;
+
+/// Blobs that the scrub reads fast after a damaged one. If a tenth of all blobs is damaged, they almost
+/// certainly include another.
+const FAST_SCRUB_BLOBS: usize = 64;
+/// At most 5 MiB a second, which leaves an SD card time for other work.
+const FAST_SCRUB_INTERVAL: Duration = Duration::from_millis(100);
 
 /// A blob that failed its check and was removed from the index.
 pub(crate) struct DamagedBlob {
@@ -43,6 +53,8 @@ pub(crate) struct Owner {
     scrub_at: Moment,
     /// The last record that the scrub (the periodic hash check of blobs) has visited.
     scrub_cursor: Option<Id>,
+    /// The number of blobs that the scrub still reads at [`FAST_SCRUB_INTERVAL`].
+    fast_scrubs_left: usize,
 }
 
 impl Owner {
@@ -55,6 +67,7 @@ impl Owner {
             expiry: Expiry::new(cx.now()),
             scrub_at,
             scrub_cursor: None,
+            fast_scrubs_left: 0,
         }
     }
 
@@ -95,7 +108,9 @@ impl Owner {
     /// expired, or are valid again because the clock was set back.
     pub(crate) fn on_tick(&mut self, cx: &mut Context) -> Vec<DigestChange> {
         if self.scrub_at <= cx.now() {
-            self.scrub_at = cx.now() + cx.config().scrub_every;
+            self.fast_scrubs_left = self.fast_scrubs_left.saturating_sub(1);
+            let is_fast = self.fast_scrubs_left > 0;
+            self.scrub_at = cx.now() + if is_fast { FAST_SCRUB_INTERVAL } else { cx.config().scrub_every };
             if !self.store.is_blob_disk_absent() {
                 self.scrub(cx);
             }
@@ -315,6 +330,8 @@ impl Owner {
                 // have added a pin.
                 let entry = self.store.newest(&id, cx.wall()).cloned().unwrap_or(entry);
                 let change = self.store.remove_damaged(id);
+                self.fast_scrubs_left = self.store.usage().blobs.min(FAST_SCRUB_BLOBS);
+                self.scrub_at = self.scrub_at.min(cx.now() + FAST_SCRUB_INTERVAL);
                 cx.event(Event::Damaged { key: entry.key.clone(), why });
                 (GetResult::Absent, Some(DamagedBlob { entry, change }))
             }

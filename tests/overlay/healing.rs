@@ -5,6 +5,7 @@ use crate::dht::random_bytes;
 use crate::full_disk::Disk;
 use crate::support::{Daemon, TestEnv, ensure, eventually, register, set, wait_converged};
 use chinwag_api::file::CHUNK_BYTES;
+use chinwag_base::BlobHash;
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -352,19 +353,22 @@ async fn the_doctor_repairs_a_damaged_chunk() {
 async fn the_scrub_continues_after_a_restart() {
     let env = TestEnv::new();
     let [_ada, mut bob] = env.overlay(["ada", "bob"]).await;
-    film(&env);
+    fs::write(env.path().join("film"), random_bytes(12 * CHUNK_BYTES, 1)).unwrap();
     run_all(&env, "ada", &["file put film --wait all"]).await;
-    let intact: Vec<Vec<u8>> = chunks(&bob).iter().map(|chunk| fs::read(chunk).unwrap()).collect();
-    // A scrub that began again would check the first chunk each time.
-    for (run, chunk) in chunks(&bob).iter().enumerate().take(2) {
-        fs::write(chunk, "rot").unwrap();
-        let began = std::time::Instant::now();
-        bob.wait_for_events("record.repaired", run + 1).await;
-        assert!(fs::read(chunk).unwrap() == intact[run], "after {:?}", began.elapsed());
-        shut_down(&mut bob).await;
-        fs::write(&chunks(&bob)[0], "rot").unwrap();
-        bob.restart().await;
-    }
+    // The scrub reads its first chunk within 20 s, and is far from the last one then.
+    tokio::time::sleep(Duration::from_secs(22)).await;
+    shut_down(&mut bob).await;
+    let first = &chunks(&bob)[0];
+    let intact = fs::read(first).unwrap();
+    chunks(&bob).iter().for_each(|chunk| fs::write(chunk, "rot").unwrap());
+    bob.restart().await;
+    let found = bob.wait_for_events("record.damaged", 1).await;
+    let first_key = format!("blob {}", BlobHash::of(&intact));
+    assert_ne!(found[0].field("key"), first_key, "a scrub that began again would find this chunk first");
+    eventually("the first chunk is repaired too", async || {
+        ensure(fs::read(first).is_ok_and(|it| it == intact), String::new)
+    })
+    .await;
 }
 
 #[tokio::test]

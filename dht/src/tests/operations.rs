@@ -269,6 +269,29 @@ fn a_damaged_blob_is_detected_reported_and_repaired() {
 }
 
 #[test]
+fn one_damaged_blob_makes_the_scrub_find_the_others_soon() {
+    let mut world = World::with_nodes(2);
+    for n in 0..200 {
+        world.execute_op(1, blob(&[n]));
+    }
+    world.run(ms(1_000));
+    let all = world.disk(2).blobs.clone();
+    let lost: Vec<_> = all.keys().step_by(2).copied().collect();
+    world.disk(2).blobs.retain(|id, _| !lost.contains(id));
+    // At its usual pace, the scrub needs more than half an hour.
+    world.run(ms(90_000));
+    assert_eq!(world.disk(2).blobs, all);
+
+    world.run(ms(60_000));
+    let mut cursors = BTreeSet::new();
+    for _ in 0..30 {
+        world.run(ms(1_000));
+        cursors.insert(world.dht(2).scrub_cursor());
+    }
+    assert!(cursors.len() <= 4, "the scrub is slow again: {} blobs in 30 s", cursors.len());
+}
+
+#[test]
 fn a_put_succeeds_while_a_quorum_has_disk_space() {
     let mut world = World::with_nodes(5);
     world.disk(2).full = true;
