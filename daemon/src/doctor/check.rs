@@ -35,8 +35,7 @@ pub fn check_data_dir(dir: &Path, blobs: bool) -> Result<Check, Failure> {
         Finding::unknown("live", "no daemon is running on it, so it was not compared with a daemon's memory");
     Ok(match examined {
         None => {
-            let mut findings =
-                vec![Finding::unknown("store", "it does not exist yet; the first start creates it")];
+            let mut findings = vec![super::databases::missing_finding("store", &data_dir.store_path())];
             findings.extend(dht.as_ref().map(records_finding));
             let records = dht.and_then(Result::ok).map(|examined| examined.counts);
             Check::new(None, dir.to_owned(), None, records, findings)
@@ -84,7 +83,7 @@ async fn check_and_repair(state: &Arc<State>, query: CheckQuery) -> Result<Check
         }
     }
     let mut findings = vec![compare_with_replica(&examined, live)];
-    let hint = "nothing is lost, but check the disk: it has returned wrong bytes";
+    let hint = "nothing is lost, but check the disk: it has lost or changed bytes";
     findings.extend(repairs.into_iter().map(|repair| Finding::warning("repair", repair, hint)));
     Ok(build_report(Some(state.name().to_string()), state.data_dir().path(), examined, Some(dht), findings))
 }
@@ -145,7 +144,7 @@ fn build_report(
 /// because each record's other owners have copies.
 fn records_finding(dht: &RecordsResult) -> Finding {
     const REFETCH_HINT: &str =
-        "start the members that have copies; a running daemon fetches the records from them";
+        "a running daemon fetches them from the other members; start those that are off";
     match dht {
         Err(why) => {
             Finding::bad("records", format!("the records of the DHT cannot be read: {why}"), "chinwag status")

@@ -23,6 +23,7 @@ struct SizeLimit {
     hint: &'static str,
 }
 
+const JOURNAL: &str = "store.journal";
 const DATABASES: [Database; 3] = [
     Database {
         check: "store",
@@ -34,7 +35,7 @@ const DATABASES: [Database; 3] = [
             hint: "store large values as files instead: chinwag file put PATH",
         }),
     },
-    Database { check: "journal", file: "store.journal", contents: "the latest writes", limit: None },
+    Database { check: "journal", file: JOURNAL, contents: "the latest writes", limit: None },
     Database {
         check: "records",
         file: "records.redb",
@@ -52,6 +53,16 @@ pub(super) fn examine(dir: &Path) -> Vec<Finding> {
     DATABASES.iter().filter_map(|database| database.examine(dir)).collect()
 }
 
+/// The finding for a database that doesn't exist.
+pub(super) fn missing_finding(check: &str, path: &Path) -> Finding {
+    // The first start creates the journal after the store.
+    if !path.with_file_name(JOURNAL).exists() {
+        return Finding::unknown(check, "it does not exist yet; the first start creates it");
+    }
+    let hint = "a running daemon writes it anew; otherwise `chinwag up` fetches what the other members have";
+    Finding::warning(check, format!("{} was deleted", path.display()), hint)
+}
+
 impl Database {
     fn examine(&self, dir: &Path) -> Option<Finding> {
         let Database { check, file, contents, .. } = self;
@@ -60,8 +71,7 @@ impl Database {
         {
             Ok(found) => found,
             Err(error) if error.kind() == ErrorKind::NotFound => {
-                let message = "it does not exist yet; the first start creates it";
-                return self.limit.as_ref().map(|_| Finding::unknown(check, message));
+                return self.limit.as_ref().map(|_| missing_finding(check, &path));
             }
             Err(error) => {
                 let message = format!("{} cannot be examined: {error}", path.display());
@@ -113,6 +123,16 @@ mod tests {
             fs::set_permissions(&path, fs::Permissions::from_mode(0o600)).unwrap();
         }
         assert_eq!(statuses(), [CheckStatus::Good; 3]);
+    }
+
+    #[test]
+    fn a_missing_database_is_a_problem_once_a_daemon_has_run() {
+        let dir = tempfile::tempdir().unwrap();
+        fs::write(dir.path().join(JOURNAL), "x").unwrap();
+        let findings = examine(dir.path());
+        for finding in [&findings[0], &findings[2]] {
+            assert_eq!(finding.status, CheckStatus::Warning, "{finding:?}");
+        }
     }
 
     #[test]

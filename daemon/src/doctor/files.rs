@@ -72,7 +72,9 @@ async fn examine_copies(state: &State, engine: &Engine) -> Vec<Finding> {
 
 async fn full_finding(engine: &Engine) -> Option<Finding> {
     let stored = engine.query(|node, _, _| {
-        let is_full = node.dht().full_members().any(|member| member == node.membership().me());
+        // A member without its disk announces no room, but that has a finding of its own.
+        let is_full = node.dht().full_members().any(|member| member == node.membership().me())
+            && !node.dht().store().is_blob_disk_absent();
         is_full.then(|| node.dht().store().bytes_on_disk() as u64)
     });
     let message =
