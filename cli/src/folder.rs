@@ -10,7 +10,7 @@ mod update;
 
 pub(crate) use pack::pack;
 pub(crate) use unpack::unpack;
-pub(crate) use update::{Update, remember};
+pub(crate) use update::{Update, remember, was_fetched};
 
 use chinwag_base::BlobHash;
 use chinwag_os::fs::entry_name;

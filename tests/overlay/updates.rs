@@ -142,6 +142,28 @@ async fn an_update_keeps_what_it_replaces_and_only_known_files_expire() {
 }
 
 #[tokio::test]
+async fn an_update_creates_no_second_copy_inside_the_first() {
+    let env = TestEnv::new();
+    let [_ada] = env.overlay(["ada"]).await;
+    write(&env, "notes/a", "a");
+    shell(&env, "chinwag file put notes; chinwag file get notes -o work").await.exits(0);
+    let session = "
+        $ chinwag file get notes -o work --update
+        ! error: --update would create a new folder notes inside [..]/work
+        ! try: chinwag file get notes -o [..]/notes --update after you have renamed it to notes
+        ! or: chinwag file get notes -o work/notes --update creates it inside
+        ? 2
+        $ chinwag file get notes -o work/notes --update
+        ! work/notes [..] · 1 added after [..]
+        $ chinwag file get notes -o work --update
+        ! work/notes [..] · up to date after [..]";
+    assert_transcript(&env, session).await;
+    shell(&env, "cd notes; chinwag file get notes --update").await.exits(2);
+    shell(&env, "mkdir work/deep; cd work/deep; chinwag file get notes --update").await.exits(2);
+    assert!(!env.path().join("notes/notes").exists());
+}
+
+#[tokio::test]
 async fn a_single_file_is_updated_by_its_changed_chunks_and_keeps_its_mode() {
     let env = TestEnv::new();
     let [_ada] = env.overlay(["ada"]).await;

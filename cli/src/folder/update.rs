@@ -29,6 +29,8 @@ use std::path::{Path, PathBuf};
 use std::time::UNIX_EPOCH;
 use target::{LocalEntry, Target};
 
+pub(crate) use hidden::was_fetched;
+
 /// Records that a get has created the folder at `path` with these entries, for a later update.
 pub(crate) fn remember(path: &Path, entries: Vec<Entry>) -> io::Result<()> {
     HiddenFolder::open(path)?.save_written(WrittenEntries::new(entries, Vec::new()))

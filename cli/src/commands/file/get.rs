@@ -74,7 +74,7 @@ impl GetArgs {
                 .note(&format!("{sign} {} put another file of this name: {get}", printable(&other.by)))?;
         }
         let path = if self.update.is_update() {
-            self.target_of_update(file.as_ref().map_or(name, |file| &file.name))?
+            self.target_of_update(file.as_ref().map_or(name, |file| &file.name), attributes.folder)?
         } else if self.output.as_deref() == Some(Path::new("-")) {
             return self.print(&client, name, hash, &mut context.out).await;
         } else {
@@ -150,7 +150,7 @@ impl GetArgs {
     }
 
     /// The path to update. It ends with the name, so that a mistyped --output can't replace another folder.
-    fn target_of_update(&self, name: &str) -> Result<PathBuf, Failure> {
+    fn target_of_update(&self, name: &str, is_folder: bool) -> Result<PathBuf, Failure> {
         match self.output.as_deref() {
             Some(path) if path.ends_with(name) => Ok(path.components().collect()),
             Some(path) if !path.is_dir() => {
@@ -158,7 +158,13 @@ impl GetArgs {
                     format!("{} is neither a directory nor a path that ends with {name}", path.display());
                 Err(Failure::new(Kind::BadRequest, message).hint(hint(name, "DIRECTORY") + " --update"))
             }
-            dir => entry_of(dir, name),
+            dir => {
+                let path = entry_of(dir, name)?;
+                if is_folder && !path.exists() {
+                    check_not_nested(dir.unwrap_or(Path::new(".")), name)?;
+                }
+                Ok(path)
+            }
         }
     }
 
@@ -269,6 +275,19 @@ fn entry_of(dir: Option<&Path>, name: &str) -> Result<PathBuf, Failure> {
         return Err(Failure::new(Kind::BadRequest, message).hint(hint(name, "PATH")));
     }
     Ok(dir.unwrap_or(Path::new("")).join(name))
+}
+
+/// Refuses to create the folder `name` in a directory that is probably the copy to update.
+fn check_not_nested(dir: &Path, name: &str) -> Result<(), Failure> {
+    let Ok(real) = chinwag_os::fs::real_path(dir) else { return Ok(()) };
+    let is_copy = |path: &&Path| crate::folder::was_fetched(path) || *path == real && path.ends_with(name);
+    let Some(copy) = real.ancestors().find(is_copy) else { return Ok(()) };
+    let message = format!("--update would create a new folder {name} inside {}", copy.display());
+    let rename =
+        if copy.ends_with(name) { String::new() } else { format!("    after you have renamed it to {name}") };
+    Err(Failure::new(Kind::BadRequest, message)
+        .hint(format!("{} --update{rename}", hint(name, &text::argument(copy.with_file_name(name)))))
+        .hint(format!("{} --update    creates it inside", hint(name, &text::argument(dir.join(name))))))
 }
 
 fn taken_failure(path: &Path) -> Failure {

@@ -55,6 +55,20 @@ impl WrittenEntries {
     }
 }
 
+/// Whether a get has written `target`.
+pub(crate) fn was_fetched(target: &Path) -> bool {
+    path_beside(target).join(WRITTEN).exists()
+}
+
+fn path_beside(target: &Path) -> PathBuf {
+    // The target's name may have the maximum length already.
+    let mut name = target.file_name().unwrap_or_default().to_string_lossy();
+    if name.len() > 200 {
+        name = BlobHash::of(name.as_bytes()).to_string().into();
+    }
+    target.with_file_name(format!(".{name}.replaced"))
+}
+
 pub(super) struct HiddenFolder {
     path: PathBuf,
     dir: Dir,
@@ -69,12 +83,7 @@ pub(super) struct HiddenFolder {
 impl HiddenFolder {
     /// Creates and locks the folder beside `target`.
     pub(super) fn open(target: &Path) -> io::Result<Self> {
-        // The target's name may have the maximum length already.
-        let mut name = target.file_name().unwrap_or_default().to_string_lossy();
-        if name.len() > 200 {
-            name = BlobHash::of(name.as_bytes()).to_string().into();
-        }
-        let path = target.with_file_name(format!(".{name}.replaced"));
+        let path = path_beside(target);
         let is_new = path.symlink_metadata().is_err();
         if is_new {
             os::create_private_dir_all(&path).map_err(at(&path))?;
