@@ -132,6 +132,9 @@ async fn check_metered(chunks: usize) {
     for _repeated in 0..2 {
         env.run("-n home file put film").await.exits(0).assert_stderr("laptop is metered");
     }
+    write_file(&env, "refused", 1);
+    let output = env.run("-n home file put refused --wait all").await.assert_stderr("too few members accept");
+    assert!(output.err.contains("metered off") && !output.err.contains("full"), "{output:?}");
     for member in ["home", "laptop"] {
         let output = env.run(&format!("-n {member} wait")).await.exits(0);
         assert!(!output.assert_stderr("nor handed off: laptop").err.contains("Full"));

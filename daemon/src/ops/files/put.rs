@@ -166,14 +166,20 @@ impl Put {
             }
             Some(StoreResult::Full(members)) => {
                 self.pin.keeps_chunks = false;
-                let members = Vec::from_iter(members);
+                let metered = self.state.member_engine().await?.query(metered_names).await?;
+                // A metered member refuses chunks as a full one does.
+                let members: Vec<String> =
+                    members.into_iter().filter(|name| !metered.contains(name)).collect();
+                if members.is_empty() && !metered.is_empty() {
+                    let message = format!("too few members accept {}; nothing is kept", self.name);
+                    return Err(room::explain_metered(Failure::new(Kind::Storage, message), &metered));
+                }
                 let failure = Failure::new(Kind::Storage, format!("{} does not fit", self.name))
                     .because(format!("full: {}", members.join(", ")))
                     .because(format!(
                         "the room ended within its first {}; nothing is kept",
                         human::size(self.len)
                     ));
-                let metered = self.state.member_engine().await?.query(metered_names).await?;
                 Err(room::explain_metered(failure, &metered)
                     .hint("chinwag file ls")
                     .hint(room::STORAGE_MAX_HINT))
