@@ -161,6 +161,7 @@ async fn setuid_bits_are_dropped() {
     assert_eq!([root.join("x"), root].map(|path| path.metadata().unwrap().mode() & 0o7700), [0o700; 2]);
 }
 
+#[cfg(unix)]
 fn paths_in(archive: impl Read) -> Vec<String> {
     let mut parser = tar::Archive::new(archive);
     parser.entries().unwrap().map(|entry| entry.unwrap().path().unwrap().display().to_string()).collect()
