@@ -31,7 +31,7 @@ pub use upload::Upload;
 pub use version::FileVersion;
 
 use chinwag_base::limits::{BATCH_OPS_MAX, REPLACED_VERSIONS_MAX};
-use chinwag_base::{FileName, Key, ReservedPrefix, Value};
+use chinwag_base::{BlobHash, FileName, Key, ReservedPrefix, Value};
 use chinwag_crdt::{Clock, Op, Replica};
 use std::collections::BTreeSet;
 use version::{Phase, StoredVersion, interrupted_prefix_of, name_in, prefix_of};
@@ -135,13 +135,26 @@ fn interrupted_puts(replica: &Replica, name: &FileName) -> impl Iterator<Item = 
     replica.keys_with_prefix(&interrupted_prefix_of(name)).collect::<Vec<_>>().into_iter()
 }
 
-/// The removed versions of this name that are neither the first of their day, nor among the latest once
-/// `replaced` more are removed.
-fn surplus_versions(replica: &Replica, name: &FileName, replaced: usize) -> Vec<Key> {
-    let versions = shown(replica, &prefix_of(name), true);
+/// The removed versions of this name that are neither the first of their day, nor the newest version of one
+/// of the latest contents, once a put of the content `new` has replaced the named versions.
+fn surplus_versions(replica: &Replica, name: &FileName, new: BlobHash) -> Vec<Key> {
+    let prefix = prefix_of(name);
+    // Equal content counts once, so that puts of an unchanged file displace no other version.
+    let mut contents = BTreeSet::from([new]);
+    contents.extend(shown(replica, &prefix, false).iter().map(StoredVersion::hash));
+    let removed = shown(replica, &prefix, true);
+    let mut is_latest = |hash| contents.len() <= REPLACED_VERSIONS_MAX && contents.insert(hash);
+    let latest: Vec<bool> = removed.iter().map(|version| is_latest(version.hash())).collect();
+
     let mut days = BTreeSet::new();
-    let oldest_first = versions.iter().skip(REPLACED_VERSIONS_MAX.saturating_sub(replaced)).rev();
-    oldest_first.filter(|version| !days.insert(version.day())).map(|version| version.key().clone()).collect()
+    let mut surplus = Vec::new();
+    for (version, is_latest) in removed.iter().zip(latest).rev() {
+        let is_first_of_day = days.insert(version.day());
+        if !is_latest && !is_first_of_day {
+            surplus.push(version.key().clone());
+        }
+    }
+    surplus
 }
 
 fn delete_if_present(key: Key) -> Op {

@@ -62,7 +62,7 @@ impl Upload {
             None => set,
         };
         let removals = remove(replica, &self.name);
-        let deletions = surplus_versions(replica, &self.name, removals.len());
+        let deletions = surplus_versions(replica, &self.name, hash);
         let deletions =
             deletions.into_iter().chain(interrupted_puts(replica, &self.name)).map(delete_if_present);
         // The next put deletes the rest.

@@ -133,6 +133,10 @@ impl StoredVersion {
         self.is_removed
     }
 
+    pub(super) fn hash(&self) -> BlobHash {
+        self.file.hash
+    }
+
     /// The day on which the file was put, in UTC.
     pub(super) fn day(&self) -> u64 {
         self.file.added.unix_ms() / (24 * 3_600 * 1_000)

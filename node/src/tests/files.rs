@@ -262,6 +262,16 @@ fn a_put_keeps_the_last_replaced_versions_and_the_first_of_each_day() {
 }
 
 #[test]
+fn puts_of_an_unchanged_file_displace_no_replaced_version() {
+    let (mut world, a, _) = pair();
+    for size in [1, 2, 3].into_iter().chain([4; 30]).chain([5]) {
+        world.put_file(a, size, None);
+    }
+    assert_eq!(sizes(files::list_removed(world.replica_of(a))), [4, 3, 2, 1]);
+    assert_eq!(world.collect(a, 0), 15);
+}
+
+#[test]
 fn the_chunks_of_an_interrupted_put_stay_unlisted_until_the_next_put_or_a_purge() {
     for is_purged in [false, true] {
         let (mut world, a, b) = pair();

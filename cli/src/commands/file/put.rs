@@ -18,8 +18,9 @@ use std::sync::mpsc;
 
 /// Store files and folders under their names
 ///
-/// A file of the same name is replaced, and can be restored for a week. An interrupted put stores no file.
-/// If a file changes meanwhile, the put fails; if it only grows, its initial length is stored.
+/// A file of the same name is replaced. Its last ten contents, and the first of each day, can be restored
+/// for a week. An interrupted put stores no file. If a file changes meanwhile, the put fails; if it only
+/// grows, its initial length is stored.
 ///
 /// A repeated put sends only the chunks that have changed. Of a folder it leaves out, and names, the links
 /// that lead outside, sockets and devices. A daemon's secret key is refused.
