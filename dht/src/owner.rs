@@ -349,9 +349,10 @@ impl Owner {
     /// Reads the next blob, to detect disk damage before the blob is needed.
     fn scrub(&mut self, cx: &mut Context) {
         let mut last = None;
-        for (id, entry, _) in self.store.after(self.scrub_cursor).take(SCAN_RECORDS_MAX) {
+        for (id, entry) in self.store.rows_after(self.scrub_cursor).take(SCAN_RECORDS_MAX) {
             last = Some(*id);
-            if entry.cell().is_none() {
+            // The chunks of removed files count too, because an undo reads them.
+            if entry.cell().is_none() && !entry.has_expired(cx.wall()) {
                 cx.load(*id, LoadPurpose::Scrub);
                 break;
             }

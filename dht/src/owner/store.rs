@@ -425,6 +425,12 @@ impl Store {
         rows.filter_map(|(id, row)| row.shown(self.is_leaving).map(|(entry, digest)| (id, entry, digest)))
     }
 
+    /// The durable rows after `cursor`, in id order, hidden or not.
+    pub(super) fn rows_after(&self, cursor: Option<Id>) -> impl Iterator<Item = (&Id, &Arc<IndexEntry>)> {
+        let from = cursor.map_or(Bound::Unbounded, Bound::Excluded);
+        self.rows.range((from, Bound::Unbounded)).map(|(id, row)| (id, &row.entry))
+    }
+
     /// Number and size of the durable records, including expired ones.
     pub fn usage(&self) -> Usage {
         self.all

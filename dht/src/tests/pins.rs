@@ -106,6 +106,17 @@ fn a_removed_files_chunk_is_readable_and_not_handed_off() {
 }
 
 #[test]
+fn the_scrub_repairs_a_removed_files_chunk() {
+    let mut world = World::with_nodes(2);
+    assert!(put_chunk(&mut world, "removed", 1));
+    set_pins(&mut world, 1, &[(1, PinState::Removed)]);
+    world.disk(2).blobs.clear();
+    world.run(ms(30_000));
+    assert!(world.disk(2).blobs.contains_key(&key_of("removed").id()));
+    assert_eq!(stored_pins(&mut world, 2, "removed"), Some(vec![1]));
+}
+
+#[test]
 fn a_full_owner_deletes_chunks_of_removed_files_and_no_others() {
     let limits = StoreLimits { blob_bytes_max: 12, ..StoreLimits::default() };
     let mut world = World::new(1, Config { limits, ..Config::default() }, 1);
