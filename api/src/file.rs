@@ -84,6 +84,9 @@ pub struct FileStored {
     /// Those of `full` whose network is metered.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub metered: Vec<String>,
+    /// Those of `full` whose disk for chunks is absent.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub disk_absent: Vec<String>,
     /// Whether the name referred to other content before, which now counts as removed.
     pub replaced: bool,
     /// The name of the member that had put that content, if it is another member.

@@ -401,6 +401,27 @@ async fn an_absent_disk_loses_no_chunk_and_prevents_a_leave() {
 }
 
 #[tokio::test]
+async fn a_member_without_its_disk_is_not_called_full() {
+    let env = TestEnv::new();
+    let [ada, bob] = env.overlay(["ada", "bob"]).await;
+    fs::write(env.path().join("first"), "first").unwrap();
+    fs::write(env.path().join("second"), "second").unwrap();
+    run_all(&env, "ada", &["file put first --wait all"]).await;
+    fs::rename(bob.data.join("blobs"), env.path().join("away")).unwrap();
+    eventually("ada sees that bob's disk is absent", async || {
+        let members = env.run("-n ada members").await.out;
+        ensure(members.contains("disk absent"), || members)
+    })
+    .await;
+    let refused = env.run("-n ada file put second --wait all").await.assert_stderr("chunks is absent: bob");
+    let stored = env.run("-n ada file put second").await.exits(0).assert_stderr("bob is without a disk");
+    for text in [refused.err, stored.err, env.run("-n bob doctor").await.out] {
+        assert!(!text.contains("is full") && !text.contains("storage_max"), "{text}");
+    }
+    assert!(ada.status().await.healthy);
+}
+
+#[tokio::test]
 async fn an_empty_mount_point_takes_no_chunk_until_its_disk_is_given_up() {
     let env = TestEnv::new();
     let [mut ada, mut bob] = env.overlay(["ada", "bob"]).await;

@@ -2,7 +2,7 @@
 
 use crate::engine::{Engine, State};
 use crate::ops::files;
-use crate::ops::members::metered_names;
+use crate::ops::members::{disk_absent_names, metered_names};
 use crate::ops::status::NodeStats;
 use crate::store::{repair, state::read_replica};
 use chinwag_api::{Failure, FileInfo, Files, FilesQuery, Finding, human};
@@ -54,7 +54,8 @@ async fn examine_copies(state: &State, engine: &Engine) -> Vec<Finding> {
     let Ok(NodeStats { members, in_sync, .. }) = NodeStats::query(engine).await else { return Vec::new() };
     let is_alone = members.online() == 1 && in_sync.of > 1;
     let metered = engine.query(metered_names).await.unwrap_or_default();
-    let findings = findings(&listed, &metered, in_sync.of == 1).into_iter();
+    let disk_absent = engine.query(disk_absent_names).await.unwrap_or_default();
+    let findings = findings(&listed, &metered, &disk_absent, in_sync.of == 1).into_iter();
     let mut findings: Vec<Finding> = findings.map(|finding| super::as_info_if(is_alone, finding)).collect();
     if state.config().storage_max != Some(0) && !state.is_metered() && !listed.files.is_empty() {
         findings.extend(full_finding(engine).await);
@@ -86,7 +87,12 @@ async fn full_finding(engine: &Engine) -> Option<Finding> {
 }
 
 /// The only member of an overlay can have no second copy, so a single one is no problem then.
-fn findings(Files { files, offline }: &Files, metered: &[String], is_only_member: bool) -> Vec<Finding> {
+fn findings(
+    Files { files, offline }: &Files,
+    metered: &[String],
+    disk_absent: &[String],
+    is_only_member: bool,
+) -> Vec<Finding> {
     let (single_hint, missing_hint) = match offline.join(", ") {
         none if none.is_empty() => (
             "add a member, or raise storage_max on a full one".to_owned(),
@@ -94,9 +100,10 @@ fn findings(Files { files, offline }: &Files, metered: &[String], is_only_member
         ),
         names => (format!("start {names}"), format!("start {names}")),
     };
-    let single_hint = match metered {
-        [] => single_hint,
-        names => format!("on {}: chinwag config set metered off", names.join(", ")),
+    let single_hint = match (metered, disk_absent) {
+        ([], []) => single_hint,
+        ([], names) => format!("on {}: connect the disk for chunks", names.join(", ")),
+        (names, _) => format!("on {}: chinwag config set metered off", names.join(", ")),
     };
     let mut findings = Vec::new();
     if let Some(names) = names(files, Some(0)) {

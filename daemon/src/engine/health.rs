@@ -24,6 +24,8 @@ pub(crate) fn check_disk_hint() -> String {
         chinwag_os::hints::SHOW_SYSTEM_LOG
     )
 }
+/// The value of the tag `health` while the disk of the chunks is absent.
+pub(crate) const DISK_ABSENT_TAG: &str = "disk_absent";
 /// The hint for a full disk.
 pub(crate) const FREE_SPACE_HINT: &str = "free space on the disk; the daemon needs no restart";
 /// The hint for a member that has lost keys, or its list of members.
@@ -132,7 +134,7 @@ impl Problem {
         use ProblemKind::{Blobs, Disk, Leaving, Network, Node, Records, Restarting, Space, Storage, Sync};
         Some(match self.kind {
             Space => "disk_full",
-            Blobs => "disk_absent",
+            Blobs => DISK_ABSENT_TAG,
             Disk => "disk_stuck",
             Storage | Records if self.is_stuck => "disk_stuck",
             Storage => "writes_refused",

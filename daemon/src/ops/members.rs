@@ -1,6 +1,7 @@
 //! Lists the members and their states.
 
 use crate::engine::gauges::Gauges;
+use crate::engine::health::DISK_ABSENT_TAG;
 use crate::engine::{Engine, State};
 use crate::events::Reporter;
 use chinwag_api::human;
@@ -207,10 +208,22 @@ pub(super) fn summarize(reporter: &Reporter, member: &membership::Member) -> Rea
 
 /// The sorted names of the online members whose network is metered, including this one.
 pub(crate) fn metered_names(node: &Node, reporter: &Reporter, _: Moment) -> Vec<String> {
+    online_names(node, reporter, |id| node.membership().is_metered(id))
+}
+
+/// The names of the online members that have announced that the disk of their chunks is absent.
+pub(crate) fn disk_absent_names(node: &Node, reporter: &Reporter, _: Moment) -> Vec<String> {
+    online_names(node, reporter, |id| {
+        let health =
+            node.membership().record_of(id).and_then(|record| record.statement().tags.get(tag::HEALTH));
+        health.is_some_and(|health| health == DISK_ABSENT_TAG)
+    })
+}
+
+fn online_names(node: &Node, reporter: &Reporter, is_wanted: impl Fn(&NodeId) -> bool) -> Vec<String> {
     let membership = node.membership();
     let online = membership.alive_peers().chain([membership.me()]);
-    let mut names: Vec<String> =
-        online.filter(|id| membership.is_metered(id)).map(|id| reporter.name(&id)).collect();
+    let mut names: Vec<String> = online.filter(is_wanted).map(|id| reporter.name(&id)).collect();
     names.sort();
     names
 }

@@ -55,8 +55,14 @@ pub(super) fn print_stored(context: &mut Context, stored: &FileStored) -> Result
         human::duration_ms(stored.after_ms)
     ))?;
     let sign = out.paint_message(Tone::Warning, "!");
-    let full = stored.full.iter().filter(|name| !stored.metered.contains(name)).cloned().collect();
-    for (names, state) in [(&stored.offline, "offline"), (&full, "full"), (&stored.metered, "metered")] {
+    let is_full = |name: &&String| !stored.metered.contains(name) && !stored.disk_absent.contains(name);
+    let full = stored.full.iter().filter(is_full).cloned().collect();
+    for (names, state) in [
+        (&stored.offline, "offline"),
+        (&full, "full"),
+        (&stored.metered, "metered"),
+        (&stored.disk_absent, "without a disk for chunks"),
+    ] {
         if !names.is_empty() && stored.copies < stored.owners {
             let are = if names.len() == 1 { "is" } else { "are" };
             out.note(&format!(

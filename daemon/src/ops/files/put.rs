@@ -5,13 +5,13 @@ use super::pipeline::Pipeline;
 use super::{NAME_TIMEOUT, parse_name, room};
 use crate::engine::State;
 use crate::ops::dht::owners::Owners;
-use crate::ops::members::metered_names;
+use crate::ops::members::{disk_absent_names, metered_names};
 use crate::ops::secrets;
 use crate::ops::write::{commit, summarize_members};
 use chinwag_api::file::cut::{Cuts, Cutter};
 use chinwag_api::file::manifest::{Child, ManifestError};
 use chinwag_api::file::tree::TreeBuilder;
-use chinwag_api::{BlobHash, Failure, FilePutQuery, FileStored, Kind, human};
+use chinwag_api::{BlobHash, Failure, FilePutQuery, FileStored, Kind};
 use chinwag_base::limits::TTL_MS_MAX;
 use chinwag_base::{Blob, FileAttributes, FileName, PROTOCOL_0_2};
 use chinwag_crdt::Op;
@@ -166,23 +166,7 @@ impl Put {
             }
             Some(StoreResult::Full(members)) => {
                 self.pin.keeps_chunks = false;
-                let metered = self.state.member_engine().await?.query(metered_names).await?;
-                // A metered member refuses chunks as a full one does.
-                let members: Vec<String> =
-                    members.into_iter().filter(|name| !metered.contains(name)).collect();
-                if members.is_empty() && !metered.is_empty() {
-                    let message = format!("too few members accept {}; nothing is kept", self.name);
-                    return Err(room::explain_metered(Failure::new(Kind::Storage, message), &metered));
-                }
-                let failure = Failure::new(Kind::Storage, format!("{} does not fit", self.name))
-                    .because(format!("full: {}", members.join(", ")))
-                    .because(format!(
-                        "the room ended within its first {}; nothing is kept",
-                        human::size(self.len)
-                    ));
-                Err(room::explain_metered(failure, &metered)
-                    .hint("chinwag file ls")
-                    .hint(room::STORAGE_MAX_HINT))
+                Err(room::ended(&*self.state.member_engine().await?, &self.name, self.len, members).await?)
             }
         }
     }
@@ -251,6 +235,8 @@ impl Put {
         self.silent_members.extend(lacking);
         let mut metered = engine.query(metered_names).await?;
         metered.retain(|name| self.full_members.contains(name));
+        let mut disk_absent = engine.query(disk_absent_names).await?;
+        disk_absent.retain(|name| self.full_members.contains(name));
         Ok(FileStored {
             name: self.name.to_string(),
             hash,
@@ -259,6 +245,7 @@ impl Put {
             owners: full_count,
             full: self.full_members.into_iter().collect(),
             metered,
+            disk_absent,
             replaced,
             replaced_put_by,
             sent_bytes: self.is_repeat.then_some(self.sent_bytes),

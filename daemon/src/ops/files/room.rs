@@ -3,18 +3,19 @@
 //!
 //! The estimate is generous, and a file that passes may still be refused when the room ends.
 
+use crate::engine::Engine;
 use crate::engine::health::GIVE_UP_DISK_HINT;
 use crate::events::Reporter;
-use crate::ops::members::metered_names;
+use crate::ops::members::{disk_absent_names, metered_names};
 use chinwag_api::file::CHUNK_BYTES;
 use chinwag_api::{Failure, Kind, human};
 use chinwag_base::{FileName, Moment, NodeId};
 use chinwag_dht::OWNERS_DEFAULT;
 use chinwag_node::{Node, files};
 use chinwag_os::hints::quote;
+use std::collections::BTreeSet;
 
-pub(super) const STORAGE_MAX_HINT: &str =
-    "`chinwag config set storage_max SIZE`    on a member whose disk has room";
+const STORAGE_MAX_HINT: &str = "`chinwag config set storage_max SIZE`    on a member whose disk has room";
 
 /// The error for a file of `len` bytes that exceeds the room of the online members; `None` if it may fit.
 pub(super) fn refusal(
@@ -47,14 +48,51 @@ pub(super) fn refusal(
         human::size(len),
         members.join(", ")
     ));
-    let failure = explain_metered(failure, &metered_names(node, reporter, now))
+    let failure = explain_metered(failure, &metered_names(node, reporter, now));
+    let failure = explain_absent_disks(failure, &disk_absent_names(node, reporter, now))
         .hint(STORAGE_MAX_HINT)
         .hint(format!("{piped}    skips this check, if most of its chunks repeat or are stored already"));
     Some(failure)
 }
 
+/// The error for a put whose chunk the members in `refusing` had no room for, after `len` bytes.
+pub(super) async fn ended(
+    engine: &Engine,
+    name: &FileName,
+    len: u64,
+    refusing: BTreeSet<String>,
+) -> Result<Failure, Failure> {
+    // These members refuse chunks as full ones do, and more room wouldn't help them.
+    let metered = engine.query(metered_names).await?;
+    let disk_absent = engine.query(disk_absent_names).await?;
+    let explain = |failure| explain_absent_disks(explain_metered(failure, &metered), &disk_absent);
+    let is_full = |member: &String| !metered.contains(member) && !disk_absent.contains(member);
+    let full: Vec<String> = refusing.into_iter().filter(is_full).collect();
+    if full.is_empty() {
+        return Ok(explain(Failure::new(
+            Kind::Storage,
+            format!("too few members accept {name}; nothing is kept"),
+        )));
+    }
+    let failure = Failure::new(Kind::Storage, format!("{name} does not fit"))
+        .because(format!("full: {}", full.join(", ")))
+        .because(format!("the room ended within its first {}; nothing is kept", human::size(len)));
+    Ok(explain(failure).hint("chinwag file ls").hint(STORAGE_MAX_HINT))
+}
+
+/// Adds to a lack of room that these members have no disk for chunks.
+fn explain_absent_disks(failure: Failure, members: &[String]) -> Failure {
+    if members.is_empty() {
+        return failure;
+    }
+    let names = members.join(", ");
+    failure
+        .because(format!("the disk for chunks is absent: {names}"))
+        .hint(format!("`chinwag doctor`    on {names}"))
+}
+
 /// Adds to a lack of room that these members announce none.
-pub(super) fn explain_metered(failure: Failure, metered: &[String]) -> Failure {
+fn explain_metered(failure: Failure, metered: &[String]) -> Failure {
     if metered.is_empty() {
         return failure;
     }
