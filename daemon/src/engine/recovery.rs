@@ -115,7 +115,7 @@ pub(crate) fn check_grant(credentials: &Credentials, id: NodeId) -> Result<(), F
         Failure::new(Kind::Storage, "identity.key or overlay.toml is damaged, or is another machine's")
             .because(format!("the grant for {} is invalid: {e}", credentials.name))
             .hint("restore both files from a backup")
-            .hint("run `chinwag invite` on an admin's machine, then here: chinwag join TOKEN --data NEW_DIR")
+            .hint("rename both files, join as a new member with chinwag join TOKEN, and evict the old member")
     })
 }
 
