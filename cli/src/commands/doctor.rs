@@ -32,8 +32,9 @@ pub(crate) struct DoctorArgs {
     data: Option<PathBuf>,
     /// Verify the store on disk instead
     ///
-    /// Verifies every checksum, and compares the result with the running daemon's keys. Changes nothing.
-    /// Needs as much time and memory as starting the daemon.
+    /// Verifies every checksum, and compares the result with the running daemon's keys. A running
+    /// daemon repairs what is found; otherwise nothing changes. Needs as much time and memory as starting the
+    /// daemon.
     #[arg(long)]
     store: bool,
     /// With --store, also verify every blob of the DHT against its hash

@@ -18,6 +18,10 @@ pub(super) async fn examine(state: &State) -> Vec<Finding> {
     let Some(engine) = state.try_engine().filter(|engine| engine.check_responsive().is_ok()) else {
         return Vec::new();
     };
+    // Outside an overlay no member is asked for copies, so each file would seem to have none.
+    if engine.credentials().is_none() {
+        return Vec::new();
+    }
     let mut findings = lost_name_findings(state, &engine).await.unwrap_or_default();
     findings.extend(examine_copies(state, &engine).await);
     findings
