@@ -69,8 +69,6 @@ pub struct World {
     pub(crate) archive: BTreeMap<Dot, Arc<Entry>>,
     /// Dots that a hostile member's removal covered before the writes with these dots were made.
     pub(crate) removed_in_advance: BTreeSet<Dot>,
-    /// Whether a state transfer has erased values in a run with a hostile writer.
-    pub(crate) has_hostile_erasure: bool,
     /// Hosts whose eviction is signed, or that have begun to leave.
     removed: BTreeSet<Host>,
     /// Hosts for which the founder has signed the member role.
@@ -135,7 +133,6 @@ impl World {
             removed_in_advance: BTreeSet::new(),
             removed: BTreeSet::new(),
             promoted_readers: BTreeSet::new(),
-            has_hostile_erasure: false,
             disks_lost: 0,
             saved: BTreeMap::new(),
             written: BTreeMap::new(),

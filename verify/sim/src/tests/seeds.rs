@@ -159,12 +159,3 @@ fn seeds_upgrade_hosts_that_have_had_older_connections() {
         assert!(mixed_runs > 0);
     }
 }
-
-/// A hostile transfer erases values on all online members. The founder is off meanwhile, and keeps them.
-#[test]
-#[ignore = "slow"]
-fn a_member_that_has_missed_a_hostile_erasure_reports_the_difference() {
-    let outcome = run(&draw(73103130, &Overrides::default()));
-    assert!(outcome.failed.is_empty(), "{:#?}", outcome.failed);
-    assert!(outcome.exercised.contains_key("corrupt"));
-}

@@ -150,9 +150,6 @@ impl World {
             }
             E::Diverged { .. } => self.count("diverged"),
             E::Behind { .. } => self.count("behind"),
-            // A member that was away keeps the values that a hostile writer has erased on the others, under
-            // the same clock. The report is right then.
-            E::Corrupt { .. } if self.has_hostile_erasure => self.count("corrupt"),
             E::Corrupt { .. } => {
                 self.count("corrupt");
                 self.observe(Fact::Measured {

@@ -350,7 +350,6 @@ impl World {
         self.saved.insert(host, lost.clone());
         if !lost.is_empty() && self.plan.has_hostile_writer() {
             self.count("saved_values");
-            self.has_hostile_erasure = true;
             self.observe(Fact::Damaged { host, how: None, lost });
         }
     }
