@@ -14,6 +14,7 @@ use crate::indirect_agreement::IndirectAgreement;
 use crate::peer::Peer;
 use crate::pull::FetchedBundles;
 use crate::queue::{Batch, Write};
+use crate::settlement::Settlement;
 use crate::state::{Acceptance, State};
 use crate::stuck::StuckSyncDetector;
 use crate::trace::Traces;
@@ -42,6 +43,7 @@ pub struct Gossip {
     agreement: Agreement,
     indirect_agreement: IndirectAgreement,
     completion: Completion,
+    settlement: Settlement,
     differences: StuckSyncDetector,
     catch_up: CatchUp,
     traces: Traces,
@@ -80,6 +82,7 @@ impl Gossip {
             agreement: Agreement::new(acknowledged.is_empty(), now),
             indirect_agreement: IndirectAgreement::default(),
             completion: Completion::default(),
+            settlement: Settlement::default(),
             differences: StuckSyncDetector::new(now),
             catch_up: CatchUp::default(),
             traces: Traces::default(),
@@ -328,6 +331,14 @@ impl Gossip {
         self.state.replica()
     }
 
+    /// Whether the cells may be ahead of the clock or behind it: a state transfer is running, or the online
+    /// members haven't yet agreed on its result. Unlike [`Replica::is_unsettled`], this doesn't wait for
+    /// offline members.
+    pub fn is_transfer_unconfirmed(&self) -> bool {
+        let replica = self.replica();
+        replica.session().is_some() || replica.is_unsettled() && !self.settlement.has_had_agreement()
+    }
+
     /// The connected peers, each with how far it is behind the local state.
     pub fn peers(&self) -> impl Iterator<Item = PeerView> + '_ {
         let lacked = self.missing_per_peer(self.replica().clock());
@@ -497,10 +508,8 @@ impl Gossip {
             state,
             self.anti_entropy.transfer_progress().map(|transfer_progress| transfer_progress.cells),
         );
-        if self.agreement.online_peers_agree() && state.replica().session().is_none() {
-            // Every online member has applied all writes that the local cells contain, so the cells are
-            // settled: the clock covers their content.
-            state.replica_mut().settle_cells();
+        if self.agreement.online_peers_agree() {
+            self.settlement.on_agreement(state);
         }
         if commits.may_delete(cx) {
             commits.delete_expired(expiry::values_to_delete(cx, state, self.began));
@@ -709,6 +718,7 @@ impl Gossip {
     fn on_durable(&mut self, mut batch: Batch) {
         let Gossip { cx, state, .. } = self;
         if let Some(rows) = batch.transferred.take() {
+            self.settlement.on_transfer_rows();
             let damaged = state.replica().damaged().count();
             let (changes, is_over) = self.anti_entropy.apply_transfer_rows(cx, state, rows);
             if state.replica().damaged().count() < damaged {

@@ -295,7 +295,7 @@ impl Node {
             CheckHandoffs { .. } | Message { message: chinwag_dht::Message::HandoffQuery(_), .. }
         );
         if is_check && self.waiting.is_none() && !self.has_sent_leave() {
-            self.pins.update(now, self.gossip.replica(), &mut self.dht);
+            self.pins.update(now, &self.gossip, &mut self.dht);
         }
         self.dht.handle(now, input);
     }

@@ -46,6 +46,10 @@ fn last_cell_request(world: &World) -> u32 {
 fn forge_empty_state_transfer(world: &mut World) {
     let mut clock = world.gossip(0).replica().clock().clone();
     clock.insert(dot(3, 1, 1));
+    forge_empty_state_transfer_with(world, clock);
+}
+
+fn forge_empty_state_transfer_with(world: &mut World, clock: Clock) {
     world.connect_impostor(0, 3);
     let summary = Summary { number: 900, clock: clock.digest(), state: Digest::EMPTY, unsettled: false };
     let reported = clock.clone();
@@ -208,4 +212,52 @@ fn members_converge_after_a_forged_transfer_context_without_cells() {
     settle(&mut world);
     assert_eq!(world.count(|event| matches!(event, Event::Corrupt { .. })), 0);
     assert_eq!(keys(&world.nodes[2].replaced), BTreeSet::from(["unseen".to_owned()]), "it is saved");
+}
+
+/// Nodes 0 and 1 agree on an erased state under the clock of node 2, which is off.
+fn overlay_with_erasure_missed_by_node_2() -> World {
+    let mut world = overlay(20);
+    world.partition(&[2]);
+    let request = world.write(2, vec![set("unseen", "v")]);
+    world.run(50 * MS);
+    world.crash(2);
+    let mut clock = world.gossip(0).replica().clock().clone();
+    clock.insert(world.written(request).token[0]);
+    forge_empty_state_transfer_with(&mut world, clock);
+    world.run(50 * MS);
+    world.cut(0, 3);
+    settle(&mut world);
+    world.run(60_000 * MS);
+    assert!(world.gossip(1).replica().is_empty());
+    world
+}
+
+#[test]
+fn a_member_that_has_missed_a_transfer_converges_although_it_has_the_same_clock() {
+    for restarts in [false, true] {
+        let mut world = overlay_with_erasure_missed_by_node_2();
+        if restarts {
+            (0..2).for_each(|node| world.restart_cleanly(node));
+        }
+        world.start(2);
+        world.connect_all();
+        settle(&mut world);
+        assert_eq!(world.count(|event| matches!(event, Event::Corrupt { .. })), 0);
+        assert_eq!(keys(&world.nodes[2].replaced).len(), 21, "they are saved");
+    }
+}
+
+#[test]
+fn unsettled_members_settle_when_each_member_has_had_their_state() {
+    let mut world = overlay_with_erasure_missed_by_node_2();
+    assert!(!world.gossip(0).is_transfer_unconfirmed(), "collection doesn't wait for offline members");
+    for node in [2, 3] {
+        assert!(world.gossip(0).replica().is_unsettled());
+        world.start(node);
+        world.connect_all();
+        settle(&mut world);
+        world.run(20_000 * MS);
+        world.crash(node);
+    }
+    assert!((0..2).all(|node| !world.gossip(node).replica().is_unsettled()));
 }

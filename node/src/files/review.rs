@@ -54,18 +54,19 @@ impl PinReview {
         dht: &mut Dht,
     ) {
         if self.next_scan <= now {
-            self.update(now, gossip.replica(), dht);
+            self.update(now, gossip, dht);
         }
-        if is_conclusive(gossip.replica()) {
+        if is_conclusive(gossip) {
             self.abandoned.run(now, &self.uploads, membership, gossip);
         }
     }
 
     /// Passes the pins' states to the DHT if they may have changed.
-    pub(crate) fn update(&mut self, now: Moment, replica: &Replica, dht: &mut Dht) {
-        if !is_conclusive(replica) {
+    pub(crate) fn update(&mut self, now: Moment, gossip: &Gossip, dht: &mut Dht) {
+        if !is_conclusive(gossip) {
             return;
         }
+        let replica = gossip.replica();
         if !replica.loss().has_lost_names && !self.nameless.is_empty() {
             self.nameless.clear();
             self.scanned = None;
@@ -120,9 +121,7 @@ impl PinReview {
 
 /// Whether a covered pin without a value is evidence of a removal. It is none while cells and clock may
 /// disagree.
-fn is_conclusive(replica: &Replica) -> bool {
-    !replica.is_unsettled()
-        && replica.session().is_none()
-        && replica.is_intact()
-        && !replica.loss().is_incomplete()
+fn is_conclusive(gossip: &Gossip) -> bool {
+    let replica = gossip.replica();
+    !gossip.is_transfer_unconfirmed() && replica.is_intact() && !replica.loss().is_incomplete()
 }

@@ -159,3 +159,13 @@ fn seeds_upgrade_hosts_that_have_had_older_connections() {
         assert!(mixed_runs > 0);
     }
 }
+
+/// A hostile transfer erases values on all online members. The founder is off meanwhile, and returns with the
+/// same clock. The seed needs its upgrades, which the other regressions run without.
+#[test]
+#[ignore = "slow"]
+fn members_converge_after_one_has_missed_a_hostile_erasure() {
+    let outcome = run(&draw(73103130, &Overrides::default()));
+    assert!(outcome.failed.is_empty(), "{:#?}", outcome.failed);
+    assert!(outcome.exercised.contains_key("saved_values"));
+}
