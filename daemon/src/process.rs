@@ -21,6 +21,9 @@ use std::time::Duration;
 /// The timeout for blocking tasks at exit. The store is closed by then,
 /// so abandoning the tasks loses nothing.
 const RUNTIME_SHUTDOWN_TIMEOUT: Duration = Duration::from_millis(200);
+/// The time after which an idle blocking thread ends. Idle threads take tasks in turn, so with tokio's 10 s
+/// the checks that run every 5 s would keep several alive.
+const IDLE_THREAD_TIMEOUT: Duration = Duration::from_secs(6);
 
 /// Runs a daemon until it stops, as the command `chinwag daemon`.
 pub fn run(args: &DaemonArgs) -> ExitCode {
@@ -70,7 +73,10 @@ fn try_run(args: &DaemonArgs) -> Result<(), Failure> {
     process::raise_open_files_limit();
     // A request passes from task to task, and a second worker would be woken at each step.
     // Long work has threads of its own.
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
+    let runtime = tokio::runtime::Builder::new_current_thread()
+        .thread_keep_alive(IDLE_THREAD_TIMEOUT)
+        .enable_all()
+        .build();
     let runtime = runtime.map_err(os_failure("the system refuses threads or sockets"))?;
     let result = runtime.block_on(serve::serve(args, config, log_file));
     runtime.shutdown_timeout(RUNTIME_SHUTDOWN_TIMEOUT);
