@@ -21,7 +21,9 @@ use std::io::{self, Read as _, Write as _};
 use std::path::{Path, PathBuf};
 
 /// The size at which the file is rewritten from the events in memory.
-const FILE_BYTES_MAX: usize = 2 * BACKLOG_BYTES_MAX;
+const FILE_BYTES_MAX: usize = BACKLOG_BYTES_MAX + BACKLOG_BYTES_MAX / 8;
+/// The size up to which release 0.1.0 lets the file grow.
+const READ_BYTES_MAX: usize = 2 * BACKLOG_BYTES_MAX;
 /// The start of a line in the file whose event has a membership.
 const MEMBERSHIP_PREFIX: &str = "{\"membership\":";
 
@@ -218,7 +220,7 @@ fn to_json_lines(events: &[Entry]) -> String {
 
 fn read_bytes(path: &Path) -> io::Result<Vec<u8>> {
     let mut bytes = Vec::new();
-    File::open(path)?.take(FILE_BYTES_MAX as u64).read_to_end(&mut bytes)?;
+    File::open(path)?.take(READ_BYTES_MAX as u64).read_to_end(&mut bytes)?;
     Ok(bytes)
 }
 

@@ -33,8 +33,9 @@ pub(crate) struct EncodedEvent {
 }
 
 impl EncodedEvent {
-    fn new(subject: &str, frame: String) -> Self {
-        EncodedEvent { subject: subject.into(), frame: frame.into() }
+    fn new(subject: &str, frame: &str) -> Self {
+        // The string's spare capacity would stay in memory, and no limit counts it.
+        EncodedEvent { subject: subject.into(), frame: Bytes::copy_from_slice(frame.as_bytes()) }
     }
 
     /// The key of a change, or the name of an event.
@@ -62,11 +63,11 @@ impl EncodedEvent {
     }
 
     pub(crate) fn from_event(event: &NodeEvent) -> Self {
-        EncodedEvent::new(&event.event, encode(EVENT, event, None))
+        EncodedEvent::new(&event.event, &encode(EVENT, event, None))
     }
 
     fn from_change(change: &Change) -> Self {
-        EncodedEvent::new(&change.key, encode(CHANGE, change, change.position.as_ref()))
+        EncodedEvent::new(&change.key, &encode(CHANGE, change, change.position.as_ref()))
     }
 }
 

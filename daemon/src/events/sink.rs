@@ -433,7 +433,7 @@ mod tests {
                     .with("text", "x".repeat(BACKLOG_BYTES_MAX / 10)),
             );
             sink.save();
-            assert!(std::fs::metadata(&path).unwrap().len() <= 2 * BACKLOG_BYTES_MAX as u64);
+            assert!(std::fs::metadata(&path).unwrap().len() <= BACKLOG_BYTES_MAX as u64 * 9 / 8);
         }
         let numbers =
             |events: Vec<NodeEvent>| events.iter().map(|e| e.fields["n"].clone()).collect::<Vec<_>>();
