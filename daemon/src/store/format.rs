@@ -190,6 +190,8 @@ fn split_at_number(file: &Path) -> Option<(Vec<u8>, u64, Vec<u8>)> {
     let (head, rest) =
         bytes.split_at(bytes.windows(marker.len()).position(|at| at == marker)? + marker.len());
     let (digits, tail) = rest.split_at(rest.iter().take_while(|byte| byte.is_ascii_digit()).count());
+    // Damage may have cut the number short, and its first digits are no older format.
+    tail.first().filter(|byte| byte.is_ascii_whitespace() || byte.is_ascii_punctuation())?;
     Some((head.to_vec(), str::from_utf8(digits).ok()?.parse().ok()?, tail.to_vec()))
 }
 

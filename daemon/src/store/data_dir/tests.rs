@@ -67,7 +67,7 @@ fn opening_a_locked_data_directory_fails_with_the_lock_holders_pid() {
 fn credentials_of_another_format_are_reported_as_a_version_mismatch() {
     let dir = tempfile::tempdir().unwrap();
     let data_dir = DataDir::open(dir.path()).unwrap();
-    for (text, expected) in [("format = 3", "an older chinwag"), ("format = 1000", "a newer chinwag")] {
+    for (text, expected) in [("format = 3\n", "an older chinwag"), ("format = 1000\n", "a newer chinwag")] {
         fs::write(dir.path().join("overlay.toml"), text).unwrap();
         let error = data_dir.credentials().unwrap_err();
         assert!(error.message.contains(expected), "{error}");

@@ -140,3 +140,16 @@ fn a_link_is_refused_only_if_its_file_needs_a_conversion() {
     assert!(migrate_by(dir.path(), &[append::<'a'>]).unwrap_err().message.contains("it is a link"));
     assert_eq!(formats(dir.path()), [0; 6]);
 }
+
+#[test]
+fn a_number_that_damage_has_cut_short_is_no_format() {
+    let dir = first_release();
+    for (name, marker) in MARKERS {
+        let file = dir.path().join(name);
+        assert_eq!(stated_format(&file), Some(FIRST_FORMAT));
+        for rest in ["1", "1\0\0"] {
+            fs::write(&file, format!("{marker}{rest}")).unwrap();
+            assert_eq!(stated_format(&file), None, "{name}: {rest:?}");
+        }
+    }
+}
