@@ -71,12 +71,15 @@ pub(super) async fn ended(
     if full.is_empty() {
         return Ok(explain(Failure::new(
             Kind::Storage,
-            format!("too few members accept {name}; nothing is kept"),
+            format!("too few members accept {name}; the put has changed nothing"),
         )));
     }
     let failure = Failure::new(Kind::Storage, format!("{name} does not fit"))
         .because(format!("full: {}", full.join(", ")))
-        .because(format!("the room ended within its first {}; nothing is kept", human::size(len)));
+        .because(format!(
+            "the room ended within its first {}; the put has changed nothing",
+            human::size(len)
+        ));
     Ok(explain(failure).hint("chinwag file ls").hint(STORAGE_MAX_HINT))
 }
 
