@@ -426,7 +426,7 @@ impl AntiEntropy {
         let clock = state.replica().clock().clone();
         let version = state.versions().now();
         state.record_equal_clock(from, &clock, version);
-        cx.send(from, Message::Same { exchange: number, unsettled: state.is_unsettled() });
+        cx.send(from, Message::Same { exchange: number, unsettled: state.is_unconfirmed() });
     }
 
     fn on_report(&mut self, cx: &mut Context, state: &mut State, from: NodeId, report: &Report) {

@@ -14,7 +14,6 @@ use crate::indirect_agreement::IndirectAgreement;
 use crate::peer::Peer;
 use crate::pull::FetchedBundles;
 use crate::queue::{Batch, Write};
-use crate::settlement::Settlement;
 use crate::state::{Acceptance, State};
 use crate::stuck::StuckSyncDetector;
 use crate::trace::Traces;
@@ -43,7 +42,6 @@ pub struct Gossip {
     agreement: Agreement,
     indirect_agreement: IndirectAgreement,
     completion: Completion,
-    settlement: Settlement,
     differences: StuckSyncDetector,
     catch_up: CatchUp,
     traces: Traces,
@@ -82,7 +80,6 @@ impl Gossip {
             agreement: Agreement::new(acknowledged.is_empty(), now),
             indirect_agreement: IndirectAgreement::default(),
             completion: Completion::default(),
-            settlement: Settlement::default(),
             differences: StuckSyncDetector::new(now),
             catch_up: CatchUp::default(),
             traces: Traces::default(),
@@ -335,8 +332,7 @@ impl Gossip {
     /// members haven't yet agreed on its result. Unlike [`Replica::is_unsettled`], this doesn't wait for
     /// offline members.
     pub fn is_transfer_unconfirmed(&self) -> bool {
-        let replica = self.replica();
-        replica.session().is_some() || replica.is_unsettled() && !self.settlement.has_had_agreement()
+        self.state.is_transfer_unconfirmed()
     }
 
     /// The connected peers, each with how far it is behind the local state.
@@ -509,7 +505,7 @@ impl Gossip {
             self.anti_entropy.transfer_progress().map(|transfer_progress| transfer_progress.cells),
         );
         if self.agreement.online_peers_agree() {
-            self.settlement.on_agreement(state);
+            state.record_online_agreement();
         }
         if commits.may_delete(cx) {
             commits.delete_expired(expiry::values_to_delete(cx, state, self.began));
@@ -718,7 +714,7 @@ impl Gossip {
     fn on_durable(&mut self, mut batch: Batch) {
         let Gossip { cx, state, .. } = self;
         if let Some(rows) = batch.transferred.take() {
-            self.settlement.on_transfer_rows();
+            state.forget_agreement();
             let damaged = state.replica().damaged().count();
             let (changes, is_over) = self.anti_entropy.apply_transfer_rows(cx, state, rows);
             if state.replica().damaged().count() < damaged {

@@ -87,7 +87,6 @@
 //! | `Agreement` | which members are in sync, and since when one lacks a write | `State`: records the clock of a peer in sync | `agreement.rs` |
 //! | `IndirectAgreement` | in a partial mesh, the peers' bitmaps of members in sync | `State`: records those members | `indirect_agreement.rs` |
 //! | `Completion` | how far an incomplete replica has caught up | | `completion.rs` |
-//! | `Settlement` | which members have had the state since the last transfer | the replica: settles its cells | `settlement.rs` |
 //! | `StuckSyncDetector` | whether each difference makes progress | | `stuck.rs` |
 //! | `CatchUp` | how many writes go each way when members meet again | | `catch_up.rs` |
 //! | `Traces` | how the latest writes arrived | | `trace.rs` |
@@ -125,7 +124,6 @@ mod peer;
 mod peer_clock;
 mod pull;
 mod queue;
-mod settlement;
 mod spans;
 mod state;
 mod store;

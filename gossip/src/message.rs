@@ -66,7 +66,8 @@ pub enum Message {
     /// Bulk lane, digest comparison: both sides have the same state, which ends the exchange.
     Same {
         exchange: u32,
-        /// See [`Summary::unsettled`].
+        /// Like [`Summary::unsettled`], but false once the online members have agreed. So it can complete an
+        /// incomplete receiver, but must not settle the receiver's cells.
         unsettled: bool,
     },
     /// Bulk lane, clock exchange: the sender's whole clock, or the changes since the sender's last report.

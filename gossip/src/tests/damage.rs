@@ -373,6 +373,16 @@ fn an_incomplete_peer_or_a_reader_completes_a_replica_only_as_one_of_all_members
 }
 
 #[test]
+fn writers_that_are_unsettled_while_a_member_is_away_complete_a_replica() {
+    let mut world = super::replaced::overlay_with_erasure_missed_by_node_2();
+    replace_store(&mut world, 1);
+    world.connect_all();
+    world.run(60_000 * MS);
+    assert!(!is_incomplete(&world, 1));
+    assert!((0..2).all(|node| world.gossip(node).replica().is_unsettled()));
+}
+
+#[test]
 fn a_replica_becomes_complete_while_its_peer_writes_constantly() {
     let mut world = World::new(2, 1);
     replace_store(&mut world, 1);

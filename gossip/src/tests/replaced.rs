@@ -215,7 +215,7 @@ fn members_converge_after_a_forged_transfer_context_without_cells() {
 }
 
 /// Nodes 0 and 1 agree on an erased state under the clock of node 2, which is off.
-fn overlay_with_erasure_missed_by_node_2() -> World {
+pub(super) fn overlay_with_erasure_missed_by_node_2() -> World {
     let mut world = overlay(20);
     world.partition(&[2]);
     let request = world.write(2, vec![set("unseen", "v")]);
