@@ -7,7 +7,7 @@ use chinwag_api::file::CHUNK_TIMEOUT_MS;
 use chinwag_api::file::cut::Cuts;
 use chinwag_api::file::manifest::{Child, ManifestError};
 use chinwag_api::file::tree::{Seek, TreeCursor};
-use chinwag_api::{BlobHash, Failure, FilePutQuery, Kind};
+use chinwag_api::{BlobHash, DhtResponse, Failure, FilePutQuery, Kind};
 use chinwag_base::Blob;
 use chinwag_crdt::Dot;
 use chinwag_dht::{Content, DhtError, Input, Outcome, Record, RecordKey, RecordOp, Refusal};
@@ -133,7 +133,11 @@ pub(crate) async fn repair(engine: &Engine, damaged: &[BlobHash]) -> Result<Vec<
 pub(super) async fn holders(engine: &Engine, hash: BlobHash) -> Result<Vec<String>, Failure> {
     let key = RecordKey::Blob(hash);
     let replies = ask_owners(engine, RecordOp::Find { key: key.clone() }, key, None).await?;
-    // A member that doesn't answer in time is no source either.
+    // On a busy link a member that has the blob can be late too.
+    if replies.trace.iter().any(|asked| matches!(asked.response, DhtResponse::Waiting | DhtResponse::Late)) {
+        return Err(Failure::new(Kind::Timeout, "an owner has not answered in time"));
+    }
+    // A member that isn't connected is no source.
     if !matches!(replies.result, Err(DhtError::Timeout { .. })) {
         replies.outcome()?;
     }
