@@ -152,8 +152,12 @@ pub(crate) async fn restore(
     });
     let Some(file) = removed.await? else {
         return Err(Failure::new(Kind::NoSuchKey, format!("no removed file to restore: {name_or_hash}"))
-            .because("a removed file is kept for a week, unless it is purged")
-            .hint("chinwag file ls --removed"));
+            .because(if is_hash_prefix(name_or_hash) {
+                "no removed file has this name, and it is too short for a hash"
+            } else {
+                "a removed file is kept for a week, unless it is purged"
+            })
+            .hint("chinwag file ls --removed    lists them; give a name, or all 64 digits of a hash"));
     };
     let FileAttributes { folder, mode, modified_unix_s } = file.attributes;
     let query = FilePutQuery { folder, mode, modified_unix_s, ..query };
@@ -166,6 +170,10 @@ pub(crate) async fn restore(
         put.add_chunk(chunk).await?;
     }
     put.finish().await
+}
+
+fn is_hash_prefix(text: &str) -> bool {
+    (4..64).contains(&text.len()) && text.bytes().all(|byte| byte.is_ascii_hexdigit())
 }
 
 /// Refuses a name whose newest version this member may have lost.
