@@ -121,6 +121,7 @@ fn unsent_finding(Unsent { keys, file }: &Unsent) -> Finding {
         format!("{file} has {} from before this machine's last init, join or repair", plural(*keys, "key"));
     Finding::warning("unsent", message, format!("review it, then: chinwag data import {}", quote(file)))
         .hint("delete the file, if you don't need these keys")
+        .hint("while this member is incomplete, do neither: once it has caught up, the file has only the missing keys")
 }
 
 fn damaged_file_finding(path: &Path) -> Finding {

@@ -13,7 +13,7 @@ pub(crate) use source::Record;
 
 use super::key::{parse_field, parse_pattern};
 use super::write::{self, Batch};
-use super::{read, snapshots};
+use super::{loss, read, snapshots};
 use crate::engine::State;
 use crate::store::undo::{self, UndoTarget};
 use crate::store::unsent;
@@ -48,7 +48,10 @@ pub(crate) async fn import(
     state.overlay_engine().await?;
     if !query.dry_run {
         // A reader, or a wait for more members than there are, is refused before the body is read.
-        write_nothing(state, &query, Some(0)).await?;
+        write_nothing(state, &query, Some(0)).await.map_err(|failure| match failure.kind {
+            Kind::Inconclusive => loss::failure("keys that the import would write a second time"),
+            _ => failure,
+        })?;
     }
     let Some(_slot) = state.locks().imports.try_take() else {
         return Err(Failure::new(Kind::Busy, format!("{IMPORTS_MAX} imports are already running")));
