@@ -137,6 +137,7 @@ async fn a_file_is_put_replaced_removed_and_restored_by_name() {
     assert_transcript(&env, session).await;
     wait_for_output(&env, "doctor --json", "one copy, on the only member").await;
     env.run("file restore note").await.exits(1).assert_stderr("no removed file to restore");
+    env.run("file restore 42c9f36b").await.exits(1).assert_stderr("too short for a hash");
     env.run("file rm note").await.exits(1).assert_stderr("no such file: note");
     env.run("file put one --as ../up").await.exits(2).assert_stderr("not a path");
     env.run("file put -").await.exits(2).assert_stderr("--as NAME");

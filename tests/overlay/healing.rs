@@ -131,6 +131,7 @@ async fn a_member_that_has_lost_its_store_denies_nothing_and_runs_no_watch() {
         ] {
             env.run(&format!("-n bob {line}")).await.exits(7).assert_stderr("data accept-loss");
         }
+        env.run("-n bob data import export").await.assert_stderr("keys that the import would write");
         assert!(env.run("-n bob status").await.out.contains("data accept-loss"));
         assert!(env.run("-n bob doctor").await.exits(1).out.contains("data accept-loss"));
         run_all(&env, "bob", &["set new v", "get new", "keys new", "sadd set y", "del new", "set new v"])

@@ -169,3 +169,12 @@ fn members_converge_after_one_has_missed_a_hostile_erasure() {
     assert!(outcome.failed.is_empty(), "{:#?}", outcome.failed);
     assert!(outcome.exercised.contains_key("saved_values"));
 }
+
+/// All writers have exchanged cells, and stay unsettled because two hosts have lost their disks for good.
+#[test]
+#[ignore = "slow"]
+fn a_damaged_host_becomes_complete_beside_unsettled_writers() {
+    let outcome = run(&draw(74100984, &Overrides::default()));
+    assert!(outcome.failed.is_empty(), "{:#?}", outcome.failed);
+    assert!(outcome.exercised.contains_key("starts_incomplete"));
+}
