@@ -62,7 +62,7 @@ async fn assert_gets(env: &TestEnv, member: &str, name: &str, expected: &[u8]) {
 
 /// Repeats a command until it prints `text`.
 /// Copies are counted within a time limit, which a busy machine may miss.
-async fn wait_for_output(env: &TestEnv, line: &str, text: &str) {
+pub(crate) async fn wait_for_output(env: &TestEnv, line: &str, text: &str) {
     eventually(&format!("{line} prints {text:?}"), async || {
         let output = env.run(line).await;
         ensure(output.out.contains(text) || output.err.contains(text), || format!("{output:?}"))

@@ -1,5 +1,6 @@
 //! How a daemon handles a damaged, lost or restored store.
 
+use crate::files::wait_for_output;
 use crate::support::{CmdOutput, TestEnv, add, ensure, eventually, incr, register, rm, set, wait_converged};
 use chinwag_api::{Content, Count, Kind};
 use std::collections::BTreeMap;
@@ -107,6 +108,7 @@ async fn damaged_row_is_quarantined_and_repaired_from_peers() {
     gamma.restart().await;
     wait_converged(&[&alpha, &beta, &gamma]).await;
     assert_eq!(gamma.events("store.row_quarantined").len(), quarantined);
+    wait_for_output(&env, "-n gamma doctor", "a write that no other member had may be lost").await;
 }
 
 #[tokio::test]

@@ -3,13 +3,14 @@
 use super::check::plural;
 use super::databases;
 use crate::config::{Config, DaemonArgs};
+use crate::events::log::stored_events;
 use crate::store::data_dir::{Credentials, DataDir};
 use crate::store::{repair, unsent};
-use chinwag_api::{Failure, Finding, Unsent, human};
-use chinwag_base::{NodeId, OverlayId};
-use chinwag_os::User;
+use chinwag_api::{Failure, Finding, NodeEvent, Unsent, human};
+use chinwag_base::{NodeId, OverlayId, WallTime};
 use chinwag_os::fs::{Access, free_bytes, private_options};
 use chinwag_os::hints::quote;
+use chinwag_os::{User, clock};
 use std::fs;
 use std::io::Write as _;
 use std::path::Path;
@@ -25,6 +26,8 @@ const FSYNC_SLOW: Duration = Duration::from_millis(100);
 const FSYNC_SAMPLES: usize = 5;
 /// Bytes written before each fsync: one page of the store.
 const FSYNC_BYTES: usize = 4_096;
+/// Older damage is no longer reported.
+const DAMAGE_AGE_MAX: Duration = Duration::from_secs(30 * 24 * 3_600);
 
 /// Reports a data directory that this build can't read. It opens the databases, so no daemon should use them.
 pub fn examine_formats(dir: &Path) -> Option<Finding> {
@@ -85,6 +88,7 @@ pub fn examine_data_dir(dir: &Path) -> Vec<Finding> {
     findings.extend(overlay_findings(&data_dir, id));
     findings.extend(unsent::list(dir).iter().map(unsent_finding));
     findings.extend(repair::damaged_files(dir).iter().map(|path| damaged_file_finding(path)));
+    findings.extend(past_damage_findings(&stored_events(dir).unwrap_or_default(), clock::wall()));
     findings
 }
 
@@ -128,6 +132,23 @@ fn damaged_file_finding(path: &Path) -> Finding {
     let message = format!("{} is a damaged database that the daemon has set aside", path.display());
     Finding::info("damaged", message, "if keys are missing, list their daily copies: chinwag data snapshots")
         .hint("check the disk; once nothing is missing, the files of that name can be deleted")
+}
+
+/// Reports the recent damage in `events`. A repair in place leaves no other trace, although the disk may be
+/// failing, and can't return what only this disk had.
+fn past_damage_findings(events: &[NodeEvent], now: WallTime) -> Vec<Finding> {
+    let finding = |(name, subject, consequence)| {
+        let last = events.iter().rfind(|event| event.event == name)?;
+        let age = Duration::from_millis(now.unix_ms().saturating_sub(last.at_unix_ms));
+        let message = format!("damage was found in {subject} {} ago; {consequence}", human::duration(age));
+        let hint = format!("check the disk; `chinwag logs` has the details, as {name}");
+        (age <= DAMAGE_AGE_MAX).then(|| Finding::info("damaged", message, hint))
+    };
+    let kinds = [
+        ("store.row_quarantined", "the store", "a write that no other member had may be lost"),
+        ("record.damaged", "a chunk or record", "only another member's copy can repair it"),
+    ];
+    kinds.into_iter().filter_map(finding).collect()
 }
 
 /// Checks that the stored grant is valid for `node`.
