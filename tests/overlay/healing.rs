@@ -2,6 +2,7 @@
 
 use crate::consul::HttpClient;
 use crate::dht::random_bytes;
+use crate::files::wait_for_output;
 use crate::full_disk::Disk;
 use crate::support::{Daemon, TestEnv, ensure, eventually, register, set, wait_converged};
 use chinwag_api::file::CHUNK_BYTES;
@@ -370,6 +371,7 @@ async fn the_scrub_continues_after_a_restart() {
         ensure(fs::read(first).is_ok_and(|it| it == intact), String::new)
     })
     .await;
+    wait_for_output(&env, "-n bob doctor", "damage was found in a chunk").await;
 }
 
 #[tokio::test]
@@ -394,8 +396,12 @@ async fn an_absent_disk_loses_no_chunk_and_prevents_a_leave() {
         shut_down(&mut ada).await;
         ada.restart().await;
     }
+    shut_down(&mut bob).await;
+    wait_for_output(&env, "-n ada file get film -o copy", "or start another member that has the file").await;
+    bob.restart().await;
     fs::rename(&away, &disk).unwrap();
     wait_for_problem(&ada, None).await;
+    wait_converged(&[&ada, &bob]).await;
     assert!(ada.events("record.damaged").is_empty());
     run_all(&env, "ada", &["leave"]).await;
     assert_gets(&env, "bob", "film", &film).await;

@@ -117,7 +117,7 @@ fn findings(
         findings.push(Finding::warning(CHECK, format!("a single copy online: {names}"), single_hint));
     }
     if let Some(names) = names(files, None) {
-        findings.push(Finding::unknown(CHECK, format!("the copies were not counted in time: {names}")));
+        findings.push(Finding::unknown(CHECK, format!("the copies could not be counted: {names}")));
     }
     if findings.is_empty() && !files.is_empty() {
         let message = if is_only_member {

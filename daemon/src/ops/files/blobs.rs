@@ -3,6 +3,7 @@
 use crate::engine::{Command, Engine, State};
 use crate::ops::dht::owners::Owners;
 use crate::ops::dht::request::{OwnerReplies, ask_owners};
+use crate::ops::loss;
 use chinwag_api::file::CHUNK_TIMEOUT_MS;
 use chinwag_api::file::cut::Cuts;
 use chinwag_api::file::manifest::{Child, ManifestError};
@@ -80,6 +81,11 @@ async fn fetch(state: &State, hash: BlobHash, timeout_ms: Option<u64>) -> Result
         ask(state, &engine, RecordOp::Get { key: key.clone(), quorum: None }, key, timeout_ms).await?;
     match replies.outcome() {
         Ok(Outcome::Found(Some(Record { content: Content::Blob(blob), .. }))) => Ok(FetchResult::Found(blob)),
+        Err(failure) if failure.kind == Kind::Storage => {
+            let hint = "or start another member that has the file";
+            loss::check_blob_disk(&engine).await.map_err(|absent| absent.hint(hint))?;
+            Err(failure)
+        }
         Err(failure) if failure.kind != Kind::Inconclusive => Err(failure),
         // This disk may have the blob without an index entry.
         // If the disk is absent, the owners' answer stands.
