@@ -40,6 +40,8 @@ const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 /// The time that a watcher (a background command such as `chinwag watch`) gets to start, unless it prints
 /// when it is ready.
 const WATCHER_STARTUP: Duration = Duration::from_secs(5);
+/// The time that watchers get to print their output before any command is stopped.
+const WATCHER_CATCH_UP: Duration = Duration::from_secs(5);
 /// Ports for the machines. No system hands them out for port 0,
 /// so no other test takes one while its daemon is stopped.
 const PORTS: std::ops::Range<u32> = 20_000..32_000;
@@ -133,6 +135,11 @@ impl Runner {
     /// Stops the background commands, and reports those marked `watches` whose output doesn't match the page.
     pub(crate) fn finish(&mut self) -> Vec<String> {
         let running = std::mem::take(&mut self.running);
+        // The first command may be the daemon, which a watcher that polls still needs.
+        let started = Instant::now();
+        while !running.iter().all(Process::has_expected_output) && started.elapsed() < WATCHER_CATCH_UP {
+            std::thread::sleep(RETRY_INTERVAL);
+        }
         let mut failures = Vec::new();
         for mut command in running {
             // A filter after a watcher may buffer its output until its input closes, shortly after the daemon
