@@ -11,6 +11,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(5);
+/// Other periodic work on the disk begins at whole seconds. Between them, the check shares its blocking
+/// thread with that work instead of starting a second one.
+const CHECK_OFFSET: Duration = Duration::from_millis(500);
 
 /// Checks the disk and the data directory, and logs when the daemon becomes unhealthy or healthy.
 pub(super) async fn check(state: Arc<State>) {
@@ -40,7 +43,7 @@ pub(super) async fn update_tag(state: Arc<State>) {
 /// stuck for a moment.
 async fn next_check() {
     loop {
-        let due = clock::next_tick(clock::now(), CHECK_INTERVAL);
+        let due = clock::next_tick(clock::now(), CHECK_INTERVAL) + CHECK_OFFSET;
         clock::Timer::new().until(due).await;
         if clock::now().since(due) < CHECK_INTERVAL {
             return;

@@ -3,7 +3,7 @@
 use chinwag_os::clock;
 use std::time::Duration;
 
-/// The interval of the health checks, so that an idle daemon doesn't wake for this.
+/// The interval of other periodic tasks, so that an idle daemon doesn't wake for this.
 const RELEASE_INTERVAL: Duration = Duration::from_secs(5);
 
 /// mimalloc returns freed pages only during later allocations, so a daemon that is mostly idle would keep

@@ -42,10 +42,10 @@ pub(super) async fn scan(state: Arc<State>, dir: PathBuf) {
 }
 
 async fn dial_entries(state: &State, dir: &Path) {
-    let runtime = Runtime::at(dir);
     // No socket is probed: each daemon on this machine would wake each other one in every scan.
-    let entries = tokio::task::spawn_blocking(move || runtime.entries()).await;
-    let (Ok(Ok(mut entries)), Ok(engine)) = (entries, state.engine().await) else { return };
+    // The entries are small, so they are read in this thread, as ours is written.
+    let Ok(mut entries) = Runtime::at(dir).entries() else { return };
+    let Ok(engine) = state.engine().await else { return };
     let Some(credentials) = engine.credentials() else { return };
     // Otherwise many daemons that start together would all dial the same few.
     entries.shuffle(&mut rand::rng());
