@@ -397,7 +397,7 @@ async fn an_absent_disk_loses_no_chunk_and_prevents_a_leave() {
         ada.restart().await;
     }
     shut_down(&mut bob).await;
-    wait_for_output(&env, "-n ada file get film -o copy", "or start another member that has the file").await;
+    wait_for_output(&env, "-n ada file get film -o copy", "or: start another member that has the file").await;
     bob.restart().await;
     fs::rename(&away, &disk).unwrap();
     wait_for_problem(&ada, None).await;

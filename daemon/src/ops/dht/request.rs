@@ -119,10 +119,39 @@ impl OwnerReplies {
         }
     }
 
-    /// Returns the outcome, or the API's error. A timeout names the members that didn't reply.
+    /// The names of the members that have answered a find with the record.
+    ///
+    /// # Errors
+    /// If a connected member hasn't answered: on a busy link, a member that has the record can be late too.
+    pub(in crate::ops) fn holders(&self) -> Result<Vec<String>, Failure> {
+        if self.trace.iter().any(|asked| matches!(asked.response, DhtResponse::Waiting | DhtResponse::Late)) {
+            return Err(Failure::new(Kind::Timeout, "an owner has not answered in time"));
+        }
+        // A member that isn't connected is no source.
+        if !matches!(self.result, Err(DhtError::Timeout { .. })) {
+            self.outcome()?;
+        }
+        let holders = self.trace.iter().filter(|asked| asked.response.holds());
+        Ok(holders.map(|asked| asked.name.clone()).collect())
+    }
+
+    /// The names of the members that have refused for this reason.
+    pub(in crate::ops) fn refusers(&self, why: &Refusal) -> Vec<String> {
+        let why = Some(why.to_string());
+        self.trace.iter().filter(|asked| asked.why == why).map(|asked| asked.name.clone()).collect()
+    }
+
+    /// Returns the outcome, or the API's error. It names the members that didn't reply, or whose disk failed.
     pub(in crate::ops) fn outcome(&self) -> Result<Outcome, Failure> {
         if self.result.is_err() {
             self.check_conclusive()?;
+        }
+        if let Err(DhtError::Refused { why: refusal @ Refusal::Disk(why) }) = &self.result
+            && let Some(name) = self.refusers(refusal).first()
+        {
+            return Err(Failure::new(Kind::Storage, format!("{name} cannot use its disk"))
+                .because(why.to_string())
+                .hint(format!("on {name}: chinwag doctor")));
         }
         self.result.clone().map_err(|error| {
             let failure = ask_failure(error, &self.key);
@@ -224,6 +253,56 @@ mod tests {
     use super::*;
     use chinwag_base::limits::RECORD_BYTES_MAX;
     use chinwag_dht::Text;
+
+    /// The replies of members with these names, responses and reasons for a refusal.
+    fn replies(
+        result: Result<Outcome, DhtError>,
+        trace: &[(&str, DhtResponse, Option<&Refusal>)],
+    ) -> OwnerReplies {
+        let entry = |&(name, response, why): &(&str, DhtResponse, Option<&Refusal>)| DhtTraceEntry {
+            name: name.to_owned(),
+            id: NodeId::from_bytes([0; 32]),
+            rank: 0,
+            owner: true,
+            after_us: 0,
+            took_us: None,
+            response,
+            why: why.map(Refusal::to_string),
+        };
+        OwnerReplies {
+            key: RecordKey::Cell("a".parse().unwrap()),
+            result,
+            trace: trace.iter().map(entry).collect(),
+            unasked: Vec::new(),
+            silent: Vec::new(),
+            has_sent_record: false,
+            owners: trace.len(),
+            after_ms: 0.0,
+            lookup: None,
+        }
+    }
+
+    #[test]
+    fn holders_are_unknown_while_a_connected_owner_has_not_answered() {
+        let holders = |bob| {
+            let trace = [("ada", DhtResponse::Holds, None), ("bob", bob, None)];
+            replies(Ok(Outcome::Traced), &trace).holders().map_err(|failure| failure.kind)
+        };
+        assert_eq!(holders(DhtResponse::Holds).unwrap(), ["ada", "bob"]);
+        assert_eq!(holders(DhtResponse::Absent).unwrap(), ["ada"]);
+        assert_eq!(holders(DhtResponse::Unreachable).unwrap(), ["ada"]);
+        assert_eq!(holders(DhtResponse::Waiting), Err(Kind::Timeout));
+        assert_eq!(holders(DhtResponse::Late), Err(Kind::Timeout));
+    }
+
+    #[test]
+    fn a_disk_error_names_its_member() {
+        let why = Refusal::Disk(Text::new("the disk of its chunks is absent"));
+        let trace = [("ada", DhtResponse::Absent, None), ("bob", DhtResponse::Refused, Some(&why))];
+        let failure = replies(Err(DhtError::Refused { why: why.clone() }), &trace).outcome().unwrap_err();
+        assert_eq!((failure.kind, failure.message.as_str()), (Kind::Storage, "bob cannot use its disk"));
+        assert_eq!(failure.because, ["the disk of its chunks is absent"]);
+    }
 
     #[test]
     fn a_refusal_by_a_record_owner_maps_to_the_matching_error_kind() {

@@ -8,7 +8,7 @@ use chinwag_api::file::CHUNK_TIMEOUT_MS;
 use chinwag_api::file::cut::Cuts;
 use chinwag_api::file::manifest::{Child, ManifestError};
 use chinwag_api::file::tree::{Seek, TreeCursor};
-use chinwag_api::{BlobHash, DhtResponse, Failure, FilePutQuery, Kind};
+use chinwag_api::{BlobHash, Failure, FilePutQuery, Kind};
 use chinwag_base::Blob;
 use chinwag_crdt::Dot;
 use chinwag_dht::{Content, DhtError, Input, Outcome, Record, RecordKey, RecordOp, Refusal};
@@ -54,12 +54,10 @@ pub(super) async fn store(
     let len = blob.len();
     let put = RecordOp::PutChunk { bytes: blob, pin, may_be_stored, quorum };
     let replies = ask(state, &engine, put, key, query.timeout_ms).await?;
-    let full = Refusal::Full.to_string();
-    let refusing = replies.trace.iter().filter(|asked| asked.why.as_ref() == Some(&full));
-    let refusing: Vec<String> = refusing.map(|asked| asked.name.clone()).collect();
+    let refusing = replies.refusers(&Refusal::Full);
     if replies.result.is_err() && refusing.iter().all(|name| *name == state.name().as_str()) {
         // To the DHT, a member without its disk has no room.
-        crate::ops::loss::check_blob_disk(&engine).await?;
+        loss::check_blob_disk(&engine).await?;
     }
     if matches!(replies.result, Err(DhtError::Refused { why: Refusal::Full })) {
         // A member that stores no blobs at all is no owner, and is not in the trace.
@@ -82,7 +80,7 @@ async fn fetch(state: &State, hash: BlobHash, timeout_ms: Option<u64>) -> Result
     match replies.outcome() {
         Ok(Outcome::Found(Some(Record { content: Content::Blob(blob), .. }))) => Ok(FetchResult::Found(blob)),
         Err(failure) if failure.kind == Kind::Storage => {
-            let hint = "or start another member that has the file";
+            let hint = "start another member that has the file";
             loss::check_blob_disk(&engine).await.map_err(|absent| absent.hint(hint))?;
             Err(failure)
         }
@@ -138,16 +136,7 @@ pub(crate) async fn repair(engine: &Engine, damaged: &[BlobHash]) -> Result<Vec<
 /// The names of the online members that hold a blob.
 pub(super) async fn holders(engine: &Engine, hash: BlobHash) -> Result<Vec<String>, Failure> {
     let key = RecordKey::Blob(hash);
-    let replies = ask_owners(engine, RecordOp::Find { key: key.clone() }, key, None).await?;
-    // On a busy link a member that has the blob can be late too.
-    if replies.trace.iter().any(|asked| matches!(asked.response, DhtResponse::Waiting | DhtResponse::Late)) {
-        return Err(Failure::new(Kind::Timeout, "an owner has not answered in time"));
-    }
-    // A member that isn't connected is no source.
-    if !matches!(replies.result, Err(DhtError::Timeout { .. })) {
-        replies.outcome()?;
-    }
-    Ok(replies.trace.into_iter().filter(|asked| asked.response.holds()).map(|asked| asked.name).collect())
+    ask_owners(engine, RecordOp::Find { key: key.clone() }, key, None).await?.holders()
 }
 
 /// Like [`ask_owners`], within the daemon's limit for chunks in flight. Repeats a request that was refused as
@@ -227,6 +216,7 @@ impl FileSource {
         } else {
             Failure::new(Kind::NoSuchKey, format!("{label} is incomplete: no member has all of it"))
                 .because(format!("its blob {hash:#} is missing or damaged on all members"))
+                .hint("put it again from the original")
                 .hint(format!("chinwag dht find {hash} --trace"))
         })
     }
