@@ -4,7 +4,7 @@ use super::check::plural;
 use super::databases;
 use crate::config::{Config, DaemonArgs};
 use crate::events::log::stored_events;
-use crate::store::data_dir::{Credentials, DataDir};
+use crate::store::data_dir::{Credentials, DataDir, UNREADABLE_HINT};
 use crate::store::{repair, unsent};
 use chinwag_api::{Failure, Finding, NodeEvent, Unsent, human};
 use chinwag_base::{NodeId, OverlayId, WallTime};
@@ -130,8 +130,16 @@ fn unsent_finding(Unsent { keys, file }: &Unsent) -> Finding {
 
 fn damaged_file_finding(path: &Path) -> Finding {
     let message = format!("{} is a damaged database that the daemon has set aside", path.display());
-    Finding::info("damaged", message, "if keys are missing, list their daily copies: chinwag data snapshots")
-        .hint("check the disk; once nothing is missing, the files of that name can be deleted")
+    let finding = Finding::info(
+        "damaged",
+        message,
+        "check the disk; once nothing is missing, the files of that name can be deleted",
+    );
+    // Snapshots have only the keys.
+    match path.file_name().is_some_and(|name| name.as_encoded_bytes().starts_with(b"store")) {
+        true => finding.hint("if keys are missing, list their daily copies: chinwag data snapshots"),
+        false => finding,
+    }
 }
 
 /// Reports the recent damage in `events`. A repair in place leaves no other trace, although the disk may be
@@ -146,7 +154,7 @@ fn past_damage_findings(events: &[NodeEvent], now: WallTime) -> Vec<Finding> {
     };
     let kinds = [
         ("store.row_quarantined", "the store", "a write that no other member had may be lost"),
-        ("record.damaged", "a chunk or record", "only another member's copy can repair it"),
+        ("record.damaged", "a chunk or record", "it is lost if no other member has a copy"),
     ];
     kinds.into_iter().filter_map(finding).collect()
 }
@@ -167,7 +175,7 @@ fn failure_finding(check: &str, failure: &Failure) -> Finding {
     let mut finding = Finding::new(check, chinwag_api::CheckStatus::Bad, message);
     finding.tries.clone_from(&failure.tries);
     if finding.tries.is_empty() {
-        finding = finding.hint("restore it from a backup, or use a new data directory: --data DIR");
+        finding = finding.hint(UNREADABLE_HINT);
     }
     finding
 }

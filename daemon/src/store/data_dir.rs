@@ -63,6 +63,8 @@ const LOCK_TIMEOUT: Duration = Duration::from_millis(400);
 /// The size limit of key files and `overlay.toml`.
 /// A grant takes less than a kilobyte, so a larger file is damaged.
 const SMALL_FILE_BYTES_MAX: u64 = 64 * 1024;
+pub(crate) const UNREADABLE_HINT: &str = "check the file and its disk, or restore it from a backup";
+
 /// A data directory, locked by this process.
 #[derive(Debug)]
 pub(crate) struct DataDir {
@@ -239,20 +241,24 @@ fn lock_with_timeout(lock: &File) -> Result<(), TryLockError> {
     }
 }
 
+/// Reads a small text file; `None` if it is missing. Invalid UTF-8 is replaced, so that the file's parser
+/// reports it like other damage, with the steps for that file.
 fn read_small(path: &Path) -> Result<Option<String>, Failure> {
-    let unreadable =
-        |why: String| Failure::new(Kind::Storage, format!("cannot read {}", path.display())).because(why);
+    let unreadable = |why: String| {
+        let message = format!("cannot read {}", path.display());
+        Failure::new(Kind::Storage, message).because(why).hint(UNREADABLE_HINT)
+    };
     let file = match File::open(path) {
         Ok(file) => file,
         Err(e) if e.kind() == ErrorKind::NotFound => return Ok(None),
         Err(e) => return Err(unreadable(e.to_string())),
     };
-    let mut text = String::new();
-    file.take(SMALL_FILE_BYTES_MAX + 1).read_to_string(&mut text).map_err(|e| unreadable(e.to_string()))?;
-    if text.len() as u64 > SMALL_FILE_BYTES_MAX {
+    let mut bytes = Vec::new();
+    file.take(SMALL_FILE_BYTES_MAX + 1).read_to_end(&mut bytes).map_err(|e| unreadable(e.to_string()))?;
+    if bytes.len() as u64 > SMALL_FILE_BYTES_MAX {
         return Err(unreadable(format!("the file is larger than {SMALL_FILE_BYTES_MAX} bytes")));
     }
-    Ok(Some(text))
+    Ok(Some(String::from_utf8_lossy(&bytes).into_owned()))
 }
 
 #[cfg(test)]

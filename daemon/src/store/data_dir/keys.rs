@@ -166,12 +166,22 @@ impl DataDir {
             hex::decode(text.trim()).and_then(|bytes| <[u8; 32]>::try_from(bytes).ok()).ok_or_else(|| {
                 Failure::new(Kind::Storage, format!("{} is not a key", path.display()))
                     .because("a key file holds 64 hexadecimal digits")
-                    .hint("restore it from a backup; with a new key this machine is a new member")
+                    .hint("restore it from a backup")
+                    .hint(hint_without_backup(file))
             })?;
         Ok(Some(Keypair::from_secret(secret)))
     }
 
     pub(super) fn write_key(&self, file: &str, key: &Keypair) -> Result<(), Failure> {
         self.write(file, format!("{}\n", hex::encode(&key.secret())).as_bytes())
+    }
+}
+
+/// The steps after the loss of the key in `file`.
+fn hint_without_backup(file: &str) -> &'static str {
+    match file {
+        "root.key" => "remove it, if you have the root code",
+        "gateway.key" => "remove it: the gateway then gets a new id",
+        _ => "remove it and overlay.toml, join the overlay again, and evict the old member",
     }
 }

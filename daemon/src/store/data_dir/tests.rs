@@ -127,3 +127,25 @@ fn a_leave_erases_the_keys_even_if_no_file_can_be_archived() {
         ["identity.key", "identity-earlier.key", "root.key"].map(|file| dir.path().join(file).exists());
     assert_eq!((exists, data_dir.credentials()), ([false, false, true], Ok(None)));
 }
+
+#[test]
+fn a_byte_that_is_not_utf8_is_reported_with_the_steps_for_its_file() {
+    let dir = tempfile::tempdir().unwrap();
+    let data_dir = DataDir::open(dir.path()).unwrap();
+    data_dir.init_overlay(&"ada".parse().unwrap(), "home".parse().unwrap(), true, entropy()).unwrap();
+    data_dir.gateway_keypair(entropy()).unwrap();
+    let check = |file: &str, step: &str, read: &dyn Fn() -> Option<Failure>| {
+        let intact = std::fs::read(dir.path().join(file)).unwrap();
+        for at in 0..intact.len() {
+            let mut damaged = intact.clone();
+            damaged[at] ^= 0xff;
+            std::fs::write(dir.path().join(file), damaged).unwrap();
+            let failure = read().unwrap_or_else(|| panic!("byte {at} of {file} is not noticed"));
+            assert!(failure.tries.iter().any(|hint| hint.contains(step)), "byte {at} of {file}: {failure}");
+        }
+    };
+    check("overlay.toml", "remove it and join", &|| data_dir.credentials().err());
+    check("identity.key", "remove it and overlay.toml", &|| data_dir.identity().err());
+    check("root.key", "the root code", &|| data_dir.root().err());
+    check("gateway.key", "a new id", &|| data_dir.gateway_identity().err());
+}
