@@ -101,7 +101,7 @@ async fn an_update_keeps_what_it_replaces_and_only_known_files_expire() {
         ? 4
         $ chinwag file get notes -o elsewhere --update
         ! error: elsewhere is neither a directory nor a path that ends with notes
-        ! try: chinwag file get notes -o DIRECTORY --update
+        ! try: mkdir elsewhere
         ? 2
         $ chinwag file get notes -o out --update --delete --dry-run
         added notes/new/file

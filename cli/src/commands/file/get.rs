@@ -12,6 +12,7 @@ use crate::render::text;
 use chinwag_api::{BlobHash, Client, Exit, Failure, FileFetched, FileInfo, FilesQuery, Kind, Pattern, human};
 use chinwag_base::FileAttributes;
 use chinwag_base::key::printable;
+use chinwag_os::hints::quote;
 use escaper::Escaper;
 use indicatif::ProgressBar;
 use std::io;
@@ -156,7 +157,12 @@ impl GetArgs {
             Some(path) if !path.is_dir() => {
                 let message =
                     format!("{} is neither a directory nor a path that ends with {name}", path.display());
-                Err(Failure::new(Kind::BadRequest, message).hint(hint(name, "DIRECTORY") + " --update"))
+                let hint = if path.exists() {
+                    hint(name, "DIRECTORY") + " --update"
+                } else {
+                    format!("mkdir {}", quote(path))
+                };
+                Err(Failure::new(Kind::BadRequest, message).hint(hint))
             }
             dir => {
                 let path = entry_of(dir, name)?;
