@@ -85,10 +85,14 @@ mod by_replica {
 
     pub(super) fn deserialize<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Pins, D::Error> {
         let dots = Dots::deserialize(deserializer)?;
-        match dots.len() <= BLOB_PINS_MAX {
-            true => Ok(dots.iter().collect()),
-            false => Err(de::Error::custom("a blob's pins are too many")),
+        if dots.len() > BLOB_PINS_MAX {
+            return Err(de::Error::custom("a blob's pins are too many"));
         }
+        // One byte of a frame becomes a pin of 48, so the list is allocated once.
+        // The dots are already sorted.
+        let mut pins = Vec::with_capacity(dots.len());
+        pins.extend(dots.iter());
+        Ok(Pins(pins.into()))
     }
 }
 
