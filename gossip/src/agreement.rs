@@ -172,8 +172,10 @@ impl Agreement {
         if before == Status::Converged && (has_changed || matches!(self.status, Status::Differing { .. })) {
             cx.event(Event::Diverged { digest: state.replica().digest() });
         }
+        // A new member may be known to agree from the start, because its summary precedes its record.
+        let has_grown = agreeing > self.fewest_agreeing;
         match self.status {
-            Status::Converged if before != Status::Converged || has_changed => {
+            Status::Converged if before != Status::Converged || has_changed || has_grown => {
                 let lacked = self.oldest_write.take().map_or(Duration::ZERO, |oldest| oldest.at(now));
                 let after = lacked.max(now.since(since));
                 let took = now.since(since.max(self.reachable_at));
@@ -184,10 +186,7 @@ impl Agreement {
                 self.fewest_agreeing = agreeing;
             }
             // A member that merely goes offline lacks no write yet, so that alone emits no event.
-            Status::Partial
-                if (self.has_unreported_change || agreeing > self.fewest_agreeing)
-                    && self.partial_from <= now =>
-            {
+            Status::Partial if (self.has_unreported_change || has_grown) && self.partial_from <= now => {
                 let digest = state.replica().digest();
                 let missing = members.offline().collect();
                 cx.event(Event::Partial { digest, members: agreeing, missing });

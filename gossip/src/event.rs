@@ -58,7 +58,7 @@ pub enum Event {
     },
     /// An anti-entropy exchange, or a request for entries or cells, was abandoned.
     ExchangeAbandoned { peer: NodeId, why: AbandonReason },
-    /// All members are online and known to have this node's state; emitted once per change.
+    /// All members are online and known to have this node's state; emitted once per change or new member.
     /// It requires a connection to every member, because unconnected members send no summaries.
     Converged {
         /// The shared digest.

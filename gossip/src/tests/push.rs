@@ -57,6 +57,26 @@ fn convergence_is_reported_once_per_change() {
 }
 
 #[test]
+fn convergence_is_reported_with_a_new_member_whose_summary_precedes_its_record() {
+    let mut world = World::new(2, 2);
+    world.run(3_000 * MS);
+    let earlier = world.members();
+    world.join();
+    world.handle(0, Input::Members { members: earlier });
+    world.connect_all();
+    world.run(3_000 * MS);
+    world.events.clear();
+
+    world.send_members();
+    world.run(3_000 * MS);
+    let counts = world.events.iter().filter_map(|(_, node, event)| match event {
+        Event::Converged { members, .. } => Some((*node, *members)),
+        _ => None,
+    });
+    assert_eq!(counts.collect::<Vec<_>>(), [(0, 3)]);
+}
+
+#[test]
 fn an_idle_anti_entropy_round_costs_thirty_bytes() {
     let mut world = World::new(3, 3);
     for i in 0..20 {
