@@ -7,18 +7,18 @@ use crate::store::missing;
 use chinwag_api::human;
 use chinwag_base::limits::{DISK_QUERY_STUCK_MS, FREE_BYTES_MIN};
 use chinwag_os::clock;
-use std::sync::Arc;
+use std::path::PathBuf;
+use std::sync::{Arc, mpsc};
 use std::time::Duration;
+use tokio::sync::oneshot;
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(5);
-/// Other periodic work on the disk begins at whole seconds. Between them, the check shares its blocking
-/// thread with that work instead of starting a second one.
-const CHECK_OFFSET: Duration = Duration::from_millis(500);
 
 /// Checks the disk and the data directory, and logs when the daemon becomes unhealthy or healthy.
 pub(super) async fn check(state: Arc<State>) {
+    let disk = FreeSpaceThread::start(state.data_dir().path().to_owned());
     loop {
-        check_free_space(&state).await;
+        check_free_space(&state, &disk).await;
         if let Ok(engine) = state.engine().await {
             check_files(&state, engine.credentials().is_some());
         }
@@ -43,7 +43,7 @@ pub(super) async fn update_tag(state: Arc<State>) {
 /// stuck for a moment.
 async fn next_check() {
     loop {
-        let due = clock::next_tick(clock::now(), CHECK_INTERVAL) + CHECK_OFFSET;
+        let due = clock::next_tick(clock::now(), CHECK_INTERVAL);
         clock::Timer::new().until(due).await;
         if clock::now().since(due) < CHECK_INTERVAL {
             return;
@@ -60,13 +60,32 @@ fn is_clock_off(state: &State) -> bool {
     })
 }
 
-async fn check_free_space(state: &State) {
+/// Queries the free space of a directory on one lasting thread, so that an idle daemon starts no threads.
+/// It is a thread of tokio's pool, because an empty pool panics if the system refuses a new thread.
+struct FreeSpaceThread(mpsc::Sender<oneshot::Sender<Option<u64>>>);
+
+impl FreeSpaceThread {
+    fn start(dir: PathBuf) -> Self {
+        let (sender, queries) = mpsc::channel::<oneshot::Sender<_>>();
+        tokio::task::spawn_blocking(move || {
+            for reply in queries {
+                let _ = reply.send(chinwag_os::fs::free_bytes(&dir).ok());
+            }
+        });
+        FreeSpaceThread(sender)
+    }
+
+    async fn free_bytes(&self) -> Option<u64> {
+        let (reply, free) = oneshot::channel();
+        self.0.send(reply).ok()?;
+        free.await.ok()?
+    }
+}
+
+async fn check_free_space(state: &State, disk: &FreeSpaceThread) {
     let problems = state.reported_problems();
-    let dir = state.data_dir().path().to_owned();
     problems.disk_probe().begin(DISK_QUERY_STUCK_MS);
-    // No timeout: on a hung disk each further call would block one more thread.
-    let free =
-        tokio::task::spawn_blocking(move || chinwag_os::fs::free_bytes(&dir).ok()).await.ok().flatten();
+    let free = disk.free_bytes().await;
     problems.disk_probe().end();
     problems.set(ProblemKind::Space, free.and_then(disk_full_problem));
 }
