@@ -1,7 +1,7 @@
 //! Frames on lanes: delivery, backpressure and protocol violations.
 
 use super::harness::*;
-use crate::net::transport::{DisconnectReason, NetEvent, SendError};
+use crate::net::transport::{CLOSE_MS_MAX, DisconnectReason, NetEvent, SendError};
 use chinwag_base::Lane;
 use chinwag_base::limits::BULK_QUEUE_BYTES_MAX;
 use std::time::Duration;
@@ -86,28 +86,35 @@ async fn many_frames_arrive_in_order_and_none_is_lost() {
 #[tokio::test]
 async fn frames_sent_before_close_arrive_before_the_disconnect() {
     for listen in [TCP, QUIC] {
-        let (mut a, mut b) = pair(listen).await;
-        for i in 0..100 {
-            a.network.send(b.id, Lane::Gossip, 0, vec![i; 10_000]).unwrap();
+        // A busy machine may need longer than the close's timeout. Only such an attempt is repeated.
+        for attempt in 1.. {
+            let (mut a, mut b) = pair(listen).await;
+            for i in 0..100 {
+                a.network.send(b.id, Lane::Gossip, 0, vec![i; 10_000]).unwrap();
+            }
+            a.network.send(b.id, Lane::Probe, 0, b"leaving".to_vec()).unwrap();
+            let closed_at = Instant::now();
+            a.network.close(b.id);
+            assert_eq!(a.network.send(b.id, Lane::Probe, 0, vec![1]), Err(SendError::NotConnected));
+            let received = count_frames_until_disconnect(&mut b).await;
+            let has_timed_out = closed_at.elapsed() >= Duration::from_millis(CLOSE_MS_MAX);
+            assert_eq!(a.wait_for_event(disconnect_reason).await, DisconnectReason::ClosedByUs);
+            if received == (101, DisconnectReason::ClosedByPeer) {
+                break;
+            }
+            assert!(has_timed_out && attempt < 5, "attempt {attempt} on {listen}: {received:?}");
         }
-        a.network.send(b.id, Lane::Probe, 0, b"leaving".to_vec()).unwrap();
-        a.network.close(b.id);
-        assert_eq!(a.network.send(b.id, Lane::Probe, 0, vec![1]), Err(SendError::NotConnected));
-        let mut frames = 0;
-        let reason = b
-            .wait_for_event(|event| match event {
-                NetEvent::Frame { .. } => {
-                    frames += 1;
-                    None
-                }
-                NetEvent::Disconnected { reason, .. } => Some(reason.clone()),
-                _ => None,
-            })
-            .await;
-        assert_eq!((frames, reason), (101, DisconnectReason::ClosedByPeer));
-        let reason = a.wait_for_event(disconnect_reason).await;
-        assert_eq!(reason, DisconnectReason::ClosedByUs);
     }
+}
+
+async fn count_frames_until_disconnect(node: &mut Node) -> (usize, DisconnectReason) {
+    let mut frames = 0;
+    let reason = node.wait_for_event(|event| {
+        frames += usize::from(matches!(event, NetEvent::Frame { .. }));
+        disconnect_reason(event)
+    });
+    let reason = reason.await;
+    (frames, reason)
 }
 
 fn disconnect_reason(event: &NetEvent) -> Option<DisconnectReason> {
