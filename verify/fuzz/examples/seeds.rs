@@ -2,8 +2,9 @@
 //! first, so a change of a format leaves no stale seeds. Fails if a frame, an admission message or a row
 //! among them doesn't decode.
 
+use chinwag_base::limits::BLOB_PINS_MAX;
 use chinwag_base::{Core, Lane, Moment, NodeId, RequestId, codec};
-use chinwag_crdt::{Dot, Hlc};
+use chinwag_crdt::{Dot, Dots, Hlc};
 use chinwag_dht::Input as Dht;
 use chinwag_dht::{Cell, Edit, IndexEntry, Record, RecordKey};
 use chinwag_fuzz::samples::{self, ME, NOW, PEERS, value};
@@ -424,6 +425,7 @@ fn write_record_seeds() {
         write_seed_with_selector("records", &format!("message-{n}"), 5, &codec::encode(&put));
         write_seed_with_selector("records", &format!("index-{n}"), 4, &codec::encode(&index_entry(record)));
     }
+    write_seed_with_selector("records", "pin", 5, &codec::encode(&pin_with_most_pins()));
     let cells = sample_cells();
     write_seed_with_selector("records", "context", 1, &codec::encode(&cells[1].context()));
     for (n, (one, other)) in [(0, 1), (0, 2), (1, 1)].into_iter().enumerate() {
@@ -432,6 +434,16 @@ fn write_record_seeds() {
         let both = [&(one.len() as u16).to_le_bytes()[..], &one, &other].concat();
         write_seed_with_selector("records", &format!("cells-{n}"), 2, &both);
     }
+}
+
+/// The DHT message that grows most when it is decoded: each pin is one byte of it.
+fn pin_with_most_pins() -> chinwag_dht::Message {
+    let pin = |n: usize| Dot { replica: samples::replica(2), counter: n as u64 };
+    let pins: Dots = (1..=BLOB_PINS_MAX).map(pin).collect();
+    // The fields of a `PinnedBlob`, which has no public constructor.
+    let fields = codec::encode(&(chinwag_dht::BlobHash::of(b"x"), samples::id(2), Some(NOW), 1_u64, pins));
+    let blob = codec::decode::<4_096, _>(&fields).expect("the fields are those of a pinned blob");
+    chinwag_dht::Message::Pin { rpc: chinwag_dht::RpcId(7), blob, forwarded: false, holder: None }
 }
 
 fn write_text_seeds() {
