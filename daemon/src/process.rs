@@ -21,8 +21,8 @@ use std::time::Duration;
 /// The timeout for blocking tasks at exit. The store is closed by then,
 /// so abandoning the tasks loses nothing.
 const RUNTIME_SHUTDOWN_TIMEOUT: Duration = Duration::from_millis(200);
-/// The time after which an idle blocking thread ends, and releases its heap. Idle threads take tasks in turn,
-/// so with tokio's 10 s occasional tasks would keep several alive.
+/// The time after which an idle blocking thread ends. Idle threads take tasks in turn, so with tokio's 10 s
+/// occasional tasks would keep several alive.
 const IDLE_THREAD_TIMEOUT: Duration = Duration::from_millis(100);
 
 /// Runs a daemon until it stops, as the command `chinwag daemon`.

@@ -60,7 +60,7 @@ fn is_clock_off(state: &State) -> bool {
     })
 }
 
-/// Queries the free space of a directory on one lasting thread, so that an idle daemon starts no threads.
+/// Queries the free space of a directory on one lasting thread, so that a check starts no thread.
 /// It is a thread of tokio's pool, because an empty pool panics if the system refuses a new thread.
 struct FreeSpaceThread(mpsc::Sender<oneshot::Sender<Option<u64>>>);
 
