@@ -21,6 +21,9 @@ use std::time::Duration;
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 /// The time without bytes after which the transfer from a far peer has ended.
 const QUIET_TIME: Duration = Duration::from_secs(2);
+/// The time without a stored record after which a near sender no longer waits for a far one. The round trips
+/// alone don't tell that a link is slow: a new connection has few, and they may have waited behind chunks.
+const SLOW_RECORD_TIME: Duration = Duration::from_secs(1);
 /// Interval at which deferred offers are examined again, because the reason for one may have timed out.
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);
 /// Interval of [`Message::OfferDeferred`].
@@ -121,18 +124,18 @@ impl Offers {
         from: NodeId,
         offer: &Offer,
     ) -> bool {
-        // A near sender is done long before a far one, and its copy costs little.
-        let is_worth_waiting =
-            |peer: &NodeId| *peer != from && !(members.is_near(&from) && members.is_far(peer));
+        // A near sender is done long before one on a slow link, and its copy costs little.
+        let may_overtake = |peer: &NodeId| members.is_near(&from) && members.is_far(peer);
         // A put announces no chunks, and up to a whole bulk queue of them may be waiting for a slow link.
-        let is_sending =
-            |(peer, at): (&NodeId, &Moment)| is_worth_waiting(peer) && cx.now() < *at + QUIET_TIME;
+        let is_sending = |(peer, at): (&NodeId, &Moment)| {
+            *peer != from && !may_overtake(peer) && cx.now() < *at + QUIET_TIME
+        };
         let is_far_peer_sending = self.far_senders.iter().any(is_sending)
             && cx.now() < offer.received_at + Duration::from_millis(SLOW_REQUEST_MS_MAX);
         let is_requested = |id: &Id| {
             self.requests
                 .iter()
-                .filter(|(peer, _)| is_worth_waiting(peer))
+                .filter(|(peer, request)| !(may_overtake(peer) && request.is_slow(cx.now())))
                 .any(|(peer, request)| request.records.contains_key(id) && request.is_running(cx, peer))
         };
         let mut lacking = offer.records.iter().map(|(id, _)| id).filter(|id| store.row(id).is_none());
@@ -161,6 +164,10 @@ impl Offers {
 }
 
 impl Request {
+    fn is_slow(&self, now: Moment) -> bool {
+        now >= self.last_progress + SLOW_RECORD_TIME
+    }
+
     fn is_running(&self, cx: &Context, peer: &NodeId) -> bool {
         cx.now() < cx.activity().deadline(peer, self.last_progress, REQUEST_TIMEOUT)
     }

@@ -168,6 +168,36 @@ fn a_returning_member_gets_each_chunk_once_also_from_an_older_release() {
     }
 }
 
+/// The laptop has asked a far member for a file, and the two other owners turn out to be near.
+fn laptop_with_a_far_sender() -> (World, u8) {
+    let mut world = returning_laptop(PROTOCOL_0_2);
+    world.run_until(ms(4_000), "a first chunk", |world| crossings(world)[1] > 0);
+    let (first, _) = *world.blob_routes.last().unwrap();
+    HOME.into_iter().filter(|n| *n != first).for_each(|n| world.set_round_trip(n, LAPTOP, ms(9)));
+    (world, first)
+}
+
+#[test]
+fn a_near_owner_waits_for_a_far_sender_that_is_fast() {
+    let (mut world, first) = laptop_with_a_far_sender();
+    // The transfer lasts for seconds, and the deferred offers are examined during it.
+    world.disk_latency = ms(300);
+    world.run(ms(10_000));
+    assert!(has_file(&world, LAPTOP));
+    assert!(world.blob_routes.iter().all(|(from, to)| *to != LAPTOP || *from == first));
+}
+
+#[test]
+fn a_near_owner_overtakes_a_far_sender_that_is_slow() {
+    let (mut world, first) = laptop_with_a_far_sender();
+    world.hang(first);
+    for _ in 0..6 {
+        world.handle(usize::from(LAPTOP) - 1, Input::PartialFrame { from: node(first) });
+        world.run(ms(500));
+    }
+    assert!(has_file(&world, LAPTOP));
+}
+
 #[test]
 fn the_nearest_other_owner_continues_for_a_sender_that_stalls() {
     let mut world = returning_laptop(PROTOCOL_0_2);
