@@ -1,4 +1,4 @@
-# On Linux the gate is one script, so that a developer's machine runs the same checks: .ci/run
+# On Linux each job is one script, so that a developer's machine runs the same checks. The gate is .ci/run.
 name: CI
 on:
   push:
@@ -26,7 +26,7 @@ jobs:
       - name: Let the cache read what root has built
         run: sudo chown -R "$USER" target ~/.cargo ~/.rustup
 
-  bench:
+  tools:
     runs-on: ubuntu-24.04
     timeout-minutes: 30
     steps:
@@ -35,7 +35,14 @@ jobs:
       - run: rustup default "$RUST_VERSION"
       - uses: Swatinem/rust-cache@v2
         with: { workspaces: verify/bench -> ../../target }
-      - run: bash .ci/bench
+      - run: bash .ci/tools
+
+  msrv:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 30
+    steps:
+      - uses: actions/checkout@v4
+      - run: bash .ci/msrv
 
   systems:
     strategy:
