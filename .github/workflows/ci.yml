@@ -1,4 +1,4 @@
-# On Linux each job is one script, so that a developer's machine runs the same checks. The gate is .ci/run.
+# On Linux each job is one command, so that a developer's machine runs the same checks. The gate is .ci/run.
 name: CI
 on:
   push:
@@ -36,6 +36,16 @@ jobs:
       - uses: Swatinem/rust-cache@v2
         with: { workspaces: verify/bench -> ../../target }
       - run: bash .ci/tools
+
+  power-cuts:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 60
+    steps:
+      - uses: actions/checkout@v4
+      - run: rustup toolchain install "$RUST_VERSION" --profile minimal --no-self-update
+      - run: rustup default "$RUST_VERSION"
+      - uses: Swatinem/rust-cache@v2
+      - run: CHINWAG_LONG=1 cargo test-slow every_command_survives
 
   msrv:
     runs-on: ubuntu-24.04

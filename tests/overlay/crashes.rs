@@ -3,7 +3,8 @@
 //! wholly or not at all, it must be there if it was acknowledged, and repeating the command must complete it.
 //!
 //! `crashes/scenes.toml` has the commands and their checks, as shell scripts. `CHINWAG_SCENE=NAME,NAME`
-//! selects scenes of the slow test, and `CHINWAG_LONG=1` adds a third kind of [`Loss`].
+//! selects scenes of the slow test. It loses all that no fsync has covered; `CHINWAG_LONG=1` adds the other
+//! kinds of [`Loss`].
 
 mod disk;
 
@@ -255,12 +256,9 @@ fn every_command_survives_a_cut_at_each_fsync() {
         .scenes
         .keys()
         .filter(|name| only.as_ref().is_none_or(|only| only.split(',').any(|only| only == *name)));
-    let losses = [Loss::Everything, Loss::Nothing].into_iter().chain(is_long_run().then_some(Loss::Bytes));
-    let mut plays: Vec<_> = losses.flat_map(|loss| names.clone().map(move |name| (name, loss))).collect();
-    // A repair has many fsyncs, so only a long run cuts it with each kind of loss.
-    plays.retain(|(name, loss)| {
-        is_long_run() || matches!(loss, Loss::Everything) || !scenes.scenes[*name].is_damaged
-    });
+    let losses: &[Loss] =
+        if is_long_run() { &[Loss::Everything, Loss::Nothing, Loss::Bytes] } else { &[Loss::Everything] };
+    let plays: Vec<_> = losses.iter().flat_map(|&loss| names.clone().map(move |name| (name, loss))).collect();
     assert!(!plays.is_empty(), "no scene is named {only:?}");
     let plays = Mutex::new(plays.into_iter());
     let violations = Mutex::new(Vec::new());
