@@ -1,6 +1,7 @@
 //! Recovery from a backup: `export` and `import`, snapshots and `restore`.
 
 use crate::faults::rng::Rng;
+use crate::support::machine::MachineLock;
 use crate::support::{Daemon, TestEnv, add, del, ensure, eventually, incr, register, rm, set};
 use chinwag_api::{Bytes, Cell, CellsQuery, Content, Kind, Operation, WriteOp, WriteRequest};
 use chinwag_base::limits::{MAP_FIELDS_MAX, SET_ELEMENTS_MAX, VALUE_BYTES_MAX};
@@ -104,7 +105,8 @@ async fn every_state_survives_export_and_import_and_snapshot_and_restore() {
 #[tokio::test]
 #[ignore = "slow"]
 async fn largest_set_and_map_survive_import_and_restore() {
-    let env = TestEnv::new();
+    // A write to these keys takes seconds unoptimised, and times out beside the daemons of the crash test.
+    let env = TestEnv::with_lock(MachineLock::exclusive().into());
     let alpha = env.start_founder("alpha").await;
     let beta = env.start_founder("beta").await;
     for first in (0..SET_ELEMENTS_MAX).step_by(1_000) {
