@@ -79,7 +79,8 @@ impl Builder {
         self
     }
 
-    /// Starts the node on the current tokio runtime, which needs its I/O and time drivers.
+    /// Starts the node on the current tokio runtime, which needs its I/O and time drivers. The node keeps one
+    /// of the runtime's blocking threads while it runs, and needs further ones for short tasks.
     ///
     /// Without [`create`](Self::create) and [`join`](Self::join), the node stays a member of the data
     /// directory's overlay. If there is none, writes fail with `no_overlay` until [`Node::join`] has
