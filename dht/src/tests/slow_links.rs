@@ -182,7 +182,9 @@ fn a_near_owner_waits_for_a_far_sender_that_is_fast() {
     let (mut world, first) = laptop_with_a_far_sender();
     // The transfer lasts for seconds, and the deferred offers are examined during it.
     world.disk_latency = ms(300);
-    world.run(ms(10_000));
+    world.run(ms(1_500));
+    assert!(!has_file(&world, LAPTOP));
+    world.run(ms(8_500));
     assert!(has_file(&world, LAPTOP));
     assert!(world.blob_routes.iter().all(|(from, to)| *to != LAPTOP || *from == first));
 }
