@@ -17,15 +17,17 @@ use std::cell::RefCell;
 use std::fs::File;
 use std::io::{ErrorKind, Write as _};
 use std::ops::{Deref, DerefMut};
-use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::path::{Path, PathBuf};
 use std::sync::Once;
 
 /// Metadata of the database; `format` is the version of its tables.
 pub(crate) const META: TableDefinition<&str, u64> = TableDefinition::new("meta");
 
-/// A database that can be dropped after redb has panicked at damaged pages: closing it panics again, and
-/// would end the process without an error message.
+/// A database whose close writes nothing, so that it can be dropped whatever its pages contain.
+///
+/// redb's own close commits. On damaged pages that changes the evidence, or panics twice, which aborts the
+/// process. Our commits are durable and record the allocator's state, so the next open doesn't need that one.
 #[derive(Debug)]
 pub(crate) struct GuardedDatabase {
     db: Option<Database>,
@@ -49,7 +51,25 @@ impl GuardedDatabase {
 
     /// Closes and unlocks the file, which can then be opened again.
     pub(crate) fn close(&mut self) {
-        let _closed = catch_damage(&self.path, || drop(self.db.take()));
+        if let Some(db) = self.db.take() {
+            let _unwound = catch_damage(&self.path, || drop_without_commit(db));
+        }
+    }
+}
+
+/// redb has no call for this, but skips its commit while the thread unwinds. The caller must catch that.
+fn drop_without_commit(db: Database) {
+    struct Guard(Option<Database>);
+    impl Drop for Guard {
+        fn drop(&mut self) {
+            // After an earlier panic, redb panics at its poisoned locks. That must not leave a destructor.
+            let _ = catch_unwind(AssertUnwindSafe(|| drop(self.0.take())));
+        }
+    }
+    let _guard = Guard(Some(db));
+    // A program that embeds the daemon may be built without unwinding.
+    if cfg!(panic = "unwind") {
+        resume_unwind(Box::new(()));
     }
 }
 
@@ -118,7 +138,7 @@ fn create_database(path: &Path) -> Result<(), ReadError> {
 pub(crate) fn file_format(path: &Path) -> Option<u64> {
     match catch_damage(path, || redb::ReadOnlyDatabase::open(path)).ok()? {
         Ok(db) => read_format(&db, path).ok()?,
-        // After a crash, redb reads a database only once it has repaired it.
+        // redb takes our close for a crash, and reads the database only once it has repaired it.
         Err(redb::DatabaseError::RepairAborted) => {
             read_format(&*read_guarded(path, || open_unchanged(path)).ok()?, path).ok()?
         }
@@ -200,7 +220,8 @@ pub(crate) fn create_filled(
 pub(crate) fn set_format(path: &Path, from: u64, to: u64) -> Result<(), Failure> {
     let (db, _) = open_database(path, 0, from)?;
     read_guarded(path, || {
-        let txn = db.begin_write()?;
+        let mut txn = db.begin_write()?;
+        txn.set_quick_repair(true);
         txn.open_table(META)?.insert("format", to)?;
         Ok(txn.commit()?)
     })

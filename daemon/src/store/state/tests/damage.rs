@@ -102,10 +102,42 @@ async fn an_abort_during_a_commit_names_the_store() {
     assert_abort_names("store.redb", abort).await;
 }
 
-#[tokio::test]
-async fn an_abort_during_a_close_names_the_store() {
+#[test]
+fn a_close_writes_nothing_and_unlocks_the_store() {
     let (_dir, path) = temp_store();
-    assert_abort_names("store.redb", async || drop(aborting_store(&path))).await;
+    drop(aborting_store(&path));
+    database::verify(&path).unwrap();
+    open(&path, NOW, 3).unwrap();
+}
+
+/// Decodes lines of an offset and bytes, both hexadecimal. The bytes between the lines are zeros.
+fn from_hex_dump(dump: &str) -> Vec<u8> {
+    let mut bytes = Vec::new();
+    for (offset, hex) in dump.lines().map(|line| line.split_once(' ').unwrap()) {
+        bytes.resize(usize::from_str_radix(offset, 16).unwrap(), 0);
+        bytes.extend((0..hex.len()).step_by(2).map(|at| u8::from_str_radix(&hex[at..at + 2], 16).unwrap()));
+    }
+    bytes
+}
+
+/// Each of these stores has 64 flipped bits, and has aborted every start of a daemon.
+#[test]
+fn a_store_with_a_damaged_list_of_freed_pages_is_set_aside_unchanged() {
+    for dump in [include_str!("stores/freed-pages-1.hex"), include_str!("stores/freed-pages-2.hex")] {
+        let (_dir, path) = temp_store();
+        let damaged = from_hex_dump(dump);
+        std::fs::write(&path, &damaged).unwrap();
+        let results = [
+            open(&path, NOW, 1).map(drop),
+            examine(&path).map(drop),
+            read_replica(&path).map(drop),
+            database::verify(&path),
+        ];
+        assert_eq!(results.map(|result| result.unwrap_err().kind), [chinwag_api::Kind::Damaged; 4]);
+        let aside = crate::store::repair::salvage_store(&path, None).unwrap();
+        assert!(std::fs::read(aside).unwrap() == damaged, "the damaged store was written");
+        open(&path, NOW, 2).unwrap();
+    }
 }
 
 /// Flips a bit in the last byte of one row.
