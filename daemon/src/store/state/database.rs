@@ -2,6 +2,7 @@
 //! errors [`Kind::Storage`].
 
 mod copy_on_write;
+mod system_pages;
 
 use super::rows::checked_body;
 use crate::store::format::mismatch_failure;
@@ -96,8 +97,8 @@ impl Drop for GuardedDatabase {
 /// `cache_bytes` bounds the memory of redb.
 ///
 /// # Errors
-/// If the file is unreadable, is not such a database, or has another format than `format`.
-/// The file is left unchanged.
+/// If the file is unreadable, is not such a database, has damaged [`system_pages`], or has another format
+/// than `format`. The file is left unchanged.
 pub(crate) fn open_database(
     path: &Path,
     cache_bytes: usize,
@@ -114,6 +115,7 @@ pub(crate) fn open_database(
         _ => Ok(()),
     };
     check(file_format(path))?;
+    read_guarded(path, || system_pages::verify(path))?;
     let create = || -> Result<Database, redb::DatabaseError> {
         redb::Builder::new().set_cache_size(cache_bytes).create_with_backend(FileBackend::new(file)?)
     };
@@ -324,8 +326,7 @@ pub(crate) fn unusable_database_failure(path: &Path, why: &str) -> Failure {
         .hint(move_aside_hint(path))
 }
 
-/// The error for a panic of redb. It has the hint, because damage in redb's list of free pages may never fail
-/// a start.
+/// The error for a panic of redb. It has the hint, because a start doesn't read all pages.
 fn damage_error(path: &Path) -> String {
     format!("the pages of {} are inconsistent; try: {}", path.display(), move_aside_hint(path))
 }

@@ -61,7 +61,7 @@ async fn random_corruption_never_yields_a_wrong_entry() {
     assert!(refused + lost > 0, "the damage was real");
 }
 
-/// Damage in redb's list of free pages shows only when a write allocates one.
+/// Pages can be damaged after the start has checked them.
 #[tokio::test]
 async fn a_redb_panic_during_a_write_is_reported_as_fatal() {
     let (_dir, path) = temp_store();
@@ -137,6 +137,38 @@ fn a_store_with_a_damaged_list_of_freed_pages_is_set_aside_unchanged() {
         let aside = crate::store::repair::salvage_store(&path, None).unwrap();
         assert!(std::fs::read(aside).unwrap() == damaged, "the damaged store was written");
         open(&path, NOW, 2).unwrap();
+    }
+}
+
+/// A page without our rows is free, and then its damage is harmless, or it is redb's own.
+#[test]
+fn no_commit_trusts_a_damaged_page_of_the_allocator() {
+    type Start = fn(&Path) -> Result<(), Failure>;
+    let starts: [Start; 2] =
+        [|path| open(path, NOW, 1).map(drop), |path| crate::store::dht::open(path).map(drop)];
+    for start in starts {
+        let (_dir, path) = temp_store();
+        (0..3).try_for_each(|_| start(&path)).unwrap();
+        let intact = std::fs::read(&path).unwrap();
+        let mut refused = 0;
+        for (number, page) in intact.chunks(4_096).enumerate() {
+            let has = |text: &str| page.windows(text.len()).any(|bytes| bytes == text.as_bytes());
+            let is_leaf = page[0] == 1;
+            if !is_leaf || has("format") || has("quarantine") {
+                continue;
+            }
+            // The end of the first value, and a byte in a key or a value.
+            for offset in [4, 30] {
+                let mut damaged = intact.clone();
+                damaged[number * 4_096 + offset] ^= 1;
+                std::fs::write(&path, &damaged).unwrap();
+                let is_in_use = database::verify(&path).is_err();
+                assert_eq!(start(&path).is_err(), is_in_use, "byte {offset} of page {number}");
+                assert!(!is_in_use || std::fs::read(&path).unwrap() == damaged, "page {number} was written");
+                refused += usize::from(is_in_use);
+            }
+        }
+        assert!(refused >= 4, "only {refused} flips were in redb's own pages");
     }
 }
 
