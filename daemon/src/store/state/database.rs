@@ -25,6 +25,9 @@ use std::sync::Once;
 /// Metadata of the database; `format` is the version of its tables.
 pub(crate) const META: TableDefinition<&str, u64> = TableDefinition::new("meta");
 
+/// The extension of the marker beside a database that has aborted a process.
+const ABORTED: &str = "aborted";
+
 /// A database whose close writes nothing, so that it can be dropped whatever its pages contain.
 ///
 /// redb's own close commits. On damaged pages that changes the evidence, or panics twice, which aborts the
@@ -116,6 +119,7 @@ pub(crate) fn open_database(
     };
     check(file_format(path))?;
     read_guarded(path, || system_pages::verify(path))?;
+    verify_after_abort(path)?;
     let create = || -> Result<Database, redb::DatabaseError> {
         redb::Builder::new().set_cache_size(cache_bytes).create_with_backend(FileBackend::new(file)?)
     };
@@ -123,6 +127,18 @@ pub(crate) fn open_database(
     check(read_format(&*db, path)?)?;
     read_guarded(path, || read_table_definitions(&db))?;
     Ok((db, is_new))
+}
+
+/// Verifies all pages if the database has aborted the last process, which a start's other checks would
+/// repeat. The caller then replaces a damaged database, and an intact one is kept.
+fn verify_after_abort(path: &Path) -> Result<(), Failure> {
+    let marker = path.with_extension(ABORTED);
+    if marker.exists() {
+        verify(path)?;
+        // A marker that stays only costs another check.
+        let _ = std::fs::remove_file(marker);
+    }
+    Ok(())
 }
 
 /// Creates the database under another name, because redb can't open a file whose creation was interrupted.
@@ -293,7 +309,7 @@ fn damage_failure(path: &Path, why: &str) -> Failure {
 
 /// Runs `work` on the database at `path`, and converts a panic to an error: redb panics on damaged pages.
 /// Each write must run in here, on any thread, because redb may panic again while it unwinds.
-/// The process then aborts, with an error that names `path`.
+/// The process then aborts, with an error that names `path`, and leaves a marker for the next start.
 pub(crate) fn catch_damage<T>(path: &Path, work: impl FnOnce() -> T) -> Result<T, String> {
     thread_local!(static GUARDED_PATH: RefCell<Option<PathBuf>> = const { RefCell::new(None) });
     static HOOK: Once = Once::new();
@@ -307,7 +323,7 @@ pub(crate) fn catch_damage<T>(path: &Path, work: impl FnOnce() -> T) -> Result<T
                 print(panic);
             }
             if panic.to_string().contains("panic in a destructor") {
-                let _ = writeln!(std::io::stderr(), "error: {}", damage_error(&path));
+                report_abort(&path);
             }
         }));
     });
@@ -315,6 +331,18 @@ pub(crate) fn catch_damage<T>(path: &Path, work: impl FnOnce() -> T) -> Result<T
     let result = catch_unwind(AssertUnwindSafe(work));
     GUARDED_PATH.set(outer);
     result.map_err(|_panic| damage_error(path))
+}
+
+fn report_abort(path: &Path) {
+    let _ = open_private(&path.with_extension(ABORTED));
+    let _ = writeln!(
+        std::io::stderr(),
+        "error: the pages of {} are inconsistent\n  \
+         try: start the daemon again; it checks and repairs the file\n  \
+         try: should that fail too: {}",
+        path.display(),
+        move_aside_hint(path)
+    );
 }
 
 /// The error for an unusable database, with hints.

@@ -18,7 +18,7 @@ pub(crate) fn alter(path: &Path, change: impl FnOnce(&WriteTransaction)) {
 }
 
 /// Runs the calling test again in a process of its own, where `abort` must abort it with the hint to move
-/// `file` aside.
+/// `file` aside. `file` must be in a temporary directory, and get the marker of an abort.
 pub(crate) async fn assert_abort_names(file: &str, abort: impl AsyncFnOnce()) {
     const IS_CHILD: &str = "CHINWAG_TEST_ABORT";
     if std::env::var_os(IS_CHILD).is_some() {
@@ -27,11 +27,15 @@ pub(crate) async fn assert_abort_names(file: &str, abort: impl AsyncFnOnce()) {
     let dir = tempfile::tempdir().unwrap();
     let test = std::thread::current();
     let mut child = std::process::Command::new(std::env::current_exe().unwrap());
-    child.args(["--exact", test.name().unwrap()]).env(IS_CHILD, "1").env("TMPDIR", dir.path());
+    child.args(["--exact", test.name().unwrap()]).env(IS_CHILD, "1");
+    // Unix reads the first variable, and Windows the second.
+    child.env("TMPDIR", dir.path()).env("TMP", dir.path());
     let output = child.output().unwrap();
     let stderr = String::from_utf8_lossy(&output.stderr);
     assert!(!output.status.success(), "{output:?}");
     assert!(stderr.contains("move it aside") && stderr.contains(&format!("{file}.damaged")), "{output:?}");
+    let mut dirs = dir.path().read_dir().unwrap().map(|entry| entry.unwrap().path());
+    assert!(dirs.any(|dir| dir.join(file).with_extension("aborted").exists()), "no marker: {output:?}");
 }
 
 /// Panics, and again while unwinding, as redb does on some damaged pages. That aborts the process.

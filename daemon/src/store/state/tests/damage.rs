@@ -78,13 +78,40 @@ async fn a_redb_panic_during_a_write_is_reported_as_fatal() {
 
 #[tokio::test]
 async fn an_abort_during_a_start_names_the_store() {
+    let (_dir, path) = temp_store();
     let abort = async || {
-        drop(read_guarded(Path::new("store.redb"), || {
+        drop(read_guarded(&path, || {
             panic_twice();
             Ok(())
         }))
     };
     assert_abort_names("store.redb", abort).await;
+}
+
+#[tokio::test]
+async fn after_an_abort_a_start_keeps_an_intact_store_and_replaces_a_damaged_one() {
+    let (_dir, path) = temp_store();
+    let marker = path.with_extension("aborted");
+    commit(open(&path, NOW, 1).unwrap().store, vec![entries(10)]).await;
+    std::fs::write(&marker, "").unwrap();
+    assert_eq!(logged(&open(&path, NOW, 2).unwrap()).len(), 10);
+    assert!(!marker.exists());
+
+    // A start doesn't read the quarantine.
+    alter(&path, |txn| drop(txn.open_table(QUARANTINE).unwrap().insert(&b"key"[..], &b"unread"[..])));
+    open(&path, NOW, 3).unwrap();
+    let mut bytes = std::fs::read(&path).unwrap();
+    bits_in(&bytes, "unread", 0).into_iter().for_each(|bit| bytes[bit / 8] = 0);
+    std::fs::write(&path, bytes).unwrap();
+    open(&path, NOW, 4).unwrap();
+
+    std::fs::write(&marker, "").unwrap();
+    for start in 5..7 {
+        assert_eq!(open(&path, NOW, start).unwrap_err().kind, chinwag_api::Kind::Damaged);
+    }
+    crate::store::repair::salvage_store(&path, None).unwrap();
+    open(&path, NOW, 7).unwrap();
+    assert!(!marker.exists());
 }
 
 /// A store whose next write to the database aborts the process.
