@@ -3,6 +3,7 @@
 
 use crate::scan::Source;
 use crate::{repo_relative_path, repo_root, tree};
+use std::path::PathBuf;
 
 pub(crate) fn inherits_lints(manifest: &toml::Table) -> bool {
     let inherits = manifest.get("lints").and_then(|lints| lints.get("workspace"));
@@ -121,21 +122,30 @@ fn daemon_events_go_through_the_event_sink() {
     }
 }
 
+fn end_to_end_sources() -> impl Iterator<Item = (PathBuf, String)> {
+    let layout = repo_root().join("tests/layout");
+    tree::sources(&repo_root().join("tests")).into_iter().filter(move |(path, _)| !path.starts_with(&layout))
+}
+
 /// Any other child process would inherit the signals, the umask and the variables of the tests' caller.
 #[test]
 fn overlay_tests_build_their_commands_in_one_place() {
-    for (path, text) in tree::sources(&repo_root().join("tests/overlay")) {
-        let is_definition = path.ends_with("support/process.rs");
+    for (path, text) in end_to_end_sources() {
+        let is_definition = path.ends_with("harness/src/process.rs");
         let place = repo_relative_path(&path);
-        assert_eq!(text.contains("Command::new("), is_definition, "{place}: use support::process::command");
+        assert_eq!(
+            text.contains("Command::new("),
+            is_definition,
+            "{place}: use chinwag_harness::process::command"
+        );
     }
 }
 
 /// A skip that only prints its reason would go unnoticed in CI, where `skip` fails the test instead.
 #[test]
 fn every_skip_calls_the_skip_function() {
-    for (path, text) in tree::sources(&repo_root().join("tests/overlay")) {
-        let is_definition = path.ends_with("support/settings.rs");
+    for (path, text) in end_to_end_sources() {
+        let is_definition = path.ends_with("harness/src/settings.rs");
         assert_eq!(text.contains("\"SKIPPED"), is_definition, "{}", repo_relative_path(&path));
     }
 }

@@ -16,11 +16,12 @@ impl Member {
     }
 }
 
-/// All members of the workspace, in order.
+/// The members of the workspace, in order, except those in `tests/`, which may use anything.
 pub(crate) fn members() -> Vec<Member> {
     let workspace = manifest(&repo_root().join("Cargo.toml"));
     let named = workspace["workspace"]["members"].as_array().expect("a list of members");
-    let members: Vec<_> = named.iter().filter_map(|folder| folder.as_str()).map(member).collect();
+    let folders = named.iter().filter_map(|folder| folder.as_str());
+    let members: Vec<_> = folders.filter(|folder| !folder.starts_with("tests/")).map(member).collect();
     assert!(members.len() >= 9, "the workspace names all its crates");
     members
 }

@@ -1,9 +1,9 @@
 //! Members connect over TCP and QUIC, and over IPv4 and IPv6.
 
-use crate::support::settings::has_ipv6;
-use crate::support::{TestEnv, ensure, eventually, register, set, wait_converged};
 use chinwag_base::Address;
 use chinwag_base::address::Transport;
+use chinwag_harness::settings::has_ipv6;
+use chinwag_harness::{TestEnv, ensure, eventually, register, set, wait_converged};
 
 /// Checks that two daemons listening on `listen` connect and reconnect. Separate runtime directories rule out
 /// local discovery.

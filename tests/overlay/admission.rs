@@ -1,10 +1,10 @@
 //! Joining an overlay, and the errors for refused invites.
 
-use crate::support::{KillOnDrop, TestEnv, ensure, eventually, register, set, wait_converged};
 use chinwag_api::runtime::Entry;
 use chinwag_api::{InviteRequest, JoinRequest, Kind, Problem};
 use chinwag_base::auth::invite::OverlayHint;
 use chinwag_base::{Invite, Role};
+use chinwag_harness::{KillOnDrop, TestEnv, ensure, eventually, register, set, wait_converged};
 use std::os::unix::fs::PermissionsExt;
 use std::os::unix::net::UnixListener;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};

@@ -1,8 +1,8 @@
 //! Tests that need root: a container's first process, and `sudo`.
 
-use crate::support::settings::{is_root_in_ci, skip};
-use crate::support::{TestEnv, ensure, eventually, process, set};
 use chinwag_api::runtime::Runtime;
+use chinwag_harness::settings::{is_root_in_ci, skip};
+use chinwag_harness::{TestEnv, ensure, eventually, process, set};
 use std::io::Write as _;
 use std::os::unix::fs::{MetadataExt as _, chown, lchown, symlink};
 use std::os::unix::process::CommandExt as _;

@@ -1,8 +1,8 @@
 //! `chinwag autostart` with a script in place of `systemctl`,
 //! and the entries as the systems' own parsers read them.
 
-use crate::support::settings::{is_root_in_ci, skip};
-use crate::support::{KillOnDrop, TestEnv, ensure, eventually};
+use chinwag_harness::settings::{is_root_in_ci, skip};
+use chinwag_harness::{KillOnDrop, TestEnv, ensure, eventually};
 use chinwag_os::autostart::{Job, launchd, systemd};
 use serde_json::{Value, json};
 use std::fs;

@@ -3,10 +3,10 @@
 use crate::dht::random_bytes;
 use crate::faults::net::Net;
 use crate::lan::Lan;
-use crate::support::namespace::Namespace;
-use crate::support::settings::has_programs;
-use crate::support::{Daemon, TestEnv, ensure, eventually, eventually_with_timeout, set, wait_converged};
 use chinwag_api::file::CHUNK_BYTES;
+use chinwag_harness::namespace::Namespace;
+use chinwag_harness::settings::has_programs;
+use chinwag_harness::{Daemon, TestEnv, ensure, eventually, eventually_with_timeout, set, wait_converged};
 use std::time::Duration;
 
 /// Starts a member on a machine. The first one founds the overlay.

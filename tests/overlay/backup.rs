@@ -1,10 +1,10 @@
 //! Recovery from a backup: `export` and `import`, snapshots and `restore`.
 
 use crate::faults::rng::Rng;
-use crate::support::machine::MachineLock;
-use crate::support::{Daemon, TestEnv, add, del, ensure, eventually, incr, register, rm, set};
 use chinwag_api::{Bytes, Cell, CellsQuery, Content, Kind, Operation, WriteOp, WriteRequest};
 use chinwag_base::limits::{MAP_FIELDS_MAX, SET_ELEMENTS_MAX, VALUE_BYTES_MAX};
+use chinwag_harness::machine::MachineLock;
+use chinwag_harness::{Daemon, TestEnv, add, del, ensure, eventually, incr, register, rm, set};
 use std::time::{SystemTime, UNIX_EPOCH};
 
 const HOUR_MS: u64 = 3_600_000;
@@ -43,7 +43,7 @@ async fn comparable_cells(daemon: &Daemon) -> Vec<Cell> {
 }
 
 /// Exports the keys of `from` and imports them into `to`.
-async fn export_and_import(env: &TestEnv, from: &str, to: &str, flags: &str) -> crate::support::CmdOutput {
+async fn export_and_import(env: &TestEnv, from: &str, to: &str, flags: &str) -> chinwag_harness::CmdOutput {
     let exported = env.run(&format!("-n {from} data export")).await.exits(0);
     std::fs::write(env.path().join("keys"), exported.out).unwrap();
     env.run(&format!("-n {to} data import keys {flags}")).await

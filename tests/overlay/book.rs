@@ -3,16 +3,11 @@
 //! `CHINWAG_BLESS=1 cargo test --test overlay book` writes the actual output into the pages instead, and
 //! regenerates the command reference. Review the diff before you commit it.
 
-mod matching;
-mod page;
-mod runner;
-
 use crate::lan::Lan;
-use crate::support::process;
-use crate::support::settings::has_programs;
-use page::{Mode, Page};
+use chinwag_harness::book::{Mode, Page, Runner, is_blessing, run_page};
+use chinwag_harness::settings::has_programs;
+use chinwag_harness::{process, repository};
 use regex_lite::Regex;
-use runner::Runner;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::sync::LazyLock;
@@ -37,60 +32,14 @@ const NOT_RUN: [(&str, usize); 13] = [
 /// Minimum number of commands, so that a parser that finds none fails the test.
 const COMMANDS_MIN: usize = 100;
 
-/// Whether `CHINWAG_BLESS=1` asks to rewrite the pages with the actual output.
-fn is_blessing() -> bool {
-    std::env::var_os("CHINWAG_BLESS").is_some_and(|v| v == "1")
-}
-
-fn root() -> &'static Path {
-    Path::new(env!("CARGO_MANIFEST_DIR"))
-}
-
 fn book_source_dir() -> PathBuf {
-    root().join("docs/src")
-}
-
-/// Runs all blocks of a page in order, with one runner.
-fn run_page(path: &Path, mut runner: Runner) {
-    let page = Page::read(path);
-    let mut mismatches = Vec::new();
-    let mut failed = String::new();
-    for block in page.blocks.iter().filter(|block| !matches!(block.mode, Mode::NotRun(_))) {
-        for mismatch in runner.play(block) {
-            failed += &format!(
-                "{}:{}: $ {}\n--- expected:\n{}\n--- actual:\n{}\n",
-                path.display(),
-                mismatch.step.lines.0,
-                mismatch.step.input.as_deref().unwrap_or("^C"),
-                mismatch.step.output.join("\n"),
-                mismatch.output.join("\n")
-            );
-            mismatches.push(mismatch);
-            if !is_blessing() {
-                // Stop at once, because later steps depend on the failed step.
-                panic!("{failed}");
-            }
-        }
-    }
-    for watcher in runner.finish() {
-        failed += &format!("{}: a watcher's output doesn't match:\n{watcher}\n", path.display());
-    }
-    if is_blessing() && !mismatches.is_empty() {
-        let mut lines: Vec<String> = page.text.lines().map(str::to_owned).collect();
-        for mismatch in mismatches.into_iter().rev() {
-            lines.splice(mismatch.step.lines.0..mismatch.step.lines.1, mismatch.output);
-        }
-        std::fs::write(&page.path, lines.join("\n") + "\n").unwrap();
-        eprintln!("blessed:\n{failed}");
-        return;
-    }
-    assert!(failed.is_empty(), "{failed}");
+    repository().join("docs/src")
 }
 
 /// Defines one test per page, so that pages run in parallel and fail by name.
 macro_rules! pages {
     ($($name:ident => $path:literal,)*) => {
-        $(#[test] fn $name() { run_page(&root().join($path), Runner::new()); })*
+        $(#[test] fn $name() { run_page(&repository().join($path), Runner::new()); })*
         const TESTED_PAGES: &[&str] = &[TWO_MACHINES, RECIPES, $($path),*];
     };
 }
@@ -138,9 +87,9 @@ fn run_page_on_a_lan(page: &str, programs: &[&str]) {
         [("ada", "192.168.1.10/24"), ("bob", "192.168.1.11/24")].into_iter().enumerate()
     {
         lan.address(machine, address);
-        runner.place_in(name, &lan.machines[machine]);
+        runner.place_in(name, &lan.machines[machine].command_prefix());
     }
-    run_page(&root().join(page), runner);
+    run_page(&repository().join(page), runner);
 }
 
 /// Every Markdown file of the book.
@@ -151,7 +100,7 @@ fn pages() -> Vec<PathBuf> {
 /// The book's pages, the README, and the pages for contributors.
 fn pages_with_guides() -> Vec<PathBuf> {
     let mut all = pages();
-    all.extend(["README.md", "ARCHITECTURE.md", "CONTRIBUTING.md"].map(|name| root().join(name)));
+    all.extend(["README.md", "ARCHITECTURE.md", "CONTRIBUTING.md"].map(|name| repository().join(name)));
     all
 }
 
@@ -195,10 +144,10 @@ fn anchors(text: &str) -> Vec<String> {
 fn every_console_block_of_the_book_is_run_or_counted_as_skipped() {
     let mut not_run: BTreeMap<String, usize> = BTreeMap::new();
     let mut commands_run = 0;
-    let readme = root().join("README.md");
+    let readme = repository().join("README.md");
     for path in pages().iter().chain([&readme]) {
         let page = Page::read(path);
-        let short = path.strip_prefix(root()).unwrap().to_str().unwrap();
+        let short = path.strip_prefix(repository()).unwrap().to_str().unwrap();
         let mut runs = false;
         for block in &page.blocks {
             match &block.mode {
@@ -255,7 +204,7 @@ fn link_error(from: &Path, text: &str, link: &str) -> Option<&'static str> {
 
 #[test]
 fn readme_has_at_most_900_words_outside_code_blocks() {
-    let text = std::fs::read_to_string(root().join("README.md")).unwrap();
+    let text = std::fs::read_to_string(repository().join("README.md")).unwrap();
     let prose: String = text.split("```").step_by(2).collect();
     let words = prose.split_whitespace().filter(|word| word.contains(char::is_alphanumeric)).count();
     assert!(words <= 900, "the README has {words} words; move details to the book");
@@ -278,13 +227,13 @@ fn every_file_and_every_limit_that_the_book_names_exists() {
             .unwrap();
     let limit = Regex::new(r"`([A-Z][A-Z0-9]+(?:_[A-Z0-9]+)+)`").unwrap();
     let sources = ["base/src/limits.rs", "base/src/version.rs", "node/src/wire.rs"];
-    let limits = sources.map(|path| std::fs::read_to_string(root().join(path)).unwrap()).concat();
+    let limits = sources.map(|path| std::fs::read_to_string(repository().join(path)).unwrap()).concat();
     let mut files = 0;
     let mut named = 0;
     for path in pages_with_guides() {
         let text = std::fs::read_to_string(&path).unwrap();
         for found in file.captures_iter(&text) {
-            assert!(root().join(&found[1]).exists(), "{}: there is no {}", path.display(), &found[1]);
+            assert!(repository().join(&found[1]).exists(), "{}: there is no {}", path.display(), &found[1]);
             files += 1;
         }
         // All other upper-case names are environment variables.
@@ -302,7 +251,7 @@ fn every_file_and_every_limit_that_the_book_names_exists() {
 /// Reference pages must list everything that the code defines.
 #[test]
 fn book_lists_all_routes_events_files_and_errors() {
-    let read = |path: &str| std::fs::read_to_string(root().join(path)).unwrap();
+    let read = |path: &str| std::fs::read_to_string(repository().join(path)).unwrap();
     let all = |text: &str, pattern: &str| -> BTreeSet<String> {
         Regex::new(pattern).unwrap().captures_iter(text).map(|found| found[1].to_owned()).collect()
     };
@@ -318,7 +267,7 @@ fn book_lists_all_routes_events_files_and_errors() {
         assert!(text.contains(&path), "docs/src/reference/http.md lacks {path}");
     }
     let mut events = BTreeSet::new();
-    for file in files(&root().join("daemon/src"), "rs") {
+    for file in files(&repository().join("daemon/src"), "rs") {
         let text = std::fs::read_to_string(&file).unwrap();
         // Skip the test module at the end of the file, because tests emit events of their own.
         let text = text.split("#[cfg(test)]").next().unwrap();

@@ -4,11 +4,11 @@
 
 mod driver;
 
-use crate::support::{Daemon, TIMEOUT, TestEnv, set};
 use chinwag_api::runtime::Runtime;
 use chinwag_api::{Registration, paths};
 use chinwag_base::limits::{KEY_BYTES_MAX, NAME_BYTES_MAX, VALUE_BYTES_MAX};
 use chinwag_fake::{Fake, FakeRequest, FakeResponse};
+use chinwag_harness::{Daemon, TIMEOUT, TestEnv, set};
 use driver::Browser;
 use rustix::process::{Pid, Signal, kill_process, test_kill_process};
 use serde_json::{Value, json};

@@ -1,7 +1,7 @@
 //! `chinwag services` with real daemons: checks, kills, restarts, restored files, joins and leaves.
 
-use crate::support::transcript::assert_transcript;
-use crate::support::{Daemon, TestEnv, ensure, eventually, set};
+use chinwag_harness::transcript::assert_transcript;
+use chinwag_harness::{Daemon, TestEnv, ensure, eventually, set};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU16, Ordering};
 use std::time::Instant;

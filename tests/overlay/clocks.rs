@@ -1,8 +1,8 @@
 //! Daemons whose wall clock is wrong, and is set right later.
 
 use crate::store::copy_dir;
-use crate::support::settings::libfaketime;
-use crate::support::{Daemon, TestEnv, ensure, eventually, register, set, wait_converged};
+use chinwag_harness::settings::libfaketime;
+use chinwag_harness::{Daemon, TestEnv, ensure, eventually, register, set, wait_converged};
 
 /// Starts a daemon whose wall clock is off by `offset`, such as `+365d`. `None` without libfaketime.
 async fn start_with_clock(env: &TestEnv, name: &str, offset: &str) -> Option<Daemon> {

@@ -1,6 +1,6 @@
 //! Failed starts, whose errors tell the operator what to do.
 
-use crate::support::TestEnv;
+use chinwag_harness::TestEnv;
 
 #[tokio::test]
 async fn port_in_use_error_names_the_process() {

@@ -1,7 +1,7 @@
 //! The server of `--http`: access, Consul's API, and blocking queries.
 
-use crate::support::machine::MachineLock;
-use crate::support::{Daemon, TIMEOUT, TestEnv, add, ensure, eventually, incr, set, wait_converged};
+use chinwag_harness::machine::MachineLock;
+use chinwag_harness::{Daemon, TIMEOUT, TestEnv, add, ensure, eventually, incr, set, wait_converged};
 use serde_json::{Value, json};
 use std::net::SocketAddr;
 use std::sync::Arc;

@@ -8,8 +8,8 @@
 
 mod disk;
 
-use crate::support::settings::{has_programs, is_long_run};
-use crate::support::{TIMEOUT, TestEnv};
+use chinwag_harness::settings::{has_programs, is_long_run};
+use chinwag_harness::{TIMEOUT, TestEnv};
 use disk::{Disk, Loss};
 use rustix::process::{Pid, Signal, kill_process};
 use std::collections::{BTreeMap, BTreeSet};

@@ -9,9 +9,9 @@
 use crate::dht::random_bytes;
 use crate::faults::rng::Rng;
 use crate::store::copy_dir;
-use crate::support::{Daemon, TestEnv, add, del, ensure, eventually, incr, register, set, wait_converged};
 use chinwag_api::file::CHUNK_BYTES;
 use chinwag_api::{CheckQuery, Content, Count, Kind, WriteOp};
+use chinwag_harness::{Daemon, TestEnv, add, del, ensure, eventually, incr, register, set, wait_converged};
 use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};

@@ -1,10 +1,10 @@
 //! Patterns in commands, `del` of several keys, and the commands that undo it.
 
 use crate::full_disk::Disk;
-use crate::support::transcript::assert_transcript;
-use crate::support::{TestEnv, add, del, incr, register, set, wait_converged};
 use chinwag_api::{Operation, WriteRequest};
 use chinwag_base::limits::REPLACED_BYTES_MAX;
+use chinwag_harness::transcript::assert_transcript;
+use chinwag_harness::{TestEnv, add, del, incr, register, set, wait_converged};
 use std::cell::Cell;
 use std::time::Duration;
 

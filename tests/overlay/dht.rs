@@ -1,14 +1,14 @@
 //! DHT records on real daemons: written through one member and read through another,
 //! with members killed in between.
 
-use crate::support::machine::MachineLock;
-use crate::support::settings::is_long_run;
-use crate::support::{Daemon, TestEnv, ensure, eventually, register, wait_converged};
 use chinwag_api::{
     BlobHash, Bytes, Content, DhtCellQuery, DhtKind, DhtOp, DhtRecordsQuery, DhtResponse, DhtRow, DhtWrite,
     Kind, MemberState,
 };
 use chinwag_base::limits::BLOB_BYTES_MAX;
+use chinwag_harness::machine::MachineLock;
+use chinwag_harness::settings::is_long_run;
+use chinwag_harness::{Daemon, TestEnv, ensure, eventually, register, wait_converged};
 use std::path::Path;
 use std::time::Instant;
 

@@ -1,9 +1,9 @@
 //! DNS names as addresses. The members have separate runtime directories and no mDNS,
 //! so only a dial connects them.
 
-use crate::support::{Daemon, TestEnv, ensure, eventually, wait_converged};
 use chinwag_api::CheckStatus;
 use chinwag_base::{HostAddress, Invite};
+use chinwag_harness::{Daemon, TestEnv, ensure, eventually, wait_converged};
 use std::net::SocketAddr;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::watch;
@@ -117,7 +117,7 @@ async fn a_name_that_does_not_resolve_is_reported_and_blocks_no_ip_address() {
 #[tokio::test]
 #[ignore = "slow"]
 async fn each_dial_uses_the_current_address_of_a_name() {
-    use crate::support::settings::{is_root_in_ci, skip};
+    use chinwag_harness::settings::{is_root_in_ci, skip};
     let here = TestEnv::new();
     let there = TestEnv::new();
     let router = Router::start().await;

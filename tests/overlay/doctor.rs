@@ -1,9 +1,9 @@
 //! `chinwag doctor` reports no problem on a healthy daemon, and names each problem on a broken one.
 
 use crate::full_disk::Disk;
-use crate::support::settings::libfaketime;
-use crate::support::{CmdOutput, TestEnv, ensure, eventually, process};
 use chinwag_api::{CheckStatus, Doctor, Finding};
+use chinwag_harness::settings::libfaketime;
+use chinwag_harness::{CmdOutput, TestEnv, ensure, eventually, process};
 use std::os::unix::fs::PermissionsExt as _;
 
 const LOOPBACK: &str = "127.0.0.1:0";

@@ -1,7 +1,7 @@
 //! Keys that are written to files, and commands that run after changes.
 
-use crate::support::transcript::assert_transcript;
-use crate::support::{TestEnv, add, del, ensure, eventually, set};
+use chinwag_harness::transcript::assert_transcript;
+use chinwag_harness::{TestEnv, add, del, ensure, eventually, set};
 use chinwag_os::process::is_running;
 use rustix::process::{Pid, Signal, kill_process};
 use std::collections::BTreeSet;

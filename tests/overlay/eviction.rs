@@ -1,7 +1,7 @@
 //! Evicting members, including a stolen machine and the only admin.
 
-use crate::support::{Daemon, TestEnv, del, ensure, eventually, register, set, wait_converged};
 use chinwag_api::{EvictRequest, JoinRequest, Kind, MemberState};
+use chinwag_harness::{Daemon, TestEnv, del, ensure, eventually, register, set, wait_converged};
 use std::fs;
 
 pub(crate) fn evict_request(member: &str) -> EvictRequest {

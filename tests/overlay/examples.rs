@@ -1,7 +1,7 @@
 //! The examples work.
 
-use crate::support::settings::{is_ci, skip};
-use crate::support::{TestEnv, process};
+use chinwag_harness::settings::{is_ci, skip};
+use chinwag_harness::{TestEnv, process};
 use std::path::Path;
 use std::process::Stdio;
 use std::time::Duration;

@@ -1,9 +1,9 @@
 //! Members that die, and members that only pause.
 
-use crate::support::history::{Answer, History};
-use crate::support::{TestEnv, add, ensure, eventually, incr, register, set, wait_converged};
+use crate::faults::history::{Answer, History};
 use chinwag_api::client::{EventItem, Events};
 use chinwag_api::{Content, Count, MemberState, WriteRequest};
+use chinwag_harness::{TestEnv, add, ensure, eventually, incr, register, set, wait_converged};
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
@@ -24,7 +24,7 @@ async fn accusations_until_down(events: &mut Events, name: &str) -> Vec<(String,
             }
         }
     };
-    let collect = tokio::time::timeout(crate::support::TIMEOUT, collect).await;
+    let collect = tokio::time::timeout(chinwag_harness::TIMEOUT, collect).await;
     assert!(collect.is_ok(), "no member.down event for {name}: {accusations:?}");
     accusations
 }

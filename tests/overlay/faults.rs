@@ -19,6 +19,7 @@
 mod cuts;
 mod disks;
 mod garbage_connections;
+pub(crate) mod history;
 mod kills;
 pub(crate) mod log;
 mod many_kills;
@@ -30,3 +31,4 @@ pub(crate) mod rng;
 pub(crate) mod router;
 mod soak;
 mod workload;
+pub(crate) mod writer;

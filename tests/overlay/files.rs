@@ -4,10 +4,10 @@
 use crate::dht::random_bytes;
 use crate::eviction::evict_request;
 use crate::full_disk::Disk;
-use crate::support::transcript::assert_transcript;
-use crate::support::{Daemon, TestEnv, ensure, eventually, set, wait_converged};
 use chinwag_api::file::CHUNK_BYTES;
 use chinwag_api::{FilePutQuery, FilesQuery, MemberState};
+use chinwag_harness::transcript::assert_transcript;
+use chinwag_harness::{Daemon, TestEnv, ensure, eventually, set, wait_converged};
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Stdio;

@@ -1,9 +1,9 @@
 //! Folders, the attributes of files, and commands on several files.
 
-use crate::support::settings::is_long_run;
-use crate::support::transcript::assert_transcript;
-use crate::support::{TestEnv, ensure, eventually};
 use chinwag_api::FilePutQuery;
+use chinwag_harness::settings::is_long_run;
+use chinwag_harness::transcript::assert_transcript;
+use chinwag_harness::{TestEnv, ensure, eventually};
 use std::collections::BTreeMap;
 use std::fs::{self, File, Permissions};
 use std::io::Cursor;

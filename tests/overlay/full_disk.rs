@@ -1,8 +1,8 @@
 //! A disk that is full for a while.
 
-use crate::support::settings::{is_root_in_ci, skip};
-use crate::support::{TestEnv, ensure, eventually, process, register, set, wait_converged};
 use chinwag_api::{Kind, MemberState};
+use chinwag_harness::settings::{is_root_in_ci, skip};
+use chinwag_harness::{TestEnv, ensure, eventually, process, register, set, wait_converged};
 use std::path::{Path, PathBuf};
 
 /// A small separate file system, which is unmounted on drop.

@@ -14,8 +14,8 @@ mod relayed;
 mod rendezvous;
 mod testbed;
 
-use crate::support::{ensure, eventually, incr, wait_converged};
 use chinwag_api::Via;
+use chinwag_harness::{ensure, eventually, incr, wait_converged};
 use std::cell::Cell;
 use std::time::Duration;
 use testbed::Host;

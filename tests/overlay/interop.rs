@@ -3,9 +3,9 @@
 //! These tests install packages from npm and PyPI, which takes minutes: they run with `CI=true` only, and are
 //! reported as SKIPPED elsewhere. With `CI=true` a missing node, python3 or registry is a failure.
 
-use crate::support::settings::{is_ci, skip};
-use crate::support::{Daemon, TestEnv, ensure, eventually, process, wait_converged};
 use chinwag_api::KadGatewayStatus;
+use chinwag_harness::settings::{is_ci, skip};
+use chinwag_harness::{Daemon, TestEnv, ensure, eventually, process, wait_converged};
 use std::path::Path;
 use tokio::process::Command;
 

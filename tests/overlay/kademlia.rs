@@ -1,14 +1,14 @@
 //! Kademlia's iterative lookups between real daemons.
 
 use crate::requests::{get, send_request};
-use crate::support::machine::MachineLock;
-use crate::support::{Daemon, TestEnv, ensure, eventually, eventually_with_timeout, register};
 use chinwag_api::{
     DhtBucketMember, DhtCellQuery, DhtOp, DhtTimeQuery, DhtWrite, InviteRequest, Kind, LookupCause,
     MemberState,
 };
 use chinwag_base::{NodeId, Role};
 use chinwag_dht::{Id, OWNERS_DEFAULT, RecordKey};
+use chinwag_harness::machine::MachineLock;
+use chinwag_harness::{Daemon, TestEnv, ensure, eventually, eventually_with_timeout, register};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::{Duration, Instant};

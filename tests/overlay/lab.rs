@@ -1,6 +1,6 @@
 //! The output of `chinwag lab` in a terminal.
 
-use crate::support::{TIMEOUT, TestEnv, ensure, eventually};
+use chinwag_harness::{TIMEOUT, TestEnv, ensure, eventually};
 use rustix::process::{Pid, Signal, kill_process};
 use std::process::Stdio;
 use tokio::io::{AsyncBufReadExt as _, BufReader};

@@ -1,10 +1,10 @@
 //! Discovery by mDNS. Each member has a network namespace, and all share one switch. Skipped without root.
 
-use crate::support::namespace::Namespace;
-use crate::support::settings;
-use crate::support::settings::has_ipv6;
-use crate::support::{Daemon, TestEnv, ensure, eventually, register, set, wait_converged};
 use chinwag_api::CheckStatus;
+use chinwag_harness::namespace::Namespace;
+use chinwag_harness::settings;
+use chinwag_harness::settings::has_ipv6;
+use chinwag_harness::{Daemon, TestEnv, ensure, eventually, register, set, wait_converged};
 use std::time::{Duration, Instant};
 
 /// Time to wait when no discovery may happen. It covers several of the initial mDNS queries.

@@ -2,8 +2,8 @@
 //! 1990).
 
 use crate::faults::rng::Rng;
-use crate::support::{TestEnv, set};
 use chinwag_api::{CellQuery, Client, Condition, Content, Kind, Operation, WriteRequest};
+use chinwag_harness::{TestEnv, set};
 use stateright::semantics::{ConsistencyTester, LinearizabilityTester, SequentialSpec};
 use std::sync::{Arc, Mutex};
 use tokio::task::JoinSet;

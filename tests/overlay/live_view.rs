@@ -1,9 +1,9 @@
 //! The data that `chinwag top` and the web page show: the members' health history, the latest writes, and a
 //! partition of the local test overlay (`chinwag lab`).
 
-use crate::support::{Daemon, TestEnv, ensure, eventually, incr, set, wait_converged};
 use chinwag_api::{History, Kind, MemberState, WholeHistory};
 use chinwag_base::{HealthKind, MemberHealth};
+use chinwag_harness::{Daemon, TestEnv, ensure, eventually, incr, set, wait_converged};
 
 const LAB: [&str; 3] = ["--listen", "127.0.0.1:0", "--lab"];
 
@@ -110,7 +110,7 @@ async fn health_history_is_served_incrementally_and_completed_minutes_survive_ki
     // The history file is written shortly after each minute ends.
     let file = daemon.data.join("history");
     let first = std::fs::read(&file).unwrap();
-    crate::support::eventually_with_timeout(
+    chinwag_harness::eventually_with_timeout(
         std::time::Duration::from_secs(90),
         "a minute is written",
         async || ensure(std::fs::read(&file).unwrap() != first, || "not yet".into()),

@@ -1,9 +1,9 @@
 //! Writes of all types on three daemons at once, while one is killed and one is paused.
 
-use crate::support::history::{Answer, History};
-use crate::support::settings::is_long_run;
-use crate::support::writer::{Writer, state};
-use crate::support::{TIMEOUT, TestEnv, wait_converged};
+use crate::faults::history::{Answer, History};
+use crate::faults::writer::{Writer, state};
+use chinwag_harness::settings::is_long_run;
+use chinwag_harness::{TIMEOUT, TestEnv, wait_converged};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant};

@@ -1,7 +1,7 @@
 //! `chinwag logs` and `chinwag wait`.
 
-use crate::support::{Daemon, TIMEOUT, TestEnv, ensure, eventually, eventually_with_timeout, set};
 use chinwag_api::{MemberState, NodeEvent};
+use chinwag_harness::{Daemon, TIMEOUT, TestEnv, ensure, eventually, eventually_with_timeout, set};
 use regex_lite::Regex;
 use std::process::Stdio;
 use tokio::io::{AsyncBufReadExt as _, BufReader};

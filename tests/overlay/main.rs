@@ -74,7 +74,6 @@ mod sleep;
 mod standalone;
 mod state;
 mod store;
-mod support;
 mod transcripts;
 mod unauthenticated;
 mod updates;

@@ -2,9 +2,9 @@
 
 use crate::faults::net::Net;
 use crate::faults::recorder::Recorder;
-use crate::support::settings::libfaketime;
-use crate::support::{Daemon, TIMEOUT, TestEnv, ensure, eventually_with_timeout, set, wait_converged};
 use chinwag_api::{LogQuery, MemberState};
+use chinwag_harness::settings::libfaketime;
+use chinwag_harness::{Daemon, TIMEOUT, TestEnv, ensure, eventually_with_timeout, set, wait_converged};
 use serde_json::Value;
 use std::collections::BTreeMap;
 use std::fs::{self, File};

@@ -1,8 +1,8 @@
 //! Displayed addresses, and a machine that loses or changes its network. Skipped without root.
 
 use crate::lan::Lan;
-use crate::support::{TestEnv, ensure, eventually, set, wait_converged};
 use chinwag_api::CheckStatus;
+use chinwag_harness::{TestEnv, ensure, eventually, set, wait_converged};
 
 #[tokio::test]
 async fn the_members_command_shows_lan_addresses_and_an_unplugged_machine_reports_offline() {

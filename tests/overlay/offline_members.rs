@@ -2,8 +2,8 @@
 //! page's data and the metrics.
 
 use crate::requests::{get, post, send_request};
-use crate::support::{Daemon, TestEnv, ensure, eventually, set, wait_converged};
 use chinwag_api::MemberState;
+use chinwag_harness::{Daemon, TestEnv, ensure, eventually, set, wait_converged};
 use std::time::{Duration, Instant};
 
 async fn shut_down(daemon: &mut Daemon, observer: &Daemon) {

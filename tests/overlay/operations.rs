@@ -1,9 +1,9 @@
 //! Operators' tasks on the replicated state: checking the store, finding missing writes, tracing a write, and
 //! evicting a lost machine.
 
-use crate::support::transcript::assert_transcript;
-use crate::support::{TestEnv, ensure, eventually, set, wait_converged};
 use chinwag_api::{MemberState, TracePath};
+use chinwag_harness::transcript::assert_transcript;
+use chinwag_harness::{TestEnv, ensure, eventually, set, wait_converged};
 
 #[tokio::test]
 async fn the_check_compact_trace_and_diff_commands_match_their_transcript() {
@@ -244,7 +244,7 @@ async fn compact_frees_the_space_of_deleted_keys() {
     wait_converged(&[&alpha, &beta]).await;
     alpha.client.compact(&Default::default()).await.unwrap();
     for n in 0..100 {
-        alpha.write(vec![crate::support::del(format!("k{n}"))]).await.unwrap();
+        alpha.write(vec![chinwag_harness::del(format!("k{n}"))]).await.unwrap();
     }
     // The log can be truncated once beta has acknowledged all writes.
     let compacted = eventually("compaction frees the space", async || {
@@ -337,7 +337,7 @@ async fn down_member_is_evicted_by_name() {
         })
         .await;
     }
-    assert_eq!(beta.get("by").await, Ok(crate::support::register("gamma")), "its writes stay");
+    assert_eq!(beta.get("by").await, Ok(chinwag_harness::register("gamma")), "its writes stay");
 }
 
 /// Scripts can use `top` to print one frame of the live view; its exit code says whether all members agree.

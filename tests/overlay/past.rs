@@ -1,7 +1,7 @@
 //! `chinwag history` and `get --back`.
 
-use crate::support::transcript::assert_transcript;
-use crate::support::{Daemon, TestEnv, ensure, eventually, set, wait_converged};
+use chinwag_harness::transcript::assert_transcript;
+use chinwag_harness::{Daemon, TestEnv, ensure, eventually, set, wait_converged};
 
 async fn stop(daemon: &mut Daemon) {
     daemon.terminate();

@@ -1,8 +1,8 @@
 //! A daemon is independent of the shell that started it: its open files, directory, environment,
 //! session and program.
 
-use crate::support::settings::{is_root_in_ci, skip};
-use crate::support::{TestEnv, ensure, eventually, process};
+use chinwag_harness::settings::{is_root_in_ci, skip};
+use chinwag_harness::{TestEnv, ensure, eventually, process};
 use rustix::process::{Pid, Signal, kill_process};
 use std::ffi::OsStr;
 use std::fs;

@@ -1,7 +1,7 @@
 //! The data directories of all releases, from `tests/releases/`,
 //! and a restart into a program that would not start.
 
-use crate::support::{TestEnv, eventually};
+use chinwag_harness::{TestEnv, eventually};
 use serde_json::Value;
 use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
@@ -76,7 +76,7 @@ async fn restart_keeps_the_daemon_if_the_installed_program_would_not_start() {
         "daemon --name alpha --init home --listen 127.0.0.1:0 --mdns off --port-mapping off".split(' '),
     );
     command.args(["--open", "127.0.0.1:0", "--stop-on-stdin-close", "--data"]).arg(env.data_dir("alpha"));
-    let mut alpha = crate::support::Daemon::spawn(&env, "alpha", command, &[]);
+    let mut alpha = chinwag_harness::Daemon::spawn(&env, "alpha", command, &[]);
     alpha.expect_ready().await;
     let generation = alpha.status().await.generation;
     let assert_kept = async |why: &str| {

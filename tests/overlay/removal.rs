@@ -1,8 +1,8 @@
 //! A node is a member until a signed removal: `leave`, `evict`,
 //! and the members file that stores the removals.
 
-use crate::support::{Daemon, TestEnv, ensure, eventually, register, set, wait_converged};
 use chinwag_api::{MemberState, RemovalReason};
+use chinwag_harness::{Daemon, TestEnv, ensure, eventually, register, set, wait_converged};
 
 async fn wait_for_removal(name: &str, removal: RemovalReason, daemon: &Daemon) {
     eventually("it is a former member", async || {

@@ -1,7 +1,7 @@
 //! All commands that replace a user's file keep its access, and write a mounted file in place.
 
-use crate::support::settings::{is_root_in_ci, skip};
-use crate::support::{Daemon, TestEnv, run_to_exit, set};
+use chinwag_harness::settings::{is_root_in_ci, skip};
+use chinwag_harness::{Daemon, TestEnv, run_to_exit, set};
 use rustix::fs::{XattrFlags, getxattr, removexattr, setxattr};
 use std::fs::{self, Permissions};
 use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _, chown};

@@ -1,11 +1,11 @@
 //! Replication of writes between members.
 
 use crate::requests::{get, send_request};
-use crate::support::{
+use chinwag_api::{CellQuery, Content, Count, Kind, Wait, WriteRequest};
+use chinwag_harness::{
     TIMEOUT, TestEnv, add, del, ensure, eventually, eventually_with_timeout, incr, register, rm, set,
     wait_converged,
 };
-use chinwag_api::{CellQuery, Content, Count, Kind, Wait, WriteRequest};
 use std::time::{Duration, Instant};
 
 #[tokio::test]

@@ -1,9 +1,9 @@
 //! Invalid commands, and requests that our clients never send.
 
-use crate::support::{TIMEOUT, TestEnv, add, ensure, eventually, incr, set};
 use chinwag_api::event::Position;
 use chinwag_api::{AppliedOp, CellsQuery, Change, Content, Count, WatchItem};
 use chinwag_base::limits::QUERY_STEP_VALUES_MAX;
+use chinwag_harness::{TIMEOUT, TestEnv, add, ensure, eventually, incr, set};
 use std::ffi::OsStr;
 use std::io::{BufRead as _, BufReader, Read as _, Write as _};
 use std::os::unix::ffi::OsStrExt as _;

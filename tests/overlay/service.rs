@@ -1,9 +1,9 @@
 //! Daemons started by other programs: service managers, and containers that start together.
 //! Also shell completion.
 
-use crate::support::{TIMEOUT, TestEnv, ensure, eventually, process};
 use chinwag_api::runtime::Runtime;
 use chinwag_api::{Client, Status, WriteRequest};
+use chinwag_harness::{TIMEOUT, TestEnv, ensure, eventually, process};
 use rustix::process::{Pid, Signal, kill_process};
 use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _};
 use std::path::{Path, PathBuf};
@@ -316,7 +316,7 @@ async fn completion_offers_keys_daemons_and_commands() {
     );
     let alpha = env.start_founder("alpha").await;
     let keys = ["greeting", "group", "visits", "x;reboot"];
-    alpha.write(keys.map(|key| crate::support::set(key, "v")).to_vec()).await.unwrap();
+    alpha.write(keys.map(|key| chinwag_harness::set(key, "v")).to_vec()).await.unwrap();
 
     // Completion has a time limit, which a busy machine may exceed; then the shell would ask again.
     let assert_completes = async |words: &[&str], expected: &[&str]| {
@@ -334,7 +334,7 @@ async fn completion_offers_keys_daemons_and_commands() {
 
     // With two daemons, the one named in the command line is used.
     let beta = env.start_founder("beta").await;
-    beta.write(vec![crate::support::set("green", "v")]).await.unwrap();
+    beta.write(vec![chinwag_harness::set("green", "v")]).await.unwrap();
     assert_completes(&["chinwag", "-n", ""], &["alpha", "beta"]).await;
     assert_completes(&["chinwag", "-n", "beta", "get", "gre"], &["green"]).await;
     assert_completes(&["chinwag", "get", "gre"], &[]).await;
@@ -345,7 +345,7 @@ async fn completion_offers_keys_daemons_and_commands() {
 async fn the_generated_completion_script_works_in_bash() {
     let env = TestEnv::new();
     let alpha = env.start_founder("alpha").await;
-    alpha.write(vec![crate::support::set("greeting", "v")]).await.unwrap();
+    alpha.write(vec![chinwag_harness::set("greeting", "v")]).await.unwrap();
     let script = r#"source <("$0" completions bash)
         COMP_WORDS=(chinwag get gr) COMP_CWORD=2 COMP_TYPE=9
         _clap_complete_chinwag chinwag gr get 2>/dev/null

@@ -5,12 +5,12 @@
 //! `.ci/consul` covers Traefik and Consul's own command.
 
 use crate::lan::Lan;
-use crate::support::machine::MachineLock;
-use crate::support::settings::{PROGRAM_DIRS, has_programs, is_ci, skip};
-use crate::support::{
+use chinwag_api::MemberState;
+use chinwag_harness::machine::MachineLock;
+use chinwag_harness::settings::{PROGRAM_DIRS, has_programs, is_ci, skip};
+use chinwag_harness::{
     Daemon, TIMEOUT, TestEnv, ensure, eventually, eventually_with_timeout, process, wait_converged,
 };
-use chinwag_api::MemberState;
 use serde_json::Value;
 use std::collections::BTreeSet;
 use std::fs::{self, File};

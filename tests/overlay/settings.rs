@@ -1,6 +1,6 @@
 //! `chinwag config`, and the settings that `up`, `init` and `join` save.
 
-use crate::support::{KillOnDrop, TestEnv, ensure, eventually};
+use chinwag_harness::{KillOnDrop, TestEnv, ensure, eventually};
 use std::fs;
 
 /// The value and the source of a setting, by `chinwag config show`.

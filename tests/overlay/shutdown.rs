@@ -1,9 +1,9 @@
 //! Stopping and restarting daemons, and detached daemons.
 
-use crate::support::{
+use chinwag_api::{MemberState, StopRequest};
+use chinwag_harness::{
     Daemon, KillOnDrop, TIMEOUT, TestEnv, ensure, eventually, eventually_with_timeout, set, wait_converged,
 };
-use chinwag_api::{MemberState, StopRequest};
 use std::time::Instant;
 
 async fn assert_seen_stopped(name: &str, others: &[&Daemon]) {

@@ -1,7 +1,7 @@
 //! Two members, of which one is paused or still being dialled.
 
-use crate::support::{TestEnv, ensure, eventually};
 use chinwag_api::{HealthStatus, Kind, MemberState};
+use chinwag_harness::{TestEnv, ensure, eventually};
 
 #[tokio::test]
 async fn writes_succeed_without_a_member_that_has_just_vanished_and_name_it() {

@@ -2,8 +2,8 @@
 //! or after the loss of `overlay.toml`.
 
 use crate::eviction::evict_request;
-use crate::support::{Daemon, KillOnDrop, TestEnv, del, ensure, eventually, register, set, wait_converged};
 use chinwag_api::Kind;
+use chinwag_harness::{Daemon, KillOnDrop, TestEnv, del, ensure, eventually, register, set, wait_converged};
 use std::fs;
 use std::path::PathBuf;
 

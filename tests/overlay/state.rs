@@ -1,13 +1,13 @@
 //! The replicated state as a client sees it: batches, conditional writes, read-your-writes tokens,
 //! export and import.
 
-use crate::support::transcript::assert_transcript;
-use crate::support::{TIMEOUT, TestEnv, add, del, incr, register, rm, set, wait_converged};
 use chinwag_api::client::Watch;
 use chinwag_api::{
     AppliedOp, CellQuery, Condition, KeysQuery, Kind, Operation, Outcome, Position, Token, WatchItem,
     WriteOp, WriteRequest,
 };
+use chinwag_harness::transcript::assert_transcript;
+use chinwag_harness::{TIMEOUT, TestEnv, add, del, incr, register, rm, set, wait_converged};
 use std::process::Stdio;
 use tokio::io::{AsyncBufRead, AsyncBufReadExt as _, AsyncWriteExt as _, BufReader};
 

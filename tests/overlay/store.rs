@@ -1,8 +1,8 @@
 //! How a daemon handles a damaged, lost or restored store.
 
 use crate::files::wait_for_output;
-use crate::support::{CmdOutput, TestEnv, add, ensure, eventually, incr, register, rm, set, wait_converged};
 use chinwag_api::{Content, Count, Kind};
+use chinwag_harness::{CmdOutput, TestEnv, add, ensure, eventually, incr, register, rm, set, wait_converged};
 use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};

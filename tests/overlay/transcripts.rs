@@ -1,7 +1,7 @@
 //! The output of the CLI, command by command.
 
-use crate::support::transcript::assert_transcript;
-use crate::support::{TestEnv, set, wait_converged};
+use chinwag_harness::transcript::assert_transcript;
+use chinwag_harness::{TestEnv, set, wait_converged};
 
 #[tokio::test]
 async fn text_output_matches_its_transcript() {
@@ -227,5 +227,22 @@ async fn watch_output_matches_its_transcript() {
     tokio::select! {
         () = session => {}
         () = writes => unreachable!("it writes forever"),
+    }
+}
+
+#[tokio::test]
+async fn mismatched_transcript_panics() {
+    let env = TestEnv::new();
+    assert_transcript(&env, "$ chinwag -V\nchinwag 0.[..]").await;
+    for wrong in [
+        "$ chinwag -V\nother 0.[..]",
+        "$ chinwag -V",
+        "$ chinwag -V\nchinwag 0.[..]\n? 1",
+        "$ chinwag -V\nchinwag 0.[..]\nand more",
+        "$ chinwag -V --json\n{[..]}",
+    ] {
+        let env = TestEnv::new();
+        let played = tokio::spawn(async move { assert_transcript(&env, wrong).await });
+        assert!(played.await.is_err(), "{wrong}");
     }
 }

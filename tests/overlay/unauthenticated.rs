@@ -1,7 +1,7 @@
 //! Unauthenticated peers at the open ports.
 
-use crate::support::{Daemon, TIMEOUT, TestEnv, ensure, eventually, register, set, wait_converged};
 use chinwag_base::address::Transport;
+use chinwag_harness::{Daemon, TIMEOUT, TestEnv, ensure, eventually, register, set, wait_converged};
 use std::io::{Read as _, Write as _};
 use std::net::{SocketAddr, TcpStream, UdpSocket};
 use std::time::Duration;

@@ -4,9 +4,9 @@ mod random_trees;
 
 use crate::dht::random_bytes;
 use crate::folders::entries;
-use crate::support::transcript::assert_transcript;
-use crate::support::{CmdOutput, LOOPBACK, TestEnv, ensure, eventually};
 use chinwag_api::file::CHUNK_BYTES;
+use chinwag_harness::transcript::assert_transcript;
+use chinwag_harness::{CmdOutput, LOOPBACK, TestEnv, ensure, eventually};
 use std::fs::{self, File, Permissions};
 use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _, symlink};
 use std::process::Stdio;
@@ -31,7 +31,7 @@ fn write_photos(env: &TestEnv) {
 async fn shell(env: &TestEnv, script: &str) -> CmdOutput {
     let mut command = env.command("sh");
     command.args(["-ec", script]);
-    crate::support::run_to_exit(command).await
+    chinwag_harness::run_to_exit(command).await
 }
 
 #[tokio::test]

@@ -1,8 +1,8 @@
 //! Chromium without a window, driven through its debugging pipe: JSON messages that end with a zero byte,
 //! which it reads from file descriptor 3 and writes to 4.
 
-use crate::support::settings;
-use crate::support::{TIMEOUT, ensure, eventually_with_timeout, process};
+use chinwag_harness::settings;
+use chinwag_harness::{TIMEOUT, ensure, eventually_with_timeout, process};
 use serde_json::{Value, json};
 use std::process::Stdio;
 use tempfile::TempDir;

@@ -4,7 +4,7 @@
 //! the directory's names. After a crash the directory is rebuilt from these copies.
 //! POSIX promises no more, so this finds a missing fsync that ext4 forgives. Torn writes are not modelled.
 
-use crate::support::process;
+use chinwag_harness::process;
 use std::collections::BTreeMap;
 use std::ffi::OsString;
 use std::fs::{self, File};

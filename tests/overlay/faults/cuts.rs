@@ -3,10 +3,10 @@
 use super::net::{ALL, MACHINES, NAMES, Net};
 use super::recorder::Recorder;
 use super::workload::{Load, check_converged, logged_down_declarations};
-use crate::support::history::{Answer, History};
-use crate::support::settings::is_long_run;
-use crate::support::{Daemon, TIMEOUT, TestEnv, ensure, eventually, eventually_with_timeout, register, set};
+use crate::faults::history::{Answer, History};
 use chinwag_api::{CellQuery, Kind, MemberState, ReachAnswer};
+use chinwag_harness::settings::is_long_run;
+use chinwag_harness::{Daemon, TIMEOUT, TestEnv, ensure, eventually, eventually_with_timeout, register, set};
 use chinwag_sim::observation::Host;
 use std::time::{Duration, Instant};
 

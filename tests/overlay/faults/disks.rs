@@ -2,9 +2,9 @@
 
 use super::rng::Rng;
 use crate::full_disk::Disk;
-use crate::support::settings::is_long_run;
-use crate::support::{Daemon, TestEnv, add, ensure, eventually, incr, register, set, wait_converged};
 use chinwag_api::{Bytes, Content, Count, Failure, Kind, MemberState, Wait, WriteRequest};
+use chinwag_harness::settings::is_long_run;
+use chinwag_harness::{Daemon, TestEnv, add, ensure, eventually, incr, register, set, wait_converged};
 use std::collections::BTreeSet;
 
 /// Writes values through each daemon, and waits until all members have them.

@@ -2,11 +2,11 @@
 
 use super::recorder::Recorder;
 use super::workload::{Load, check_converged};
-use crate::support::history::Answer;
-use crate::support::machine::MachineLock;
-use crate::support::{TIMEOUT, TestEnv, ensure, eventually};
+use crate::faults::history::Answer;
 use crate::unauthenticated::{port, random_bytes, resident_kib};
 use chinwag_base::address::Transport;
+use chinwag_harness::machine::MachineLock;
+use chinwag_harness::{TIMEOUT, TestEnv, ensure, eventually};
 use chinwag_sim::observation::Host;
 use std::io::Write as _;
 use std::net::TcpStream;

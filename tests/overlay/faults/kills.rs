@@ -7,10 +7,10 @@
 use super::recorder::Recorder;
 use super::rng::Rng;
 use super::workload::{Load, Uptime, history_of};
-use crate::support::history::Answer;
-use crate::support::settings::is_long_run;
-use crate::support::writer::{Writer, state, state_filtered};
-use crate::support::{Daemon, TIMEOUT, TestEnv, wait_converged};
+use crate::faults::history::Answer;
+use crate::faults::writer::{Writer, state, state_filtered};
+use chinwag_harness::settings::is_long_run;
+use chinwag_harness::{Daemon, TIMEOUT, TestEnv, wait_converged};
 use chinwag_sim::observation::Host;
 use std::sync::Arc;
 use std::time::{Duration, Instant};

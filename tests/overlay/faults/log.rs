@@ -4,9 +4,9 @@
 //! `--log-private`, which adds values and generations. Entries that no checker needs are skipped.
 //! The last entries of a killed process may be missing.
 
-use crate::support::LogEvent;
 use chinwag_base::{Generation, Incarnation, Moment, Value};
 use chinwag_crdt::{ChangeKind, Kind};
+use chinwag_harness::LogEvent;
 use chinwag_membership::State;
 use chinwag_sim::observation::{Answer, Fact, Host, Observation};
 use std::collections::{BTreeMap, BTreeSet};

@@ -3,10 +3,10 @@
 
 use super::rng::Rng;
 use super::workload::{Load, Uptime, history_of};
-use crate::support::TestEnv;
-use crate::support::history::Answer;
-use crate::support::settings::is_long_run;
-use crate::support::writer::{Writer, state};
+use crate::faults::history::Answer;
+use crate::faults::writer::{Writer, state};
+use chinwag_harness::TestEnv;
+use chinwag_harness::settings::is_long_run;
 use std::sync::Arc;
 
 const WRITERS: usize = 4;

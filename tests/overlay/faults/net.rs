@@ -6,9 +6,9 @@
 
 use super::recorder::Recorder;
 use super::router::{Link, MTU, Router, Stats};
-use crate::support::namespace::Namespace;
-use crate::support::settings::{is_root_in_ci, skip};
-use crate::support::{Daemon, TestEnv, wait_converged};
+use chinwag_harness::namespace::Namespace;
+use chinwag_harness::settings::{is_root_in_ci, skip};
+use chinwag_harness::{Daemon, TestEnv, wait_converged};
 use chinwag_sim::observation::Host;
 use std::net::Ipv4Addr;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -128,7 +128,7 @@ pub(crate) fn attach_tun(machine: &Namespace, address: Ipv4Addr) -> Result<SyncD
     let device = DeviceBuilder::new().name(&name).enable(false).build_sync();
     let device = device.map_err(|error| format!("{TUN}: {error}"))?;
     device.set_nonblocking(true).map_err(|error| error.to_string())?;
-    crate::support::namespace::ip(&["link", "set", &name, "netns", machine.name(), "name", "wan"])?;
+    chinwag_harness::namespace::ip(&["link", "set", &name, "netns", machine.name(), "name", "wan"])?;
     machine.ip(&["addr", "add", &format!("{address}/24"), "dev", "wan"])?;
     machine.ip(&["link", "set", "wan", "mtu", &MTU.to_string(), "up"])?;
     Ok(device)

@@ -2,7 +2,7 @@
 
 use super::net::Net;
 use super::recorder::Recorder;
-use crate::support::{Daemon, TIMEOUT, TestEnv, eventually_with_timeout, set, wait_converged};
+use chinwag_harness::{Daemon, TIMEOUT, TestEnv, eventually_with_timeout, set, wait_converged};
 use regex_lite::Regex;
 use std::time::Instant;
 

@@ -3,9 +3,9 @@
 use super::recorder::Recorder;
 use super::rng::Rng;
 use super::workload::{Load, check_converged, logged_down_declarations};
-use crate::support::history::Answer;
-use crate::support::settings::is_long_run;
-use crate::support::{TIMEOUT, TestEnv};
+use crate::faults::history::Answer;
+use chinwag_harness::settings::is_long_run;
+use chinwag_harness::{TIMEOUT, TestEnv};
 use chinwag_sim::observation::Host;
 use std::time::{Duration, Instant};
 

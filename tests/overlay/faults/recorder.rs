@@ -2,10 +2,10 @@
 //! kills, starts, cuts, and the final state. The daemons' logs provide the rest (`log.rs`).
 
 use super::log::{self, TimedFact};
-use crate::support::{Daemon, TIMEOUT, wait_converged};
 use chinwag_api::{Bytes, CellQuery, Client, Content, Kind as FailureKind, MemberState, WriteOp};
 use chinwag_base::{Digest, Generation, Key, NodeId, ReplicaId, Value};
 use chinwag_crdt::{Dot, Hlc, KeyContent, Op, Sibling};
+use chinwag_harness::{Daemon, TIMEOUT, wait_converged};
 use chinwag_membership::State;
 use chinwag_sim::checkers::{self, TimeLimits};
 use chinwag_sim::observation::{Answer, Fact, Host, Request, Stop};

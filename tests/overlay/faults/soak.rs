@@ -5,9 +5,9 @@
 //! Only the replication log may grow, up to its limit, which is low here. Once the log is full, neither
 //! memory nor the store may grow.
 
-use crate::support::settings::is_long_run;
-use crate::support::{Daemon, TestEnv, del, set, wait_converged};
 use chinwag_api::{Client, WriteRequest};
+use chinwag_harness::settings::is_long_run;
+use chinwag_harness::{Daemon, TestEnv, del, set, wait_converged};
 use std::time::{Duration, Instant};
 
 /// A small log and frequent checkpoints, so that the limit is reached within seconds.

@@ -2,9 +2,9 @@
 
 use super::recorder::Recorder;
 use super::rng::Rng;
-use crate::support::history::History;
-use crate::support::writer::{Writer, state};
-use crate::support::{Daemon, ensure, eventually, wait_converged};
+use crate::faults::history::History;
+use crate::faults::writer::{Writer, state};
+use chinwag_harness::{Daemon, ensure, eventually, wait_converged};
 use chinwag_sim::observation::Host;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};

@@ -3,7 +3,7 @@
 use super::testbed::Internet;
 use super::testbed::Site::{EasyNat, Server, UdpBlocked};
 use super::{DIRECT, report_time, under_load, wait_all_converged, wait_connected, wait_for_reach_status};
-use crate::support::{ensure, eventually};
+use chinwag_harness::{ensure, eventually};
 use std::time::{Duration, Instant};
 
 #[tokio::test]

@@ -1,7 +1,7 @@
 //! A router's service for port mappings, which sets real nftables rules. Debian's miniupnpd refuses
 //! documentation addresses.
 
-use crate::support::namespace::Namespace;
+use chinwag_harness::namespace::Namespace;
 use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr};
 use std::sync::{Arc, Mutex};

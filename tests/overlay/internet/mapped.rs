@@ -4,7 +4,7 @@ use super::gateway::Gateway;
 use super::testbed::Internet;
 use super::testbed::Site::{EasyNat, HardNat, Server, UdpBlocked};
 use super::{DIRECT, report_time, under_load, wait_connected, wait_for_reach_status};
-use crate::support::{ensure, eventually};
+use chinwag_harness::{ensure, eventually};
 use std::time::{Duration, Instant};
 
 #[tokio::test]

@@ -7,8 +7,8 @@ use super::{
     DIRECT, report_time, route_to_peer, under_load, wait_all_converged, wait_connected, wait_for_reach_status,
 };
 use crate::dht::random_bytes;
-use crate::support::{ensure, eventually_with_timeout};
 use chinwag_api::{FilePutQuery, MemberState};
+use chinwag_harness::{ensure, eventually_with_timeout};
 use std::io::Cursor;
 use std::time::{Duration, Instant};
 use tokio::time::sleep;

@@ -4,7 +4,7 @@
 use super::testbed::Internet;
 use super::testbed::Site::{EasyNat, Server};
 use super::{DIRECT, report_time, route_to_peer, under_load, wait_connected};
-use crate::support::eventually_with_timeout;
+use chinwag_harness::eventually_with_timeout;
 use std::time::{Duration, Instant};
 
 #[tokio::test]

@@ -6,10 +6,10 @@
 
 use crate::faults::net::attach_tun;
 use crate::faults::router::Router;
-use crate::support::machine::MachineLock;
-use crate::support::namespace::Namespace;
-use crate::support::settings::{is_root_in_ci, skip};
-use crate::support::{CmdOutput, Daemon, TestEnv};
+use chinwag_harness::machine::MachineLock;
+use chinwag_harness::namespace::Namespace;
+use chinwag_harness::settings::{is_root_in_ci, skip};
+use chinwag_harness::{CmdOutput, Daemon, TestEnv};
 use std::net::Ipv4Addr;
 use std::ops::{Deref, DerefMut};
 use std::sync::Arc;

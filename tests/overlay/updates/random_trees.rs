@@ -6,8 +6,8 @@
 
 use crate::damage::number_in;
 use crate::faults::rng::Rng;
-use crate::support::settings::has_programs;
-use crate::support::{TestEnv, run_to_exit};
+use chinwag_harness::settings::has_programs;
+use chinwag_harness::{TestEnv, run_to_exit};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, Permissions};
 use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _, symlink};

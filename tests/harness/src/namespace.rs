@@ -1,19 +1,19 @@
 //! Network namespaces, created and removed with `ip`, which needs root.
 
-use crate::support::process;
+use crate::process;
 use std::path::Path;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 /// A network namespace without outside connections. It is removed on drop, also after a panic.
 #[derive(Debug)]
-pub(crate) struct Namespace {
+pub struct Namespace {
     name: String,
 }
 
 impl Namespace {
     /// Creates a namespace with a working loopback interface. Its name contains the process id, so that
     /// concurrent runs don't collide.
-    pub(crate) fn new(purpose: &str) -> Result<Self, String> {
+    pub fn new(purpose: &str) -> Result<Self, String> {
         static NUMBER: AtomicUsize = AtomicUsize::new(0);
         let number = NUMBER.fetch_add(1, Ordering::Relaxed);
         let name = format!("cw{}-{number}-{purpose}", std::process::id());
@@ -23,23 +23,23 @@ impl Namespace {
         Ok(namespace)
     }
 
-    pub(crate) fn name(&self) -> &str {
+    pub fn name(&self) -> &str {
         &self.name
     }
 
     /// Runs `ip` in this namespace.
-    pub(crate) fn ip(&self, args: &[&str]) -> Result<(), String> {
+    pub fn ip(&self, args: &[&str]) -> Result<(), String> {
         ip(&[&["-n", &self.name], args].concat())
     }
 
     /// Runs a command in this namespace. Its words are separated by spaces.
-    pub(crate) fn run(&self, command: &str) -> Result<(), String> {
+    pub fn run(&self, command: &str) -> Result<(), String> {
         ip(&["netns", "exec", &self.name].into_iter().chain(command.split_whitespace()).collect::<Vec<_>>())
     }
 
     /// Calls `make` on a thread in this namespace.
     /// The sockets and threads that `make` creates stay in the namespace.
-    pub(crate) fn call_inside<T: Send>(&self, make: impl FnOnce() -> T + Send) -> T {
+    pub fn call_inside<T: Send>(&self, make: impl FnOnce() -> T + Send) -> T {
         use std::os::fd::AsFd;
         let namespace = std::fs::File::open(Path::new("/run/netns").join(&self.name)).unwrap();
         let enter = || rustix::thread::move_into_link_name_space(namespace.as_fd(), None).map(|()| make());
@@ -48,7 +48,7 @@ impl Namespace {
 
     /// The command prefix that runs a program in this namespace. `ip` execs the program, so the child's
     /// process id is the program's.
-    pub(crate) fn command_prefix(&self) -> [&str; 4] {
+    pub fn command_prefix(&self) -> [&str; 4] {
         [ip_program(), "netns", "exec", &self.name]
     }
 }
@@ -65,7 +65,7 @@ fn ip_program() -> &'static str {
 }
 
 /// Runs `ip` in the current namespace.
-pub(crate) fn ip(args: &[&str]) -> Result<(), String> {
+pub fn ip(args: &[&str]) -> Result<(), String> {
     let output = process::command(ip_program()).args(args).output().map_err(|e| e.to_string())?;
     match output.status.success() {
         true => Ok(()),

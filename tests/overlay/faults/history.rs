@@ -215,8 +215,8 @@ mod tests {
         let sums: Vec<i128> = (-999..999).filter(|sum| is_subset_sum(*sum, &[63, -130, 0, 64])).collect();
         assert_eq!(sums, [-130, -67, -66, -3, 0, 63, 64, 127]);
     }
-    use crate::support::register;
     use chinwag_api::Count;
+    use chinwag_harness::register;
 
     fn state(cells: &[(&str, Content)]) -> BTreeMap<String, Content> {
         cells.iter().map(|(key, content)| ((*key).to_owned(), content.clone())).collect()

@@ -1,6 +1,6 @@
 //! A daemon as a process, with functions to query, pause and kill it, and to read its log.
 
-use crate::support::{TIMEOUT, TestEnv, ensure, eventually, process};
+use crate::{TIMEOUT, TestEnv, ensure, eventually, process};
 use chinwag_api::runtime::Runtime;
 use chinwag_api::{
     Cell, CellQuery, Client, Content, Failure, Member, MemberState, Status, Wait, WriteOp, WriteReply,
@@ -21,24 +21,24 @@ const LOG_LINES_SHOWN: usize = 40;
 
 /// One JSON line of a daemon's log.
 #[derive(Debug, Clone, serde::Deserialize)]
-pub(crate) struct LogEvent {
-    pub(crate) at_unix_ms: u64,
-    pub(crate) event: String,
-    pub(crate) fields: Map<String, Value>,
+pub struct LogEvent {
+    pub at_unix_ms: u64,
+    pub event: String,
+    pub fields: Map<String, Value>,
 }
 
 impl LogEvent {
-    pub(crate) fn field(&self, name: &str) -> &str {
+    pub fn field(&self, name: &str) -> &str {
         self.fields.get(name).and_then(Value::as_str).unwrap_or_default()
     }
 }
 
 /// A running daemon, or one that has ended.
 #[derive(Debug)]
-pub(crate) struct Daemon {
-    pub(crate) name: String,
-    pub(crate) data: PathBuf,
-    pub(crate) client: Client,
+pub struct Daemon {
+    pub name: String,
+    pub data: PathBuf,
+    pub client: Client,
     runtime: PathBuf,
     command: Command,
     log: PathBuf,
@@ -48,7 +48,7 @@ pub(crate) struct Daemon {
 impl Daemon {
     /// Spawns a daemon from `command` without waiting until it is ready.
     /// `first_start_flags` aren't repeated on restarts.
-    pub(crate) fn spawn(env: &TestEnv, name: &str, command: Command, first_start_flags: &[&str]) -> Self {
+    pub fn spawn(env: &TestEnv, name: &str, command: Command, first_start_flags: &[&str]) -> Self {
         let log = env.path().join(format!("{name}.log"));
         let child = spawn(&command, &log, first_start_flags);
         Daemon {
@@ -62,11 +62,11 @@ impl Daemon {
         }
     }
 
-    pub(crate) fn pid(&self) -> u32 {
+    pub fn pid(&self) -> u32 {
         self.child.id()
     }
 
-    pub(crate) async fn expect_ready(&mut self) {
+    pub async fn expect_ready(&mut self) {
         if let Err(status) = self.wait_ready().await {
             panic!("{} did not start: {status}", self.name);
         }
@@ -74,7 +74,7 @@ impl Daemon {
 
     /// Waits until the daemon is listed in the runtime directory and answers requests.
     /// Returns its exit status if it exits first.
-    pub(crate) async fn wait_ready(&mut self) -> Result<(), ExitStatus> {
+    pub async fn wait_ready(&mut self) -> Result<(), ExitStatus> {
         let runtime = Runtime::at(&self.runtime);
         let started = Instant::now();
         loop {
@@ -94,19 +94,19 @@ impl Daemon {
     }
 
     /// Restarts the daemon with the same data directory, after it has exited.
-    pub(crate) async fn restart(&mut self) {
+    pub async fn restart(&mut self) {
         self.respawn();
         self.expect_ready().await;
     }
 
     /// Like `restart`, but returns the exit status if the start fails.
-    pub(crate) async fn try_restart(&mut self) -> Result<(), ExitStatus> {
+    pub async fn try_restart(&mut self) -> Result<(), ExitStatus> {
         self.respawn();
         self.wait_ready().await
     }
 
     /// Restarts the daemon after it has exited, without waiting until it is ready.
-    pub(crate) fn respawn(&mut self) {
+    pub fn respawn(&mut self) {
         self.child.wait().unwrap();
         self.child = spawn(&self.command, &self.log, &[]);
     }
@@ -116,13 +116,13 @@ impl Daemon {
         kill_process(pid, signal).unwrap();
     }
 
-    pub(crate) fn kill_9(&mut self) {
+    pub fn kill_9(&mut self) {
         self.child.kill().unwrap();
         self.child.wait().unwrap();
     }
 
     /// The other members in the file `members`. `None` if the test can't see or decode the file.
-    pub(crate) fn stored_members(&self) -> Option<Vec<NodeId>> {
+    pub fn stored_members(&self) -> Option<Vec<NodeId>> {
         const CHECKSUM_BYTES: usize = 4;
         let file = std::fs::read(self.data.join("members")).ok()?;
         let header_bytes = file.iter().position(|byte| *byte == b'\n')? + 1;
@@ -132,28 +132,28 @@ impl Daemon {
         Some(stored.members.iter().map(|member| member.record.id()).collect())
     }
 
-    pub(crate) fn pause(&self) {
+    pub fn pause(&self) {
         self.signal(Signal::STOP);
     }
 
-    pub(crate) fn resume(&self) {
+    pub fn resume(&self) {
         self.signal(Signal::CONT);
     }
 
     /// Closes the daemon's standard input, as the exit of its parent process would.
-    pub(crate) fn close_stdin(&mut self) {
+    pub fn close_stdin(&mut self) {
         drop(self.child.stdin.take());
     }
 
-    pub(crate) fn terminate(&self) {
+    pub fn terminate(&self) {
         self.signal(Signal::TERM);
     }
 
-    pub(crate) fn exit_status(&mut self) -> Option<ExitStatus> {
+    pub fn exit_status(&mut self) -> Option<ExitStatus> {
         self.child.try_wait().unwrap()
     }
 
-    pub(crate) async fn wait_exit(&mut self) -> ExitStatus {
+    pub async fn wait_exit(&mut self) -> ExitStatus {
         let name = self.name.clone();
         let child = &mut self.child;
         let ended = async || child.try_wait().unwrap().ok_or_else(|| "it still runs".to_owned());
@@ -161,22 +161,22 @@ impl Daemon {
     }
 
     /// Creates an invite and returns its token.
-    pub(crate) async fn invite(&self) -> String {
+    pub async fn invite(&self) -> String {
         self.client.invite(&Default::default()).await.unwrap().token
     }
 
-    pub(crate) async fn status(&self) -> Status {
+    pub async fn status(&self) -> Status {
         self.client.status().await.unwrap_or_else(|e| panic!("{} has no status: {e}", self.name))
     }
 
     /// The daemon's view of the member `name`.
-    pub(crate) async fn member(&self, name: &str) -> Option<Member> {
+    pub async fn member(&self, name: &str) -> Option<Member> {
         let members = self.client.members().await.unwrap().members;
         members.into_iter().find(|member| member.name == name)
     }
 
     /// Waits until the daemon sees the member `name` in this state.
-    pub(crate) async fn wait_for_state(&self, name: &str, state: MemberState) {
+    pub async fn wait_for_state(&self, name: &str, state: MemberState) {
         eventually(&format!("{} sees {name} as {state}", self.name), async || {
             let seen = self.member(name).await.map(|member| member.state);
             ensure(seen == Some(state), || format!("it sees {seen:?}"))
@@ -184,13 +184,13 @@ impl Daemon {
         .await;
     }
 
-    pub(crate) async fn write(&self, ops: Vec<WriteOp>) -> Result<WriteReply, Failure> {
+    pub async fn write(&self, ops: Vec<WriteOp>) -> Result<WriteReply, Failure> {
         let ops = ops.into_iter().map(Into::into).collect();
         self.client.write(&WriteRequest { ops, ..WriteRequest::default() }).await
     }
 
     /// Writes, and waits until all online members have stored the write.
-    pub(crate) async fn write_everywhere(&self, ops: Vec<WriteOp>) -> WriteReply {
+    pub async fn write_everywhere(&self, ops: Vec<WriteOp>) -> WriteReply {
         let timeout_ms = Some(TIMEOUT.as_millis() as u64);
         let ops = ops.into_iter().map(Into::into).collect();
         let reply = self
@@ -203,33 +203,33 @@ impl Daemon {
     }
 
     /// Reads the daemon's value for `key`.
-    pub(crate) async fn get(&self, key: &str) -> Result<Content, Failure> {
+    pub async fn get(&self, key: &str) -> Result<Content, Failure> {
         self.client.cell(key, &CellQuery::default()).await.map(|Cell { content, .. }| content)
     }
 
     /// Everything that the daemon has written to standard output and standard error, across restarts.
-    pub(crate) fn log(&self) -> String {
+    pub fn log(&self) -> String {
         std::fs::read_to_string(&self.log).unwrap()
     }
 
     /// Empties the log of a daemon that has ended.
-    pub(crate) fn clear_log(&self) {
+    pub fn clear_log(&self) {
         File::create(&self.log).unwrap();
     }
 
     /// All events in the daemon's log, across restarts.
-    pub(crate) fn all_events(&self) -> Vec<LogEvent> {
+    pub fn all_events(&self) -> Vec<LogEvent> {
         self.log().lines().filter_map(|line| serde_json::from_str(line).ok()).collect()
     }
 
     /// The logged events with this name, across restarts.
-    pub(crate) fn events(&self, event: &str) -> Vec<LogEvent> {
+    pub fn events(&self, event: &str) -> Vec<LogEvent> {
         self.all_events().into_iter().filter(|entry| entry.event == event).collect()
     }
 
     /// Waits until the log has `count` events with this name or more, and returns them.
     /// A separate thread writes the log, so a line can appear after the API has shown its effect.
-    pub(crate) async fn wait_for_events(&self, event: &str, count: usize) -> Vec<LogEvent> {
+    pub async fn wait_for_events(&self, event: &str, count: usize) -> Vec<LogEvent> {
         eventually(&format!("{} logs {count} × {event}", self.name), async || {
             let events = self.events(event);
             ensure(events.len() >= count, || format!("{events:?}")).map(|()| events)
@@ -239,7 +239,7 @@ impl Daemon {
 
     /// Waits until the daemon is connected to every other member and has measured the round trip.
     /// Members can see each other alive before that, through a third member.
-    pub(crate) async fn wait_connected(&self) {
+    pub async fn wait_connected(&self) {
         eventually(&format!("{} is connected to all members", self.name), async || {
             let members = self.client.members().await.unwrap().members;
             let mut others = members.iter().filter(|member| member.name != self.name);
@@ -253,7 +253,7 @@ impl Daemon {
 
     /// The names of all members that the daemon ever declared down, or suspected with another member's
     /// confirmation. A busy machine causes unverified suspicions.
-    pub(crate) fn suspected(&self) -> Vec<String> {
+    pub fn suspected(&self) -> Vec<String> {
         let mut accused: Vec<String> = ["member.suspect", "member.down"]
             .iter()
             .flat_map(|event| self.events(event))

@@ -9,10 +9,10 @@
 //!
 //! Runs of spaces count as one, because the width of a table's columns depends on times and ports.
 
-use crate::support::{CmdOutput, TestEnv};
+use crate::{CmdOutput, TestEnv};
 
 /// Runs all commands of `session` and compares their output.
-pub(crate) async fn assert_transcript(env: &TestEnv, session: &str) {
+pub async fn assert_transcript(env: &TestEnv, session: &str) {
     let mut expected = Vec::new();
     let mut actual = Vec::new();
     for line in session.lines().map(str::trim).filter(|line| !line.is_empty()) {
@@ -58,22 +58,5 @@ mod tests {
     #[test]
     fn quotes_keep_spaces_in_a_word() {
         assert_eq!(words("set k 'a b' c"), ["set", "k", "a b", "c"]);
-    }
-
-    #[tokio::test]
-    async fn mismatched_transcript_panics() {
-        let env = TestEnv::new();
-        assert_transcript(&env, "$ chinwag -V\nchinwag 0.[..]").await;
-        for wrong in [
-            "$ chinwag -V\nother 0.[..]",
-            "$ chinwag -V",
-            "$ chinwag -V\nchinwag 0.[..]\n? 1",
-            "$ chinwag -V\nchinwag 0.[..]\nand more",
-            "$ chinwag -V --json\n{[..]}",
-        ] {
-            let env = TestEnv::new();
-            let played = tokio::spawn(async move { assert_transcript(&env, wrong).await });
-            assert!(played.await.is_err(), "{wrong}");
-        }
     }
 }

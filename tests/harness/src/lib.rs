@@ -1,15 +1,24 @@
-//! A separate environment for each test, commands as processes, and waiting for conditions.
+//! Runs real daemons and commands, for the tests in `tests/commands` and `tests/overlay`.
+//!
+//! Each test has a [`TestEnv`], with its own directory, runtime directory and ports. So tests run in parallel
+//! and beside a developer's own daemons. A daemon exits when its standard input closes, and is killed when
+//! its test ends. Tests wait for conditions with [`eventually`], because the machine may be busy.
 
-pub(crate) mod daemon;
-pub(crate) mod history;
-pub(crate) mod machine;
-pub(crate) mod namespace;
-pub(crate) mod process;
-pub(crate) mod settings;
-pub(crate) mod transcript;
-pub(crate) mod writer;
+// Tests send signals and run a shell. On Windows, `chinwag lab --check` is the end-to-end test.
+#![cfg(unix)]
+#![allow(clippy::unwrap_used, clippy::print_stderr, reason = "this is all test")]
+#![allow(clippy::new_without_default, reason = "the constructors create directories")]
 
-pub(crate) use crate::support::daemon::{Daemon, LogEvent};
+pub mod book;
+pub mod daemon;
+pub mod machine;
+#[cfg(target_os = "linux")]
+pub mod namespace;
+pub mod process;
+pub mod settings;
+pub mod transcript;
+
+pub use crate::daemon::{Daemon, LogEvent};
 use chinwag_api::runtime::Runtime;
 use chinwag_api::{Bytes, Content, WriteOp};
 use chinwag_base::key::is_unprintable;
@@ -18,24 +27,39 @@ use serde_json::Value;
 use std::ffi::OsStr;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 use std::time::{Duration, Instant};
 use tempfile::TempDir;
 
 /// Time limit for `eventually`. Much longer than a condition usually needs, because the machine may be busy.
-pub(crate) const TIMEOUT: Duration = Duration::from_secs(30);
+pub const TIMEOUT: Duration = Duration::from_secs(30);
 /// Interval between two polls of `eventually`.
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// The daemons' listen address, unless a test needs another one.
-pub(crate) const LOOPBACK: &str = "127.0.0.1:0";
+pub const LOOPBACK: &str = "127.0.0.1:0";
+
+/// The `chinwag` that cargo has built for the running test.
+pub fn program() -> &'static Path {
+    static PROGRAM: LazyLock<PathBuf> = LazyLock::new(|| match std::env::var_os("CARGO_BIN_EXE_chinwag") {
+        Some(path) => path.into(),
+        // Before 1.94, cargo sets the variable only while it compiles. Its tests are in `deps`.
+        None => std::env::current_exe().unwrap().parent().unwrap().with_file_name("chinwag"),
+    });
+    &PROGRAM
+}
+
+/// The root of the repository.
+pub fn repository() -> &'static Path {
+    Path::new(env!("CARGO_MANIFEST_DIR")).ancestors().nth(2).unwrap()
+}
 
 /// Waits until `poll` returns `Ok`, and panics with its last error after the timeout.
-pub(crate) async fn eventually<T>(what: &str, poll: impl AsyncFnMut() -> Result<T, String>) -> T {
+pub async fn eventually<T>(what: &str, poll: impl AsyncFnMut() -> Result<T, String>) -> T {
     eventually_with_timeout(TIMEOUT, what, poll).await
 }
 
 /// Like `eventually`, with a custom timeout.
-pub(crate) async fn eventually_with_timeout<T>(
+pub async fn eventually_with_timeout<T>(
     timeout: Duration,
     what: &str,
     mut poll: impl AsyncFnMut() -> Result<T, String>,
@@ -51,13 +75,13 @@ pub(crate) async fn eventually_with_timeout<T>(
 }
 
 /// `Ok` if the condition holds, otherwise the reason.
-pub(crate) fn ensure(condition: bool, reason: impl FnOnce() -> String) -> Result<(), String> {
+pub fn ensure(condition: bool, reason: impl FnOnce() -> String) -> Result<(), String> {
     if condition { Ok(()) } else { Err(reason()) }
 }
 
 /// The environment of one test: its directories and daemons.
 #[derive(Debug)]
-pub(crate) struct TestEnv {
+pub struct TestEnv {
     dir: TempDir,
     runtime: PathBuf,
     _lock: Arc<MachineLock>,
@@ -65,17 +89,17 @@ pub(crate) struct TestEnv {
 
 /// The output and exit status of a command.
 #[derive(Debug)]
-pub(crate) struct CmdOutput {
-    pub(crate) code: i32,
-    pub(crate) out: String,
-    pub(crate) err: String,
-    pub(crate) took: Duration,
+pub struct CmdOutput {
+    pub code: i32,
+    pub out: String,
+    pub err: String,
+    pub took: Duration,
 }
 
 impl CmdOutput {
     /// Checks the exit code, and that the output contains no terminal control sequences.
     #[track_caller]
-    pub(crate) fn exits(self, code: i32) -> Self {
+    pub fn exits(self, code: i32) -> Self {
         assert_eq!(self.code, code, "the exit code of {self:#?}");
         let is_control = |c: char| c != '\n' && c != '\t' && is_unprintable(c);
         assert!(
@@ -88,25 +112,25 @@ impl CmdOutput {
 
     /// Checks that standard error contains this text.
     #[track_caller]
-    pub(crate) fn assert_stderr(self, text: &str) -> Self {
+    pub fn assert_stderr(self, text: &str) -> Self {
         assert!(self.err.contains(text), "{text:?} is missing from {self:#?}");
         self
     }
 
     /// Standard output as one JSON object.
     #[track_caller]
-    pub(crate) fn json(&self) -> Value {
+    pub fn json(&self) -> Value {
         serde_json::from_str(&self.out).unwrap_or_else(|e| panic!("{e} in {self:#?}"))
     }
 }
 
 impl TestEnv {
-    pub(crate) fn new() -> Self {
+    pub fn new() -> Self {
         Self::with_lock(Arc::new(MachineLock::shared()))
     }
 
     /// Creates the environment under the machine-wide test lock that the test already holds.
-    pub(crate) fn with_lock(lock: Arc<MachineLock>) -> Self {
+    pub fn with_lock(lock: Arc<MachineLock>) -> Self {
         process::reset_inherited_state();
         // Keep the path short, because it will contain Unix sockets, whose paths have a length limit.
         let dir = tempfile::Builder::new().prefix("cw-").tempdir_in("/tmp").unwrap();
@@ -115,38 +139,38 @@ impl TestEnv {
         TestEnv { dir, runtime, _lock: lock }
     }
 
-    pub(crate) fn path(&self) -> &Path {
+    pub fn path(&self) -> &Path {
         self.dir.path()
     }
 
-    pub(crate) fn runtime(&self) -> &Path {
+    pub fn runtime(&self) -> &Path {
         &self.runtime
     }
 
     /// The first directory in `PATH`, for scripts that stand in for the machine's programs.
     /// A test creates it.
-    pub(crate) fn stubs(&self) -> PathBuf {
+    pub fn stubs(&self) -> PathBuf {
         self.path().join("stubs")
     }
 
     /// The data directory of the daemon of this name.
-    pub(crate) fn data_dir(&self, name: &str) -> PathBuf {
+    pub fn data_dir(&self, name: &str) -> PathBuf {
         self.path().join(name)
     }
 
-    /// Builds a command that runs `program` in this test's directory and with its environment variables.
-    pub(crate) fn command(&self, program: &str) -> Command {
-        let mut command = process::command(program);
+    /// Builds a command that runs a program in this test's directory and with its environment variables.
+    pub fn command(&self, name: impl AsRef<OsStr>) -> Command {
+        let mut command = process::command(name);
         // Put chinwag in PATH, or the commands that it suggests would contain its full path.
-        let programs = Path::new(env!("CARGO_BIN_EXE_chinwag")).parent().unwrap().display();
+        let programs = program().parent().unwrap().display();
         command.env("PATH", format!("{}:{programs}:/usr/local/bin:/usr/bin:/bin", self.stubs().display()));
         command.env("HOME", self.path()).env("CHINWAG_RUNTIME_DIR", &self.runtime);
         command.current_dir(self.path());
         command
     }
 
-    pub(crate) fn chinwag(&self) -> Command {
-        self.command(env!("CARGO_BIN_EXE_chinwag"))
+    pub fn chinwag(&self) -> Command {
+        self.command(program())
     }
 
     fn daemon_command(&self, name: &str) -> Command {
@@ -169,62 +193,62 @@ impl TestEnv {
     }
 
     /// Runs `chinwag` with these arguments.
-    pub(crate) async fn cli<S: AsRef<OsStr>>(&self, args: impl IntoIterator<Item = S>) -> CmdOutput {
+    pub async fn cli<S: AsRef<OsStr>>(&self, args: impl IntoIterator<Item = S>) -> CmdOutput {
         let mut command = self.chinwag();
         command.args(args);
         run_to_exit(command).await
     }
 
     /// Runs `chinwag` with the words of `line`.
-    pub(crate) async fn run(&self, line: &str) -> CmdOutput {
+    pub async fn run(&self, line: &str) -> CmdOutput {
         self.cli(line.split_whitespace()).await
     }
 
     /// Runs a daemon that is expected to end.
-    pub(crate) async fn run_daemon(&self, name: &str, flags: &[&str]) -> CmdOutput {
+    pub async fn run_daemon(&self, name: &str, flags: &[&str]) -> CmdOutput {
         let mut command = self.daemon_command(name);
         command.args(flags);
         run_to_exit(command).await
     }
 
     /// Runs a daemon that is expected to end, through another program.
-    pub(crate) async fn run_daemon_under(&self, program: &[&str], name: &str) -> CmdOutput {
+    pub async fn run_daemon_under(&self, program: &[&str], name: &str) -> CmdOutput {
         run_to_exit(self.daemon_command_under(program, name)).await
     }
 
     /// Like `run_daemon`, but without `--name`.
-    pub(crate) async fn run_daemon_unnamed(&self, dir: &str) -> CmdOutput {
+    pub async fn run_daemon_unnamed(&self, dir: &str) -> CmdOutput {
         let mut command = self.chinwag();
         command.args(["daemon", "--data"]).arg(self.data_dir(dir)).arg("--stop-on-stdin-close");
         run_to_exit(command).await
     }
 
     /// Creates an overlay in the data directory of `name`, without starting its daemon.
-    pub(crate) async fn init(&self, name: &str, overlay: &str) {
+    pub async fn init(&self, name: &str, overlay: &str) {
         let data = self.data_dir(name);
         self.cli(["init", overlay, "--no-start", "--data", data.to_str().unwrap()]).await.exits(0);
     }
 
     /// Starts a daemon that listens on loopback, and waits until it answers.
-    pub(crate) async fn start(&self, name: &str) -> Daemon {
+    pub async fn start(&self, name: &str) -> Daemon {
         self.start_with(name, &["--listen", LOOPBACK], &[]).await
     }
 
     /// Starts a daemon as the only member of a new overlay.
-    pub(crate) async fn start_founder(&self, name: &str) -> Daemon {
+    pub async fn start_founder(&self, name: &str) -> Daemon {
         self.init(name, "home").await;
         self.start(name).await
     }
 
     /// Starts a daemon, with `flags` on every start, and `first_start_flags` only on this one.
-    pub(crate) async fn start_with(&self, name: &str, flags: &[&str], first_start_flags: &[&str]) -> Daemon {
+    pub async fn start_with(&self, name: &str, flags: &[&str], first_start_flags: &[&str]) -> Daemon {
         let mut daemon = self.spawn(name, flags, first_start_flags);
         daemon.expect_ready().await;
         daemon
     }
 
     /// Starts a daemon through another program, such as `ip netns exec NAME`, which becomes the daemon.
-    pub(crate) async fn start_under(
+    pub async fn start_under(
         &self,
         program: &[&str],
         name: &str,
@@ -238,7 +262,7 @@ impl TestEnv {
     }
 
     /// Starts a daemon without waiting for it.
-    pub(crate) fn spawn(&self, name: &str, flags: &[&str], first_start_flags: &[&str]) -> Daemon {
+    pub fn spawn(&self, name: &str, flags: &[&str], first_start_flags: &[&str]) -> Daemon {
         self.spawn_command(self.daemon_command(name), name, flags, first_start_flags)
     }
 
@@ -260,12 +284,12 @@ impl TestEnv {
 
     /// Starts an overlay of daemons with these names, and waits until it has converged.
     /// The first daemon creates the overlay.
-    pub(crate) async fn overlay<const N: usize>(&self, names: [&str; N]) -> [Daemon; N] {
+    pub async fn overlay<const N: usize>(&self, names: [&str; N]) -> [Daemon; N] {
         self.overlay_with(names, &["--listen", LOOPBACK]).await
     }
 
     /// Like `overlay`, with these flags for every daemon.
-    pub(crate) async fn overlay_with<const N: usize>(&self, names: [&str; N], flags: &[&str]) -> [Daemon; N] {
+    pub async fn overlay_with<const N: usize>(&self, names: [&str; N], flags: &[&str]) -> [Daemon; N] {
         self.init(names[0], "home").await;
         let mut daemons = vec![self.start_with(names[0], flags, &[]).await];
         for name in &names[1..] {
@@ -285,7 +309,7 @@ impl TestEnv {
 
 /// On drop, kills every detached daemon in the test's runtime directory,
 /// so that a failed test leaves no process behind.
-pub(crate) struct KillOnDrop<'a>(pub(crate) &'a TestEnv);
+pub struct KillOnDrop<'a>(pub &'a TestEnv);
 
 impl Drop for KillOnDrop<'_> {
     fn drop(&mut self) {
@@ -298,7 +322,7 @@ impl Drop for KillOnDrop<'_> {
     }
 }
 
-pub(crate) async fn run_to_exit(mut command: Command) -> CmdOutput {
+pub async fn run_to_exit(mut command: Command) -> CmdOutput {
     let started = Instant::now();
     command.stdin(Stdio::piped());
     let mut command = tokio::process::Command::from(command);
@@ -319,7 +343,7 @@ pub(crate) async fn run_to_exit(mut command: Command) -> CmdOutput {
 
 /// Waits until all daemons see each other alive, have stored each other and have the same state. Returns the
 /// digest of that state.
-pub(crate) async fn wait_converged(daemons: &[&Daemon]) -> String {
+pub async fn wait_converged(daemons: &[&Daemon]) -> String {
     eventually("all members converge", async || {
         let mut digests = Vec::new();
         let mut ids = Vec::new();
@@ -345,27 +369,27 @@ pub(crate) async fn wait_converged(daemons: &[&Daemon]) -> String {
     .await
 }
 
-pub(crate) fn set(key: impl Into<String>, value: &str) -> WriteOp {
+pub fn set(key: impl Into<String>, value: &str) -> WriteOp {
     WriteOp::Set { key: key.into(), value: value.into() }
 }
 
-pub(crate) fn del(key: impl Into<String>) -> WriteOp {
+pub fn del(key: impl Into<String>) -> WriteOp {
     WriteOp::Del { key: key.into(), kind: None }
 }
 
-pub(crate) fn incr(key: impl Into<String>, by: i64) -> WriteOp {
+pub fn incr(key: impl Into<String>, by: i64) -> WriteOp {
     WriteOp::Incr { key: key.into(), by }
 }
 
-pub(crate) fn add(key: impl Into<String>, elements: &[&str]) -> WriteOp {
+pub fn add(key: impl Into<String>, elements: &[&str]) -> WriteOp {
     WriteOp::Add { key: key.into(), elements: elements.iter().map(|e| Bytes::from(*e)).collect() }
 }
 
-pub(crate) fn rm(key: impl Into<String>, elements: &[&str]) -> WriteOp {
+pub fn rm(key: impl Into<String>, elements: &[&str]) -> WriteOp {
     WriteOp::Rm { key: key.into(), elements: elements.iter().map(|e| Bytes::from(*e)).collect() }
 }
 
 /// The content of a register that has this value and no siblings.
-pub(crate) fn register(value: &str) -> Content {
+pub fn register(value: &str) -> Content {
     Content::Register { value: value.into(), siblings: Vec::new() }
 }

@@ -7,20 +7,20 @@ use std::fs::File;
 /// It is a file lock, so it also works with runners that start a process per test.
 /// A waiting exclusive lock doesn't block shared ones, so a test may take several shared locks.
 #[derive(Debug)]
-pub(crate) struct MachineLock {
+pub struct MachineLock {
     _file: File,
 }
 
 impl MachineLock {
     /// Takes a shared lock, waiting until no test has the exclusive lock.
-    pub(crate) fn shared() -> Self {
+    pub fn shared() -> Self {
         let file = open();
         file.lock_shared().unwrap();
         MachineLock { _file: file }
     }
 
     /// Takes the exclusive lock, waiting until no other test has a lock.
-    pub(crate) fn exclusive() -> Self {
+    pub fn exclusive() -> Self {
         let file = open();
         file.lock().unwrap();
         MachineLock { _file: file }

@@ -11,10 +11,9 @@
 
 use super::matching::{matches, matches_prefix};
 use super::page::{Block, Mode, Step};
-use crate::support::machine::MachineLock;
-use crate::support::namespace::Namespace;
-use crate::support::process;
-use crate::support::settings::PROGRAM_DIRS;
+use crate::machine::MachineLock;
+use crate::process;
+use crate::settings::PROGRAM_DIRS;
 use chinwag_api::runtime::Runtime;
 use regex_lite::Regex;
 use rustix::process::{Pid, Signal, kill_process, kill_process_group};
@@ -56,7 +55,7 @@ static SECRETS: LazyLock<[Regex; 2]> = LazyLock::new(|| {
 });
 
 /// The machines of one page and their running commands.
-pub(crate) struct Runner {
+pub struct Runner {
     dir: TempDir,
     machines: BTreeMap<String, Machine>,
     /// The last printed secret for each pattern in `SECRETS`.
@@ -85,13 +84,13 @@ struct Process {
 
 /// A step whose actual output differs from the page.
 #[derive(Debug)]
-pub(crate) struct Mismatch {
-    pub(crate) step: Step,
-    pub(crate) output: Vec<String>,
+pub struct Mismatch {
+    pub step: Step,
+    pub output: Vec<String>,
 }
 
 impl Runner {
-    pub(crate) fn new() -> Self {
+    pub fn new() -> Self {
         process::reset_inherited_state();
         // Keep the path short, because it will contain Unix sockets, whose paths have a length limit.
         let dir = tempfile::Builder::new().prefix("cwb-").tempdir_in("/tmp").unwrap();
@@ -105,17 +104,18 @@ impl Runner {
     }
 
     /// Gives a machine its own network, in which its daemon has the default address, and the folder
-    /// `examples` of a checkout.
-    pub(crate) fn place_in(&mut self, name: &str, namespace: &Namespace) {
+    /// `examples` of a checkout. `command_prefix` runs a program in that network.
+    pub fn place_in(&mut self, name: &str, command_prefix: &[&str]) {
         let mut machine = Machine::new(self.dir.path(), name);
-        machine.command_prefix = namespace.command_prefix().map(str::to_owned).into();
+        machine.command_prefix = command_prefix.iter().map(|word| (*word).to_owned()).collect();
         fs::write(machine.home.join(DATA_DIR).join("config.toml"), format!("name = \"{name}\"\n")).unwrap();
-        std::os::unix::fs::symlink(super::root().join("examples"), machine.home.join("examples")).unwrap();
+        std::os::unix::fs::symlink(crate::repository().join("examples"), machine.home.join("examples"))
+            .unwrap();
         self.machines.insert(name.to_owned(), machine);
     }
 
     /// Runs a block and returns its mismatches.
-    pub(crate) fn play(&mut self, block: &Block) -> Vec<Mismatch> {
+    pub fn play(&mut self, block: &Block) -> Vec<Mismatch> {
         let mut mismatches = Vec::new();
         // Only Ctrl-C may follow the last command.
         let last = block.steps.iter().rposition(|step| step.input.is_some());
@@ -133,7 +133,7 @@ impl Runner {
     }
 
     /// Stops the background commands, and reports those marked `watches` whose output doesn't match the page.
-    pub(crate) fn finish(&mut self) -> Vec<String> {
+    pub fn finish(&mut self) -> Vec<String> {
         let running = std::mem::take(&mut self.running);
         // The first command may be the daemon, which a watcher that polls still needs.
         let started = Instant::now();
@@ -326,7 +326,7 @@ impl Machine {
     }
 
     fn set_env(&self, command: &mut Command) {
-        let bin = Path::new(env!("CARGO_BIN_EXE_chinwag")).parent().unwrap();
+        let bin = crate::program().parent().unwrap();
         command.env(
             "PATH",
             format!("{}:{}:{}", bin.display(), self.home.join(STUBS).display(), PROGRAM_DIRS.join(":")),

@@ -15,7 +15,7 @@ use std::path::{Path, PathBuf};
 
 /// The way a block is run.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) enum Mode {
+pub enum Mode {
     /// Each command runs until it exits.
     Foreground,
     /// The last command keeps running after it has printed the expected output.
@@ -28,36 +28,36 @@ pub(crate) enum Mode {
 
 /// One command and its expected output.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Step {
+pub struct Step {
     /// The machine's name; empty for the reader's own.
-    pub(crate) machine: String,
+    pub machine: String,
     /// The command line; `None` for Ctrl-C.
-    pub(crate) input: Option<String>,
+    pub input: Option<String>,
     /// The expected output.
-    pub(crate) output: Vec<String>,
+    pub output: Vec<String>,
     /// The range of the page's lines that hold `output`, counted from zero.
-    pub(crate) lines: (usize, usize),
+    pub lines: (usize, usize),
 }
 
 /// A console block.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Block {
-    pub(crate) mode: Mode,
-    pub(crate) steps: Vec<Step>,
+pub struct Block {
+    pub mode: Mode,
+    pub steps: Vec<Step>,
     /// The block's first line in the page, counted from one as editors do.
-    pub(crate) line: usize,
+    pub line: usize,
 }
 
 /// A Markdown file and its console blocks.
 #[derive(Debug)]
-pub(crate) struct Page {
-    pub(crate) path: PathBuf,
-    pub(crate) text: String,
-    pub(crate) blocks: Vec<Block>,
+pub struct Page {
+    pub path: PathBuf,
+    pub text: String,
+    pub blocks: Vec<Block>,
 }
 
 impl Page {
-    pub(crate) fn read(path: &Path) -> Self {
+    pub fn read(path: &Path) -> Self {
         let text = std::fs::read_to_string(path).unwrap_or_else(|e| panic!("{}: {e}", path.display()));
         let blocks = blocks(&text).unwrap_or_else(|e| panic!("{}: {e}", path.display()));
         Page { path: path.to_owned(), text, blocks }

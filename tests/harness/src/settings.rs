@@ -3,17 +3,17 @@
 use std::path::{Path, PathBuf};
 
 /// Whether `CHINWAG_LONG=1` selects the long versions of the tests.
-pub(crate) fn is_long_run() -> bool {
+pub fn is_long_run() -> bool {
     env_equals("CHINWAG_LONG", "1")
 }
 
 /// Whether this is continuous integration, where tests may install packages and must not be skipped.
-pub(crate) fn is_ci() -> bool {
+pub fn is_ci() -> bool {
     env_equals("CI", "true")
 }
 
 /// Whether tests that need root must run: in CI, as root.
-pub(crate) fn is_root_in_ci() -> bool {
+pub fn is_root_in_ci() -> bool {
     is_ci() && rustix::process::geteuid().is_root()
 }
 
@@ -23,14 +23,14 @@ pub(crate) fn is_root_in_ci() -> bool {
 ///
 /// If `is_required` says that the test must not be skipped.
 #[track_caller]
-pub(crate) fn skip(why: &str, is_required: bool) {
+pub fn skip(why: &str, is_required: bool) {
     assert!(!is_required, "this may not be skipped here: {why}");
     eprintln!("SKIPPED: {why}");
 }
 
 /// The path of libfaketime, or `None` after reporting the test as skipped.
 /// Tests preload the library, because the program `faketime` would be the daemon's parent process.
-pub(crate) fn libfaketime() -> Option<PathBuf> {
+pub fn libfaketime() -> Option<PathBuf> {
     let folders = std::fs::read_dir("/usr/lib").into_iter().flatten().flatten().map(|entry| entry.path());
     let folders = folders.chain(["/usr/lib".into(), "/usr/local/lib".into()]);
     let library = folders.map(|folder| folder.join("faketime/libfaketime.so.1")).find(|path| path.exists());
@@ -41,17 +41,17 @@ pub(crate) fn libfaketime() -> Option<PathBuf> {
 }
 
 /// The directories in which tests look for the machine's programs.
-pub(crate) const PROGRAM_DIRS: [&str; 4] = ["/usr/local/bin", "/usr/bin", "/bin", "/usr/sbin"];
+pub const PROGRAM_DIRS: [&str; 4] = ["/usr/local/bin", "/usr/bin", "/bin", "/usr/sbin"];
 
 /// Whether these programs are installed. If not, reports the test as skipped.
-pub(crate) fn has_programs(programs: &[&str]) -> bool {
+pub fn has_programs(programs: &[&str]) -> bool {
     let is_installed = |program: &str| PROGRAM_DIRS.iter().any(|dir| Path::new(dir).join(program).exists());
     let missing = programs.iter().find(|program| !is_installed(program));
     missing.inspect(|program| skip(&format!("{program} is not installed"), is_root_in_ci())).is_none()
 }
 
 /// Whether this machine has IPv6 on loopback. If not, reports the test as skipped.
-pub(crate) fn has_ipv6() -> bool {
+pub fn has_ipv6() -> bool {
     let bound = std::net::UdpSocket::bind("[::1]:0");
     bound.inspect_err(|error| skip(&format!("no socket can bind to ::1: {error}"), is_root_in_ci())).is_ok()
 }

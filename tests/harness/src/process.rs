@@ -4,22 +4,22 @@
 //! ignores SIGINT and SIGQUIT, `nohup` ignores SIGHUP, and a developer's shell may select a daemon or a
 //! proxy.
 
-use crate::support::settings::PROGRAM_DIRS;
+use crate::settings::PROGRAM_DIRS;
 use nix::sys::signal::SigSet;
-use rustix::fs::Mode;
+use rustix::fs::{Mode, RawMode};
 use signal_hook::consts::{SIGALRM, SIGHUP, SIGINT, SIGQUIT, SIGTERM, SIGTSTP, SIGUSR1, SIGUSR2};
 use std::ffi::OsStr;
 use std::process::Command;
 use std::sync::{Arc, Once};
 
-const UMASK: u32 = 0o022;
+const UMASK: RawMode = 0o022;
 const ENVIRONMENT: [(&str, &str); 3] = [("LC_ALL", "C.UTF-8"), ("RUST_BACKTRACE", "0"), ("TZ", "UTC")];
 /// The signals that tests send, or that a program which starts the tests may ignore.
 const SIGNALS: [i32; 8] = [SIGALRM, SIGHUP, SIGINT, SIGQUIT, SIGTERM, SIGTSTP, SIGUSR1, SIGUSR2];
 
 /// A command with default signals, a umask of 022, a fixed locale and time zone,
 /// and no other variable than `PATH`.
-pub(crate) fn command(program: impl AsRef<OsStr>) -> Command {
+pub fn command(program: impl AsRef<OsStr>) -> Command {
     let mut command = build_tool(program);
     let path = format!("{}:{}", std::env::var("PATH").unwrap_or_default(), PROGRAM_DIRS.join(":"));
     command.env_clear().envs(ENVIRONMENT).env("PATH", path);
@@ -28,7 +28,7 @@ pub(crate) fn command(program: impl AsRef<OsStr>) -> Command {
 
 /// Like [`command`], for a compiler or a script that installs packages. These need the user's variables, such
 /// as a proxy for downloads, so only `CHINWAG_*` is removed.
-pub(crate) fn build_tool(program: impl AsRef<OsStr>) -> Command {
+pub fn build_tool(program: impl AsRef<OsStr>) -> Command {
     reset_inherited_state();
     let mut command = Command::new(program);
     for (name, _) in std::env::vars_os().filter(|(name, _)| name.to_string_lossy().starts_with("CHINWAG_")) {
@@ -41,13 +41,14 @@ pub(crate) fn build_tool(program: impl AsRef<OsStr>) -> Command {
 
 /// Sets the signals and the umask of this process, because only `unsafe` code could set them in a child.
 /// The umask applies to the files that a test creates, too.
-pub(crate) fn reset_inherited_state() {
+pub fn reset_inherited_state() {
     static ONCE: Once = Once::new();
     ONCE.call_once(|| {
         rustix::process::umask(Mode::from_raw_mode(UMASK));
         // `exec` keeps an ignored signal ignored, but resets a handled one.
         // With a handler that does nothing, this process still ignores the signal, and its children don't.
-        let status = std::fs::read_to_string("/proc/self/status").unwrap();
+        // Only Linux lists the ignored signals.
+        let Ok(status) = std::fs::read_to_string("/proc/self/status") else { return };
         let ignored = signal_mask(&status, "SigIgn");
         for signal in SIGNALS.into_iter().filter(|signal| contains(ignored, *signal)) {
             signal_hook::flag::register(signal, Arc::default()).unwrap();
@@ -69,6 +70,7 @@ fn contains(mask: u64, signal: i32) -> bool {
 
 /// Runs itself again, started in the ways that this module undoes.
 #[test]
+#[cfg(target_os = "linux")]
 fn a_child_does_not_depend_on_how_the_tests_were_started() {
     const IS_RESTARTED: &str = "CHINWAG_TEST_RESTARTED";
     if std::env::var_os(IS_RESTARTED).is_none() {
