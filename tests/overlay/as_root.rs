@@ -1,7 +1,7 @@
 //! Tests that need root: a container's first process, and `sudo`.
 
 use chinwag_api::runtime::Runtime;
-use chinwag_harness::settings::{is_root_in_ci, skip};
+use chinwag_harness::settings::can_run;
 use chinwag_harness::{TestEnv, ensure, eventually, process, set};
 use std::io::Write as _;
 use std::os::unix::fs::{MetadataExt as _, chown, lchown, symlink};
@@ -10,6 +10,11 @@ use std::process::{Child, Stdio};
 
 /// A user id that is unused on any machine.
 const USER: u32 = 1_000_000_007;
+
+/// A script that gives a private directory to [`USER`], and writes into it.
+fn use_foreign_dir() -> String {
+    format!("mkdir -m 700 dir; chown {USER} dir; touch dir/file")
+}
 
 /// Kills a process when the test ends.
 struct KillOnDrop(Child);
@@ -49,8 +54,8 @@ fn children(pid: u32) -> Vec<(u32, char)> {
 
 #[tokio::test]
 async fn daemon_as_pid_1_reaps_orphans_and_forwards_signals() {
-    if !rustix::process::geteuid().is_root() {
-        return skip("a namespace for processes needs root", is_root_in_ci());
+    if !can_run("unshare --pid --fork --mount-proc true") {
+        return;
     }
     let env = TestEnv::new();
     // Two existing members trigger the new member's hook twice.
@@ -88,8 +93,9 @@ async fn daemon_as_pid_1_reaps_orphans_and_forwards_signals() {
 
 #[tokio::test]
 async fn sudo_reaches_the_calling_users_daemon() {
-    if !rustix::process::geteuid().is_root() {
-        return skip("another user's daemon needs root", is_root_in_ci());
+    if !can_run(&format!("{}; setpriv --reuid {USER} --regid {USER} --clear-groups true", use_foreign_dir()))
+    {
+        return;
     }
     let env = TestEnv::new();
     let runtime = format!("/tmp/chinwag-{USER}");
@@ -139,8 +145,8 @@ async fn sudo_reaches_the_calling_users_daemon() {
 
 #[tokio::test]
 async fn no_command_writes_through_a_link_of_another_user() {
-    if !rustix::process::geteuid().is_root() {
-        return skip("another user's link needs root", is_root_in_ci());
+    if !can_run(&use_foreign_dir()) {
+        return;
     }
     let env = TestEnv::new();
     let alpha = env.start_founder("alpha").await;

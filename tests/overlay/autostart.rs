@@ -1,7 +1,7 @@
 //! `chinwag autostart` with a script in place of `systemctl`,
 //! and the entries as the systems' own parsers read them.
 
-use chinwag_harness::settings::{is_root_in_ci, skip};
+use chinwag_harness::settings::skip;
 use chinwag_harness::{KillOnDrop, TestEnv, ensure, eventually};
 use chinwag_os::autostart::{Job, launchd, systemd};
 use serde_json::{Value, json};
@@ -155,7 +155,7 @@ async fn init_asks_on_a_terminal_and_prints_a_hint_elsewhere() {
     let manager = Manager::install(&env);
     env.run("-n ada init home --data ada").await.exits(0).assert_stderr("autostart --data ada on");
     if env.command("script").arg("--version").output().is_err() {
-        return skip("script is not installed (Debian's package bsdutils)", is_root_in_ci());
+        return skip("script is not installed (Debian's package bsdutils)");
     }
     for (name, answer, units) in [("bob", "n", 0), ("eve", "", 1)] {
         let line =
@@ -285,7 +285,7 @@ fn systemd_accepts_the_units_without_a_warning() {
         verify.env("HOME", env.path());
         verify.env("XDG_RUNTIME_DIR", env.runtime()).args(["--user", "--man=no", "verify"]).arg(&unit);
         let Ok(output) = verify.output() else {
-            return skip("systemd-analyze is not installed (Debian's package systemd)", is_root_in_ci());
+            return skip("systemd-analyze is not installed (Debian's package systemd)");
         };
         // Other lines are about the machine's own units.
         let has_warning = String::from_utf8_lossy(&output.stderr).contains("chinwag-test");
@@ -300,7 +300,7 @@ fn plistlib_reads_the_launch_agents_paths_unchanged() {
     fs::write(env.path().join("plist"), launchd::render("1a2b", &job).unwrap()).unwrap();
     let script = "import json, plistlib; print(json.dumps(plistlib.load(open('plist', 'rb'))))";
     let Ok(output) = env.command("python3").args(["-c", script]).output() else {
-        return skip("python3 is not installed", is_root_in_ci());
+        return skip("python3 is not installed");
     };
     let plist: Value = serde_json::from_slice(&output.stdout).unwrap_or_else(|_| panic!("{output:?}"));
     let args = json!([job.program, "daemon", "--data", job.data, "--runtime-dir", job.runtime_dir]);

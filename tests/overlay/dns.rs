@@ -117,7 +117,7 @@ async fn a_name_that_does_not_resolve_is_reported_and_blocks_no_ip_address() {
 #[tokio::test]
 #[ignore = "slow"]
 async fn each_dial_uses_the_current_address_of_a_name() {
-    use chinwag_harness::settings::{is_root_in_ci, skip};
+    use chinwag_harness::settings::skip;
     let here = TestEnv::new();
     let there = TestEnv::new();
     let router = Router::start().await;
@@ -132,7 +132,7 @@ async fn each_dial_uses_the_current_address_of_a_name() {
         .output()
         .is_ok_and(|run| run.status.success())
     {
-        return skip("/etc/hosts cannot be replaced in a mount namespace", is_root_in_ci());
+        return skip("/etc/hosts cannot be replaced in a mount namespace");
     }
     let mut alpha = start_announcing(&here, &format!("home.invalid:{}", router.port)).await;
     let token = alpha.invite().await;

@@ -1,6 +1,6 @@
 //! The examples work.
 
-use chinwag_harness::settings::{is_ci, skip};
+use chinwag_harness::settings::skip;
 use chinwag_harness::{TestEnv, process};
 use std::path::Path;
 use std::process::Stdio;
@@ -25,7 +25,7 @@ fn command(name: &str) -> Option<Command> {
     let program = Path::new(env!("CARGO_BIN_EXE_chinwag")).with_file_name("examples").join(name);
     let program = program.with_extension(std::env::consts::EXE_EXTENSION);
     if !program.exists() {
-        skip(&format!("{} is not built", program.display()), is_ci());
+        skip(&format!("{} is not built", program.display()));
         return None;
     }
     let mut example = Command::from(process::command(&program));

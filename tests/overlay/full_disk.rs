@@ -1,7 +1,7 @@
 //! A disk that is full for a while.
 
 use chinwag_api::{Kind, MemberState};
-use chinwag_harness::settings::{is_root_in_ci, skip};
+use chinwag_harness::settings::skip;
 use chinwag_harness::{TestEnv, ensure, eventually, process, register, set, wait_converged};
 use std::path::{Path, PathBuf};
 
@@ -19,7 +19,7 @@ impl Disk {
             Ok(output) => String::from_utf8_lossy(&output.stderr).trim().to_owned(),
             Err(error) => error.to_string(),
         };
-        skip(&format!("no tmpfs can be mounted: {why}"), is_root_in_ci());
+        skip(&format!("no tmpfs can be mounted: {why}"));
         None
     }
 }

@@ -22,10 +22,7 @@ impl Lan {
     pub(crate) fn new(machines: usize) -> Option<Self> {
         let made = Self::build(machines);
         if let Err(why) = &made {
-            settings::skip(
-                &format!("no network can be built of namespaces: {why}"),
-                settings::is_root_in_ci(),
-            );
+            settings::skip(&format!("no network can be built of namespaces: {why}"));
         }
         made.ok()
     }
@@ -286,7 +283,7 @@ async fn bridge_interface_addresses_do_not_displace_a_servers_reachable_address(
     let firewall = "nft add table inet f ; add chain inet f i { type filter hook input priority 0 ; } ; \
                     add rule inet f i iifname eth0 ct state new drop";
     if let Err(why) = lan.machines[1].run(firewall) {
-        return settings::skip(&format!("there is no firewall: {why}"), settings::is_root_in_ci());
+        return settings::skip(&format!("there is no firewall: {why}"));
     }
     let [server, mut laptop] = start_pair(&lan, [&here, &there]).await;
     laptop.terminate();

@@ -1,7 +1,7 @@
 //! A daemon is independent of the shell that started it: its open files, directory, environment,
 //! session and program.
 
-use chinwag_harness::settings::{is_root_in_ci, skip};
+use chinwag_harness::settings::can_run;
 use chinwag_harness::{TestEnv, ensure, eventually, process};
 use rustix::process::{Pid, Signal, kill_process};
 use std::ffi::OsStr;
@@ -129,8 +129,9 @@ async fn paths_that_are_not_utf8_are_refused_and_never_panic() {
 /// while the user's next session has a new runtime directory.
 #[test]
 fn the_up_command_finds_the_daemon_of_an_earlier_login_session() {
-    if !rustix::process::geteuid().is_root() {
-        return skip("a private /run and /tmp need root", is_root_in_ci());
+    let abilities = "mount -t tmpfs none /run; ip link set lo up; setpriv --reuid 4711 true";
+    if !can_run(&format!("unshare --mount --net --pid --fork --mount-proc sh -ec '{abilities}'")) {
+        return;
     }
     let script = r#"
         mount -t tmpfs -o mode=755 none /run; mkdir /run/bin /run/user; install -m 755 "$0" /run/bin

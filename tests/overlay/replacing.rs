@@ -1,6 +1,6 @@
 //! All commands that replace a user's file keep its access, and write a mounted file in place.
 
-use chinwag_harness::settings::{is_root_in_ci, skip};
+use chinwag_harness::settings::skip;
 use chinwag_harness::{Daemon, TestEnv, run_to_exit, set};
 use rustix::fs::{XattrFlags, getxattr, removexattr, setxattr};
 use std::fs::{self, Permissions};
@@ -61,7 +61,7 @@ async fn a_replaced_file_of_a_folder_keeps_its_attributes_and_gets_the_stored_mo
     update("old").await;
     let path = env.path().join("copy/site/page");
     if setxattr(&path, "user.colour", b"red", XattrFlags::empty()).is_err() {
-        return skip("the file system has no extended attributes", is_root_in_ci());
+        return skip("the file system has no extended attributes");
     }
     // Only root may do this.
     let _ = chown(&path, Some(USER), None);
@@ -83,7 +83,7 @@ async fn a_replaced_file_keeps_its_access_control_list_and_attributes_but_no_pri
     let path = ada.data.join("config.toml");
     let add = |path: &Path, name, value: &[u8]| setxattr(path, name, value, XattrFlags::empty());
     if add(&ada.data, "user.colour", b"red").is_err() {
-        return skip("the file system has no extended attributes", is_root_in_ci());
+        return skip("the file system has no extended attributes");
     }
     for writer in WRITERS {
         fs::write(&path, OLD).unwrap();
@@ -120,7 +120,7 @@ async fn a_file_that_is_mounted_by_itself_is_written_in_place() {
     let env = TestEnv::new();
     let unshare = ["unshare", "--mount", "sh"];
     if !env.command(unshare[0]).args([unshare[1], "true"]).output().is_ok_and(|it| it.status.success()) {
-        return skip("no mount namespace can be made", is_root_in_ci());
+        return skip("no mount namespace can be made");
     }
     let ada = start(&env).await;
     fs::write(ada.data.join("config.toml"), "").unwrap();

@@ -7,7 +7,7 @@
 use crate::lan::Lan;
 use chinwag_api::MemberState;
 use chinwag_harness::machine::MachineLock;
-use chinwag_harness::settings::{PROGRAM_DIRS, has_programs, is_ci, skip};
+use chinwag_harness::settings::{PROGRAM_DIRS, can_run, has_programs};
 use chinwag_harness::{
     Daemon, TIMEOUT, TestEnv, ensure, eventually, eventually_with_timeout, process, wait_converged,
 };
@@ -299,8 +299,8 @@ async fn dig_gets_the_catalog_by_udp_and_tcp_and_servfail_from_an_evicted_member
 #[test]
 #[ignore = "slow"]
 fn the_tests_of_py_consul_pass_within_the_served_subset() {
-    if !is_ci() {
-        return skip("py-consul's tests install packages; CI=true runs them", false);
+    if !can_run("python3 -c 'import venv'") {
+        return;
     }
     let _lock = MachineLock::shared();
     let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/interop/consul");

@@ -2,6 +2,7 @@
 
 use crate::files::wait_for_output;
 use chinwag_api::{Content, Count, Kind};
+use chinwag_harness::settings::can_run;
 use chinwag_harness::{CmdOutput, TestEnv, add, ensure, eventually, incr, register, rm, set, wait_converged};
 use std::collections::BTreeMap;
 use std::fs;
@@ -34,9 +35,13 @@ async fn unreadable_store_is_reported() {
     let store = create_store(&env).await;
     fs::set_permissions(&store, fs::Permissions::from_mode(0o000)).unwrap();
     // Root ignores a file's mode, unless it runs without its capabilities.
-    let is_root = rustix::process::geteuid().is_root();
-    let prefix: &[&str] =
-        if is_root { &["setpriv", "--bounding-set=-all", "--inh-caps=-all"] } else { &["env"] };
+    let prefix: &[&str] = match fs::File::open(&store) {
+        Ok(_) => &["setpriv", "--bounding-set=-all", "--inh-caps=-all"],
+        Err(_) => &["env"],
+    };
+    if !can_run(&format!("{} test ! -r {}", prefix.join(" "), store.display())) {
+        return;
+    }
     let refused = env.run_daemon_under(prefix, "alpha").await;
     refused.exits(4).assert_stderr("store.redb").assert_stderr("Permission denied");
     fs::remove_file(&store).unwrap();

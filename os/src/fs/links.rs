@@ -97,10 +97,8 @@ mod tests {
     }
 
     #[test]
-    fn root_writes_through_no_link_of_another_user() {
-        if !User::current().is_superuser() {
-            return;
-        }
+    #[ignore = "needs root"]
+    fn as_root_no_write_follows_a_link_of_another_user() {
         let dir = tempfile::tempdir().unwrap();
         let [victim, own, planted] = ["victim", "own", "file.new"].map(|name| dir.path().join(name));
         fs::write(&victim, "root's").unwrap();
@@ -120,10 +118,8 @@ mod tests {
     }
 
     #[test]
-    fn root_follows_another_users_link_only_to_a_directory_of_that_user() {
-        if !User::current().is_superuser() {
-            return;
-        }
+    #[ignore = "needs root"]
+    fn as_root_another_users_link_leads_only_to_a_directory_of_that_user() {
         let dir = tempfile::tempdir().unwrap();
         let at = |name: &str| dir.path().join(name);
         fs::create_dir_all(at("etc/app")).unwrap();
@@ -142,11 +138,9 @@ mod tests {
 
     #[test]
     #[cfg(target_os = "linux")]
-    fn root_follows_no_link_that_another_user_swaps_in_during_the_check() {
+    #[ignore = "needs root"]
+    fn as_root_no_open_follows_a_link_that_another_user_swaps_in_during_the_check() {
         use rustix::fs::{CWD, RenameFlags, renameat_with};
-        if !User::current().is_superuser() {
-            return;
-        }
         let dir = tempfile::tempdir().unwrap();
         let at = |name: &str| dir.path().join(name);
         fs::write(at("victim"), "root's").unwrap();

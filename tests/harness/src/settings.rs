@@ -7,25 +7,27 @@ pub fn is_long_run() -> bool {
     env_equals("CHINWAG_LONG", "1")
 }
 
-/// Whether this is continuous integration, where tests may install packages and must not be skipped.
-pub fn is_ci() -> bool {
-    env_equals("CI", "true")
-}
-
-/// Whether tests that need root must run: in CI, as root.
-pub fn is_root_in_ci() -> bool {
-    is_ci() && rustix::process::geteuid().is_root()
-}
-
 /// Prints why a test is skipped.
 ///
 /// # Panics
 ///
-/// If `is_required` says that the test must not be skipped.
+/// With `CHINWAG_NO_SKIP=1`, which the scripts in `.ci` set once they have installed what the tests need.
 #[track_caller]
-pub fn skip(why: &str, is_required: bool) {
-    assert!(!is_required, "this may not be skipped here: {why}");
+pub fn skip(why: &str) {
+    assert!(!env_equals("CHINWAG_NO_SKIP", "1"), "CHINWAG_NO_SKIP=1 forbids this skip: {why}");
     eprintln!("SKIPPED: {why}");
+}
+
+/// Whether this machine lets a test do what the shell script tries, in an empty directory. If not, reports
+/// the test as skipped. The user id doesn't show that: root in a container lacks most privileges.
+#[track_caller]
+pub fn can_run(script: &str) -> bool {
+    let dir = tempfile::tempdir().unwrap();
+    let output = crate::process::command("sh").args(["-ec", script]).current_dir(&dir).output().unwrap();
+    if !output.status.success() {
+        skip(&format!("`{script}` fails: {}", String::from_utf8_lossy(&output.stderr).trim()));
+    }
+    output.status.success()
 }
 
 /// The path of libfaketime, or `None` after reporting the test as skipped.
@@ -35,7 +37,7 @@ pub fn libfaketime() -> Option<PathBuf> {
     let folders = folders.chain(["/usr/lib".into(), "/usr/local/lib".into()]);
     let library = folders.map(|folder| folder.join("faketime/libfaketime.so.1")).find(|path| path.exists());
     if library.is_none() {
-        skip("libfaketime is not installed (Debian's package faketime)", is_root_in_ci());
+        skip("libfaketime is not installed (Debian's package faketime)");
     }
     library
 }
@@ -47,13 +49,13 @@ pub const PROGRAM_DIRS: [&str; 4] = ["/usr/local/bin", "/usr/bin", "/bin", "/usr
 pub fn has_programs(programs: &[&str]) -> bool {
     let is_installed = |program: &str| PROGRAM_DIRS.iter().any(|dir| Path::new(dir).join(program).exists());
     let missing = programs.iter().find(|program| !is_installed(program));
-    missing.inspect(|program| skip(&format!("{program} is not installed"), is_root_in_ci())).is_none()
+    missing.inspect(|program| skip(&format!("{program} is not installed"))).is_none()
 }
 
 /// Whether this machine has IPv6 on loopback. If not, reports the test as skipped.
 pub fn has_ipv6() -> bool {
     let bound = std::net::UdpSocket::bind("[::1]:0");
-    bound.inspect_err(|error| skip(&format!("no socket can bind to ::1: {error}"), is_root_in_ci())).is_ok()
+    bound.inspect_err(|error| skip(&format!("no socket can bind to ::1: {error}"))).is_ok()
 }
 
 fn env_equals(variable: &str, value: &str) -> bool {

@@ -38,12 +38,28 @@ pub(super) struct Browser {
 }
 
 impl Browser {
-    /// Starts the browser, or skips the test if none is installed.
+    /// Starts the browser, or skips the test if none answers. An installed one may lack its sandbox, or be a
+    /// script that only asks to install a snap.
     pub(super) async fn start() -> Option<Self> {
-        let Some(program) = PROGRAMS.into_iter().find(|name| is_installed(name)) else {
-            settings::skip("no Chromium is installed (Debian's package chromium)", settings::is_ci());
-            return None;
+        for program in PROGRAMS {
+            let mut browser = Self::spawn(program);
+            if browser.answers().await {
+                return Some(browser);
+            }
+        }
+        settings::skip("no Chromium starts here (Debian's package chromium)");
+        None
+    }
+
+    async fn answers(&mut self) -> bool {
+        let exchange = async {
+            self.stdin.write_all(b"{\"id\":0,\"method\":\"Browser.getVersion\"}\0").await?;
+            self.stdout.read_until(0, &mut Vec::new()).await
         };
+        matches!(tokio::time::timeout(3 * TIMEOUT, exchange).await, Ok(Ok(1..)))
+    }
+
+    fn spawn(program: &str) -> Self {
         let profile = tempfile::tempdir().unwrap();
         let mut command = Command::from(process::command("sh"));
         command.env("HOME", profile.path());
@@ -59,7 +75,7 @@ impl Browser {
         let stdout = BufReader::new(process.stdout.take().unwrap());
         let session = None;
         let errors = Vec::new();
-        Some(Browser { process, stdin, stdout, calls: 0, session, errors, _profile: profile })
+        Browser { process, stdin, stdout, calls: 0, session, errors, _profile: profile }
     }
 
     /// Closes the browser, and returns the errors of its pages.
@@ -195,9 +211,4 @@ impl Browser {
             _ => {}
         }
     }
-}
-
-fn is_installed(program: &str) -> bool {
-    let path = std::env::var_os("PATH").unwrap_or_default();
-    std::env::split_paths(&path).any(|dir| dir.join(program).is_file())
 }

@@ -7,7 +7,7 @@
 use super::recorder::Recorder;
 use super::router::{Link, MTU, Router, Stats};
 use chinwag_harness::namespace::Namespace;
-use chinwag_harness::settings::{is_root_in_ci, skip};
+use chinwag_harness::settings::skip;
 use chinwag_harness::{Daemon, TestEnv, wait_converged};
 use chinwag_sim::observation::Host;
 use std::net::Ipv4Addr;
@@ -36,7 +36,7 @@ impl Net {
     /// If the network can't be created although the test must not be skipped: as root in CI.
     pub(crate) fn new(seed: u64) -> Option<Self> {
         let made = Self::build(seed);
-        made.inspect_err(|why| skip(why, is_root_in_ci())).ok()
+        made.inspect_err(|why| skip(why)).ok()
     }
 
     fn build(seed: u64) -> Result<Self, String> {

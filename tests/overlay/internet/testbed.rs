@@ -8,7 +8,7 @@ use crate::faults::net::attach_tun;
 use crate::faults::router::Router;
 use chinwag_harness::machine::MachineLock;
 use chinwag_harness::namespace::Namespace;
-use chinwag_harness::settings::{is_root_in_ci, skip};
+use chinwag_harness::settings::skip;
 use chinwag_harness::{CmdOutput, Daemon, TestEnv};
 use std::net::Ipv4Addr;
 use std::ops::{Deref, DerefMut};
@@ -54,7 +54,7 @@ impl Internet {
     /// Builds a network with these sites. Returns `None` and prints the reason if root, `/dev/net/tun` or
     /// nftables is missing.
     pub(super) fn new(sites: &[Site]) -> Option<Self> {
-        Self::build(sites).inspect_err(|why| skip(why, is_root_in_ci())).ok()
+        Self::build(sites).inspect_err(|why| skip(why)).ok()
     }
 
     fn build(kinds: &[Site]) -> Result<Self, String> {

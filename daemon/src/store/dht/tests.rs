@@ -299,21 +299,17 @@ fn other_formats_and_foreign_files_are_refused_and_unchanged() {
 
 /// Uses a small tmpfs, because `RLIMIT_FSIZE` would kill the process with a signal.
 #[tokio::test]
-async fn commits_resume_after_space_is_freed_on_a_real_file_system() {
+#[ignore = "needs root"]
+async fn as_root_commits_resume_after_space_is_freed_on_a_real_file_system() {
     let dir = tempfile::tempdir().unwrap();
     let small = dir.path().join("small");
     std::fs::create_dir(&small).unwrap();
     let mount = std::process::Command::new("mount")
         .args(["-t", "tmpfs", "-o", "size=4m,mode=0700", "tmpfs"])
         .arg(&small)
-        .output();
-    if !mount.is_ok_and(|output| output.status.success()) {
-        let is_strict =
-            std::env::var("CI").is_ok_and(|ci| ci == "true") && chinwag_os::User::current().is_superuser();
-        assert!(!is_strict, "CI must be able to mount a tmpfs");
-        eprintln!("SKIPPED: no tmpfs can be mounted here");
-        return;
-    }
+        .output()
+        .unwrap();
+    assert!(mount.status.success(), "{mount:?}");
     let path = small.join("records.redb");
     let mut harness = Harness::start(open(&path).unwrap().store);
     let filler = small.join("filler");
