@@ -9,6 +9,7 @@ use chinwag_base::BlobHash;
 use chinwag_harness::{Daemon, TestEnv, ensure, eventually, register, set, wait_converged};
 use std::fs;
 use std::path::{Path, PathBuf};
+use std::process::Stdio;
 use std::time::Duration;
 
 async fn shut_down(daemon: &mut Daemon) {
@@ -106,7 +107,7 @@ async fn a_member_that_has_lost_its_store_denies_nothing_and_runs_no_watch() {
         "-c",
         "chinwag keys cfg/ >> runs; echo ran >> runs",
     ]);
-    let _watch = watch.kill_on_drop(true).spawn().unwrap();
+    let _watch = watch.stdout(Stdio::null()).stderr(Stdio::null()).kill_on_drop(true).spawn().unwrap();
     fs::write(env.path().join("export"), "{\"key\":\"k\",\"kind\":\"register\",\"value\":\"v\"}\n").unwrap();
 
     // The second round shows that the state is stored.
