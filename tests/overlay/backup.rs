@@ -83,7 +83,7 @@ async fn every_state_survives_export_and_import_and_snapshot_and_restore() {
     let env = TestEnv::new();
     let alpha = env.start_founder("alpha").await;
     let beta = env.start_founder("beta").await;
-    let mut rng = Rng::new(1);
+    let mut rng = Rng::from_env();
     for round in 0..25 {
         write_at_random(&alpha, &mut rng).await;
         let saved = comparable_cells(&alpha).await;

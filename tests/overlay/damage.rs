@@ -11,6 +11,7 @@ use crate::faults::rng::Rng;
 use crate::store::copy_dir;
 use chinwag_api::file::CHUNK_BYTES;
 use chinwag_api::{CheckQuery, Content, Count, Kind, WriteOp};
+use chinwag_harness::settings;
 use chinwag_harness::{Daemon, TestEnv, add, del, ensure, eventually, incr, register, set, wait_converged};
 use std::collections::BTreeMap;
 use std::fs;
@@ -285,7 +286,7 @@ impl Overlay {
     async fn run(&mut self, trials: impl IntoIterator<Item = (String, Damage)>) {
         let mut tally = BTreeMap::<_, usize>::new();
         let mut violations = Vec::new();
-        for (seed, (file, damage)) in (number_in("CHINWAG_SEED", 1)..).zip(trials) {
+        for (seed, (file, damage)) in (settings::seed()..).zip(trials) {
             match self.trial(&file, damage, seed).await {
                 Ok(result) => *tally.entry(result).or_default() += 1,
                 Err(why) => violations.push(why),
@@ -298,10 +299,6 @@ impl Overlay {
 
 fn pristine(daemon: &Daemon) -> PathBuf {
     daemon.data.with_extension("pristine")
-}
-
-pub(crate) fn number_in(variable: &str, default: u64) -> u64 {
-    std::env::var(variable).map_or(default, |text| text.parse().unwrap())
 }
 
 #[tokio::test]
@@ -343,5 +340,5 @@ async fn random_damage_of_the_databases_heals() {
         Damage::Cut,
     ];
     let trials = files.into_iter().map(str::to_owned).cycle().zip(damages.into_iter().cycle());
-    Overlay::new(true).await.run(trials.take(number_in("CHINWAG_TRIALS", 30) as usize)).await;
+    Overlay::new(true).await.run(trials.take(settings::trials(30))).await;
 }

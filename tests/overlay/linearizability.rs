@@ -101,7 +101,7 @@ async fn run_client(
 async fn six_clients_that_get_set_and_compare_have_a_linearizable_history() {
     let env = TestEnv::new();
     let daemon = env.start_founder("alpha").await;
-    let mut rng = Rng::from_clock();
+    let mut rng = Rng::from_env();
     for number in 0..HISTORIES {
         let key = format!("k{}", number / 2);
         let Answer::Value(initial) = send(&daemon.client, &key, Request::Get).await else { unreachable!() };

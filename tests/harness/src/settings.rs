@@ -7,6 +7,16 @@ pub fn is_long_run() -> bool {
     env_equals("CHINWAG_LONG", "1")
 }
 
+/// The seed of a test's random choices: `CHINWAG_SEED`, or a fixed one.
+pub fn seed() -> u64 {
+    std::env::var("CHINWAG_SEED").map_or(1, |text| text.parse().expect("CHINWAG_SEED is a number"))
+}
+
+/// The number of a test's random trials: `CHINWAG_TRIALS`, or `default`.
+pub fn trials(default: usize) -> usize {
+    std::env::var("CHINWAG_TRIALS").map_or(default, |text| text.parse().expect("CHINWAG_TRIALS is a number"))
+}
+
 /// Prints why a test is skipped.
 ///
 /// # Panics

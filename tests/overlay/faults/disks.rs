@@ -119,7 +119,7 @@ impl WrittenValues {
 #[tokio::test]
 async fn bit_flips_in_one_store_lose_no_replicated_write() {
     let rounds = if is_long_run() { 20 } else { 3 };
-    let mut rng = Rng::from_clock();
+    let mut rng = Rng::from_env();
     let env = TestEnv::new();
     let [alpha, beta, mut gamma] = env.overlay(["alpha", "beta", "gamma"]).await;
     let mut written = WrittenValues::default();

@@ -72,7 +72,7 @@ async fn kill_and_restart(
 #[ignore = "slow"]
 async fn random_kills_of_all_members_lose_no_acknowledged_write() {
     let rounds = if is_long_run() { 102 } else { 4 };
-    let mut rng = Rng::from_clock();
+    let mut rng = Rng::from_env();
     let env = TestEnv::new();
     let recorder = Recorder::default();
     let hosts = [Host(0), Host(1), Host(2)];

@@ -17,7 +17,7 @@ const KILLS_BETWEEN_CHECKS: usize = 50;
 #[ignore = "slow"]
 async fn store_passes_check_after_each_of_many_kills() {
     let kills = if is_long_run() { 1_000 } else { 10 };
-    let mut rng = Rng::from_clock();
+    let mut rng = Rng::from_env();
     let env = TestEnv::new();
     // Frequent checkpoints, so that some kills interrupt them.
     let mut daemon = env

@@ -17,7 +17,7 @@ const RUN_MS_MAX: u64 = 1_000;
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "slow"]
 async fn repeated_pauses_lose_no_write_and_no_running_member_is_declared_down() {
-    let mut rng = Rng::from_clock();
+    let mut rng = Rng::from_env();
     let env = TestEnv::new();
     let recorder = Recorder::default();
     (0..3).for_each(|host| recorder.record_start(Host(host)));

@@ -9,12 +9,11 @@ impl Rng {
         Rng(seed.wrapping_mul(0x9e37_79b9_7f4a_7c15) | 1)
     }
 
-    /// Creates a generator seeded from the clock, and prints the seed. A real run can't be repeated exactly,
+    /// Creates a generator with the seed of this run, and prints it. A real run can't be repeated exactly,
     /// but its random choices can.
-    pub(crate) fn from_clock() -> Self {
-        let now = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH);
-        let seed = now.map_or(1, |now| now.as_nanos() as u64);
-        eprintln!("seed {seed}");
+    pub(crate) fn from_env() -> Self {
+        let seed = chinwag_harness::settings::seed();
+        eprintln!("CHINWAG_SEED={seed}");
         Rng::new(seed)
     }
 

@@ -4,9 +4,8 @@
 //! other's place. The local tree also has edits, and links that lead outside. `CHINWAG_SEED=N` is the first
 //! seed, and `CHINWAG_TRIALS=N` their number.
 
-use crate::damage::number_in;
 use crate::faults::rng::Rng;
-use chinwag_harness::settings::has_programs;
+use chinwag_harness::settings::{self, has_programs};
 use chinwag_harness::{TestEnv, run_to_exit};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, Permissions};
@@ -97,13 +96,13 @@ async fn check_update(env: &TestEnv, seed: u64, kill: Option<(&str, u32)>) -> bo
     is_killed
 }
 
-async fn check_seeds(count: u64, steps: &[&str]) {
+async fn check_seeds(count: usize, steps: &[&str]) {
     let env = TestEnv::new();
     let [_ada] = env.overlay(["ada"]).await;
     let [stored, out, outside] = ["tree", "out", "outside"].map(|name| env.path().join(name));
     grow(&outside, 0, None, &mut Rng::new(0));
     let mut kills = 0;
-    for seed in (number_in("CHINWAG_SEED", 1)..).take(number_in("CHINWAG_TRIALS", count) as usize) {
+    for seed in (settings::seed()..).take(settings::trials(count)) {
         let _ = chinwag_os::fs::remove_tree(&stored);
         grow(&stored, 0, None, &mut Rng::new(seed));
         env.run("file put tree").await.exits(0);
