@@ -149,3 +149,14 @@ fn every_skip_calls_the_skip_function() {
         assert_eq!(text.contains("\"SKIPPED"), is_definition, "{}", repo_relative_path(&path));
     }
 }
+
+/// proptest finds the saved cases by the path of their source, and silently ignores those of a moved one.
+#[test]
+fn each_file_of_saved_cases_has_its_properties() {
+    for path in tree::files(&repo_root()).iter().map(|path| repo_relative_path(path)) {
+        let Some((package, file)) = path.split_once("/proptest-regressions/") else { continue };
+        let source = repo_root().join(package).join("src").join(file).with_extension("rs");
+        let text = std::fs::read_to_string(source).unwrap_or_default();
+        assert!(text.contains("proptest!"), "{path} is never read; move it like its source");
+    }
+}
