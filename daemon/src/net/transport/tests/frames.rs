@@ -1,7 +1,7 @@
 //! Frames on lanes: delivery, backpressure and protocol violations.
 
 use super::harness::*;
-use crate::net::transport::{CLOSE_MS_MAX, DisconnectReason, NetEvent, SendError};
+use crate::net::transport::{DisconnectReason, NetEvent, SendError};
 use chinwag_base::Lane;
 use chinwag_base::limits::BULK_QUEUE_BYTES_MAX;
 use std::time::Duration;
@@ -89,24 +89,30 @@ async fn many_frames_arrive_in_order_and_none_is_lost() {
 #[tokio::test]
 async fn frames_sent_before_close_arrive_before_the_disconnect() {
     for listen in [TCP, QUIC] {
-        // A busy machine may need longer than the close's timeout. Only such an attempt is repeated.
-        for attempt in 1.. {
-            let (mut a, mut b) = pair(listen).await;
-            for i in 0..100 {
-                a.network.send(b.id, Lane::Gossip, 0, vec![i; 10_000]).unwrap();
-            }
-            a.network.send(b.id, Lane::Probe, 0, b"leaving".to_vec()).unwrap();
-            let closed_at = Instant::now();
-            a.network.close(b.id);
-            assert_eq!(a.network.send(b.id, Lane::Probe, 0, vec![1]), Err(SendError::NotConnected));
-            let received = count_frames_until_disconnect(&mut b).await;
-            let has_timed_out = closed_at.elapsed() >= Duration::from_millis(CLOSE_MS_MAX);
-            assert_eq!(a.wait_for_event(disconnect_reason).await, DisconnectReason::ClosedByUs);
-            if received == (101, DisconnectReason::ClosedByPeer) {
-                break;
-            }
-            assert!(has_timed_out && attempt < 5, "attempt {attempt} on {listen}: {received:?}");
+        let (mut a, mut b) = pair(listen).await;
+        // A busy machine needs longer than the close's timeout. QUIC paces its packets by timers, so the
+        // clock must advance, but only as this thread gets its turns.
+        tokio::time::pause();
+        for i in 0..100 {
+            a.network.send(b.id, Lane::Gossip, 0, vec![i; 10_000]).unwrap();
         }
+        a.network.send(b.id, Lane::Probe, 0, b"leaving".to_vec()).unwrap();
+        a.network.close(b.id);
+        assert_eq!(a.network.send(b.id, Lane::Probe, 0, vec![1]), Err(SendError::NotConnected));
+        let received = tokio::select! {
+            received = count_frames_until_disconnect(&mut b) => received,
+            () = advance_clock_by_turns() => unreachable!("it never ends"),
+        };
+        assert_eq!(received, (101, DisconnectReason::ClosedByPeer), "on {listen}");
+        tokio::time::resume();
+        assert_eq!(a.wait_for_event(disconnect_reason).await, DisconnectReason::ClosedByUs);
+    }
+}
+
+/// Advances the paused clock a little whenever the other tasks and the sockets have been polled.
+async fn advance_clock_by_turns() {
+    loop {
+        tokio::time::advance(Duration::from_micros(20)).await;
     }
 }
 
