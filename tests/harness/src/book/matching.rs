@@ -8,7 +8,7 @@ use regex_lite::Regex;
 use std::sync::LazyLock;
 
 /// Patterns and their placeholders, applied in order: later patterns see the placeholders of earlier ones.
-const PLACEHOLDERS: [(&str, &str); 40] = [
+const PLACEHOLDERS: [(&str, &str); 39] = [
     // The timestamp of a log line.
     (r"\b\d{4}-\d\d-\d\dT[0-9:.]+Z", "<utc>"),
     // A snapshot, named by its time.
@@ -70,7 +70,6 @@ const PLACEHOLDERS: [(&str, &str); 40] = [
     (r"^(✓ log no rows are missing): [0-9,]+ up to position [0-9,]+", "$1: <rows>"),
     // The result of `compact` depends on whether the last acknowledgement has arrived.
     (r"^(the store had) [0-9.]+ KiB, .*", "$1 <result>"),
-    (r"; down in <time> unless it answers", ""),
     (r"\(budget <time>\)|OVER ITS BUDGET of <time>", "(budget)"),
 ];
 
