@@ -48,6 +48,8 @@ fn a_killed_member_is_declared_down_at_once_and_alive_after_its_restart() {
             network.restart(1, 1);
             let back = network.wait_for(s(2), Network::is_complete);
             assert!(back <= ms(1_000), "{count} nodes, seed {seed}: back after {back:?}");
+            network.run(s(5));
+            assert!((0..count).filter(|n| *n != 1).all(|n| network.accusations(n).is_empty()));
         });
     }
 }
@@ -146,7 +148,27 @@ fn a_shutdown_announcement_reaches_all_members() {
         network.run(s(30));
         assert!(network.accusations(2).is_empty(), "a shutdown is no failure");
         assert!(network.running().iter().all(|&a| network.state(a, 2) == Some(MemberState::Stopped)));
+        network.restart(2, 2);
+        network.wait_for(s(2), Network::is_complete);
+        network.run(s(5));
+        assert!((0..5).all(|n| network.accusations(n).is_empty()), "nor is the next start");
     }
+}
+
+#[test]
+fn a_crash_and_a_later_pause_cause_no_accusation_of_the_third_member() {
+    each_network(3, |seed, mut network| {
+        network.kill(2);
+        network.run(ms(seed * 200));
+        network.restart(2, 2);
+        network.wait_for(s(2), Network::is_complete);
+        network.pause(1);
+        network.run(s(3));
+        network.resume(1);
+        network.run(s(5));
+        assert!(network.is_complete(), "{}", network.describe());
+        assert!(network.accusations(0).is_empty(), "seed {seed}: {:?}", network.accusations(0));
+    });
 }
 
 #[test]
