@@ -69,7 +69,8 @@ async fn full_disk_refuses_writes_and_recovers_without_loss() {
         assert_eq!(beta.get(&acknowledged[0]).await, Ok(register(&value)), "it reads");
         assert_eq!(alpha.member("beta").await.map(|m| m.state), Some(MemberState::Alive));
     }
-    assert_eq!((alpha.suspected(), beta.suspected()), (vec![], vec![]));
+    alpha.assert_suspected_at_most(&[]);
+    beta.assert_suspected_at_most(&[]);
 
     // Once the disk has space, beta accepts writes again and receives the writes that it missed from alpha.
     std::fs::remove_file(&filler).unwrap();

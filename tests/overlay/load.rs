@@ -87,6 +87,6 @@ async fn mixed_load_with_a_kill_and_a_pause_loses_no_acknowledged_write() {
         let violations = history.violations(&state(daemon).await);
         assert!(violations.is_empty(), "{}: {violations:#?}", daemon.name);
     }
-    assert_eq!(gamma.suspected().iter().filter(|name| *name != "beta").count(), 0, "{:?}", gamma.suspected());
-    assert_eq!(beta.suspected().iter().filter(|name| *name != "gamma").count(), 0, "{:?}", beta.suspected());
+    gamma.assert_suspected_at_most(&["beta"]);
+    beta.assert_suspected_at_most(&["gamma"]);
 }

@@ -35,7 +35,7 @@ async fn three_daemons_join_by_invite_and_converge() {
         assert_eq!(daemon.get("hosts").await, Ok(Content::Set { elements: vec!["a".into(), "c".into()] }));
         assert_eq!(daemon.get("gone").await.unwrap_err().kind, Kind::NoSuchKey);
         assert_eq!(daemon.status().await.keys, 3);
-        assert_eq!(daemon.suspected(), [""; 0], "by {}", daemon.name);
+        daemon.assert_suspected_at_most(&[]);
     }
     wait_converged(&all).await;
 }
@@ -159,7 +159,8 @@ async fn new_member_receives_the_full_state() {
     assert_eq!(beta.get("large/39").await, Ok(register(&large)));
     let Ok(Content::Set { elements }) = beta.get("s").await else { panic!("a set") };
     assert_eq!(elements.len(), 1_000);
-    assert_eq!((alpha.suspected(), beta.suspected()), (vec![], vec![]));
+    alpha.assert_suspected_at_most(&[]);
+    beta.assert_suspected_at_most(&[]);
 }
 
 #[tokio::test]

@@ -9,7 +9,7 @@ use std::time::Instant;
 async fn assert_seen_stopped(name: &str, others: &[&Daemon]) {
     for daemon in others {
         daemon.wait_for_state(name, MemberState::Stopped).await;
-        assert_eq!(daemon.suspected(), [""; 0], "{} suspects a member that stopped cleanly", daemon.name);
+        daemon.assert_suspected_at_most(&[]);
         assert_eq!(daemon.wait_for_events("member.stopped", 1).await[0].field("name"), name);
     }
 }
@@ -33,7 +33,9 @@ async fn sigterm_marks_a_member_stopped_and_it_can_restart() {
 
     gamma.restart().await;
     wait_converged(&[&alpha, &beta, &gamma]).await;
-    assert_eq!((alpha.suspected(), beta.suspected(), gamma.suspected()), (vec![], vec![], vec![]));
+    alpha.assert_suspected_at_most(&[]);
+    beta.assert_suspected_at_most(&[]);
+    gamma.assert_suspected_at_most(&[]);
 }
 
 #[tokio::test]

@@ -33,9 +33,11 @@ pub(crate) fn resident_kib(daemon: &Daemon) -> Option<u64> {
 async fn assert_healthy(alpha: &Daemon, beta: &Daemon, round: &str) {
     alpha.write_everywhere(vec![set(round, "v")]).await;
     assert_eq!(beta.get(round).await, Ok(register("v")));
+    alpha.wait_for_state("beta", chinwag_api::MemberState::Alive).await;
     let status = alpha.status().await;
-    assert!(status.healthy && status.members.alive == 2, "{status:?}");
-    assert_eq!((alpha.suspected(), beta.suspected()), (vec![], vec![]), "{round}");
+    assert!(status.healthy, "{status:?}");
+    alpha.assert_suspected_at_most(&[]);
+    beta.assert_suspected_at_most(&[]);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -1,5 +1,6 @@
 //! A daemon as a process, with functions to query, pause and kill it, and to read its log.
 
+use crate::settings::is_machine_idle;
 use crate::{TIMEOUT, TestEnv, ensure, eventually, process};
 use chinwag_api::runtime::Runtime;
 use chinwag_api::{
@@ -263,6 +264,15 @@ impl Daemon {
         accused.sort();
         accused.dedup();
         accused
+    }
+
+    /// Checks that the daemon has suspected no other members than these, if the machine is idle. On a busy
+    /// one, a member can be late enough for a rightful suspicion.
+    #[track_caller]
+    pub fn assert_suspected_at_most(&self, names: &[&str]) {
+        let mut others = self.suspected();
+        others.retain(|name| !names.contains(&name.as_str()));
+        assert!(!is_machine_idle() || others.is_empty(), "{} has suspected {others:?}", self.name);
     }
 }
 

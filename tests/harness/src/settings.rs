@@ -7,6 +7,20 @@ pub fn is_long_run() -> bool {
     env_equals("CHINWAG_LONG", "1")
 }
 
+/// Whether `CHINWAG_IDLE=1` promises that nothing else runs on this machine. Only then may a test assert an
+/// upper bound on time, such as that no member was suspected.
+///
+/// # Panics
+///
+/// If `.ci/long timing` doesn't select the calling test, because its bound would never be checked.
+#[track_caller]
+pub fn is_machine_idle() -> bool {
+    if let Ok(group) = std::env::var("NEXTEST_TEST_GROUP") {
+        assert_eq!(group, "timing", "add this test to that group in .config/nextest.toml");
+    }
+    env_equals("CHINWAG_IDLE", "1")
+}
+
 /// The seed of a test's random choices: `CHINWAG_SEED`, or a fixed one.
 pub fn seed() -> u64 {
     std::env::var("CHINWAG_SEED").map_or(1, |text| text.parse().expect("CHINWAG_SEED is a number"))
