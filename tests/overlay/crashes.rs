@@ -14,10 +14,10 @@ use disk::{Disk, Loss};
 use rustix::process::{Pid, Signal, kill_process};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File};
+use std::net::{Ipv4Addr, UdpSocket};
 use std::path::Path;
 use std::process::{Child, Stdio};
 use std::sync::Mutex;
-use std::sync::atomic::{AtomicU32, Ordering};
 use std::thread;
 use std::time::{Duration, Instant};
 
@@ -25,6 +25,8 @@ use std::time::{Duration, Instant};
 const STALL: Duration = Duration::from_millis(100);
 const POLL_INTERVAL: Duration = Duration::from_millis(2);
 const THREADS: usize = 8;
+/// The members listen on the next ports.
+const RESERVATION_PORT: u16 = 27_170;
 const SOCKET: &str = "disk.sock";
 /// The file that exists once the power has been cut.
 const CUT_FILE: &str = "cut";
@@ -100,19 +102,19 @@ impl Scenes {
 /// The member `a`, whose home directory is on the disk that crashes, and its peers.
 struct Machines<'a> {
     scenes: &'a Scenes,
-    /// A loopback address of their own, so that the members keep their ports across restarts.
-    ip: String,
+    /// A loopback address of their own, so that the members keep their ports across restarts. This socket
+    /// reserves it, also against other test processes.
+    address: UdpSocket,
     disk: Disk,
     env: TestEnv,
 }
 
 impl<'a> Machines<'a> {
     fn new(scenes: &'a Scenes) -> Self {
-        static NUMBER: AtomicU32 = AtomicU32::new(0);
-        let number = NUMBER.fetch_add(1, Ordering::Relaxed);
-        let ip = format!("127.{}.{}.{}", 1 + std::process::id() % 250, number / 250 % 250, 1 + number % 250);
+        let reserve = |host| UdpSocket::bind((Ipv4Addr::new(127, 71, 0, host), RESERVATION_PORT)).ok();
+        let address = (1..=254).find_map(reserve).expect("a free loopback address");
         let env = TestEnv::new();
-        Machines { scenes, ip, disk: Disk::create(&env.path().join("a"), &env.path().join(SOCKET)), env }
+        Machines { scenes, address, disk: Disk::create(&env.path().join("a"), &env.path().join(SOCKET)), env }
     }
 
     /// Plays a scene with one crash. Returns whether the command needed more than `fsyncs`.
@@ -182,7 +184,8 @@ impl<'a> Machines<'a> {
             .arg((2 * TIMEOUT).as_secs().to_string())
             .args(["bash", "-ec"])
             .arg(format!("{}\n{script}", self.scenes.prelude));
-        shell.env("CRASH_DISK", self.env.path().join(SOCKET)).env("IP", &self.ip);
+        shell.env("CRASH_DISK", self.env.path().join(SOCKET));
+        shell.env("IP", self.address.local_addr().unwrap().ip().to_string());
         // `kill_all` misses a process that is in the middle of an exec. The library ends it, if its script
         // began before the cut.
         let cut_file = self.env.path().join(CUT_FILE);

@@ -25,7 +25,6 @@ use std::os::unix::fs::DirBuilderExt as _;
 use std::os::unix::process::CommandExt as _;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
-use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::{Arc, LazyLock, Mutex};
 use std::time::{Duration, Instant};
 use tempfile::TempDir;
@@ -43,7 +42,7 @@ const WATCHER_STARTUP: Duration = Duration::from_secs(5);
 const WATCHER_CATCH_UP: Duration = Duration::from_secs(5);
 /// Ports for the machines. No system hands them out for port 0,
 /// so no other test takes one while its daemon is stopped.
-const PORTS: std::ops::Range<u32> = 20_000..32_000;
+const PORTS: std::ops::Range<u16> = 30_000..31_000;
 /// The default data directory, below a home directory.
 const DATA_DIR: &str = ".local/share/chinwag";
 /// The warning that `invite` prints because the daemons listen on loopback.
@@ -70,6 +69,7 @@ struct Machine {
     name: String,
     /// The words before `sh`, which enter the machine's network namespace if it has one.
     command_prefix: Vec<String>,
+    _port: UdpSocket,
 }
 
 /// A command that has been started.
@@ -316,9 +316,10 @@ impl Machine {
         std::os::unix::fs::symlink("/bin/true", stubs.join("systemctl")).unwrap();
         let host = if name.is_empty() { "alpha" } else { name };
         // A fixed port across restarts, like 7171 on a real machine.
-        let config = format!("name = \"{host}\"\nlisten = [\"127.0.0.1:{}\"]\n", free_port());
+        let (port, reservation) = reserve_port();
+        let config = format!("name = \"{host}\"\nlisten = [\"127.0.0.1:{port}\"]\n");
         fs::write(data.join("config.toml"), config).unwrap();
-        Machine { home, runtime, name: name.to_owned(), command_prefix: Vec::new() }
+        Machine { home, runtime, name: name.to_owned(), command_prefix: Vec::new(), _port: reservation }
     }
 
     fn user(&self) -> &str {
@@ -332,6 +333,10 @@ impl Machine {
             format!("{}:{}:{}", bin.display(), self.home.join(STUBS).display(), PROGRAM_DIRS.join(":")),
         );
         command.env("HOME", &self.home).env("XDG_RUNTIME_DIR", &self.runtime);
+        // macOS has no session directories.
+        if cfg!(target_os = "macos") {
+            command.env("CHINWAG_RUNTIME_DIR", self.runtime.join("chinwag"));
+        }
         if !self.name.is_empty() {
             // `CHINWAG_NAME` stands in for the machine's host name.
             command.env("CHINWAG_NAME", &self.name);
@@ -386,17 +391,16 @@ impl Process {
     }
 }
 
-/// A port that is free for TCP and for UDP, and that no other machine of this process has.
-fn free_port() -> u16 {
-    static TAKEN: AtomicU32 = AtomicU32::new(0);
-    loop {
-        // Test processes that run at the same time begin at different ports.
-        let offset = std::process::id() % 120 * 100 + TAKEN.fetch_add(1, Ordering::Relaxed);
-        let port = u16::try_from(PORTS.start + offset % (PORTS.end - PORTS.start)).unwrap();
-        if TcpListener::bind(("127.0.0.1", port)).is_ok() && UdpSocket::bind(("127.0.0.1", port)).is_ok() {
-            return port;
-        }
-    }
+/// A port that is free for TCP and for UDP, and its reservation: a socket on a corresponding port above
+/// [`PORTS`]. That keeps other test processes away while the daemon is stopped.
+fn reserve_port() -> (u16, UdpSocket) {
+    let reserve = |port: u16| {
+        let reservation = UdpSocket::bind(("127.0.0.1", port - PORTS.start + PORTS.end)).ok()?;
+        TcpListener::bind(("127.0.0.1", port)).ok()?;
+        UdpSocket::bind(("127.0.0.1", port)).ok()?;
+        Some((port, reservation))
+    };
+    PORTS.into_iter().find_map(reserve).expect("a free port")
 }
 
 /// Whether a command changes nothing, so that it can be repeated.
