@@ -22,7 +22,7 @@ struct Manager<'a> {
 impl<'a> Manager<'a> {
     fn install(env: &'a TestEnv) -> Self {
         fs::create_dir(env.stubs()).unwrap();
-        let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/overlay/autostart/systemctl");
+        let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/harness/systemctl");
         symlink(script, env.stubs().join("systemctl")).unwrap();
         // The machine's own `loginctl` might report that the user lingers.
         symlink("/bin/false", env.stubs().join("loginctl")).unwrap();

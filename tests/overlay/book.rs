@@ -1,4 +1,4 @@
-//! Runs every console block of docs/ and of the README with real daemons, and compares the output.
+//! Runs every console block of docs/ with real daemons, and compares the output.
 //!
 //! `CHINWAG_BLESS=1 cargo test --test overlay book` writes the actual output into the pages instead, and
 //! regenerates the command reference. Review the diff before you commit it.
@@ -40,12 +40,11 @@ fn book_source_dir() -> PathBuf {
 macro_rules! pages {
     ($($name:ident => $path:literal,)*) => {
         $(#[test] fn $name() { run_page(&repository().join($path), Runner::new()); })*
-        const TESTED_PAGES: &[&str] = &[TWO_MACHINES, RECIPES, $($path),*];
+        const TESTED_PAGES: &[&str] = &[README, TWO_MACHINES, RECIPES, $($path),*];
     };
 }
 
 pages! {
-    readme => "README.md",
     first_overlay => "docs/src/first-overlay.md",
     several_laptops => "docs/src/several-laptops.md",
     working => "docs/src/working.md",
@@ -64,6 +63,9 @@ pages! {
     admission => "docs/src/protocols/admission.md",
     http => "docs/src/reference/http.md",
 }
+
+/// `tests/commands` runs it.
+const README: &str = "README.md";
 
 /// The pages whose machines need networks of their own, and programs beside chinwag.
 const TWO_MACHINES: &str = "docs/src/two-machines.md";

@@ -21,8 +21,8 @@ async fn lab_check_succeeds() {
 
 /// The command that runs an example; `None` if it isn't built.
 fn command(name: &str) -> Option<Command> {
-    // Examples are next to the binaries. Cargo builds them for `cargo test`, but not for `--test overlay`.
-    let program = Path::new(env!("CARGO_BIN_EXE_chinwag")).with_file_name("examples").join(name);
+    // Examples are next to the binaries. Cargo builds them for `cargo test`, but not for `--test commands`.
+    let program = chinwag_harness::program().with_file_name("examples").join(name);
     let program = program.with_extension(std::env::consts::EXE_EXTENSION);
     if !program.exists() {
         skip(&format!("{} is not built", program.display()));

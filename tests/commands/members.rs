@@ -1,0 +1,89 @@
+//! The commands that change the members, and those that observe them.
+
+use chinwag_harness::transcript::assert_transcript;
+use chinwag_harness::{TIMEOUT, TestEnv, ensure, eventually};
+use std::process::Stdio;
+use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _, BufReader};
+
+/// Repeats a command until it succeeds and its output contains `text`.
+async fn wait_for_output(env: &TestEnv, line: &str, text: &str) {
+    eventually(line, async || {
+        let output = env.run(line).await;
+        ensure(output.code == 0 && output.out.contains(text), || format!("{output:#?}"))
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn a_member_joins_becomes_an_admin_and_is_evicted() {
+    let env = TestEnv::new();
+    let ada = env.start_founder("ada").await;
+    let bob = env.start("bob").await;
+    let token = ada.invite().await;
+    let join = format!("$ chinwag -n bob join {token}\n✓ joined home through ada [..]\n...");
+    assert_transcript(&env, &join).await;
+    chinwag_harness::wait_converged(&[&ada, &bob]).await;
+
+    env.run("-n bob invite").await.exits(4);
+    env.run("-n ada grant bob --role admin").await.exits(0);
+    wait_for_output(&env, "-n bob invite", "chinwag join cw2home-").await;
+
+    env.run("-n ada evict bob --yes").await.exits(0);
+    wait_for_output(&env, "-n ada set k v --wait all", "on 1 of 1 member").await;
+}
+
+#[tokio::test]
+async fn a_write_shows_in_each_view_of_another_member() {
+    let env = TestEnv::new();
+    let _daemons = env.overlay(["ada", "bob"]).await;
+    env.run("-n ada set k one --wait all").await.exits(0);
+    env.run("-n ada set k two --wait all").await.exits(0);
+    assert_transcript(
+        &env,
+        r#"
+        $ chinwag -n bob wait
+        ✓ converged on 2 of 2 members after [..] · 1 key · digest [..]
+        $ chinwag -n bob history k
+        BACK  WRITTEN  ORIGIN  OP   VALUE
+           0  [..]     ada     set  "two"
+           1  [..]     ada     set  "one"
+        "#,
+    )
+    .await;
+    wait_for_output(&env, "-n bob logs --all --key k", "write.local").await;
+    wait_for_output(&env, "-n bob trace k", "written").await;
+    wait_for_output(&env, "-n bob top --once", "ada").await;
+}
+
+#[tokio::test]
+async fn a_killed_member_is_explained() {
+    let env = TestEnv::new();
+    let [_ada, mut bob] = env.overlay(["ada", "bob"]).await;
+    wait_for_output(&env, "-n ada ip bob", "127.0.0.1").await;
+    bob.kill_9();
+    wait_for_output(&env, "-n ada explain bob", "no daemon runs there").await;
+    // The exit code also depends on the machine's disk and network.
+    let doctor = env.run("-n ada doctor").await;
+    assert!(doctor.out.contains("chinwag -n ada explain bob"), "{doctor:#?}");
+}
+
+#[tokio::test]
+async fn web_serves_its_page() {
+    let env = TestEnv::new();
+    let _ada = env.start_founder("ada").await;
+    let mut command = tokio::process::Command::from(env.chinwag());
+    command.args(["web", "--json"]).stdout(Stdio::piped()).stderr(Stdio::null()).kill_on_drop(true);
+    let mut web = command.spawn().unwrap();
+    let mut response = String::new();
+    let fetch = async {
+        let line = BufReader::new(web.stdout.as_mut().unwrap()).lines().next_line().await.unwrap().unwrap();
+        let info: serde_json::Value = serde_json::from_str(&line).unwrap();
+        let host = info["url"].as_str().unwrap().split('/').nth(2).unwrap();
+        let mut stream = tokio::net::TcpStream::connect(host).await.unwrap();
+        let request = format!("GET / HTTP/1.1\r\nHost: {host}\r\nConnection: close\r\n\r\n");
+        stream.write_all(request.as_bytes()).await.unwrap();
+        stream.read_to_string(&mut response).await.unwrap();
+    };
+    tokio::time::timeout(TIMEOUT, fetch).await.unwrap();
+    assert!(response.starts_with("HTTP/1.1 200") && response.contains("<title>"), "{response}");
+}
