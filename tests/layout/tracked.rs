@@ -5,8 +5,8 @@ use std::process::Command;
 
 const FILE_BYTES_MAX: usize = 500_000;
 
-const TOP_LEVEL: &str = ".cargo .ci .dockerignore .git-blame-ignore-revs .gitattributes .github .gitignore \
-    ARCHITECTURE.md CHANGELOG.md CONTRIBUTING.md Cargo.lock Cargo.toml Dockerfile LICENSE-APACHE LICENSE-MIT README.md \
+const TOP_LEVEL: &str = ".cargo .ci .config .dockerignore .git-blame-ignore-revs .gitattributes .github \
+    .gitignore ARCHITECTURE.md CHANGELOG.md CONTRIBUTING.md Cargo.lock Cargo.toml Dockerfile LICENSE-APACHE LICENSE-MIT README.md \
     SECURITY.md api base cli clippy.toml compose.yaml crdt daemon deny.toml dht docs examples gossip \
     membership node os packaging rustfmt.toml tests verify";
 

@@ -3,7 +3,6 @@
 use crate::faults::rng::Rng;
 use chinwag_api::{Bytes, Cell, CellsQuery, Content, Kind, Operation, WriteOp, WriteRequest};
 use chinwag_base::limits::{MAP_FIELDS_MAX, SET_ELEMENTS_MAX, VALUE_BYTES_MAX};
-use chinwag_harness::machine::MachineLock;
 use chinwag_harness::{Daemon, TestEnv, add, del, ensure, eventually, incr, register, rm, set};
 use std::time::{SystemTime, UNIX_EPOCH};
 
@@ -106,7 +105,7 @@ async fn every_state_survives_export_and_import_and_snapshot_and_restore() {
 #[ignore = "slow"]
 async fn largest_set_and_map_survive_import_and_restore() {
     // A write to these keys takes seconds unoptimised, and times out beside the daemons of the crash test.
-    let env = TestEnv::with_lock(MachineLock::exclusive().into());
+    let env = TestEnv::new();
     let alpha = env.start_founder("alpha").await;
     let beta = env.start_founder("beta").await;
     for first in (0..SET_ELEMENTS_MAX).step_by(1_000) {

@@ -1,6 +1,6 @@
 //! Runs every console block of docs/ with real daemons, and compares the output.
 //!
-//! `CHINWAG_BLESS=1 cargo test --test overlay book` writes the actual output into the pages instead, and
+//! `CHINWAG_BLESS=1 cargo test-overlay book` writes the actual output into the pages instead, and
 //! regenerates the command reference. Review the diff before you commit it.
 
 use crate::lan::Lan;
@@ -303,7 +303,7 @@ fn cli_reference_matches_the_help_output() {
     let first = page.lines().zip(reference.lines()).find(|(page, output)| page != output);
     assert!(
         page == reference,
-        "{} is out of date: CHINWAG_BLESS=1 cargo test --test overlay book\n{first:#?}",
+        "{} is out of date: CHINWAG_BLESS=1 cargo test-overlay book\n{first:#?}",
         path.display()
     );
 }

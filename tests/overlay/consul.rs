@@ -1,6 +1,5 @@
 //! The server of `--http`: access, Consul's API, and blocking queries.
 
-use chinwag_harness::machine::MachineLock;
 use chinwag_harness::{Daemon, TIMEOUT, TestEnv, add, ensure, eventually, incr, set, wait_converged};
 use serde_json::{Value, json};
 use std::net::SocketAddr;
@@ -462,7 +461,7 @@ async fn the_sockets_clients_do_not_queue_behind_a_flood_of_the_open_endpoints()
     const READ: &[u8] = b"HEAD /v1/health/service/web HTTP/1.1\r\n\r\n";
     const DNS_QUERY: &[u8] = b"\0\0\0\0\0\x01\0\0\0\0\0\0\x03web\x07service\x06consul\0\0\x21\0\x01";
     // The flood's own requests time out if other tests' daemons compete for the processor.
-    let env = TestEnv::with_lock(MachineLock::exclusive().into());
+    let env = TestEnv::new();
     let [alpha] = env.overlay_with(["alpha"], &[&FLAGS[..], &["--dns", "0"]].concat()).await;
     let owner = HttpClient::with_write_token(&env, &alpha).await;
     for port in 1..=32 {

@@ -3,12 +3,11 @@
 //! wholly or not at all, it must be there if it was acknowledged, and repeating the command must complete it.
 //!
 //! `crashes/scenes.toml` has the commands and their checks, as shell scripts. `CHINWAG_SCENE=NAME,NAME`
-//! selects scenes of the slow test. It loses all that no fsync has covered; `CHINWAG_LONG=1` adds the other
-//! kinds of [`Loss`].
+//! selects scenes of the slow tests, of which each kind of [`Loss`] has one.
 
 mod disk;
 
-use chinwag_harness::settings::{has_programs, is_long_run};
+use chinwag_harness::settings::has_programs;
 use chinwag_harness::{TIMEOUT, TestEnv};
 use disk::{Disk, Loss};
 use rustix::process::{Pid, Signal, kill_process};
@@ -24,7 +23,8 @@ use std::time::{Duration, Instant};
 /// How long the last fsync hangs before the crash. A command that doesn't wait for it answers in this time.
 const STALL: Duration = Duration::from_millis(100);
 const POLL_INTERVAL: Duration = Duration::from_millis(2);
-const THREADS: usize = 8;
+/// A scene waits about as long as it computes.
+const SCENES_PER_CORE: usize = 3;
 /// The members listen on the next ports.
 const RESERVATION_PORT: u16 = 27_170;
 const SOCKET: &str = "disk.sock";
@@ -247,9 +247,37 @@ fn a_write_survives_a_cut_at_each_fsync_unless_fsync_does_nothing() {
     assert!(violation.contains("the acknowledged change is lost"), "{violation}");
 }
 
+/// The gate's sample, with a scene for each of the other stores.
+#[test]
+fn a_replicated_write_a_record_and_an_eviction_survive_a_cut_at_each_fsync() {
+    if !has_programs(&["cc", "bash"]) {
+        return;
+    }
+    let scenes = Scenes::read();
+    for name in ["set-at-a-peer", "dht-put", "evict"] {
+        assert!(scenes.play(name, Loss::Everything, false).unwrap_or_else(|why| panic!("{why}")) > 1);
+    }
+}
+
 #[test]
 #[ignore = "slow"]
-fn every_command_survives_a_cut_at_each_fsync() {
+fn every_command_survives_a_cut_at_each_fsync_losing_everything() {
+    play_all_scenes(Loss::Everything);
+}
+
+#[test]
+#[ignore = "slow"]
+fn every_command_survives_a_cut_at_each_fsync_losing_nothing() {
+    play_all_scenes(Loss::Nothing);
+}
+
+#[test]
+#[ignore = "slow"]
+fn every_command_survives_a_cut_at_each_fsync_losing_bytes() {
+    play_all_scenes(Loss::Bytes);
+}
+
+fn play_all_scenes(loss: Loss) {
     if !has_programs(&["cc", "bash"]) {
         return;
     }
@@ -259,17 +287,15 @@ fn every_command_survives_a_cut_at_each_fsync() {
         .scenes
         .keys()
         .filter(|name| only.as_ref().is_none_or(|only| only.split(',').any(|only| only == *name)));
-    let losses: &[Loss] =
-        if is_long_run() { &[Loss::Everything, Loss::Nothing, Loss::Bytes] } else { &[Loss::Everything] };
-    let plays: Vec<_> = losses.iter().flat_map(|&loss| names.clone().map(move |name| (name, loss))).collect();
+    let plays: Vec<_> = names.collect();
     assert!(!plays.is_empty(), "no scene is named {only:?}");
     let plays = Mutex::new(plays.into_iter());
     let violations = Mutex::new(Vec::new());
     let next = || plays.lock().unwrap().next();
     thread::scope(|scope| {
-        for _ in 0..THREADS {
+        for _ in 0..SCENES_PER_CORE * thread::available_parallelism().unwrap().get() {
             scope.spawn(|| {
-                while let Some((name, loss)) = next() {
+                while let Some(name) = next() {
                     let started = Instant::now();
                     match scenes.play(name, loss, false) {
                         Ok(cuts) => {

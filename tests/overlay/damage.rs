@@ -326,8 +326,8 @@ async fn each_damage_of_each_file_has_its_outcome() {
     }
 }
 
+/// The gate's sample has each of the files and of the damages below.
 #[tokio::test]
-#[ignore = "slow"]
 async fn random_damage_of_the_databases_heals() {
     // The store has the most kinds of page, and a deletion is the same each time.
     let files = [DATABASES[0], DATABASES[1], DATABASES[0], DATABASES[2], DATABASES[0]];
@@ -340,5 +340,8 @@ async fn random_damage_of_the_databases_heals() {
         Damage::Cut,
     ];
     let trials = files.into_iter().map(str::to_owned).cycle().zip(damages.into_iter().cycle());
-    Overlay::new(true).await.run(trials.take(settings::trials(30))).await;
+    Overlay::new(true)
+        .await
+        .run(trials.take(settings::trials(if settings::is_long_run() { 30 } else { 6 })))
+        .await;
 }

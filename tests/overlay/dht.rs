@@ -6,7 +6,6 @@ use chinwag_api::{
     Kind, MemberState,
 };
 use chinwag_base::limits::BLOB_BYTES_MAX;
-use chinwag_harness::machine::MachineLock;
 use chinwag_harness::settings::is_long_run;
 use chinwag_harness::{Daemon, TestEnv, ensure, eventually, register, wait_converged};
 use std::path::Path;
@@ -164,9 +163,8 @@ async fn concurrent_puts_are_both_kept() {
 #[tokio::test]
 #[ignore = "slow"]
 async fn every_request_of_a_burst_succeeds() {
-    // Take the machine-wide test lock exclusively, because each request has only the daemon's default
-    // timeout.
-    let env = TestEnv::with_lock(MachineLock::exclusive().into());
+    // Each request has only the daemon's default timeout, so this needs an idle machine.
+    let env = TestEnv::new();
     let daemons = env.overlay(["alpha", "beta", "gamma"]).await;
     const BURST: usize = 400;
     let client = &daemons[0].client;

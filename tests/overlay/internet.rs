@@ -4,7 +4,7 @@
 //! `membership/src/tests/nat.rs` asserts times, in virtual time.
 //!
 //! ```text
-//! cargo test-slow internet:: --nocapture
+//! cargo test-slow --test overlay internet:: --no-capture
 //! ```
 
 mod direct;

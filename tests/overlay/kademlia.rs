@@ -7,10 +7,8 @@ use chinwag_api::{
 };
 use chinwag_base::{NodeId, Role};
 use chinwag_dht::{Id, OWNERS_DEFAULT, RecordKey};
-use chinwag_harness::machine::MachineLock;
 use chinwag_harness::{Daemon, TestEnv, ensure, eventually, eventually_with_timeout, register};
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 /// The timeout of a request, generous for a busy machine.
@@ -142,14 +140,14 @@ impl Machine {
     }
 }
 
-async fn start_sparse_overlay(lock: &Arc<MachineLock>) -> Vec<Machine> {
-    let env = TestEnv::with_lock(lock.clone());
+async fn start_sparse_overlay() -> Vec<Machine> {
+    let env = TestEnv::new();
     env.init("n00", "home").await;
     let mut machines = vec![Machine::new(env.spawn("n00", &SPARSE, &[]), env).await];
     while machines.len() < MEMBERS {
         let mut wave = Vec::new();
         for n in machines.len()..MEMBERS.min(machines.len() + WAVE) {
-            let env = TestEnv::with_lock(lock.clone());
+            let env = TestEnv::new();
             let token = machines[0].daemon.invite().await;
             wave.push((env.spawn(&format!("n{n:02}"), &SPARSE, &["--join", &token]), env));
         }
@@ -298,8 +296,8 @@ async fn look_up_random_keys(machines: &[Machine]) {
 }
 
 /// A newcomer that is told of no member reads a record whose owners it has never heard of.
-async fn get_with_an_incomplete_list(machines: &[Machine], lock: &Arc<MachineLock>) {
-    let env = TestEnv::with_lock(lock.clone());
+async fn get_with_an_incomplete_list(machines: &[Machine]) {
+    let env = TestEnv::new();
     let token = machines[0].daemon.invite().await;
     let flags = [&SPARSE[..], &["--ignore-unknown-members"]].concat();
     let newcomer = env.start_with("newcomer", &flags, &["--join", &token]).await;
@@ -353,9 +351,8 @@ async fn get_with_an_incomplete_list(machines: &[Machine], lock: &Arc<MachineLoc
 #[tokio::test]
 #[ignore = "slow"]
 async fn lookups_among_forty_sparsely_connected_daemons_find_the_owners_of_the_full_list() {
-    let lock = Arc::new(MachineLock::exclusive());
     let started = Instant::now();
-    let mut machines = start_sparse_overlay(&lock).await;
+    let mut machines = start_sparse_overlay().await;
     eprintln!("{MEMBERS} daemons started in {:?}", started.elapsed());
     eprintln!("their connections: {:?}", wait_for_few_connections(&machines).await);
     look_up_random_keys(&machines).await;
@@ -363,5 +360,5 @@ async fn lookups_among_forty_sparsely_connected_daemons_find_the_owners_of_the_f
     // Dropping a daemon kills it with SIGKILL. The ids are random, so the last fifth is a random one.
     machines.truncate(MEMBERS - MEMBERS / 5);
     look_up_random_keys(&machines).await;
-    get_with_an_incomplete_list(&machines, &lock).await;
+    get_with_an_incomplete_list(&machines).await;
 }

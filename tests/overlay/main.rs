@@ -1,21 +1,15 @@
-//! End-to-end tests: real daemons as separate processes on this machine.
+//! End-to-end tests of faults and edge cases: real daemons as separate processes on this machine.
 //!
-//! Each test has its own directory, runtime directory and ports, so tests run in parallel and beside a
-//! developer's own daemons. A daemon exits when its stdin pipe closes, and is killed by pid when its test
-//! ends. Tests wait for conditions where they can, and print durations instead of asserting them, because the
-//! machine may be busy.
+//! `cargo test-overlay` runs the quick ones, as the gate does, and `.ci/long` all of them. `tests/harness`
+//! describes a test's environment. Tests print durations instead of asserting them, because the machine may
+//! be busy; the exceptions are in the group `timing` of `.config/nextest.toml`.
 //!
-//! `CHINWAG_LONG=1` selects the long versions: a mixed load of 20,000 writes with a pause of 20 seconds, a
-//! file of 100 MB instead of 8 MB, a thousand DHT records, more than 300 kill -9 during writes, a thousand
-//! kills of one daemon with a store check after each (15 minutes), ten minutes of key churn, and long cuts.
-//! The fault tests must pass twenty times in a row (as root, to include the network faults):
-//!
-//! ```text
-//! CHINWAG_LONG=1 cargo test --config .cargo/slow.toml --test overlay faults -- --include-ignored
-//! ```
+//! `CHINWAG_LONG=1`, which `.ci/long` sets, selects the long versions: a mixed load of 20,000 writes with a
+//! pause of 20 seconds, a file of 100 MB instead of 8 MB, a thousand DHT records, more than 300 kill -9
+//! during writes, a thousand kills of one daemon with a store check after each, ten minutes of key churn, and
+//! long cuts.
 
-// The tests use signals, namespaces and /proc.
-// `chinwag lab --check` is the end-to-end test for other systems.
+// The tests use namespaces and /proc. `tests/commands` runs on other systems too.
 #![cfg(target_os = "linux")]
 #![allow(clippy::unwrap_used, clippy::print_stderr, reason = "this is all test, helpers too")]
 

@@ -1,12 +1,11 @@
 //! Programs that were written for Consul, against real daemons: Prometheus, HAProxy, dig and py-consul.
 //!
 //! Each machine is a network namespace, so the configurations in `examples/services/` run unchanged, with
-//! their fixed ports. The slow tests need root and the programs, which `.ci/run` installs.
+//! their fixed ports. The slow tests need root and the programs, which `.ci/long` installs.
 //! `.ci/consul` covers Traefik and Consul's own command.
 
 use crate::lan::Lan;
 use chinwag_api::MemberState;
-use chinwag_harness::machine::MachineLock;
 use chinwag_harness::settings::{PROGRAM_DIRS, can_run, has_programs};
 use chinwag_harness::{
     Daemon, TIMEOUT, TestEnv, ensure, eventually, eventually_with_timeout, process, wait_converged,
@@ -302,7 +301,6 @@ fn the_tests_of_py_consul_pass_within_the_served_subset() {
     if !can_run("python3 -c 'import venv'") {
         return;
     }
-    let _lock = MachineLock::shared();
     let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/interop/consul");
     let programs = Path::new(env!("CARGO_BIN_EXE_chinwag")).parent().unwrap();
     let output = process::build_tool(folder.join("run.sh"))

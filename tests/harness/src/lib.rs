@@ -11,7 +11,6 @@
 
 pub mod book;
 pub mod daemon;
-pub mod machine;
 #[cfg(target_os = "linux")]
 pub mod namespace;
 pub mod process;
@@ -22,12 +21,11 @@ pub use crate::daemon::{Daemon, LogEvent};
 use chinwag_api::runtime::Runtime;
 use chinwag_api::{Bytes, Content, WriteOp};
 use chinwag_base::key::is_unprintable;
-use machine::MachineLock;
 use serde_json::Value;
 use std::ffi::OsStr;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
-use std::sync::{Arc, LazyLock};
+use std::sync::LazyLock;
 use std::time::{Duration, Instant};
 use tempfile::TempDir;
 
@@ -84,7 +82,6 @@ pub fn ensure(condition: bool, reason: impl FnOnce() -> String) -> Result<(), St
 pub struct TestEnv {
     dir: TempDir,
     runtime: PathBuf,
-    _lock: Arc<MachineLock>,
 }
 
 /// The output and exit status of a command.
@@ -126,17 +123,12 @@ impl CmdOutput {
 
 impl TestEnv {
     pub fn new() -> Self {
-        Self::with_lock(Arc::new(MachineLock::shared()))
-    }
-
-    /// Creates the environment under the machine-wide test lock that the test already holds.
-    pub fn with_lock(lock: Arc<MachineLock>) -> Self {
         process::reset_inherited_state();
         // Keep the path short, because it will contain Unix sockets, whose paths have a length limit.
         let dir = tempfile::Builder::new().prefix("cw-").tempdir_in("/tmp").unwrap();
         let runtime = dir.path().join("run");
         Runtime::at(&runtime).create().unwrap();
-        TestEnv { dir, runtime, _lock: lock }
+        TestEnv { dir, runtime }
     }
 
     pub fn path(&self) -> &Path {

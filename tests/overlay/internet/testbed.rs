@@ -6,7 +6,6 @@
 
 use crate::faults::net::attach_tun;
 use crate::faults::router::Router;
-use chinwag_harness::machine::MachineLock;
 use chinwag_harness::namespace::Namespace;
 use chinwag_harness::settings::skip;
 use chinwag_harness::{CmdOutput, Daemon, TestEnv};
@@ -36,9 +35,6 @@ pub(super) struct Internet {
     backbone: Router,
     sites: Vec<(Site, Arc<Namespace>)>,
     last_laptop: AtomicU8,
-    /// The machine lock, taken exclusively: a thread of the test forwards all packets, so on a busy machine
-    /// members would suspect each other.
-    lock: Arc<MachineLock>,
 }
 
 /// A machine with its daemon. Each has its own `TestEnv`, so that daemons share no runtime directory.
@@ -58,7 +54,6 @@ impl Internet {
     }
 
     fn build(kinds: &[Site]) -> Result<Self, String> {
-        let lock = Arc::new(MachineLock::exclusive());
         let mut sites = Vec::new();
         let mut devices = Vec::new();
         for (n, &kind) in kinds.iter().enumerate() {
@@ -76,7 +71,7 @@ impl Internet {
             (0..kinds.len())
                 .for_each(|to| backbone.change(from, to, |link| link.delay = delay(from) + delay(to)));
         }
-        Ok(Internet { backbone, sites, last_laptop: AtomicU8::new(10), lock })
+        Ok(Internet { backbone, sites, last_laptop: AtomicU8::new(10) })
     }
 
     pub(super) fn address(site: usize) -> Ipv4Addr {
@@ -119,7 +114,7 @@ impl Internet {
                 Arc::new(laptop)
             }
         };
-        let env = TestEnv::with_lock(self.lock.clone());
+        let env = TestEnv::new();
         let daemon = env
             .start_under(
                 &machine.command_prefix(),

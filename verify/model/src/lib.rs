@@ -9,8 +9,8 @@
 //! - [`cells`]: merging transferred cells between entries, in sessions that may be interrupted.
 //! - [`access_list`]: evicting members by signed changes ([`chinwag_base::auth::access_list`]).
 //!
-//! Plain `cargo test` checks one small configuration and one mutant of each model.
-//! `cargo test-slow` checks all of them; `--nocapture` prints the numbers of states and the counterexamples.
+//! `cargo test -p chinwag-model` checks one small configuration and one mutant of each model.
+//! `.ci/long models` checks all of them. `--nocapture` prints the numbers of states and the counterexamples.
 //!
 //! Each model takes its rules as a parameter. For each important rule there is a *mutant* with an error in
 //! that rule, for which the checker must find a violation of a named property.

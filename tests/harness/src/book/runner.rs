@@ -11,7 +11,6 @@
 
 use super::matching::{matches, matches_prefix};
 use super::page::{Block, Mode, Step};
-use crate::machine::MachineLock;
 use crate::process;
 use crate::settings::PROGRAM_DIRS;
 use chinwag_api::runtime::Runtime;
@@ -60,7 +59,6 @@ pub struct Runner {
     /// The last printed secret for each pattern in `SECRETS`.
     secrets: [Option<String>; 2],
     running: Vec<Process>,
-    _lock: MachineLock,
 }
 
 struct Machine {
@@ -94,13 +92,7 @@ impl Runner {
         process::reset_inherited_state();
         // Keep the path short, because it will contain Unix sockets, whose paths have a length limit.
         let dir = tempfile::Builder::new().prefix("cwb-").tempdir_in("/tmp").unwrap();
-        Runner {
-            dir,
-            machines: BTreeMap::new(),
-            secrets: [None, None],
-            running: Vec::new(),
-            _lock: MachineLock::shared(),
-        }
+        Runner { dir, machines: BTreeMap::new(), secrets: [None, None], running: Vec::new() }
     }
 
     /// Gives a machine its own network, in which its daemon has the default address, and the folder

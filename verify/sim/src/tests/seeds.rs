@@ -178,3 +178,11 @@ fn a_damaged_host_becomes_complete_beside_unsettled_writers() {
     assert!(outcome.failed.is_empty(), "{:#?}", outcome.failed);
     assert!(outcome.exercised.contains_key("starts_incomplete"));
 }
+
+/// Eighteen hosts that lose a fifth of their packets need several rounds of state transfers.
+#[test]
+#[ignore = "slow"]
+fn many_hosts_converge_under_heavy_loss() {
+    let outcome = run(&draw(7001390, &Overrides::default()));
+    assert!(outcome.failed.is_empty(), "{:#?}", outcome.failed);
+}
