@@ -10,7 +10,7 @@
 # of ada. For another member, add a service like bob. `docker compose down -v` deletes all data.
 
 x-daemon: &daemon
-  image: chinwag
+  # Without `image`, each service gets its own tag of the one cached build. Concurrent builds of one tag fail.
   build: .
   restart: unless-stopped
   # The daemon needs no privilege, and writes only to its volumes.
