@@ -20,39 +20,13 @@ jobs:
       - run: rustup toolchain install "$RUST_VERSION" --profile minimal --component clippy,rustfmt --no-self-update
       - run: rustup default "$RUST_VERSION"
       - uses: Swatinem/rust-cache@v2
+      - uses: taiki-e/install-action@v2
+        with: { tool: "cargo-nextest,cargo-deny" }
       - name: Run all checks
         # Root: some tests make network namespaces and mount small disks.
-        run: sudo --preserve-env=PATH,HOME env CI=true bash .ci/run
+        run: sudo --preserve-env=HOME env "PATH=$PATH" bash .ci/run
       - name: Let the cache read what root has built
         run: sudo chown -R "$USER" target ~/.cargo ~/.rustup
-
-  tools:
-    runs-on: ubuntu-24.04
-    timeout-minutes: 30
-    steps:
-      - uses: actions/checkout@v4
-      - run: rustup toolchain install "$RUST_VERSION" --profile minimal --no-self-update
-      - run: rustup default "$RUST_VERSION"
-      - uses: Swatinem/rust-cache@v2
-        with: { workspaces: verify/bench -> ../../target }
-      - run: bash .ci/tools
-
-  power-cuts:
-    runs-on: ubuntu-24.04
-    timeout-minutes: 60
-    steps:
-      - uses: actions/checkout@v4
-      - run: rustup toolchain install "$RUST_VERSION" --profile minimal --no-self-update
-      - run: rustup default "$RUST_VERSION"
-      - uses: Swatinem/rust-cache@v2
-      - run: CHINWAG_LONG=1 cargo test-slow every_command_survives
-
-  msrv:
-    runs-on: ubuntu-24.04
-    timeout-minutes: 30
-    steps:
-      - uses: actions/checkout@v4
-      - run: bash .ci/msrv
 
   systems:
     strategy:
@@ -77,7 +51,5 @@ jobs:
       - run: rustup default "$RUST_VERSION-$HOST"
       - uses: Swatinem/rust-cache@v2
       - run: cargo lints
-      - name: Run the tests
-        # Without CI, a test that needs root or a program that this runner lacks is skipped. The gate runs those.
-        run: env -u CI cargo test --locked --no-fail-fast
+      - run: cargo test --locked --no-fail-fast
       - run: cargo run --locked -- lab 3 --check

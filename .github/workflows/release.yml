@@ -32,6 +32,10 @@ jobs:
     needs: version
     uses: ./.github/workflows/ci.yml
 
+  long:
+    needs: version
+    uses: ./.github/workflows/long.yml
+
   archive:
     needs: version
     strategy:
@@ -76,7 +80,7 @@ jobs:
       - run: cd chinwag-*/ && ./chinwag lab 3 --check
 
   publish:
-    needs: [test, try]
+    needs: [test, long, try]
     runs-on: ubuntu-latest
     permissions:
       contents: write

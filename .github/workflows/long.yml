@@ -1,0 +1,35 @@
+# The third tier of tests, with a job for each part of .ci/long.
+name: Long
+on:
+  schedule:
+    - cron: "17 2 * * *"
+  workflow_dispatch:
+  # A release passes these jobs first.
+  workflow_call:
+permissions:
+  contents: read
+jobs:
+  parts:
+    runs-on: ubuntu-24.04
+    outputs:
+      names: ${{ steps.list.outputs.names }}
+    steps:
+      - uses: actions/checkout@v4
+      - id: list
+        run: echo "names=$(.ci/long --list | jq --raw-input --null-input --compact-output '[inputs]')" >>"$GITHUB_OUTPUT"
+
+  long:
+    needs: parts
+    strategy:
+      fail-fast: false
+      matrix:
+        part: ${{ fromJSON(needs.parts.outputs.names) }}
+    runs-on: ubuntu-24.04
+    timeout-minutes: 60
+    steps:
+      - uses: actions/checkout@v4
+      - run: rustup toolchain install stable --profile minimal --no-self-update
+      - uses: taiki-e/install-action@v2
+        with: { tool: cargo-nextest }
+      # Root: some tests make network namespaces and mount small disks.
+      - run: sudo --preserve-env=HOME env "PATH=$PATH" bash .ci/long ${{ matrix.part }}
