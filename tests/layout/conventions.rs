@@ -64,8 +64,9 @@ fn unsafe_lines(text: &str) -> Vec<(usize, bool)> {
         let mut before = lines[..line].iter().rev().take_while(|line| !line.is_empty()).take(4);
         before.any(|line| line.contains("// SAFETY: ") || line.contains("/// # Safety"))
     };
-    let usages = Source::read(text).expect("a source is valid Rust").usages;
-    usages
+    let source = Source::read(text).expect("a source is valid Rust");
+    source
+        .usages
         .iter()
         .filter(|usage| usage.path == ["unsafe"])
         .map(|usage| (usage.line, is_explained(usage.line)))

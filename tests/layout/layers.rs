@@ -105,7 +105,7 @@ fn upward_imports(layers: &[&str], module: &[String], source: &Source) -> Vec<us
 /// The lines outside tests that depend on the operating system.
 fn os_dependencies(text: &str) -> Vec<usize> {
     let source = Source::read(text).expect("a source is valid Rust");
-    let aliases = Aliases::from_sources([&source]);
+    let aliases = Aliases::from_sources([&*source]);
     let is_os = |path: &Vec<String>| {
         OS_PATHS.iter().any(|os| format!("{}::", path.join("::")).starts_with(&format!("{os}::")))
     };

@@ -165,7 +165,7 @@ fn pure_crates_use_no_io_clock_or_entropy() {
         files.retain(|(path, _)| !repo_relative_path(path).starts_with(PROGRAM));
         assert!(!files.is_empty(), "{folder} has sources");
         let sources: Vec<_> = files.iter().map(|(path, text)| (path, Source::read(text).unwrap())).collect();
-        let aliases = Aliases::from_sources(sources.iter().map(|(_, source)| source));
+        let aliases = Aliases::from_sources(sources.iter().map(|(_, source)| &**source));
         let test_files: Vec<_> =
             sources.iter().flat_map(|(path, source)| source.test_modules_beside(path)).collect();
         for (path, source) in &sources {
@@ -184,7 +184,7 @@ fn each_fixture_violates_exactly_its_rule() {
     let mut clean = 0;
     for (name, finds, text) in fixtures("rs") {
         let source = Source::read(&text).unwrap();
-        let found = violations(&source, &Aliases::from_sources([&source]), false);
+        let found = violations(&source, &Aliases::from_sources([&*source]), false);
         // After the first line, exactly the marked lines must be reported as violations.
         let marked: Vec<usize> = (1..)
             .zip(text.lines())

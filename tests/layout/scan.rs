@@ -1,9 +1,11 @@
 //! Lists the paths used in a Rust source. It works on tokens, so comments and strings are ignored, and the
 //! contents of macro calls are included.
 
+use chinwag_os::lock;
 use proc_macro2::{Delimiter, LexError, TokenStream, TokenTree};
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
+use std::sync::{Arc, Mutex};
 
 #[derive(Debug, Clone, PartialEq)]
 enum Token {
@@ -48,7 +50,18 @@ pub(crate) struct Source {
 }
 
 impl Source {
-    pub(crate) fn read(text: &str) -> Result<Self, LexError> {
+    /// Several rules read each source, so the results are kept.
+    pub(crate) fn read(text: &str) -> Result<Arc<Self>, LexError> {
+        static KNOWN: Mutex<BTreeMap<String, Arc<Source>>> = Mutex::new(BTreeMap::new());
+        if let Some(source) = lock(&KNOWN).get(text) {
+            return Ok(source.clone());
+        }
+        let source = Arc::new(Self::parse(text)?);
+        lock(&KNOWN).insert(text.to_owned(), source.clone());
+        Ok(source)
+    }
+
+    fn parse(text: &str) -> Result<Self, LexError> {
         let mut tokens = Vec::new();
         flatten_tokens(text.parse::<TokenStream>()?, &mut tokens);
         let test_token_ranges = test_token_ranges(&tokens);
