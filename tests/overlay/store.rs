@@ -298,3 +298,23 @@ async fn no_command_changes_the_data_directory_of_an_earlier_build() {
     set_older_format(&data.join("store.redb"));
     assert_refused("store.redb").await;
 }
+
+/// The bit selects the last commit or the one before it, and has no checksum.
+#[tokio::test]
+async fn a_flipped_bit_in_the_header_loses_nothing_after_a_stop() {
+    const FLAGS_OFFSET: usize = 9;
+    let env = TestEnv::new();
+    let [mut alpha] = env.overlay(["alpha"]).await;
+    env.run("set key v").await.exits(0);
+    env.run("dht put record v").await.exits(0);
+    alpha.terminate();
+    alpha.wait_exit().await;
+    for path in ["store.redb", "records.redb"].map(|name| alpha.data.join(name)) {
+        let mut bytes = fs::read(&path).unwrap();
+        bytes[FLAGS_OFFSET] ^= 1;
+        fs::write(path, bytes).unwrap();
+    }
+    alpha.restart().await;
+    assert_eq!(env.run("get key").await.exits(0).out, "v");
+    assert_eq!(env.run("dht get record").await.exits(0).out, "v");
+}

@@ -6,7 +6,7 @@
 use super::State;
 use crate::events::{EventSink, LogEvent};
 use crate::store::data_dir::DataDir;
-use crate::store::state::database::verify;
+use crate::store::state::database::verify_and_trim;
 use crate::store::{dht, repair};
 use chinwag_api::event::Level;
 use chinwag_api::{Failure, Kind};
@@ -56,7 +56,7 @@ pub(super) fn rewrite_damaged(dir: &Path, node: &Node, events: &EventSink) -> bo
     }
     let check = |path: PathBuf, rewrite: &dyn Fn(&Path) -> Result<PathBuf, Failure>| {
         // A sector that can't be read counts too: the next start would refuse it.
-        let Err(damage) = verify(&path) else { return false };
+        let Err(damage) = verify_and_trim(&path) else { return false };
         let rewritten = rewrite(&path);
         events.emit(match &rewritten {
             Ok(aside) => replaced_event("store.rewritten", &path, aside, &damage),

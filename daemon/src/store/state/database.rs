@@ -31,7 +31,7 @@ const ABORTED: &str = "aborted";
 /// A database whose close writes nothing, so that it can be dropped whatever its pages contain.
 ///
 /// redb's own close commits. On damaged pages that changes the evidence, or panics twice, which aborts the
-/// process. Our commits are durable and record the allocator's state, so the next open doesn't need that one.
+/// process. Our commits are durable without that one, so only [`verify_and_trim`] makes it.
 #[derive(Debug)]
 pub(crate) struct GuardedDatabase {
     db: Option<Database>,
@@ -156,7 +156,7 @@ fn create_database(path: &Path) -> Result<(), ReadError> {
 pub(crate) fn file_format(path: &Path) -> Option<u64> {
     match catch_damage(path, || redb::ReadOnlyDatabase::open(path)).ok()? {
         Ok(db) => read_format(&db, path).ok()?,
-        // redb takes our close for a crash, and reads the database only once it has repaired it.
+        // After a crash, or a close without a commit, redb reads a database only once it has repaired it.
         Err(redb::DatabaseError::RepairAborted) => {
             read_format(&*read_guarded(path, || open_unchanged(path)).ok()?, path).ok()?
         }
@@ -196,6 +196,18 @@ pub(crate) fn verify(path: &Path) -> Result<(), Failure> {
         verify_rows(&txn, super::CHECKPOINT)?;
         verify_rows(&txn, crate::store::dht::INDEX)
     })
+}
+
+/// Like [`verify`], and lets redb close an intact database in its own way. That commit shrinks the file, and
+/// gives both slots of the header the same rows: the bit that selects a slot has no checksum.
+pub(crate) fn verify_and_trim(path: &Path) -> Result<(), Failure> {
+    verify(path)?;
+    // After a failure, as on a full disk, the database is as after a crash.
+    let _ = read_guarded(path, || {
+        let file = FileBackend::new(open_private(path)?)?;
+        Ok(redb::Builder::new().create_with_backend(file).map(drop)?)
+    });
+    Ok(())
 }
 
 fn verify_rows<K: Key + 'static>(
