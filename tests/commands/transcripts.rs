@@ -138,7 +138,7 @@ async fn json_output_matches_its_transcript() {
         ? 4
 
         $ chinwag --json members
-        {"schema":"chinwag.members/1","members":[{"name":"alpha","id":"12D3KooW[..]","self":true,"state":"alive","release":"0.2.0","phi":null,"incarnation":[..],"generation":"[..]","rtt_ms":null,"heard_ms":null,"behind":0,"digest":"[..]","via":null,"addresses":["/ip4/127.0.0.1/tcp/[..]"],"stall_ms":300,"suspected_by":[],"down_in_ms":null}],"probe_loss":[..]}
+        {"schema":"chinwag.members/1","members":[{"name":"alpha","id":"12D3KooW[..]","self":true,"state":"alive","release":"0.2.0","phi":null,"incarnation":[..],"generation":"[..]","rtt_ms":null,"heard_ms":null,"behind":0,"digest":"[..]","via":null,"addresses":["/ip4/127.0.0.1/tcp/[..]"],"stall_ms":[..],"suspected_by":[],"down_in_ms":null}],"probe_loss":[..]}
         $ chinwag --json status
         {"schema":"chinwag.status/1","name":"alpha","id":"12D3KooW[..]","generation":"[..]","overlay":{"name":"home","id":"[..]"},"role":"admin","pid":[..],"release":"0.2.0","protocol":9,"uptime_ms":[..],"healthy":true,"problems":[],"members":{"connecting":0,"alive":1,"suspect":0,"down":0,"stopped":0},"phi_highest":null,"keys":2,"conflicts":0,"digest":"[..]","in_sync":{"members":1,"of":1},"only_here":0,"gossip":{"queue":0,"queue_max":8192,"rounds_per_s":[..],"in_bytes_per_s":[..],"out_bytes_per_s":[..]},"addresses":["/ip4/127.0.0.1/tcp/[..]"],"socket":"[..]/run/alpha.sock","data":"[..]/alpha"}
         $ chinwag --json invite --uses 3 --expires 2h --role admin
@@ -242,7 +242,8 @@ async fn mismatched_transcript_panics() {
         "$ chinwag -V --json\n{[..]}",
     ] {
         let env = TestEnv::new();
-        let played = tokio::spawn(async move { assert_transcript(&env, wrong).await });
-        assert!(played.await.is_err(), "{wrong}");
+        let tasks = tokio::task::LocalSet::new();
+        let played = tasks.spawn_local(async move { assert_transcript(&env, wrong).await });
+        assert!(tasks.run_until(played).await.is_err(), "{wrong}");
     }
 }

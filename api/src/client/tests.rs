@@ -81,7 +81,7 @@ async fn an_error_reply_is_returned_unchanged() {
 #[tokio::test]
 async fn each_transport_error_has_its_own_kind() {
     let (_dir, socket) = socket();
-    let client = Client::new(&socket).with_timeout(Duration::from_millis(100));
+    let client = Client::new(&socket);
     let kind = |result: Result<Status, F>| result.unwrap_err().kind;
     assert_eq!(kind(client.status().await), Kind::Unreachable, "no socket");
 
@@ -96,6 +96,9 @@ async fn each_transport_error_has_its_own_kind() {
         (FakeResponse::Reply(500, "<html>".into()), Kind::Incompatible),
     ];
     for (respond, expected) in ways {
+        // A busy machine must not turn the other errors into a timeout.
+        let timeout = Duration::from_millis(if expected == Kind::Timeout { 100 } else { 30_000 });
+        let client = Client::new(&socket).with_timeout(timeout);
         let _ = std::fs::remove_file(&socket);
         let response = respond.clone();
         let _fake = Fake::listen(&socket, move |_| response.clone());

@@ -212,8 +212,13 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let file = dir.path().join("pid");
         let command = format!("sleep 1000 & echo $! > {}; wait", file.display());
-        let why = run_command(&command, 500).await.unwrap_err();
-        assert!(why.starts_with("it was killed because it ran for more than 0.5 s"), "{why}");
+        let hook = tokio::spawn(async move { run_command(&command, 100_500).await });
+        wait_for_pid(&file).await;
+        // The clock now jumps to the timeout.
+        tokio::time::pause();
+        let why = hook.await.unwrap().unwrap_err();
+        tokio::time::resume();
+        assert!(why.starts_with("it was killed because it ran for more than 100.5 s"), "{why}");
         assert_exits(&file).await;
     }
 
@@ -223,12 +228,16 @@ mod tests {
         let file = dir.path().join("pid");
         let command = format!("sleep 1000 & echo $! > {}; wait", file.display());
         let hook = tokio::spawn(async move { run_command(&command, 100_000).await });
-        while std::fs::read_to_string(&file).map_or(true, |pid| !pid.ends_with('\n')) {
-            sleep(Duration::from_millis(10)).await;
-        }
+        wait_for_pid(&file).await;
         hook.abort();
         assert!(hook.await.is_err());
         assert_exits(&file).await;
+    }
+
+    async fn wait_for_pid(file: &std::path::Path) {
+        while std::fs::read_to_string(file).map_or(true, |pid| !pid.ends_with('\n')) {
+            sleep(Duration::from_millis(10)).await;
+        }
     }
 
     /// Waits until the process whose id is in `file` has exited.

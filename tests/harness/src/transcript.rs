@@ -9,20 +9,28 @@
 //!
 //! Runs of spaces count as one, because the width of a table's columns depends on times and ports.
 
-use crate::{CmdOutput, TestEnv};
+use crate::{CmdOutput, TestEnv, eventually};
 
-/// Runs all commands of `session` and compares their output.
+const PROMPT: &str = "$ chinwag ";
+
+/// Runs all commands of `session` and compares their output. A command that only shows the members is
+/// repeated until it matches, because a busy machine may have caused a suspicion.
 pub async fn assert_transcript(env: &TestEnv, session: &str) {
-    let mut expected = Vec::new();
-    let mut actual = Vec::new();
-    for line in session.lines().map(str::trim).filter(|line| !line.is_empty()) {
-        expected.push(line.to_owned());
-        if let Some(args) = line.strip_prefix("$ chinwag ") {
-            actual.push(line.to_owned());
-            actual.extend(render(&env.cli(words(args)).await));
+    let lines: Vec<String> =
+        session.lines().map(str::trim).filter(|line| !line.is_empty()).map(str::to_owned).collect();
+    for step in lines.chunk_by(|_, next| !next.starts_with(PROMPT)) {
+        let args = words(step[0].strip_prefix(PROMPT).expect("a session begins with a command"));
+        let expected = collapse_spaces(&step[1..]);
+        let compare = async || {
+            let actual = collapse_spaces(&render(&env.cli(&args).await));
+            let assert = snapbox::Assert::new().normalize_paths(false);
+            assert.try_eq(None, actual.into(), expected.as_str().into()).map_err(|diff| diff.to_string())
+        };
+        match args.last().map(String::as_str) {
+            Some("status" | "members") => eventually(&step[0], compare).await,
+            _ => compare().await.unwrap_or_else(|diff| panic!("{}{diff}", step[0])),
         }
     }
-    snapbox::Assert::new().normalize_paths(false).eq(collapse_spaces(&actual), collapse_spaces(&expected));
 }
 
 /// The lines as one text, with each run of spaces reduced to one.

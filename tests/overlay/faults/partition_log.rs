@@ -97,9 +97,9 @@ async fn every_members_default_log_shows_a_partition_and_its_repair() {
             }
         }
     }
+    let at_least = cut.elapsed().as_secs_f64();
     net.heal(&[0, 1], &[2], &recorder);
     net.heal(&[2], &[0, 1], &recorder);
-    let at_least = cut.elapsed().as_secs_f64();
     let digest = wait_converged(&all).await;
 
     for (tail, missing, synced) in

@@ -111,8 +111,11 @@ async fn frames_sent_before_close_arrive_before_the_disconnect() {
 
 /// Advances the paused clock a little whenever the other tasks and the sockets have been polled.
 async fn advance_clock_by_turns() {
+    const STEP: Duration = Duration::from_micros(20);
     loop {
-        tokio::time::advance(Duration::from_micros(20)).await;
+        // The kernel's timers are real, so the clock must not be faster than they are.
+        std::thread::sleep(STEP);
+        tokio::time::advance(STEP).await;
     }
 }
 
