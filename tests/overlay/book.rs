@@ -38,8 +38,13 @@ fn book_source_dir() -> PathBuf {
 
 /// Defines one test per page, so that pages run in parallel and fail by name.
 macro_rules! pages {
-    ($($name:ident => $path:literal,)*) => {
-        $(#[test] fn $name() { run_page(&repository().join($path), Runner::new()); })*
+    ($($name:ident => $path:literal $(with $program:literal)?,)*) => {
+        $(#[test]
+        fn $name() {
+            if has_programs(&[$($program)?]) {
+                run_page(&repository().join($path), Runner::new());
+            }
+        })*
         const TESTED_PAGES: &[&str] = &[README, TWO_MACHINES, RECIPES, $($path),*];
     };
 }
@@ -53,7 +58,7 @@ pages! {
     raspberry_pi => "docs/src/raspberry-pi.md",
     services => "docs/src/services.md",
     running => "docs/src/operating/running.md",
-    watching => "docs/src/operating/watching.md",
+    watching => "docs/src/operating/watching.md" with "curl",
     live => "docs/src/operating/live.md",
     troubleshooting => "docs/src/operating/troubleshooting.md",
     membership => "docs/src/protocols/membership.md",
@@ -61,7 +66,7 @@ pages! {
     anti_entropy => "docs/src/protocols/anti-entropy.md",
     dht => "docs/src/protocols/dht.md",
     admission => "docs/src/protocols/admission.md",
-    http => "docs/src/reference/http.md",
+    http => "docs/src/reference/http.md" with "curl",
 }
 
 /// `tests/commands` runs it.
