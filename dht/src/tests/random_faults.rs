@@ -95,10 +95,12 @@ fn one_run_with_random_faults_loses_no_acknowledged_put() {
 #[test]
 #[ignore = "slow"]
 fn many_runs_with_random_faults_lose_no_acknowledged_put() {
-    let seeds = if std::env::var_os("CHINWAG_LONG").is_some() { 10_000 } else { 8 };
+    let number_in = |variable, default| std::env::var(variable).map_or(default, |text| text.parse().unwrap());
+    let first: u64 = number_in("CHINWAG_SEED", 0);
+    let seeds = number_in("CHINWAG_TRIALS", 100);
     let mut puts = 0;
     let mut crashes = 0;
-    for seed in 0..seeds {
+    for seed in first..first + seeds {
         let (p, c) = run_random_scenario(seed);
         puts += p;
         crashes += c;
