@@ -61,6 +61,8 @@ mod tests {
         let missing = open(Path::new("/nowhere/x")).unwrap_err();
         assert_eq!((missing.kind, missing.message.as_str()), (Kind::BadRequest, "cannot read /nowhere/x"));
         let directory = open(dir.path()).unwrap_err();
-        assert!(directory.because[0].contains("directory"), "{directory}");
+        // Windows refuses to open a directory as a file, with "access denied" in the user's language.
+        let reason = if cfg!(windows) { "os error 5" } else { "directory" };
+        assert!(directory.because[0].contains(reason), "{directory}");
     }
 }

@@ -81,9 +81,9 @@ async fn chinwag(runtime: &Path, line: &[&str]) -> CmdOutput {
     let err = Sink::default();
     let mut context = context(&cli, runtime, out.clone(), err.clone());
     let result = dispatch(cli.command, &mut context).await;
-    let exit = format!("{:?}", finish(result, &mut context.out));
+    let exit = finish(result, &mut context.out);
     CmdOutput {
-        exit: exit.replace("ExitCode(unix_exit_status(", "").replace("))", ""),
+        exit: (0..=u8::MAX).find(|code| exit == (*code).into()).unwrap().to_string(),
         out: out.text(),
         err: err.text(),
     }

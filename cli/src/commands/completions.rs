@@ -70,7 +70,8 @@ mod tests {
     #[test]
     fn the_completion_script_uses_an_absolute_path_only_if_invoked_by_a_path() {
         assert_eq!(program_to_run("chinwag"), "chinwag");
-        assert_eq!(program_to_run("/opt/chinwag"), "/opt/chinwag");
-        assert!(program_to_run("target/release/chinwag").starts_with('/'));
+        let absolute = if cfg!(windows) { "C:/opt/chinwag" } else { "/opt/chinwag" };
+        assert_eq!(Path::new(&program_to_run(absolute)), Path::new(absolute));
+        assert!(Path::new(&program_to_run("target/release/chinwag")).is_absolute());
     }
 }

@@ -24,8 +24,11 @@ async fn a_selector_flag_is_required_only_if_several_daemons_run() {
     env.daemon("alpha", move |_| FakeResponse::ok(&keys(&["a"])));
     assert_eq!(env.chinwag(&["keys"]).await, output(0, "a\n", ""));
     env.daemon("beta", move |_| FakeResponse::ok(&keys(&["b"])));
-    let several = "error: 2 daemons are running (alpha, beta); pick one with -n\n  try: chinwag -n alpha …    or: export CHINWAG_NAME=alpha\n";
-    assert_eq!(env.chinwag(&["keys"]).await, output(2, "", several));
+    let export = chinwag_os::hints::set_variable("CHINWAG_NAME", "alpha");
+    let several = format!(
+        "error: 2 daemons are running (alpha, beta); pick one with -n\n  try: chinwag -n alpha …    or: {export}\n"
+    );
+    assert_eq!(env.chinwag(&["keys"]).await, output(2, "", &several));
     assert_eq!(env.chinwag(&["-n", "beta", "keys"]).await, output(0, "b\n", ""));
     let none = "error: no daemon named bta is running\n  running: alpha, beta\n  try: chinwag -n beta …\n";
     assert_eq!(env.chinwag(&["-n", "bta", "keys"]).await, output(3, "", none));
@@ -43,8 +46,11 @@ async fn the_overlay_flag_selects_a_daemon() {
     assert_eq!(env.chinwag(&["--overlay", "work", "-n", "eve", "keys"]).await, output(0, "eve\n", ""));
     let several = "error: 3 daemons are running (ada in home, bob in work, eve in work); pick one with -n\n  try: chinwag -n ada …    or: chinwag --overlay home …\n";
     assert_eq!(env.chinwag(&["keys"]).await, output(2, "", several));
-    let several = "error: 2 daemons of overlay work are running (bob, eve); pick one with -n\n  try: chinwag -n bob …    or: export CHINWAG_NAME=bob\n";
-    assert_eq!(env.chinwag(&["--overlay", "work", "keys"]).await, output(2, "", several));
+    let export = chinwag_os::hints::set_variable("CHINWAG_NAME", "bob");
+    let several = format!(
+        "error: 2 daemons of overlay work are running (bob, eve); pick one with -n\n  try: chinwag -n bob …    or: {export}\n"
+    );
+    assert_eq!(env.chinwag(&["--overlay", "work", "keys"]).await, output(2, "", &several));
     let none = "error: no daemon named ada of overlay work is running\n  running: ada in home, bob in work, eve in work\n  try: chinwag -n ada …\n";
     assert_eq!(env.chinwag(&["--overlay", "work", "-n", "ada", "keys"]).await, output(3, "", none));
 }

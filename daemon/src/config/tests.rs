@@ -134,7 +134,8 @@ fn the_join_flag_conflicts_with_the_init_setting_wherever_init_is_set() {
 fn a_relative_path_in_the_config_file_is_relative_to_that_file() {
     let config = load("invite_to = 'invite'", "").unwrap();
     assert_eq!(config.invite_to, Some(config.data.join("invite")));
-    assert_eq!(load("invite_to = '/a/b'", "").unwrap().invite_to, Some("/a/b".into()));
+    let absolute = if cfg!(windows) { "D:/a/b" } else { "/a/b" };
+    assert_eq!(load(format!("invite_to = '{absolute}'"), "").unwrap().invite_to, Some(absolute.into()));
 }
 
 #[test]
