@@ -121,7 +121,8 @@ impl<'a> Soak<'a> {
                 Err(growth) if is_last => panic!("{growth}"),
                 Err(growth) => eprintln!("{growth}; sampling again"),
             }
-            self.take_samples(SAMPLES).await;
+            // The check compares two quarters. Only the short version may still be warming up.
+            self.take_samples(if is_long_run() { SAMPLES / 4 } else { SAMPLES }).await;
         }
         eprintln!("{} keys made and deleted", self.keys);
     }
