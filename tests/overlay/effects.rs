@@ -133,8 +133,9 @@ async fn the_descendants_of_a_command_end_with_the_watch() {
         [(Signal::TERM, Some(0)), (Signal::INT, Some(130)), (Signal::HUP, None), (Signal::KILL, None)]
     {
         fs::write(env.path().join("pid"), "").unwrap();
-        // The pause lets the guard of the process group start.
-        let script = "trap 'wait; exit' TERM; sleep 0.3; sleep 100 & echo $! > pid; wait";
+        // The pause lets the guard of the process group start. The descendant writes its own id, because the
+        // trap would swallow a signal that arrives before its exec.
+        let script = "trap 'wait; exit' TERM; sleep 0.3; sh -c 'echo $$ > pid; exec sleep 100' & wait";
         let mut watch = watch(&env, "watch cfg/", script);
         wait_for(&env, "pid", "\n").await;
         let pid = read(&env, "pid").trim().parse().unwrap();
