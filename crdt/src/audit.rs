@@ -131,7 +131,7 @@ impl Audit {
             }
         }
         // During a state transfer, cells may contain more than the clock covers.
-        if replica.session().is_some() || replica.is_unsettled() {
+        if replica.session().is_some() || !replica.integrity().is_settled() {
             return;
         }
         for (key, cell) in cells.range(..) {

@@ -49,7 +49,7 @@ pub struct Checkpoint<Cells = Vec<(Key, Vec<Part>)>> {
     /// Dots that were removed before they arrived, with their keys.
     pub pending_removals: Vec<(Dot, Key)>,
     /// Keys of damaged, unrepaired cells.
-    pub damaged: BTreeSet<Key>,
+    pub quarantined: BTreeSet<Key>,
     pub loss: Loss,
     /// Cells by key, each with all its parts. A cell without parts is deleted.
     pub cells: Cells,
@@ -59,7 +59,7 @@ impl<Cells> Checkpoint<Cells> {
     /// Replaces the cells of the checkpoint.
     pub fn with<Others>(self, cells: Others) -> Checkpoint<Others> {
         let Checkpoint { position, clock, session, unsettled, protocol_min, digest, .. } = self;
-        let Checkpoint { pending_removals, damaged, loss, .. } = self;
+        let Checkpoint { pending_removals, quarantined, loss, .. } = self;
         Checkpoint {
             position,
             clock,
@@ -68,7 +68,7 @@ impl<Cells> Checkpoint<Cells> {
             protocol_min,
             digest,
             pending_removals,
-            damaged,
+            quarantined,
             loss,
             cells,
         }

@@ -62,7 +62,7 @@
 //! | `Clock` | the dots whose effects are in the cells | `clock.rs` |
 //! | `Staging` | entries on their way to the disk, and a preview of their effect | `staging.rs`, `preview.rs` |
 //! | `Log` | bundles of entries that peers may still request | `log.rs` |
-//! | `Loss` | what the replica knows to have lost to disk damage | `loss.rs` |
+//! | `Integrity` | how far the replica can be trusted, and what it has lost | `integrity.rs`, `loss.rs` |
 //! | `Session` | the clock and the position of a running state transfer | `transfer.rs` |
 //!
 //! Local and received entries take the same steps: `stage_local` or `stage_remote`, then `commit` when they
@@ -107,6 +107,7 @@ pub mod dots;
 pub mod entry;
 pub mod expiry;
 pub mod hlc;
+pub mod integrity;
 pub mod lease;
 pub mod loss;
 pub mod op;
@@ -129,8 +130,9 @@ pub use entry::{Effect, Entry, IncrementRun, Refusal};
 pub use expiry::Expiry;
 pub use hlc::{Hlc, HlcClock};
 pub use index::CellId;
+pub use integrity::Integrity;
 pub use lease::{Lease, LeaseAges, LeaseDuration, LeasedContent};
-pub use loss::{Loss, salvage_log};
+pub use loss::{Loss, Lost, salvage_log};
 pub use op::{Kind, Op, OpError, Outcome};
 pub use part::{Part, PartId};
 pub use read::{KeyContent, Sibling};

@@ -11,12 +11,9 @@ use std::sync::Arc;
 
 /// What a replica knows of its own losses. It is part of the [`Checkpoint`], which also replaces the evidence
 /// of lost rows, so no crash can separate the two.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Hash)]
 pub struct Loss {
-    /// The keys whose cells were quarantined. Empty once the replica is complete.
-    pub keys: BTreeSet<Key>,
-    /// Whether rows of the log were lost, which may have changed any key. False once the replica is complete.
-    pub has_lost_rows: bool,
+    pub lost: Lost,
     /// The generation that noticed the last loss. It outlasts the incomplete state, because the write that
     /// finished an earlier upload may be lost for good.
     pub noticed_by: Option<Generation>,
@@ -24,15 +21,27 @@ pub struct Loss {
     pub has_lost_names: bool,
 }
 
-impl Loss {
-    pub fn is_incomplete(&self) -> bool {
-        self.has_lost_rows || !self.keys.is_empty()
-    }
+/// What an incomplete replica has lost.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Hash)]
+pub enum Lost {
+    /// The replica is complete.
+    #[default]
+    Nothing,
+    /// The cells of these keys were quarantined.
+    Keys(BTreeSet<Key>),
+    /// Rows of the log, which may have changed any key.
+    Rows,
+}
 
+impl Loss {
     /// Records a quarantined cell. The next [`Replica::recovered`] counts as noticing it.
     pub fn add_key(&mut self, key: Key) {
         self.has_lost_names |= ReservedPrefix::of(key.as_str()) == Some(ReservedPrefix::Files);
-        self.keys.insert(key);
+        match &mut self.lost {
+            Lost::Nothing => self.lost = Lost::Keys([key].into()),
+            Lost::Keys(keys) => _ = keys.insert(key),
+            Lost::Rows => {}
+        }
         self.noticed_by = None;
     }
 
@@ -45,7 +54,7 @@ impl Loss {
 impl<Cells> Checkpoint<Cells> {
     /// Marks the cell of `key` as damaged. The caller removes its parts.
     pub fn quarantine(&mut self, key: Key) {
-        self.damaged.insert(key.clone());
+        self.quarantined.insert(key.clone());
         self.loss.add_key(key);
     }
 }
@@ -54,17 +63,17 @@ impl<Cells> Checkpoint<Cells> {
 impl Replica {
     /// Whether a loss may affect what a read of this key or field returns.
     pub fn may_have_lost(&self, key: &Key) -> bool {
-        let loss = self.loss();
-        // Fields sort directly after their key.
-        let has_lost_field = loss.keys.range(key..).next().is_some_and(|lost| lost.is_beneath(key));
-        let is_affected = loss.has_lost_rows || loss.keys.contains(key) || has_lost_field;
-        is_affected && !self.is_set_since_loss(key)
+        !self.integrity().may_read(key) && !self.is_set_since_loss(key)
     }
 
     /// Whether a loss may affect a list of the keys for which `is_listed` returns true.
     pub fn may_have_lost_any(&self, is_listed: impl Fn(&str) -> bool) -> bool {
         let is_affected = |key: &Key| is_listed(key.root_str()) && self.may_have_lost(key);
-        self.loss().has_lost_rows || self.loss().keys.iter().any(is_affected)
+        match &self.loss().lost {
+            Lost::Nothing => false,
+            Lost::Keys(keys) => keys.iter().any(is_affected),
+            Lost::Rows => true,
+        }
     }
 
     /// Whether this node has made the write `dot` since it noticed its last loss.

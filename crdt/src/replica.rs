@@ -20,8 +20,8 @@ use crate::staging::Staging;
 use crate::store::{CellStore, CellStoreBuilder};
 use crate::transfer::{Extent, Session, Slice, TransferContext};
 use crate::{
-    Bundle, Change, ChangeKind, Checkpoint, Clock, Dot, Effect, Entry, Hlc, HlcClock, KeyContent, Loss, Op,
-    OpError, Outcome, Part, Refusal, Replaced, Row, Sibling, Signer,
+    Bundle, Change, ChangeKind, Checkpoint, Clock, Dot, Effect, Entry, Hlc, HlcClock, Integrity, KeyContent,
+    Loss, Op, OpError, Outcome, Part, Refusal, Replaced, Row, Sibling, Signer,
 };
 use chinwag_base::limits::{
     BATCH_OPS_MAX, CLOCK_GAPS_MAX, ENTRY_BYTES_MAX, GENERATIONS_MAX, STAGED_BYTES_MAX, STAGED_ENTRIES_MAX,
@@ -55,13 +55,9 @@ pub struct Replica {
     log: Log,
     /// The running state transfer.
     session: Option<Session>,
-    /// Whether transferred cells may contain writes that the clock doesn't cover yet.
-    unsettled: bool,
     /// The position of the recovered checkpoint.
     recovered: u64,
-    /// Whether a log row after the recovered checkpoint was damaged.
-    has_lost_rows: bool,
-    loss: Loss,
+    integrity: Integrity,
     /// Memory limit for local writes; received entries and local removals are accepted up to twice the limit.
     /// Beyond that nothing is accepted, and this replica falls behind until values are deleted.
     bytes_max: usize,
@@ -100,10 +96,8 @@ impl Replica {
             staging: Staging::default(),
             log: Log::default(),
             session: None,
-            unsettled: false,
             recovered: 0,
-            has_lost_rows: false,
-            loss: Loss::default(),
+            integrity: Integrity::default(),
             bytes_max: STATE_BYTES_MAX,
             protocol_min: 0,
             common_protocol: PROTOCOL_VERSION,
@@ -376,6 +370,7 @@ impl Replica {
     pub fn begin_transfer(&mut self, context: TransferContext) -> Vec<Change> {
         let TransferContext { clock, pending_removals, baselines } = context;
         self.session = Some(Session { clock, done: None });
+        self.integrity.on_transfer_begun();
         self.apply_context_piece(&TransferContext { clock: Clock::new(), pending_removals, baselines })
     }
 
@@ -395,7 +390,9 @@ impl Replica {
     /// [`begin_transfer`](Replica::begin_transfer); pieces with a clock follow it, in the same commit.
     pub fn apply_context_piece(&mut self, piece: &TransferContext) -> Vec<Change> {
         self.log.advance();
-        self.unsettled |= piece.has_removals_or_reset_baselines();
+        if piece.has_removals_or_reset_baselines() {
+            self.integrity.on_cells_received();
+        }
         if let Some(session) = &mut self.session {
             session.clock.merge(&piece.clock);
         }
@@ -407,6 +404,7 @@ impl Replica {
     pub fn abort_transfer(&mut self) {
         self.log.advance();
         self.session = None;
+        self.integrity.on_transfer_ended();
     }
 
     /// Returns the log rows of an empty state transfer that makes this replica skip its own dots up to
@@ -415,18 +413,6 @@ impl Replica {
     pub fn skip_to(&self, counter: u64) -> [Row; 2] {
         let clock = Clock::up_to(Dot::new(self.me, counter));
         [Row::TransferBegun(TransferContext::of_clock(clock)), Row::TransferCompleted]
-    }
-
-    /// Whether transferred cells may contain writes that the clock doesn't cover, because their senders were
-    /// ahead of the transfer's context. Until the clock catches up, replicas with equal clocks may differ.
-    pub fn is_unsettled(&self) -> bool {
-        self.unsettled
-    }
-
-    /// Records that the clock has caught up with all peers that sent cells.
-    /// Has no effect during a state transfer.
-    pub fn settle_cells(&mut self) {
-        self.unsettled = self.session.is_some();
     }
 
     /// The running state transfer, if any.
@@ -440,7 +426,7 @@ impl Replica {
     pub fn join(&mut self, slice: &Slice) -> Vec<Change> {
         let changes = self.merge_slice(slice);
         if self.session.is_some() {
-            self.cells.repair(|key| slice.has_end_of_cell(key), &self.clock);
+            self.end_quarantine_of(|key| slice.has_end_of_cell(key));
         }
         changes
     }
@@ -452,7 +438,7 @@ impl Replica {
         self.protocol_min = parts.map(|part| part.protocol()).fold(self.protocol_min, u16::max);
         let changes = self.cells.join(slice, &self.clock, &session.clock);
         changes.iter().filter_map(|change| change.hlc).for_each(|hlc| self.hlc.recover(hlc));
-        self.unsettled = true;
+        self.integrity.on_cells_received();
         if let Extent::Range { until, .. } = &slice.extent {
             session.done = until.clone();
         }
@@ -465,6 +451,7 @@ impl Replica {
     pub fn complete_transfer(&mut self) -> Vec<ReplicaId> {
         self.log.advance();
         let Some(Session { clock, .. }) = self.session.take() else { return Vec::new() };
+        self.integrity.on_transfer_ended();
         let mut changed = Vec::new();
         let replicas: Vec<ReplicaId> = clock.replicas().collect();
         self.clock.reserve(&replicas);
@@ -486,7 +473,9 @@ impl Replica {
         // A context isn't signed, so it may cover writes that its sender never had, even if no cell differed.
         // A later mismatch with the author of those writes must cause another transfer instead of counting as
         // corruption.
-        self.unsettled |= changed.iter().any(|replica| *replica != self.me);
+        if changed.iter().any(|replica| *replica != self.me) {
+            self.integrity.on_cells_received();
+        }
         self.clock.drop_empty();
         self.clock_digest = OnceLock::new();
         self.cells.drop_applied_removals(&self.clock);
@@ -506,7 +495,14 @@ impl Replica {
     /// their remaining content becomes valid.
     pub fn accept_damage(&mut self) {
         self.log.advance();
-        self.cells.repair(|_| true, &self.clock);
+        self.end_quarantine_of(|_| true);
+    }
+
+    fn end_quarantine_of(&mut self, is_repaired: impl Fn(&Key) -> bool) {
+        self.cells.repair(is_repaired, &self.clock);
+        if self.cells.quarantined().is_empty() {
+            self.integrity.on_quarantine_ended();
+        }
     }
 
     /// Drops the counter reset baselines of replicas for which `is_over` returns true, and returns the number
@@ -543,12 +539,12 @@ impl Replica {
             position: self.log.last(),
             clock: self.clock.clone(),
             session: self.session.clone(),
-            unsettled: self.unsettled,
+            unsettled: !self.integrity.is_settled(),
             protocol_min: self.protocol_min,
             digest: Some(self.digest()),
             pending_removals: self.cells.pending_removals().to_vec(),
-            damaged: self.cells.damaged().clone(),
-            loss: self.loss.clone(),
+            quarantined: self.cells.quarantined().clone(),
+            loss: self.loss().clone(),
             cells,
         }
     }
@@ -565,16 +561,13 @@ impl Replica {
         for (position, row) in rows {
             replica.replay(position, row);
         }
-        let loss = &mut replica.loss;
-        loss.has_lost_rows |= replica.has_lost_rows;
-        if replica.has_lost_rows || loss.is_incomplete() && loss.noticed_by.is_none() {
-            loss.noticed_by = Some(me.generation);
-        }
+        replica.integrity.on_log_replayed(me.generation);
         replica
     }
 
     /// Loads a complete checkpoint at start-up, before any log row. Invalid parts are ignored.
     pub fn recover_checkpoint(&mut self, checkpoint: Checkpoint<impl Into<CellStoreBuilder>>) {
+        self.integrity = Integrity::recovered(&checkpoint);
         self.recovered = checkpoint.position;
         self.log.skip_to(checkpoint.position + 1);
         self.log.cut(checkpoint.position);
@@ -583,11 +576,9 @@ impl Replica {
         self.clock = checkpoint.clock;
         self.clock_digest = OnceLock::new();
         self.session = checkpoint.session;
-        self.unsettled = checkpoint.unsettled;
         self.protocol_min = checkpoint.protocol_min;
-        self.loss = checkpoint.loss;
         let newest =
-            self.cells.load(checkpoint.cells.into(), &checkpoint.pending_removals, checkpoint.damaged);
+            self.cells.load(checkpoint.cells.into(), &checkpoint.pending_removals, checkpoint.quarantined);
         self.hlc.recover(newest);
     }
 
@@ -617,14 +608,16 @@ impl Replica {
             // The transferred cells were those that differed, given all rows up to here. The effect of a lost
             // row is missing, so completing the transfer would make the clock cover writes that the cells
             // lack.
-            Row::TransferCompleted if self.has_lost_rows => self.abort_transfer(),
+            Row::TransferCompleted if self.integrity.has_found_lost_row(self.me.generation) => {
+                self.abort_transfer()
+            }
             Row::TransferCompleted => drop(self.complete_transfer()),
             Row::TransferAborted => self.abort_transfer(),
             Row::DamageAccepted => self.log.advance(),
             Row::Lost => {
                 // Cells transferred around the lost row may be incomplete, so neither this session nor later
                 // ones may extend the clock.
-                self.has_lost_rows = true;
+                self.integrity.on_row_lost(self.me.generation);
                 self.abort_transfer();
                 // The next checkpoint must include this row, or each start would notice the loss again.
                 self.log.skip_to(position + 1);
@@ -632,12 +625,6 @@ impl Replica {
             }
         }
         true
-    }
-
-    /// Whether a row after the checkpoint was lost. Then a replay ignores the end of every later state
-    /// transfer, also of one that has repaired the loss, until a checkpoint is written.
-    pub fn has_lost_rows(&self) -> bool {
-        self.has_lost_rows
     }
 
     fn replay_bundle(&mut self, position: u64, bundle: Arc<Bundle>) -> bool {
@@ -654,23 +641,18 @@ impl Replica {
     }
 }
 
-/// Known losses. (The module `loss` explains them.) A change is durable with the next checkpoint.
+/// How far the replica can be trusted. (The modules `integrity` and `loss` explain it.)
 impl Replica {
     pub fn loss(&self) -> &Loss {
-        &self.loss
+        self.integrity.loss()
     }
 
-    /// Ends the incomplete state. Cells in quarantine stay there, so they never look deleted to a peer.
-    pub fn end_loss(&mut self) {
-        self.loss.keys.clear();
-        self.loss.has_lost_rows = false;
+    pub fn integrity(&self) -> &Integrity {
+        &self.integrity
     }
 
-    /// Forgets the losses that have ended, so that the chunks of files without a name can be collected.
-    pub fn forget_loss(&mut self) {
-        if !self.loss.is_incomplete() {
-            self.loss = Loss::default();
-        }
+    pub fn integrity_mut(&mut self) -> &mut Integrity {
+        &mut self.integrity
     }
 }
 

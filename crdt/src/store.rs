@@ -33,7 +33,7 @@ pub(crate) struct CellStore {
     /// Dots that were removed before they arrived. They belong to keys, but are stored outside the cells.
     pending_removals: PendingRemovals,
     /// Keys whose cells were damaged on disk.
-    damaged: BTreeSet<Key>,
+    quarantined: BTreeSet<Key>,
     /// Keys whose cells have changed since the last checkpoint.
     dirty: DirtyKeys,
     /// Keys with several values or kinds, including values whose lease is over.
@@ -193,8 +193,8 @@ impl CellStore {
     }
 
     /// Keys whose cells were damaged on disk.
-    pub(crate) fn damaged(&self) -> &BTreeSet<Key> {
-        &self.damaged
+    pub(crate) fn quarantined(&self) -> &BTreeSet<Key> {
+        &self.quarantined
     }
 
     /// Keys with several values or kinds, including values whose lease is over.
@@ -299,9 +299,9 @@ impl CellStore {
 
     /// Marks the damaged keys whose cells are complete again as repaired. `ours` is the local clock.
     pub(crate) fn repair(&mut self, is_complete: impl Fn(&Key) -> bool, ours: &Clock) {
-        let repaired: Vec<Key> = self.damaged.iter().filter(|key| is_complete(key)).cloned().collect();
+        let repaired: Vec<Key> = self.quarantined.iter().filter(|key| is_complete(key)).cloned().collect();
         for key in &repaired {
-            self.damaged.remove(key);
+            self.quarantined.remove(key);
             self.make_dirty(key);
         }
         if !repaired.is_empty() {
@@ -336,7 +336,7 @@ impl CellStore {
         &mut self,
         builder: CellStoreBuilder,
         pending_removals: &[(Dot, Key)],
-        damaged: BTreeSet<Key>,
+        quarantined: BTreeSet<Key>,
     ) -> Hlc {
         debug_assert!(self.cells.is_empty(), "it has just been made");
         let (cells, derived, newest) = builder.finish();
@@ -349,7 +349,7 @@ impl CellStore {
         self.live = if self.derived.fields == 0 { live } else { self.count_live_root_keys() };
         self.conflicts = self.find_conflicts();
         pending_removals.iter().for_each(|(dot, key)| self.pending_removals.insert(*dot, key));
-        self.damaged = damaged;
+        self.quarantined = quarantined;
         self.settle();
         newest
     }

@@ -426,7 +426,7 @@ impl AntiEntropy {
         let clock = state.replica().clock().clone();
         let version = state.versions().now();
         state.record_equal_clock(from, &clock, version);
-        cx.send(from, Message::Same { exchange: number, unsettled: state.is_unconfirmed() });
+        cx.send(from, Message::Same { exchange: number, unsettled: !state.integrity().may_complete_peer() });
     }
 
     fn on_report(&mut self, cx: &mut Context, state: &mut State, from: NodeId, report: &Report) {
@@ -462,11 +462,7 @@ impl AntiEntropy {
                 }
                 return;
             }
-            Comparison::Same if !theirs.unsettled && state.replica().session().is_none() => {
-                // The local state is settled (contains only writes that its clock covers) if it equals the
-                // state of a settled peer with the same clock.
-                state.replica_mut().settle_cells();
-            }
+            Comparison::Same if !theirs.unsettled => state.integrity_mut().on_settled_peer_agrees(),
             Comparison::Unsettled { is_lasting: true } => self.transfer.schedule_transfer_from(from),
             Comparison::Corrupt { is_new: true } => {
                 let ours = state.replica().digest();

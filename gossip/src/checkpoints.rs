@@ -25,16 +25,8 @@ pub(crate) struct Checkpoints {
 }
 
 impl Checkpoints {
-    /// Creates the schedule. A replica that has lost log rows requests a checkpoint at once, so that its
-    /// repair survives a restart.
-    pub(crate) fn new(replica: &Replica, stored_loss: Loss, now: Moment) -> Self {
-        Checkpoints {
-            logged: 0,
-            from: now,
-            is_requested: replica.has_lost_rows(),
-            writing: None,
-            stored_loss,
-        }
+    pub(crate) fn new(stored_loss: Loss, now: Moment) -> Self {
+        Checkpoints { logged: 0, from: now, is_requested: false, writing: None, stored_loss }
     }
 
     pub(crate) fn request(&mut self) {

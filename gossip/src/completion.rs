@@ -35,7 +35,7 @@ impl Completion {
     /// Compares the incomplete replica with the peers. Returns whether it is complete now.
     pub(crate) fn check(&mut self, state: &State) -> bool {
         let replica = state.replica();
-        if !replica.is_intact() || replica.session().is_some() {
+        if !replica.integrity().may_serve_cells() || replica.session().is_some() {
             return false;
         }
         for (&id, peer) in state.peers() {

@@ -144,12 +144,7 @@ pub enum Event {
         after: Duration,
     },
     /// This process has started with a replica that has lost state.
-    Incomplete {
-        /// The keys whose cells were quarantined.
-        keys: Vec<Key>,
-        /// Whether rows of the log are lost too, so that any key may be affected.
-        has_lost_rows: bool,
-    },
+    Incomplete(chinwag_crdt::Lost),
     /// The replica is no longer incomplete.
     Complete {
         /// Whether an operator has accepted the loss. Otherwise the replica has caught up with its peers.

@@ -66,15 +66,13 @@ impl Gossip {
         let mut replica = Replica::recovered(me, recovered.checkpoint, recovered.rows);
         replica.cut_log_to(config.log_bytes_max);
         let mut cx = Context::new(config, me, signer, seed, now);
-        let loss = replica.loss();
-        if loss.is_incomplete() {
-            let keys = loss.keys.iter().cloned().collect();
-            cx.event(Event::Incomplete { keys, has_lost_rows: loss.has_lost_rows });
+        if !replica.integrity().may_read_all() {
+            cx.event(Event::Incomplete(replica.loss().lost.clone()));
         }
         let acknowledged = AcknowledgedClocks::new(recovered.acknowledged);
         Gossip {
             commits: Commits::new(&replica, now),
-            checkpoints: Checkpoints::new(&replica, stored_loss, now),
+            checkpoints: Checkpoints::new(stored_loss, now),
             broadcast: Broadcast::default(),
             anti_entropy: AntiEntropy::new(&mut cx, &replica),
             agreement: Agreement::new(acknowledged.is_empty(), now),
@@ -194,7 +192,7 @@ impl Core for Gossip {
             Input::Trace { request, key } => self.traces.start(cx, state, request, &key),
             Input::CompareAll { since } => self.anti_entropy.compare_all(cx, state, since),
             Input::AcceptLoss => self.end_loss(true),
-            Input::ForgetLoss => state.replica_mut().forget_loss(),
+            Input::ForgetLoss => state.integrity_mut().forget_loss(),
             Input::Cancel { request } => self.commits.cancel(request),
             Input::Persisted { batch } => {
                 if let Some(batch) = self.commits.take_in_flight_batch(batch) {
@@ -250,7 +248,7 @@ impl Gossip {
         self.traces.answer_finished_traces(cx, state);
         // Anti-entropy may have rows for the disk.
         self.commit();
-        if self.replica().loss().is_incomplete() && self.completion.check(&self.state) {
+        if !self.replica().integrity().may_read_all() && self.completion.check(&self.state) {
             self.end_loss(false);
         }
         let Gossip { cx, state, .. } = self;
@@ -272,7 +270,7 @@ impl Gossip {
         if has_changed
             || self.agreement.is_differing()
             || self.commits.open_waits() > 0
-            || state.replica().loss().is_incomplete()
+            || !state.integrity().may_read_all()
             || !by_leases.is_empty()
         {
             self.anti_entropy.on_activity(cx);
@@ -283,8 +281,8 @@ impl Gossip {
     }
 
     fn end_loss(&mut self, is_accepted: bool) {
-        if self.replica().loss().is_incomplete() {
-            self.state.replica_mut().end_loss();
+        if !self.replica().integrity().may_read_all() {
+            self.state.integrity_mut().end_loss();
             self.cx.event(Event::Complete { is_accepted });
         }
     }
@@ -326,13 +324,6 @@ impl Gossip {
     /// The replica: reads, keys, digests, clock.
     pub fn replica(&self) -> &Replica {
         self.state.replica()
-    }
-
-    /// Whether the cells may be ahead of the clock or behind it: a state transfer is running, or the online
-    /// members haven't yet agreed on its result. Unlike [`Replica::is_unsettled`], this doesn't wait for
-    /// offline members.
-    pub fn is_transfer_unconfirmed(&self) -> bool {
-        self.state.is_transfer_unconfirmed()
     }
 
     /// The connected peers, each with how far it is behind the local state.
@@ -714,10 +705,9 @@ impl Gossip {
     fn on_durable(&mut self, mut batch: Batch) {
         let Gossip { cx, state, .. } = self;
         if let Some(rows) = batch.transferred.take() {
-            state.forget_agreement();
-            let damaged = state.replica().damaged().count();
+            let damaged = state.replica().quarantined().count();
             let (changes, is_over) = self.anti_entropy.apply_transfer_rows(cx, state, rows);
-            if state.replica().damaged().count() < damaged {
+            if state.replica().quarantined().count() < damaged {
                 // A replay of the rows doesn't end the damage.
                 self.checkpoints.request();
             }

@@ -95,7 +95,7 @@ pub enum Input {
     CommonProtocol(u16),
     /// An operator accepts the replica's loss, which ends the incomplete state.
     AcceptLoss,
-    /// See [`Replica::forget_loss`](chinwag_crdt::Replica::forget_loss).
+    /// See [`Integrity::forget_loss`](chinwag_crdt::Integrity::forget_loss).
     ForgetLoss,
     /// The client disconnected: no reply is needed. A write that hasn't been staged is dropped.
     Cancel {

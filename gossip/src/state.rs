@@ -9,7 +9,7 @@ use crate::versions::{Version, Versions};
 use crate::{Member, Refusal, Report, Summary};
 use chinwag_base::limits::COUNTER_AHEAD_MAX;
 use chinwag_base::{Digest, MemberState, Moment, NodeId, ReplicaId, Role};
-use chinwag_crdt::{Bundle, Change, Clock, Dot, Entry, Replica};
+use chinwag_crdt::{Bundle, Change, Clock, Dot, Entry, Integrity, Replica};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
@@ -23,8 +23,6 @@ pub(crate) struct State {
     /// In a partial mesh: online members that have had the local state,
     /// as this node has seen or a peer has reported.
     indirectly_agreeing: BTreeSet<NodeId>,
-    /// The members that have had the local state since this process last received cells.
-    agreed_since_transfer: BTreeSet<NodeId>,
     /// Peers that get no requests until the given time, because they failed to deliver.
     backoffs: BTreeMap<NodeId, Moment>,
     /// Nodes whose clock, summary, connection or membership has changed since the last
@@ -45,7 +43,6 @@ impl State {
             peers: BTreeMap::new(),
             acknowledged,
             indirectly_agreeing: BTreeSet::new(),
-            agreed_since_transfer: BTreeSet::new(),
             backoffs: BTreeMap::new(),
             updated: BTreeSet::new(),
             claimed: 0,
@@ -83,46 +80,18 @@ impl State {
         self.versions.commit(replicas, self.replica.clock_digest());
     }
 
-    /// Whether the local state may differ from a peer's state with the same clock,
-    /// after a state transfer or disk damage.
-    pub(crate) fn is_unsettled(&self) -> bool {
-        self.replica.is_unsettled() || self.is_damaged()
+    pub(crate) fn integrity(&self) -> &Integrity {
+        self.replica.integrity()
     }
 
-    /// Like [`State::is_unsettled`], but without waiting for offline members.
-    pub(crate) fn is_unconfirmed(&self) -> bool {
-        self.is_transfer_unconfirmed() || self.is_damaged()
+    pub(crate) fn integrity_mut(&mut self) -> &mut Integrity {
+        self.replica.integrity_mut()
     }
 
-    fn is_damaged(&self) -> bool {
-        !self.replica.is_intact() || self.replica.loss().is_incomplete()
-    }
-
-    /// Whether a state transfer is running, or the online members haven't yet agreed on its result.
-    pub(crate) fn is_transfer_unconfirmed(&self) -> bool {
-        self.replica.session().is_some()
-            || self.replica.is_unsettled() && self.agreed_since_transfer.is_empty()
-    }
-
-    /// Records that all online members have the local state, and settles the cells once each member has had
-    /// it. The members needn't be online together, because entries keep equal states equal.
-    ///
-    /// The online members aren't enough: if a sender has omitted cells, or was ahead of its context and is
-    /// gone, they agree on a state that their clock doesn't describe. An offline member may have the same
-    /// clock, and no transfer would remove that difference between settled replicas.
+    /// Records that all online members have the local state.
     pub(crate) fn record_online_agreement(&mut self) {
-        if !self.replica.is_unsettled() || self.replica.session().is_some() {
-            return;
-        }
-        self.agreed_since_transfer.extend(self.members.online());
-        if self.members.others().all(|member| self.agreed_since_transfer.contains(&member.node)) {
-            self.replica.settle_cells();
-        }
-    }
-
-    /// Must be called when rows of a state transfer are applied.
-    pub(crate) fn forget_agreement(&mut self) {
-        self.agreed_since_transfer.clear();
+        let others = self.members.others().map(|member| member.node);
+        self.replica.integrity_mut().on_online_members_agree(self.members.online(), others);
     }
 
     /// Returns the dot of an entry in `bundle` that differs from the local log's entry with the same dot.
@@ -354,7 +323,7 @@ impl State {
     pub(crate) fn summary(&self) -> Summary {
         let clock = self.replica.clock_digest();
         let state = self.replica.digest();
-        Summary { number: 0, clock, state, unsettled: self.is_unsettled() }
+        Summary { number: 0, clock, state, unsettled: !self.integrity().may_settle_peer() }
     }
 
     /// Whether `peer` is known to have exactly the local state.

@@ -213,7 +213,7 @@ impl Transfer {
             cx.event(Event::Skipped { to: counter, from: state.replica().clock().last(me) });
             return self.rows.extend(state.replica().skip_to(counter).map(|row| (me.node, row)));
         }
-        if !state.replica().is_intact() {
+        if !state.integrity().may_serve_cells() {
             return self.repair(cx, state);
         }
         if let Some(peer) =
@@ -243,7 +243,7 @@ impl Transfer {
     /// Continues the session with another peer that covers the context.
     fn resume(&mut self, cx: &mut Context, state: &State) {
         let Some(session) = state.replica().session() else { return };
-        if self.session_is_old && !state.replica().is_intact() {
+        if self.session_is_old && !state.integrity().may_serve_cells() {
             // The session predates the restart, and cells damaged since may already have been compared.
             // So start over.
             return self.rows.push((cx.me().node, Row::TransferAborted));
@@ -459,7 +459,7 @@ impl Transfer {
         };
         request.method = match &request.method {
             TransferMethod::Opening { is_repair: true, .. } => {
-                let damaged = state.replica().damaged().cloned().collect();
+                let damaged = state.replica().quarantined().cloned().collect();
                 TransferMethod::ByKey {
                     differing: DifferingCells::new(BTreeSet::new(), damaged),
                     is_repair: true,
@@ -642,13 +642,13 @@ impl Transfer {
                     replica.abort_transfer();
                     // This peer could not repair all cells, so another is tried. A row from this node itself
                     // is an abort of its own, which says nothing about a peer.
-                    if !replica.is_intact() && from != cx.me().node {
+                    if !replica.integrity().may_serve_cells() && from != cx.me().node {
                         self.repair.mark_peer_failed(from);
                     }
                     Vec::new()
                 }
                 Row::DamageAccepted => {
-                    let keys = replica.damaged().cloned().collect();
+                    let keys = replica.quarantined().cloned().collect();
                     replica.accept_damage();
                     cx.event(Event::CellsLost { keys });
                     Vec::new()

@@ -304,7 +304,8 @@ impl Node {
         self.gossip.handle(now, chinwag_gossip::Input::AcceptLoss);
         // A connected peer is about to send the members. And a node that takes itself for the only member
         // gives up its damaged cells, which would look deleted to the others.
-        if self.membership.connected().next().is_none() && self.gossip.replica().is_intact() {
+        if self.membership.connected().next().is_none() && self.gossip.replica().integrity().may_serve_cells()
+        {
             self.membership.handle(now, chinwag_membership::Input::AcceptPartialView);
         }
     }

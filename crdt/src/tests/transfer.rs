@@ -453,10 +453,10 @@ fn a_transfer_repairs_a_damaged_cell_without_restoring_an_overwritten_value() {
     }
     let mut checkpoint = a.checkpoint();
     checkpoint.cells.retain(|(k, _)| *k == key("kept"));
-    checkpoint.damaged.insert(key("lost"));
+    checkpoint.quarantined.insert(key("lost"));
     let mut again = Replica::new(replica_id(3));
     again.recover_checkpoint(checkpoint);
-    assert!(!again.is_intact());
+    assert!(!again.integrity().may_serve_cells());
     assert_eq!(again.len(), 1);
     // A write that arrives now overwrites the damaged cell's value.
     // The repair must not restore the old value.
@@ -465,7 +465,7 @@ fn a_transfer_repairs_a_damaged_cell_without_restoring_an_overwritten_value() {
     again.begin_transfer(a.transfer_context());
     again.join(&a.slice_for_keys(&[key("lost")], usize::MAX).0);
     again.complete_transfer();
-    assert!(again.is_intact());
+    assert!(again.integrity().may_serve_cells());
     assert_eq!((again.digest(), again.pending_removals()), (b.digest(), 0));
     assert_eq!(again.audit().faults, []);
 }
@@ -478,7 +478,7 @@ fn log_rows_from_before_the_damage_of_a_cell_do_not_repair_it() {
     write(&mut behind, add("s", "theirs"));
     let mut checkpoint = a.checkpoint();
     checkpoint.cells.clear();
-    checkpoint.damaged.insert(key("s"));
+    checkpoint.quarantined.insert(key("s"));
     let mut again = Replica::new(replica_id(3));
     again.recover_checkpoint(checkpoint);
     let slice = behind.slice_for_keys(&[key("s")], usize::MAX).0;
@@ -486,7 +486,7 @@ fn log_rows_from_before_the_damage_of_a_cell_do_not_repair_it() {
     let rows = [Row::TransferBegun(context), Row::Slice(slice), Row::TransferCompleted, Row::DamageAccepted];
     for (position, row) in (2..).zip(rows) {
         again.replay(position, row);
-        assert!(again.is_damaged(&key("s")), "row {position}");
+        assert!(again.is_quarantined(&key("s")), "row {position}");
     }
     assert!(again.contains(&key("s"), &value("theirs")));
 }

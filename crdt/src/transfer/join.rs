@@ -27,7 +27,7 @@ impl CellStore {
     /// Whether the write `dot` has been applied to `key`: the local clock `ours` covers the dot,
     /// and the cell isn't damaged.
     pub(crate) fn has_seen(&self, ours: &Clock, key: &Key, dot: Dot) -> bool {
-        ours.covers(dot) && !self.damaged().contains(key)
+        ours.covers(dot) && !self.quarantined().contains(key)
     }
 
     /// Applies the pending removals and counter reset baselines of a transfer's context.
@@ -42,7 +42,7 @@ impl CellStore {
         for &(ref key, replica, baseline) in &context.baselines {
             let share = self.cell(key).counter().and_then(|counter| counter.share(replica));
             let is_live = share.is_some_and(|share| share.run.is_some());
-            if is_live || self.damaged().contains(key) || !ours.covers_increment_run(replica, baseline) {
+            if is_live || self.quarantined().contains(key) || !ours.covers_increment_run(replica, baseline) {
                 let part = Part::Share { replica, run: None, baseline: Some(baseline) };
                 self.replace_parts(key, &[], &[&part], &mut changes);
             }
@@ -83,7 +83,7 @@ impl CellStore {
         let range = keys_after(after.as_ref());
         let cells = self.range(range).map(|(key, _)| key);
         // A damaged cell may have no content left, but must be repaired too.
-        let damaged = self.damaged().range::<Key, _>(range);
+        let damaged = self.quarantined().range::<Key, _>(range);
         cells.take_while(is_within).chain(damaged.take_while(is_within)).cloned().collect()
     }
 
@@ -97,7 +97,7 @@ impl CellStore {
         ours: &Clock,
         theirs: &Clock,
     ) -> (Vec<Part>, Vec<&'a Part>) {
-        let is_damaged = self.damaged().contains(key);
+        let is_damaged = self.quarantined().contains(key);
         let we_cover = |dot: Dot| !is_damaged && ours.covers(dot);
         let cell = self.cell(key);
         let ids = ids_of(parts);

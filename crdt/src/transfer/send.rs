@@ -14,12 +14,6 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// Sending a state transfer.
 impl Replica {
-    /// Whether no cell is damaged. Otherwise no state transfer may be sent, because missing content would
-    /// read as removed.
-    pub fn is_intact(&self) -> bool {
-        self.store().damaged().is_empty()
-    }
-
     /// The context with which this replica starts a state transfer that sends cells by range.
     pub fn transfer_context(&self) -> TransferContext {
         let mut context = self.transfer_context_by_key();
@@ -42,13 +36,13 @@ impl Replica {
     }
 
     /// Whether this cell was damaged on disk and hasn't been repaired.
-    pub fn is_damaged(&self, key: &Key) -> bool {
-        self.store().damaged().contains(key)
+    pub fn is_quarantined(&self, key: &Key) -> bool {
+        self.store().quarantined().contains(key)
     }
 
     /// The keys of damaged, unrepaired cells.
-    pub fn damaged(&self) -> impl Iterator<Item = &Key> {
-        self.store().damaged().iter()
+    pub fn quarantined(&self) -> impl Iterator<Item = &Key> {
+        self.store().quarantined().iter()
     }
 
     pub fn cells(&self) -> usize {

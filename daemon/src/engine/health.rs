@@ -12,7 +12,7 @@ use crate::events::{EventSink, LogEvent};
 use chinwag_api::event::Level;
 use chinwag_api::{Finding, human};
 use chinwag_base::Moment;
-use chinwag_crdt::Loss;
+use chinwag_crdt::{Loss, Lost};
 use chinwag_os::{Progress, lock};
 use std::collections::BTreeMap;
 use std::sync::Mutex;
@@ -281,12 +281,15 @@ pub(super) fn fault_problems(gauges: &Gauges, now: Moment) -> impl Iterator<Item
 
 /// The message of the problem of an incomplete replica; `None` for a complete one.
 pub(super) fn describe_loss(loss: &Loss) -> Option<String> {
-    let lost = match (loss.has_lost_rows, loss.keys.first(), loss.keys.len()) {
-        (true, ..) => {
+    let lost = match &loss.lost {
+        Lost::Nothing => return None,
+        Lost::Rows => {
             "writes to unknown keys, and refuses to read any key that wasn't set afterwards".to_owned()
         }
-        (false, key, 1) => format!("the key {}, and refuses to read it", key?),
-        (false, key, count) => format!("{} and {} more keys, and refuses to read them", key?, count - 1),
+        Lost::Keys(keys) if keys.len() == 1 => format!("the key {}, and refuses to read it", keys.first()?),
+        Lost::Keys(keys) => {
+            format!("{} and {} more keys, and refuses to read them", keys.first()?, keys.len() - 1)
+        }
     };
     Some(format!("this member has lost {lost}"))
 }

@@ -66,7 +66,7 @@ fn assert_repair_completes_after_resume(world: &mut World) {
 }
 
 fn damaged_keys(world: &World, node: usize) -> Vec<String> {
-    world.gossip(node).replica().damaged().map(|key| key.to_string()).collect()
+    world.gossip(node).replica().quarantined().map(|key| key.to_string()).collect()
 }
 
 #[test]
@@ -164,7 +164,7 @@ fn two_members_with_a_damaged_cell_each_repair_each_other() {
     world.start(1);
     world.connect_all();
     world.run(600_000 * MS);
-    let damaged = [0, 1].map(|n| world.gossip(n).replica().damaged().count());
+    let damaged = [0, 1].map(|n| world.gossip(n).replica().quarantined().count());
     assert_eq!(damaged, [0, 0]);
 }
 
@@ -312,7 +312,7 @@ fn a_transfer_ends_if_its_source_never_returns() {
 }
 
 fn is_incomplete(world: &World, node: usize) -> bool {
-    world.gossip(node).replica().loss().is_incomplete()
+    !world.gossip(node).replica().integrity().may_read_all()
 }
 
 fn may_have_lost(world: &World, node: usize, key: &str) -> bool {
@@ -379,7 +379,7 @@ fn writers_that_are_unsettled_while_a_member_is_away_complete_a_replica() {
     world.connect_all();
     world.run(60_000 * MS);
     assert!(!is_incomplete(&world, 1));
-    assert!((0..2).all(|node| world.gossip(node).replica().is_unsettled()));
+    assert!((0..2).all(|node| !world.gossip(node).replica().integrity().may_settle_peer()));
 }
 
 #[test]

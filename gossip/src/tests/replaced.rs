@@ -250,14 +250,17 @@ fn a_member_that_has_missed_a_transfer_converges_although_it_has_the_same_clock(
 #[test]
 fn unsettled_members_settle_when_each_member_has_had_their_state() {
     let mut world = overlay_with_erasure_missed_by_node_2();
-    assert!(!world.gossip(0).is_transfer_unconfirmed(), "collection doesn't wait for offline members");
+    assert!(
+        world.gossip(0).replica().integrity().may_collect_chunks(),
+        "collection doesn't wait for offline members"
+    );
     for node in [2, 3] {
-        assert!(world.gossip(0).replica().is_unsettled());
+        assert!(!world.gossip(0).replica().integrity().may_settle_peer());
         world.start(node);
         world.connect_all();
         settle(&mut world);
         world.run(20_000 * MS);
         world.crash(node);
     }
-    assert!((0..2).all(|node| !world.gossip(node).replica().is_unsettled()));
+    assert!((0..2).all(|node| world.gossip(node).replica().integrity().may_settle_peer()));
 }

@@ -72,7 +72,7 @@ impl CellServer {
 /// Builds the context of a state transfer, with the first `symbols` symbols of the cells' sketch.
 /// Returns `None` if cells are damaged (unless `repair` is set), or if the clock can't be encoded exactly.
 fn prepare_context(replica: &Replica, symbols: u32, repair: bool) -> Option<UnsentContext> {
-    if !repair && !replica.is_intact() {
+    if !repair && !replica.integrity().may_serve_cells() {
         return None;
     }
     let symbols = first_symbols(replica, symbols);
@@ -96,13 +96,14 @@ fn prepare_context(replica: &Replica, symbols: u32, repair: bool) -> Option<Unse
 /// needs a new context.
 fn more_symbols(replica: &Replica, have: u32, first: Symbol, symbols: u32) -> Option<Vec<Symbol>> {
     let mut more_symbols = first_symbols(replica, symbols);
-    let is_unchanged = replica.is_intact() && more_symbols.first() == Some(&first) && have <= symbols;
+    let is_unchanged =
+        replica.integrity().may_serve_cells() && more_symbols.first() == Some(&first) && have <= symbols;
     is_unchanged.then(|| more_symbols.split_off(have as usize))
 }
 
 /// Builds the answer with the next cells in key order after the cursor `after`.
 fn next_slice(cx: &Context, replica: &Replica, number: u32, after: Option<&Cursor>) -> Message {
-    if !replica.is_intact() {
+    if !replica.integrity().may_serve_cells() {
         return cells_unavailable_message(number);
     }
     let slice = replica.slice_after(after, slice_bytes_max(cx));
@@ -120,11 +121,11 @@ fn answer_with_cells(
     if ids.len() + keys.len() > REQUESTED_CELLS_MAX {
         return Err(Refusal::MalformedWant);
     }
-    if !replica.is_intact() && !ids.is_empty() {
+    if !replica.integrity().may_serve_cells() && !ids.is_empty() {
         return Ok(cells_unavailable_message(number));
     }
     // Omit the cells that are damaged on this node too.
-    keys.retain(|key| !replica.is_damaged(key));
+    keys.retain(|key| !replica.is_quarantined(key));
     let (named, all_found) = replica.keys_of(ids);
     keys.extend(named);
     let (slice, left) = replica.slice_for_keys(&keys, slice_bytes_max(cx));

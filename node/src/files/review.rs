@@ -56,14 +56,14 @@ impl PinReview {
         if self.next_scan <= now {
             self.update(now, gossip, dht);
         }
-        if is_conclusive(gossip) {
+        if gossip.replica().integrity().may_collect_chunks() {
             self.abandoned.run(now, &self.uploads, membership, gossip);
         }
     }
 
     /// Passes the pins' states to the DHT if they may have changed.
     pub(crate) fn update(&mut self, now: Moment, gossip: &Gossip, dht: &mut Dht) {
-        if !is_conclusive(gossip) {
+        if !gossip.replica().integrity().may_collect_chunks() {
             return;
         }
         let replica = gossip.replica();
@@ -117,11 +117,4 @@ impl PinReview {
         self.next_scan = now + PAUSE_PER_VERSION * present.len() as u32;
         is_readable.then(|| PinStates::new(replica.clock().clone(), present))
     }
-}
-
-/// Whether a covered pin without a value is evidence of a removal. It is none while cells and clock may
-/// disagree.
-fn is_conclusive(gossip: &Gossip) -> bool {
-    let replica = gossip.replica();
-    !gossip.is_transfer_unconfirmed() && replica.is_intact() && !replica.loss().is_incomplete()
 }

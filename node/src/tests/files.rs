@@ -242,7 +242,7 @@ fn nothing_is_collected_while_cells_and_clock_may_disagree() {
         recovered.members.is_partial = true;
         recovered.state.checkpoint.clock = Clock::up_to(pin);
         recovered.state.checkpoint.unsettled = unsettled;
-        recovered.state.checkpoint.damaged.extend(damaged);
+        recovered.state.checkpoint.quarantined.extend(damaged);
         let mut world = World::new();
         let a = world.join_as(1, Role::Member, recovered);
         assert_eq!(world.collect(a, 0), bytes_left, "unsettled: {unsettled}");

@@ -271,10 +271,14 @@ impl<'a> Describer<'a> {
                 .with("peer", self.name(from))
                 .with("cells", *cells)
                 .with("after_ms", millis(after)),
-            Gossip::Incomplete { keys, has_lost_rows } => LogEvent::new(Level::Error, "state.incomplete")
-                .with_some("count", (!keys.is_empty()).then_some(keys.len()))
-                .with_some("keys", (!keys.is_empty()).then(|| first_keys(keys)))
-                .with_some("lost", has_lost_rows.then_some("writes to unknown keys")),
+            Gossip::Incomplete(chinwag_crdt::Lost::Keys(keys)) => {
+                LogEvent::new(Level::Error, "state.incomplete")
+                    .with("count", keys.len())
+                    .with("keys", first_keys(&Vec::from_iter(keys.iter().cloned())))
+            }
+            Gossip::Incomplete(_) => {
+                LogEvent::new(Level::Error, "state.incomplete").with("lost", "writes to unknown keys")
+            }
             Gossip::Complete { is_accepted } => LogEvent::new(Level::Info, "state.complete")
                 .with("by", if *is_accepted { "accept-loss" } else { "peers" }),
             Gossip::CellsLost { keys } => LogEvent::new(Level::Error, "cells.lost")

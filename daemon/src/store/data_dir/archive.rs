@@ -58,7 +58,8 @@ impl DataDir {
         let is_same_key = self.identity()?.is_some_and(|old| old.id() == key.id());
         // The credentials are written last. Otherwise a crash would leave a member that replicates the old
         // store.
-        if *old.clock() != Clock::default() || old.loss().is_incomplete() || self.members_path().exists() {
+        if *old.clock() != Clock::default() || !old.integrity().may_read_all() || self.members_path().exists()
+        {
             unsent::save(self.path(), &old)?;
             // A start that finds a saved port reports missing databases as lost.
             if self.last_port().is_some() {

@@ -94,7 +94,7 @@ fn read(
         counts.checkpoint_rows = pieces.len()?;
         bad.extend(damaged_metadata_copies(&pieces)?);
         recovered.checkpoint = read_head(&pieces)?.with(CellStoreBuilder::default());
-        counts.unrepaired = recovered.checkpoint.damaged.len() as u64;
+        counts.unrepaired = recovered.checkpoint.quarantined.len() as u64;
     }
     if let Some(pieces) = table(txn, CELLS)? {
         counts.cell_rows = pieces.len()?;
@@ -104,7 +104,7 @@ fn read(
         for piece in scanned.bad {
             bad.push(format!("{}, piece {} of its cell: {}", piece.raw_key, piece.index, piece.why));
         }
-        recovered.checkpoint.damaged.extend(scanned.keys);
+        recovered.checkpoint.quarantined.extend(scanned.keys);
         recovered.checkpoint.cells = scanned.cells;
     }
     if let Some(log) = table(txn, ROWS)? {

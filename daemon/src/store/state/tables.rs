@@ -10,7 +10,7 @@ use super::database::{ReadError, corrupted};
 use super::rows::{Checksummed as _, to_row};
 use super::{CELLS, CHECKPOINT, QUARANTINE, QuarantinedRow, ROWS, journal};
 use chinwag_base::{Digest, Key};
-use chinwag_crdt::{CellStoreBuilder, Checkpoint, Clock, Dot, Loss, Row, Session};
+use chinwag_crdt::{CellStoreBuilder, Checkpoint, Clock, Dot, Loss, Lost, Row, Session};
 use chinwag_gossip::Recovered;
 use redb::{ReadableTable, WriteTransaction};
 use serde::de::DeserializeOwned;
@@ -74,12 +74,12 @@ pub(super) fn write(txn: &WriteTransaction, checkpoint: &Checkpoint, cut: u64) -
     }
     drop(cells);
 
-    let Checkpoint { position, clock, session, digest, pending_removals, damaged, .. } = checkpoint;
+    let Checkpoint { position, clock, session, digest, pending_removals, quarantined, .. } = checkpoint;
     let without_clock =
         session.as_ref().map(|session| Session { clock: Clock::new(), done: session.done.clone() });
     let Checkpoint { unsettled, protocol_min, .. } = *checkpoint;
     let head = Head { position: *position, session: without_clock, unsettled, protocol_min };
-    let damaged: Vec<&Key> = damaged.iter().collect();
+    let damaged: Vec<&Key> = quarantined.iter().collect();
     let mut lists: Vec<(&str, Vec<Vec<u8>>)> = vec![(HEAD, vec![to_row(&head)])];
     lists.push((CLOCK, clock.pieces().map(|piece| to_row(&piece)).collect()));
     let transfer_clock = session.iter().flat_map(|session| session.clock.pieces());
@@ -90,11 +90,11 @@ pub(super) fn write(txn: &WriteTransaction, checkpoint: &Checkpoint, cut: u64) -
     ));
     lists.push((DIGEST, digest.iter().map(to_row).collect()));
     lists.push((DAMAGED, damaged.chunks(ITEMS_PER_ROW).map(|keys| to_row(&keys)).collect()));
-    let Loss { keys, has_lost_rows, noticed_by, has_lost_names } = &checkpoint.loss;
-    let keys: Vec<&Key> = keys.iter().collect();
+    let Loss { lost, noticed_by, has_lost_names } = &checkpoint.loss;
+    let keys: Vec<&Key> = if let Lost::Keys(keys) = lost { keys.iter().collect() } else { Vec::new() };
     lists.push((LOST_KEYS, keys.chunks(ITEMS_PER_ROW).map(|keys| to_row(&keys)).collect()));
     if checkpoint.loss != Loss::default() || !damaged.is_empty() {
-        lists.push((LOSS, vec![to_row(&(has_lost_rows, noticed_by, has_lost_names))]));
+        lists.push((LOSS, vec![to_row(&(*lost == Lost::Rows, noticed_by, has_lost_names))]));
     }
     let mut table = txn.open_table(CHECKPOINT)?;
     table.retain(|_, _| false)?;
@@ -201,7 +201,7 @@ pub(super) fn read_copy(table: &impl MultiRowTable, copy: &str) -> Result<Checkp
         digest: read_metadata_rows::<Digest>(table, copy, DIGEST)?.pop(),
         pending_removals: read_metadata_rows::<Vec<(Dot, Key)>>(table, copy, PENDING_REMOVALS)?.concat(),
         loss: read_loss(table, copy, &damaged)?,
-        damaged: damaged.into_iter().collect(),
+        quarantined: damaged.into_iter().collect(),
         cells: Vec::new(),
     })
 }
@@ -214,8 +214,13 @@ fn read_loss(table: &impl MultiRowTable, copy: &str, damaged: &[Key]) -> Result<
         damaged.iter().for_each(|key| loss.add_key(key.clone()));
         return Ok(loss);
     };
-    let keys = read_metadata_rows::<Vec<Key>>(table, copy, LOST_KEYS)?.into_iter().flatten().collect();
-    Ok(Loss { keys, has_lost_rows, noticed_by, has_lost_names })
+    let keys = read_metadata_rows::<Vec<Key>>(table, copy, LOST_KEYS)?.concat();
+    let lost = match has_lost_rows {
+        true => Lost::Rows,
+        false if keys.is_empty() => Lost::Nothing,
+        false => Lost::Keys(keys.into_iter().collect()),
+    };
+    Ok(Loss { lost, noticed_by, has_lost_names })
 }
 
 fn read_clock(table: &impl MultiRowTable, copy: &str, name: &str) -> Result<Clock, ReadError> {

@@ -69,7 +69,7 @@ impl Disk {
     }
 
     pub(crate) fn checkpoint(&mut self, checkpoint: &Checkpoint, cut: u64) {
-        self.damaged = checkpoint.damaged.clone();
+        self.damaged = checkpoint.quarantined.clone();
         self.state.checkpoint(checkpoint.clone(), cut);
     }
 
@@ -165,7 +165,7 @@ impl Disk {
         let recovered = self.state.read();
         let replica = Replica::recovered(ReplicaId::ZERO, recovered.checkpoint, recovered.rows);
         self.covers = replica.clock().clone();
-        self.damaged = replica.damaged().cloned().collect();
+        self.damaged = replica.quarantined().cloned().collect();
         let blobs = &mut self.blobs;
         self.records.retain(|id, entry| {
             let stays = !rng.random_bool(0.125);
@@ -182,7 +182,8 @@ impl Disk {
 pub(super) fn assert_complete(Recovered { checkpoint, rows, .. }: &Recovered) {
     let digest = checkpoint.digest;
     assert!(digest.is_none_or(|digest| digest == checkpoint.content_digest()), "the digest is wrong");
-    let replica = Replica::recovered(ReplicaId::ZERO, checkpoint.clone(), rows.clone());
+    let without_loss = Checkpoint { loss: Default::default(), ..checkpoint.clone() };
+    let replica = Replica::recovered(ReplicaId::ZERO, without_loss, rows.clone());
     let has_lost_rows = rows.iter().any(|(at, row)| *at > checkpoint.position && *row == Row::Lost);
-    assert_eq!(replica.has_lost_rows(), has_lost_rows, "the log has a gap");
+    assert_ne!(replica.integrity().may_read_all(), has_lost_rows, "the log has a gap");
 }

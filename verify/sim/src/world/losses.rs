@@ -29,7 +29,7 @@ impl World {
         let mut lost = std::mem::take(&mut self.machines[host.index()].lost_writes);
         let mut facts = Vec::new();
         if let Some(replica) = self.serving_node(host).map(|node| node.gossip().replica()) {
-            lost.retain(|(dot, key)| !replica.clock().covers(*dot) || replica.is_damaged(key));
+            lost.retain(|(dot, key)| !replica.clock().covers(*dot) || replica.is_quarantined(key));
             for (_, key) in lost.iter().filter(|(_, key)| replica.get(key).is_none()) {
                 facts.push(Fact::LostKeyRead {
                     host,
@@ -44,7 +44,7 @@ impl World {
 
     /// Reports the hosts that are incomplete at the end, although a complete writer runs.
     pub(super) fn report_incomplete_hosts(&mut self) {
-        let is_incomplete = |node: &Node| node.gossip().replica().loss().is_incomplete();
+        let is_incomplete = |node: &Node| !node.gossip().replica().integrity().may_read_all();
         let running = self.running_hosts();
         let is_source = |host: &Host| {
             !self.plan.laptops.readers.contains(host)

@@ -128,7 +128,7 @@ impl World {
             only_here
                 .any(|(writer, mut counters)| counters.any(|n| damaged.bundle(Dot::new(writer, n)).is_none()))
         };
-        if replicas().any(|replica| !replica.is_intact() && is_blocked(replica)) {
+        if replicas().any(|replica| !replica.integrity().may_serve_cells() && is_blocked(replica)) {
             for host in self.hosts().filter(|host| *host != FOUNDER && !running.contains(host)) {
                 if !self.knows_removal(FOUNDER, host) {
                     self.count("evictions_for_a_repair");

@@ -223,7 +223,7 @@ async fn a_damaged_cell_is_marked_and_damaged_metadata_is_read_from_its_second_c
         let opened = open(&path, NOW, generation).unwrap();
         let state = opened.state.checkpoint;
         assert_eq!((state.position, &state.clock), (whole.position, &whole.clock));
-        let damaged: Vec<&str> = state.damaged.iter().map(|key| key.as_str()).collect();
+        let damaged: Vec<&str> = state.quarantined.iter().map(|key| key.as_str()).collect();
         let kept = state.cells.iter().filter(|(key, _)| whole.cells.iter().any(|(k, _)| k == *key)).count();
         // The row is reported once, and the key stays marked after a restart.
         assert_eq!((damaged, opened.bad_rows.len()), (vec!["many"], usize::from(generation == 2)));
@@ -326,7 +326,7 @@ async fn assert_no_flip_loses_a_cell(choose: impl FnOnce(&[u8]) -> Vec<usize>) {
             };
             let cells: BTreeMap<_, _> = checkpoint.cells.iter().collect();
             for (key, parts) in &whole.cells {
-                let is_kept = cells.get(key) == Some(parts) || checkpoint.damaged.contains(key);
+                let is_kept = cells.get(key) == Some(parts) || checkpoint.quarantined.contains(key);
                 assert!(is_kept, "bit {bit}, start {start}: {key} is lost");
             }
             assert_eq!(checkpoint.clock, whole.clock, "bit {bit}, start {start}");
@@ -411,7 +411,7 @@ async fn a_large_store_is_read_by_several_threads() {
         let opened = open(&path, NOW, generation).unwrap();
         let checkpoint = opened.state.checkpoint;
         assert_eq!(opened.bad_rows.len(), if generation == 3 { 4 } else { 0 });
-        assert!(checkpoint.damaged.iter().map(|key| key.as_str()).eq(bad));
+        assert!(checkpoint.quarantined.iter().map(|key| key.as_str()).eq(bad));
         let mut left = whole.cells.clone();
         left.retain(|(key, _)| !bad.contains(&key.as_str()));
         assert_eq!(checkpoint.cells, left.into());

@@ -119,7 +119,7 @@ impl World {
         let Some(node) = self.node(host).filter(|_| !disk.blobs.is_empty()) else { return Vec::new() };
         let replica = node.gossip().replica();
         // Such a host keeps chunks that may have lost their name.
-        if replica.loss().is_incomplete() || replica.loss().has_lost_names {
+        if !replica.integrity().may_read_all() || replica.loss().has_lost_names {
             return Vec::new();
         }
         // An absent member may have the write that finishes an upload.
@@ -158,7 +158,7 @@ impl World {
         let is_alone = node.membership().records().count() <= 1;
         let precedes_loss = |pin: Dot| {
             let mut losses = self.hosts().filter_map(|host| Some(self.node(host)?.gossip().replica().loss()));
-            losses.any(|loss| loss.follows(pin) || loss.is_incomplete())
+            losses.any(|loss| loss.follows(pin) || loss.lost != chinwag_crdt::Lost::Nothing)
         };
         let registers = node.gossip().replica().stored_registers(ReservedPrefix::Files.as_str());
         let values: BTreeSet<Dot> =

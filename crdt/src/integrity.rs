@@ -1,0 +1,258 @@
+//! Integrity: how far a replica can be trusted after a state transfer or damage to its disk.
+//!
+//! Peers and clients take an absent value for a removed one, which is true only while the cells are exactly
+//! what the clock describes. Each of these four states can break that, independently of the others:
+//!
+//! ```text
+//! transfer     Idle ── a context arrives ──► Running ── completed or aborted ──► Idle
+//!
+//! settlement   Settled ── cells arrive ──► Unsettled ── the online members agree ──► Agreed
+//!                 ▲                            │                                        │
+//!                 └── a settled peer agrees ───┴────────────── or each member has ──────┘
+//!
+//! cells        Intact ── a start finds a bad row ──► Quarantined ── repaired or given up ──► Intact
+//!
+//! lost         Nothing ── a start finds a loss ──► Keys, Rows ── caught up or accepted ──► Nothing
+//! ```
+//!
+//! Callers don't combine these states. They ask one of the `may_…` questions of [`Integrity`].
+
+use crate::{Checkpoint, Loss, Lost};
+use chinwag_base::{Generation, Key, NodeId};
+use std::collections::BTreeSet;
+
+#[derive(Debug, Clone, Default, PartialEq, Eq, Hash)]
+pub struct Integrity {
+    transfer: Transfer,
+    settlement: Settlement,
+    cells: Cells,
+    loss: Loss,
+}
+
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Hash)]
+enum Transfer {
+    #[default]
+    Idle,
+    Running,
+}
+
+#[derive(Debug, Clone, Default, PartialEq, Eq, Hash)]
+enum Settlement {
+    #[default]
+    Settled,
+    /// Transferred cells may contain writes that the clock doesn't cover, because their senders were ahead of
+    /// the transfer's context. So replicas with equal clocks may differ.
+    Unsettled,
+    /// Like `Unsettled`, but all online members have had this state. These are the members so far.
+    Agreed(BTreeSet<NodeId>),
+}
+
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Hash)]
+enum Cells {
+    #[default]
+    Intact,
+    /// Some cells lack values that the clock covers.
+    Quarantined,
+}
+
+/// The questions.
+impl Integrity {
+    /// Whether no loss affects this key or field.
+    pub fn may_read(&self, key: &Key) -> bool {
+        match &self.loss.lost {
+            Lost::Nothing => true,
+            // Fields sort directly after their key.
+            Lost::Keys(keys) => {
+                !keys.range(key..).next().is_some_and(|lost| lost == key || lost.is_beneath(key))
+            }
+            Lost::Rows => false,
+        }
+    }
+
+    /// Whether no loss affects any key. Otherwise the replica is *incomplete*.
+    pub fn may_read_all(&self) -> bool {
+        self.loss.lost == Lost::Nothing
+    }
+
+    /// Whether a state transfer may be sent. A quarantined cell's missing values would look removed.
+    pub fn may_serve_cells(&self) -> bool {
+        self.cells == Cells::Intact
+    }
+
+    /// Whether a covered pin without a value is evidence that its file was removed.
+    pub fn may_collect_chunks(&self) -> bool {
+        self.may_complete_peer()
+    }
+
+    /// Whether an incomplete peer with this state is complete. That doesn't wait for offline members.
+    pub fn may_complete_peer(&self) -> bool {
+        self.is_undamaged() && self.transfer == Transfer::Idle && self.settlement != Settlement::Unsettled
+    }
+
+    /// Whether a peer with this state is settled, and one with this clock and another state is corrupt.
+    pub fn may_settle_peer(&self) -> bool {
+        self.is_undamaged() && self.is_settled()
+    }
+
+    pub fn loss(&self) -> &Loss {
+        &self.loss
+    }
+
+    pub(crate) fn is_settled(&self) -> bool {
+        self.settlement == Settlement::Settled
+    }
+
+    /// Whether the process `generation` has found a lost row in its log.
+    pub(crate) fn has_found_lost_row(&self, generation: Generation) -> bool {
+        self.loss.lost == Lost::Rows && self.loss.noticed_by == Some(generation)
+    }
+
+    fn is_undamaged(&self) -> bool {
+        self.may_serve_cells() && self.may_read_all()
+    }
+}
+
+/// The transitions that a replica makes itself.
+impl Integrity {
+    pub fn recovered<C>(checkpoint: &Checkpoint<C>) -> Self {
+        Integrity {
+            transfer: if checkpoint.session.is_some() { Transfer::Running } else { Transfer::Idle },
+            settlement: if checkpoint.unsettled { Settlement::Unsettled } else { Settlement::Settled },
+            cells: if checkpoint.quarantined.is_empty() { Cells::Intact } else { Cells::Quarantined },
+            loss: checkpoint.loss.clone(),
+        }
+    }
+
+    pub fn on_row_lost(&mut self, generation: Generation) {
+        self.loss.lost = Lost::Rows;
+        self.loss.noticed_by = Some(generation);
+    }
+
+    /// Dates the quarantine that the start of the process `generation` has begun, if any.
+    pub(crate) fn on_log_replayed(&mut self, generation: Generation) {
+        if !self.may_read_all() {
+            self.loss.noticed_by.get_or_insert(generation);
+        }
+    }
+
+    pub(crate) fn on_transfer_begun(&mut self) {
+        self.transfer = Transfer::Running;
+        self.forget_agreement();
+    }
+
+    pub fn on_cells_received(&mut self) {
+        self.settlement = Settlement::Unsettled;
+    }
+
+    pub(crate) fn on_transfer_ended(&mut self) {
+        self.transfer = Transfer::Idle;
+    }
+
+    pub fn on_quarantine_ended(&mut self) {
+        self.cells = Cells::Intact;
+        self.forget_agreement();
+    }
+
+    fn forget_agreement(&mut self) {
+        if !self.is_settled() {
+            self.settlement = Settlement::Unsettled;
+        }
+    }
+}
+
+/// The transitions that peers and operators cause. They are durable with the next checkpoint.
+impl Integrity {
+    pub fn on_settled_peer_agrees(&mut self) {
+        if self.transfer == Transfer::Idle {
+            self.settlement = Settlement::Settled;
+        }
+    }
+
+    /// Records that the members `online` have this state, and settles the cells once all `others` have had
+    /// it. The members needn't be online together, because entries keep equal states equal.
+    ///
+    /// The online members aren't enough: if a sender has omitted cells, or was ahead of its context and is
+    /// gone, they agree on a state that their clock doesn't describe. An offline member may have the same
+    /// clock, and no transfer would remove that difference between settled replicas.
+    pub fn on_online_members_agree(
+        &mut self,
+        online: impl Iterator<Item = NodeId>,
+        mut others: impl Iterator<Item = NodeId>,
+    ) {
+        let mut agreed = match (self.transfer, &mut self.settlement) {
+            (Transfer::Running, _) | (_, Settlement::Settled) => return,
+            (_, Settlement::Unsettled) => BTreeSet::new(),
+            (_, Settlement::Agreed(agreed)) => std::mem::take(agreed),
+        };
+        agreed.extend(online);
+        if others.all(|member| agreed.contains(&member)) {
+            self.settlement = Settlement::Settled;
+        } else if !agreed.is_empty() {
+            self.settlement = Settlement::Agreed(agreed);
+        }
+    }
+
+    /// Ends the incomplete state. Cells in quarantine stay there, so they never look deleted to a peer.
+    pub fn end_loss(&mut self) {
+        self.loss.lost = Lost::Nothing;
+    }
+
+    /// Forgets the losses that have ended, so that the chunks of files without a name can be collected.
+    pub fn forget_loss(&mut self) {
+        if self.may_read_all() {
+            self.loss.noticed_by = None;
+            self.loss.has_lost_names = false;
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use chinwag_base::Keypair;
+
+    fn member(number: u8) -> NodeId {
+        Keypair::from_secret([number; 32]).id()
+    }
+
+    /// The questions that are answered with yes.
+    fn permits(integrity: &Integrity) -> String {
+        let answers = [
+            ("read", integrity.may_read(&"lost".parse().unwrap())),
+            ("serve", integrity.may_serve_cells()),
+            ("collect", integrity.may_collect_chunks()),
+            ("complete", integrity.may_complete_peer()),
+            ("settle", integrity.may_settle_peer()),
+        ];
+        answers.iter().filter(|(_, yes)| *yes).map(|(name, _)| *name).collect::<Vec<_>>().join(" ")
+    }
+
+    #[test]
+    fn transferred_cells_are_trusted_step_by_step() {
+        let agree = |integrity: &mut Integrity, online: &[u8]| {
+            integrity.on_online_members_agree(online.iter().copied().map(member), (1..=2).map(member));
+            permits(integrity)
+        };
+        let mut integrity = Integrity::default();
+        integrity.on_transfer_begun();
+        integrity.on_cells_received();
+        assert_eq!(agree(&mut integrity, &[1, 2]), "read serve");
+        integrity.on_transfer_ended();
+        assert_eq!(agree(&mut integrity, &[]), "read serve");
+        assert_eq!(agree(&mut integrity, &[1]), "read serve collect complete");
+        assert_eq!(agree(&mut integrity, &[2]), "read serve collect complete settle");
+    }
+
+    #[test]
+    fn an_accepted_loss_permits_only_reads_until_the_quarantine_ends() {
+        let mut checkpoint: Checkpoint = Checkpoint::default();
+        checkpoint.quarantine("lost".parse().unwrap());
+        let mut integrity = Integrity::recovered(&checkpoint);
+        assert_eq!(permits(&integrity), "");
+        assert!(integrity.may_read(&"other".parse().unwrap()));
+        integrity.end_loss();
+        assert_eq!(permits(&integrity), "read");
+        integrity.on_quarantine_ended();
+        assert_eq!(permits(&integrity), "read serve collect complete settle");
+    }
+}
