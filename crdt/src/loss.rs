@@ -4,7 +4,7 @@
 //! `gossip` decides, or an operator accepts the loss. Meanwhile an absent key may be a lost one, and a
 //! present one may be a fragment or an older value.
 
-use crate::{Bundle, Checkpoint, Dot, KeyContent, Replica, Row, Staged};
+use crate::{Bundle, Checkpoint, Clock, Dot, KeyContent, Replica, Row, Staged};
 use chinwag_base::{Generation, Key, ReplicaId, ReservedPrefix, WallTime};
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -85,6 +85,20 @@ impl Replica {
     fn is_set_since_loss(&self, key: &Key) -> bool {
         let Some(KeyContent::Register { siblings, .. }) = self.get(key) else { return false };
         siblings.iter().any(|sibling| self.is_written_since_loss(sibling.dot))
+    }
+}
+
+/// Whether the cell of a writer with the clock `source` may replace a quarantined one of the replica `me`,
+/// whose clock is `ours`. A value that this cell lacks is then deleted on all members. So the writer must
+/// cover each of our writes that another member can have.
+///
+/// `elsewhere` is the union of the clocks of all members that may have the cell; `None` unless all are known.
+pub fn can_repair(me: ReplicaId, ours: &Clock, source: &Clock, elsewhere: Option<&Clock>) -> bool {
+    // This process's own writes came after the damage, so they aren't lost.
+    let lacking = |clock| ours.minus(clock).filter(|(writer, _)| *writer != me);
+    match elsewhere {
+        Some(elsewhere) => lacking(source).eq(lacking(elsewhere)),
+        None => lacking(source).next().is_none(),
     }
 }
 

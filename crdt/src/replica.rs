@@ -351,6 +351,10 @@ impl Replica {
             self.next = self.next.max(entry.dot.counter.saturating_add(1));
         }
         let is_removed = self.cells.take_pending_removals(entry.dot).contains(&entry.key);
+        self.apply_to_cell(entry, is_removed)
+    }
+
+    fn apply_to_cell(&mut self, entry: &Entry, is_removed: bool) -> (ChangeKind, Vec<Sibling>) {
         for dot in entry.removed.iter() {
             self.cells.add_pending_removal(&self.clock, &entry.key, dot);
         }
@@ -631,6 +635,7 @@ impl Replica {
         if position <= self.recovered {
             let is_included = bundle.dots().all(|dot| self.clock.covers(dot));
             if is_included {
+                bundle.entries().iter().for_each(|entry| self.restore_in_quarantine(entry));
                 self.log.insert(position, bundle);
             }
             return is_included;
@@ -638,6 +643,17 @@ impl Replica {
         let is_new = self.recover(bundle);
         self.log.skip_to(position + 1);
         is_new
+    }
+
+    /// Applies a logged entry again if its cell has lost its effect. So a repair needn't wait until a peer has
+    /// fetched the entry, which one that is behind the log's start never does.
+    fn restore_in_quarantine(&mut self, entry: &Entry) {
+        if !self.is_quarantined(&entry.key) {
+            return;
+        }
+        let is_removed = self.cells.pending_removals().contains(entry.dot, &entry.key);
+        self.apply_to_cell(entry, is_removed);
+        self.cells.settle();
     }
 }
 

@@ -418,3 +418,43 @@ fn an_accepted_loss_deletes_nothing_on_a_peer() {
     world.run(60_000 * MS);
     assert_eq!([0, 1, 2].map(|n| world.read(n, "aaa").is_some()), [true; 3]);
 }
+
+/// Node 0 has written far more than its log holds while the others were away. Its last write of `aaa`, if
+/// any, is in the log and in the checkpoint. It restarts unconnected, with that cell damaged.
+fn world_far_ahead_with_a_damaged_cell(nodes: usize, last_value: Option<&str>) -> World {
+    let mut world = with_short_log(nodes, 21, 20_000);
+    world.write(0, vec![set("aaa", "shared")]);
+    settle(&mut world);
+    world.partition(&[0]);
+    for batch in 0..60 {
+        world.write(0, (0..50).map(|n| set(&format!("k{batch}/{n}"), "x")).collect());
+        world.run(20 * MS);
+    }
+    world.write(0, vec![last_value.map_or(set("last", "x"), |value| set("aaa", value))]);
+    world.run(100 * MS);
+    world.handle(0, Input::RequestCheckpoint);
+    world.run(100 * MS);
+    world.crash(0);
+    damage_cell(&mut world, 0, 0);
+    world.start(0);
+    assert_eq!(damaged_keys(&world, 0), ["aaa"]);
+    world
+}
+
+#[test]
+fn a_peer_that_is_far_behind_repairs_a_cell_once_all_members_are_asked() {
+    for last_value in [None, Some("unsent")] {
+        let mut world = world_far_ahead_with_a_damaged_cell(3, last_value);
+        world.connect(0, 1);
+        world.run(60_000 * MS);
+        assert_eq!(damaged_keys(&world, 0), ["aaa"], "node 2 may have a later value");
+        world.connect_all();
+        world.run_until(60_000 * MS, "all agree", |world| world.digests().len() == 1);
+        let Some(chinwag_crdt::KeyContent::Register { siblings, .. }) = world.read(1, "aaa") else {
+            panic!("the value is lost")
+        };
+        let values: Vec<&[u8]> = siblings.iter().map(|sibling| sibling.value.as_bytes()).collect();
+        assert_eq!(values, [last_value.unwrap_or("shared").as_bytes()]);
+        assert!(world.read(1, "k0/0").is_some());
+    }
+}
