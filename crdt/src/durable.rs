@@ -1,6 +1,6 @@
 //! The durable form of a replica: a checkpoint, and the log rows after it.
 
-use crate::{Bundle, Clock, Dot, Loss, Part, Session, Slice, TransferContext};
+use crate::{Bundle, Clock, Dot, Loss, Part, Session, Slice, Symbol, TransferContext};
 use chinwag_base::{Digest, Key};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
@@ -46,6 +46,9 @@ pub struct Checkpoint<Cells = Vec<(Key, Vec<Part>)>> {
     /// The digest of all cells, including what is left of damaged cells, and of the pending removals;
     /// `None` if unknown.
     pub digest: Option<Digest>,
+    /// The first symbols of the cells' sketch. Unlike the digest, it can verify the other cells when some are
+    /// damaged. Empty in a checkpoint of release 0.1.0.
+    pub sketch: Vec<Symbol>,
     /// Dots that were removed before they arrived, with their keys.
     pub pending_removals: Vec<(Dot, Key)>,
     /// Keys of damaged, unrepaired cells.
@@ -59,7 +62,7 @@ impl<Cells> Checkpoint<Cells> {
     /// Replaces the cells of the checkpoint.
     pub fn with<Others>(self, cells: Others) -> Checkpoint<Others> {
         let Checkpoint { position, clock, session, unsettled, protocol_min, digest, .. } = self;
-        let Checkpoint { pending_removals, quarantined, loss, .. } = self;
+        let Checkpoint { sketch, pending_removals, quarantined, loss, .. } = self;
         Checkpoint {
             position,
             clock,
@@ -67,6 +70,7 @@ impl<Cells> Checkpoint<Cells> {
             unsettled,
             protocol_min,
             digest,
+            sketch,
             pending_removals,
             quarantined,
             loss,

@@ -546,6 +546,7 @@ impl Replica {
             unsettled: !self.integrity.is_settled(),
             protocol_min: self.protocol_min,
             digest: Some(self.digest()),
+            sketch: self.cells.checkpoint_symbols(),
             pending_removals: self.cells.pending_removals().to_vec(),
             quarantined: self.cells.quarantined().clone(),
             loss: self.loss().clone(),
@@ -645,8 +646,8 @@ impl Replica {
         is_new
     }
 
-    /// Applies a logged entry again if its cell has lost its effect. So a repair needn't wait until a peer has
-    /// fetched the entry, which one that is behind the log's start never does.
+    /// Applies a logged entry again if its cell has lost its effect. So a repair needn't wait until a peer
+    /// has fetched the entry, which one that is behind the log's start never does.
     fn restore_in_quarantine(&mut self, entry: &Entry) {
         if !self.is_quarantined(&entry.key) {
             return;

@@ -188,6 +188,10 @@ impl CellStore {
         self.derived.index.sketch(self.cells.values().map(|cell| cell.sum))
     }
 
+    pub(crate) fn checkpoint_symbols(&self) -> Vec<crate::Symbol> {
+        self.derived.index.checkpoint_symbols(self.cells.values().map(|cell| cell.sum))
+    }
+
     pub(crate) fn pending_removals(&self) -> &PendingRemovals {
         &self.pending_removals
     }

@@ -62,7 +62,7 @@ impl Gossip {
         seed: u64,
         now: Moment,
     ) -> Self {
-        let stored_loss = recovered.checkpoint.loss.clone();
+        let checkpoints = Checkpoints::new(&recovered.checkpoint, now);
         let mut replica = Replica::recovered(me, recovered.checkpoint, recovered.rows);
         replica.cut_log_to(config.log_bytes_max);
         let mut cx = Context::new(config, me, signer, seed, now);
@@ -72,7 +72,7 @@ impl Gossip {
         let acknowledged = AcknowledgedClocks::new(recovered.acknowledged);
         Gossip {
             commits: Commits::new(&replica, now),
-            checkpoints: Checkpoints::new(stored_loss, now),
+            checkpoints,
             broadcast: Broadcast::default(),
             anti_entropy: AntiEntropy::new(&mut cx, &replica),
             agreement: Agreement::new(acknowledged.is_empty(), now),

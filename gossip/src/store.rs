@@ -87,10 +87,14 @@ impl MemoryStore {
     pub fn damage(&mut self, mut is_bad: impl FnMut() -> bool) {
         self.rows.values_mut().filter(|_| is_bad()).for_each(|row| *row = Row::Lost);
         let bad: Vec<Key> = self.cells.keys().filter(|_| is_bad()).cloned().collect();
+        let removed = bad.len();
         for key in bad {
             self.cells.remove(&key);
             self.checkpoint.quarantine(key);
         }
-        self.checkpoint.digest = Some(self.read().checkpoint.content_digest());
+        let mut checkpoint = self.read().checkpoint;
+        // No other cell has changed here, however many are damaged.
+        let _ = checkpoint.verify_remaining_cells(removed);
+        self.checkpoint = checkpoint.with(Vec::new());
     }
 }

@@ -10,7 +10,7 @@ use super::database::{ReadError, corrupted};
 use super::rows::{Checksummed as _, to_row};
 use super::{CELLS, CHECKPOINT, QUARANTINE, QuarantinedRow, ROWS, journal};
 use chinwag_base::{Digest, Key};
-use chinwag_crdt::{CellStoreBuilder, Checkpoint, Clock, Dot, Loss, Lost, Row, Session};
+use chinwag_crdt::{CellStoreBuilder, Checkpoint, Clock, Dot, Loss, Lost, Row, Session, Symbol};
 use chinwag_gossip::Recovered;
 use redb::{ReadableTable, WriteTransaction};
 use serde::de::DeserializeOwned;
@@ -44,6 +44,8 @@ const LOST_KEYS: &str = "lost keys";
 const LOSS: &str = "loss";
 /// The key of the state's digest in the checkpoint.
 const DIGEST: &str = "digest";
+/// The key of the sketch. Release 0.1.0 ignores this row, and drops it with its next checkpoint.
+const SKETCH: &str = "sketch";
 
 /// Appends rows to the log.
 pub(super) fn append<'a>(
@@ -89,6 +91,8 @@ pub(super) fn write(txn: &WriteTransaction, checkpoint: &Checkpoint, cut: u64) -
         pending_removals.chunks(ITEMS_PER_ROW).map(|removals| to_row(&removals)).collect(),
     ));
     lists.push((DIGEST, digest.iter().map(to_row).collect()));
+    let symbols: Vec<_> = checkpoint.sketch.iter().map(|it| (it.sum, it.check, it.count)).collect();
+    lists.push((SKETCH, vec![to_row(&symbols)]));
     lists.push((DAMAGED, damaged.chunks(ITEMS_PER_ROW).map(|keys| to_row(&keys)).collect()));
     let Loss { lost, noticed_by, has_lost_names } = &checkpoint.loss;
     let keys: Vec<&Key> = if let Lost::Keys(keys) = lost { keys.iter().collect() } else { Vec::new() };
@@ -151,17 +155,18 @@ pub(super) fn read(
     bad_rows: &mut Vec<QuarantinedRow>,
 ) -> Result<Recovered, ReadError> {
     let mut head = read_head(&txn.open_table(CHECKPOINT)?)?;
-    let cells = read_cells(txn, &mut head, bad_rows)?;
+    let (cells, removed) = read_cells(txn, &mut head, bad_rows)?;
     let mut checkpoint = head.clone().with(cells);
-    let digest = checkpoint.content_digest();
     if !bad_rows.is_empty() {
-        // The digest included the lost cells.
-        head.digest = Some(digest);
-        checkpoint.digest = Some(digest);
+        if !checkpoint.verify_remaining_cells(removed) {
+            return Err(corrupted("the readable cells do not match the sketch in the checkpoint").into());
+        }
+        head.digest = checkpoint.digest;
+        head.sketch.clone_from(&checkpoint.sketch);
         // The damaged keys are recorded in the transaction that removes their rows,
         // or a crash would forget them.
         write(txn, &head, 0)?;
-    } else if head.digest.is_some_and(|stored| stored != digest) {
+    } else if head.digest.is_some_and(|stored| stored != checkpoint.content_digest()) {
         return Err(corrupted("the cells do not match the digest in the checkpoint").into());
     }
     let rows = read_log(txn, journal, bad_rows)?;
@@ -192,6 +197,7 @@ pub(super) fn read_copy(table: &impl MultiRowTable, copy: &str) -> Result<Checkp
         .ok_or_else(|| ReadError::Damaged("the head of the checkpoint is missing".into()))?;
     let transfer_clock = read_clock(table, copy, TRANSFER_CLOCK)?;
     let damaged = read_metadata_rows::<Vec<Key>>(table, copy, DAMAGED)?.concat();
+    let symbols = read_metadata_rows::<Vec<(u64, u64, i64)>>(table, copy, SKETCH)?.concat();
     Ok(Checkpoint {
         position: head.position,
         clock: read_clock(table, copy, CLOCK)?,
@@ -199,6 +205,7 @@ pub(super) fn read_copy(table: &impl MultiRowTable, copy: &str) -> Result<Checkp
         unsettled: head.unsettled,
         protocol_min: head.protocol_min,
         digest: read_metadata_rows::<Digest>(table, copy, DIGEST)?.pop(),
+        sketch: symbols.into_iter().map(|(sum, check, count)| Symbol { sum, check, count }).collect(),
         pending_removals: read_metadata_rows::<Vec<(Dot, Key)>>(table, copy, PENDING_REMOVALS)?.concat(),
         loss: read_loss(table, copy, &damaged)?,
         quarantined: damaged.into_iter().collect(),
@@ -245,11 +252,12 @@ fn read_metadata_rows<T: DeserializeOwned + Serialize>(
     Ok(values)
 }
 
+/// Returns the intact cells, and the number of those that it has quarantined.
 fn read_cells(
     txn: &WriteTransaction,
     head: &mut Checkpoint,
     bad_rows: &mut Vec<QuarantinedRow>,
-) -> Result<CellStoreBuilder, ReadError> {
+) -> Result<(CellStoreBuilder, usize), ReadError> {
     let mut table = txn.open_table(CELLS)?;
     let ScannedCells { cells, bad, keys } = scan(&table)?;
     let mut quarantine = txn.open_table(QUARANTINE)?;
@@ -258,11 +266,12 @@ fn read_cells(
         quarantine.insert(at.as_slice(), row.as_slice())?;
         bad_rows.push(QuarantinedRow { table: "cells", why });
     }
+    let removed = keys.len();
     for key in keys {
         table.retain_in((key.as_str(), 0)..=(key.as_str(), u32::MAX), |_, _| false)?;
         head.quarantine(key);
     }
-    Ok(cells)
+    Ok((cells, removed))
 }
 
 pub(super) const MISPLACED: &str = "the row is stored under the wrong key";
