@@ -55,6 +55,17 @@ enum Cells {
     Quarantined,
 }
 
+/// How far an incomplete replica has caught up with the other members, from the weakest evidence on.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum CaughtUp {
+    /// With a writer that [may complete a peer](Integrity::may_complete_peer).
+    WithWriter,
+    /// With each member, one after the other.
+    WithEach,
+    /// All members have its state now.
+    WithAll,
+}
+
 /// The questions.
 impl Integrity {
     /// Whether no loss affects this key or field.
@@ -92,6 +103,13 @@ impl Integrity {
     /// Whether a peer with this state is settled, and one with this clock and another state is corrupt.
     pub fn may_settle_peer(&self) -> bool {
         self.is_undamaged() && self.is_settled()
+    }
+
+    /// Whether an incomplete replica has regained all that it can. If it lacks a write that a peer has
+    /// confirmed, a member may have that write, or may have passed it to one that was asked before.
+    pub fn may_end_loss(&self, caught_up: CaughtUp, lacks_confirmed_writes: bool) -> bool {
+        let awaits_writes = self.loss.lost == Lost::Rows && lacks_confirmed_writes;
+        self.may_serve_cells() && (caught_up == CaughtUp::WithAll || !awaits_writes)
     }
 
     pub fn loss(&self) -> &Loss {

@@ -130,7 +130,7 @@ pub use entry::{Effect, Entry, IncrementRun, Refusal};
 pub use expiry::Expiry;
 pub use hlc::{Hlc, HlcClock};
 pub use index::CellId;
-pub use integrity::Integrity;
+pub use integrity::{CaughtUp, Integrity};
 pub use lease::{Lease, LeaseAges, LeaseDuration, LeasedContent};
 pub use loss::{Loss, Lost, salvage_log};
 pub use op::{Kind, Op, OpError, Outcome};

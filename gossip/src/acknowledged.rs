@@ -13,11 +13,25 @@ use std::collections::BTreeMap;
 #[derive(Debug)]
 pub(crate) struct AcknowledgedClocks {
     clocks: BTreeMap<NodeId, Clock>,
+    /// The union of all such clocks so far, also of those that a member has lost since.
+    confirmed: Clock,
 }
 
 impl AcknowledgedClocks {
-    pub(crate) fn new(recovered: BTreeMap<NodeId, Clock>) -> Self {
-        AcknowledgedClocks { clocks: recovered }
+    pub(crate) fn new(recovered: BTreeMap<NodeId, Clock>, mut confirmed: Clock) -> Self {
+        recovered.values().for_each(|clock| confirmed.merge(clock));
+        AcknowledgedClocks { clocks: recovered, confirmed }
+    }
+
+    pub(crate) fn confirmed(&self) -> &Clock {
+        &self.confirmed
+    }
+
+    /// Forgets the confirmed writes that `ours` lacks after a loss has ended. They would delay each later repair.
+    pub(crate) fn forget_lost_writes(&mut self, ours: &Clock) {
+        if !ours.contains_all(&self.confirmed) {
+            self.confirmed = ours.clone();
+        }
     }
 
     /// Whether no member has ever acknowledged a write.
@@ -57,6 +71,7 @@ impl AcknowledgedClocks {
     /// Keeps the clock of a member whose connection has ended.
     pub(crate) fn store(&mut self, member: NodeId, peer: &Peer, ours: &Clock) {
         let clock = self.clock(member, Some(peer), ours);
+        self.confirmed.merge(&clock);
         self.clocks.insert(member, clock);
     }
 

@@ -4,11 +4,13 @@
 //! with each other member. An incomplete replica calls itself unsettled in its summaries. That flag travels
 //! with the digests that it qualifies, while a tag in the member's record could arrive after them.
 //!
+//! A replica that lacks a write which a peer had confirmed waits for it, or until all members agree.
+//!
 //! A replica without other members never becomes complete by itself: nothing can return what it has lost.
 
 use crate::state::State;
 use chinwag_base::NodeId;
-use chinwag_crdt::Clock;
+use chinwag_crdt::{CaughtUp, Clock};
 use std::collections::{BTreeMap, BTreeSet};
 
 #[derive(Debug, Default)]
@@ -38,6 +40,7 @@ impl Completion {
         if !replica.integrity().may_serve_cells() || replica.session().is_some() {
             return false;
         }
+        let may_end = |caught_up| state.integrity().may_end_loss(caught_up, state.lacks_confirmed_writes());
         for (&id, peer) in state.peers() {
             let Some(summary) = peer.summary() else { continue };
             let is_settled = !summary.unsettled;
@@ -49,7 +52,7 @@ impl Completion {
                 Some(target) if replica.clock().contains_all(&target.clock) => target.is_settled,
                 _ => continue,
             };
-            if was_settled && state.members().may_write(id) {
+            if was_settled && state.members().may_write(id) && may_end(CaughtUp::WithWriter) {
                 return true;
             }
             // The peer may become complete first, and its next report is the next target.
@@ -57,8 +60,10 @@ impl Completion {
             self.reached.insert(id);
         }
         let members = state.members();
+        let do_all_agree = members.others().all(|member| state.agrees(member.node));
         members.are_known()
             && members.count() > 1
             && members.others().all(|member| self.reached.contains(&member.node))
+            && may_end(if do_all_agree { CaughtUp::WithAll } else { CaughtUp::WithEach })
     }
 }

@@ -82,4 +82,6 @@ pub struct Recovered {
     pub rows: Vec<(u64, Row)>,
     /// [`Gossip::acknowledged`](crate::Gossip::acknowledged), as last stored. It may be outdated or empty.
     pub acknowledged: BTreeMap<NodeId, Clock>,
+    /// [`Gossip::confirmed`](crate::Gossip::confirmed), as last stored. It may be outdated or empty.
+    pub confirmed: Clock,
 }

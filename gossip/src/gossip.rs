@@ -69,7 +69,7 @@ impl Gossip {
         if !replica.integrity().may_read_all() {
             cx.event(Event::Incomplete(replica.loss().lost.clone()));
         }
-        let acknowledged = AcknowledgedClocks::new(recovered.acknowledged);
+        let acknowledged = AcknowledgedClocks::new(recovered.acknowledged, recovered.confirmed);
         Gossip {
             commits: Commits::new(&replica, now),
             checkpoints,
@@ -282,7 +282,7 @@ impl Gossip {
 
     fn end_loss(&mut self, is_accepted: bool) {
         if !self.replica().integrity().may_read_all() {
-            self.state.integrity_mut().end_loss();
+            self.state.end_loss();
             self.cx.event(Event::Complete { is_accepted });
         }
     }
@@ -375,6 +375,12 @@ impl Gossip {
     /// [`Recovered::acknowledged`].
     pub fn acknowledged(&self) -> BTreeMap<NodeId, Clock> {
         self.state.acknowledged_clocks().collect()
+    }
+
+    /// The writes that another member has made or acknowledged. The driver saves this clock outside the store,
+    /// for [`Recovered::confirmed`], so that a member that loses its store knows what to wait for.
+    pub fn confirmed(&self) -> Clock {
+        self.state.confirmed()
     }
 
     /// The connected peers with which sync is stuck ([`Event::Stuck`]),

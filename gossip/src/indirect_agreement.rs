@@ -184,7 +184,7 @@ mod tests {
         let id = |n| NodeId::from_bytes([n; 32]);
         let generation = Generation::new(7);
         let replica = Replica::new(ReplicaId { node: id(3), generation });
-        let mut ours = State::new(replica, AcknowledgedClocks::new(BTreeMap::new()));
+        let mut ours = State::new(replica, AcknowledgedClocks::new(BTreeMap::new(), Default::default()));
         for (n, state) in [(1, Alive), (2, Down), (3, Alive)] {
             ours.set_member(Member { node: id(n), state, is_silent: false, generation, role: Role::Member });
         }

@@ -476,6 +476,25 @@ impl State {
         self.members.others().map(move |member| clock(member.node))
     }
 
+    /// See [`Gossip::confirmed`](crate::Gossip::confirmed).
+    pub(crate) fn confirmed(&self) -> Clock {
+        let ours = self.replica.clock();
+        let mut confirmed = ours.only(ours.replicas().filter(|writer| writer.node != self.replica.me().node));
+        confirmed.merge(self.acknowledged.confirmed());
+        self.acknowledged_clocks().for_each(|(_, clock)| confirmed.merge(&clock));
+        confirmed
+    }
+
+    /// Whether the local clock lacks a write that a peer has confirmed on an earlier connection.
+    pub(crate) fn lacks_confirmed_writes(&self) -> bool {
+        !self.replica.clock().contains_all(self.acknowledged.confirmed())
+    }
+
+    pub(crate) fn end_loss(&mut self) {
+        self.replica.integrity_mut().end_loss();
+        self.acknowledged.forget_lost_writes(self.replica.clock());
+    }
+
     /// Number of writes that no other writer has made or acknowledged. A reader's copy can't be passed on.
     pub(crate) fn writes_only_here(&self) -> u64 {
         let mut elsewhere = Clock::new();

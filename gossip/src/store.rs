@@ -16,6 +16,7 @@ pub struct MemoryStore {
     checkpoint: Checkpoint,
     pub(crate) cells: BTreeMap<Key, Vec<Part>>,
     acknowledged: BTreeMap<NodeId, Clock>,
+    confirmed: Clock,
 }
 
 impl MemoryStore {
@@ -42,6 +43,11 @@ impl MemoryStore {
         self.acknowledged = clocks;
     }
 
+    /// Replaces the clock of the confirmed writes, which outlasts [`MemoryStore::salvage`].
+    pub fn store_confirmed(&mut self, clock: Clock) {
+        self.confirmed = clock;
+    }
+
     /// Returns the stored state, as a node would recover it at a start.
     pub fn read(&self) -> Recovered {
         let mut cells = CellStoreBuilder::default();
@@ -52,6 +58,7 @@ impl MemoryStore {
             checkpoint: self.checkpoint.clone().with(cells),
             rows: self.rows.iter().map(|(position, row)| (*position, row.clone())).collect(),
             acknowledged: self.acknowledged.clone(),
+            confirmed: self.confirmed.clone(),
         }
     }
 
@@ -78,7 +85,7 @@ impl MemoryStore {
             _ => None,
         });
         let rows = salvage_log(bundles, wall);
-        *self = MemoryStore::default();
+        *self = MemoryStore { confirmed: self.confirmed.clone(), ..MemoryStore::default() };
         self.commit(1, &rows);
     }
 

@@ -68,7 +68,7 @@ fn expected_outcome(file: &str, damage: Damage) -> Option<Outcome> {
         "overlay.toml" if damage == Damage::Deleted => Outcome::Reports("grant"),
         // Peers can't safely supply these.
         "identity.key" | "overlay.toml" | "members" | "services.json" | "config.toml" => Outcome::MayRefuse,
-        "store.redb" | "store.journal" | "store.end" | "records.redb" => Outcome::Heals,
+        "store.redb" | "store.journal" | "store.end" | "store.confirmed" | "records.redb" => Outcome::Heals,
         "ages" | "scrub" | "events.jsonl" | "history" | "past" | "lock" | "name" | "port" | "http.key" => {
             Outcome::Heals
         }

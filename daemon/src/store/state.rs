@@ -27,6 +27,7 @@
 
 mod acknowledged;
 mod cells;
+pub(crate) mod confirmed;
 pub(crate) mod database;
 mod examine;
 #[cfg(test)]
@@ -211,7 +212,7 @@ impl Store {
             } else {
                 self.journal.drain(txn)?;
             }
-            Ok((state, bad_rows))
+            Ok((Recovered { confirmed: confirmed::read(self.db.path()), ..state }, bad_rows))
         })
     }
 }

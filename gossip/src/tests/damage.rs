@@ -458,3 +458,41 @@ fn a_peer_that_is_far_behind_repairs_a_cell_once_all_members_are_asked() {
         assert!(world.read(1, "k0/0").is_some());
     }
 }
+
+/// Node 0 has lost its store with a write that node 1 has confirmed, and has caught up with node 2.
+fn world_that_lacks_a_confirmed_write() -> World {
+    let mut world = World::new(3, 1);
+    world.partition(&[2]);
+    world.write(0, vec![set("k", "x")]);
+    world.run(1_000 * MS);
+    // The second loss comes while the first one lasts.
+    for _ in 0..2 {
+        let confirmed = world.gossip(0).confirmed();
+        replace_store(&mut world, 0);
+        world.crash(0);
+        world.nodes[0].disk.store_confirmed(confirmed);
+        world.start(0);
+        world.connect(0, 2);
+        world.run(60_000 * MS);
+        assert!(is_incomplete(&world, 0));
+    }
+    world
+}
+
+#[test]
+fn a_writer_completes_a_replica_only_with_its_confirmed_writes() {
+    let mut world = world_that_lacks_a_confirmed_write();
+    world.connect(1, 2);
+    world.run(20_000 * MS);
+    assert!(!is_incomplete(&world, 0) && world.read(0, "k").is_some());
+}
+
+#[test]
+fn all_members_complete_a_replica_whose_confirmed_write_is_lost_everywhere() {
+    let mut world = world_that_lacks_a_confirmed_write();
+    replace_store(&mut world, 1);
+    world.connect_all();
+    world.run(20_000 * MS);
+    assert!(!is_incomplete(&world, 0));
+    assert!(world.gossip(0).replica().clock().contains_all(&world.gossip(0).confirmed()));
+}

@@ -2,7 +2,7 @@
 
 use super::{Credentials, DataDir};
 use crate::store::dht::read_entries;
-use crate::store::state::{journal_path, read_replica};
+use crate::store::state::{confirmed, journal_path, read_replica};
 use crate::store::{matching_paths, members, repair, unsent};
 use chinwag_api::{Failure, Kind};
 use chinwag_base::{Keypair, Name, NodeId};
@@ -73,6 +73,9 @@ impl DataDir {
             if self.store_path().exists() {
                 self.rename_store(&self.store_path(), &self.unused_path(OLD_STORE))?;
             }
+        }
+        if self.path().join(confirmed::FILE_NAME).exists() {
+            self.remove(confirmed::FILE_NAME)?;
         }
         if self.past_path().exists() {
             self.rename(&self.past_path(), &self.path().join(crate::store::past::OLD_PAST))?;

@@ -73,6 +73,7 @@ impl AcknowledgedClocks {
 
     /// Stores the clocks if they have changed.
     pub(crate) fn store(&mut self, gossip: &Gossip, storage: &Storage) {
+        storage.store_confirmed(gossip.confirmed());
         let clocks = gossip.acknowledged();
         if clocks != self.stored {
             self.stored = clocks.clone();

@@ -7,7 +7,7 @@ use super::{CommitMetrics, Snapshot, Store};
 use chinwag_base::WallTime;
 use chinwag_base::auth::invite::Secret;
 use chinwag_base::limits::DISK_PROBE_MS;
-use chinwag_crdt::{Checkpoint, Replaced, Row};
+use chinwag_crdt::{Checkpoint, Clock, Replaced, Row};
 use chinwag_gossip::BatchId;
 use chinwag_os::Progress;
 use std::sync::mpsc::{Receiver, Sender, channel};
@@ -60,6 +60,7 @@ pub(super) enum Job {
         cut: u64,
     },
     Acknowledged(Clocks),
+    Confirmed(Clock),
     Close,
     Probe,
     Snapshot,
@@ -153,6 +154,11 @@ impl Storage {
     /// Replaces the members' last acknowledged clocks. No event reports the result.
     pub(super) fn store_acknowledged(&self, clocks: Clocks) {
         self.send(Job::Acknowledged(clocks));
+    }
+
+    /// Saves the clock of the confirmed writes, if it has changed. No event reports the result.
+    pub(super) fn store_confirmed(&self, clock: Clock) {
+        self.send(Job::Confirmed(clock));
     }
 
     /// Verifies the file, and takes a read snapshot.

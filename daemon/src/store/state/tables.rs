@@ -170,7 +170,7 @@ pub(super) fn read(
         return Err(corrupted("the cells do not match the digest in the checkpoint").into());
     }
     let rows = read_log(txn, journal, bad_rows)?;
-    Ok(Recovered { checkpoint, rows, acknowledged: super::acknowledged::read(txn)? })
+    Ok(Recovered { checkpoint, rows, acknowledged: super::acknowledged::read(txn)?, confirmed: Clock::new() })
 }
 
 /// The checkpoint without its cells, from an intact copy.

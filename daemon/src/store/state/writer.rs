@@ -7,7 +7,8 @@ use super::database::{META, catch_damage, is_disk_full, open_database, verify};
 use super::invites::{self, JoinerProof, RedeemOutcome};
 use super::storage::{Job, StorageEvent};
 use super::{
-    CACHE_BYTES, CommitMetrics, Compacted, FORMAT, Snapshot, Store, acknowledged, journal, replaced, tables,
+    CACHE_BYTES, CommitMetrics, Compacted, FORMAT, Snapshot, Store, acknowledged, confirmed, journal,
+    replaced, tables,
 };
 use crate::store::export::ExportFile;
 use crate::store::missing::is_missing_or_empty;
@@ -107,6 +108,11 @@ impl Writer {
                     Err(why) => drop(self.events.send(StorageEvent::NotSaved(batch, why))),
                 }
             }
+            Job::Confirmed(clock) => {
+                self.progress.begin(COMMIT_STUCK_MS);
+                confirmed::write(self.store.db.path(), &clock);
+                self.progress.end();
+            }
             job => return Some(job),
         }
         None
@@ -152,7 +158,11 @@ impl Writer {
                     let _ = reply.send(result.map(|()| redeemed));
                     continue;
                 }
-                Job::Acknowledged(_) | Job::Close | Job::Snapshot | Job::Compact { .. } => continue,
+                Job::Acknowledged(_)
+                | Job::Confirmed(_)
+                | Job::Close
+                | Job::Snapshot
+                | Job::Compact { .. } => continue,
             };
             let _ = self.events.send(event);
         }
@@ -201,7 +211,11 @@ impl Writer {
                 }
                 Job::Redeem { proof, now, redeemed, .. } => *redeemed = invites::redeem(&txn, proof, *now)?,
                 // These jobs write nothing in the transaction: they are handled before or after it.
-                Job::Checkpoint { .. } | Job::Close | Job::Snapshot | Job::Compact { .. } => {}
+                Job::Checkpoint { .. }
+                | Job::Confirmed(_)
+                | Job::Close
+                | Job::Snapshot
+                | Job::Compact { .. } => {}
             }
         }
         // A checkpoint must not be ahead of the log in the database, and leaves an empty journal to the

@@ -207,6 +207,8 @@ impl World {
         let ages = machine.node.as_ref().and_then(|node| node.ages(machine.moment(self.now)));
         if let Some(ages) = ages.filter(|_| is_stored) {
             machine.disk.ages = ages;
+            let confirmed = machine.node.as_ref().map(|node| node.gossip().confirmed());
+            machine.disk.state.store_confirmed(confirmed.unwrap_or_default());
         }
         machine.state = ProcessState::Off(how);
         machine.node = None;

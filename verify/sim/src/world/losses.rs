@@ -42,6 +42,14 @@ impl World {
         facts.into_iter().for_each(|fact| self.observe(fact));
     }
 
+    /// Whether the node lacks a confirmed write, which a member that doesn't run may have.
+    fn awaits_absent_member(&self, node: &Node) -> bool {
+        let gossip = node.gossip();
+        let mut members = node.membership().records().filter_map(|record| self.host_of(&record.id()));
+        !gossip.replica().clock().contains_all(&gossip.confirmed())
+            && members.any(|host| self.node(host).is_none())
+    }
+
     /// Reports the hosts that are incomplete at the end, although a complete writer runs.
     pub(super) fn report_incomplete_hosts(&mut self) {
         let is_incomplete = |node: &Node| !node.gossip().replica().integrity().may_read_all();
@@ -52,7 +60,8 @@ impl World {
         };
         if self.plan.hostile.is_empty() && running.iter().any(is_source) {
             for host in running {
-                if self.node(host).is_some_and(is_incomplete) {
+                if self.node(host).is_some_and(|node| is_incomplete(node) && !self.awaits_absent_member(node))
+                {
                     self.observe(Fact::LeftIncomplete { host });
                 }
             }
