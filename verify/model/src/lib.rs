@@ -7,6 +7,7 @@
 //! - [`rumours`]: accepting and refuting rumours about members ([`chinwag_membership::rumour`]).
 //! - [`deltas`]: applying log entries in any order ([`chinwag_crdt::Replica`]).
 //! - [`cells`]: merging transferred cells between entries, in sessions that may be interrupted.
+//! - [`repairs`]: damaged disks, and the waits for their repair ([`chinwag_crdt::Integrity`]).
 //! - [`access_list`]: evicting members by signed changes ([`chinwag_base::auth::access_list`]).
 //!
 //! `cargo test -p chinwag-model` checks one small configuration and one mutant of each model.
@@ -20,5 +21,6 @@ pub mod access_list;
 pub mod cells;
 pub mod check;
 pub mod deltas;
+pub mod repairs;
 pub mod rumours;
 pub mod signatures;

@@ -1,0 +1,51 @@
+//! The rules for repairs hold in every order of events, and every mutant is detected.
+
+use chinwag_model::check::{explore, refute};
+use chinwag_model::repairs::*;
+
+fn model(rules: Rules, writes: usize, faults: u8, has_reader: bool) -> Repairs {
+    Repairs { rules, writes, faults, has_reader }
+}
+
+#[test]
+fn one_write_survives_one_fault() {
+    for has_reader in [false, true] {
+        println!("{}", explore(model(Rules::Correct, 1, 1, has_reader), 100));
+    }
+}
+
+#[test]
+#[ignore = "slow"]
+fn two_writes_survive_two_faults() {
+    for has_reader in [false, true] {
+        println!("{}", explore(model(Rules::Correct, 2, 2, has_reader), 100_000));
+    }
+}
+
+#[test]
+#[ignore = "slow"]
+fn three_writes_survive_one_fault() {
+    println!("{}", explore(model(Rules::Correct, 3, 1, false), 100_000));
+}
+
+#[test]
+fn mutants_that_one_write_reveals_are_detected() {
+    for (mutant, property) in [
+        (model(Rules::RepairNeedsAllWrites, 1, 1, false), CONVERGENCE),
+        (model(Rules::RepairAwaitsDamagedCopies, 1, 2, false), CONVERGENCE),
+        (model(Rules::RepairIgnoresAbsentMembers, 1, 1, false), NO_HARM),
+        (model(Rules::RepairIgnoresReaders, 1, 1, true), NO_HARM),
+        (model(Rules::QuarantineServesCells, 1, 1, false), NO_HARM),
+        (model(Rules::AnyWriterCompletes, 1, 1, false), NOTHING_DENIED),
+        (model(Rules::MembersInTurnComplete, 1, 2, false), NOTHING_DENIED),
+    ] {
+        let rules = mutant.rules;
+        println!("{rules:?}: {}", refute(mutant, property));
+    }
+}
+
+#[test]
+#[ignore = "slow"]
+fn an_unverified_store_harms_a_peer_that_is_behind() {
+    println!("{}", refute(model(Rules::VerifiesAtEqualClocks, 2, 1, false), NO_HARM));
+}
