@@ -112,6 +112,12 @@ impl Integrity {
         self.may_serve_cells() && (caught_up == CaughtUp::WithAll || !awaits_writes)
     }
 
+    /// Whether `member` may have writes that this replica has lost. Until no member does, saved keys must not
+    /// be written again: that would double a counter, and undo later writes.
+    pub fn awaits(&self, member: NodeId) -> bool {
+        !self.is_undamaged() || self.loss.synced.as_ref().is_some_and(|synced| !synced.contains(&member))
+    }
+
     pub fn loss(&self) -> &Loss {
         &self.loss
     }
@@ -144,6 +150,7 @@ impl Integrity {
     pub fn on_row_lost(&mut self, generation: Generation) {
         self.loss.lost = Lost::Rows;
         self.loss.noticed_by = Some(generation);
+        self.loss.synced = Some(BTreeSet::new());
     }
 
     /// Dates the quarantine that the start of the process `generation` has begun, if any.
@@ -213,6 +220,22 @@ impl Integrity {
     /// Ends the incomplete state. Cells in quarantine stay there, so they never look deleted to a peer.
     pub fn end_loss(&mut self) {
         self.loss.lost = Lost::Nothing;
+    }
+
+    /// Records which of all other members are in sync now.
+    pub fn on_members_compared(&mut self, others: &[(NodeId, bool)]) {
+        if !self.is_undamaged() {
+            return;
+        }
+        self.loss.synced.take_if(|synced| {
+            synced.extend(others.iter().filter(|(_, is_in_sync)| *is_in_sync).map(|(member, _)| *member));
+            others.iter().all(|(member, _)| synced.contains(member))
+        });
+    }
+
+    /// A former member may have passed its writes to one that was in sync before.
+    pub fn on_member_removed(&mut self) {
+        self.loss.synced.iter_mut().for_each(BTreeSet::clear);
     }
 
     /// Forgets the losses that have ended, so that the chunks of files without a name can be collected.

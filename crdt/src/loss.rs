@@ -5,7 +5,7 @@
 //! present one may be a fragment or an older value.
 
 use crate::{Bundle, Checkpoint, Clock, Dot, KeyContent, Replica, Row, Staged};
-use chinwag_base::{Generation, Key, ReplicaId, ReservedPrefix, WallTime};
+use chinwag_base::{Generation, Key, NodeId, ReplicaId, ReservedPrefix, WallTime};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
@@ -19,6 +19,8 @@ pub struct Loss {
     pub noticed_by: Option<Generation>,
     /// Whether a cell that names a file was quarantined. It outlasts the incomplete state too.
     pub has_lost_names: bool,
+    /// After lost rows, the members that have been in sync since; `None` once that is all of them.
+    pub synced: Option<BTreeSet<NodeId>>,
 }
 
 /// What an incomplete replica has lost.

@@ -504,6 +504,7 @@ impl Gossip {
         if self.agreement.online_peers_agree() {
             state.record_online_agreement();
         }
+        state.record_synced_members();
         if commits.may_delete(cx) {
             commits.delete_expired(expiry::values_to_delete(cx, state, self.began));
         }

@@ -207,6 +207,9 @@ impl State {
 
     pub(crate) fn remove_member(&mut self, node: NodeId) {
         self.updated.insert(node);
+        if self.members.get(node).is_some() {
+            self.integrity_mut().on_member_removed();
+        }
         self.members.remove(node);
         self.acknowledged.remove(node);
         self.indirectly_agreeing.remove(&node);
@@ -493,6 +496,15 @@ impl State {
     pub(crate) fn end_loss(&mut self) {
         self.replica.integrity_mut().end_loss();
         self.acknowledged.forget_lost_writes(self.replica.clock());
+        self.record_synced_members();
+    }
+
+    /// See [`Integrity::awaits`].
+    pub(crate) fn record_synced_members(&mut self) {
+        if self.replica.loss().synced.is_some() && self.members.are_known() {
+            let others: Vec<_> = self.members.others().map(|it| (it.node, self.agrees(it.node))).collect();
+            self.integrity_mut().on_members_compared(&others);
+        }
     }
 
     /// Number of writes that no other writer has made or acknowledged. A reader's copy can't be passed on.

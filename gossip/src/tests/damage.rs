@@ -496,3 +496,21 @@ fn all_members_complete_a_replica_whose_confirmed_write_is_lost_everywhere() {
     assert!(!is_incomplete(&world, 0));
     assert!(world.gossip(0).replica().clock().contains_all(&world.gossip(0).confirmed()));
 }
+
+#[test]
+fn after_an_accepted_loss_each_member_is_awaited_until_it_has_been_in_sync() {
+    let mut world = World::new(3, 1);
+    let awaited = |world: &World| [1, 2].map(|n| world.gossip(0).replica().integrity().awaits(id(n)));
+    replace_store(&mut world, 0);
+    world.handle(0, Input::AcceptLoss);
+    world.handle(0, Input::ForgetLoss);
+    world.run(10_000 * MS);
+    assert_eq!(awaited(&world), [true, true]);
+    for (peer, expected) in [(1, [false, true]), (2, [false, false])] {
+        world.connect(0, peer);
+        world.run(30_000 * MS);
+        world.crash(0);
+        world.start(0);
+        assert_eq!(awaited(&world), expected);
+    }
+}

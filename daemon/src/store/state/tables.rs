@@ -42,6 +42,7 @@ const DAMAGED: &str = "damaged";
 /// The keys of a [`Loss`], and its other fields. Release 0.1.0 ignores these rows.
 const LOST_KEYS: &str = "lost keys";
 const LOSS: &str = "loss";
+const SYNCED: &str = "synced since loss";
 /// The key of the state's digest in the checkpoint.
 const DIGEST: &str = "digest";
 /// The key of the sketch. Release 0.1.0 ignores this row, and drops it with its next checkpoint.
@@ -94,7 +95,8 @@ pub(super) fn write(txn: &WriteTransaction, checkpoint: &Checkpoint, cut: u64) -
     let symbols: Vec<_> = checkpoint.sketch.iter().map(|it| (it.sum, it.check, it.count)).collect();
     lists.push((SKETCH, vec![to_row(&symbols)]));
     lists.push((DAMAGED, damaged.chunks(ITEMS_PER_ROW).map(|keys| to_row(&keys)).collect()));
-    let Loss { lost, noticed_by, has_lost_names } = &checkpoint.loss;
+    let Loss { lost, noticed_by, has_lost_names, synced } = &checkpoint.loss;
+    lists.push((SYNCED, synced.iter().map(to_row).collect()));
     let keys: Vec<&Key> = if let Lost::Keys(keys) = lost { keys.iter().collect() } else { Vec::new() };
     lists.push((LOST_KEYS, keys.chunks(ITEMS_PER_ROW).map(|keys| to_row(&keys)).collect()));
     if checkpoint.loss != Loss::default() || !damaged.is_empty() {
@@ -227,7 +229,7 @@ fn read_loss(table: &impl MultiRowTable, copy: &str, damaged: &[Key]) -> Result<
         false if keys.is_empty() => Lost::Nothing,
         false => Lost::Keys(keys.into_iter().collect()),
     };
-    Ok(Loss { lost, noticed_by, has_lost_names })
+    Ok(Loss { lost, noticed_by, has_lost_names, synced: read_metadata_rows(table, copy, SYNCED)?.pop() })
 }
 
 fn read_clock(table: &impl MultiRowTable, copy: &str, name: &str) -> Result<Clock, ReadError> {
