@@ -215,6 +215,12 @@ pub struct Failure {
     exit: u8,
 }
 
+/// A hint whose `command` must run on another machine. The backticks keep the CLI from adding the flags that
+/// select this daemon.
+pub fn on_member(member: &str, command: &str) -> String {
+    format!("`{command}`    on {member}")
+}
+
 impl Failure {
     /// A failure of this kind.
     pub fn new(kind: Kind, message: impl Into<String>) -> Self {

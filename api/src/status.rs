@@ -23,6 +23,11 @@ pub struct Version {
 /// `GET /v1/keys?conflicts` lists all conflicts.
 pub const CONFLICTS_COUNTED_MAX: u64 = 1_000;
 
+/// The kind of the [`Problem`] of a daemon that has lost keys, and refuses to read them.
+pub const INCOMPLETE_PROBLEM: &str = "incomplete";
+/// The kind of the [`Problem`] of a daemon that serves its keys, while a member may have some that it has lost.
+pub const AWAITED_PROBLEM: &str = "awaited";
+
 /// The reply to `GET /v1/status`.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct Status {

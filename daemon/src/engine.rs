@@ -5,6 +5,7 @@
 //! [`State`] holds everything that outlives such a restart.
 
 pub(crate) mod authorizer;
+pub(crate) mod awaited;
 pub(crate) mod blob_store;
 mod command;
 mod deferred;
@@ -319,7 +320,8 @@ impl Engine {
             Failure::new(Kind::Internal, "the recovery of the state panicked").because(e.to_string())
         })??;
         lock(&self.threads).push(jobs.start(store).map_err(thread_start_failure)?);
-        lock(&self.gauges).loss = health::describe_loss(gossip.replica().loss());
+        lock(&self.gauges).loss =
+            health::loss_problem(gossip.replica().loss(), || health::ACCEPT_LOSS_HINT.to_owned());
         let damage = quarantine_events(&bad_rows).collect();
         // If the driver has stopped meanwhile, `stopped` reports the reason, so the send error is ignored.
         let _ = self.commands.send(Command::Recover(gossip, damage)).await;

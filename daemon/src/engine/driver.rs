@@ -15,7 +15,7 @@ pub(super) use disks::Disks;
 use super::authorizer::Authorizer;
 use super::gauges::Gauges;
 use super::services::Services;
-use super::{Command, StopMode, StopReason};
+use super::{Command, StopMode, StopReason, awaited, health};
 use crate::events::history::Recorder;
 use crate::events::reporter::has_left;
 use crate::events::{EventSink, Reporter};
@@ -243,6 +243,11 @@ impl Driver {
         let is_partial = !self.node.membership().knows_all_members();
         let mut gauges = lock(&self.gauges);
         gauges.sample(now);
+        // The hint follows the members' states. Only an event ends the problem: the keys may still be loading.
+        let hint = || awaited::hint(&self.node, &self.reporter);
+        if let Some(problem) = health::loss_problem(self.node.gossip().replica().loss(), hint) {
+            gauges.loss = Some(problem);
+        }
         gauges.stuck_peers = stuck.collect();
         gauges.members_partial_since = is_partial.then_some(gauges.members_partial_since.unwrap_or(now));
     }

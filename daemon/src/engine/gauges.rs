@@ -19,8 +19,8 @@ pub(crate) struct Gauges {
     /// The error of the last write of DHT records, until one succeeds.
     pub(crate) records_fault: Option<String>,
     pub(crate) is_blob_disk_absent: bool,
-    /// A description of what the node has lost, while it is incomplete.
-    pub(crate) loss: Option<String>,
+    /// The problem of an incomplete node.
+    pub(crate) loss: Option<super::health::Problem>,
     /// The time since which the member list has been incomplete.
     pub(crate) members_partial_since: Option<Moment>,
     /// See [`Membership::has_exchanged_views`](chinwag_membership::Membership::has_exchanged_views).

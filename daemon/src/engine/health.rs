@@ -77,7 +77,7 @@ impl ProblemKind {
             Self::Disk => "disk",
             Self::Evicted => "evicted",
             Self::Grant => "grant",
-            Self::Incomplete => "incomplete",
+            Self::Incomplete => chinwag_api::status::INCOMPLETE_PROBLEM,
             Self::Invite => "invite",
             Self::Join => "join",
             Self::Leaving => "leaving",
@@ -237,11 +237,18 @@ fn unhealthy_event(problems: &[Problem]) -> LogEvent {
 /// doctor checks itself.
 pub(crate) async fn findings(state: &State) -> Vec<Finding> {
     let problems = state.problems().await.into_iter();
-    let deferred = state.deferred().problems().into_iter();
+    let mut warnings = state.deferred().problems();
+    if let Some(engine) = state.try_engine().filter(|engine| engine.check_responsive().is_ok()) {
+        warnings.extend(engine.query(super::awaited::problem).await.unwrap_or_default());
+    }
     problems
         .filter(|problem| !matches!(problem.kind, ProblemKind::Space | ProblemKind::Grant))
         .map(|problem| Finding::bad(problem.kind.as_str(), problem.message, problem.hint))
-        .chain(deferred.map(|at| Finding::warning(&at.kind, at.message, at.hint.unwrap_or_default())))
+        .chain(
+            warnings
+                .into_iter()
+                .map(|at| Finding::warning(&at.kind, at.message, at.hint.unwrap_or_default())),
+        )
         .collect()
 }
 
@@ -261,7 +268,7 @@ pub(super) fn fault_problems(gauges: &Gauges, now: Moment) -> impl Iterator<Item
     let partial = gauges.members_partial_since.filter(|since| now.since(*since) >= MEMBER_LIST_TIMEOUT);
     let absent = "the disk of the directory `blobs` is absent: this member neither serves nor stores files";
     let problems = [
-        gauges.loss.as_ref().map(|loss| Problem::new(ProblemKind::Incomplete, loss, ACCEPT_LOSS_HINT)),
+        gauges.loss.clone(),
         gauges.is_blob_disk_absent.then(|| Problem::new(ProblemKind::Blobs, absent, GIVE_UP_DISK_HINT)),
         refused(ProblemKind::Storage, "writes", &gauges.storage_fault),
         transfer.map(|(_, why)| {
@@ -279,8 +286,8 @@ pub(super) fn fault_problems(gauges: &Gauges, now: Moment) -> impl Iterator<Item
     problems.into_iter().flatten()
 }
 
-/// The message of the problem of an incomplete replica; `None` for a complete one.
-pub(super) fn describe_loss(loss: &Loss) -> Option<String> {
+/// The problem of an incomplete replica; `None` for a complete one.
+pub(super) fn loss_problem(loss: &Loss, hint: impl FnOnce() -> String) -> Option<Problem> {
     let lost = match &loss.lost {
         Lost::Nothing => return None,
         Lost::Rows => {
@@ -291,7 +298,7 @@ pub(super) fn describe_loss(loss: &Loss) -> Option<String> {
             format!("{} and {} more keys, and refuses to read them", keys.first()?, keys.len() - 1)
         }
     };
-    Some(format!("this member has lost {lost}"))
+    Some(Problem::new(ProblemKind::Incomplete, format!("this member has lost {lost}"), hint()))
 }
 
 /// The problem of stalled anti-entropy, given each peer's name and the time since its last progress.

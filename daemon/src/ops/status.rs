@@ -5,7 +5,7 @@ use super::members::isolation_problem;
 use super::overlay;
 use crate::engine::authorizer::format_eviction;
 use crate::engine::health::ProblemKind;
-use crate::engine::{Engine, State};
+use crate::engine::{Engine, State, awaited};
 use crate::events::Reporter;
 use crate::net::nat::Report;
 use crate::net::transport::admission::Admission;
@@ -54,6 +54,7 @@ pub(crate) async fn status(state: &State) -> Result<Status, Failure> {
     // The problems from here on are shown, but leave `healthy` as it is: a daemon that has them still serves
     // its clients.
     problems.extend(engine.query(eviction_problems).await?);
+    problems.extend(engine.query(awaited::problem).await?);
     match problems.iter_mut().find(|problem| problem.kind == ProblemKind::Evicted.as_str()) {
         // The members refuse a former member, so their silence is no problem of its own.
         Some(removal) => {

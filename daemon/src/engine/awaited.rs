@@ -1,0 +1,64 @@
+//! The members that may return what a damaged disk has lost, and the step that ends the wait for them.
+
+use super::health::ACCEPT_LOSS_HINT;
+use crate::events::Reporter;
+use chinwag_api::status::AWAITED_PROBLEM;
+use chinwag_api::{Problem, on_member};
+use chinwag_base::{Moment, NodeId, Role};
+use chinwag_node::Node;
+
+fn members(node: &Node) -> impl Iterator<Item = NodeId> {
+    let others =
+        node.membership().records().map(|record| record.id()).filter(|id| *id != node.membership().me());
+    others.filter(|id| node.gossip().replica().integrity().awaits(*id))
+}
+
+fn names(reporter: &Reporter, members: impl Iterator<Item = NodeId>) -> Option<String> {
+    let mut names: Vec<String> = members.map(|id| reporter.name(&id)).collect();
+    names.sort();
+    (!names.is_empty()).then(|| names.join(", "))
+}
+
+/// Whether the other members have returned all that they have, so that saved keys may be written again.
+pub(crate) fn is_over(node: &Node) -> bool {
+    node.gossip().replica().integrity().may_read_all()
+        && node.membership().knows_all_members()
+        && members(node).next().is_none()
+}
+
+/// The step that ends the wait.
+pub(crate) fn hint(node: &Node, reporter: &Reporter) -> String {
+    let membership = node.membership();
+    let is_reader = |id: &NodeId| {
+        membership.record_of(id).and_then(|it| membership.role(it.grant())) == Some(Role::Reader)
+    };
+    let last_resort = match node.gossip().replica().integrity().may_read_all() {
+        true => on_member("an admin", "chinwag evict NAME"),
+        false => "chinwag data accept-loss".to_owned(),
+    };
+    if !membership.knows_all_members() {
+        ACCEPT_LOSS_HINT.to_owned()
+    } else if let Some(offline) = names(reporter, members(node).filter(|id| !membership.is_alive(id))) {
+        format!("start {offline}; if a member is gone for good: {last_resort}")
+    } else if let Some(reader) = members(node).find(is_reader) {
+        let grant = format!("chinwag grant {} --role member", reporter.name(&reader));
+        format!("a reader can't send what is lost; if this lasts: {}", on_member("an admin", &grant))
+    } else if members(node).next().is_some() {
+        format!("chinwag wait    and if this lasts: {last_resort}")
+    } else {
+        format!("no other member can send what is lost: {last_resort}")
+    }
+}
+
+/// The wait of a member that serves its keys again. An incomplete one has a health problem instead.
+pub(crate) fn problem(node: &Node, reporter: &Reporter, _: Moment) -> Option<Problem> {
+    let integrity = node.gossip().replica().integrity();
+    let names = names(reporter, members(node)).filter(|_| integrity.may_read_all())?;
+    let effect = if integrity.may_serve_cells() {
+        ""
+    } else {
+        "; meanwhile a member that is far behind can't catch up with this one"
+    };
+    let message = format!("{names} may have writes that this member's disk has lost{effect}");
+    Some(Problem { kind: AWAITED_PROBLEM.into(), message, hint: Some(hint(node, reporter)) })
+}
