@@ -448,6 +448,10 @@ pub struct WriteReply {
     pub after_ms: f64,
     /// The outcome of each operation, in order.
     pub results: Vec<Outcome>,
+    /// Whether the daemon may have lost earlier writes to a counter or a set in `results`, so that its
+    /// `count`, `added` or `size` may be wrong. The write itself is applied.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub inconclusive: bool,
     /// The export in the daemon's data directory that has the deleted values,
     /// if the request had `undo` and there are any.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -460,8 +464,12 @@ impl WriteReply {
         self.results.iter().any(Outcome::is_written)
     }
 
-    /// The counter's sum after the last increment of this write; `None` if the write has no increment.
+    /// The counter's sum after the last increment of this write; `None` if the write has no increment,
+    /// or is [`inconclusive`](Self::inconclusive).
     pub fn count(&self) -> Option<i128> {
+        if self.inconclusive {
+            return None;
+        }
         let count =
             |result: &Outcome| if let Outcome::Incr { count, .. } = result { Some(count.0) } else { None };
         self.results.iter().rev().find_map(count)

@@ -161,6 +161,7 @@ fn write_reply(met: bool, result: Outcome) -> WriteReply {
         met,
         lacking,
         after_ms: 94.0,
+        inconclusive: false,
         results: vec![result],
         undo_file: None,
     }

@@ -38,6 +38,7 @@ pub(crate) mod overlay;
 pub(crate) mod past;
 pub(crate) mod reach;
 pub(crate) mod read;
+mod reader;
 mod secrets;
 pub(crate) mod services;
 pub mod snapshots;

@@ -142,6 +142,16 @@ fn each_layer_imports_only_lower_layers() {
 }
 
 #[test]
+fn operations_reach_the_keys_only_through_the_reader() {
+    let sources = tree::sources(&repo_root().join("daemon/src/ops"));
+    let direct = sources.iter().filter(|(_, text)| text.contains(".replica()"));
+    assert_eq!(
+        Vec::from_iter(direct.map(|(path, _)| repo_relative_path(path))),
+        ["daemon/src/ops/reader.rs"]
+    );
+}
+
+#[test]
 fn only_the_http_layers_use_axum() {
     for member in tree::members() {
         for (path, text) in tree::sources(&member.source()) {

@@ -50,6 +50,7 @@ async fn a_write_is_posted_as_json() {
     let (_dir, socket) = socket();
     let results = vec![Outcome::Incr { key: "n".into(), by: 2, count: Count(5) }];
     let reply = WriteReply {
+        inconclusive: false,
         undo_file: None,
         token: Token("t".into()),
         holders: 3,

@@ -221,7 +221,10 @@ pub(crate) async fn run_one(
     if !context.out.json(&reply)? {
         let replication = wait.format_replication(&client, &reply).await;
         for result in &reply.results {
-            context.out.line(&format!("{} · {replication}", format_outcome(result, &operation)))?;
+            context.out.line(&format!(
+                "{} · {replication}",
+                format_outcome(result, &operation, reply.inconclusive)
+            ))?;
         }
     }
     wait.check_met(&reply)?;
@@ -297,7 +300,7 @@ fn format_recipients(online: &[String], offline: &[String]) -> String {
 }
 
 /// The outcome of an operation, on one line.
-pub(crate) fn format_outcome(outcome: &Outcome, operation: &Operation) -> String {
+pub(crate) fn format_outcome(outcome: &Outcome, operation: &Operation, is_inconclusive: bool) -> String {
     let Operation { op, field, .. } = operation;
     let key = key_path(op.key(), field);
     let elements = |op: &WriteOp| match op {
@@ -309,6 +312,12 @@ pub(crate) fn format_outcome(outcome: &Outcome, operation: &Operation) -> String
         Outcome::Set { value, .. } => format!("{key} = {}", quoted_value(value)),
         Outcome::Del { changed: true, .. } => format!("{key} deleted"),
         Outcome::Del { .. } => format!("{key} does not exist"),
+        Outcome::Incr { by, .. } if is_inconclusive => {
+            format!("{key} {by:+} · its sum is unknown after a loss")
+        }
+        Outcome::Add { .. } if is_inconclusive => {
+            format!("{key} + {} · its size is unknown after a loss", elements(op))
+        }
         Outcome::Incr { count, .. } => format!("{key} = {count}"),
         Outcome::Add { added, size, .. } => {
             format!("{key} + {} · {added} added, {}", elements(op), text::count(*size, "element"))

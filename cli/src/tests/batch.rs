@@ -23,6 +23,7 @@ async fn a_batch_is_one_write_and_prints_each_outcome() {
         let met = request.body.contains("majority");
         FakeResponse::ok(&WriteReply {
             undo_file: None,
+            inconclusive: false,
             results,
             ..write_reply(met, Outcome::Del { key: String::new(), changed: true })
         })

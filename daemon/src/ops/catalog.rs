@@ -5,6 +5,7 @@
 
 mod address;
 
+use super::reader::{self, Scope};
 use super::services::keys;
 use crate::engine::{Gauges, State};
 use crate::events::Reporter;
@@ -14,7 +15,7 @@ use chinwag_api::{
     Service,
 };
 use chinwag_base::limits::{CATALOG_INSTANCES_MAX, MEMBER_SERVICES_MAX};
-use chinwag_base::{Key, Moment, ReservedPrefix, Role, Value, tag};
+use chinwag_base::{Key, Moment, Role, Value, tag};
 use chinwag_gossip::Convergence;
 use chinwag_node::Node;
 use std::net::IpAddr;
@@ -82,11 +83,8 @@ struct Publisher {
 }
 
 async fn derive(state: &State) -> Result<Catalog, Failure> {
-    let is_service = |key: &str| ReservedPrefix::of(key) == Some(ReservedPrefix::Services);
     let engine = state.member_engine().await?;
-    if engine.query(move |node, _, _| node.gossip().replica().may_have_lost_any(is_service)).await? {
-        return Err(super::loss::failure("services"));
-    }
+    engine.query(|node, reporter, _| reader::read(node, reporter, Scope::Services).map(drop)).await??;
     let (catalog, is_partial) = assemble(state).await?;
     if is_partial {
         return Err(Failure::new(Kind::Busy, "this daemon hasn't received the overlay's services yet")
@@ -124,14 +122,14 @@ async fn assemble(state: &State) -> Result<(Catalog, bool), Failure> {
 /// Whether the members or the keys of the overlay are still arriving.
 fn is_loading(node: &Node, is_newcomer: bool) -> bool {
     let gossip = node.gossip();
-    let clock = gossip.replica().clock();
+    let clock = reader::unchecked(node).clock();
     let me = node.membership().me();
     // A newcomer can learn the members a round trip before its state transfer begins.
     let awaits_first_sync = is_newcomer
         && clock.replicas().all(|replica| replica.node == me || clock.last(replica) == 0)
         && !gossip.peers().any(|peer| peer.in_sync)
         && matches!(gossip.convergence(), Convergence::Differing { .. });
-    awaits_first_sync || !node.membership().knows_all_members() || gossip.replica().session().is_some()
+    awaits_first_sync || !node.membership().knows_all_members() || reader::unchecked(node).session().is_some()
 }
 
 /// Copies what the catalog needs from the node. Values are parsed later, because this blocks the driver.
@@ -153,7 +151,7 @@ fn publishers(node: &Node, reporter: &Reporter, now: Moment, gauges: &Gauges) ->
         let values = if member.role == Role::Reader {
             Vec::new()
         } else {
-            keys::published_by(node.gossip().replica(), id)
+            keys::published_by(reader::unchecked(node), id)
         };
         let health = member_check(&name, state, member.offline_for.is_none());
         let socket = address.socket();

@@ -2,6 +2,7 @@
 
 use super::files;
 use super::members::metered_names;
+use super::reader;
 use crate::engine::{Command, State};
 use crate::events::Reporter;
 use chinwag_api::convergence::CONVERGENCE_WAIT_MS;
@@ -37,7 +38,7 @@ pub(crate) async fn wait(state: &State, query: ConvergenceQuery) -> Result<Conve
         let is_completing = engine.is_incomplete() && reply.members > 1;
         if reply.met && !is_completing || reply.after_ms >= query.timeout_ms.unwrap_or(CONVERGENCE_WAIT_MS) {
             if reply.met {
-                super::loss::check_complete(&engine)?;
+                reader::check_complete(&engine).await?;
             }
             break reply;
         }
@@ -82,7 +83,7 @@ fn progress(
         names
     };
     let total = node.membership().liveness(now).count();
-    let replica = node.gossip().replica();
+    let replica = reader::unchecked(node);
     Convergence {
         met: met && handoffs.unfinished.is_empty(),
         members: total.saturating_sub(differing.len() + missing.len()) as u64,

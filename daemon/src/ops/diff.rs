@@ -1,6 +1,7 @@
 //! Compares this node's vector clock with a connected member's, and lists the writes that each side lacks.
 
 use super::member_name::resolve;
+use super::reader;
 use crate::engine::State;
 use crate::events::Reporter;
 use chinwag_api::{Diff, DiffKey, DiffWriter, Failure, Kind, ReachMember};
@@ -28,7 +29,7 @@ pub(crate) async fn diff(state: &State, name: String) -> Result<Diff, Failure> {
         Ok(Diff {
             in_sync: diff.in_sync,
             clock_known: diff.has_reported,
-            digest: node.gossip().replica().digest(),
+            digest: reader::unchecked(node).digest(),
             their_digest: diff.digest,
             they_lack: diff.they_lack,
             keys: keys.map(|(key, writes)| DiffKey { key: key.to_string(), writes: *writes }).collect(),

@@ -20,7 +20,7 @@ pub(crate) use put::Put;
 pub(crate) use reception::count_owned_chunks;
 
 use super::key::parse_pattern;
-use super::loss;
+use super::reader::{self, Scope};
 use super::write::commit;
 use crate::engine::{Engine, State};
 use crate::events::Reporter;
@@ -50,13 +50,10 @@ pub(crate) async fn list(state: &State, query: FilesQuery) -> Result<Files, Fail
     let pattern = parse_pattern(query.pattern.as_deref().map(normalize_name).as_deref())?;
     let removed = query.removed;
     let listed = engine.query(move |node, reporter, _| {
-        let replica = node.gossip().replica();
-        if files::may_have_lost_any(replica, pattern.prefix()) {
-            return Err(loss::failure("the names of files"));
-        }
+        let replica = reader::read(node, reporter, Scope::Files(pattern.prefix()))?;
         let mut found = files::list_with_prefix(replica, pattern.prefix(), removed);
         found.retain(|file| pattern.matches(file.name.as_str()));
-        Ok(describe(found, node, reporter))
+        Ok::<_, Failure>(describe(found, node, reporter))
     });
     let mut listed = listed.await??;
     if query.copies {
@@ -69,12 +66,12 @@ pub(crate) async fn list(state: &State, query: FilesQuery) -> Result<Files, Fail
 pub(crate) async fn versions(state: &State, name: &str) -> Result<Files, Failure> {
     let engine = state.member_engine().await?;
     let name = parse_name(name)?;
-    check_not_lost(&engine, name.clone()).await?;
     let wanted = name.clone();
     let listed = engine.query(move |node, reporter, _| {
-        describe(files::versions(node.gossip().replica(), &wanted), node, reporter)
+        let replica = reader::read(node, reporter, Scope::File(&wanted));
+        replica.map(|replica| describe(files::versions(replica, &wanted), node, reporter))
     });
-    let listed = listed.await?;
+    let listed = listed.await??;
     if listed.files.is_empty() {
         return Err(no_such_file(&engine, name).await?);
     }
@@ -102,16 +99,20 @@ pub(crate) async fn remove(
 ) -> Result<FileRemoved, Failure> {
     let engine = state.member_engine().await?;
     let name = parse_name(name)?;
-    check_not_lost(&engine, name.clone()).await?;
     let plan = if query.purge { files::purge } else { files::remove };
     let mut has_removed = false;
     let mut lacking = Vec::new();
     loop {
         let wanted = name.clone();
         let planned = engine.query(move |node, reporter, _| {
-            (plan(node.gossip().replica(), &wanted), offline_names(node, reporter))
+            // A file that was put since a loss can be removed, although its name is inconclusive afterwards.
+            let replica = match has_removed {
+                true => reader::unchecked(node),
+                false => reader::read(node, reporter, Scope::File(&wanted))?,
+            };
+            Ok::<_, Failure>((plan(replica, &wanted), offline_names(node, reporter)))
         });
-        let (ops, mut offline) = planned.await?;
+        let (ops, mut offline) = planned.await??;
         if !ops.is_empty() {
             lacking = commit(state, ops, Wait::Online, Some(NAME_TIMEOUT)).await?.lacking;
             has_removed = true;
@@ -139,18 +140,14 @@ pub(crate) async fn restore(
     let engine = state.member_engine().await?;
     let hash: Option<BlobHash> = name_or_hash.parse().ok();
     let name: Option<FileName> = normalize_name(name_or_hash).parse().ok();
-    match name.clone().filter(|_| hash.is_none()) {
-        Some(name) => check_not_lost(&engine, name).await?,
-        None => loss::check_complete(&engine)?,
-    }
-    let removed = engine.query(move |node, _, _| {
-        let replica = node.gossip().replica();
-        match hash {
+    let removed = engine.query(move |node, reporter, _| {
+        let scope = name.as_ref().filter(|_| hash.is_none()).map_or(Scope::All, Scope::File);
+        reader::read(node, reporter, scope).map(|replica| match hash {
             Some(hash) => files::list_removed(replica).into_iter().find(|file| file.hash == hash),
             None => files::last_removed(replica, &name?),
-        }
+        })
     });
-    let Some(file) = removed.await? else {
+    let Some(file) = removed.await?? else {
         return Err(Failure::new(Kind::NoSuchKey, format!("no removed file to restore: {name_or_hash}"))
             .because(if is_hash_prefix(name_or_hash) {
                 "no removed file has this name, and it is too short for a hash"
@@ -176,15 +173,6 @@ fn is_hash_prefix(text: &str) -> bool {
     (4..64).contains(&text.len()) && text.bytes().all(|byte| byte.is_ascii_hexdigit())
 }
 
-/// Refuses a name whose newest version this member may have lost.
-async fn check_not_lost(engine: &Engine, name: FileName) -> Result<(), Failure> {
-    let check = move |node: &Node, _: &_, _| match files::may_have_lost(node.gossip().replica(), &name) {
-        true => Err(loss::failure(format!("the file {name}"))),
-        false => Ok(()),
-    };
-    engine.query(check).await?
-}
-
 fn explain_reclaimed(failure: Failure) -> Failure {
     match failure.kind {
         Kind::NoSuchKey => failure.because("members delete removed files early when they need the space"),
@@ -204,7 +192,7 @@ async fn no_such_file(engine: &Engine, name: FileName) -> Result<Failure, Failur
     let failure = engine.query(move |node, reporter, _| {
         let failure = Failure::new(Kind::NoSuchKey, format!("no such file: {name}"));
         let offline = offline_names(node, reporter);
-        if files::last_removed(node.gossip().replica(), &name).is_some() {
+        if files::last_removed(reader::unchecked(node), &name).is_some() {
             return failure
                 .because("it was removed")
                 .hint(format!("chinwag file restore {}", quote(name.as_str())));

@@ -13,7 +13,7 @@ pub(crate) use source::Record;
 
 use super::key::{parse_field, parse_pattern};
 use super::write::{self, Batch};
-use super::{loss, read, snapshots};
+use super::{read, snapshots};
 use crate::engine::State;
 use crate::store::undo::{self, UndoTarget};
 use crate::store::unsent;
@@ -48,9 +48,12 @@ pub(crate) async fn import(
     state.overlay_engine().await?;
     if !query.dry_run {
         // A reader, or a wait for more members than there are, is refused before the body is read.
-        write_nothing(state, &query, Some(0)).await.map_err(|failure| match failure.kind {
-            Kind::Inconclusive => loss::failure("keys that the import would write a second time"),
-            _ => failure,
+        write_nothing(state, &query, Some(0)).await.map_err(|mut failure| {
+            if failure.kind == Kind::Inconclusive {
+                failure.message =
+                    "this member may have lost keys that the import would write a second time".into();
+            }
+            failure
         })?;
     }
     let Some(_slot) = state.locks().imports.try_take() else {
@@ -149,7 +152,6 @@ impl<'a> Import<'a> {
         // An invalid key counts as absent, so that its batch is refused like any other.
         let keys: Vec<_> =
             page.iter().map(|Record { cell, .. }| parse_field(&cell.key, &cell.field).ok()).collect();
-        super::loss::check_keys(&*self.state.engine().await?, &keys).await?;
         let present = read::find_all(self.state, keys).await?;
         for (record, present) in page.into_iter().zip(present) {
             let Some(write) = self.plan_key(record, present)? else { continue };

@@ -3,6 +3,7 @@
 mod addresses;
 
 use super::overlay;
+use super::reader;
 use crate::engine::health::ACCEPT_LOSS_HINT;
 use crate::engine::{Engine, State};
 use crate::events::Reporter;
@@ -106,7 +107,7 @@ async fn check_may_invite(engine: &Engine, credentials: &Credentials) -> Result<
             .hint(ACCEPT_LOSS_HINT));
     }
     // The invitee would take this node's keys for all, and this node would then count as repaired.
-    super::loss::check_complete(engine)?;
+    reader::check_complete(engine).await?;
     if !engine.authorizer().access_list().has_capacity() {
         return Err(Failure::new(Kind::Refused, format!("{} can't take more members", credentials.name))
             .because("its list of former members is full")

@@ -11,6 +11,7 @@ pub(crate) use left_behind::find_left_behind;
 pub(crate) use redeem::format_sockets;
 
 use super::overlay;
+use super::reader;
 use super::status::NodeStats;
 use crate::config::{InviteSource, parse_invite};
 use crate::engine::State;
@@ -173,7 +174,7 @@ pub(crate) async fn review_unsent(state: &Arc<State>) -> Result<Vec<Unsent>, Fai
 }
 
 fn overlay_clock(node: &Node, _: &Reporter, _: Moment) -> Clock {
-    let replica = node.gossip().replica();
+    let replica = reader::unchecked(node);
     let mut clock = replica.clock().clone();
     // A state transfer may still be running, but it sends its clock first.
     if let Some(session) = replica.session() {

@@ -1,5 +1,6 @@
 //! Lists the members and their states.
 
+use super::reader;
 use crate::engine::gauges::Gauges;
 use crate::engine::health::DISK_ABSENT_TAG;
 use crate::engine::{Engine, State};
@@ -174,7 +175,7 @@ pub(super) fn describe(
         heard_ms: m.heard.map(|heard| heard.as_millis() as u64),
         behind: if has_our_state { Some(0) } else { peer.and_then(|peer| peer.behind) },
         digest: if has_our_state {
-            Some(node.gossip().replica().digest())
+            Some(reader::unchecked(node).digest())
         } else {
             peer.and_then(|peer| peer.digest)
         },

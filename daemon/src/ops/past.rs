@@ -1,7 +1,7 @@
 //! Lists and erases the earlier values of a key.
 
 use super::key::parse_field;
-use super::loss;
+use super::reader::{self, Scope};
 use crate::engine::State;
 use crate::events::Reporter;
 use crate::events::names::key_as_arguments;
@@ -24,8 +24,7 @@ pub(crate) async fn list(state: &State, key: &str, field: &[String]) -> Result<P
     let past = engine.past().clone();
     // The driver records the earlier values, so in its task a value is either current or earlier.
     let list = move |node: &Node, reporter: &Reporter, _| {
-        let replica = node.gossip().replica();
-        loss::check_key(replica, &key)?;
+        let replica = reader::read(node, reporter, Scope::Key(&key))?;
         let content = replica.get(&key);
         let current = content.as_ref().map_or(&[][..], siblings);
         let describe = |sibling: &Sibling| PastWrite {

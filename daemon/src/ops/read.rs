@@ -1,7 +1,7 @@
 //! Reads from the local replica: one cell (the value of a key or field), and pages of cells or keys.
 
 use super::key::{is_listed, most_similar, neighbours, parse_field, parse_key, parse_pattern};
-use super::loss;
+use super::reader::{self, Scope};
 use super::token::wait_until_visible;
 use crate::engine::{Engine, State};
 use crate::events::Reporter;
@@ -33,9 +33,8 @@ pub(crate) async fn find(state: &State, key: &str) -> Result<Option<Cell>, Failu
     let engine = state.member_engine().await?;
     let key = parse_key(key)?;
     let find = move |node: &Node, reporter: &Reporter, _| {
-        let replica = node.gossip().replica();
-        loss::check_key(replica, &key)?;
-        Ok(replica.get(&key).map(|read| to_cell(node, reporter, &key, &read, false)))
+        let replica = reader::read(node, reporter, Scope::Key(&key))?;
+        Ok(replica.get(&key).map(|read| to_cell(replica, reporter, &key, &read, false)))
     };
     engine.query(find).await?
 }
@@ -51,13 +50,19 @@ pub(super) async fn find_all(state: &State, keys: Vec<Option<Key>>) -> Result<Ve
             while values < QUERY_STEP_VALUES_MAX
                 && let Some(key) = keys.next()
             {
-                let found = key.and_then(|key| Some((node.gossip().replica().get(&key)?, key)));
-                values += found.as_ref().map_or(1, |(read, _)| read.values());
-                cells.push(found.map(|(read, key)| to_cell(node, reporter, &key, &read, false)));
+                values += 1;
+                let Some(key) = key else {
+                    cells.push(None);
+                    continue;
+                };
+                let replica = reader::read(node, reporter, Scope::Key(&key))?;
+                let found = replica.get(&key);
+                values += found.as_ref().map_or(0, KeyContent::values);
+                cells.push(found.map(|read| to_cell(replica, reporter, &key, &read, false)));
             }
-            (keys, cells)
+            Ok::<_, Failure>((keys, cells))
         };
-        (keys, cells) = engine.query(step).await?;
+        (keys, cells) = engine.query(step).await??;
         yield_now().await;
     }
     Ok(cells)
@@ -101,10 +106,9 @@ pub(crate) async fn cell(state: &State, request: CellRequest) -> Result<Cell, Fa
     let key = parse_field(&key, &field)?;
     wait_until_visible(&engine, query.token.as_ref(), query.timeout_ms).await?;
     let read = move |node: &Node, reporter: &Reporter, _| {
-        let replica = node.gossip().replica();
-        loss::check_key(replica, &key)?;
+        let replica = reader::read(node, reporter, Scope::Key(&key))?;
         if let Some(read) = replica.get(&key) {
-            return Ok(to_cell(node, reporter, &key, &read, query.siblings));
+            return Ok(to_cell(replica, reporter, &key, &read, query.siblings));
         }
         let failure = no_such_key(replica, &key, may_be_unescaped);
         match is_file(replica, &key) {
@@ -154,13 +158,12 @@ fn no_such_key(replica: &Replica, key: &Key, may_be_unescaped: bool) -> Failure 
 
 /// Converts the value of `key` to the API's type, and adds its version and expiry times.
 pub(crate) fn to_cell(
-    node: &Node,
+    replica: &Replica,
     reporter: &Reporter,
     key: &Key,
     read: &KeyContent,
     siblings: bool,
 ) -> Cell {
-    let replica = node.gossip().replica();
     let content = content(read, siblings, &|dot| reporter.name(&dot.replica.node));
     Cell { version: replica.version(key), ..to_api_cell(key, content, &replica.expiries(key)) }
 }
@@ -175,7 +178,6 @@ pub(crate) async fn cells_of(engine: &Engine, query: CellsQuery) -> Result<Cells
     let CellsQuery { pattern, conflicts, siblings, limit, cursor, token, timeout_ms } = query;
     let pattern = parse_pattern(pattern.as_deref())?;
     wait_until_visible(engine, token.as_ref(), timeout_ms).await?;
-    loss::check_pattern(engine, &pattern).await?;
     let limit = limit.unwrap_or(CELLS_PAGE_MAX).clamp(1, CELLS_PAGE_MAX) as usize;
     let is_full = move |page: &Cells, bytes| page.cells.len() == limit || bytes >= CELLS_PAGE_BYTES_MAX;
     let mut page = Cells { cells: Vec::new(), next: cursor };
@@ -185,10 +187,11 @@ pub(crate) async fn cells_of(engine: &Engine, query: CellsQuery) -> Result<Cells
     loop {
         let pattern = pattern.clone();
         let fill = move |node: &Node, reporter: &Reporter, _| {
+            let replica = reader::read(node, reporter, Scope::Keys(&pattern))?;
             let after = page.next.take().unwrap_or_default();
             let mut values = 0;
             let mut scanned = None::<Key>;
-            for key in candidates(node, &pattern, conflicts, &after) {
+            for key in candidates(replica, &pattern, conflicts, &after) {
                 if is_full(&page, bytes) || values >= QUERY_STEP_VALUES_MAX {
                     page.next = scanned.map(|key| key.to_string());
                     break;
@@ -198,15 +201,15 @@ pub(crate) async fn cells_of(engine: &Engine, query: CellsQuery) -> Result<Cells
                     values += 1;
                     continue;
                 }
-                let Some(read) = node.gossip().replica().get(&key) else { continue };
-                let cell = to_cell(node, reporter, &key, &read, siblings);
+                let Some(read) = replica.get(&key) else { continue };
+                let cell = to_cell(replica, reporter, &key, &read, siblings);
                 bytes += key.as_str().len() + cell.content.bytes();
                 values += read.values();
                 page.cells.push(cell);
             }
-            (page, bytes)
+            Ok::<_, Failure>((page, bytes))
         };
-        (page, bytes) = engine.query(fill).await?;
+        (page, bytes) = engine.query(fill).await??;
         if page.next.is_none() || is_full(&page, bytes) {
             return Ok(page);
         }
@@ -221,23 +224,22 @@ pub(crate) async fn keys(state: &State, query: KeysQuery) -> Result<Keys, Failur
     let pattern = parse_pattern(query.pattern.as_deref())?;
     let limit = query.limit.unwrap_or(KEYS_PAGE_MAX).clamp(1, KEYS_PAGE_MAX) as usize;
     wait_until_visible(&engine, query.token.as_ref(), query.timeout_ms).await?;
-    loss::check_pattern(&engine, &pattern).await?;
     let mut keys = Vec::new();
     let mut next = Some(query.cursor.unwrap_or_default());
     // A pattern may match few of many keys, so each query scans a bounded number.
     while let Some(after) = next.take().filter(|_| keys.len() <= limit) {
         let pattern = pattern.clone();
-        let scan = move |node: &Node, _: &Reporter, _| {
-            let replica = node.gossip().replica();
+        let scan = move |node: &Node, reporter: &Reporter, _| {
+            let replica = reader::read(node, reporter, Scope::Keys(&pattern))?;
             let scanned: Vec<Key> =
-                candidates(node, &pattern, query.conflicts, &after).take(QUERY_STEP_VALUES_MAX).collect();
+                candidates(replica, &pattern, query.conflicts, &after).take(QUERY_STEP_VALUES_MAX).collect();
             let matching = scanned.iter().filter(|key| is_listed(&pattern, key.as_str()));
             keys.extend(
                 matching.map(|key| KeyRow { kind: kind_of(&replica.kinds(key)), key: key.to_string() }),
             );
-            (keys, scanned.get(QUERY_STEP_VALUES_MAX - 1).map(Key::to_string))
+            Ok::<_, Failure>((keys, scanned.get(QUERY_STEP_VALUES_MAX - 1).map(Key::to_string)))
         };
-        (keys, next) = engine.query(scan).await?;
+        (keys, next) = engine.query(scan).await??;
         yield_now().await;
     }
     let next = (keys.len() > limit).then(|| keys[limit - 1].key.clone());
@@ -248,12 +250,11 @@ pub(crate) async fn keys(state: &State, query: KeysQuery) -> Result<Keys, Failur
 /// The keys after `after` that may match `pattern`; with `conflicts`,
 /// only those with concurrent values or types.
 fn candidates<'a>(
-    node: &'a Node,
+    replica: &'a Replica,
     pattern: &'a Pattern,
     conflicts: bool,
     after: &'a str,
 ) -> Box<dyn Iterator<Item = Key> + 'a> {
-    let replica = node.gossip().replica();
     if conflicts {
         Box::new(replica.conflicts_after(after))
     } else {

@@ -3,6 +3,7 @@
 use super::grants::eviction_problems;
 use super::members::isolation_problem;
 use super::overlay;
+use super::reader;
 use crate::engine::authorizer::format_eviction;
 use crate::engine::health::ProblemKind;
 use crate::engine::{Engine, State, awaited};
@@ -159,7 +160,7 @@ impl NodeStats {
                 });
             }
         }
-        let replica = node.gossip().replica();
+        let replica = reader::unchecked(node);
         NodeStats {
             members,
             phi_highest,
@@ -181,7 +182,7 @@ impl NodeStats {
 
 fn receiving(node: &Node, reporter: &Reporter, now: Moment) -> Vec<Receiving> {
     // Most of the time no member receives anything.
-    let named = LazyCell::new(|| files::list(node.gossip().replica()));
+    let named = LazyCell::new(|| files::list(reader::unchecked(node)));
     let describe = |(member, Reception { pin, bytes, of_bytes })| {
         let file = named.iter().find(|file| file.pin == pin)?.name.to_string();
         Some(Receiving { member: reporter.name(&member), file, bytes, of_bytes })

@@ -1,5 +1,6 @@
 //! Compaction of the store, and the replacement of damaged databases.
 
+use super::reader;
 use crate::engine::{Command, State};
 use crate::store::missing::is_missing_or_empty;
 use chinwag_api::{CompactQuery, Compacted, Failure, Kind, human};
@@ -19,7 +20,7 @@ pub(crate) async fn compact(state: &State, query: CompactQuery) -> Result<Compac
     let reply = engine.query(move |node, reporter, _| Compacted {
         before_bytes: sizes.before,
         after_bytes: sizes.after,
-        log_entries: node.gossip().replica().log_len() as u64,
+        log_entries: reader::unchecked(node).log_len() as u64,
         log_for: node.gossip().log_waits_for().iter().map(|id| reporter.name(id)).collect(),
         chunk_bytes,
     });
@@ -46,7 +47,7 @@ pub(crate) async fn rewrite_databases(state: &Arc<State>) -> Result<(), Failure>
 pub(super) async fn check_room_to_rewrite(state: &State) -> Result<(), Failure> {
     let engine = state.engine().await?;
     let in_memory = engine.query(|node, _, _| {
-        let replica = node.gossip().replica();
+        let replica = reader::unchecked(node);
         replica.state_bytes() + replica.log_bytes() + node.dht().store().usage().memory_bytes
     });
     // An engine that has failed answers no query, and must stop in any case.

@@ -3,6 +3,7 @@
 //! A write returns a token that names its dots.
 //! A read with that token waits until the local vector clock covers them.
 
+use super::reader;
 use crate::engine::Engine;
 use chinwag_api::{Failure, Kind, Token};
 use chinwag_base::key::printable;
@@ -96,7 +97,7 @@ pub(crate) async fn wait_until_visible(
 /// Returns one line for each of the first few writes that this node has not applied.
 async fn describe_missing(engine: &Engine, writes: Vec<DotRange>) -> Result<Vec<String>, Failure> {
     let lines = engine.query(move |node, reporter, _| {
-        let clock = node.gossip().replica().clock();
+        let clock = reader::unchecked(node).clock();
         let missing = writes.iter().filter(|write| !dots_of(write).all(|dot| clock.covers(dot)));
         let describe = |(replica, first, last): &DotRange| {
             let writer = reporter.name(&replica.node);

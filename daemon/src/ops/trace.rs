@@ -1,6 +1,7 @@
 //! Traces the path that a write took to each member.
 
 use super::key::parse_field;
+use super::reader::{self, Scope};
 use crate::engine::State;
 use crate::events::Reporter;
 use crate::events::names::key_as_arguments;
@@ -15,6 +16,10 @@ use chinwag_node::{Node, Reply};
 pub(crate) async fn trace(state: &State, key: &str, field: &[String]) -> Result<Trace, Failure> {
     let engine = state.member_engine().await?;
     let key = parse_field(key, field)?;
+    let wanted = key.clone();
+    engine
+        .query(move |node, reporter, _| reader::read(node, reporter, Scope::Key(&wanted)).map(drop))
+        .await??;
     let wanted = key.clone();
     let input = |request| chinwag_gossip::Input::Trace { request, key: wanted };
     let Reply::Gossip(chinwag_gossip::Reply::Traced(traced)) = engine.call(input).await? else {

@@ -5,8 +5,8 @@
 //! not only a difference.
 
 use super::key::{is_listed, parse_pattern};
-use super::loss;
 use super::read::to_cell;
+use super::reader::{self, Scope};
 use crate::engine::{State, stopping};
 use crate::events::bus::{EncodedEvent, Subscription};
 use chinwag_api::cell::CELLS_PAGE_MAX;
@@ -90,7 +90,10 @@ impl Watcher {
         };
         // Changes are true on an incomplete member too, but current values may be missing.
         if !matches!(phase, Phase::Changes { .. }) {
-            loss::check_pattern(&engine, &pattern).await?;
+            let pattern = pattern.clone();
+            engine
+                .query(move |node, reporter, _| reader::read(node, reporter, Scope::Keys(&pattern)).map(drop))
+                .await??;
         }
         let idle_at = Instant::now() + IDLE_INTERVAL;
         Ok(Watcher { state: Arc::downgrade(state), pattern, reserve, changes, phase, idle_at })
@@ -168,7 +171,6 @@ impl Watcher {
     async fn read_page(&self, cursor: Option<String>) -> Result<Phase, Failure> {
         let state = self.state()?;
         let engine = state.engine().await?;
-        loss::check_pattern(&engine, &self.pattern).await?;
         let pattern = self.pattern.clone();
         let reserve = self.reserve.clone();
         let after = cursor.clone();
@@ -176,24 +178,24 @@ impl Watcher {
             let mut page = Page { cursor: after.clone(), ..Page::default() };
             let mut bytes = 0;
             let mut values = 0;
-            let replica = node.gossip().replica();
+            let replica = reader::read(node, reporter, Scope::Keys(&pattern))?;
             let keys = replica.keys_after(pattern.prefix(), after.as_deref().unwrap_or(""));
             for (scanned, key) in keys.enumerate() {
                 // Keys that don't match cost time too, so the scan has its own limit.
                 let is_full = page.cells.len() == CELLS_PAGE_MAX as usize || bytes >= API_SMALL_ANSWER_BYTES;
                 if is_full || values >= QUERY_STEP_VALUES_MAX || scanned == 16 * CELLS_PAGE_MAX as usize {
-                    return page;
+                    return Ok(page);
                 }
                 if is_listed(&pattern, key.as_str())
                     && let Some(read) = replica.get(&key)
                 {
-                    let cell = to_cell(node, reporter, &key, &read, false);
+                    let cell = to_cell(replica, reporter, &key, &read, false);
                     let cell_bytes = cell.content.bytes();
                     let mut permit = None;
                     if let Some(reserve) = reserve.as_ref().filter(|_| cell_bytes > API_SMALL_ANSWER_BYTES) {
                         permit = reserve(cell_bytes);
                         if permit.is_none() {
-                            return page;
+                            return Ok(page);
                         }
                     }
                     bytes += key.as_str().len() + cell_bytes;
@@ -203,9 +205,9 @@ impl Watcher {
                 page.cursor = Some(key.to_string());
             }
             page.is_last = true;
-            page
+            Ok::<_, Failure>(page)
         });
-        let page = page.await?;
+        let page = page.await??;
         if !page.is_last && page.cursor == cursor {
             sleep(RESERVE_RETRY_DELAY).await;
         }

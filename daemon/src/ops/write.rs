@@ -7,6 +7,7 @@ mod undo;
 pub(crate) use batch::Batch;
 
 use super::members::summarize;
+use super::reader::{self, Scope};
 use super::token;
 use crate::engine::{Engine, State};
 use crate::events::Reporter;
@@ -34,7 +35,8 @@ pub(crate) async fn write(state: &State, batch: Batch) -> Result<WriteReply, Fai
     check_not_reserved(&ops).map_err(with_requested_index)?;
     let values: Vec<&[u8]> = ops.iter().filter_map(written_value).collect();
     super::secrets::check_values(state, &values).await?;
-    super::loss::check_ops(&*state.overlay_engine().await?, &ops).await.map_err(with_requested_index)?;
+    let inconclusive =
+        check_reads(&*state.overlay_engine().await?, &ops).await.map_err(with_requested_index)?;
     let written = match has_undo {
         true => undo::commit(state, ops, wait, timeout, undo_file).await,
         false => commit(state, ops, wait, timeout).await.map(|written| (written, None)),
@@ -49,6 +51,7 @@ pub(crate) async fn write(state: &State, batch: Batch) -> Result<WriteReply, Fai
         after_ms: written.after.as_secs_f64() * 1_000.0,
         results: requested.into_results(&written.outcomes),
         undo_file,
+        inconclusive,
     })
 }
 
@@ -92,6 +95,29 @@ fn name_older_members(failure: Failure) -> impl FnOnce(&Node, &Reporter, Moment)
             }
         }
     }
+}
+
+/// Refuses a condition or a removal on a key that this member may have lost: it would act on a fragment.
+/// Returns whether a sum or a size in the reply is that of a fragment.
+async fn check_reads(engine: &Engine, ops: &[Op]) -> Result<bool, Failure> {
+    // The copy and the query would slow down each write.
+    if !engine.is_incomplete() {
+        return Ok(false);
+    }
+    let ops = ops.to_vec();
+    let check = move |node: &Node, reporter: &Reporter, _| {
+        let mut is_inconclusive = false;
+        for (index, op) in ops.iter().enumerate() {
+            let Err(failure) = reader::read(node, reporter, Scope::Key(op.key())) else { continue };
+            match op.bare() {
+                Op::Set { .. } | Op::Enable { .. } if !op.has_condition() => {}
+                Op::Increment { .. } | Op::Add { .. } if !op.has_condition() => is_inconclusive = true,
+                _ => return Err(failure.at(index)),
+            }
+        }
+        Ok(is_inconclusive)
+    };
+    engine.query(check).await?
 }
 
 fn written_value(op: &Op) -> Option<&[u8]> {

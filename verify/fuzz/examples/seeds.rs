@@ -540,6 +540,7 @@ fn write_json_seeds() {
         lacking: Vec::new(),
         after_ms: 1.25,
         undo_file: None,
+        inconclusive: false,
         results: vec![
             chinwag_api::Outcome::Set { key: "k".into(), value: "v".into() },
             chinwag_api::Outcome::Add { key: "s".into(), added: 1, size: 2 },

@@ -59,7 +59,7 @@ impl BatchArgs {
         })?;
         if !context.out.json(&reply)? {
             for (result, op) in reply.results.iter().zip(&ops) {
-                context.out.line(&write::format_outcome(result, op))?;
+                context.out.line(&write::format_outcome(result, op, reply.inconclusive))?;
             }
             let summary = format!(
                 "{} · {}",

@@ -8,6 +8,7 @@ use super::blobs::{FileLabel, FileSource, read_local};
 use crate::engine::{Command, Engine, State};
 use crate::events::LogEvent;
 use crate::ops::loss;
+use crate::ops::reader;
 use chinwag_api::event::Level;
 use chinwag_api::file::manifest::Manifest;
 use chinwag_api::{BlobHash, Failure, Kind};
@@ -39,7 +40,7 @@ pub(crate) async fn adopt(state: &State) -> Result<(), Failure> {
     // Removed files come last: a full member deletes a blob that has only their pins.
     for is_removed in [false, true] {
         for file in
-            engine.query(move |node, _, _| files::list_stored(node.gossip().replica(), is_removed)).await?
+            engine.query(move |node, _, _| files::list_stored(reader::unchecked(node), is_removed)).await?
         {
             let result =
                 if earlier.contains(&file.pin) { Ok(()) } else { adopt_file(state, &engine, &file).await };
@@ -131,7 +132,7 @@ fn unindexed_bytes(node: &Node) -> u64 {
 /// only released, and the collection deletes them within seconds.
 pub(crate) async fn delete_unindexed(state: &State) -> Result<u64, Failure> {
     let engine = state.engine().await?;
-    loss::check_complete(&engine)?;
+    reader::check_complete(&engine).await?;
     loss::check_blob_disk(&engine).await?;
     adopt(state).await?;
     let bytes = engine.query(|node, _, _| unnamed_bytes(node)).await?;

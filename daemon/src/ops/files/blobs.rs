@@ -4,6 +4,7 @@ use crate::engine::{Command, Engine, State};
 use crate::ops::dht::owners::Owners;
 use crate::ops::dht::request::{OwnerReplies, ask_owners};
 use crate::ops::loss;
+use crate::ops::reader;
 use chinwag_api::file::CHUNK_TIMEOUT_MS;
 use chinwag_api::file::cut::Cuts;
 use chinwag_api::file::manifest::{Child, ManifestError};
@@ -241,7 +242,7 @@ impl FileSource {
     async fn name(&self, state: &State) -> Result<Option<String>, Failure> {
         let root = self.root;
         let look_up = move |node: &Node, _: &_, _| {
-            let named = files::list(node.gossip().replica()).into_iter().find(|file| file.hash == root);
+            let named = files::list(reader::unchecked(node)).into_iter().find(|file| file.hash == root);
             named.map(|file| String::from(file.name))
         };
         Ok(match &self.label {

@@ -6,6 +6,7 @@ use super::{NAME_TIMEOUT, parse_name, room};
 use crate::engine::State;
 use crate::ops::dht::owners::Owners;
 use crate::ops::members::{disk_absent_names, metered_names};
+use crate::ops::reader;
 use crate::ops::secrets;
 use crate::ops::write::{commit, summarize_members};
 use chinwag_api::file::cut::{Cuts, Cutter};
@@ -79,7 +80,7 @@ impl Put {
         let started = Instant::now();
         let wanted = name.clone();
         let is_repeat =
-            engine.query(move |node, _, _| files::was_put_before(node.gossip().replica(), &wanted)).await?;
+            engine.query(move |node, _, _| files::was_put_before(reader::unchecked(node), &wanted)).await?;
         // On a task of its own, so that the pin gets its guard even if the caller is cancelled during the
         // write.
         let pin = tokio::spawn(PinGuard::write(state.clone(), name.clone())).await;
@@ -197,7 +198,7 @@ impl Put {
         // The write removes the name's present versions, so it is planned on the driver's task, which has the
         // replica.
         let planned = engine.query(move |node, reporter, _| {
-            let replica = node.gossip().replica();
+            let replica = reader::unchecked(node);
             let mut replaced = files::versions(replica, &name);
             replaced.retain(|old| old.hash != hash);
             let other = replaced

@@ -7,6 +7,7 @@ use crate::engine::Engine;
 use crate::engine::health::GIVE_UP_DISK_HINT;
 use crate::events::Reporter;
 use crate::ops::members::{disk_absent_names, metered_names};
+use crate::ops::reader;
 use chinwag_api::file::CHUNK_BYTES;
 use chinwag_api::{Failure, Kind, human};
 use chinwag_base::{FileName, Moment, NodeId};
@@ -30,7 +31,7 @@ pub(super) fn refusal(
     // Most files fit, and need no search of the others.
     let excess = len.checked_sub(largest_file_bytes(&room))?;
     // An earlier version or a copy of the file may have most of its chunks, and those need no room.
-    let named = files::list(node.gossip().replica());
+    let named = files::list(reader::unchecked(node));
     let similar = named.iter().filter(|file| file.name == *name || file.size == len);
     if excess <= similar.map(|file| file.size).max().unwrap_or(0) {
         return None;

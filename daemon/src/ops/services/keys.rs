@@ -2,6 +2,7 @@
 
 use crate::engine::State;
 use crate::engine::services::check_service;
+use crate::ops::reader;
 use crate::ops::write::commit;
 use chinwag_api::{Failure, Service};
 use chinwag_base::limits::{QUERY_STEP_VALUES_MAX, SERVICE_VALUE_BYTES_MAX};
@@ -52,7 +53,7 @@ pub(in crate::ops) async fn replace(
 ) -> Result<usize, Failure> {
     let wanted = encode(member, &services);
     let engine = state.member_engine().await?;
-    let batches = engine.query(move |node, _, _| plan(node.gossip().replica(), member, wanted)).await?;
+    let batches = engine.query(move |node, _, _| plan(reader::unchecked(node), member, wanted)).await?;
     if batches.is_empty() {
         return Ok(0);
     }
