@@ -21,6 +21,10 @@ pub struct ImportQuery {
     /// Accept an export with missing lines.
     #[serde(deserialize_with = "crate::paths::flag", skip_serializing_if = "Not::not")]
     pub partial: bool,
+    /// Import a damaged store's keys, or a snapshot after such damage, although another member may still have
+    /// their writes. That can double a counter, and undo later writes.
+    #[serde(deserialize_with = "crate::paths::flag", skip_serializing_if = "Not::not")]
+    pub force: bool,
     /// Save the overwritten values first, in [`Imported::undo_file`].
     #[serde(deserialize_with = "crate::paths::flag", skip_serializing_if = "Not::not")]
     pub undo: bool,

@@ -159,7 +159,7 @@ pub use loss::{AcceptLossQuery, LossAccepted};
 pub use member::{FormerMember, Member, MemberState, Members, MembersQuery, RemovalReason, Via};
 pub use overlay::{
     InitReply, InitRequest, InviteReply, InviteRequest, Inviter, JoinReply, JoinRequest, Overlay, StopReply,
-    StopRequest, Unsent,
+    StopRequest, Unsent, UnsentOrigin,
 };
 pub use past::{Past, PastCleared, PastWrite};
 pub use reach::{Reach, ReachAnswer, ReachFailure, ReachMember, UnreachableMember};

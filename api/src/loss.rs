@@ -15,6 +15,9 @@ pub struct AcceptLossQuery {
 pub struct LossAccepted {
     /// False if the daemon had no such loss, so that nothing has changed.
     pub accepted: bool,
-    /// The paths of the files with saved keys, for an import.
+    /// The paths of the files with saved keys that no other member has, for an import.
     pub unsent: Vec<String>,
+    /// The wait for the members that may still return lost writes, if there are any.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub awaited: Option<crate::Problem>,
 }

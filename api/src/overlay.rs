@@ -123,6 +123,35 @@ pub struct Unsent {
     pub keys: u64,
     /// The path of the file in which these keys were saved, for `chinwag data import`.
     pub file: String,
+    /// Why the keys were saved.
+    #[serde(default)]
+    pub origin: UnsentOrigin,
+}
+
+/// The source of the keys in a file of unsent keys.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+#[non_exhaustive]
+pub enum UnsentOrigin {
+    /// An earlier membership.
+    #[default]
+    Join,
+    /// A damaged store. Another member may still have these writes, so an import is refused.
+    Pending,
+    /// A damaged store. No other member has these writes.
+    Salvaged,
+}
+
+impl Unsent {
+    /// The command that imports the file; `None` while that could harm other members.
+    pub fn import_command(&self) -> Option<String> {
+        let import = format!("chinwag data import {}", chinwag_os::hints::quote(&self.file));
+        match self.origin {
+            UnsentOrigin::Join => Some(import),
+            UnsentOrigin::Pending => None,
+            UnsentOrigin::Salvaged => Some(import + " --existing skip"),
+        }
+    }
 }
 
 /// The member that admitted this daemon to the overlay.

@@ -50,11 +50,12 @@ struct Joined {
 
 /// Names the files with keys that the overlay lacks, and the command that imports each.
 pub(super) fn print_unsent(context: &mut Context, files: &[Unsent]) -> std::io::Result<()> {
-    for Unsent { keys, file } in files {
-        let import = context.out.localize_hint(&format!("chinwag data import {}", text::argument(file)));
+    for unsent in files {
+        let Some(import) = unsent.import_command() else { continue };
+        let import = context.out.localize_hint(&printable(&import));
         context.out.note(&format!(
             "This machine had {} with writes that the overlay lacks. Review the file, then import or delete it:\n  {import}",
-            text::count(*keys, "key")
+            text::count(unsent.keys, "key")
         ))?;
     }
     Ok(())

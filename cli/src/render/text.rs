@@ -38,9 +38,11 @@ pub(crate) fn names(names: &[String]) -> String {
     first_names(names, names.len() as u64)
 }
 
+/// The most names that one line lists.
+pub(crate) const NAMED_MAX: usize = 8;
+
 /// Like [`names`], for the first of `count` names.
 pub(crate) fn first_names(names: &[String], count: u64) -> String {
-    const NAMED_MAX: usize = 8;
     let mut shown: Vec<String> =
         names.iter().take(NAMED_MAX).map(|name| printable(name).into_owned()).collect();
     if count > shown.len() as u64 {

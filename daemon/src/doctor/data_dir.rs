@@ -120,12 +120,18 @@ fn overlay_findings(data_dir: &DataDir, id: Option<NodeId>) -> Vec<Finding> {
     findings
 }
 
-fn unsent_finding(Unsent { keys, file }: &Unsent) -> Finding {
-    let message =
-        format!("{file} has {} from before this machine's last init, join or repair", plural(*keys, "key"));
-    Finding::warning("unsent", message, format!("review it, then: chinwag data import {}", quote(file)))
-        .hint("delete the file, if you don't need these keys")
-        .hint("while this member is incomplete, do neither: once it has caught up, the file has only the missing keys")
+fn unsent_finding(unsent: &Unsent) -> Finding {
+    let keys = plural(unsent.keys, "key");
+    let message = format!("{} has {keys} from before this machine's last init, join or repair", unsent.file);
+    match unsent.import_command() {
+        Some(import) => Finding::warning("unsent", message, format!("review it, then: {import}"))
+            .hint("delete the file, if you don't need these keys"),
+        None => Finding::warning(
+            "unsent",
+            message,
+            "leave it unchanged: once each member has been in sync, it is reduced to the missing keys",
+        ),
+    }
 }
 
 fn damaged_file_finding(path: &Path) -> Finding {
@@ -133,7 +139,7 @@ fn damaged_file_finding(path: &Path) -> Finding {
     let finding = Finding::info(
         "damaged",
         message,
-        "check the disk; once nothing is missing, the files of that name can be deleted",
+        "check the disk; once nothing is missing or pending, the files of that name can be deleted",
     );
     // Snapshots have only the keys.
     match path.file_name().is_some_and(|name| name.as_encoded_bytes().starts_with(b"store")) {

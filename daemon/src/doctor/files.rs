@@ -69,7 +69,12 @@ async fn examine_copies(state: &State, engine: &Engine) -> Vec<Finding> {
             "{} of chunks belong to no known file, and count towards storage_max",
             human::size(bytes)
         );
-        let hint = "if no file is missing: chinwag data compact --chunks    deletes them";
+        let hint = match listed.offline.join(", ") {
+            none if none.is_empty() => {
+                "if no file is missing: chinwag data compact --chunks    deletes them".to_owned()
+            }
+            offline => format!("start {offline}, which may have the names of their files"),
+        };
         findings.push(Finding::warning("chunks", message, hint));
     }
     findings

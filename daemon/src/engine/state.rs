@@ -71,6 +71,8 @@ pub(crate) struct OperationLocks {
     pub(crate) check: Arc<tokio::sync::Mutex<()>>,
     /// Held while the data directory is examined.
     pub(crate) doctor: Arc<tokio::sync::Mutex<()>>,
+    /// Held while the files of unsent keys are reduced.
+    pub(crate) unsent: tokio::sync::Mutex<()>,
     /// Held while a snapshot is taken.
     pub(crate) snapshot: tokio::sync::Mutex<()>,
     /// One is held for each import or restore.

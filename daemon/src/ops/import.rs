@@ -14,7 +14,7 @@ pub(crate) use source::Record;
 use super::key::{parse_field, parse_pattern};
 use super::write::{self, Batch};
 use super::{read, snapshots};
-use crate::engine::State;
+use crate::engine::{State, awaited};
 use crate::store::undo::{self, UndoTarget};
 use crate::store::unsent;
 use bytes::Bytes;
@@ -29,6 +29,7 @@ use chinwag_os::clock;
 use futures::{Stream, TryStreamExt as _};
 use plan::{Omitted, Plan};
 use std::fs::File;
+use std::io;
 use std::pin::pin;
 use std::sync::Arc;
 use tokio::task::spawn_blocking;
@@ -75,6 +76,9 @@ pub(crate) async fn import(
         }
     };
     let file = Arc::new(file);
+    if !query.dry_run && !query.force {
+        check_not_awaited(state, query.snapshot.is_some(), file.clone()).await?;
+    }
     import.run(file.clone(), patterns).await.map_err(|failure| import.with_progress(failure))?;
     let has_all = import.done.kept.count == 0 && !import.done.skipped.contains_key(&SkipReason::Changed);
     if has_all && !query.dry_run && query.pattern.is_none() {
@@ -86,6 +90,25 @@ pub(crate) async fn import(
         reply.after_ms = clock::now().since(started).as_secs_f64() * 1_000.0;
     }
     Ok(import.done)
+}
+
+/// Refuses old state that this member has lost, and that another one may still have.
+async fn check_not_awaited(state: &State, is_snapshot: bool, file: Arc<File>) -> Result<(), Failure> {
+    let awaited = state.engine().await?.query(awaited::problem).await?;
+    let dir = state.data_dir().path().to_owned();
+    let is_pending =
+        spawn_blocking(move || unsent::is_pending(&dir, &file)).await.map_err(io::Error::from).flatten();
+    let is_pending = is_pending.map_err(|error| Failure::new(Kind::Storage, error.to_string()))?;
+    if !(is_pending || is_snapshot && awaited.is_some()) {
+        return Ok(());
+    }
+    let mut failure = Failure::new(Kind::Refused, "another member may still have these keys")
+        .because("writing them again can double a counter and undo later writes, so it needs --force");
+    if let Some(awaited) = awaited {
+        failure.because.push(awaited.message);
+        failure.tries.extend(awaited.hint);
+    }
+    Err(failure)
 }
 
 /// Deletes a key that can't exist. That is refused like any write,

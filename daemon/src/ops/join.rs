@@ -16,6 +16,7 @@ use super::status::NodeStats;
 use crate::config::{InviteSource, parse_invite};
 use crate::engine::State;
 use crate::engine::authorizer::stored_exclusion;
+use crate::engine::awaited;
 use crate::events::{EventSink, LogEvent, Reporter};
 use crate::store::data_dir::{Credentials, DataDir};
 use crate::store::unsent;
@@ -159,13 +160,16 @@ pub(crate) async fn review_unsent(state: &Arc<State>) -> Result<Vec<Unsent>, Fai
     if unsent::list(state.data_dir().path()).is_empty() {
         return Ok(Vec::new());
     }
-    let clock = state.engine().await?.query(overlay_clock).await?;
+    let _guard = state.locks().unsent.lock().await;
+    let read =
+        |node: &Node, reporter: &Reporter, now| (overlay_clock(node, reporter, now), awaited::is_over(node));
+    let (clock, is_final) = state.engine().await?.query(read).await?;
     // A file that can't be reduced keeps all keys, which is no reason to fail the join.
-    for failure in state.with_data_dir(move |data_dir| Ok(data_dir.reduce_unsent(&clock))).await? {
+    for failure in state.with_data_dir(move |data_dir| Ok(data_dir.reduce_unsent(&clock, is_final))).await? {
         state.events().emit(LogEvent::new(Level::Error, "storage.failed").with("why", failure.to_string()));
     }
     let files = unsent::list(state.data_dir().path());
-    for Unsent { keys, file } in &files {
+    for Unsent { keys, file, .. } in &files {
         state
             .events()
             .emit(LogEvent::new(Level::Warn, "keys.unsent").with("keys", *keys).with("file", file.as_str()));

@@ -1,11 +1,12 @@
 //! Lets an operator accept that keys, or the disk of the chunks, are lost.
 
+use super::join::review_unsent;
 use crate::engine::health::GIVE_UP_DISK_HINT;
-use crate::engine::{Command, Engine, State};
+use crate::engine::{Command, Engine, State, awaited};
 use crate::events::LogEvent;
-use crate::store::{dht, unsent};
+use crate::store::dht;
 use chinwag_api::event::Level;
-use chinwag_api::{AcceptLossQuery, Failure, Kind, LossAccepted};
+use chinwag_api::{AcceptLossQuery, Failure, Kind, LossAccepted, UnsentOrigin};
 use chinwag_node::{Input, Node};
 use std::sync::Arc;
 
@@ -20,8 +21,9 @@ pub(crate) async fn check_blob_disk(engine: &Engine) -> Result<(), Failure> {
 /// Ends the incomplete state, or gives up the absent disk of the chunks. Nothing is deleted.
 pub(crate) async fn accept(state: &Arc<State>, query: AcceptLossQuery) -> Result<LossAccepted, Failure> {
     let accepted = if query.disk { give_up_disk(state).await? } else { accept_lost_keys(state).await? };
-    let unsent = unsent::list(state.data_dir().path()).into_iter().map(|unsent| unsent.file).collect();
-    Ok(LossAccepted { accepted, unsent })
+    let salvaged = review_unsent(state).await?.into_iter().filter(|it| it.origin == UnsentOrigin::Salvaged);
+    let awaited = state.engine().await?.query(awaited::problem).await?;
+    Ok(LossAccepted { accepted, unsent: salvaged.map(|it| it.file).collect(), awaited })
 }
 
 async fn accept_lost_keys(state: &State) -> Result<bool, Failure> {

@@ -15,7 +15,7 @@
 use super::data_dir::Credentials;
 use super::state::{self, Content, salvage};
 use super::{dht, matching_paths, unsent};
-use chinwag_api::{Failure, Kind};
+use chinwag_api::{Failure, Kind, UnsentOrigin};
 use chinwag_crdt::{Checkpoint, Row, Verifier, salvage_log};
 use chinwag_dht::Store;
 use chinwag_gossip::Gossip;
@@ -52,7 +52,7 @@ pub(crate) fn salvage_store(path: &Path, credentials: Option<&Credentials>) -> R
         if !state.cells.is_empty() {
             let saved = salvaged_path(aside);
             state::create(&saved, &Content { checkpoint: state, ..Content::default() })?;
-            unsent::save(dir_of(path), &state::read_replica(&saved)?)?;
+            unsent::save(dir_of(path), &state::read_replica(&saved)?, UnsentOrigin::Pending)?;
         }
         state::create(new, &Content { rows, generation, ..Content::default() })
     })?;

@@ -7,14 +7,19 @@
 //! Only the overlay's clock shows which writes it lacks. So all keys are saved before the join, and the file
 //! is reduced after it. An interrupted join leaves a file with more keys than necessary, never with fewer.
 //! The file's name depends only on the old store, so the next start or join finds the file, and reduces it.
+//!
+//! The keys of a damaged store may be on any member. So their file is `unsent-DIGEST.pending.jsonl` until each
+//! member has been in sync. It is then reduced a last time, and renamed to `unsent-DIGEST.salvaged.jsonl`.
 
 use crate::store::convert::{content, to_api_cell};
 use crate::store::{export, matching_paths};
 use chinwag_api::export::encode;
-use chinwag_api::{Cell, Failure, Kind, Unsent};
+use chinwag_api::{Cell, Failure, Kind, Unsent, UnsentOrigin};
+use chinwag_base::limits::CELL_JSON_BYTES_MAX;
 use chinwag_base::{Key, ReservedPrefix};
 use chinwag_crdt::{Clock, Replica};
 use chinwag_os::fs::{rename, sync_dir};
+use std::collections::BTreeSet;
 use std::fs::{self, File};
 use std::io::{self, BufRead as _, BufReader, Read as _, Seek as _};
 use std::path::{Path, PathBuf};
@@ -24,26 +29,47 @@ const SUFFIX: &str = ".jsonl";
 /// The extension of a file that has been imported.
 const IMPORTED_EXTENSION: &str = "imported";
 
+fn suffix(origin: UnsentOrigin) -> &'static str {
+    match origin {
+        UnsentOrigin::Pending => ".pending.jsonl",
+        UnsentOrigin::Salvaged => ".salvaged.jsonl",
+        _ => SUFFIX,
+    }
+}
+
 /// The file in the data directory `dir` for the keys of `old`.
-fn path(dir: &Path, old: &Replica) -> PathBuf {
-    dir.join(format!("{PREFIX}{:.8}{SUFFIX}", old.clock_digest().to_string()))
+fn path(dir: &Path, old: &Replica, origin: UnsentOrigin) -> PathBuf {
+    dir.join(format!("{PREFIX}{:.8}{}", old.clock_digest().to_string(), suffix(origin)))
 }
 
 /// Durably saves all keys of `old`.
-pub(super) fn save(dir: &Path, old: &Replica) -> Result<(), Failure> {
-    write(&path(dir, old), &cells(old, &Clock::default()))
+pub(super) fn save(dir: &Path, old: &Replica, origin: UnsentOrigin) -> Result<(), Failure> {
+    write(&path(dir, old, origin), &cells(old, &Clock::default()))
 }
 
-/// Removes the keys whose writes `overlay` covers from the file that [`save`] has written.
-/// A file that has changed since is left alone: a person may have removed lines from it.
-pub(super) fn reduce(dir: &Path, old: &Replica, overlay: &Clock) -> Result<(), Failure> {
-    let path = path(dir, old);
-    match fs::read(&path) {
-        Ok(bytes) if bytes == encode(&cells(old, &Clock::default())).as_bytes() => {
-            write(&path, &cells(old, overlay))
+/// Removes the keys whose writes `overlay` covers from the file that [`save`] has written, unless a person has
+/// edited it. `is_final` says that no member has further writes, and ends the wait of a pending file.
+pub(super) fn reduce(dir: &Path, old: &Replica, overlay: &Clock, is_final: bool) -> Result<(), Failure> {
+    for origin in [UnsentOrigin::Join, UnsentOrigin::Salvaged, UnsentOrigin::Pending] {
+        let file = path(dir, old, origin);
+        let Ok(text) = fs::read_to_string(&file) else { continue };
+        let listed: BTreeSet<String> =
+            text.lines().flat_map(serde_json::from_str::<Cell>).map(|cell| cell.key).collect();
+        let listed_cells = |known: &Clock| {
+            Vec::from_iter(cells(old, known).into_iter().filter(|cell| listed.contains(&cell.key)))
+        };
+        if text != encode(&listed_cells(&Clock::default())) {
+            continue;
         }
-        _ => Ok(()),
+        let unsent = listed_cells(overlay);
+        if origin == UnsentOrigin::Pending && is_final {
+            write(&path(dir, old, UnsentOrigin::Salvaged), &unsent)?;
+            write(&file, &[])?;
+        } else if unsent.len() < listed.len() {
+            write(&file, &unsent)?;
+        }
     }
+    Ok(())
 }
 
 /// The keys of `old` that contain a write which `known` doesn't cover.
@@ -74,9 +100,24 @@ fn write(path: &Path, cells: &[Cell]) -> Result<(), Failure> {
 /// The files of unsent keys in the data directory `dir` that have not been imported.
 pub(crate) fn list(dir: &Path) -> Vec<Unsent> {
     let count = |file| BufReader::new(file).split(b'\n').map_while(Result::ok).count() as u64;
-    let describe =
-        |path: PathBuf| Unsent { keys: File::open(&path).map_or(0, count), file: path.display().to_string() };
+    let describe = |path: PathBuf| {
+        let file = path.display().to_string();
+        let origin = [UnsentOrigin::Pending, UnsentOrigin::Salvaged]
+            .into_iter()
+            .find(|it| file.ends_with(suffix(*it)));
+        Unsent { keys: File::open(&path).map_or(0, count), file, origin: origin.unwrap_or_default() }
+    };
     matching_paths(dir, PREFIX, SUFFIX).into_iter().map(describe).collect()
+}
+
+/// Whether `imported` begins with a line of a pending file, as that file and each excerpt of it do.
+pub(crate) fn is_pending(dir: &Path, mut imported: &File) -> io::Result<bool> {
+    imported.rewind()?;
+    let first = BufReader::new(imported.take(CELL_JSON_BYTES_MAX as u64)).split(b'\n').next().transpose()?;
+    imported.rewind()?;
+    let files = matching_paths(dir, PREFIX, suffix(UnsentOrigin::Pending)).into_iter().flat_map(File::open);
+    let mut lines = files.flat_map(|file| BufReader::new(file).split(b'\n').map_while(Result::ok));
+    Ok(lines.any(|line| Some(line) == first))
 }
 
 /// Renames the file of unsent keys that has the same bytes as `imported`, so that [`list`] omits it.

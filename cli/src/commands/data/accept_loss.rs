@@ -1,6 +1,7 @@
 use crate::context::Context;
 use crate::exit::Abort;
 use chinwag_api::{AcceptLossQuery, Exit};
+use chinwag_base::key::printable;
 use chinwag_os::hints::quote;
 
 /// Continue without data that a damaged disk has lost
@@ -30,12 +31,13 @@ impl AcceptLossArgs {
             (false, true) => "the loss is accepted; this member serves the keys that it has",
             (false, false) => "this member has lost no keys; to give up an absent disk, add --disk",
         })?;
-        if reply.accepted && !self.disk {
+        if let Some(awaited) = reply.awaited.filter(|_| !self.disk) {
+            let hint = context.out.localize_hint(&awaited.hint.unwrap_or_default());
+            context.out.note(&format!("! {}\n  try: {}", printable(&awaited.message), printable(&hint)))?;
+        } else if reply.accepted && !self.disk {
             let imports = reply.unsent.iter().map(|file| {
                 let file = quote(file);
-                format!(
-                    "To bring back the keys that were saved: chinwag data import {file} --existing overwrite"
-                )
+                format!("To bring back the keys that were saved: chinwag data import {file} --existing skip")
             });
             for hint in
                 imports.chain(["To list the daily copies of all keys: chinwag data snapshots".to_owned()])

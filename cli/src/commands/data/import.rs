@@ -39,6 +39,11 @@ pub(crate) struct ImportArgs {
     /// Accept an export with missing lines, such as the output of grep or head
     #[arg(long)]
     partial: bool,
+    /// After damage to this member's disk, don't wait for the members that may have these keys
+    ///
+    /// If one of them returns, its counters are doubled, and its later writes may be undone.
+    #[arg(long)]
+    force: bool,
     /// Show what would be imported, and write nothing
     #[arg(long)]
     dry_run: bool,
@@ -72,6 +77,7 @@ impl ImportArgs {
             existing,
             partial: self.partial,
             undo: true,
+            force: self.force,
             dry_run: self.dry_run,
             ..query(&self.wait)
         };
@@ -84,11 +90,12 @@ impl ImportArgs {
     fn with_hints(&self, mut failure: Failure) -> Failure {
         let file = self.file.as_ref().map_or_else(String::new, |file| format!(" {}", text::argument(file)));
         let partial = if self.partial { " --partial" } else { "" };
+        let force = if self.force { " --force" } else { "" };
         let dry_run = if self.dry_run { " --dry-run" } else { "" };
         for hint in &mut failure.tries {
             *hint = hint.replacen(
                 "chinwag data import",
-                &format!("chinwag data import{file}{partial}{dry_run}"),
+                &format!("chinwag data import{file}{partial}{force}{dry_run}"),
                 1,
             );
         }
@@ -130,6 +137,9 @@ pub(super) async fn report(
             line += &format!(" · {}", wait.format_holders(client, reply).await);
         }
         out.line(&line)?;
+        if done.kept.keys.len() > text::NAMED_MAX {
+            done.kept.keys.iter().try_for_each(|key| out.note(&format!("kept: {}", printable(key))))?;
+        }
         if let Some(file) = &done.undo_file {
             let import = out.localize_hint("chinwag data import");
             let file = text::argument(file);

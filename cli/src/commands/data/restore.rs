@@ -31,6 +31,11 @@ pub(crate) struct RestoreArgs {
     /// What to do with a key that has another value now
     #[arg(long, value_enum, value_name = "WHAT", default_value_t)]
     existing: ExistingArg,
+    /// After damage to this member's disk, don't wait for the members that may have these keys
+    ///
+    /// If one of them returns, its counters are doubled, and its later writes may be undone.
+    #[arg(long)]
+    force: bool,
     /// Show what would be restored, and write nothing
     #[arg(long)]
     dry_run: bool,
@@ -59,6 +64,7 @@ impl RestoreArgs {
                 ExistingArg::Overwrite => Existing::Overwrite,
             },
             undo: true,
+            force: self.force,
             dry_run: self.dry_run,
             ..import::query(&self.wait)
         };

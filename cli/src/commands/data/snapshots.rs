@@ -5,6 +5,7 @@ use crate::daemon::undo::DELETE_PREFIX;
 use crate::exit::Abort;
 use crate::render::text::{self, Align};
 use crate::render::time;
+use chinwag_api::status::{AWAITED_PROBLEM, INCOMPLETE_PROBLEM, Status};
 use chinwag_api::{Exit, Failure, Kind, Schema, human};
 use chinwag_base::key::printable;
 use serde::Serialize;
@@ -55,7 +56,7 @@ impl SnapshotsArgs {
             return Ok(Exit::Yes);
         }
         // The daemon only names its directory. This command reads the files itself.
-        let data = client.status().await?.data;
+        let Status { data, problems, .. } = client.status().await?;
         let snapshots = list_snapshots(&data)?;
         let (deletes, older_deletes) = recent_deletes(&data, &context.out);
         let row = |one: &Snapshot| {
@@ -96,6 +97,11 @@ impl SnapshotsArgs {
                 &rows,
                 |_| None,
             )?;
+            if problems.iter().any(|it| [INCOMPLETE_PROBLEM, AWAITED_PROBLEM].contains(&it.kind.as_str())) {
+                let status = context.out.localize_hint("chinwag status");
+                context.out.note(&format!("don't restore yet; lost keys may still return: {status}"))?;
+                return Ok(Exit::Yes);
+            }
             let restore = context.out.localize_hint("chinwag data restore --existing skip NAME PATTERN");
             context.out.note(&format!("to bring back deleted keys: {restore}"))?;
         }

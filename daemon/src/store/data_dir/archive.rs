@@ -4,7 +4,7 @@ use super::{Credentials, DataDir};
 use crate::store::dht::read_entries;
 use crate::store::state::{confirmed, journal_path, read_replica};
 use crate::store::{matching_paths, members, repair, unsent};
-use chinwag_api::{Failure, Kind};
+use chinwag_api::{Failure, Kind, UnsentOrigin};
 use chinwag_base::{Keypair, Name, NodeId};
 use chinwag_crdt::Clock;
 use chinwag_dht::IndexEntry;
@@ -60,7 +60,7 @@ impl DataDir {
         // store.
         if *old.clock() != Clock::default() || !old.integrity().may_read_all() || self.members_path().exists()
         {
-            unsent::save(self.path(), &old)?;
+            unsent::save(self.path(), &old, UnsentOrigin::Join)?;
             // A start that finds a saved port reports missing databases as lost.
             if self.last_port().is_some() {
                 self.remove("port")?;
@@ -89,8 +89,8 @@ impl DataDir {
 
     /// Calls [`unsent::reduce`] for each store that [`DataDir::begin_membership`] or a repair has set
     /// aside, and returns the errors.
-    pub(crate) fn reduce_unsent(&self, overlay: &Clock) -> Vec<Failure> {
-        let reduce = |store: PathBuf| unsent::reduce(self.path(), &read_replica(&store)?, overlay);
+    pub(crate) fn reduce_unsent(&self, overlay: &Clock, is_final: bool) -> Vec<Failure> {
+        let reduce = |store: PathBuf| unsent::reduce(self.path(), &read_replica(&store)?, overlay, is_final);
         let stores = self.old_databases(OLD_STORE).chain(repair::salvaged_stores(self.path()));
         stores.map(reduce).filter_map(Result::err).collect()
     }
