@@ -226,4 +226,8 @@ pub struct FileRemoved {
     /// The names of the offline members, which apply the removal when they return.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub offline: Vec<String>,
+    /// After a purge, the files whose manifests this member can't reach. They may have the same chunks, so it
+    /// deletes those only when it needs the room.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub delayed_by: Vec<String>,
 }

@@ -242,6 +242,8 @@ impl Core for Dht {
                 coordinator.hint_rtt(peer, shortest);
             }
             Input::Pins(states) => owner.set_pin_states(states),
+            Input::Listed { pin, blobs } => owner.add_listed(pin, &blobs),
+            Input::CollectionMode(mode) => owner.set_collection_mode(mode),
             Input::DiskSpace { usable_bytes } => owner.set_disk_space(usable_bytes),
             Input::BlobDisk { is_present } => {
                 let has_returned = is_present && owner.store().is_blob_disk_absent();
@@ -266,8 +268,8 @@ impl Core for Dht {
                     Err(why) => cx.reply(request, Err(why.into())),
                 }
             }
-            Input::DeleteUnindexed => {
-                owner.delete_strays(cx, owner.store().unindexed().keys().copied().collect());
+            Input::DeleteUnnamed => {
+                owner.delete_strays(cx, owner.store().unnamed().collect());
             }
             Input::Receiving(reception) => {
                 self.receptions.set(now, cx.me(), reception);

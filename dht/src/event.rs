@@ -38,10 +38,7 @@ pub enum Event {
     Dropped { records: usize },
     /// Blobs were deleted, because their files are purged or have expired,
     /// or are removed and the space is needed.
-    Collected {
-        /// Number of blobs.
-        records: usize,
-    },
+    Collected { blobs: Vec<crate::Id> },
     /// Expired records or old tombstones were deleted.
     Expired { records: usize },
 }

@@ -5,10 +5,10 @@ use crate::distance::Id;
 use crate::event::Event;
 use crate::message::{Message, Refusal};
 use crate::owner::{Change, StoreLimits};
-use crate::pins::PinStates;
+use crate::pins::{CollectionMode, PinStates};
 use crate::receptions::Reception;
 use crate::record::{Record, RecordError, RecordKey};
-use chinwag_base::{Blob, Key, MemberState, Moment, NodeId, Role, WallTime};
+use chinwag_base::{Blob, BlobHash, Key, MemberState, Moment, NodeId, Role, WallTime};
 use chinwag_crdt::Dot;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -134,6 +134,12 @@ pub enum Input {
     /// The states of the pins, from a replica whose cells agree with its clock.
     /// Until the first such input, all pins are held.
     Pins(PinStates),
+    /// These blobs belong to the named file with this pin. A row that has no held pin gets it, also later.
+    Listed {
+        pin: Dot,
+        blobs: Vec<BlobHash>,
+    },
+    CollectionMode(CollectionMode),
     /// A measurement of the disk, taken after all batches that were reported before.
     /// From the first one on, the node announces its [`Space`](crate::Space).
     DiskSpace {
@@ -160,8 +166,8 @@ pub enum Input {
         blob: Blob,
         pin: Dot,
     },
-    /// Deletes the unindexed blobs, except those that are being stored.
-    DeleteUnindexed,
+    /// Deletes the [`Store::unnamed`](crate::Store::unnamed) blobs, except those that are being stored.
+    DeleteUnnamed,
     /// The file that this node is receiving, for its peers. Repeat it every few seconds while that lasts.
     Receiving(Option<Reception>),
     /// A wall-clock reading. The monotonic clock extrapolates in between.

@@ -119,7 +119,7 @@ pub use io::{
 };
 pub use message::{GetResult, Message, OfferedRecords, PutResult, Refusal, RpcId, Text, Want};
 pub use owner::{Ages, Change, PutError, Store, StoreLimits, Usage};
-pub use pins::{PinState, PinStates, PinnedBlob, Pins};
+pub use pins::{CollectionMode, PinState, PinStates, PinnedBlob, Pins};
 pub use placement::OWNERS_DEFAULT;
 pub use receptions::Reception;
 pub use record::{Content, Record, RecordError, RecordKey, ValidRecord};

@@ -24,10 +24,11 @@ use crate::index_entry::IndexEntry;
 use crate::io::{BatchId, DhtError, Outcome};
 use crate::members::Members;
 use crate::message::{GetResult, Message, PutResult, Refusal, RpcId, Text, Want};
-use crate::pins::PinStates;
+use crate::pins::{CollectionMode, PinStates};
 use crate::record::{Record, RecordError, RecordKey, ValidRecord};
 use chinwag_base::limits::SCAN_RECORDS_MAX;
-use chinwag_base::{Blob, Moment, NodeId, Uptime};
+use chinwag_base::{Blob, BlobHash, Moment, NodeId, Uptime};
+use chinwag_crdt::Dot;
 use commit::Commits;
 use expiry::Expiry;
 use std::collections::BTreeMap;
@@ -97,6 +98,14 @@ impl Owner {
 
     pub(crate) fn set_pin_states(&mut self, states: PinStates) {
         self.store.set_pin_states(states);
+    }
+
+    pub(crate) fn add_listed(&mut self, pin: Dot, blobs: &[BlobHash]) {
+        self.store.add_listed(pin, blobs);
+    }
+
+    pub(crate) fn set_collection_mode(&mut self, mode: CollectionMode) {
+        self.store.set_collection_mode(mode);
     }
 
     pub(crate) fn next_deadline(&self, cx: &Context) -> Option<Moment> {
@@ -186,6 +195,7 @@ impl Owner {
                     return None;
                 }
                 Ok(None) => Ok(id),
+                Err(PutError::Full) if self.store.may_reclaim_soon() => Err(Refusal::Busy),
                 Err(PutError::Full) => Err(Refusal::Full),
                 Err(why) => Err(Refusal::Record(Text::new(why.to_string()))),
             }
@@ -198,7 +208,7 @@ impl Owner {
     fn make_room_for(&mut self, cx: &mut Context, record: &ValidRecord) {
         let deleted = self.store.make_room_for(record);
         if !deleted.is_empty() {
-            cx.event(Event::Collected { records: deleted.len() });
+            cx.event(Event::Collected { blobs: deleted.clone() });
         }
         deleted.into_iter().for_each(|id| self.commits.enqueue(id));
     }

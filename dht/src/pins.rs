@@ -151,6 +151,20 @@ pub enum PinState {
     Held,
 }
 
+/// Which blobs an owner may delete for lack of a held pin.
+///
+/// A release arrives with the keys, and the pin that replaces it only with a handoff. So the owner first
+/// needs the [list](crate::Input::Listed) of each named file's blobs.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub enum CollectionMode {
+    /// None, because manifests are yet to be read.
+    Paused,
+    /// Only those whose room is needed, because a manifest can't be reached.
+    ForRoom,
+    #[default]
+    All,
+}
+
 /// The state of every pin, according to one replica at one time. The default releases nothing.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct PinStates {

@@ -284,6 +284,10 @@ impl AntiEntropy {
         self.exchanges.last_exchange(peer)
     }
 
+    pub(crate) fn is_catching_up(&self) -> bool {
+        self.pull.is_catching_up()
+    }
+
     pub(crate) fn received_request_count(&self) -> u64 {
         self.requests
     }

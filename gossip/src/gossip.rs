@@ -462,6 +462,11 @@ impl Gossip {
         self.state.log_waits_for()
     }
 
+    /// Whether many missed entries are being fetched.
+    pub fn is_catching_up(&self) -> bool {
+        self.anti_entropy.is_catching_up()
+    }
+
     /// The progress of the current state transfer, if any.
     pub fn transfer_progress(&self) -> Option<TransferProgress> {
         self.anti_entropy.transfer_progress()

@@ -22,10 +22,13 @@
 //! so the daemon and the simulator follow the same rules.
 
 mod abandoned;
+mod manifests;
 mod review;
 mod upload;
 mod version;
 
+pub(crate) use manifests::Manifests;
+pub use manifests::{Children, ManifestDecoder};
 pub(crate) use review::PinReview;
 pub use upload::Upload;
 pub use version::FileVersion;

@@ -12,7 +12,7 @@ use std::sync::Arc;
 pub use chinwag_membership::Identity;
 
 /// The settings of the three protocol state machines (cores): membership, gossip and DHT.
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone)]
 pub struct Config {
     /// Settings of the membership protocol.
     pub membership: chinwag_membership::Config,
@@ -21,6 +21,7 @@ pub struct Config {
     /// Checks the signatures of received entries.
     /// Clones share a cache, so another thread can verify frames in advance.
     pub verifier: Verifier,
+    pub decode_manifest: crate::files::ManifestDecoder,
 }
 
 #[derive(Debug, Clone, Default)]
@@ -116,6 +117,8 @@ pub enum Input {
     /// An operator accepts that this node has lost keys or its list of members,
     /// and that no peer returns them.
     AcceptLoss,
+    /// Checks the pins of files now, because a client waits for the result.
+    ReviewPins,
     /// An input for the membership core: a client's request, addresses, tags,
     /// a failed dial or a stall of this process.
     #[from]

@@ -2,7 +2,7 @@
 
 use crate::admitted::AdmittedPeers;
 use crate::event::{Event, FrameError};
-use crate::files::PinReview;
+use crate::files::{self, FileVersion, Manifests, PinReview};
 use crate::io::{Ages, Config, Identity, Input, Output, Recovered, Reply};
 use crate::leave::{Leave, LeaveError, Left, SoleCopies, Step};
 use crate::logs::{self, LogError, LogQueries};
@@ -87,14 +87,14 @@ impl Node {
             log_queries: LogQueries::default(),
             feed: MemberFeed::new(),
             awaited_since: None,
-            pins: PinReview::default(),
+            pins: PinReview::new(config.decode_manifest),
             bad_frames: BTreeMap::new(),
             leave: None,
             overlay,
             verifier: config.verifier,
             waiting: None,
         };
-        node.pins = PinReview::new(now, node.gossip.replica(), &node.dht);
+        node.pins.start(now, node.gossip.replica(), &node.dht);
         if let Some(leave) = own_leave {
             node.set_leave(now, Some(Leave::recovered()));
             node.membership.handle(now, chinwag_membership::Input::StoreLeave(leave.clone()));
@@ -129,7 +129,7 @@ impl Node {
     pub fn recover(&mut self, now: Moment, wall: WallTime, gossip: Gossip) {
         let Some(waiting) = self.waiting.take() else { return };
         self.gossip = gossip;
-        self.pins = PinReview::new(now, self.gossip.replica(), &self.dht);
+        self.pins.start(now, self.gossip.replica(), &self.dht);
         self.pass_members(now);
         self.gossip.handle(now, chinwag_gossip::Input::Wall(wall));
         for (peer, WaitingPeer { role, compare }) in waiting {
@@ -227,6 +227,7 @@ impl Core for Node {
                 self.dht.handle(now, chinwag_dht::Input::Cancel { request });
             }
             Input::AcceptLoss => self.accept_loss(now),
+            Input::ReviewPins => self.review_pins(now),
             Input::Membership(input) => self.membership.handle(now, input),
             Input::Gossip(input) => {
                 // A member that has just failed would keep this write waiting until it is declared down, so
@@ -287,6 +288,15 @@ impl Node {
         SoleCopies::of(&self.gossip, &self.dht)
     }
 
+    /// The named files whose manifests can't be reached, so that released chunks are deleted only for room.
+    pub fn files_delaying_collection(&self) -> Vec<FileVersion> {
+        let pins = self.pins.unreachable_versions();
+        files::list_stored(self.gossip.replica(), false)
+            .into_iter()
+            .filter(|file| pins.contains(&file.pin))
+            .collect()
+    }
+
     fn pass_to_dht(&mut self, now: Moment, input: chinwag_dht::Input) {
         use chinwag_dht::Input::{CheckHandoffs, Message};
         // A client waits. The latest removals may free room, without which this node would count as full.
@@ -294,10 +304,16 @@ impl Node {
             input,
             CheckHandoffs { .. } | Message { message: chinwag_dht::Message::HandoffQuery(_), .. }
         );
-        if is_check && self.waiting.is_none() && !self.has_sent_leave() {
-            self.pins.update(now, &self.gossip, &mut self.dht);
+        if is_check {
+            self.review_pins(now);
         }
         self.dht.handle(now, input);
+    }
+
+    fn review_pins(&mut self, now: Moment) {
+        if self.waiting.is_none() && !self.has_sent_leave() {
+            self.pins.update(now, &self.gossip, &mut self.dht);
+        }
     }
 
     fn accept_loss(&mut self, now: Moment) {
@@ -585,6 +601,9 @@ impl Node {
             From::Send { to, message } => return self.send([to], Lane::Bulk, &Frame::Dht(message)),
             From::Persist { batch, changes } => Output::PersistRecords { batch, changes },
             From::Load { load, id } => Output::LoadBlob { load, id },
+            From::Reply { request: Manifests::REQUEST, reply } => {
+                return self.pins.on_manifest(now, reply, &self.gossip, &mut self.dht);
+            }
             From::Reply { request, reply } => Output::Reply { request, reply: Reply::Dht(reply) },
             From::Event(event) => Output::Event(Event::Dht(event)),
         });

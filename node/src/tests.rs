@@ -116,6 +116,7 @@ impl World {
             gossip: chinwag_gossip::Config::default(),
             dht: chinwag_dht::Config::default(),
             verifier: Verifier::default(),
+            decode_manifest: files::decode_manifest,
         };
         let host = self.hosts.host_of(&id).unwrap_or_else(|| self.hosts.add(id));
         self.start(host, node(config, me, self.now()));

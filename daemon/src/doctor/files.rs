@@ -64,6 +64,15 @@ async fn examine_copies(state: &State, engine: &Engine) -> Vec<Finding> {
     if state.config().storage_max != Some(0) && !state.is_metered() && !listed.files.is_empty() {
         findings.extend(full_finding(engine).await);
     }
+    if let Ok(Some((bytes, names))) = files::delayed_collection(engine).await {
+        let message = format!(
+            "{} of released chunks are kept, because an unreachable file may have them: {}",
+            human::size(bytes),
+            first_names(&names)
+        );
+        let hint = "start a member that has the file; until then they are deleted only for room, or by `data compact --chunks`";
+        findings.push(Finding::info("chunks", message, hint));
+    }
     if let Ok(bytes @ 1..) = engine.query(|node, _, _| files::unnamed_bytes(node)).await {
         let message = format!(
             "{} of chunks belong to no known file, and count towards storage_max",
@@ -137,11 +146,14 @@ fn findings(
 
 /// Names the first files that have this number of copies; `None` if none has.
 fn names(files: &[FileInfo], copies: Option<u64>) -> Option<String> {
-    let names: Vec<&str> =
-        files.iter().filter(|file| file.copies == copies).map(|file| file.name.as_str()).collect();
+    let names: Vec<String> =
+        files.iter().filter(|file| file.copies == copies).map(|file| file.name.clone()).collect();
+    (!names.is_empty()).then(|| first_names(&names))
+}
+
+fn first_names(names: &[String]) -> String {
     match names.len() {
-        0 => None,
-        1..=LISTED_FILES_MAX => Some(names.join(", ")),
-        all => Some(format!("{} and {} more", names[..LISTED_FILES_MAX].join(", "), all - LISTED_FILES_MAX)),
+        0..=LISTED_FILES_MAX => names.join(", "),
+        all => format!("{} and {} more", names[..LISTED_FILES_MAX].join(", "), all - LISTED_FILES_MAX),
     }
 }

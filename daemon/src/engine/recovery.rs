@@ -8,12 +8,14 @@ use crate::store::dht::{self, default_storage_max};
 use crate::store::state::QuarantinedRow;
 use crate::store::{format, members};
 use chinwag_api::event::Level;
+use chinwag_api::file::manifest::Manifest;
 use chinwag_api::{Failure, Kind};
 use chinwag_base::{Generation, Grant, Keypair, Name, NodeId, Role};
 use chinwag_crdt::Verifier;
 use chinwag_gossip::Gossip;
 use chinwag_membership::StoredMembers;
 use chinwag_node::Node;
+use chinwag_node::files::Children;
 use chinwag_os::clock;
 use std::path::PathBuf;
 
@@ -162,10 +164,17 @@ pub(super) fn build_node(
             },
             dht,
             verifier,
+            decode_manifest,
         },
         me,
         recovered,
         rand::random(),
         clock::now(),
     )
+}
+
+fn decode_manifest(blob: &[u8]) -> Option<Children> {
+    let manifest = Manifest::from_blob(blob).ok()?;
+    let hashes = manifest.children().iter().map(|child| child.hash).collect();
+    Some(if manifest.height() == 0 { Children::Chunks(hashes) } else { Children::Manifests(hashes) })
 }

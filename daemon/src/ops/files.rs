@@ -6,6 +6,7 @@
 
 mod adopt;
 mod blobs;
+mod collection;
 mod copies;
 mod download;
 mod pipeline;
@@ -15,6 +16,7 @@ mod room;
 
 pub(crate) use adopt::{adopt, delete_unindexed, unnamed_bytes};
 pub(crate) use blobs::repair as repair_blobs;
+pub(crate) use collection::delayed_collection;
 pub(crate) use download::Download;
 pub(crate) use put::Put;
 pub(crate) use reception::count_owned_chunks;
@@ -123,7 +125,14 @@ pub(crate) async fn remove(
             offline.sort();
             offline.dedup();
             let until = (!query.purge).then(|| clock::wall().plus_ms(REMOVED_FILE_TTL_MS).unix_ms());
-            return Ok(FileRemoved { name: name.into(), restorable_until_unix_ms: until, offline });
+            let delay = if query.purge { delayed_collection(&engine).await? } else { None };
+            let delayed_by = delay.map(|(_, names)| names).unwrap_or_default();
+            return Ok(FileRemoved {
+                name: name.into(),
+                restorable_until_unix_ms: until,
+                offline,
+                delayed_by,
+            });
         } else {
             return Err(no_such_file(&engine, name).await?);
         }

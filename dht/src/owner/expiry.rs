@@ -125,7 +125,7 @@ impl Expiry {
         self.next_step = cx.now() + STEP_INTERVAL;
         let collected = store.collect();
         if !collected.deleted.is_empty() {
-            cx.event(Event::Collected { records: collected.deleted.len() });
+            cx.event(Event::Collected { blobs: collected.deleted.clone() });
         }
         step.toggled = collected.changed;
         step.staged = [collected.rewritten, collected.deleted].concat();

@@ -14,6 +14,7 @@
 mod capacity;
 mod collect;
 mod deadlines;
+mod listed;
 mod pin_index;
 
 use crate::cell::{Cell, CellError};

@@ -193,7 +193,7 @@ fn unindexed_blobs_take_room_until_they_are_deleted_and_need_none_to_be_stored()
     assert_eq!(world.dht(1).free_bytes(&node(1)), Some(0));
     assert!(!put_chunk(&mut world, "new", 1) && put_chunk(&mut world, "put again", 2));
     adopt(&mut world, "adopted", 3);
-    world.handle(0, Input::DeleteUnindexed);
+    world.handle(0, Input::DeleteUnnamed);
     world.run(ms(200));
     assert_eq!((stored_pins(&mut world, 1, "adopted"), world.disk(1).blobs.len()), (Some(vec![3]), 2));
     assert_eq!(world.dht(1).free_bytes(&node(1)), Some(4));

@@ -2,11 +2,12 @@
 
 use super::PREFIX;
 use super::abandoned::AbandonedUploads;
+use super::manifests::{ManifestDecoder, Manifests};
 use super::version::Phase;
 use chinwag_base::{Core, Digest, Key, Moment, RequestId};
 use chinwag_crdt::{Dot, Replica};
-use chinwag_dht::{Dht, PinState, PinStates};
-use chinwag_gossip::Gossip;
+use chinwag_dht::{CollectionMode, Dht, PinState, PinStates};
+use chinwag_gossip::{Convergence, Gossip};
 use chinwag_membership::Membership;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -15,7 +16,7 @@ use std::time::Duration;
 /// take less than a hundredth of the time.
 const PAUSE_PER_VERSION: Duration = Duration::from_micros(100);
 
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(crate) struct PinReview {
     /// The digests of the replica's clock and cells at the last scan.
     scanned: Option<(Digest, Digest)>,
@@ -25,23 +26,32 @@ pub(crate) struct PinReview {
     /// The pins that may lack a value because their cell was lost, and not because their file was removed.
     nameless: BTreeSet<Dot>,
     abandoned: AbandonedUploads,
+    manifests: Manifests,
 }
 
 impl PinReview {
     /// The request id of the writes that end abandoned uploads. No client waits for their replies.
     pub(crate) const REQUEST: RequestId = RequestId(u64::MAX);
 
+    pub(crate) fn new(decode: ManifestDecoder) -> Self {
+        PinReview {
+            scanned: None,
+            next_scan: Moment::ZERO,
+            uploads: BTreeMap::new(),
+            nameless: BTreeSet::new(),
+            abandoned: AbandonedUploads::default(),
+            manifests: Manifests::new(decode),
+        }
+    }
+
     /// Starts the review for a replica that has just been recovered. If it has lost a name, each pin that
     /// lacks a value now may be that file's. This process sees all later removals, so those still count.
-    pub(crate) fn new(now: Moment, replica: &Replica, dht: &Dht) -> Self {
-        let mut review = PinReview::default();
+    pub(crate) fn start(&mut self, now: Moment, replica: &Replica, dht: &Dht) {
         if replica.loss().has_lost_names
-            && let Some(states) = review.scan(now, replica)
+            && let Some(states) = self.scan(now, replica)
         {
-            review.nameless =
-                dht.store().pins().filter(|pin| states.of(*pin) == PinState::Released).collect();
+            self.nameless = dht.store().pins().filter(|pin| states.of(*pin) == PinState::Released).collect();
         }
-        review
     }
 
     /// Passes the pins' states to the DHT if they may have changed, and ends abandoned uploads.
@@ -61,11 +71,43 @@ impl PinReview {
         }
     }
 
-    /// Passes the pins' states to the DHT if they may have changed.
+    /// Passes the pins' states to the DHT if they may have changed, and what it may collect.
     pub(crate) fn update(&mut self, now: Moment, gossip: &Gossip, dht: &mut Dht) {
-        if !gossip.replica().integrity().may_collect_chunks() {
-            return;
+        // A part of the missed writes may have a purge without the next put of the same content.
+        let is_current = gossip.replica().integrity().may_collect_chunks() && !gossip.is_catching_up();
+        if is_current {
+            self.pass_states(now, gossip, dht);
         }
+        self.manifests.fetch_next(now, dht);
+        let mode = match self.manifests.mode() {
+            CollectionMode::All if !is_current => CollectionMode::ForRoom,
+            mode => mode,
+        };
+        if mode != dht.store().collection_mode() {
+            dht.handle(now, chinwag_dht::Input::CollectionMode(mode));
+        }
+    }
+
+    /// Handles the answer to [`Manifests::REQUEST`].
+    pub(crate) fn on_manifest(
+        &mut self,
+        now: Moment,
+        reply: chinwag_dht::Reply,
+        gossip: &Gossip,
+        dht: &mut Dht,
+    ) {
+        let is_in_sync = !matches!(gossip.convergence(), Convergence::Differing { .. });
+        self.manifests.on_reply(now, reply, is_in_sync, dht);
+        if !self.manifests.fetch_next(now, dht) {
+            self.update(now, gossip, dht);
+        }
+    }
+
+    pub(crate) fn unreachable_versions(&self) -> BTreeSet<Dot> {
+        self.manifests.unreachable()
+    }
+
+    fn pass_states(&mut self, now: Moment, gossip: &Gossip, dht: &mut Dht) {
         let replica = gossip.replica();
         if !replica.loss().has_lost_names && !self.nameless.is_empty() {
             self.nameless.clear();
@@ -88,6 +130,7 @@ impl PinReview {
     /// Returns `None` if a value is unreadable: a later release may have written it, and it may hold any pin.
     fn scan(&mut self, now: Moment, replica: &Replica) -> Option<PinStates> {
         let mut present = BTreeMap::new();
+        let mut named = BTreeMap::new();
         let mut is_readable = true;
         // Values that the wall clock hides count too, because the clock may be wrong.
         for (key, siblings) in replica.stored_registers(PREFIX) {
@@ -100,7 +143,10 @@ impl PinReview {
                         }
                         (sibling.dot, PinState::Held)
                     }
-                    Some(Phase::Named { pin, .. }) => (pin, PinState::Held),
+                    Some(Phase::Named { pin, hash, .. }) => {
+                        named.insert(pin, hash);
+                        (pin, PinState::Held)
+                    }
                     Some(Phase::Removed { pin, .. }) => (pin, PinState::Removed),
                     None => {
                         is_readable = false;
@@ -111,6 +157,7 @@ impl PinReview {
                 *strongest = state.max(*strongest);
             }
         }
+        self.manifests.set_named(&named);
         // A peer has returned these names.
         self.nameless.retain(|pin| !present.contains_key(pin));
         present.extend(self.nameless.iter().map(|pin| (*pin, PinState::Nameless)));

@@ -304,3 +304,59 @@ fn a_member_frees_its_room_before_it_reports_to_a_client_that_waits() {
     }
     panic!("the check doesn't end");
 }
+
+/// A test's manifest is a letter and the hash of its only child: `C` for a chunk, `M` for a manifest.
+pub(super) fn decode_manifest(blob: &[u8]) -> Option<files::Children> {
+    let (letter, hash) = blob.split_first()?;
+    let child = vec![str::from_utf8(hash).ok()?.parse().ok()?];
+    Some(if *letter == b'C' { files::Children::Chunks(child) } else { files::Children::Manifests(child) })
+}
+
+impl World {
+    /// Names a file whose `blobs` are stored, and whose chunks got no pin: as if their owner had been away.
+    fn name_without_pinning(&mut self, id: NodeId, root: &Blob, blobs: &[&Blob]) {
+        let other: FileName = "other".parse().unwrap();
+        let upload = Upload::new(other.clone(), 1, self.write_batch(id, Upload::begin(&other, 1)).unwrap());
+        for blob in blobs {
+            let put = RecordOp::PutChunk {
+                bytes: (*blob).clone(),
+                pin: upload.pin(),
+                may_be_stored: false,
+                quorum: Some(1),
+            };
+            assert!(self.request_record_op(id, put).result.is_ok());
+        }
+        self.write_batch(id, upload.finish(self.replica_of(id), root.hash(), 10, Default::default(), None))
+            .unwrap();
+    }
+
+    fn purge(&mut self, id: NodeId, name: &str) {
+        self.write_batch(id, files::purge(self.replica_of(id), &name.parse().unwrap())).unwrap();
+        self.run(Duration::from_secs(2));
+    }
+}
+
+#[test]
+fn a_released_chunk_stays_as_long_as_a_named_file_lists_it() {
+    let (mut world, a, b) = pair();
+    world.put_file(a, 10, None);
+    let lower = Blob::new(format!("C{}", Blob::new(vec![0; 10]).hash()).into_bytes());
+    let root = Blob::new(format!("M{}", lower.hash()).into_bytes());
+    world.name_without_pinning(a, &root, &[&lower, &root]);
+    world.purge(a, "film.mkv");
+    assert_eq!(world.collect(b, 0), 10 + lower.len() + root.len());
+    world.purge(a, "other");
+    assert_eq!(world.collect(b, 0), 0);
+}
+
+#[test]
+fn a_manifest_that_is_invalid_or_lost_delays_no_collection() {
+    let invalid = Blob::new(vec![1; 3]);
+    for (stored, left) in [(&[&invalid][..], 3), (&[], 0)] {
+        let (mut world, a, b) = pair();
+        world.put_file(a, 10, None);
+        world.name_without_pinning(a, &invalid, stored);
+        world.purge(a, "film.mkv");
+        assert_eq!(world.collect(b, 0), left);
+    }
+}

@@ -41,6 +41,7 @@ pub fn node(n: u8, now: Moment) -> Node {
         gossip: chinwag_gossip::Config::default(),
         dht: chinwag_dht::Config::default(),
         verifier: Verifier::default(),
+        decode_manifest: |_| None,
     };
     let me = Identity {
         keypair: samples::keypair(n).clone(),

@@ -43,6 +43,12 @@ impl RmArgs {
                 out.note(&format!("To undo, until {}: {undo}", time::timestamp(until)))?;
             }
         }
+        if !removed.delayed_by.is_empty() {
+            let files = text::names(&removed.delayed_by);
+            out.note(&format!(
+                "! Its space is not free yet: {files} can't be reached, and may have the same chunks."
+            ))?;
+        }
         if !removed.offline.is_empty() {
             out.note(&format!("{} will follow when back online.", text::names(&removed.offline)))?;
         }

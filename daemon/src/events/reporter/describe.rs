@@ -77,8 +77,8 @@ impl<'a> Describer<'a> {
             Record::Dropped { records } => {
                 LogEvent::new(Level::Debug, "record.dropped").with("records", *records as u64)
             }
-            Record::Collected { records } => {
-                LogEvent::new(Level::Debug, "record.collected").with("records", *records as u64)
+            Record::Collected { blobs } => {
+                LogEvent::new(Level::Debug, "record.collected").with("records", blobs.len() as u64)
             }
             Record::Expired { records } => {
                 LogEvent::new(Level::Debug, "record.expired").with("records", *records as u64)

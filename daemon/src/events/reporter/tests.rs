@@ -70,6 +70,7 @@ impl World {
                 gossip: Default::default(),
                 dht: Default::default(),
                 verifier: Default::default(),
+                decode_manifest: |_| None,
             };
             let node = Node::new(config, me, Default::default(), host as u64, world.hosts.now());
             let mut reporter = Reporter::new(id, name, EventSink::in_memory(), false);

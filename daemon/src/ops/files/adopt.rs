@@ -135,16 +135,17 @@ pub(crate) async fn delete_unindexed(state: &State) -> Result<u64, Failure> {
     reader::check_complete(&engine).await?;
     loss::check_blob_disk(&engine).await?;
     adopt(state).await?;
-    let bytes = engine.query(|node, _, _| unnamed_bytes(node)).await?;
+    let (released_bytes, _) = super::delayed_collection(&engine).await?.unwrap_or_default();
+    let bytes = released_bytes + engine.query(|node, _, _| unnamed_bytes(node)).await?;
     engine.send(Command::Input(chinwag_gossip::Input::ForgetLoss.into()))?;
-    engine.send(Command::Input(Input::DeleteUnindexed.into()))?;
+    engine.send(Command::Input(Input::DeleteUnnamed.into()))?;
     let progress = |node: &Node, _: &_, _| {
         let store = node.dht().store();
-        (store.unindexed().len(), store.unindexed().keys().any(|id| store.staged(id).is_some()))
+        (store.unindexed().len(), store.unnamed().any(|id| store.staged(&id).is_some()))
     };
     loop {
         match engine.query(progress).await? {
-            (0, _) => return Ok(bytes),
+            (0, false) => return Ok(bytes),
             (_, true) => tokio::time::sleep(DELETION_POLL_INTERVAL).await,
             (_, false) => {
                 return Err(Failure::new(Kind::Storage, "cannot delete the chunks").hint("chinwag doctor"));

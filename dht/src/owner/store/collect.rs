@@ -6,8 +6,9 @@
 use super::{DigestChange, PutError, Store};
 use crate::distance::Id;
 use crate::index_entry::IndexEntry;
-use crate::pins::{PinState, PinStates};
-use crate::record::ValidRecord;
+use crate::pins::{CollectionMode, PinState, PinStates, Pins};
+use crate::record::{RecordKey, ValidRecord};
+use chinwag_base::BlobHash;
 use chinwag_base::limits::{BLOB_PINS_MAX, SCAN_RECORDS_MAX};
 use chinwag_crdt::Dot;
 
@@ -44,8 +45,44 @@ impl Store {
     }
 
     /// Whether the pins' states are yet to be applied to some blobs, which may free room.
-    pub(crate) fn is_collecting(&self) -> bool {
-        !self.is_blob_disk_absent && self.pin_index.due().next().is_some()
+    pub fn is_collecting(&self) -> bool {
+        let awaits_lists = self.collection_mode() == CollectionMode::Paused && self.has_unheld_blobs();
+        !self.is_blob_disk_absent && (awaits_lists || self.pin_index.due().next().is_some())
+    }
+
+    pub(in crate::owner) fn add_listed(&mut self, pin: Dot, blobs: &[BlobHash]) {
+        for id in blobs.iter().map(|hash| RecordKey::Blob(*hash).id()) {
+            self.pin_index.add_listed(pin, id, self.rows.get(&id).map(|row| &*row.entry));
+        }
+    }
+
+    pub fn collection_mode(&self) -> CollectionMode {
+        self.pin_index.mode()
+    }
+
+    pub(in crate::owner) fn set_collection_mode(&mut self, mode: CollectionMode) {
+        self.pin_index.set_mode(mode);
+    }
+
+    /// Whether any blob may lack a held pin, so that the lists of the named files are needed.
+    pub fn has_unheld_blobs(&self) -> bool {
+        self.pin_index.due().chain(self.pin_index.removed()).chain(self.pin_index.deferred()).next().is_some()
+    }
+
+    /// Whether blobs of removed files make room as soon as the manifests are read.
+    pub(in crate::owner) fn may_reclaim_soon(&self) -> bool {
+        self.collection_mode() == CollectionMode::Paused && self.pin_index.removed_bytes() > 0
+    }
+
+    /// The released blobs that are kept because a manifest can't be reached.
+    pub fn deferred(&self) -> impl Iterator<Item = &IndexEntry> {
+        let ids = self.pin_index.deferred().filter(|_| self.collection_mode() == CollectionMode::ForRoom);
+        ids.filter_map(|id| Some(&**self.row(&id)?)).filter(|entry| self.pin_index.is_reclaimable(entry))
+    }
+
+    /// The blobs that only an operator deletes: the unindexed and the deferred ones.
+    pub fn unnamed(&self) -> impl Iterator<Item = Id> {
+        self.unindexed.keys().copied().chain(self.deferred().map(|entry| entry.key.id()))
     }
 
     /// Whether the durable blob `id` has this pin.
@@ -63,12 +100,23 @@ impl Store {
         let mut step = Collection::default();
         for id in self.due_rows().collect::<Vec<_>>() {
             let Some(entry) = self.rows.get(&id).map(|row| row.entry.clone()) else { continue };
-            let pins = self.pin_index.at_least(PinState::Removed, &entry);
-            if pins == entry.pins {
+            let kept = self.pin_index.at_least(PinState::Removed, &entry);
+            let pins: Pins = self
+                .pin_index
+                .missing_pin(&entry)
+                .into_iter()
+                .chain(kept.iter())
+                .take(BLOB_PINS_MAX)
+                .collect();
+            let is_deferred = pins.is_empty() && self.collection_mode() != CollectionMode::All;
+            if pins == entry.pins || is_deferred {
                 step.changed.push(self.track_digest(id, |store| {
                     store.remove(&id);
                     store.insert(id, entry, false);
                 }));
+                if is_deferred {
+                    self.pin_index.defer(id);
+                }
             } else if pins.is_empty() && entry.is_kept_by_pins_only() {
                 self.stage_delete(id);
                 step.deleted.push(id);
@@ -126,7 +174,8 @@ impl Store {
 
     /// Blobs that only removed files need, each with its size.
     fn reclaimable_rows(&self) -> impl Iterator<Item = (Id, usize)> + '_ {
-        let ids = self.pin_index.removed().take(SCAN_RECORDS_MAX).filter(|id| self.can_change(id));
+        let count = if self.collection_mode() == CollectionMode::Paused { 0 } else { SCAN_RECORDS_MAX };
+        let ids = self.pin_index.removed().take(count).filter(|id| self.can_change(id));
         ids.filter_map(|id| {
             let entry = &self.rows.get(&id)?.entry;
             self.pin_index.is_reclaimable(entry).then(|| (id, entry.blob_bytes()))

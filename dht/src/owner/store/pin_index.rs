@@ -1,8 +1,9 @@
 //! The rows of a store by their pins, and the rows that a change of the pins' states affects.
 
+use super::listed::ListedBlobs;
 use crate::distance::Id;
 use crate::index_entry::IndexEntry;
-use crate::pins::{PinState, PinStates, Pins};
+use crate::pins::{CollectionMode, PinState, PinStates, Pins};
 use chinwag_crdt::Dot;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -16,6 +17,10 @@ pub(super) struct PinIndex {
     removed: BTreeSet<Id>,
     /// The size of their blobs.
     removed_bytes: usize,
+    /// Rows whose pins are all released, and that wait for [`CollectionMode::All`].
+    deferred: BTreeSet<Id>,
+    listed: ListedBlobs,
+    mode: CollectionMode,
 }
 
 impl PinIndex {
@@ -29,7 +34,46 @@ impl PinIndex {
                 self.due.extend(ids);
             }
         }
+        self.listed.retain(|pin| states.of(pin) == PinState::Held);
         self.states = states;
+    }
+
+    pub(super) fn mode(&self) -> CollectionMode {
+        self.mode
+    }
+
+    pub(super) fn set_mode(&mut self, mode: CollectionMode) {
+        self.mode = mode;
+        if mode == CollectionMode::All {
+            self.due.append(&mut self.deferred);
+        }
+    }
+
+    /// Records that the file with this pin has the blob `id`, whose row is `entry`.
+    pub(super) fn add_listed(&mut self, pin: Dot, id: Id, entry: Option<&IndexEntry>) {
+        if self.states.of(pin) == PinState::Held && (entry.is_some() || !self.listed.is_full()) {
+            self.listed.insert(&id, pin);
+        }
+        if entry.is_some_and(|entry| self.missing_pin(entry).is_some()) {
+            self.deferred.remove(&id);
+            self.due.insert(id);
+        }
+    }
+
+    /// The pin of a named file that lists this blob, if none of the blob's own pins is held.
+    pub(super) fn missing_pin(&self, entry: &IndexEntry) -> Option<Dot> {
+        let is_unheld =
+            !entry.pins.is_empty() && entry.pins.iter().all(|pin| self.states.of(pin) < PinState::Held);
+        is_unheld.then(|| self.listed.pin_of(&entry.key.id()))?
+    }
+
+    pub(super) fn defer(&mut self, id: Id) {
+        self.due.remove(&id);
+        self.deferred.insert(id);
+    }
+
+    pub(super) fn deferred(&self) -> impl Iterator<Item = Id> + '_ {
+        self.deferred.iter().copied()
     }
 
     pub(super) fn insert(&mut self, id: Id, entry: &IndexEntry) {
@@ -39,6 +83,7 @@ impl PinIndex {
                 self.due.insert(id);
             }
         }
+        self.due.extend(self.missing_pin(entry).map(|_| id));
         if self.is_reclaimable(entry) && self.removed.insert(id) {
             self.removed_bytes += entry.blob_bytes();
         }
@@ -52,6 +97,7 @@ impl PinIndex {
                 self.rows.remove(&pin);
             }
         }
+        self.deferred.remove(&id);
         self.due.remove(&id);
         if self.removed.remove(&id) {
             self.removed_bytes -= entry.blob_bytes();
@@ -69,7 +115,9 @@ impl PinIndex {
 
     /// Whether the entry is a blob that may be deleted to make room.
     pub(super) fn is_reclaimable(&self, entry: &IndexEntry) -> bool {
-        self.is_removed(entry) && self.at_least(PinState::Nameless, entry).is_empty()
+        self.is_removed(entry)
+            && self.at_least(PinState::Nameless, entry).is_empty()
+            && self.missing_pin(entry).is_none()
     }
 
     pub(super) fn pins(&self) -> impl Iterator<Item = Dot> + '_ {

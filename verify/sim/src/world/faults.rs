@@ -177,7 +177,13 @@ impl World {
                 dht.limits.blob_bytes_max = chunks * super::files::CHUNK_BYTES;
             }
         }
-        Config { membership, gossip, dht, verifier: self.verifier.clone() }
+        Config {
+            membership,
+            gossip,
+            dht,
+            verifier: self.verifier.clone(),
+            decode_manifest: super::files::decode_manifest,
+        }
     }
 
     /// Ends a process. A commit in progress may or may not be written.

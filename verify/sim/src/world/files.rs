@@ -75,6 +75,13 @@ fn chunks_of(content: u32, len: usize) -> [Blob; 4] {
     [blob("chunk", first), blob("chunk", first + 1), blob("chunk", first + 2), blob("manifest", first)]
 }
 
+pub(super) fn decode_manifest(blob: &[u8]) -> Option<files::Children> {
+    let content =
+        str::from_utf8(blob.get(..CHUNK_BYTES)?).ok()?.strip_prefix("manifest")?.trim().parse().ok()?;
+    let [chunks @ .., _] = chunks_of(content, blob.len());
+    Some(files::Children::Chunks(chunks.iter().map(Blob::hash).collect()))
+}
+
 impl FileTransfer {
     /// The first step for the chunk at `position`, or the last write if there is no such chunk.
     fn step_for(&self, upload: Upload, position: usize) -> TransferStep {

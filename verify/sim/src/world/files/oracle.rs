@@ -126,6 +126,10 @@ impl World {
         let is_running = |host: Host| self.machines[host.index()].is_running();
         let all_run =
             node.membership().records().all(|record| self.host_of(&record.id()).is_some_and(is_running));
+        // It may also have a manifest that lists released chunks.
+        if !all_run && !node.files_delaying_collection().is_empty() {
+            return Vec::new();
+        }
         let versions: Vec<Key> = if is_a_year_later && all_run {
             [self.listed_versions(node), self.uploads_kept(node)].concat()
         } else {

@@ -1,0 +1,142 @@
+//! Reads the manifests of the named files before an owner collects a chunk.
+//!
+//! A put releases an old version's pin by a write, and pins the same chunks again by messages to their owners.
+//! An owner that was away gets the write first, and would delete chunks that the new version has. So once an
+//! owner has a blob without a held pin, it fetches each named version's manifests, once in a process, and
+//! passes their lists to the DHT. [`CollectionMode`] says what it may delete meanwhile.
+
+use chinwag_base::{BlobHash, Core, Moment, RequestId};
+use chinwag_crdt::Dot;
+use chinwag_dht::{CollectionMode, Content, Dht, Input, Outcome, Record, RecordKey, RecordOp, Reply};
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+const FETCH_TIMEOUT: Duration = Duration::from_secs(10);
+/// The delay before unreachable manifests are requested again. It doubles while no member returns.
+const RETRY_DELAY_MIN: Duration = Duration::from_secs(1);
+const RETRY_DELAY_MAX: Duration = Duration::from_secs(60);
+
+/// The blobs that a manifest lists.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Children {
+    Chunks(Vec<BlobHash>),
+    Manifests(Vec<BlobHash>),
+}
+
+/// Decodes a manifest; `None` if it is invalid. The format belongs to the API.
+pub type ManifestDecoder = fn(&[u8]) -> Option<Children>;
+
+/// A manifest, after the pin of its version.
+type ManifestId = (Dot, BlobHash);
+
+#[derive(Debug)]
+pub(crate) struct Manifests {
+    decode: ManifestDecoder,
+    /// The manifests of the named versions, as far as they are known.
+    known: BTreeSet<ManifestId>,
+    /// Those to request next.
+    queued: BTreeSet<ManifestId>,
+    requested: Option<ManifestId>,
+    /// Those whose last request has failed. They may be queued again.
+    unreachable: BTreeSet<ManifestId>,
+    failed_at: Moment,
+    retry_delay: Duration,
+    /// The number of members that couldn't be asked at the last retry.
+    unavailable_members: usize,
+}
+
+impl Manifests {
+    /// The request id of the gets. No client waits for their replies.
+    pub(crate) const REQUEST: RequestId = RequestId(u64::MAX);
+
+    pub(super) fn new(decode: ManifestDecoder) -> Self {
+        Manifests {
+            decode,
+            known: BTreeSet::new(),
+            queued: BTreeSet::new(),
+            requested: None,
+            unreachable: BTreeSet::new(),
+            failed_at: Moment::ZERO,
+            retry_delay: RETRY_DELAY_MIN,
+            unavailable_members: 0,
+        }
+    }
+
+    /// Replaces the named versions by these pins and top manifests.
+    pub(super) fn set_named(&mut self, named: &BTreeMap<Dot, BlobHash>) {
+        for manifests in [&mut self.known, &mut self.queued, &mut self.unreachable] {
+            manifests.retain(|(pin, _)| named.contains_key(pin));
+        }
+        named.iter().for_each(|(pin, hash)| self.add((*pin, *hash)));
+    }
+
+    fn add(&mut self, manifest: ManifestId) {
+        self.queued.extend(self.known.insert(manifest).then_some(manifest));
+    }
+
+    pub(super) fn mode(&self) -> CollectionMode {
+        if self.queued.iter().chain(&self.requested).any(|it| !self.unreachable.contains(it)) {
+            CollectionMode::Paused
+        } else if self.unreachable.is_empty() {
+            CollectionMode::All
+        } else {
+            CollectionMode::ForRoom
+        }
+    }
+
+    /// The pins of the versions whose manifests can't be reached.
+    pub(super) fn unreachable(&self) -> BTreeSet<Dot> {
+        self.unreachable.iter().map(|(pin, _)| *pin).collect()
+    }
+
+    /// Requests the next manifest if one is needed. Returns whether a request is open.
+    pub(super) fn fetch_next(&mut self, now: Moment, dht: &mut Dht) -> bool {
+        if self.requested.is_none() && dht.store().has_unheld_blobs() {
+            if self.queued.is_empty() && !self.unreachable.is_empty() {
+                self.retry_if_due(now, dht.unavailable_members().count());
+            }
+            self.requested = self.queued.pop_first();
+            if let Some((pin, hash)) = self.requested {
+                dht.handle(now, Input::Listed { pin, blobs: vec![hash] });
+                let op = RecordOp::Get { key: RecordKey::Blob(hash), quorum: None };
+                dht.handle(now, Input::Request { request: Self::REQUEST, op, until: now + FETCH_TIMEOUT });
+            }
+        }
+        self.requested.is_some()
+    }
+
+    fn retry_if_due(&mut self, now: Moment, unavailable_members: usize) {
+        if std::mem::replace(&mut self.unavailable_members, unavailable_members) != unavailable_members {
+            self.retry_delay = RETRY_DELAY_MIN;
+        }
+        if self.failed_at + self.retry_delay <= now {
+            self.queued.clone_from(&self.unreachable);
+            self.retry_delay = (2 * self.retry_delay).min(RETRY_DELAY_MAX);
+        }
+    }
+
+    /// Handles the answer to the open request. `is_in_sync` says whether the online members have the local keys.
+    pub(super) fn on_reply(&mut self, now: Moment, reply: Reply, is_in_sync: bool, dht: &mut Dht) {
+        let Some(manifest @ (pin, _)) = self.requested.take().filter(|it| self.known.contains(it)) else {
+            return;
+        };
+        self.unreachable.remove(&manifest);
+        match reply.result {
+            Ok(Outcome::Found(Some(Record { content: Content::Blob(bytes), .. }))) => {
+                match (self.decode)(&bytes) {
+                    Some(Children::Chunks(blobs)) => dht.handle(now, Input::Listed { pin, blobs }),
+                    Some(Children::Manifests(lower)) => {
+                        lower.into_iter().for_each(|hash| self.add((pin, hash)))
+                    }
+                    None => {}
+                }
+            }
+            // The file is lost. Before the sync it may have been replaced by a version that is unknown here.
+            Ok(_) if reply.unasked.is_empty() && is_in_sync => {}
+            _ => {
+                self.unreachable.insert(manifest);
+                self.failed_at = now;
+            }
+        }
+    }
+}
