@@ -323,6 +323,14 @@ pub enum Fact {
         /// Whether the holder erased its disk after it had left the overlay.
         is_leaving: bool,
     },
+
+    /// A host with room deletes an intact chunk for lack of a pin.
+    ChunkCollected {
+        host: Host,
+        chunk: chinwag_dht::Id,
+        /// The versions with this chunk that the host itself names.
+        named: Vec<Key>,
+    },
     /// After all faults have ended and the nodes had time to collect, a host's disk was searched for chunks.
     ChunksListed {
         host: Host,

@@ -427,6 +427,7 @@ impl World {
         self.queue.put(self.now + WALL_EVERY, SimEvent::Wall(host, process));
         if self.machines[host.index()].is_running() {
             let wall = self.machines[host.index()].wall(self.now);
+            self.sample_named_files(host);
             self.feed(host, Input::Wall(wall));
             self.report_blob_disk(host);
             self.read_lost_keys(host);

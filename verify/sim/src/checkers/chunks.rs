@@ -1,5 +1,5 @@
 //! No chunk of a named file is dropped from its last holder, not even by a leave, and chunks that no file
-//! needs are finally gone everywhere.
+//! needs are finally gone everywhere. An owner with room never collects a chunk of a file that it names.
 //!
 //! A damaged copy doesn't count. A file is protected from the write that names it until a client gives it up:
 //! for good by a purge, a week after a removal or replacement, or at the end of its ttl. These times are true
@@ -21,6 +21,7 @@ pub struct Chunks {
     /// `None` while no client has given it up.
     ends: BTreeMap<Key, Option<Moment>>,
     drops: u64,
+    collected: u64,
     named: u64,
     disks: u64,
 }
@@ -60,6 +61,12 @@ impl Checker for Chunks {
                         .push(format!("{host} {cause} the last good copy of chunk {chunk} of {version}"));
                 }
             }
+            Fact::ChunkCollected { host, chunk, named } => {
+                self.collected += 1;
+                for version in named.iter().filter(|version| self.is_protected(version, now)) {
+                    violations.push(format!("{host} collects chunk {chunk} of {version}, which it names"));
+                }
+            }
             Fact::FileNamed { host, version, missing } if self.is_protected(version, now) => {
                 self.named += 1;
                 if let Some(chunk) = missing.first() {
@@ -79,7 +86,12 @@ impl Checker for Chunks {
     }
 
     fn coverage(&self) -> Vec<(&'static str, u64)> {
-        vec![("last chunks dropped", self.drops), ("named files", self.named), ("disks searched", self.disks)]
+        vec![
+            ("last chunks dropped", self.drops),
+            ("chunks collected with room", self.collected),
+            ("named files", self.named),
+            ("disks searched", self.disks),
+        ]
     }
 }
 
@@ -135,5 +147,12 @@ mod tests {
     fn a_chunk_that_no_file_needs_is_a_violation_at_the_end() {
         assert_eq!(violations([(1_000, Fact::ChunksListed { host: Host(0), unneeded: Vec::new() })]), 0);
         assert_eq!(violations([(1_000, Fact::ChunksListed { host: Host(0), unneeded: vec![chunk()] })]), 1);
+    }
+
+    #[test]
+    fn no_copy_of_a_named_files_chunk_is_collected() {
+        let collected = |named| Fact::ChunkCollected { host: Host(1), chunk: chunk(), named };
+        assert_eq!(violations([(1_000, collected(vec![version()]))]), 1);
+        assert_eq!(violations([(1_000, collected(Vec::new()))]), 0);
     }
 }

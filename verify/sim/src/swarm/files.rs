@@ -68,6 +68,9 @@ pub(super) fn draw(seed: u64, overrides: &Overrides) -> Plan {
     if !overrides.quiet && builder.rng.random_bool(0.25) {
         builder.add_metered_networks();
     }
+    if !overrides.quiet && builder.rng.random_bool(0.3) {
+        builder.add_puts_during_an_absence();
+    }
     if !overrides.quiet && !overrides.no_upgrades && plan.older_hosts.is_empty() {
         super::draw_upgrades(&mut plan);
     }
@@ -186,6 +189,30 @@ impl PlanBuilder<'_> {
                 },
             );
         }
+    }
+
+    /// A timer repeats a put while another host sleeps or is off. The writer may be metered when that host returns.
+    fn add_puts_during_an_absence(&mut self) {
+        let host = self.any_host();
+        let laptop = Host((host.0 + 1) % self.plan.hosts);
+        let at = self.rng.random_range(self.begin_ms..self.begin_ms + 3_000);
+        let last_content = 200 + self.rng.random_range(0..2);
+        // The first version of a day stays, so it shares no chunk.
+        let puts = [(0, 300), (500, 200), (9_000, 200), (9_500, 200), (10_000, last_content)];
+        for (after_ms, content) in puts {
+            self.push(
+                at + after_ms,
+                Action::File { host, name: 200, op: FileOp::Put { content, ttl_ms: None, pause_ms: 0 } },
+            );
+        }
+        let [leaves, returns] = match self.rng.random_bool(0.5) {
+            true => [Action::Pause { host: laptop }, Action::Resume { host: laptop }],
+            false => [Action::Stop { host: laptop }, Action::Start { host: laptop, damage: None }],
+        };
+        self.push(at + 1_500, leaves);
+        let is_metered = self.rng.random_bool(0.5);
+        self.push(at + 11_000, Action::Meter { host, is_metered });
+        self.push(at + 12_000, returns);
     }
 
     /// Adds a put of which a backup lacks only the last write, and the restore of that backup.

@@ -92,11 +92,22 @@ fn collecting_because_a_name_is_absent_is_detected() {
     assert_mutant_detected("chunks", &[plan], CollectsAbsentNames::default);
 }
 
-/// A mutant that doesn't attach a new pin to chunks that exist.
+/// A mutant that doesn't attach a new pin to chunks that exist. Its owners trust the pins alone, like those
+/// of release 0.1.0.
 #[derive(Default)]
 struct ReusesFirstPin(Option<Dot>);
 
 impl Interceptor for ReusesFirstPin {
+    fn start(
+        &mut self,
+        host: Host,
+        config: &mut Config,
+        generation: &mut Generation,
+        recovered: &mut Recovered,
+    ) {
+        IgnoresManifests.start(host, config, generation, recovered);
+    }
+
     fn input(&mut self, _: Host, mut input: Input) -> Option<Input> {
         if let Input::Dht(Dht::Request { op: RecordOp::PutChunk { pin, .. }, .. }) = &mut input {
             *pin = *self.0.get_or_insert(*pin);
@@ -403,4 +414,29 @@ fn the_first_seeds_with_files_pass() {
         let outcome = run(&draw(seed, &Overrides { files: true, ..Overrides::default() }));
         assert!(outcome.failed.is_empty(), "seed {seed}: {:#?}", outcome.failed);
     }
+}
+
+/// A mutant that trusts the pins alone.
+struct IgnoresManifests;
+
+impl Interceptor for IgnoresManifests {
+    fn start(&mut self, _: Host, config: &mut Config, _: &mut Generation, _: &mut Recovered) {
+        config.decode_manifest = |_| None;
+    }
+}
+
+/// Ada repeats a put while Bob is off, and is metered when he returns, so he gets no new pin.
+#[test]
+fn collecting_a_chunk_whose_new_pin_has_not_arrived_is_detected() {
+    let plan = two_host_plan([
+        (2_000, by_ada(0, FileOp::Put { content: 10, ttl_ms: None, pause_ms: 0 })),
+        (3_000, put(0, 0)),
+        (4_000, Action::Stop { host: BOB }),
+        (6_000, put(0, 0)),
+        (7_000, put(0, 0)),
+        (8_000, Action::Meter { host: ADA, is_metered: true }),
+        (9_000, Action::Start { host: BOB, damage: None }),
+        (12_000, Action::Meter { host: ADA, is_metered: false }),
+    ]);
+    assert_mutant_detected("chunks", &[plan], || IgnoresManifests);
 }

@@ -19,7 +19,12 @@ impl World {
         match event {
             Event::Membership(event) => self.membership_event(host, event, node),
             Event::Gossip(event) => self.gossip_event(host, event, node),
-            Event::Dht(event) => self.dht_event(&event),
+            Event::Dht(event) => {
+                if let chinwag_dht::Event::Collected { blobs } = &event {
+                    self.report_collected(host, node, blobs);
+                }
+                self.dht_event(&event);
+            }
             Event::FrameRefused { .. } => self.count("frames_refused"),
         }
     }

@@ -79,6 +79,8 @@ pub(crate) struct Machine {
     pub(crate) disk: Disk,
     /// The writes that damage has taken from the disk, and that all other hosts have.
     pub(crate) lost_writes: Vec<(Dot, chinwag_base::Key)>,
+    /// The versions of files that the node named at its last review of the pins.
+    pub(crate) named: Vec<chinwag_base::Key>,
     /// Offset of the host's wall clock from the true time.
     pub(crate) ahead_ms: i64,
     /// Total time that has been skipped while the host slept or was off.
@@ -164,6 +166,7 @@ impl Machine {
             restarted: None,
             disk: Disk::default(),
             lost_writes: Vec::new(),
+            named: Default::default(),
             ahead_ms: 0,
             skipped: Duration::ZERO,
             booted,

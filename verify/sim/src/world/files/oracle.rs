@@ -42,6 +42,31 @@ impl World {
         self.observe(Fact::ChunkDropped { host, chunk, named, is_leaving });
     }
 
+    pub(in crate::world) fn sample_named_files(&mut self, host: Host) {
+        let named = self.node(host).filter(|_| !self.files.is_empty()).map(|node| self.listed_versions(node));
+        self.machines[host.index()].named = named.unwrap_or_default();
+    }
+
+    /// Reports the intact chunks that a host with room collects. A name counts once the node has had the time
+    /// to review it, and while its manifest exists.
+    pub(in crate::world) fn report_collected(&mut self, host: Host, node: &Node, chunks: &[Id]) {
+        if self.plan.files.is_none_or(|files| files.chunks_max.is_some()) {
+            return;
+        }
+        let mut versions = self.listed_versions(node);
+        versions.retain(|key| self.machines[host.index()].named.contains(key));
+        versions.retain(|key| {
+            self.files[key].chunks.last().is_some_and(|manifest| self.is_on_any_disk(manifest))
+        });
+        for &chunk in chunks {
+            if self.machines[host.index()].disk.blobs.contains_key(&chunk) {
+                let named =
+                    versions.iter().filter(|key| self.files[*key].chunks.contains(&chunk)).cloned().collect();
+                self.observe(Fact::ChunkCollected { host, chunk, named });
+            }
+        }
+    }
+
     /// Destroys the bytes of each chunk of `host` that `spared` holds too, with the same pins.
     /// The index of `host` still lists them.
     pub(in crate::world) fn damage_chunks(&mut self, host: Host, spared: Host) {
