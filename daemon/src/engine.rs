@@ -37,6 +37,7 @@ use crate::net::transport::{Network, PeerClocks};
 use crate::store::ages::AgesFile;
 use crate::store::data_dir::Credentials;
 use crate::store::dht::RecordStorage;
+use crate::store::disk;
 use crate::store::members::MembersWriter;
 use crate::store::past::Past;
 use crate::store::state::{self as storage, OpenInvite, Opened, PendingWriter, Storage, Store};
@@ -44,6 +45,7 @@ use authorizer::Authorizer;
 use blob_store::OverlayBlobStore;
 use chinwag_api::event::Level;
 use chinwag_api::{Failure, Kind};
+use chinwag_base::DiskError;
 use chinwag_base::auth::invite::Secret;
 use chinwag_base::limits::API_QUEUE_MAX;
 use chinwag_base::{Address, Generation, Keypair, Moment, NodeId, RequestId, Role, WallTime};
@@ -434,7 +436,7 @@ impl Engine {
         role: Role,
         uses: u32,
         not_after: WallTime,
-    ) -> Result<bool, String> {
+    ) -> Result<bool, DiskError> {
         let evictions = self.authorizer.evictions();
         let invite =
             OpenInvite { role, created: clock::wall(), not_after, uses, bound: Vec::new(), evictions };
@@ -449,8 +451,7 @@ impl Engine {
         self.send(Command::Input(chinwag_membership::Input::Flush.into()))?;
         while !self.query(|node, _, _| node.membership().is_stored()).await? {
             if let Some(why) = lock(&self.gauges).members_fault.clone() {
-                let hint = "free space on the disk, and repeat the command";
-                return Err(Failure::new(Kind::Storage, unstored).because(why).hint(hint));
+                return Err(disk::failure(unstored, why).because("repeat the command once the disk works"));
             }
             tokio::time::sleep(STORED_POLL_INTERVAL).await;
         }

@@ -4,6 +4,7 @@ pub(crate) mod ages;
 pub(crate) mod convert;
 pub mod data_dir;
 pub(crate) mod dht;
+pub(crate) mod disk;
 pub(crate) mod export;
 pub(crate) mod format;
 pub(crate) mod members;

@@ -14,7 +14,7 @@ use crate::owner::{Ages, Completion, Owner, PutSource, Store};
 use crate::receptions::{Reception, Receptions};
 use crate::record::{Content, Record, RecordKey};
 use crate::space::{Space, SpaceAnnouncer};
-use chinwag_base::{Blob, Core, Moment, NodeId, ReplicaId};
+use chinwag_base::{Blob, Core, DiskError, Moment, NodeId, ReplicaId};
 use chinwag_crdt::Signer;
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -290,7 +290,7 @@ impl Core for Dht {
                 self.acknowledge(completions);
             }
             Input::PersistFailed { batch, why } => {
-                let completions = owner.on_persist_failed(batch, &why);
+                let completions = owner.on_persist_failed(batch, &why.to_string());
                 handoff.on_persist_failed(cx, members, owner.store());
                 self.acknowledge(completions);
             }
@@ -511,7 +511,7 @@ impl Dht {
         }
     }
 
-    fn on_loaded(&mut self, load: LoadId, blob: Result<Option<Blob>, String>) {
+    fn on_loaded(&mut self, load: LoadId, blob: Result<Option<Blob>, DiskError>) {
         let Some((id, purpose)) = self.cx.finish_load(load) else { return };
         let (result, damage) = if self.cx.take_outdated(load) {
             (GetResult::Absent, None)

@@ -8,7 +8,7 @@ use crate::owner::{Change, StoreLimits};
 use crate::pins::{CollectionMode, PinStates};
 use crate::receptions::Reception;
 use crate::record::{Record, RecordError, RecordKey};
-use chinwag_base::{Blob, BlobHash, Key, MemberState, Moment, NodeId, Role, WallTime};
+use chinwag_base::{Blob, BlobHash, DiskError, Key, MemberState, Moment, NodeId, Role, WallTime};
 use chinwag_crdt::Dot;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -191,7 +191,7 @@ pub enum Input {
     /// A batch of record changes is certainly not durable.
     PersistFailed {
         batch: BatchId,
-        why: String,
+        why: DiskError,
     },
     /// A blob's bytes as read from disk; `None` if missing.
     /// The core compares their hash with the blob's name.
@@ -199,7 +199,7 @@ pub enum Input {
         /// The id of the disk read.
         load: LoadId,
         /// The blob's bytes, or the read error.
-        blob: Result<Option<Blob>, String>,
+        blob: Result<Option<Blob>, DiskError>,
     },
 }
 

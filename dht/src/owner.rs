@@ -27,7 +27,7 @@ use crate::message::{GetResult, Message, PutResult, Refusal, RpcId, Text, Want};
 use crate::pins::{CollectionMode, PinStates};
 use crate::record::{Record, RecordError, RecordKey, ValidRecord};
 use chinwag_base::limits::SCAN_RECORDS_MAX;
-use chinwag_base::{Blob, BlobHash, Moment, NodeId, Uptime};
+use chinwag_base::{Blob, BlobHash, DiskError, Moment, NodeId, Uptime};
 use chinwag_crdt::Dot;
 use commit::Commits;
 use expiry::Expiry;
@@ -322,7 +322,7 @@ impl Owner {
         &mut self,
         cx: &mut Context,
         id: Id,
-        blob: Result<Option<Blob>, String>,
+        blob: Result<Option<Blob>, DiskError>,
     ) -> (GetResult, Option<DamagedBlob>) {
         // The record may have been deleted meanwhile, or another read found it damaged.
         let Some(entry) = self.store.row(&id).cloned() else { return (GetResult::Absent, None) };
@@ -332,7 +332,7 @@ impl Owner {
             matches!(self.store.staged(&id), Some(Change::Delete | Change::Write { blob: Some(_), .. }));
         match blob.map(|blob| verify_blob(&entry, blob)) {
             // A read error says nothing about the bytes: the next read may succeed.
-            Err(why) => (GetResult::Refused(Refusal::Disk(Text::new(why))), None),
+            Err(why) => (GetResult::Refused(Refusal::Disk(Text::new(why.to_string()))), None),
             Ok(Ok(record)) => (GetResult::Record(record), None),
             Ok(Err(_)) if is_being_replaced => (GetResult::Absent, None),
             Ok(Err(why)) => {

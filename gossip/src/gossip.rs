@@ -22,7 +22,7 @@ use crate::{
     BatchId, Config, Diff, Event, Input, Member, Message, Output, Path, PeerView, Recovered, Refusal,
     WriteError, diff, expiry,
 };
-use chinwag_base::{Core, Digest, Lane, MemberState, Moment, NodeId, ReplicaId, WallTime};
+use chinwag_base::{Core, Digest, DiskError, Lane, MemberState, Moment, NodeId, ReplicaId, WallTime};
 use chinwag_crdt::{Bundle, Change, Clock, Dot, LeaseAges, Replica, Signer};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -205,7 +205,9 @@ impl Core for Gossip {
                 self.checkpoints.request();
             }
             Input::Checkpointed => self.checkpoints.on_written(),
-            Input::CheckpointFailed { why } => self.checkpoints.on_write_failed(cx, state.replica_mut(), why),
+            Input::CheckpointFailed { why } => {
+                self.checkpoints.on_write_failed(cx, state.replica_mut(), why.to_string())
+            }
             Input::SendRefused { to, lane: Lane::Bulk } => self.anti_entropy.lane_full(cx, state, to),
             // Anti-entropy repairs the loss of a frame on the gossip lane.
             Input::SendRefused { .. } => {}
@@ -771,7 +773,7 @@ impl Gossip {
     }
 
     /// Discards a batch that the disk failed to write, and sends its clients an error.
-    fn on_persist_failed(&mut self, id: BatchId, why: &str) {
+    fn on_persist_failed(&mut self, id: BatchId, why: &DiskError) {
         let Some(batch) = self.commits.take_in_flight_batch(id) else { return };
         let Gossip { cx, state, .. } = self;
         let rows = batch.transferred.as_ref().map_or(0, |transferred| transferred.rows.len());
@@ -780,9 +782,9 @@ impl Gossip {
         let writes = batch.writes.iter().map(|(write, _)| &write.request);
         let requests = writes.chain(batch.refusals.iter().map(|(request, _)| request));
         for request in requests.filter(|request| !batch.cancelled.contains(request)) {
-            cx.reply_to_write(*request, Err(WriteError::Storage(why.to_owned())));
+            cx.reply_to_write(*request, Err(WriteError::Storage(why.clone())));
         }
-        cx.event(Event::StorageFailed { entries, why: why.to_owned() });
+        cx.event(Event::StorageFailed { entries, why: why.to_string() });
         self.anti_entropy.disk_failed(cx, state, batch.transferred.is_some());
         self.commits.remove_pending(batch.paths.into_keys());
     }

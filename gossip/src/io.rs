@@ -2,7 +2,7 @@
 
 use crate::{Event, Message, Trace, TraceError};
 use chinwag_base::limits::UNTHROTTLED_GENERATIONS_MAX;
-use chinwag_base::{Generation, Key, Lane, MemberState, Moment, NodeId, Role, WallTime};
+use chinwag_base::{DiskError, Generation, Key, Lane, MemberState, Moment, NodeId, Role, WallTime};
 use chinwag_crdt::{Checkpoint, Dot, Op, OpError, Outcome, Replaced, Row};
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -108,8 +108,7 @@ pub enum Input {
     /// the process instead.
     PersistFailed {
         batch: BatchId,
-        /// The reason, as human-readable text.
-        why: String,
+        why: DiskError,
     },
     /// Write a checkpoint now, and drop unneeded rows from the log.
     /// [`Gossip::is_checkpoint_done`] reports the completion.
@@ -119,8 +118,7 @@ pub enum Input {
     Checkpointed,
     /// A checkpoint is certainly *not* durable.
     CheckpointFailed {
-        /// The reason, as human-readable text.
-        why: String,
+        why: DiskError,
     },
     /// A message couldn't be queued for a peer.
     /// Needed for bulk frames only: gossip frames may be dropped silently.
@@ -270,5 +268,5 @@ pub enum WriteError {
     RestartedTooOften,
     /// The disk refused the write.
     #[error("the disk did not take the write: {0}")]
-    Storage(String),
+    Storage(DiskError),
 }

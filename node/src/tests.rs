@@ -9,6 +9,7 @@ use chinwag_base::{
     Core, Generation, Grant, Keypair, Lane, MemberState, Moment, NodeId, OverlayId, PROTOCOL_VERSION,
     RequestId, Role, WallTime,
 };
+use chinwag_base::{DiskError, DiskErrorKind};
 use chinwag_crdt::{Bundle, Dot, Entry, KeyContent, Op, Row, Signer, Verifier};
 use chinwag_dht::Input as Dht;
 use chinwag_gossip::Input as Gossip;
@@ -287,7 +288,13 @@ impl chinwag_world::World for World {
                 self.input(id, Membership::Stored { serial })
             }
             Output::PersistRecords { batch, .. } if self.are_disks_full => {
-                self.input(id, Dht::PersistFailed { batch, why: "the disk is full".into() });
+                self.input(
+                    id,
+                    Dht::PersistFailed {
+                        batch,
+                        why: DiskError::new(DiskErrorKind::Full, "the disk is full"),
+                    },
+                );
             }
             Output::PersistRecords { batch, changes } => {
                 for (record, change) in changes {

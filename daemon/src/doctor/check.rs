@@ -102,7 +102,7 @@ async fn examine_running(
     }
     let engine = state.engine().await?;
     let (snapshot, live) =
-        engine.request(Command::Snapshot).await?.map_err(|why| damaged("store.redb", why))?;
+        engine.request(Command::Snapshot).await?.map_err(|why| damaged("store.redb", why.to_string()))?;
     let records = engine.records().reader();
     let store_path = state.data_dir().store_path();
     let records_path = state.data_dir().records_path();
@@ -122,7 +122,7 @@ fn panic_failure(panic: tokio::task::JoinError) -> Failure {
 }
 
 /// The examined DHT records, or the error of reading them.
-type RecordsResult = Result<ExaminedRecords, String>;
+type RecordsResult = Result<ExaminedRecords, chinwag_base::DiskError>;
 
 fn build_report(
     name: Option<String>,
@@ -381,7 +381,10 @@ mod tests {
     fn damaged_dht_records_are_reported() {
         let status_of = |dht: RecordsResult| records_finding(&dht).status;
         let bad = ExaminedRecords { bad: vec!["a blob".into()], ..ExaminedRecords::default() };
-        assert_eq!((status_of(Ok(bad)), status_of(Err("no".into()))), (CheckStatus::Bad, CheckStatus::Bad));
+        assert_eq!(
+            (status_of(Ok(bad)), status_of(Err(std::io::Error::other("no").into()))),
+            (CheckStatus::Bad, CheckStatus::Bad)
+        );
         let counts = CheckedRecords { rows: 2, blobs: 1, blobs_read: true, ..Default::default() };
         let finding = records_finding(&Ok(ExaminedRecords { counts, ..Default::default() }));
         assert!(finding.message.ends_with("each blob matches its hash"), "{finding:?}");

@@ -165,7 +165,9 @@ impl Admission for Authorizer {
             // The invite is durably bound to the joiner's key before the grant is sent, so a crash in between
             // doesn't let a second key use it.
             let redeemed = authorizer.storage.redeem(presented, authorizer.now()).await.map_err(|why| {
-                authorizer.events.emit(LogEvent::new(Level::Error, "storage.failed").with("why", why));
+                authorizer
+                    .events
+                    .emit(LogEvent::new(Level::Error, "storage.failed").with("why", why.to_string()));
                 RefusalReason::Busy
             })?;
             match redeemed {

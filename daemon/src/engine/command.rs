@@ -3,6 +3,7 @@
 use crate::events::{LogEvent, Reporter};
 use crate::store::state::{Compacted, Snapshot};
 use chinwag_api::{Failure, Kind};
+use chinwag_base::DiskError;
 use chinwag_base::{Digest, Generation, Moment, RequestId};
 use chinwag_node::{Input, Node, Reply};
 use tokio::sync::oneshot;
@@ -18,9 +19,9 @@ pub(crate) enum Command {
     /// Run a closure on the driver's task. The closure must be quick, because it blocks the node.
     Query(Query),
     /// Return a snapshot of the store, and a summary of the replica at the same commit.
-    Snapshot(oneshot::Sender<Result<(Snapshot, ReplicaSummary), String>>),
+    Snapshot(oneshot::Sender<Result<(Snapshot, ReplicaSummary), DiskError>>),
     /// Write a checkpoint, and compact the store's file.
-    Compact(oneshot::Sender<Result<Compacted, String>>),
+    Compact(oneshot::Sender<Result<Compacted, DiskError>>),
     /// Announce the shutdown to the peers, and stop.
     Stop(StopMode),
 }

@@ -22,6 +22,7 @@ use crate::events::{EventSink, Reporter};
 use crate::net::transport::NetEvent;
 use crate::store::members::MembersWriter;
 use crate::store::past::Past;
+use chinwag_base::DiskError;
 use chinwag_base::limits::TASK_STUCK_MS;
 use chinwag_base::{Core, Generation, Lane, Moment, RequestId};
 use chinwag_gossip::Input as Gossip;
@@ -151,7 +152,7 @@ impl PendingStopReasons {
 enum Wakeup {
     Network(Option<NetEvent>),
     Disk(Option<DiskEvent>),
-    Members(Option<Result<u64, String>>),
+    Members(Option<Result<u64, DiskError>>),
     Command(Option<Command>),
     Deadline,
 }

@@ -1,7 +1,7 @@
 //! Counters and current conditions that the driver records for the API.
 
 use crate::net::transport::Path;
-use chinwag_base::{Moment, NodeId};
+use chinwag_base::{DiskError, Moment, NodeId};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
@@ -12,12 +12,12 @@ pub(crate) struct Gauges {
     pub(crate) in_bytes: u64,
     pub(crate) out_bytes: u64,
     /// The error of the last write to the replicated state's store, until one succeeds.
-    pub(crate) storage_fault: Option<String>,
+    pub(crate) storage_fault: Option<DiskError>,
     /// The time and error of the last state transfer that was refused because the replaced values couldn't be
     /// saved.
-    pub(crate) transfer_fault: Option<(Moment, String)>,
+    pub(crate) transfer_fault: Option<(Moment, DiskError)>,
     /// The error of the last write of DHT records, until one succeeds.
-    pub(crate) records_fault: Option<String>,
+    pub(crate) records_fault: Option<DiskError>,
     pub(crate) is_blob_disk_absent: bool,
     /// The problem of an incomplete node.
     pub(crate) loss: Option<super::health::Problem>,
@@ -26,7 +26,7 @@ pub(crate) struct Gauges {
     /// See [`Membership::has_exchanged_views`](chinwag_membership::Membership::has_exchanged_views).
     pub(crate) has_exchanged_views: bool,
     /// The error of the last write of the member list, until one succeeds.
-    pub(crate) members_fault: Option<String>,
+    pub(crate) members_fault: Option<DiskError>,
     /// `None` before the second sample.
     pub(crate) rates: Option<Rates>,
     /// The route and address of each peer's connection.

@@ -9,9 +9,10 @@
 use super::State;
 use super::gauges::Gauges;
 use crate::events::{EventSink, LogEvent};
+use crate::store::disk;
 use chinwag_api::event::Level;
 use chinwag_api::{Finding, human};
-use chinwag_base::Moment;
+use chinwag_base::{DiskError, DiskErrorKind, Moment};
 use chinwag_crdt::{Loss, Lost};
 use chinwag_os::{Progress, lock};
 use std::collections::BTreeMap;
@@ -19,20 +20,13 @@ use std::sync::Mutex;
 use std::time::Duration;
 
 pub(crate) fn check_disk_hint() -> String {
-    format!(
-        "{}    shows errors of the disk; a network disk may have lost its server",
-        chinwag_os::hints::SHOW_SYSTEM_LOG
-    )
+    disk::hint(DiskErrorKind::Other)
 }
 /// The value of the tag `health` while the disk of the chunks is absent.
 pub(crate) const DISK_ABSENT_TAG: &str = "disk_absent";
-/// The hint for a full disk.
-pub(crate) const FREE_SPACE_HINT: &str = "free space on the disk; the daemon needs no restart";
 /// The hint for a member that has lost keys, or its list of members.
 pub(crate) const ACCEPT_LOSS_HINT: &str =
     "start another member, which sends what is lost; if none will: chinwag data accept-loss";
-pub(crate) const GIVE_UP_DISK_HINT: &str =
-    "connect and mount the disk; if it is gone for good: chinwag data accept-loss --disk";
 /// The hint for a problem that only a bug in the daemon can cause.
 pub(super) const RESTART_HINT: &str = "restart the daemon, and report this with its log";
 
@@ -261,19 +255,27 @@ pub(crate) fn health_tag(problems: &[Problem]) -> Option<&'static str> {
 
 /// Converts the faults that the driver has recorded in `gauges` to problems.
 pub(super) fn fault_problems(gauges: &Gauges, now: Moment) -> impl Iterator<Item = Problem> + use<> {
-    let refused = |kind, subject: &str, fault: &Option<String>| {
-        fault.as_ref().map(|why| Problem::new(kind, format!("{subject} are refused: {why}"), FREE_SPACE_HINT))
+    let refused = |kind, subject: &str, fault: &Option<DiskError>| {
+        fault
+            .as_ref()
+            .map(|why| Problem::new(kind, format!("{subject} are refused: {why}"), disk::hint(why.kind())))
     };
     let transfer = gauges.transfer_fault.as_ref().filter(|(at, _)| now.since(*at) < TRANSFER_FAULT_TTL);
     let partial = gauges.members_partial_since.filter(|since| now.since(*since) >= MEMBER_LIST_TIMEOUT);
     let absent = "the disk of the directory `blobs` is absent: this member neither serves nor stores files";
     let problems = [
         gauges.loss.clone(),
-        gauges.is_blob_disk_absent.then(|| Problem::new(ProblemKind::Blobs, absent, GIVE_UP_DISK_HINT)),
+        gauges
+            .is_blob_disk_absent
+            .then(|| Problem::new(ProblemKind::Blobs, absent, disk::hint(DiskErrorKind::Absent))),
         refused(ProblemKind::Storage, "writes", &gauges.storage_fault),
         transfer.map(|(_, why)| {
             let message = format!("this daemon can't catch up with other members: {why}");
-            Problem::new(ProblemKind::Storage, message, "move replaced-*.jsonl elsewhere")
+            let hint = match why.kind() {
+                DiskErrorKind::Full => "move replaced-*.jsonl elsewhere".to_owned(),
+                kind => disk::hint(kind),
+            };
+            Problem::new(ProblemKind::Storage, message, hint)
         }),
         refused(ProblemKind::Storage, "changes of the member list", &gauges.members_fault),
         refused(ProblemKind::Records, "DHT records", &gauges.records_fault),

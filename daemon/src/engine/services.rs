@@ -6,6 +6,7 @@ mod validate;
 pub(crate) use registry::{Clocks, DueProbe, Registry, StatusChange};
 pub(crate) use validate::{check_service, complete_registration};
 
+use crate::store::disk;
 use crate::store::format::FORMAT;
 use chinwag_api::{Catalog, Failure, Kind, json};
 use chinwag_base::ReservedPrefix;
@@ -113,9 +114,8 @@ impl Services {
         let json = serde_json::to_vec_pretty(&file).expect("JSON, because its maps have text for keys");
         replace(&self.path, &json).and_then(|()| self.path.parent().map_or(Ok(()), sync_dir)).map_err(
             |error| {
-                Failure::new(Kind::Storage, format!("cannot write {}", self.path.display()))
-                    .because(error.to_string())
-                    .hint("free space on the disk, and repeat the command")
+                disk::failure(format!("cannot write {}", self.path.display()), error)
+                    .because("repeat the command once the disk works")
             },
         )
     }

@@ -9,6 +9,7 @@ use crate::engine::{Engine, State};
 use crate::events::Reporter;
 use crate::net::transport::admission::Admission;
 use crate::store::data_dir::Credentials;
+use crate::store::disk;
 use chinwag_api::{Failure, InviteReply, InviteRequest, Kind};
 use chinwag_base::auth::invite::{OverlayHint, Secret};
 use chinwag_base::limits::{INVITE_TTL_S_MAX, INVITE_USES_MAX, INVITES_MAX};
@@ -74,7 +75,7 @@ pub(crate) async fn create(state: &State, uses: u32, ttl: Duration, role: Role) 
             let message = format!("{INVITES_MAX} invites are still valid, which is the limit");
             Err(Failure::new(Kind::Busy, message).hint("wait until some have expired"))
         }
-        Err(why) => Err(Failure::new(Kind::Storage, "the invite could not be stored").because(why)),
+        Err(why) => Err(disk::failure("the invite could not be stored", why)),
     }
 }
 

@@ -1,12 +1,13 @@
 //! Lets an operator accept that keys, or the disk of the chunks, are lost.
 
 use super::join::review_unsent;
-use crate::engine::health::GIVE_UP_DISK_HINT;
 use crate::engine::{Command, Engine, State, awaited};
 use crate::events::LogEvent;
 use crate::store::dht;
+use crate::store::disk;
 use chinwag_api::event::Level;
 use chinwag_api::{AcceptLossQuery, Failure, Kind, LossAccepted, UnsentOrigin};
+use chinwag_base::DiskErrorKind;
 use chinwag_node::{Input, Node};
 use std::sync::Arc;
 
@@ -15,7 +16,8 @@ pub(crate) async fn check_blob_disk(engine: &Engine) -> Result<(), Failure> {
     if !engine.query(|node, _, _| node.dht().store().is_blob_disk_absent()).await? {
         return Ok(());
     }
-    Err(Failure::new(Kind::Storage, "the disk with this member's chunks is absent").hint(GIVE_UP_DISK_HINT))
+    Err(Failure::new(Kind::Storage, "the disk with this member's chunks is absent")
+        .hint(disk::hint(DiskErrorKind::Absent)))
 }
 
 /// Ends the incomplete state, or gives up the absent disk of the chunks. Nothing is deleted.
@@ -34,11 +36,10 @@ async fn accept_lost_keys(state: &State) -> Result<bool, Failure> {
     engine.send(Command::Input(Input::AcceptLoss))?;
     let unstored = "the loss is accepted only until the daemon stops";
     // A compaction begins with a checkpoint, and reports its result.
-    engine.request(Command::Compact).await?.map_err(|why| {
-        Failure::new(Kind::Storage, unstored)
-            .because(why)
-            .hint("free space on the disk, and repeat the command")
-    })?;
+    engine
+        .request(Command::Compact)
+        .await?
+        .map_err(|why| disk::failure(unstored, why).because("repeat the command once the disk works"))?;
     engine.persist_members(unstored).await?;
     Ok(was_incomplete || knew_members != engine.query(knows_members).await?)
 }

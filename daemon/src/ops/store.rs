@@ -2,6 +2,7 @@
 
 use super::reader;
 use crate::engine::{Command, State};
+use crate::store::disk;
 use crate::store::missing::is_missing_or_empty;
 use chinwag_api::{CompactQuery, Compacted, Failure, Kind, human};
 use chinwag_base::limits::FREE_BYTES_MIN;
@@ -12,11 +13,10 @@ use std::sync::Arc;
 pub(crate) async fn compact(state: &State, query: CompactQuery) -> Result<Compacted, Failure> {
     let chunk_bytes = if query.chunks { Some(super::files::delete_unindexed(state).await?) } else { None };
     let engine = state.engine().await?;
-    let sizes = engine.request(Command::Compact).await?.map_err(|why| {
-        Failure::new(Kind::Storage, "the store could not be compacted; nothing is lost")
-            .because(why)
-            .hint("try again in a moment; if the disk is full, free space first")
-    })?;
+    let sizes = engine
+        .request(Command::Compact)
+        .await?
+        .map_err(|why| disk::failure("the store could not be compacted; nothing is lost", why))?;
     let reply = engine.query(move |node, reporter, _| Compacted {
         before_bytes: sizes.before,
         after_bytes: sizes.after,

@@ -30,6 +30,7 @@ pub(crate) use examine::{ExaminedRecords, examine, read_entries};
 pub(crate) use space::default_storage_max;
 pub(crate) use threads::{RecordStorage, RecordStorageEvent};
 
+use crate::store::disk;
 use crate::store::format::FORMAT;
 use crate::store::missing::is_missing_or_empty;
 use crate::store::state::QuarantinedRow;
@@ -39,6 +40,7 @@ use crate::store::state::database::{
 use crate::store::state::rows::Checksummed as _;
 use blob_files::BlobFiles;
 use chinwag_api::{Failure, Kind};
+use chinwag_base::DiskError;
 use chinwag_dht::{Blob, Id, IndexEntry};
 use redb::{Database, ReadableTable, ReadableTableMetadata, Table, TableDefinition};
 use shared::{Opener, SharedDatabase};
@@ -147,9 +149,9 @@ fn opener(path: &Path) -> Opener {
     Box::new(move || {
         // A new, empty file would pass for the index at the next start.
         if is_missing_or_empty(&path) {
-            return Err(format!("{} has been deleted", path.display()));
+            return Err(disk::damaged(format!("{} has been deleted", path.display())));
         }
-        open_database(&path, CACHE_BYTES, FORMAT).map(|(db, _)| db).map_err(|e| e.to_string())
+        open_database(&path, CACHE_BYTES, FORMAT).map(|(db, _)| db).map_err(disk::from_failure)
     })
 }
 
@@ -298,13 +300,13 @@ impl RecordReader {
     ///
     /// # Errors
     /// If the read fails.
-    pub(crate) fn get(&self, id: &Id) -> Result<Option<StoredRecord>, String> {
+    pub(crate) fn get(&self, id: &Id) -> Result<Option<StoredRecord>, DiskError> {
         self.with_blob(id, self.db.read(|txn| read_entry(txn, id)).flatten())
     }
 
     /// Like [`RecordReader::get`], but never retries, and returns `None` while the database is being
     /// reopened.
-    pub(crate) fn try_get(&self, id: &Id) -> Option<Result<Option<StoredRecord>, String>> {
+    pub(crate) fn try_get(&self, id: &Id) -> Option<Result<Option<StoredRecord>, DiskError>> {
         Some(self.with_blob(id, self.db.try_read(|txn| read_entry(txn, id))?.flatten()))
     }
 
@@ -312,17 +314,17 @@ impl RecordReader {
     ///
     /// # Errors
     /// If the read fails.
-    pub(crate) fn blob(&self, id: &Id) -> Result<Option<Blob>, String> {
-        self.files
-            .read(id)
-            .map_err(|error| format!("{} cannot be read: {error}", self.files.path(id).display()))
+    pub(crate) fn blob(&self, id: &Id) -> Result<Option<Blob>, DiskError> {
+        self.files.read(id).map_err(|error| {
+            DiskError::from(error).context(format!("{} cannot be read", self.files.path(id).display()))
+        })
     }
 
     fn with_blob(
         &self,
         id: &Id,
-        entry: Result<Option<IndexEntry>, String>,
-    ) -> Result<Option<StoredRecord>, String> {
+        entry: Result<Option<IndexEntry>, DiskError>,
+    ) -> Result<Option<StoredRecord>, DiskError> {
         let Some(entry) = entry? else { return Ok(None) };
         let blob = if entry.cell().is_none() { self.blob(id)? } else { None };
         Ok(Some((entry, blob)))
@@ -333,10 +335,10 @@ impl RecordReader {
 fn read_entry(
     txn: &redb::ReadTransaction,
     id: &Id,
-) -> Result<Result<Option<IndexEntry>, String>, redb::Error> {
+) -> Result<Result<Option<IndexEntry>, DiskError>, redb::Error> {
     let index = txn.open_table(INDEX)?;
     let Some(row) = index.get(id.as_bytes().as_slice())? else { return Ok(Ok(None)) };
-    Ok(read_row(id.as_bytes(), row.value()).map(Some))
+    Ok(read_row(id.as_bytes(), row.value()).map(Some).map_err(disk::damaged))
 }
 
 #[cfg(test)]

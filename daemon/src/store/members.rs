@@ -8,7 +8,7 @@
 use crate::store::format::{FORMAT, mismatch_failure, stated_format};
 use chinwag_api::{Failure, Kind};
 use chinwag_base::limits::MEMBERS_FILE_BYTES_MAX;
-use chinwag_base::{OverlayId, codec};
+use chinwag_base::{DiskError, OverlayId, codec};
 use chinwag_membership::StoredMembers;
 use chinwag_os::fs::{replace, sync_dir};
 use std::fs::File;
@@ -80,7 +80,7 @@ type Snapshot = (u64, Arc<StoredMembers>);
 /// The task that writes the newest snapshot of the members to the file, and retries while writes fail.
 pub(crate) struct MembersWriter {
     newest: watch::Sender<Option<Snapshot>>,
-    results: mpsc::UnboundedReceiver<Result<u64, String>>,
+    results: mpsc::UnboundedReceiver<Result<u64, DiskError>>,
     task: JoinHandle<()>,
 }
 
@@ -103,7 +103,7 @@ impl MembersWriter {
                 let written = written.unwrap_or_else(|panic| Err(panic.into()));
                 has_failed = written.is_err();
                 // A driver that is stopping reads no more results.
-                let _ = report.send(written.map(|()| serial).map_err(|e| e.to_string()));
+                let _ = report.send(written.map(|()| serial).map_err(DiskError::from));
             }
         });
         MembersWriter { newest, results, task }
@@ -116,7 +116,7 @@ impl MembersWriter {
 
     /// The serial number of the next durable snapshot, or the error of its write.
     /// `None` if the task has panicked.
-    pub(crate) async fn next_result(&mut self) -> Option<Result<u64, String>> {
+    pub(crate) async fn next_result(&mut self) -> Option<Result<u64, DiskError>> {
         self.results.recv().await
     }
 

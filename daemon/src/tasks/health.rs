@@ -2,9 +2,10 @@
 
 use crate::doctor::clocks;
 use crate::engine::State;
-use crate::engine::health::{FREE_SPACE_HINT, Problem, ProblemKind, health_tag};
-use crate::store::missing;
+use crate::engine::health::{Problem, ProblemKind, health_tag};
+use crate::store::{disk, missing};
 use chinwag_api::human;
+use chinwag_base::DiskErrorKind;
 use chinwag_base::limits::{DISK_QUERY_STUCK_MS, FREE_BYTES_MIN};
 use chinwag_os::clock;
 use std::path::PathBuf;
@@ -100,7 +101,7 @@ fn disk_full_problem(free_bytes: u64) -> Option<Problem> {
     (free_bytes < FREE_BYTES_MIN).then(|| {
         let free = human::size(free_bytes);
         let message = format!("the disk is full: {free} are free, and a write may need more");
-        Problem::new(ProblemKind::Space, message, FREE_SPACE_HINT)
+        Problem::new(ProblemKind::Space, message, disk::hint(DiskErrorKind::Full))
     })
 }
 

@@ -119,7 +119,10 @@ fn a_disk_read_error_does_not_remove_the_blob_from_the_store() {
         Output::Load { load, .. } => Some(*load),
         _ => None,
     });
-    outputs(&mut dht, Input::Loaded { load: load.unwrap(), blob: Err("previous I/O error".into()) });
+    outputs(
+        &mut dht,
+        Input::Loaded { load: load.unwrap(), blob: Err(std::io::Error::other("previous I/O error").into()) },
+    );
     assert!(dht.store().get(&key.id(), NOW).is_some());
 }
 

@@ -6,6 +6,7 @@ use crate::{
     BatchId, Change, Config, Dht, Edit, Event, Id, IndexEntry, Input, Member, Outcome, Output, RecordOp,
 };
 use chinwag_base::{Blob, Generation, Key, MemberState, Moment, NodeId, ReplicaId, Role, Value, WallTime};
+use chinwag_base::{DiskError, DiskErrorKind};
 use chinwag_crdt::{KeyContent, Verifier};
 use chinwag_world::Hosts;
 pub(super) use chinwag_world::World as _;
@@ -340,7 +341,13 @@ impl chinwag_world::World for World {
         match event {
             WorldEvent::Arrives(from, message) => self.handle(host, Input::Message { from, message }),
             WorldEvent::Persisted(batch, _) if disk.full => {
-                self.handle(host, Input::PersistFailed { batch, why: "no space left on device".into() });
+                self.handle(
+                    host,
+                    Input::PersistFailed {
+                        batch,
+                        why: DiskError::new(DiskErrorKind::Full, "no space left on device"),
+                    },
+                );
             }
             WorldEvent::Persisted(batch, changes) => {
                 for (id, change) in changes {
@@ -361,7 +368,7 @@ impl chinwag_world::World for World {
             }
             WorldEvent::Loaded(load, id) => {
                 let blob = if disk.unreadable {
-                    Err("input/output error".into())
+                    Err(DiskError::new(DiskErrorKind::Other, "input/output error"))
                 } else {
                     Ok(disk.blobs.get(&id).cloned())
                 };

@@ -228,7 +228,7 @@ fn writes_to_a_full_disk_fail_and_never_reach_a_peer() {
     world.run(300 * MS);
     for request in &requests {
         assert!(
-            matches!(world.reply(*request), Some(Err(WriteError::Storage(why))) if why.contains("no space"))
+            matches!(world.reply(*request), Some(Err(WriteError::Storage(why))) if why.kind() == chinwag_base::DiskErrorKind::Full)
         );
     }
     assert!(world.count(|e| matches!(e, Event::StorageFailed { .. })) >= 2);

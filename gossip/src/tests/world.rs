@@ -12,6 +12,7 @@ use chinwag_base::limits::{BULK_FRAME_BYTES_MAX, ENTRY_BYTES_MAX, GOSSIP_QUEUE_F
 use chinwag_base::{
     Digest, Generation, Keypair, Lane, MemberState, Moment, NodeId, OverlayId, ReplicaId, Role, WallTime,
 };
+use chinwag_base::{DiskError, DiskErrorKind};
 use chinwag_crdt::{Bundle, Checkpoint, Clock, Dot, Entry, KeyContent, Op, Replaced, Row, Signer};
 pub(super) use chinwag_world::World as _;
 use chinwag_world::{Due, Hosts};
@@ -556,7 +557,7 @@ impl chinwag_world::World for World {
                 let state = &mut self.nodes[node];
                 assert!(state.in_flight.is_none(), "one batch is at the disk at a time");
                 if state.cannot_save && !replaced.is_empty() {
-                    let why = "no room for what is deleted".to_owned();
+                    let why = DiskError::new(DiskErrorKind::Full, "no room for what is deleted");
                     return self.handle(node, Input::PersistFailed { batch, why });
                 }
                 state.replaced.extend(replaced);
@@ -588,7 +589,7 @@ impl chinwag_world::World for World {
     }
 
     fn on_event(&mut self, node: usize, event: SimEvent) {
-        let why = || "no space left on device".to_owned();
+        let why = || DiskError::new(DiskErrorKind::Full, "no space left on device");
         match event {
             SimEvent::Arrive { from, connection, message } => {
                 if self.connections.get(&ordered_pair(from, node)) == Some(&connection) {

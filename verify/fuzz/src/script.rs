@@ -9,6 +9,7 @@
 
 use crate::samples::{self, ME, PEERS};
 use chinwag_base::{Core, Lane, MemberState, Moment, NodeId, RequestId, WallTime};
+use chinwag_base::{DiskError, DiskErrorKind};
 use chinwag_crdt::{Kind, LeaseDuration, Op, Verifier};
 use chinwag_dht::Input as Dht;
 use chinwag_dht::{Edit, RecordKey, RecordOp};
@@ -417,11 +418,11 @@ impl World {
                 None
             }
             Output::Persist { batch, .. } => {
-                let why = "no space".to_owned();
+                let why = DiskError::new(DiskErrorKind::Full, "no space");
                 self.complete(Gossip::Persisted { batch }, Gossip::PersistFailed { batch, why })
             }
             Output::Checkpoint { .. } => {
-                let why = "no space".to_owned();
+                let why = DiskError::new(DiskErrorKind::Full, "no space");
                 self.complete(Gossip::Checkpointed, Gossip::CheckpointFailed { why })
             }
             // Membership has no input for a failed write.
@@ -438,14 +439,14 @@ impl World {
                         }
                     }
                 }
-                let why = "no space".to_owned();
+                let why = DiskError::new(DiskErrorKind::Full, "no space");
                 self.complete(Dht::Persisted { batch }, Dht::PersistFailed { batch, why })
             }
             Output::LoadBlob { load, id } => {
                 let blob = Ok(self.blobs.get(&id).cloned());
                 self.complete(
                     Dht::Loaded { load, blob },
-                    Dht::Loaded { load, blob: Err("unreadable".into()) },
+                    Dht::Loaded { load, blob: Err(DiskError::new(DiskErrorKind::Other, "unreadable")) },
                 )
             }
             Output::ReadLog { peer, number, .. } => {

@@ -29,6 +29,7 @@ use crate::observation::{Fact, Host, LostWrite, Observation, Request, Stop};
 use crate::plan::Plan;
 use crate::trace::LineKind;
 use chinwag_base::{Core, Key, Moment, NodeId};
+use chinwag_base::{DiskError, DiskErrorKind};
 use chinwag_crdt::{Checkpoint, Dot, Entry, Row, Verifier};
 use chinwag_dht::Input as Dht;
 use chinwag_gossip::BatchId;
@@ -363,7 +364,7 @@ impl World {
                 if self.is_alive(host, process) {
                     let disk = &self.machines[host.index()].disk;
                     let blob = if disk.is_absent {
-                        Err(ABSENT.to_owned())
+                        Err(DiskError::new(DiskErrorKind::Absent, ABSENT))
                     } else {
                         Ok(disk.blobs.get(&id).cloned())
                     };
@@ -477,8 +478,13 @@ impl World {
         machine.unsynced = None;
         if machine.disk.full {
             self.count("full_disk_refusals");
-            return self
-                .feed(host, Gossip::PersistFailed { batch, why: "no space left on device".to_owned() });
+            return self.feed(
+                host,
+                Gossip::PersistFailed {
+                    batch,
+                    why: DiskError::new(DiskErrorKind::Full, "no space left on device"),
+                },
+            );
         }
         machine.disk.commit(first, rows);
         self.archive_durable(host, rows);
@@ -495,7 +501,7 @@ impl World {
         }
         let machine = &mut self.machines[host.index()];
         if machine.disk.full {
-            let why = "no space left on device".to_owned();
+            let why = DiskError::new(DiskErrorKind::Full, "no space left on device");
             return self.feed(host, Gossip::CheckpointFailed { why });
         }
         machine.disk.checkpoint(checkpoint, cut);
@@ -516,11 +522,14 @@ impl World {
         let machine = &mut self.machines[host.index()];
         machine.unsynced_records.clear();
         if machine.disk.full {
-            let why = "no space left on device".to_owned();
+            let why = DiskError::new(DiskErrorKind::Full, "no space left on device");
             return self.feed(host, Dht::PersistFailed { batch, why });
         }
         if machine.disk.refuses_blobs_of(changes) {
-            return self.feed(host, Dht::PersistFailed { batch, why: ABSENT.to_owned() });
+            return self.feed(
+                host,
+                Dht::PersistFailed { batch, why: DiskError::new(DiskErrorKind::Absent, ABSENT) },
+            );
         }
         self.commit_records(host, changes);
         self.feed(host, Dht::Persisted { batch });

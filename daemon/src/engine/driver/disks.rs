@@ -6,7 +6,7 @@ use crate::engine::gauges::Gauges;
 use crate::store::ages::AgesFile;
 use crate::store::dht::{RecordStorage, RecordStorageEvent};
 use crate::store::state::{AcknowledgedClocks, Compacted, Snapshot, Storage, StorageEvent};
-use chinwag_base::Moment;
+use chinwag_base::{DiskError, Moment};
 use chinwag_dht::Input as Dht;
 use chinwag_gossip::Input as Gossip;
 use chinwag_node::{Input, Node};
@@ -16,7 +16,7 @@ use std::sync::{Arc, Mutex};
 use tokio::sync::mpsc::UnboundedReceiver;
 use tokio::sync::oneshot;
 
-type ReplySender<T> = oneshot::Sender<Result<T, String>>;
+type ReplySender<T> = oneshot::Sender<Result<T, DiskError>>;
 
 pub(in crate::engine) struct Disks {
     state: Storage,

@@ -5,6 +5,7 @@ use crate::ops::dht::owners::Owners;
 use crate::ops::dht::request::{OwnerReplies, ask_owners};
 use crate::ops::loss;
 use crate::ops::reader;
+use crate::store::disk;
 use chinwag_api::file::CHUNK_TIMEOUT_MS;
 use chinwag_api::file::cut::Cuts;
 use chinwag_api::file::manifest::{Child, ManifestError};
@@ -99,8 +100,8 @@ async fn fetch(state: &State, hash: BlobHash, timeout_ms: Option<u64>) -> Result
 pub(super) async fn read_local(engine: &Engine, hash: BlobHash) -> Result<Option<Blob>, Failure> {
     let reader = engine.records().reader();
     let read = tokio::task::spawn_blocking(move || reader.blob(&RecordKey::Blob(hash).id())).await;
-    let blob =
-        read.map_err(|panic| panic.to_string()).flatten().map_err(|why| Failure::new(Kind::Storage, why))?;
+    let read = read.map_err(|panic| Failure::new(Kind::Internal, panic.to_string()))?;
+    let blob = read.map_err(|why| disk::failure("cannot read a chunk", why))?;
     Ok(blob.filter(|blob| blob.hash() == hash))
 }
 

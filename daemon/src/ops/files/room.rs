@@ -4,12 +4,13 @@
 //! The estimate is generous, and a file that passes may still be refused when the room ends.
 
 use crate::engine::Engine;
-use crate::engine::health::GIVE_UP_DISK_HINT;
 use crate::events::Reporter;
 use crate::ops::members::{disk_absent_names, metered_names};
 use crate::ops::reader;
+use crate::store::disk;
 use chinwag_api::file::CHUNK_BYTES;
 use chinwag_api::{Failure, Kind, human};
+use chinwag_base::DiskErrorKind;
 use chinwag_base::{FileName, Moment, NodeId};
 use chinwag_dht::OWNERS_DEFAULT;
 use chinwag_node::{Node, files};
@@ -41,7 +42,11 @@ pub(super) fn refusal(
     members.sort();
     if node.dht().store().is_blob_disk_absent() {
         let failure = Failure::new(Kind::Storage, format!("{name} does not fit on the other members"));
-        return Some(failure.because("the disk with this member's chunks is absent").hint(GIVE_UP_DISK_HINT));
+        return Some(
+            failure
+                .because("the disk with this member's chunks is absent")
+                .hint(disk::hint(DiskErrorKind::Absent)),
+        );
     }
     let piped = format!("chinwag file put - --as {} < PATH", quote(name.as_str()));
     let failure = Failure::new(Kind::Storage, format!("{name} does not fit")).because(format!(

@@ -1,6 +1,7 @@
 //! Converts the gossip protocol's write errors to the API's.
 
 use crate::events::names::{key_as_arguments, key_as_pattern_arguments};
+use crate::store::disk;
 use chinwag_api::{Bytes, Failure, Kind};
 use chinwag_crdt::{ActualContent, OpError};
 use chinwag_gossip::WriteError;
@@ -24,9 +25,7 @@ pub(super) fn write_failure(error: WriteError) -> Failure {
     let mut failure = Failure::new(kind, message);
     failure.op = op;
     match (kind, error) {
-        (Kind::Storage, _) => {
-            failure.hint("free space on the disk; the daemon then accepts writes again without a restart")
-        }
+        (_, WriteError::Storage(why)) => failure.hint(disk::hint(why.kind())),
         (Kind::ConditionFailed, WriteError::Op(OpError::Unmet { key, found, version })) => {
             let failure = failure.because(describe_found(&found));
             match version {

@@ -4,6 +4,7 @@ use super::{BlobFiles, CACHE_BYTES, FORMAT, INDEX, QUARANTINE, RecordReader, rea
 use super::{open_database, opener, shared::SharedDatabase};
 use crate::store::state::database::{read_guarded, table, verify};
 use chinwag_api::{CheckedRecords, Failure};
+use chinwag_base::{DiskError, DiskErrorKind};
 use chinwag_dht::{BlobHash, Id, IndexEntry, RecordKey};
 use redb::{ReadTransaction, ReadableDatabase, ReadableTable, ReadableTableMetadata};
 use std::path::Path;
@@ -32,7 +33,7 @@ pub(crate) fn examine(path: &Path, blobs: bool) -> Result<Option<ExaminedRecords
     }
     let reader = RecordReader { db: SharedDatabase::new(db, opener(path)), files: BlobFiles::beside(path) };
     let examined = reader.examine(blobs);
-    examined.map(Some).map_err(|why| super::unusable_database_failure(path, &why))
+    examined.map(Some).map_err(|why| super::unusable_database_failure(path, &why.to_string()))
 }
 
 /// The intact rows of the database at `path`, which no daemon may have open.
@@ -55,12 +56,15 @@ impl RecordReader {
     ///
     /// # Errors
     /// If the index is unreadable.
-    pub(crate) fn examine(&self, blobs: bool) -> Result<ExaminedRecords, String> {
+    pub(crate) fn examine(&self, blobs: bool) -> Result<ExaminedRecords, DiskError> {
         let (mut examined, hashes) = self.db.read(read_index)?;
         examined.counts.blobs_read = blobs;
         let exists = |hash: &BlobHash| self.files.path(&RecordKey::Blob(*hash).id()).exists();
         if !hashes.is_empty() && !self.files.is_present() && !hashes.iter().any(exists) {
-            return Err(format!("the disk of {} is absent", self.files.dir().display()));
+            return Err(DiskError::new(
+                DiskErrorKind::Absent,
+                format!("the disk of {} is absent", self.files.dir().display()),
+            ));
         }
         for hash in hashes {
             let id = RecordKey::Blob(hash).id();
@@ -71,7 +75,7 @@ impl RecordReader {
                     .path(&id)
                     .try_exists()
                     .map(|exists| exists.then_some(true))
-                    .map_err(|e| e.to_string()),
+                    .map_err(DiskError::from),
             };
             let why = match is_intact {
                 Ok(Some(true)) => continue,
@@ -79,7 +83,7 @@ impl RecordReader {
                 // The record was deleted after the index was read.
                 Ok(None) if !self.has_row(&id)? => continue,
                 Ok(None) => "its bytes are missing".to_owned(),
-                Err(why) => why,
+                Err(why) => why.to_string(),
             };
             examined.bad.push(format!("the blob {hash}: {why}"));
             examined.bad_blobs.push(hash);
@@ -88,7 +92,7 @@ impl RecordReader {
         Ok(examined)
     }
 
-    pub(super) fn has_row(&self, id: &Id) -> Result<bool, String> {
+    pub(super) fn has_row(&self, id: &Id) -> Result<bool, DiskError> {
         self.db.read(|txn| Ok(txn.open_table(INDEX)?.get(id.as_bytes().as_slice())?.is_some()))
     }
 }

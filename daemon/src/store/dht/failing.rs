@@ -19,7 +19,8 @@ async fn faulty_store(dir: &Path, records: Vec<(Id, Change)>) -> (RecordStore, A
     let db = faults.open(&path).unwrap();
     let files = BlobFiles::beside(&path);
     let reopened = path.clone();
-    let db = SharedDatabase::new(db, Box::new(move || again.open(&reopened)));
+    let db =
+        SharedDatabase::new(db, Box::new(move || again.open(&reopened).map_err(crate::store::disk::other)));
     (RecordStore { db, path, commits: 1, files, has_blobs: false }, faults)
 }
 
@@ -62,7 +63,7 @@ async fn a_persistent_read_error_is_reported_until_the_disk_recovers() {
     let harness = Harness::start(store);
     fail_reads(&faults, usize::MAX);
     let why = harness.storage.reader().get(&large.0).unwrap_err();
-    assert!(why.contains("cannot be read"), "{why}");
+    assert!(why.to_string().contains("cannot be read"), "{why}");
     fail_reads(&faults, 0);
     assert!(harness.storage.reader().get(&large.0).unwrap().is_some(), "it is opened again");
     harness.close();
@@ -95,7 +96,10 @@ async fn a_panic_in_the_writer_is_reported_as_fatal() {
     faults.panics.store(true, SeqCst);
     let stored = harness.commit(vec![blob_of(b"x")]).await;
     let RecordStorageEvent::Fatal(why) = stored else { panic!("{stored:?}") };
-    assert!(why.contains("inconsistent") && why.contains("records.redb.damaged"), "{why}");
+    assert!(
+        why.to_string().contains("inconsistent") && why.to_string().contains("records.redb.damaged"),
+        "{why}"
+    );
     faults.panics.store(false, SeqCst);
     harness.close();
 }

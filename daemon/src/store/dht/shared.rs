@@ -4,14 +4,16 @@
 //! reopens it and retries once. Reopening waits for all running calls, and an epoch number ensures that one
 //! error causes only one reopening.
 
+use crate::store::disk;
 use crate::store::state::database::{GuardedDatabase, catch_damage};
+use chinwag_base::DiskError;
 use redb::{ReadTransaction, ReadableDatabase};
 use std::sync::{Arc, RwLock, RwLockReadGuard};
 
 const UNPOISONED: &str = "unpoisoned, because nothing panics while it holds this lock";
 
 /// A function that opens the database file, called again after each I/O error.
-pub(super) type Opener = Box<dyn Fn() -> Result<GuardedDatabase, String> + Send + Sync>;
+pub(super) type Opener = Box<dyn Fn() -> Result<GuardedDatabase, DiskError> + Send + Sync>;
 
 /// A handle on the database. Cheap to clone.
 #[derive(Clone)]
@@ -56,7 +58,7 @@ impl SharedDatabase {
     pub(super) fn with<T>(
         &self,
         work: impl FnOnce(&GuardedDatabase) -> Result<T, redb::Error>,
-    ) -> Result<Attempt<T>, String> {
+    ) -> Result<Attempt<T>, DiskError> {
         let mut slot = self.0.slot.read().expect(UNPOISONED);
         if slot.db.is_none() {
             let epoch = slot.epoch;
@@ -64,7 +66,7 @@ impl SharedDatabase {
             self.reopen(epoch)?;
             slot = self.0.slot.read().expect(UNPOISONED);
         }
-        let db = slot.db.as_ref().ok_or("it is not open")?;
+        let db = slot.db.as_ref().ok_or_else(|| disk::other("it is not open"))?;
         Ok(Attempt { result: work(db), epoch: slot.epoch })
     }
 
@@ -75,14 +77,15 @@ impl SharedDatabase {
     pub(super) fn read<T>(
         &self,
         read: impl Fn(&ReadTransaction) -> Result<T, redb::Error>,
-    ) -> Result<T, String> {
+    ) -> Result<T, DiskError> {
         let read_once = |db: &GuardedDatabase| Ok(read_catching_panic(db, &read));
         let first = self.with(read_once)?;
-        match first.result.map_err(|e| e.to_string()).and_then(|read| read) {
+        match first.result.map_err(disk::from_redb).and_then(|read| read) {
             Ok(found) => Ok(found),
             Err(why) => {
-                self.reopen(first.epoch).map_err(|e| format!("{why}; and it cannot be opened again: {e}"))?;
-                self.with(read_once)?.result.map_err(|e| e.to_string())?
+                self.reopen(first.epoch)
+                    .map_err(|e| e.context(format!("{why}; and it cannot be opened again")))?;
+                self.with(read_once)?.result.map_err(disk::from_redb)?
             }
         }
     }
@@ -91,7 +94,7 @@ impl SharedDatabase {
     pub(super) fn try_read<T>(
         &self,
         read: impl Fn(&ReadTransaction) -> Result<T, redb::Error>,
-    ) -> Option<Result<T, String>> {
+    ) -> Option<Result<T, DiskError>> {
         let slot: RwLockReadGuard<'_, Slot> = self.0.slot.try_read().ok()?;
         slot.db.as_ref().map(|db| read_catching_panic(db, &read))
     }
@@ -100,10 +103,10 @@ impl SharedDatabase {
     ///
     /// # Errors
     /// If the file cannot be opened, or the node has stopped.
-    pub(super) fn reopen(&self, failed: u64) -> Result<(), String> {
+    pub(super) fn reopen(&self, failed: u64) -> Result<(), DiskError> {
         let mut slot = self.0.slot.write().expect(UNPOISONED);
         if slot.is_closed {
-            return Err("the node has ended".into());
+            return Err(disk::other("the node has ended"));
         }
         if slot.epoch != failed && slot.db.is_some() {
             return Ok(());
@@ -140,7 +143,7 @@ impl SharedDatabase {
 fn read_catching_panic<T>(
     db: &GuardedDatabase,
     read: impl Fn(&ReadTransaction) -> Result<T, redb::Error>,
-) -> Result<T, String> {
+) -> Result<T, DiskError> {
     // A panic affects only this transaction.
-    catch_damage(db.path(), || read(&db.begin_read()?))?.map_err(|e| e.to_string())
+    catch_damage(db.path(), || read(&db.begin_read()?))?.map_err(disk::from_redb)
 }

@@ -58,7 +58,7 @@ impl Harness {
         }
     }
 
-    pub(super) async fn load(&mut self, id: Id) -> Result<Option<Blob>, String> {
+    pub(super) async fn load(&mut self, id: Id) -> Result<Option<Blob>, DiskError> {
         self.storage.load(LoadId(7), id);
         match self.next_result().await {
             RecordStorageEvent::Loaded(LoadId(7), blob) => blob,
@@ -324,7 +324,7 @@ async fn as_root_commits_resume_after_space_is_freed_on_a_real_file_system() {
         }
         assert!(committed.len() < 100, "the disk is never full");
     };
-    assert!(why.contains("space"), "{why}");
+    assert!(why.to_string().contains("space"), "{why}");
     assert!(harness.load(committed[0]).await.unwrap().is_some(), "it reads");
     std::fs::remove_file(&filler).unwrap();
     let more = blob_of(b"there is room again");

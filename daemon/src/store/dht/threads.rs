@@ -3,10 +3,12 @@
 use super::blob_files::{CONCURRENT_SYNCS_MAX, absent};
 use super::shared::Attempt;
 use super::{INDEX, META, RecordReader, RecordStore, space};
-use crate::store::state::database::{catch_damage, is_disk_full};
+use crate::store::disk;
+use crate::store::state::database::catch_damage;
 use crate::store::state::rows::Checksummed as _;
 use chinwag_base::NodeId;
 use chinwag_base::limits::COMMIT_STUCK_MS;
+use chinwag_base::{DiskError, DiskErrorKind};
 use chinwag_dht::{BatchId, Blob, Change, Id, LoadId};
 use chinwag_os::Progress;
 use redb::Database;
@@ -25,16 +27,16 @@ const ABSENT_DISK_INTERVAL: Duration = Duration::from_secs(1);
 pub(crate) enum RecordStorageEvent {
     /// The batch is durable.
     Persisted(BatchId),
-    /// The batch is certainly not on disk. The text is the error.
-    Failed(BatchId, String),
+    /// The batch is certainly not on disk.
+    Failed(BatchId, DiskError),
     /// The result of reading a blob.
-    Loaded(LoadId, Result<Option<Blob>, String>),
+    Loaded(LoadId, Result<Option<Blob>, DiskError>),
     /// The bytes that further blobs may take on the disk, after all batches that were reported before.
     Space(i64),
     /// The disk of the blobs has gone or returned. It is present until this event says otherwise.
     BlobDisk { is_present: bool },
     /// The content of the disk is unknown. The process must exit.
-    Fatal(String),
+    Fatal(DiskError),
 }
 
 /// A handle on the DHT's writer and reader threads. The DHT's state machine bounds their queues: it has one
@@ -180,7 +182,7 @@ impl Writer {
 
     /// Writes the new blobs, commits the rows, and removes the deleted blobs. `Some` is the error of a batch
     /// that certainly had no effect; `Err` means that the content of the disk is unknown.
-    fn write(&mut self, changes: &[(Id, Change)]) -> Result<Option<String>, String> {
+    fn write(&mut self, changes: &[(Id, Change)]) -> Result<Option<DiskError>, DiskError> {
         let mut created = Vec::new();
         let mut deleted = Vec::new();
         self.progress.begin(COMMIT_STUCK_MS);
@@ -190,9 +192,10 @@ impl Writer {
         self.store.files.mark_for_removal(&deleted);
         let failure = match self.write_blobs(changes, &mut created) {
             Ok(()) => self.write_rows(changes)?,
-            Err(error) => {
-                Some(format!("a blob cannot be written to {}: {error}", self.store.files.dir().display()))
-            }
+            Err(error) => Some(
+                DiskError::from(error)
+                    .context(format!("a blob cannot be written to {}", self.store.files.dir().display())),
+            ),
         };
         for id in if failure.is_some() { &created } else { &deleted } {
             self.progress.begin(COMMIT_STUCK_MS);
@@ -228,7 +231,7 @@ impl Writer {
     ///
     /// A commit that failed on a full disk had no effect if the reopened database has the old commit counter.
     /// After any other failure, a failed fsync above all, reading back proves nothing.
-    fn write_rows(&mut self, changes: &[(Id, Change)]) -> Result<Option<String>, String> {
+    fn write_rows(&mut self, changes: &[(Id, Change)]) -> Result<Option<DiskError>, DiskError> {
         self.progress.begin(COMMIT_STUCK_MS);
         let mut attempt = self.transaction(changes)?;
         if matches!(attempt.result, Err(redb::Error::PreviousIo)) {
@@ -239,23 +242,23 @@ impl Writer {
             self.store.commits += 1;
             return Ok(None);
         };
-        let why = error.to_string();
-        if !is_disk_full(&error) {
+        let why = disk::from_redb(error);
+        if why.kind() != DiskErrorKind::Full {
             return Err(why);
         }
         self.store
             .db
             .reopen(attempt.epoch)
-            .map_err(|e| format!("{why}; and it cannot be opened again: {e}"))?;
-        let commits = self.commits().map_err(|e| format!("{why}; then {e}"))?;
+            .map_err(|e| e.context(format!("{why}; and it cannot be opened again")))?;
+        let commits = self.commits().map_err(|e| e.context(&why))?;
         if commits == self.store.commits { Ok(Some(why)) } else { Err(why) }
     }
 
-    fn transaction(&self, changes: &[(Id, Change)]) -> Result<Attempt<()>, String> {
+    fn transaction(&self, changes: &[(Id, Change)]) -> Result<Attempt<()>, DiskError> {
         self.store.db.with(|db| commit(db, changes, self.store.commits + 1))
     }
 
-    fn commits(&self) -> Result<u64, String> {
+    fn commits(&self) -> Result<u64, DiskError> {
         self.store.db.read(|txn| Ok(txn.open_table(META)?.get("commits")?.map_or(0, |n| n.value())))
     }
 }

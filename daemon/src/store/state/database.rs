@@ -5,9 +5,11 @@ mod copy_on_write;
 mod system_pages;
 
 use super::rows::checked_body;
+use crate::store::disk;
 use crate::store::format::mismatch_failure;
 use crate::store::missing::is_missing_or_empty;
 use chinwag_api::{Failure, Kind};
+use chinwag_base::DiskError;
 use chinwag_os::fs::{drop_from_cache, open_private, real_path, rename, sync_dir};
 use chinwag_os::hints::quote;
 use copy_on_write::CopyOnWrite;
@@ -322,7 +324,7 @@ fn damage_failure(path: &Path, why: &str) -> Failure {
 /// Runs `work` on the database at `path`, and converts a panic to an error: redb panics on damaged pages.
 /// Each write must run in here, on any thread, because redb may panic again while it unwinds.
 /// The process then aborts, with an error that names `path`, and leaves a marker for the next start.
-pub(crate) fn catch_damage<T>(path: &Path, work: impl FnOnce() -> T) -> Result<T, String> {
+pub(crate) fn catch_damage<T>(path: &Path, work: impl FnOnce() -> T) -> Result<T, DiskError> {
     thread_local!(static GUARDED_PATH: RefCell<Option<PathBuf>> = const { RefCell::new(None) });
     static HOOK: Once = Once::new();
     HOOK.call_once(|| {
@@ -342,7 +344,7 @@ pub(crate) fn catch_damage<T>(path: &Path, work: impl FnOnce() -> T) -> Result<T
     let outer = GUARDED_PATH.replace(Some(path.to_owned()));
     let result = catch_unwind(AssertUnwindSafe(work));
     GUARDED_PATH.set(outer);
-    result.map_err(|_panic| damage_error(path))
+    result.map_err(|_panic| disk::damaged(damage_error(path)))
 }
 
 fn report_abort(path: &Path) {
@@ -396,11 +398,4 @@ fn read_format(db: &impl ReadableDatabase, path: &Path) -> Result<Option<u64>, F
         None => Err(damage_failure(path, "it states no format")),
         found => Ok(found),
     }
-}
-
-/// Whether a commit failed because the disk or the quota is full.
-/// Only then is it safe to reopen the database and continue.
-pub(crate) fn is_disk_full(error: &redb::Error) -> bool {
-    use std::io::ErrorKind::{QuotaExceeded, StorageFull};
-    matches!(error, redb::Error::Io(e) if matches!(e.kind(), StorageFull | QuotaExceeded))
 }

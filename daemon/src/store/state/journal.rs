@@ -21,7 +21,7 @@
 //! the rows that it counts were durable. It is never synced, which would double the time of a commit: after a
 //! power cut it may count too few.
 
-use super::database::{META, is_disk_full, table};
+use super::database::{META, table};
 use super::rows::{Checksummed as _, to_row};
 use super::tables::{self, DamagedLogRow, Log};
 use chinwag_base::limits::{JOURNAL_BLOCK_BYTES_MAX, JOURNAL_BYTES_MAX};
@@ -296,6 +296,11 @@ impl Batch<'_> {
         let batch = Batch::from_row(row).ok().filter(|batch| batch.id == id)?;
         Some((batch, (bytes.len() - rest.len()).next_multiple_of(ALIGN_BYTES)))
     }
+}
+
+fn is_disk_full(error: &redb::Error) -> bool {
+    use std::io::ErrorKind::{QuotaExceeded, StorageFull};
+    matches!(error, redb::Error::Io(e) if matches!(e.kind(), StorageFull | QuotaExceeded))
 }
 
 #[cfg(test)]

@@ -12,6 +12,7 @@ use crate::store::{matching_paths, undo};
 use chinwag_api::Cell;
 use chinwag_base::WallTime;
 use chinwag_base::limits::{REPLACED_BYTES_MAX, REPLACED_KEPT_MS};
+use chinwag_base::{DiskError, DiskErrorKind};
 use chinwag_crdt::Replaced;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -34,7 +35,7 @@ pub(crate) fn file_name(at: WallTime) -> String {
 ///
 /// # Errors
 /// If a write fails or the limit is reached. The files are unchanged then.
-pub(super) fn save(dir: &Path, replaced: &[Replaced], now: WallTime) -> Result<ExportFile, String> {
+pub(super) fn save(dir: &Path, replaced: &[Replaced], now: WallTime) -> Result<ExportFile, DiskError> {
     save_within(dir, replaced, now, REPLACED_BYTES_MAX)
 }
 
@@ -43,9 +44,11 @@ fn save_within(
     replaced: &[Replaced],
     now: WallTime,
     bytes_max: u64,
-) -> Result<ExportFile, String> {
+) -> Result<ExportFile, DiskError> {
     let path = dir.join(file_name(now));
-    let failed = |error: io::Error| format!("cannot save deleted values in {}: {error}", path.display());
+    let failed = |error: io::Error| {
+        DiskError::from(error).context(format!("cannot save deleted values in {}", path.display()))
+    };
     let is_undo = |path: &PathBuf| {
         path.file_name().is_some_and(|name| name.to_string_lossy().starts_with(undo::PREFIX))
     };
@@ -61,11 +64,14 @@ fn save_within(
             // Each line is an export of its own, so the file is valid wherever a crash ends it.
             let file_max = if replaced.is_overwritten { overwritten_max } else { deleted_max };
             if !file.append([&cell(replaced)], true, file_max).map_err(failed)? && !replaced.is_overwritten {
-                return Err(format!(
-                    "cannot save deleted values: {PREFIX}*{SUFFIX} in {} have {} MiB, and the limit is {} MiB",
-                    dir.display(),
-                    used_bytes >> 20,
-                    bytes_max >> 20
+                return Err(DiskError::new(
+                    DiskErrorKind::Full,
+                    format!(
+                        "cannot save deleted values: {PREFIX}*{SUFFIX} in {} have {} MiB, and the limit is {} MiB",
+                        dir.display(),
+                        used_bytes >> 20,
+                        bytes_max >> 20
+                    ),
                 ));
             }
         }
@@ -176,7 +182,7 @@ mod tests {
         save_within(dir.path(), &[counter("n", 7)], NOON, 200).unwrap();
         let many: Vec<Replaced> = (0..10).map(|n| counter("m", n)).collect();
         let why = save_within(dir.path(), &many, NOON, 200).unwrap_err();
-        assert!(why.contains("replaced-*.jsonl"), "{why}");
+        assert!(why.to_string().contains("replaced-*.jsonl"), "{why}");
         assert_eq!(saved(dir.path()).len(), 1);
         let overwritten: Vec<Replaced> =
             many.iter().map(|one| Replaced { is_overwritten: true, ..one.clone() }).collect();

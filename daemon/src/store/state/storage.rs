@@ -4,6 +4,8 @@ use super::acknowledged::Clocks;
 use super::invites::{JoinerProof, OpenInvite, RedeemOutcome};
 use super::writer::Writer;
 use super::{CommitMetrics, Snapshot, Store};
+use crate::store::disk;
+use chinwag_base::DiskError;
 use chinwag_base::WallTime;
 use chinwag_base::auth::invite::Secret;
 use chinwag_base::limits::DISK_PROBE_MS;
@@ -19,21 +21,20 @@ use tokio::sync::{mpsc, oneshot};
 pub(crate) enum StorageEvent {
     /// The batch is durable.
     Persisted(BatchId),
-    /// The batch is certainly not on disk. The text is the error.
-    Failed(BatchId, String),
+    /// The batch is certainly not on disk.
+    Failed(BatchId, DiskError),
     /// The batch was not committed, because the values that it deletes could not be backed up.
-    /// The text is the error.
-    NotSaved(BatchId, String),
+    NotSaved(BatchId, DiskError),
     /// The checkpoint is durable.
     Checkpointed,
-    /// The checkpoint is certainly not on disk. The text is the error.
-    CheckpointFailed(String),
+    /// The checkpoint is certainly not on disk.
+    CheckpointFailed(DiskError),
     /// A snapshot that includes exactly the commits reported before this event.
-    Snapshot(Result<Snapshot, String>),
+    Snapshot(Result<Snapshot, DiskError>),
     /// The result of the test write with which `Storage::probe` checks the disk.
-    Probed(Result<(), String>),
+    Probed(Result<(), DiskError>),
     /// The content of the disk is unknown. The process must exit.
-    Fatal(String),
+    Fatal(DiskError),
 }
 
 /// A handle on the writer thread.
@@ -66,7 +67,7 @@ pub(super) enum Job {
     Snapshot,
     Compact {
         cut: u64,
-        reply: oneshot::Sender<Result<Compacted, String>>,
+        reply: oneshot::Sender<Result<Compacted, DiskError>>,
     },
     AddInvite {
         secret: Secret,
@@ -74,14 +75,14 @@ pub(super) enum Job {
         now: WallTime,
         /// Set by the transaction: false if too many invites are open.
         added: bool,
-        reply: oneshot::Sender<Result<bool, String>>,
+        reply: oneshot::Sender<Result<bool, DiskError>>,
     },
     Redeem {
         proof: JoinerProof,
         now: WallTime,
         /// The outcome of the redemption, set by the transaction.
         redeemed: RedeemOutcome,
-        reply: oneshot::Sender<Result<RedeemOutcome, String>>,
+        reply: oneshot::Sender<Result<RedeemOutcome, DiskError>>,
     },
 }
 
@@ -169,7 +170,7 @@ impl Storage {
 
     /// Deletes the rows that the checkpoint covers, up to log position `cut`, and shrinks the file, which
     /// redb never does by itself. Runs after all earlier jobs, and blocks later ones.
-    pub(crate) fn compact(&self, cut: u64, reply: oneshot::Sender<Result<Compacted, String>>) {
+    pub(crate) fn compact(&self, cut: u64, reply: oneshot::Sender<Result<Compacted, DiskError>>) {
         self.send(Job::Compact { cut, reply });
     }
 
@@ -182,20 +183,20 @@ impl Storage {
         secret: Secret,
         invite: OpenInvite,
         now: WallTime,
-    ) -> Result<bool, String> {
+    ) -> Result<bool, DiskError> {
         let (reply, result) = oneshot::channel();
         self.send(Job::AddInvite { secret, invite, now, added: false, reply });
-        result.await.unwrap_or_else(|_| Err("the store is closed".into()))
+        result.await.unwrap_or_else(|_| Err(disk::other("the store is closed")))
     }
 
     /// Redeems an invite: on `Admitted` the joiner is bound to it, durably.
     ///
     /// # Errors
     /// If the write fails. The joiner is then not bound to the invite.
-    pub(crate) async fn redeem(&self, proof: JoinerProof, now: WallTime) -> Result<RedeemOutcome, String> {
+    pub(crate) async fn redeem(&self, proof: JoinerProof, now: WallTime) -> Result<RedeemOutcome, DiskError> {
         let (reply, result) = oneshot::channel();
         self.send(Job::Redeem { proof, now, redeemed: RedeemOutcome::Unknown, reply });
-        result.await.unwrap_or_else(|_| Err("the store is closed".into()))
+        result.await.unwrap_or_else(|_| Err(disk::other("the store is closed")))
     }
 
     /// Stops the writer thread after the queued jobs. Later jobs are refused.

@@ -407,7 +407,7 @@ async fn compaction_shrinks_the_file_and_loses_nothing() {
         answer
     };
     let why = compact().await.unwrap().unwrap_err();
-    assert!(why.contains("a check is under way"), "{why}");
+    assert!(why.to_string().contains("a check is reading the store"), "{why}");
     drop(reader);
     let Compacted { before, after } = compact().await.unwrap().unwrap();
     assert!(before > 6 << 20 && after < 1 << 20, "{before} {after}");
@@ -436,7 +436,7 @@ async fn compaction_on_a_full_disk_fails_without_losing_data() {
     let (reply, answer) = tokio::sync::oneshot::channel();
     storage.compact(0, reply);
     let why = answer.await.unwrap().unwrap_err();
-    assert!(why.contains("no storage space") || why.contains("space"), "{why}");
+    assert!(why.to_string().contains("no storage space") || why.to_string().contains("space"), "{why}");
     faults.is_full.store(false, std::sync::atomic::Ordering::SeqCst);
     let position = complex_replica().position();
     storage.commit(BatchId(7), position + 1, rows(&entries(3)), Vec::new());

@@ -3,16 +3,18 @@
 //! A checkpoint takes as long as dozens of commits. So a second thread writes it to the database, while this
 //! one keeps appending commits to the journal. Any other job waits for the checkpoint's end.
 
-use super::database::{META, catch_damage, is_disk_full, open_database, verify};
+use super::database::{META, catch_damage, open_database, verify};
 use super::invites::{self, JoinerProof, RedeemOutcome};
 use super::storage::{Job, StorageEvent};
 use super::{
     CACHE_BYTES, CommitMetrics, Compacted, FORMAT, Snapshot, Store, acknowledged, confirmed, journal,
     replaced, tables,
 };
+use crate::store::disk;
 use crate::store::export::ExportFile;
 use crate::store::missing::is_missing_or_empty;
 use chinwag_base::limits::{COMMIT_ENTRIES_MAX, COMMIT_STUCK_MS, COMPACTION_STUCK_MS};
+use chinwag_base::{DiskError, DiskErrorKind};
 use chinwag_crdt::Checkpoint;
 use chinwag_os::{Progress, clock};
 use redb::{CompactionError, Database, ReadableDatabase};
@@ -62,7 +64,7 @@ impl Writer {
     }
 
     /// Runs the jobs up to [`Job::Close`]. An error means that the content of the disk is unknown.
-    fn run_jobs(&mut self, queue: &Receiver<Job>) -> Result<(), String> {
+    fn run_jobs(&mut self, queue: &Receiver<Job>) -> Result<(), DiskError> {
         loop {
             let first = self.deferred.take().unwrap_or_else(|| queue.recv().unwrap_or(Job::Close));
             let mut jobs = vec![first];
@@ -127,7 +129,12 @@ impl Writer {
     }
 
     /// Runs all `jobs` and reports their results. An error means that the content of the disk is unknown.
-    fn write(&mut self, jobs: Vec<Job>, saved: Vec<ExportFile>, queue: &Receiver<Job>) -> Result<(), String> {
+    fn write(
+        &mut self,
+        jobs: Vec<Job>,
+        saved: Vec<ExportFile>,
+        queue: &Receiver<Job>,
+    ) -> Result<(), DiskError> {
         let (maintenance, mut jobs): (Vec<Job>, Vec<Job>) =
             jobs.into_iter().partition(|job| matches!(job, Job::Compact { .. } | Job::Snapshot));
         let started = Instant::now();
@@ -184,18 +191,18 @@ impl Writer {
     /// Makes `jobs` durable: a single batch in the journal if it fits, anything else in one transaction. The
     /// inner error means that the jobs certainly had no effect,
     /// the outer error that the content of the disk is unknown.
-    fn commit(&mut self, jobs: &mut [Job]) -> Result<Result<(), String>, String> {
+    fn commit(&mut self, jobs: &mut [Job]) -> Result<Result<(), DiskError>, DiskError> {
         if !self.store.db.is_open() {
-            return Ok(Err(CLOSED.to_owned()));
+            return Ok(Err(disk::damaged(CLOSED)));
         }
         if let [Job::Commit { first, rows, .. }] = jobs
-            && self.store.journal.append(*first, rows).map_err(|e| e.to_string())?
+            && self.store.journal.append(*first, rows).map_err(disk::from_redb)?
         {
             return Ok(Ok(()));
         }
         let Err(error) = self.transaction(jobs) else { return Ok(Ok(())) };
         // Each transaction with rows replaces the journal's id.
-        self.recover_from(&error, |store| Ok(store.journal.has_id(&journal::ids(&store.db.begin_read()?)?)))
+        self.recover_from(error, |store| Ok(store.journal.has_id(&journal::ids(&store.db.begin_read()?)?)))
     }
 
     fn transaction(&mut self, jobs: &mut [Job]) -> Result<(), redb::Error> {
@@ -234,7 +241,7 @@ impl Writer {
         checkpoint: &Checkpoint,
         cut: u64,
         queue: &Receiver<Job>,
-    ) -> Result<Result<(), String>, String> {
+    ) -> Result<Result<(), DiskError>, DiskError> {
         let Writer { store: Store { db, journal, .. }, events, deferred, metrics, .. } = self;
         let db = &*db;
         let id = rand::random();
@@ -256,7 +263,7 @@ impl Writer {
                 match &job {
                     Job::Commit { batch, first, rows, replaced }
                         if replaced.is_empty()
-                            && journal.append(*first, rows).map_err(|e| e.to_string())? =>
+                            && journal.append(*first, rows).map_err(disk::from_redb)? =>
                     {
                         metrics.commit(started.elapsed(), job.writes());
                         let _ = events.send(StorageEvent::Persisted(*batch));
@@ -270,7 +277,7 @@ impl Writer {
             self.metrics.checkpoint(started.elapsed());
             return Ok(Ok(()));
         };
-        self.recover_from(&error, |store| {
+        self.recover_from(error, |store| {
             let stored = store.db.begin_read()?.open_table(META)?.get(CHECKPOINT_ID)?;
             Ok(stored.is_none_or(|stored| stored.value() != id))
         })
@@ -281,15 +288,15 @@ impl Writer {
     /// what can be read back proves nothing about what a power cut would leave.
     fn recover_from(
         &mut self,
-        error: &redb::Error,
+        error: redb::Error,
         is_unchanged: impl FnOnce(&Store) -> Result<bool, redb::Error>,
-    ) -> Result<Result<(), String>, String> {
-        let why = error.to_string();
-        if !is_disk_full(error) {
+    ) -> Result<Result<(), DiskError>, DiskError> {
+        let why = disk::from_redb(error);
+        if why.kind() != DiskErrorKind::Full {
             return Err(why);
         }
         self.reopen(&why)?;
-        if is_unchanged(&self.store).map_err(|e| format!("{why}; then {e}"))? {
+        if is_unchanged(&self.store).map_err(|e| disk::from_redb(e).context(&why))? {
             Ok(Err(why))
         } else {
             Err(why)
@@ -297,15 +304,18 @@ impl Writer {
     }
 
     /// Reopens the database: after an I/O error redb refuses all calls until then.
-    fn reopen(&mut self, why: &str) -> Result<(), String> {
+    fn reopen(&mut self, why: impl std::fmt::Display) -> Result<(), DiskError> {
         self.wait_for_readers();
         // The file is locked as long as it is open.
         self.store.db.close();
         if is_missing_or_empty(self.store.db.path()) {
-            return Err(format!("{why}; and {} has been deleted", self.store.db.path().display()));
+            return Err(disk::damaged(format!(
+                "{why}; and {} has been deleted",
+                self.store.db.path().display()
+            )));
         }
         let (db, _) = open_database(self.store.db.path(), CACHE_BYTES, FORMAT)
-            .map_err(|e| format!("{why}; and it cannot be opened again: {e}"))?;
+            .map_err(|e| disk::from_failure(e).context(format!("{why}; and it cannot be opened again")))?;
         self.store.db = db;
         Ok(())
     }
@@ -319,11 +329,12 @@ impl Writer {
         // An open database answers from its cache, and on Windows no other handle may read its file.
         self.wait_for_readers();
         self.store.db.close();
-        let verified = verify(self.store.db.path()).map_err(|failure| failure.because.join("; "));
+        let verified =
+            verify(self.store.db.path()).map_err(|failure| disk::damaged(failure.because.join("; ")));
         let reopened = self.reopen("the store was closed for a check");
         let snapshot = verified.and(reopened).and_then(|()| {
             let db = &self.store.db;
-            Snapshot::take(db, db.path(), self.readers.clone()).map_err(|error| error.to_string())
+            Snapshot::take(db, db.path(), self.readers.clone()).map_err(disk::other)
         });
         let _ = self.events.send(StorageEvent::Snapshot(snapshot));
     }
@@ -340,19 +351,19 @@ impl Writer {
     ///
     /// # Errors
     /// If the content of the disk is unknown.
-    fn compact(&mut self, cut: u64) -> Result<Result<Compacted, String>, String> {
+    fn compact(&mut self, cut: u64) -> Result<Result<Compacted, DiskError>, DiskError> {
         if !self.store.db.is_open() {
-            return Ok(Err(CLOSED.to_owned()));
+            return Ok(Err(disk::damaged(CLOSED)));
         }
         if Arc::strong_count(&self.readers) > 1 {
-            return Ok(Err("a check is under way, and is reading the store".into()));
+            return Ok(Err(disk::other("a check is reading the store; try again in a moment")));
         }
         let before = self.file_len();
         match self.try_compact(cut) {
             Ok(()) => Ok(Ok(Compacted { before, after: self.file_len() })),
             Err(error) => {
-                let why = error.to_string();
-                if !is_disk_full(&error) {
+                let why = disk::from_redb(error);
+                if why.kind() != DiskErrorKind::Full {
                     return Err(why);
                 }
                 // Reopening is safe: a compaction only moves pages,

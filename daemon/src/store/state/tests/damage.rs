@@ -72,7 +72,10 @@ async fn a_redb_panic_during_a_write_is_reported_as_fatal() {
     // The batch is too large for the journal, so it is written to the database.
     storage.commit(BatchId(1), 1, rows(&entries(1_000)), Vec::new());
     let Some(StorageEvent::Fatal(why)) = stored.recv().await else { panic!("a fatal event") };
-    assert!(why.contains("inconsistent") && why.contains("store.redb.damaged"), "{why}");
+    assert!(
+        why.to_string().contains("inconsistent") && why.to_string().contains("store.redb.damaged"),
+        "{why}"
+    );
     thread.join().expect("the thread has not panicked");
 }
 
