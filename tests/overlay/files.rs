@@ -28,9 +28,7 @@ fn files_in(dir: &Path) -> Vec<PathBuf> {
 }
 
 fn blobs(daemon: &Daemon) -> Vec<PathBuf> {
-    let mut files = files_in(&daemon.data.join("blobs"));
-    files.retain(|path| !path.ends_with(".present"));
-    files
+    files_in(&daemon.data.join("blobs"))
 }
 
 /// The bytes of all files at and below `path`.
@@ -258,7 +256,11 @@ async fn wait_returns_when_a_returning_member_has_the_files_and_names_unavailabl
     }
 
     shut_down(&mut ada).await;
-    blobs(&bob).into_iter().for_each(|path| fs::remove_file(path).unwrap());
+    let films = blobs(&bob);
+    // Without any chunk the disk would count as absent.
+    local_file(&env, "photo", 1, 3);
+    env.run("-n bob file put photo").await.exits(0);
+    films.into_iter().for_each(|path| fs::remove_file(path).unwrap());
     env.run("-n bob wait --online")
         .await
         .exits(0)

@@ -48,7 +48,7 @@ async fn give_up_disk(state: &Arc<State>) -> Result<bool, Failure> {
     if check_blob_disk(&*state.engine().await?).await.is_ok() {
         return Ok(false);
     }
-    // The start then finds the chunks missing, and their other owners send them again.
+    // The chunks leave the index, and their other owners send them again.
     state.restart(None, |data_dir| dht::give_up_disk(&data_dir.records_path())).await?;
     state.events().emit(LogEvent::new(Level::Warn, "blobs.given_up"));
     Ok(true)

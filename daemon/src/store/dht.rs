@@ -12,7 +12,7 @@
 //! its key is its hash, which the DHT's state machine verifies at each read. A damaged index row is
 //! quarantined and reported. The record's other owners send it again, and its blob is kept until then. A row
 //! without a file moves to `lost`, and returns at a start that finds the file again. While the disk of the
-//! blobs is absent, all rows stay. `dht/blob_files.rs` describes that, and the files without a row.
+//! blobs is absent, all rows stay. `dht/blob_files.rs` describes the files without a row.
 //!
 //! Records have a separate file because they are large and replaceable: other owners can restore a damaged
 //! `records.redb`, but a damaged `store.redb` may lose this node's unsent writes.
@@ -22,6 +22,7 @@
 
 mod blob_files;
 mod examine;
+mod presence;
 mod shared;
 mod space;
 mod threads;
@@ -46,6 +47,7 @@ use redb::{Database, ReadableTable, ReadableTableMetadata, Table, TableDefinitio
 use shared::{Opener, SharedDatabase};
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
+use std::sync::{Arc, Mutex};
 
 pub(super) const INDEX: TableDefinition<&[u8], &[u8]> = TableDefinition::new("index");
 const QUARANTINE: TableDefinition<&[u8], &[u8]> = TableDefinition::new("quarantine");
@@ -72,6 +74,9 @@ pub(crate) struct Opened {
     pub(crate) unindexed: BTreeMap<Id, usize>,
 }
 
+/// An indexed blob whose file shows that the disk is present; `None` if the index has no blob.
+type Witness = Arc<Mutex<Option<Id>>>;
+
 /// The database, its commit counter, and the files of its blobs.
 #[derive(Debug)]
 pub(crate) struct RecordStore {
@@ -79,8 +84,7 @@ pub(crate) struct RecordStore {
     path: PathBuf,
     commits: u64,
     files: BlobFiles,
-    /// Whether the index has had a blob since the start.
-    has_blobs: bool,
+    witness: Witness,
 }
 
 /// Opens or creates the database at `path`.
@@ -88,35 +92,34 @@ pub(crate) struct RecordStore {
 /// # Errors
 /// If the file is inaccessible, is not such a database, or has another format. The file is left unchanged.
 pub(crate) fn open(path: &Path) -> Result<Opened, Failure> {
+    open_with(path, false)
+}
+
+fn open_with(path: &Path, is_disk_given_up: bool) -> Result<Opened, Failure> {
     let files = BlobFiles::beside(path);
     let unusable = |error| unusable_dir_failure(&files, &error);
-    let is_marked = files.is_present();
-    let mut without_row = match files.ids() {
-        Err(_) if !is_marked => BTreeSet::new(),
-        ids => ids.map_err(unusable)?,
-    };
+    let ids = files.ids();
+    let is_listed = ids.is_ok();
+    let mut without_row = ids.unwrap_or_default();
     let (db, _) = open_database(path, CACHE_BYTES, FORMAT)?;
     read_guarded(path, || check_tables(&db, &TABLES))?;
-    let LoadedIndex { records, bad_rows, lost_blobs, commits, is_new, is_disk_absent } =
-        read_guarded(path, || Ok(load_index(&db, &mut without_row, is_marked)?))?;
-    let has_blobs = records.iter().any(|entry| entry.cell().is_none());
-    let mut unindexed = BTreeMap::new();
-    if is_marked || !is_disk_absent && (has_blobs || !without_row.is_empty()) {
-        // A full disk must not prevent the start. The writer thread tries again.
-        if !is_marked {
-            let _ = files.mark_present();
-        }
-        unindexed = files.recover(without_row, is_new).map_err(unusable)?;
-    }
+    let LoadedIndex { records, bad_rows, lost_blobs, commits, is_new } =
+        read_guarded(path, || Ok(load_index(&db, &mut without_row, is_disk_given_up)?))?;
+    let witness = records.iter().rfind(|entry| entry.cell().is_none()).map(|entry| entry.key.id());
+    let is_present = is_listed && witness.is_none_or(|id| files.path(&id).exists());
+    let unindexed =
+        if is_present { files.recover(without_row, is_new).map_err(unusable)? } else { BTreeMap::new() };
     let db = SharedDatabase::new(db, opener(path));
-    let store = RecordStore { db, path: path.to_owned(), commits, files, has_blobs };
+    let store =
+        RecordStore { db, path: path.to_owned(), commits, files, witness: Arc::new(Mutex::new(witness)) };
     Ok(Opened { store, records, bad_rows, lost_blobs, unindexed })
 }
 
-/// Makes the next [`open`] of the database at `path` treat the blobs of an absent disk as lost.
+/// Treats the blobs of an absent disk as lost. The database at `path` must be closed.
 pub(crate) fn give_up_disk(path: &Path) -> Result<(), Failure> {
     let files = BlobFiles::beside(path);
-    files.give_up_disk().map_err(|error| unusable_dir_failure(&files, &error))
+    files.give_up_disk().map_err(|error| unusable_dir_failure(&files, &error))?;
+    open_with(path, true).map(drop)
 }
 
 fn unusable_dir_failure(files: &BlobFiles, error: &std::io::Error) -> Failure {
@@ -163,13 +166,15 @@ struct LoadedIndex {
     commits: u64,
     /// Whether this is the first start with this index. It may have replaced one that had more rows.
     is_new: bool,
-    /// Whether the index has blobs, and the directory has neither any of them nor the mark of its presence.
-    is_disk_absent: bool,
 }
 
 /// Creates missing tables, reads the index, quarantines its bad rows and moves rows to and from `lost`
 /// according to `files`, in one transaction. Leaves only the files without a row in `files`.
-fn load_index(db: &Database, files: &mut BTreeSet<Id>, is_marked: bool) -> Result<LoadedIndex, redb::Error> {
+fn load_index(
+    db: &Database,
+    files: &mut BTreeSet<Id>,
+    is_disk_given_up: bool,
+) -> Result<LoadedIndex, redb::Error> {
     let mut loaded = LoadedIndex::default();
     let mut txn = db.begin_write()?;
     txn.set_quick_repair(true);
@@ -215,8 +220,7 @@ fn load_index(db: &Database, files: &mut BTreeSet<Id>, is_marked: bool) -> Resul
             index.remove(id.as_slice())?;
         }
         let sees_blobs = loaded.records.iter().any(|entry| entry.cell().is_none());
-        loaded.is_disk_absent = !(without_file.is_empty() || is_marked || sees_blobs);
-        if loaded.is_disk_absent {
+        if !sees_blobs && !is_disk_given_up {
             loaded.records.append(&mut without_file);
         }
         loaded.lost_blobs = without_file.len();
@@ -271,27 +275,12 @@ pub(crate) type StoredRecord = (IndexEntry, Option<Blob>);
 pub(crate) struct RecordReader {
     db: SharedDatabase,
     files: BlobFiles,
+    witness: Witness,
 }
 
 impl RecordStore {
     fn reader(&self) -> RecordReader {
-        RecordReader { db: self.db.clone(), files: self.files.clone() }
-    }
-
-    /// Whether the disk of the blobs is there. Without its mark, that is shown by a blob of the index, or
-    /// assumed if the index has none and the directory can be read.
-    fn is_disk_present(&self) -> bool {
-        if self.files.is_present() {
-            return true;
-        }
-        let Ok(ids) = self.files.ids() else { return false };
-        let reader = self.reader();
-        let sees_blobs = ids.iter().any(|id| reader.has_row(id) == Ok(true));
-        if sees_blobs {
-            // On a full disk the next call tries again.
-            let _ = self.files.mark_present();
-        }
-        sees_blobs || !self.has_blobs
+        RecordReader { db: self.db.clone(), files: self.files.clone(), witness: self.witness.clone() }
     }
 }
 
@@ -315,9 +304,15 @@ impl RecordReader {
     /// # Errors
     /// If the read fails.
     pub(crate) fn blob(&self, id: &Id) -> Result<Option<Blob>, DiskError> {
-        self.files.read(id).map_err(|error| {
-            DiskError::from(error).context(format!("{} cannot be read", self.files.path(id).display()))
-        })
+        let failed =
+            |error: DiskError| error.context(format!("{} cannot be read", self.files.path(id).display()));
+        let blob = self.files.read(id).map_err(DiskError::from).map_err(failed)?;
+        if blob.is_some() {
+            return Ok(blob);
+        }
+        self.check_disk_present().map_err(failed)?;
+        // The disk may have returned since the read.
+        self.files.read(id).map_err(DiskError::from).map_err(failed)
     }
 
     fn with_blob(

@@ -6,9 +6,7 @@
 //! *unindexed*: its index is lost, outdated or from an earlier membership.
 //! It may be the only copy of a chunk, so it stays.
 //!
-//! The directory may be a mount or a link. The hidden file [`PRESENCE`] shows that its disk is there. Without
-//! that file, a missing blob proves nothing. It is created with the first blob and not earlier, or it would
-//! stay in the mount point of a disk that is added later.
+//! The directory may be a mount or a link. `presence.rs` decides whether its disk is there.
 //!
 //! The files of a batch and their directory are synced concurrently. The file system then joins the fsyncs
 //! into a few commits of its journal, which is about as fast as appending to one file, and three times faster
@@ -20,7 +18,7 @@
 
 use chinwag_base::limits::BLOB_BYTES_MAX;
 use chinwag_dht::{Blob, Id, RecordKey};
-use chinwag_os::fs::{create_private_dir, drop_from_cache, open_private, private_options, rename, sync_dir};
+use chinwag_os::fs::{create_private_dir, drop_from_cache, private_options, rename, sync_dir};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File};
 use std::io::{self, ErrorKind, Read as _, Write as _};
@@ -30,8 +28,6 @@ use std::thread::{self, Builder};
 /// Files that are written and synced at a time, each by a thread. A batch of large blobs has fewer.
 pub(super) const CONCURRENT_SYNCS_MAX: usize = 16;
 const MARKER_SUFFIX: &str = ".pending";
-/// The name of the file whose presence shows that the directory is on its disk. Its content is ignored.
-const PRESENCE: &str = ".present";
 
 /// The directory of the blobs. It is created with the first one.
 #[derive(Debug, Clone)]
@@ -60,19 +56,12 @@ impl BlobFiles {
         self.dir.join(id.to_string())
     }
 
-    /// Whether the directory is known to be on its disk.
-    pub(super) fn is_present(&self) -> bool {
-        self.dir.join(PRESENCE).exists()
-    }
-
-    /// Records that the directory is on its disk, and creates it if necessary.
-    pub(super) fn mark_present(&self) -> io::Result<()> {
+    pub(super) fn create_dir(&self) -> io::Result<()> {
         if !self.dir.is_dir() {
             create_private_dir(&self.dir)?;
             sync_dir(&self.data_dir)?;
         }
-        open_private(&self.dir.join(PRESENCE))?;
-        sync_dir(&self.dir)
+        Ok(())
     }
 
     /// Continues without the absent disk, in the directory that is there now.
@@ -80,24 +69,20 @@ impl BlobFiles {
         if self.dir.is_symlink() && !self.dir.is_dir() {
             rename(&self.dir, self.dir.with_extension("absent"))?;
         }
-        self.mark_present()
+        self.create_dir()
     }
 
     /// Reads and hashes a file. A wrong hash, and `None` for a file that is missing or unreadable, are
-    /// damage, which another owner repairs. So they are returned only by a second attempt,
-    /// on a disk that is present.
+    /// damage, which another owner repairs. So they are returned only by a second attempt.
     ///
     /// # Errors
-    /// If the disk is absent, or the file can't be opened. Neither says anything about the bytes.
+    /// If the file can't be opened, which says nothing about the bytes.
     pub(super) fn read(&self, id: &Id) -> io::Result<Option<Blob>> {
         let mut blob = None;
         for _ in 0..2 {
             blob = self.read_once(id)?;
             if blob.as_ref().is_some_and(|blob| RecordKey::Blob(blob.hash()).id() == *id) {
                 break;
-            }
-            if !self.is_present() {
-                return Err(absent());
             }
         }
         Ok(blob)
@@ -135,9 +120,7 @@ impl BlobFiles {
             syncs
                 .into_iter()
                 .try_for_each(|sync| sync.join().expect("a result, because writing a file doesn't panic"))
-        })?;
-        // If the disk has gone meanwhile, the files may be in its mount point.
-        if self.is_present() { Ok(()) } else { Err(absent()) }
+        })
     }
 
     /// Returns the file of a blob, and the bytes that it lacks: all or none.
@@ -226,10 +209,6 @@ impl BlobFiles {
         }
         Ok(ids)
     }
-}
-
-pub(super) fn absent() -> io::Error {
-    io::Error::other("its disk is absent")
 }
 
 fn if_exists<T>(result: io::Result<T>) -> io::Result<Option<T>> {

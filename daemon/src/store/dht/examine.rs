@@ -31,7 +31,11 @@ pub(crate) fn examine(path: &Path, blobs: bool) -> Result<Option<ExaminedRecords
     if is_new {
         return Ok(None);
     }
-    let reader = RecordReader { db: SharedDatabase::new(db, opener(path)), files: BlobFiles::beside(path) };
+    let reader = RecordReader {
+        db: SharedDatabase::new(db, opener(path)),
+        files: BlobFiles::beside(path),
+        witness: Default::default(),
+    };
     let examined = reader.examine(blobs);
     examined.map(Some).map_err(|why| super::unusable_database_failure(path, &why.to_string()))
 }
@@ -60,7 +64,7 @@ impl RecordReader {
         let (mut examined, hashes) = self.db.read(read_index)?;
         examined.counts.blobs_read = blobs;
         let exists = |hash: &BlobHash| self.files.path(&RecordKey::Blob(*hash).id()).exists();
-        if !hashes.is_empty() && !self.files.is_present() && !hashes.iter().any(exists) {
+        if !hashes.is_empty() && !hashes.iter().any(exists) {
             return Err(DiskError::new(
                 DiskErrorKind::Absent,
                 format!("the disk of {} is absent", self.files.dir().display()),

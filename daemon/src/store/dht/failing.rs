@@ -21,7 +21,7 @@ async fn faulty_store(dir: &Path, records: Vec<(Id, Change)>) -> (RecordStore, A
     let reopened = path.clone();
     let db =
         SharedDatabase::new(db, Box::new(move || again.open(&reopened).map_err(crate::store::disk::other)));
-    (RecordStore { db, path, commits: 1, files, has_blobs: false }, faults)
+    (RecordStore { db, path, commits: 1, files, witness: Default::default() }, faults)
 }
 
 /// A reader of a database with these records, on a faulty file.
@@ -125,7 +125,7 @@ async fn a_commit_on_a_full_disk_fails_cleanly_and_the_next_one_succeeds() {
     let mut harness = Harness::start(RecordStore {
         db: SharedDatabase::new(faults.open(&path).unwrap(), opener(&path)),
         path: path.clone(),
-        has_blobs: false,
+        witness: Default::default(),
         commits: 0,
         files: BlobFiles::beside(&path),
     });

@@ -223,7 +223,7 @@ async fn a_start_completes_an_interrupted_deletion_only_if_it_was_committed() {
     let opened = open(&path).unwrap();
     assert_eq!((opened.records.len(), opened.unindexed.len()), (1, 0));
     assert_eq!(files.ids().unwrap(), [ids[0]].into());
-    assert_eq!(files.dir().read_dir().unwrap().count(), 2, "the blob, and the mark of the disk");
+    assert_eq!(files.dir().read_dir().unwrap().count(), 1, "no marker is left");
 }
 
 #[tokio::test]
@@ -267,7 +267,7 @@ fn a_blob_is_read_to_its_end_whatever_length_its_file_reports() {
     let files = BlobFiles::beside(&dir.path().join("records.redb"));
     let bytes = std::fs::read("/proc/version").unwrap();
     let (id, _) = blob_of(&bytes);
-    files.mark_present().unwrap();
+    files.create_dir().unwrap();
     std::os::unix::fs::symlink("/proc/version", files.path(&id)).unwrap();
     assert_eq!(files.path(&id).metadata().unwrap().len(), 0);
     assert_eq!(files.read(&id).unwrap(), Some(Blob::new(bytes)));

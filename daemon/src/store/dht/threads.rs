@@ -1,6 +1,6 @@
 //! The thread that writes records, and the one that reads blobs.
 
-use super::blob_files::{CONCURRENT_SYNCS_MAX, absent};
+use super::blob_files::CONCURRENT_SYNCS_MAX;
 use super::shared::Attempt;
 use super::{INDEX, META, RecordReader, RecordStore, space};
 use crate::store::disk;
@@ -169,7 +169,7 @@ impl Writer {
     /// Reports whether the disk of the blobs is present, if that has changed, and its free space.
     fn report_space(&mut self) {
         self.progress.begin(COMMIT_STUCK_MS);
-        let is_present = self.store.is_disk_present();
+        let is_present = self.store.reader().check_disk_present().is_ok();
         // The free space of another disk would make the node delete removed files.
         let usable = space::usable_bytes(&self.store.files).filter(|_| is_present);
         self.progress.end();
@@ -193,10 +193,14 @@ impl Writer {
         let failure = match self.write_blobs(changes, &mut created) {
             Ok(()) => self.write_rows(changes)?,
             Err(error) => Some(
-                DiskError::from(error)
-                    .context(format!("a blob cannot be written to {}", self.store.files.dir().display())),
+                error.context(format!("a blob cannot be written to {}", self.store.files.dir().display())),
             ),
         };
+        if failure.is_none() {
+            let written =
+                changes.iter().rfind(|(_, change)| matches!(change, Change::Write { blob: Some(_), .. }));
+            self.store.reader().update_witness(written.map(|(id, _)| *id), &deleted);
+        }
         for id in if failure.is_some() { &created } else { &deleted } {
             self.progress.begin(COMMIT_STUCK_MS);
             self.store.files.remove(id);
@@ -205,23 +209,23 @@ impl Writer {
         Ok(failure)
     }
 
-    fn write_blobs(&mut self, changes: &[(Id, Change)], created: &mut Vec<Id>) -> std::io::Result<()> {
+    fn write_blobs(&mut self, changes: &[(Id, Change)], created: &mut Vec<Id>) -> Result<(), DiskError> {
         let blobs = changes.iter().filter_map(|(id, change)| match change {
             Change::Write { blob, entry } => Some((*id, blob.as_ref()?, entry.publisher != self.me)),
             Change::Delete => None,
         });
         let blobs: Vec<_> = blobs.collect();
-        if !blobs.is_empty() && !self.store.files.is_present() {
-            if !self.store.is_disk_present() {
-                return Err(absent());
-            }
-            self.store.files.mark_present()?;
+        if blobs.is_empty() {
+            return Ok(());
         }
-        self.store.has_blobs |= !blobs.is_empty();
+        self.store.reader().check_disk_present()?;
+        self.store.files.create_dir()?;
         blobs.chunks(CONCURRENT_SYNCS_MAX).try_for_each(|blobs| {
             self.progress.begin(COMMIT_STUCK_MS);
             self.store.files.write(blobs, created)
-        })
+        })?;
+        // If the disk has gone meanwhile, the files may be in its mount point.
+        self.store.reader().check_disk_present()
     }
 
     /// Commits the index rows, with the result of [`Writer::write`].
