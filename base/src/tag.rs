@@ -10,6 +10,9 @@ pub const HEALTH: &str = "health";
 /// The tag of a member on a metered network, which neither accepts chunks nor hands off records.
 pub const METERED: &str = "_metered";
 
+/// The tag of a member whose disk for chunks is `absent` or `failing`.
+pub const DISK: &str = "_disk";
+
 /// A member's tags: names and values.
 pub type Tags = BTreeMap<String, String>;
 

@@ -258,7 +258,8 @@ impl Coordinator {
 
     fn on_answer(&mut self, cx: &Context, attempt: AttemptId, answer: Answer) {
         let Some(operation) = self.open.get_mut(&attempt.operation) else { return };
-        let is_full = matches!(answer, Answer::Put(PutResult::Refused(Refusal::Full)));
+        let is_full =
+            matches!(&answer, Answer::Put(PutResult::Refused(why)) if operation.is_lack_of_room(why));
         let is_stored = matches!(answer, Answer::Put(PutResult::Durable));
         self.bytes -= operation.bytes();
         operation.on_answer(cx, attempt.index, answer);

@@ -13,7 +13,7 @@ use crate::message::{GetResult, Message, PutResult, Refusal, RpcId, Want};
 use crate::owner::{Ages, Completion, Owner, PutSource, Store};
 use crate::receptions::{Reception, Receptions};
 use crate::record::{Content, Record, RecordKey};
-use crate::space::{Space, SpaceAnnouncer};
+use crate::space::{BlobDisk, Space, SpaceAnnouncer};
 use chinwag_base::{Blob, Core, DiskError, Moment, NodeId, ReplicaId};
 use chinwag_crdt::Signer;
 use std::collections::BTreeSet;
@@ -118,6 +118,11 @@ impl Dht {
     /// When a part of a large frame last crossed the connection to any peer.
     pub fn last_bulk_activity(&self) -> Option<Moment> {
         self.cx.activity().latest()
+    }
+
+    /// The space that a member has last announced. A metered member announces no room.
+    pub fn announced_space(&self, member: &NodeId) -> Option<Space> {
+        self.members.space(member)
     }
 
     /// The members, online or not, that had no room for a blob of the largest size when they last announced
@@ -245,9 +250,9 @@ impl Core for Dht {
             Input::Listed { pin, blobs } => owner.add_listed(pin, &blobs),
             Input::CollectionMode(mode) => owner.set_collection_mode(mode),
             Input::DiskSpace { usable_bytes } => owner.set_disk_space(usable_bytes),
-            Input::BlobDisk { is_present } => {
-                let has_returned = is_present && owner.store().is_blob_disk_absent();
-                owner.set_blob_disk(is_present);
+            Input::BlobDisk(disk) => {
+                let has_returned = disk != BlobDisk::Absent && owner.store().is_blob_disk_absent();
+                owner.set_blob_disk(disk);
                 // The handoffs that have failed meanwhile begin again.
                 if has_returned {
                     self.on_blob_owners_changed();

@@ -146,11 +146,8 @@ pub enum Input {
         /// Bytes that further blobs may take; negative if the blobs should shrink.
         usable_bytes: i64,
     },
-    /// Whether the disk of the blobs can be reached; assumed until this input says otherwise. While it is
-    /// absent, the node neither accepts, serves nor deletes a blob, and keeps its index.
-    BlobDisk {
-        is_present: bool,
-    },
+    /// The disk of the blobs works until this input says otherwise.
+    BlobDisk(crate::BlobDisk),
     /// Makes the scrub continue after this record: the [`Dht::scrub_cursor`](crate::Dht::scrub_cursor) of an
     /// earlier process.
     ResumeScrub(Id),

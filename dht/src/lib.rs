@@ -123,7 +123,7 @@ pub use pins::{CollectionMode, PinState, PinStates, PinnedBlob, Pins};
 pub use placement::OWNERS_DEFAULT;
 pub use receptions::Reception;
 pub use record::{Content, Record, RecordError, RecordKey, ValidRecord};
-pub use space::Space;
+pub use space::{BlobDisk, Space};
 
 #[cfg(test)]
 mod testing;

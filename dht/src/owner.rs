@@ -26,6 +26,7 @@ use crate::members::Members;
 use crate::message::{GetResult, Message, PutResult, Refusal, RpcId, Text, Want};
 use crate::pins::{CollectionMode, PinStates};
 use crate::record::{Record, RecordError, RecordKey, ValidRecord};
+use crate::space::BlobDisk;
 use chinwag_base::limits::SCAN_RECORDS_MAX;
 use chinwag_base::{Blob, BlobHash, DiskError, Moment, NodeId, Uptime};
 use chinwag_crdt::Dot;
@@ -88,8 +89,8 @@ impl Owner {
         self.store.set_disk_space(usable_bytes);
     }
 
-    pub(crate) fn set_blob_disk(&mut self, is_present: bool) {
-        self.store.set_blob_disk(is_present);
+    pub(crate) fn set_blob_disk(&mut self, disk: BlobDisk) {
+        self.store.set_blob_disk(disk);
     }
 
     pub(crate) fn set_unindexed(&mut self, blobs: BTreeMap<Id, usize>) {
@@ -185,6 +186,8 @@ impl Owner {
             Err(Refusal::Leaving)
         } else if delta.is_none() && self.store.is_blob_disk_absent() {
             Err(absent_disk_refusal())
+        } else if delta.is_none() && self.store.blob_disk() == BlobDisk::Failing {
+            Err(Refusal::Disk(Text::new("the disk of its chunks refuses writes")))
         } else if self.commits.is_full() {
             Err(Refusal::Busy)
         } else {

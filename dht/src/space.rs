@@ -14,6 +14,28 @@ use std::time::Duration;
 /// Minimum interval between two announcements of a shrinking space.
 const ANNOUNCE_INTERVAL: Duration = Duration::from_secs(1);
 
+/// The state of the disk of the blobs. Unless it works, the node neither accepts nor deletes a blob.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub enum BlobDisk {
+    #[default]
+    Working,
+    /// It refuses writes, but may still serve blobs.
+    Failing,
+    /// It isn't mounted. The node keeps its index.
+    Absent,
+}
+
+impl BlobDisk {
+    /// The value of the tag [`DISK`](chinwag_base::tag::DISK).
+    pub fn tag(self) -> Option<&'static str> {
+        match self {
+            BlobDisk::Working => None,
+            BlobDisk::Failing => Some("failing"),
+            BlobDisk::Absent => Some("absent"),
+        }
+    }
+}
+
 /// A member's room for blobs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Space {
@@ -25,7 +47,7 @@ pub struct Space {
 
 impl Space {
     /// Whether the largest blob doesn't fit.
-    pub(crate) fn is_full(self) -> bool {
+    pub fn is_full(self) -> bool {
         self.free_bytes < BLOB_BYTES_MAX as u64
     }
 }

@@ -12,7 +12,7 @@ use crate::wire::{self, DHT_SLOT, Frame, LOG_SLOT};
 use chinwag_base::limits::BAD_FRAMES_MAX;
 use chinwag_base::{
     Core, Grant, Lane, Moment, NodeId, OverlayId, PROTOCOL_0_2, PROTOCOL_VERSION, PROTOCOL_VERSION_MIN,
-    ReplicaId, RequestId, Role, WallTime,
+    ReplicaId, RequestId, Role, Tags, WallTime, tag,
 };
 use chinwag_crdt::{Signer, Verifier};
 use chinwag_dht::Dht;
@@ -228,6 +228,11 @@ impl Core for Node {
             }
             Input::AcceptLoss => self.accept_loss(now),
             Input::ReviewPins => self.review_pins(now),
+            Input::Membership(chinwag_membership::Input::Tags(tags)) => self.set_tags(now, tags),
+            Input::Dht(input @ chinwag_dht::Input::BlobDisk(_)) => {
+                self.dht.handle(now, input);
+                self.set_tags(now, self.membership.record().statement().tags.clone());
+            }
             Input::Membership(input) => self.membership.handle(now, input),
             Input::Gossip(input) => {
                 // A member that has just failed would keep this write waiting until it is declared down, so
@@ -308,6 +313,13 @@ impl Node {
             self.review_pins(now);
         }
         self.dht.handle(now, input);
+    }
+
+    /// Announces `tags` with the state of the disk, which explains to peers why this node has no room.
+    fn set_tags(&mut self, now: Moment, mut tags: Tags) {
+        tags.remove(tag::DISK);
+        tags.extend(self.dht.store().blob_disk().tag().map(|state| (tag::DISK.to_owned(), state.to_owned())));
+        self.membership.handle(now, chinwag_membership::Input::Tags(tags));
     }
 
     fn review_pins(&mut self, now: Moment) {

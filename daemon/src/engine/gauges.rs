@@ -18,7 +18,8 @@ pub(crate) struct Gauges {
     pub(crate) transfer_fault: Option<(Moment, DiskError)>,
     /// The error of the last write of DHT records, until one succeeds.
     pub(crate) records_fault: Option<DiskError>,
-    pub(crate) is_blob_disk_absent: bool,
+    /// Why the disk of the blobs takes none.
+    pub(crate) blobs_fault: Option<DiskError>,
     /// The problem of an incomplete node.
     pub(crate) loss: Option<super::health::Problem>,
     /// The time since which the member list has been incomplete.

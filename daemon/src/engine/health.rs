@@ -265,9 +265,12 @@ pub(super) fn fault_problems(gauges: &Gauges, now: Moment) -> impl Iterator<Item
     let absent = "the disk of the directory `blobs` is absent: this member neither serves nor stores files";
     let problems = [
         gauges.loss.clone(),
-        gauges
-            .is_blob_disk_absent
-            .then(|| Problem::new(ProblemKind::Blobs, absent, disk::hint(DiskErrorKind::Absent))),
+        match gauges.blobs_fault.as_ref().map(DiskError::kind) {
+            Some(kind @ DiskErrorKind::Absent) => {
+                Some(Problem::new(ProblemKind::Blobs, absent, disk::hint(kind)))
+            }
+            _ => refused(ProblemKind::Records, "chunks", &gauges.blobs_fault),
+        },
         refused(ProblemKind::Storage, "writes", &gauges.storage_fault),
         transfer.map(|(_, why)| {
             let message = format!("this daemon can't catch up with other members: {why}");

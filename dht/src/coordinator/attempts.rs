@@ -203,6 +203,13 @@ impl Attempts {
         self.round().iter().filter(|entry| entry.trace.status == *status).count()
     }
 
+    pub(super) fn refusals(&self) -> impl Iterator<Item = &Refusal> {
+        self.round().iter().filter_map(|entry| match &entry.trace.status {
+            AttemptStatus::Refused(why) => Some(why),
+            _ => None,
+        })
+    }
+
     /// Number of members that have answered a get.
     pub(super) fn answers(&self) -> usize {
         self.round().iter().filter(|entry| entry.reported_copy.is_some()).count()

@@ -274,13 +274,18 @@ impl Operation {
     /// More than half of the owners that are online, and have room for a put.
     fn majority(&self, members: &Members) -> usize {
         let online = self.ranking.iter().filter(|node| members.can_own(node)).count();
-        let refusals = self.attempts.count(&AttemptStatus::Refused(Refusal::Full));
+        let refusals = self.attempts.refusals().filter(|why| self.is_lack_of_room(why)).count();
         self.owners.min(online.saturating_sub(refusals)) / 2 + 1
     }
 
     /// Whether a member in this state has not received the request.
     fn has_unreached(&self, members: &Members, state: MemberState) -> bool {
         self.attempts.unreachable_members().any(|(_, node)| members.has_state(&node, state))
+    }
+
+    /// A member learns that its disk fails only from a put, and then announces that it has no room.
+    pub(super) fn is_lack_of_room(&self, why: &Refusal) -> bool {
+        self.work.key().kind() == RecordKind::Blob && matches!(why, Refusal::Full | Refusal::Disk(_))
     }
 
     /// Handles a member without room for the put: it doesn't count as a stand-in.

@@ -21,6 +21,7 @@ use crate::cell::{Cell, CellError};
 use crate::distance::Id;
 use crate::index_entry::{IndexEntry, Retention};
 use crate::record::{RecordKind, ValidRecord};
+use crate::space::BlobDisk;
 use chinwag_base::limits::{
     BLOB_PINS_MAX, BLOB_STORE_BYTES_DEFAULT, PUBLISHER_RECORDS_MAX, RECORD_MEMORY_BYTES_MAX, RECORDS_MAX,
     TOMBSTONE_TTL_MS,
@@ -183,8 +184,7 @@ pub struct Store {
     /// The sizes of the staged blobs that aren't on disk yet. A change of pins or expiry needs no more room.
     new_blobs: BTreeMap<Id, usize>,
     is_leaving: bool,
-    /// See [`Input::BlobDisk`](crate::Input::BlobDisk).
-    is_blob_disk_absent: bool,
+    blob_disk: BlobDisk,
     /// The sizes of the blobs on disk that have no row, and their sum.
     unindexed: BTreeMap<Id, usize>,
     unindexed_bytes: usize,
@@ -227,20 +227,24 @@ impl Store {
         self.is_leaving = is_leaving;
     }
 
-    pub(super) fn set_blob_disk(&mut self, is_present: bool) {
-        self.is_blob_disk_absent = !is_present;
+    pub(super) fn set_blob_disk(&mut self, disk: BlobDisk) {
+        self.blob_disk = disk;
+    }
+
+    pub fn blob_disk(&self) -> BlobDisk {
+        self.blob_disk
     }
 
     /// Whether the disk of the blobs can't be reached.
     pub fn is_blob_disk_absent(&self) -> bool {
-        self.is_blob_disk_absent
+        self.blob_disk == BlobDisk::Absent
     }
 
     /// Whether this node may delete or rewrite a record of its own accord: no change of it is staged, and it
-    /// is no blob on an absent disk.
+    /// is no blob on an absent or failing disk.
     pub(super) fn can_change(&self, id: &Id) -> bool {
         let is_blob = || self.row(id).is_none_or(|entry| entry.cell().is_none());
-        !(self.staged.contains_key(id) || self.is_blob_disk_absent && is_blob())
+        !(self.staged.contains_key(id) || self.blob_disk != BlobDisk::Working && is_blob())
     }
 
     /// All durable rows, hidden or not.

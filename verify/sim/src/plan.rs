@@ -393,6 +393,10 @@ pub enum Action {
     AbsentDisk {
         host: Host,
     },
+    /// The disk of the chunks refuses writes.
+    ReadOnlyDisk {
+        host: Host,
+    },
     /// Sets whether the host's network is metered, until its process ends.
     Meter {
         host: Host,
@@ -542,6 +546,7 @@ impl Action {
             | Action::SlowDisk { host, .. }
             | Action::FullDisk { host }
             | Action::AbsentDisk { host }
+            | Action::ReadOnlyDisk { host }
             | Action::Meter { host, .. }
             | Action::GoodDisk { host } => vec![*host],
             Action::DamageChunks { host, spared } => vec![*host, *spared],

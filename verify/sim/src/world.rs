@@ -31,7 +31,7 @@ use crate::trace::LineKind;
 use chinwag_base::{Core, Key, Moment, NodeId};
 use chinwag_base::{DiskError, DiskErrorKind};
 use chinwag_crdt::{Checkpoint, Dot, Entry, Row, Verifier};
-use chinwag_dht::Input as Dht;
+use chinwag_dht::{BlobDisk, Input as Dht};
 use chinwag_gossip::BatchId;
 use chinwag_gossip::Input as Gossip;
 use chinwag_node::{Input, Node, Output};
@@ -363,7 +363,7 @@ impl World {
             SimEvent::Loaded { host, process, load, id } => {
                 if self.is_alive(host, process) {
                     let disk = &self.machines[host.index()].disk;
-                    let blob = if disk.is_absent {
+                    let blob = if disk.blob_disk == BlobDisk::Absent {
                         Err(DiskError::new(DiskErrorKind::Absent, ABSENT))
                     } else {
                         Ok(disk.blobs.get(&id).cloned())
@@ -438,12 +438,12 @@ impl World {
         }
     }
 
-    /// Tells the node whether the disk of its chunks is present. As in the daemon, that follows a change only
+    /// Tells the node the state of the disk of its chunks. As in the daemon, that follows a change only
     /// after a while.
     fn report_blob_disk(&mut self, host: Host) {
-        let is_present = !self.machines[host.index()].disk.is_absent;
-        if self.node(host).is_some_and(|node| node.dht().store().is_blob_disk_absent() == is_present) {
-            self.feed(host, Dht::BlobDisk { is_present });
+        let disk = self.machines[host.index()].disk.blob_disk;
+        if self.node(host).is_some_and(|node| node.dht().store().blob_disk() != disk) {
+            self.feed(host, Dht::BlobDisk(disk));
         }
     }
 

@@ -6,8 +6,8 @@ use crate::engine::gauges::Gauges;
 use crate::store::ages::AgesFile;
 use crate::store::dht::{RecordStorage, RecordStorageEvent};
 use crate::store::state::{AcknowledgedClocks, Compacted, Snapshot, Storage, StorageEvent};
-use chinwag_base::{DiskError, Moment};
-use chinwag_dht::Input as Dht;
+use chinwag_base::{DiskError, DiskErrorKind, Moment};
+use chinwag_dht::{BlobDisk, Input as Dht};
 use chinwag_gossip::Input as Gossip;
 use chinwag_node::{Input, Node};
 use chinwag_os::{clock, lock};
@@ -155,12 +155,18 @@ impl Disks {
             }
             RecordStorageEvent::Loaded(load, blob) => Ok(Dht::Loaded { load, blob }),
             RecordStorageEvent::Space(usable_bytes) => Ok(Dht::DiskSpace { usable_bytes }),
-            RecordStorageEvent::BlobDisk { is_present } => {
+            RecordStorageEvent::BlobDisk(fault) => {
+                let disk = match fault.as_ref().map(DiskError::kind) {
+                    // A full disk must still delete blobs.
+                    None | Some(DiskErrorKind::Full) => BlobDisk::Working,
+                    Some(DiskErrorKind::Absent) => BlobDisk::Absent,
+                    Some(_) => BlobDisk::Failing,
+                };
                 let mut gauges = lock(&self.gauges);
-                gauges.is_blob_disk_absent = !is_present;
-                // The absence explains a batch that has just failed.
+                gauges.blobs_fault = fault;
+                // That explains a batch that has just failed.
                 gauges.records_fault = None;
-                Ok(Dht::BlobDisk { is_present })
+                Ok(Dht::BlobDisk(disk))
             }
             RecordStorageEvent::Fatal(why) => {
                 Err(format!("the state of the records' disk is unknown after a failed write: {why}"))

@@ -64,6 +64,16 @@ impl BlobFiles {
         Ok(())
     }
 
+    /// Writes and removes a file of the largest blob's size.
+    pub(super) fn probe(&self) -> io::Result<()> {
+        self.create_dir()?;
+        let path = self.dir.join(".probe");
+        let mut file = private_options().write(true).create(true).open(&path)?;
+        let written = file.write_all(&vec![1; BLOB_BYTES_MAX]).and_then(|()| file.sync_data());
+        drop(file);
+        written.and(fs::remove_file(path))
+    }
+
     /// Continues without the absent disk, in the directory that is there now.
     pub(super) fn give_up_disk(&self) -> io::Result<()> {
         if self.dir.is_symlink() && !self.dir.is_dir() {

@@ -52,7 +52,7 @@ impl Harness {
     async fn next_result(&mut self) -> RecordStorageEvent {
         loop {
             match self.stored.recv().await.unwrap() {
-                RecordStorageEvent::Space(_) => {}
+                RecordStorageEvent::Space(_) | RecordStorageEvent::BlobDisk(_) => {}
                 result => return result,
             }
         }
@@ -181,7 +181,7 @@ async fn the_blobs_of_an_absent_disk_are_lost_only_once_it_is_given_up() {
     assert_eq!((opened.records.len(), opened.lost_blobs), (1, 0));
     drop(opened);
     give_up_disk(&path).unwrap();
-    assert_eq!(open(&path).unwrap().lost_blobs, 1);
+    assert_eq!(open(&path).unwrap().records, []);
     std::fs::remove_dir_all(files.dir()).unwrap();
     std::fs::rename(dir.path().join("unmounted"), files.dir()).unwrap();
     assert_eq!(open(&path).unwrap().records.len(), 1);

@@ -14,13 +14,15 @@ use chinwag_os::Progress;
 use redb::Database;
 use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
 use std::thread::{Builder, JoinHandle};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 use tokio::sync::mpsc;
 
 /// How often an idle writer measures the free space, which other programs change too.
 const SPACE_INTERVAL: Duration = Duration::from_secs(5);
 /// How often it looks for an absent disk.
 const ABSENT_DISK_INTERVAL: Duration = Duration::from_secs(1);
+/// How often it writes to a disk that has refused a blob.
+const PROBE_INTERVAL: Duration = Duration::from_secs(5);
 
 /// An event from the DHT's disk threads to the driver.
 #[derive(Debug)]
@@ -33,8 +35,8 @@ pub(crate) enum RecordStorageEvent {
     Loaded(LoadId, Result<Option<Blob>, DiskError>),
     /// The bytes that further blobs may take on the disk, after all batches that were reported before.
     Space(i64),
-    /// The disk of the blobs has gone or returned. It is present until this event says otherwise.
-    BlobDisk { is_present: bool },
+    /// The disk of the blobs has begun to refuse them with this error, or works again.
+    BlobDisk(Option<DiskError>),
     /// The content of the disk is unknown. The process must exit.
     Fatal(DiskError),
 }
@@ -90,7 +92,8 @@ impl RecordStorage {
         })?;
         let (batches, queue) = channel();
         let writing = Builder::new().name("records".into());
-        let mut writer = Writer { store, me, events, progress: writes.clone(), is_disk_present: true };
+        let mut writer =
+            Writer { store, me, events, progress: writes.clone(), write_fault: None, reported: None };
         // Reported before the node starts, so that its first put already keeps the reserve.
         writer.report_space();
         let writing = writing.spawn(move || writer.run(&queue))?;
@@ -131,15 +134,17 @@ struct Writer {
     me: NodeId,
     events: mpsc::UnboundedSender<RecordStorageEvent>,
     progress: Progress,
-    /// The last reported state of the disk of the blobs.
-    is_disk_present: bool,
+    /// The error of the last write of blobs, and when the disk is probed next.
+    write_fault: Option<(DiskError, Instant)>,
+    /// The last reported [`RecordStorageEvent::BlobDisk`].
+    reported: Option<DiskError>,
 }
 
 impl Writer {
     fn run(mut self, queue: &Receiver<Batch>) {
         let path = self.store.path.clone();
         loop {
-            let interval = if self.is_disk_present { SPACE_INTERVAL } else { ABSENT_DISK_INTERVAL };
+            let interval = if self.reported.is_none() { SPACE_INTERVAL } else { ABSENT_DISK_INTERVAL };
             let (batch, changes) = match queue.recv_timeout(interval) {
                 Ok(Batch::Commit(batch, changes)) => (batch, changes),
                 Err(RecvTimeoutError::Timeout) => {
@@ -166,18 +171,34 @@ impl Writer {
         self.store.db.close();
     }
 
-    /// Reports whether the disk of the blobs is present, if that has changed, and its free space.
+    /// Reports the state of the disk of the blobs, if that has changed, and its free space.
     fn report_space(&mut self) {
         self.progress.begin(COMMIT_STUCK_MS);
-        let is_present = self.store.reader().check_disk_present().is_ok();
-        // The free space of another disk would make the node delete removed files.
-        let usable = space::usable_bytes(&self.store.files).filter(|_| is_present);
-        self.progress.end();
-        if std::mem::replace(&mut self.is_disk_present, is_present) != is_present {
-            let _ = self.events.send(RecordStorageEvent::BlobDisk { is_present });
-        }
+        let fault = self.store.reader().check_disk_present().err().or_else(|| self.probe());
         // Without a measurement only `storage_max` limits the blobs.
-        let _ = self.events.send(RecordStorageEvent::Space(usable.unwrap_or(i64::MAX)));
+        let measure = || space::usable_bytes(&self.store.files).unwrap_or(i64::MAX);
+        let usable = match fault.as_ref().map(DiskError::kind) {
+            // The free space of another disk would make the node delete removed files.
+            Some(DiskErrorKind::Absent) => i64::MAX,
+            // A quota doesn't show in the free space.
+            Some(DiskErrorKind::Full) => measure().min(0),
+            _ => measure(),
+        };
+        self.progress.end();
+        if std::mem::replace(&mut self.reported, fault.clone()) != fault {
+            let _ = self.events.send(RecordStorageEvent::BlobDisk(fault));
+        }
+        let _ = self.events.send(RecordStorageEvent::Space(usable));
+    }
+
+    /// Returns the error of the last write, until a test write succeeds. Peers send no blobs that would show that.
+    fn probe(&mut self) -> Option<DiskError> {
+        if let Some((error, _)) = self.write_fault.take_if(|(_, due)| *due <= Instant::now())
+            && self.store.files.probe().is_err()
+        {
+            self.write_fault = Some((error, Instant::now() + PROBE_INTERVAL));
+        }
+        self.write_fault.as_ref().map(|(error, _)| error.clone())
     }
 
     /// Writes the new blobs, commits the rows, and removes the deleted blobs. `Some` is the error of a batch
@@ -196,10 +217,14 @@ impl Writer {
                 error.context(format!("a blob cannot be written to {}", self.store.files.dir().display())),
             ),
         };
-        if failure.is_none() {
-            let written =
-                changes.iter().rfind(|(_, change)| matches!(change, Change::Write { blob: Some(_), .. }));
-            self.store.reader().update_witness(written.map(|(id, _)| *id), &deleted);
+        let written =
+            changes.iter().rfind(|(_, change)| matches!(change, Change::Write { blob: Some(_), .. }));
+        match &failure {
+            None => self.store.reader().update_witness(written.map(|(id, _)| *id), &deleted),
+            Some(error) if written.is_some() && error.kind() != DiskErrorKind::Absent => {
+                self.write_fault = Some((error.clone(), Instant::now() + PROBE_INTERVAL));
+            }
+            Some(_) => {}
         }
         for id in if failure.is_some() { &created } else { &deleted } {
             self.progress.begin(COMMIT_STUCK_MS);

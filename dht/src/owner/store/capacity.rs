@@ -3,7 +3,7 @@
 use super::{PutError, Store};
 use crate::distance::Id;
 use crate::index_entry::IndexEntry;
-use crate::space::Space;
+use crate::space::{BlobDisk, Space};
 use std::collections::BTreeMap;
 
 impl Store {
@@ -34,7 +34,7 @@ impl Store {
         self.disk_bytes_max?;
         // The blobs of removed files are deleted when their space is needed.
         let needed = self.bytes_on_disk() + self.new_blob_bytes() - self.pin_index.removed_bytes();
-        let accepts_blobs = self.can_index_blob() && !self.is_blob_disk_absent;
+        let accepts_blobs = self.can_index_blob() && self.blob_disk == BlobDisk::Working;
         let free_bytes = if accepts_blobs { self.blob_bytes_max().saturating_sub(needed) } else { 0 };
         let stores_blobs = self.limits.blob_bytes_max > 0 || self.all.blobs > 0;
         Some(Space { free_bytes: free_bytes as u64, stores_blobs })

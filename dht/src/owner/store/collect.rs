@@ -8,6 +8,7 @@ use crate::distance::Id;
 use crate::index_entry::IndexEntry;
 use crate::pins::{CollectionMode, PinState, PinStates, Pins};
 use crate::record::{RecordKey, ValidRecord};
+use crate::space::BlobDisk;
 use chinwag_base::BlobHash;
 use chinwag_base::limits::{BLOB_PINS_MAX, SCAN_RECORDS_MAX};
 use chinwag_crdt::Dot;
@@ -47,7 +48,7 @@ impl Store {
     /// Whether the pins' states are yet to be applied to some blobs, which may free room.
     pub fn is_collecting(&self) -> bool {
         let awaits_lists = self.collection_mode() == CollectionMode::Paused && self.has_unheld_blobs();
-        !self.is_blob_disk_absent && (awaits_lists || self.pin_index.due().next().is_some())
+        self.blob_disk == BlobDisk::Working && (awaits_lists || self.pin_index.due().next().is_some())
     }
 
     pub(in crate::owner) fn add_listed(&mut self, pin: Dot, blobs: &[BlobHash]) {

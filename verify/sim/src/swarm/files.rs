@@ -71,6 +71,12 @@ pub(super) fn draw(seed: u64, overrides: &Overrides) -> Plan {
     if !overrides.quiet && builder.rng.random_bool(0.3) {
         builder.add_puts_during_an_absence();
     }
+    if !overrides.quiet && builder.rng.random_bool(0.2) {
+        let host = builder.any_host();
+        let at = builder.any_time();
+        builder.push(at, Action::ReadOnlyDisk { host });
+        builder.push(at + 10_000, Action::GoodDisk { host });
+    }
     if !overrides.quiet && !overrides.no_upgrades && plan.older_hosts.is_empty() {
         super::draw_upgrades(&mut plan);
     }
@@ -191,7 +197,8 @@ impl PlanBuilder<'_> {
         }
     }
 
-    /// A timer repeats a put while another host sleeps or is off. The writer may be metered when that host returns.
+    /// A timer repeats a put while another host sleeps or is off. The writer may be metered when that host
+    /// returns.
     fn add_puts_during_an_absence(&mut self) {
         let host = self.any_host();
         let laptop = Host((host.0 + 1) % self.plan.hosts);

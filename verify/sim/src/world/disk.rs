@@ -7,7 +7,7 @@
 use crate::observation::{Damage, Host};
 use chinwag_base::{Generation, Key, ReplicaId, WallTime};
 use chinwag_crdt::{Checkpoint, Clock, Dot, Replica, Row};
-use chinwag_dht::{Blob, Change, Id, IndexEntry, IndexedContent};
+use chinwag_dht::{Blob, BlobDisk, Change, Id, IndexEntry, IndexedContent};
 use chinwag_gossip::{MemoryStore, Recovered};
 use chinwag_membership::StoredMembers;
 use rand::RngExt;
@@ -41,8 +41,8 @@ pub(crate) struct Disk {
     /// The ages of expiring values (leases) and of DHT records.
     pub(crate) ages: chinwag_node::Ages,
     pub(crate) full: bool,
-    /// Whether the separate disk with `blobs` is unplugged.
-    pub(crate) is_absent: bool,
+    /// The state of the separate disk with `blobs`.
+    pub(crate) blob_disk: BlobDisk,
     /// Duration of a commit in microseconds, if a fault has slowed the disk down.
     pub(crate) slow_us: Option<u64>,
     /// The earlier contents that a roll-back restores.
@@ -105,7 +105,7 @@ impl Disk {
     }
 
     pub(crate) fn refuses_blobs_of(&self, changes: &[(Id, Change)]) -> bool {
-        self.is_absent
+        self.blob_disk != BlobDisk::Working
             && changes.iter().any(|(_, change)| matches!(change, Change::Write { blob: Some(_), .. }))
     }
 
@@ -128,7 +128,7 @@ impl Disk {
 
     /// Damages the disk. The caller finds the lost writes by comparing the disk before and after.
     pub(crate) fn damage(&mut self, how: Damage, wall: WallTime, rng: &mut ChaCha8Rng) {
-        let is_absent = self.is_absent;
+        let blob_disk = self.blob_disk;
         let full = self.full;
         let slow_us = self.slow_us;
         let mut covered = std::mem::take(&mut self.covered);
@@ -148,7 +148,7 @@ impl Disk {
             }
             Damage::Corrupt => self.corrupt(wall, rng),
         }
-        self.is_absent = is_absent;
+        self.blob_disk = blob_disk;
         self.full = full;
         self.slow_us = slow_us;
         self.covered = covered;

@@ -8,7 +8,7 @@ use crate::observation::{Damage, Fact, Host, LostWrite, Stop};
 use crate::plan::{Action, FilePlan, StatePlan, Transport};
 use chinwag_base::{Generation, Key, Moment, PROTOCOL_VERSION, PROTOCOL_VERSION_MIN, Value, tag};
 use chinwag_crdt::{Effect, Entry};
-use chinwag_dht::{IndexEntry, RecordKey};
+use chinwag_dht::{BlobDisk, IndexEntry, RecordKey};
 use chinwag_membership::DisconnectCause;
 use chinwag_node::{Config, Identity, Input, Node, Recovered};
 use rand::RngExt;
@@ -59,13 +59,17 @@ impl World {
             }
             Action::AbsentDisk { host } => {
                 self.count("absent_disks");
-                self.machines[host.index()].disk.is_absent = true;
+                self.machines[host.index()].disk.blob_disk = BlobDisk::Absent;
+            }
+            Action::ReadOnlyDisk { host } => {
+                self.count("read_only_disks");
+                self.machines[host.index()].disk.blob_disk = BlobDisk::Failing;
             }
             Action::Meter { host, is_metered } => self.set_metered(host, is_metered),
             Action::GoodDisk { host } => {
                 let disk = &mut self.machines[host.index()].disk;
                 disk.full = false;
-                disk.is_absent = false;
+                disk.blob_disk = BlobDisk::Working;
                 disk.slow_us = None;
             }
         }
@@ -424,7 +428,7 @@ impl World {
             self.set_metered(host, false);
             let disk = &mut self.machines[host.index()].disk;
             disk.full = false;
-            disk.is_absent = false;
+            disk.blob_disk = BlobDisk::Working;
             disk.slow_us = None;
         }
         let retired: Vec<Host> = self.hosts().filter(|host| self.must_stop_at_healing(*host)).collect();
