@@ -52,6 +52,9 @@ pub struct Convergence {
     /// awaited. They count as `full` too.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub metered: Vec<String>,
+    /// The reason of each member of `full`.
+    #[serde(default, skip_serializing_if = "crate::NoRoom::is_empty")]
+    pub no_room: crate::NoRoom,
     /// The files that have no copy on the online members, by the estimate of
     /// [`FileInfo::copies`](crate::FileInfo::copies). Set only if `met`.
     pub unavailable: Vec<String>,

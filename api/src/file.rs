@@ -87,6 +87,9 @@ pub struct FileStored {
     /// Those of `full` whose disk for chunks is absent.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub disk_absent: Vec<String>,
+    /// Why each member of `full` had no room.
+    #[serde(default, skip_serializing_if = "crate::NoRoom::is_empty")]
+    pub no_room: crate::NoRoom,
     /// Whether the name referred to other content before, which now counts as removed.
     pub replaced: bool,
     /// The name of the member that had put that content, if it is another member.

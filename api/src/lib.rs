@@ -107,6 +107,7 @@ pub mod past;
 pub mod paths;
 pub mod precondition;
 pub mod reach;
+pub mod room;
 pub mod runtime;
 pub mod schema;
 pub mod service;
@@ -163,6 +164,7 @@ pub use overlay::{
 };
 pub use past::{Past, PastCleared, PastWrite};
 pub use reach::{Reach, ReachAnswer, ReachFailure, ReachMember, UnreachableMember};
+pub use room::{NoRoom, Room};
 pub use schema::{Schema, from_json, to_json, to_printable_json};
 pub use service::{
     Catalog, CatalogMember, CheckDefinition, CheckKind, Deregistered, HealthCheck, HealthStatus, Instance,

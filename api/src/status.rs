@@ -25,7 +25,8 @@ pub const CONFLICTS_COUNTED_MAX: u64 = 1_000;
 
 /// The kind of the [`Problem`] of a daemon that has lost keys, and refuses to read them.
 pub const INCOMPLETE_PROBLEM: &str = "incomplete";
-/// The kind of the [`Problem`] of a daemon that serves its keys, while a member may have some that it has lost.
+/// The kind of the [`Problem`] of a daemon that serves its keys, while a member may have some that it has
+/// lost.
 pub const AWAITED_PROBLEM: &str = "awaited";
 
 /// The reply to `GET /v1/status`.
@@ -82,6 +83,9 @@ pub struct Status {
     /// Whether the setting `metered` is on: this daemon accepts no chunks, and starts no handoff.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub metered: bool,
+    /// The online members that take no chunks, including this one.
+    #[serde(default, skip_serializing_if = "crate::NoRoom::is_empty")]
+    pub no_room: crate::NoRoom,
     /// Replication's traffic rates, and its in-memory queue of entries that wait to be written to disk.
     pub gossip: Gossip,
     /// Counts of the DHT records on this daemon.

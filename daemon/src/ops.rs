@@ -39,6 +39,7 @@ pub(crate) mod past;
 pub(crate) mod reach;
 pub(crate) mod read;
 mod reader;
+pub(crate) mod room;
 mod secrets;
 pub(crate) mod services;
 pub mod snapshots;

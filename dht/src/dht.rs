@@ -125,12 +125,6 @@ impl Dht {
         self.members.space(member)
     }
 
-    /// The members, online or not, that had no room for a blob of the largest size when they last announced
-    /// their space. A metered member announces none.
-    pub fn full_members(&self) -> impl Iterator<Item = NodeId> + '_ {
-        self.members.ids().filter(|member| self.members.is_full(member) && !self.members.is_reader(member))
-    }
-
     /// Number of members that can own records.
     pub fn members(&self) -> usize {
         self.members.placement().len()

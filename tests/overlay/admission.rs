@@ -134,7 +134,7 @@ async fn only_admins_invite_and_readers_cannot_write() {
     output
         .assert_stderr("error: this member's role in home is member")
         .assert_stderr("only an admin")
-        .assert_stderr("try: run `chinwag invite` on");
+        .assert_stderr("try: `chinwag invite`    on an admin");
 
     let request = InviteRequest { role: Some(Role::Reader), ..InviteRequest::default() };
     let token = alpha.client.invite(&request).await.unwrap().token;

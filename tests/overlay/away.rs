@@ -125,7 +125,7 @@ async fn check_metered(chunks: usize) {
     env.run("-n laptop file put notes").await.exits(0);
     env.run("-n laptop config set metered on").await.exits(0).assert_stderr("The change is in effect");
     home.wait_for_events("member.tagged", 1).await;
-    assert!(env.run("-n laptop status").await.exits(0).out.contains("\nmetered "));
+    assert!(env.run("-n laptop status").await.exits(0).out.contains("\nroom     laptop is metered"));
 
     let size = write_file(&env, "film", chunks);
     let before = traffic(&laptop, "eth0");
@@ -137,9 +137,9 @@ async fn check_metered(chunks: usize) {
     assert!(output.err.contains("metered off") && !output.err.contains("full"), "{output:?}");
     for member in ["home", "laptop"] {
         let output = env.run(&format!("-n {member} wait")).await.exits(0);
-        assert!(!output.assert_stderr("nor handed off: laptop").err.contains("Full"));
+        assert!(!output.assert_stderr("laptop is metered").err.contains("full"));
         let output = env.run(&format!("-n {member} leave")).await;
-        assert!(output.err.contains("the network of laptop is metered"), "{output:?}");
+        assert!(output.err.contains("laptop is metered"), "{output:?}");
     }
     laptop.write_everywhere(vec![set("keys", "work")]).await;
     let cost = traffic(&laptop, "eth0") - before;

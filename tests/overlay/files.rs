@@ -190,7 +190,7 @@ async fn concurrent_puts_keep_both_files_and_an_offline_holder_is_named() {
     assert!(!env.path().join("lost").exists());
     wait_for_output(&env, "-n cy file ls", "no complete copy online: plan").await;
     wait_for_output(&env, "-n cy doctor", "start ada, bob").await;
-    env.run("-n cy file put bobs").await.exits(4).assert_stderr("full: cy");
+    env.run("-n cy file put bobs").await.exits(4).assert_stderr("cy is set to store no files");
 }
 
 #[tokio::test]
@@ -282,7 +282,7 @@ async fn a_file_that_does_not_fit_is_refused_with_the_full_members() {
     let stream = std::io::Cursor::new(film);
     let query = FilePutQuery::default();
     let refused = ada.client.put_file("film", stream, &query, |_| {}).await.unwrap_err();
-    assert!(format!("{refused:?}").contains("full: ada, bob"), "{refused:?}");
+    assert!(format!("{refused:?}").contains("ada, bob are full"), "{refused:?}");
     for daemon in [&ada, &bob] {
         daemon.write_everywhere(vec![set(&daemon.name, "still writes")]).await;
     }
@@ -298,7 +298,7 @@ async fn a_file_leaves_room_for_keys_on_a_small_disk() {
         env.overlay_with(["ada", "small"], &["--listen", "127.0.0.1:0", "--storage-max", "1GiB"]).await;
     let film = local_file(&env, "film", 13, 1);
     env.run("-n ada file put film").await.exits(0).assert_stderr("small is full");
-    env.run("-n small wait").await.exits(0).assert_stderr("some copies may be missing: small");
+    env.run("-n small wait").await.exits(0).assert_stderr("small is full, so some copies may be missing");
     assert!(chinwag_os::fs::free_bytes(&small.data).unwrap() >= 1 << 20);
     for n in 0..20 {
         small.write(vec![set(format!("note/{n}"), &"x".repeat(40_000))]).await.unwrap();
@@ -454,7 +454,7 @@ async fn a_leave_replaces_the_damaged_chunks_of_the_member_that_stays() {
 
 #[tokio::test]
 async fn a_leave_names_the_member_that_has_no_room() {
-    for limit in ["0", "1KiB"] {
+    for (limit, reason) in [("0", "ada is set to store no files"), ("1KiB", "ada is full")] {
         let env = TestEnv::new();
         let bob = env.start_founder("bob").await;
         let flags = ["--listen", "127.0.0.1:0", "--storage-max", limit];
@@ -462,7 +462,7 @@ async fn a_leave_names_the_member_that_has_no_room() {
         wait_converged(&[&ada, &bob]).await;
         let bytes = local_file(&env, "photo", 2, 1);
         env.run("-n bob file put photo").await.exits(0);
-        env.run("-n bob leave").await.exits(4).assert_stderr("failed at ada: its storage for files is full");
+        env.run("-n bob leave").await.exits(4).assert_stderr("failed at ada").assert_stderr(reason);
         assert_gets(&env, "bob", "photo", &bytes).await;
     }
 }

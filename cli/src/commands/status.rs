@@ -108,9 +108,8 @@ fn state_lines(status: &Status, out: &Output) -> Vec<String> {
         let from = printable(&transfer.from);
         lines.push(format!("         received {cells}{of} cells from {from}"));
     }
-    if status.metered {
-        let off = out.localize_hint("chinwag config set metered off");
-        lines.push(format!("metered  files are neither received nor handed off; to resume: {off}"));
+    for (reason, hint) in status.no_room.explain(&status.name) {
+        lines.push(format!("room     {}: {}", printable(&reason), printable(&out.localize_hint(&hint))));
     }
     lines.extend(format_receiving(&status.receiving).map(|text| format!("files    {}", printable(&text))));
     lines

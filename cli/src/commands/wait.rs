@@ -5,6 +5,7 @@ use crate::progress;
 use crate::render::text;
 use chinwag_api::convergence::CONVERGENCE_WAIT_MS;
 use chinwag_api::{Convergence, ConvergenceQuery, Exit, human};
+use chinwag_base::key::printable;
 use std::time::Duration;
 
 /// The time between two updates of the progress.
@@ -57,15 +58,14 @@ impl WaitArgs {
                 out.note(&format_convergence(&reply))?
             }
         }
-        let full = reply.full.iter().filter(|name| !reply.metered.contains(name)).cloned().collect();
-        for (names, text) in [
-            (&full, "Full or refusing records, so some copies may be missing"),
-            (&reply.metered, "Metered, so files are neither received nor handed off"),
-            (&reply.unavailable, "Files that no online member has all of"),
-        ] {
-            if !names.is_empty() {
-                out.note(&format!("! {text}: {}", text::names(names)))?;
-            }
+        for (reason, _) in reply.no_room.explain("") {
+            out.note(&format!("! {}, so some copies may be missing", printable(&reason)))?;
+        }
+        if !reply.unavailable.is_empty() {
+            out.note(&format!(
+                "! Files that no online member has all of: {}",
+                text::names(&reply.unavailable)
+            ))?;
         }
         if reply.unchecked > 0 {
             out.note(&format!(

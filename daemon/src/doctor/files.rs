@@ -2,10 +2,10 @@
 
 use crate::engine::{Engine, State};
 use crate::ops::files;
-use crate::ops::members::{disk_absent_names, metered_names};
+use crate::ops::room::{no_room, room_of};
 use crate::ops::status::NodeStats;
 use crate::store::{repair, state::read_replica};
-use chinwag_api::{Failure, FileInfo, Files, FilesQuery, Finding, human};
+use chinwag_api::{Failure, FileInfo, Files, FilesQuery, Finding, Room, human};
 use chinwag_node::files::{FileVersion, list_stored, list_unsent};
 use chinwag_os::hints::quote;
 
@@ -57,11 +57,10 @@ async fn examine_copies(state: &State, engine: &Engine) -> Vec<Finding> {
     };
     let Ok(NodeStats { members, in_sync, .. }) = NodeStats::query(engine).await else { return Vec::new() };
     let is_alone = members.online() == 1 && in_sync.of > 1;
-    let metered = engine.query(metered_names).await.unwrap_or_default();
-    let disk_absent = engine.query(disk_absent_names).await.unwrap_or_default();
-    let findings = findings(&listed, &metered, &disk_absent, in_sync.of == 1).into_iter();
+    let reasons = engine.query(no_room).await.unwrap_or_default().explain(state.name().as_str());
+    let findings = findings(&listed, &reasons, in_sync.of == 1).into_iter();
     let mut findings: Vec<Finding> = findings.map(|finding| super::as_info_if(is_alone, finding)).collect();
-    if state.config().storage_max != Some(0) && !state.is_metered() && !listed.files.is_empty() {
+    if state.config().storage_max != Some(0) && !listed.files.is_empty() {
         findings.extend(full_finding(engine).await);
     }
     if let Ok(Some((bytes, names))) = files::delayed_collection(engine).await {
@@ -91,9 +90,7 @@ async fn examine_copies(state: &State, engine: &Engine) -> Vec<Finding> {
 
 async fn full_finding(engine: &Engine) -> Option<Finding> {
     let stored = engine.query(|node, _, _| {
-        // A member without its disk announces no room, but that has a finding of its own.
-        let is_full = node.dht().full_members().any(|member| member == node.membership().me())
-            && !node.dht().store().is_blob_disk_absent();
+        let is_full = room_of(node, &node.membership().me()) == Room::Full;
         is_full.then(|| node.dht().store().bytes_on_disk() as u64)
     });
     let message =
@@ -107,28 +104,25 @@ async fn full_finding(engine: &Engine) -> Option<Finding> {
 /// The only member of an overlay can have no second copy, so a single one is no problem then.
 fn findings(
     Files { files, offline }: &Files,
-    metered: &[String],
-    disk_absent: &[String],
+    no_room: &[(String, String)],
     is_only_member: bool,
 ) -> Vec<Finding> {
     let (single_hint, missing_hint) = match offline.join(", ") {
-        none if none.is_empty() => (
-            "add a member, or raise storage_max on a full one".to_owned(),
-            "put it again from the original".to_owned(),
-        ),
+        none if none.is_empty() => ("add a member".to_owned(), "put it again from the original".to_owned()),
         names => (format!("start {names}"), format!("start {names}")),
     };
-    let single_hint = match (metered, disk_absent) {
-        ([], []) => single_hint,
-        ([], names) => format!("on {}: connect the disk for chunks", names.join(", ")),
-        (names, _) => format!("on {}: chinwag config set metered off", names.join(", ")),
-    };
+
     let mut findings = Vec::new();
     if let Some(names) = names(files, Some(0)) {
         findings.push(Finding::bad(CHECK, format!("no complete copy online: {names}"), missing_hint));
     }
     if let Some(names) = names(files, Some(1)).filter(|_| !is_only_member) {
-        findings.push(Finding::warning(CHECK, format!("a single copy online: {names}"), single_hint));
+        let mut finding = Finding::warning(CHECK, format!("a single copy online: {names}"), single_hint);
+        for (reason, hint) in no_room {
+            finding.message += &format!("; {reason}");
+            finding.tries.insert(0, hint.clone());
+        }
+        findings.push(finding);
     }
     if let Some(names) = names(files, None) {
         findings.push(Finding::unknown(CHECK, format!("the copies could not be counted: {names}")));

@@ -11,7 +11,7 @@ use super::gauges::Gauges;
 use crate::events::{EventSink, LogEvent};
 use crate::store::disk;
 use chinwag_api::event::Level;
-use chinwag_api::{Finding, human};
+use chinwag_api::{Finding, human, on_member};
 use chinwag_base::{DiskError, DiskErrorKind, Moment};
 use chinwag_crdt::{Loss, Lost};
 use chinwag_os::{Progress, lock};
@@ -22,8 +22,6 @@ use std::time::Duration;
 pub(crate) fn check_disk_hint() -> String {
     disk::hint(DiskErrorKind::Other)
 }
-/// The value of the tag `health` while the disk of the chunks is absent.
-pub(crate) const DISK_ABSENT_TAG: &str = "disk_absent";
 /// The hint for a member that has lost keys, or its list of members.
 pub(crate) const ACCEPT_LOSS_HINT: &str =
     "start another member, which sends what is lost; if none will: chinwag data accept-loss";
@@ -128,7 +126,7 @@ impl Problem {
         use ProblemKind::{Blobs, Disk, Leaving, Network, Node, Records, Restarting, Space, Storage, Sync};
         Some(match self.kind {
             Space => "disk_full",
-            Blobs => DISK_ABSENT_TAG,
+            Blobs => "disk_absent",
             Disk => "disk_stuck",
             Storage | Records if self.is_stuck => "disk_stuck",
             Storage => "writes_refused",
@@ -312,7 +310,7 @@ fn sync_stuck_problem(peers: &[(String, Duration)]) -> Option<Problem> {
     let others = if peers.len() > 1 { format!(" and {} more", peers.len() - 1) } else { String::new() };
     let message =
         format!("the sync with {name}{others} has made no progress for {}", human::duration(*lasted));
-    let hint = format!("chinwag explain {name}    and `chinwag doctor` on that member");
+    let hint = format!("chinwag explain {name}    and {}", on_member(name, "chinwag doctor"));
     Some(Problem::new(ProblemKind::Sync, message, hint))
 }
 

@@ -1,12 +1,12 @@
 //! Waits until the members have the same keys, and the owners have their records and files.
 
 use super::files;
-use super::members::metered_names;
 use super::reader;
+use super::room::rooms_of;
 use crate::engine::{Command, State};
 use crate::events::Reporter;
 use chinwag_api::convergence::CONVERGENCE_WAIT_MS;
-use chinwag_api::{Convergence, ConvergenceQuery, Failure, FilesQuery};
+use chinwag_api::{Convergence, ConvergenceQuery, Failure, FilesQuery, Room};
 use chinwag_base::{Moment, NodeId};
 use chinwag_gossip as gossip;
 use chinwag_node::Node;
@@ -82,6 +82,7 @@ fn progress(
         names.sort();
         names
     };
+    let no_room = rooms_of(node, reporter, handoffs.full);
     let total = node.membership().liveness(now).count();
     let replica = reader::unchecked(node);
     Convergence {
@@ -92,8 +93,9 @@ fn progress(
         missing: names(&missing),
         handing_off: names(&Vec::from_iter(handoffs.unfinished)),
         handed_off: handoffs.records,
-        full: names(&Vec::from_iter(handoffs.full)),
-        metered: if query.keys { Vec::new() } else { metered_names(node, reporter, now) },
+        full: no_room.0.keys().cloned().collect(),
+        metered: no_room.names(Room::Metered),
+        no_room,
         unavailable: Vec::new(),
         unchecked: 0,
         keys: replica.unreserved_len() as u64,

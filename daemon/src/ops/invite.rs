@@ -10,7 +10,7 @@ use crate::events::Reporter;
 use crate::net::transport::admission::Admission;
 use crate::store::data_dir::Credentials;
 use crate::store::disk;
-use chinwag_api::{Failure, InviteReply, InviteRequest, Kind};
+use chinwag_api::{Failure, InviteReply, InviteRequest, Kind, on_member};
 use chinwag_base::auth::invite::{OverlayHint, Secret};
 use chinwag_base::limits::{INVITE_TTL_S_MAX, INVITE_USES_MAX, INVITES_MAX};
 use chinwag_base::{Address, Invite, Role};
@@ -98,8 +98,8 @@ async fn check_may_invite(engine: &Engine, credentials: &Credentials) -> Result<
             Kind::NotAdmin,
             format!("this member's role in {} is {role}", credentials.name),
         )
-        .because("only an admin can invite")
-        .hint("run `chinwag invite` on an admin's machine: chinwag members"));
+        .because("only an admin can invite; `chinwag members` shows the roles")
+        .hint(on_member("an admin's machine", "chinwag invite")));
     }
     // Without the complete member list, this node and its invitee would assume that they are the only
     // members.

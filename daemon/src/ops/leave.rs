@@ -1,8 +1,9 @@
 //! Leaves an overlay permanently, after handing over the data that only this node has.
 
-use crate::engine::State;
-use chinwag_api::{Failure, Kind, LeaveReply, PendingHandoff};
-use chinwag_base::{NodeId, OverlayName, Role};
+use super::room::{rooms_of, with_reasons};
+use crate::engine::{Engine, State};
+use chinwag_api::{Failure, Kind, LeaveReply, PendingHandoff, Room};
+use chinwag_base::{OverlayName, Role};
 use chinwag_dht::Refusal;
 use chinwag_node::{Input, LeaveError, Left, Node, Reply, SoleCopies};
 use chinwag_os::clock;
@@ -43,7 +44,7 @@ pub(crate) async fn leave(
     let Left { is_confirmed, lost } = match (engine.check_member(), result) {
         (_, Ok(left)) => left,
         (Err(excluded), Err(LeaveError::NoSuccessor(_))) => return Err(excluded.hint(FORCE_HINT)),
-        (_, Err(error)) => return Err(leave_failure(state, error, &credentials.name).await),
+        (_, Err(error)) => return Err(leave_failure(state, &engine, error, &credentials.name).await),
     };
     Ok(LeaveReply {
         name: state.name().to_string(),
@@ -68,7 +69,7 @@ pub(crate) async fn pending_handoff(state: &State) -> Result<PendingHandoff, Fai
     Ok(state.engine().await?.query(count).await?)
 }
 
-async fn leave_failure(state: &State, error: LeaveError, overlay: &OverlayName) -> Failure {
+async fn leave_failure(state: &State, engine: &Engine, error: LeaveError, overlay: &OverlayName) -> Failure {
     let not_left = |kind, why: &str, SoleCopies { writes, records }| {
         let count = |n: u64, noun: &str| format!("{n} {noun}{}", if n == 1 { "" } else { "s" });
         let lost = match (writes, records) {
@@ -93,20 +94,20 @@ async fn leave_failure(state: &State, error: LeaveError, overlay: &OverlayName) 
             sole_copies,
         ),
         LeaveError::Refused { lost, by, why } => {
-            let member = super::write::summarize_members(state, vec![by]).await.pop();
-            let name = member.map_or(by.to_string(), |member| member.name);
-            if why == Refusal::Full && is_metered(state, by).await {
-                return not_left(Kind::Refused, &format!("the network of {name} is metered"), lost)
-                    .hint(format!("on {name}: chinwag config set metered off"))
-                    .hint(FORCE_HINT);
+            let no_room = engine
+                .query(move |node, reporter, _| rooms_of(node, reporter, [by]))
+                .await
+                .unwrap_or_default();
+            let name = no_room.0.keys().next().map_or(by.to_string(), String::clone);
+            // The format of refusals is frozen, so each lack of room is `Full`.
+            let detail = if why == Refusal::Full { String::new() } else { format!(": {why}") };
+            let failure = not_left(Kind::Refused, &format!("the handoff has failed at {name}{detail}"), lost);
+            let mut failure =
+                with_reasons(failure, &no_room, state.name().as_str()).hint("start another member");
+            if !no_room.names(Room::Full).is_empty() {
+                failure = failure
+                    .hint("removed files are handed over too; to purge one: chinwag file rm --purge NAME");
             }
-            let failure = not_left(Kind::Refused, &format!("the handoff has failed at {name}: {why}"), lost);
-            let failure = match why {
-                Refusal::Full => failure
-                    .hint(format!("raise the setting storage_max on {name}, or start another member"))
-                    .hint("removed files are handed over too; to purge one: chinwag file rm --purge NAME"),
-                _ => failure.hint(format!("run the doctor on {name}, or start another member")),
-            };
             failure.hint(FORCE_HINT)
         }
         LeaveError::Timeout(sole_copies) => {
@@ -119,9 +120,4 @@ async fn leave_failure(state: &State, error: LeaveError, overlay: &OverlayName) 
             .hint("chinwag leave"),
         LeaveError::InProgress => Failure::new(Kind::Busy, "this daemon is already leaving"),
     }
-}
-
-async fn is_metered(state: &State, member: NodeId) -> bool {
-    let Ok(engine) = state.engine().await else { return false };
-    engine.query(move |node, _, _| node.membership().is_metered(&member)).await.unwrap_or(false)
 }

@@ -2,7 +2,6 @@
 
 use super::reader;
 use crate::engine::gauges::Gauges;
-use crate::engine::health::DISK_ABSENT_TAG;
 use crate::engine::{Engine, State};
 use crate::events::Reporter;
 use chinwag_api::human;
@@ -205,28 +204,6 @@ fn display_address(announced: &[Address], connected: Option<Address>) -> Option<
 /// Returns a member's name, id and state.
 pub(super) fn summarize(reporter: &Reporter, member: &membership::Member) -> ReachMember {
     ReachMember { name: reporter.name(&member.id), id: member.id, state: member.state }
-}
-
-/// The sorted names of the online members whose network is metered, including this one.
-pub(crate) fn metered_names(node: &Node, reporter: &Reporter, _: Moment) -> Vec<String> {
-    online_names(node, reporter, |id| node.membership().is_metered(id))
-}
-
-/// The names of the online members that have announced that the disk of their chunks is absent.
-pub(crate) fn disk_absent_names(node: &Node, reporter: &Reporter, _: Moment) -> Vec<String> {
-    online_names(node, reporter, |id| {
-        let health =
-            node.membership().record_of(id).and_then(|record| record.statement().tags.get(tag::HEALTH));
-        health.is_some_and(|health| health == DISK_ABSENT_TAG)
-    })
-}
-
-fn online_names(node: &Node, reporter: &Reporter, is_wanted: impl Fn(&NodeId) -> bool) -> Vec<String> {
-    let membership = node.membership();
-    let online = membership.alive_peers().chain([membership.me()]);
-    let mut names: Vec<String> = online.filter(is_wanted).map(|id| reporter.name(&id)).collect();
-    names.sort();
-    names
 }
 
 #[cfg(test)]

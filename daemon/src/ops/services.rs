@@ -13,7 +13,7 @@ use crate::engine::services::{
 use crate::events::LogEvent;
 use crate::net::health_probe::HealthProbe;
 use chinwag_api::event::Level;
-use chinwag_api::{CheckDefinition, Failure, HealthStatus, Instance, Kind, Registration, Service};
+use chinwag_api::{CheckDefinition, Failure, HealthStatus, Instance, Kind, Registration, Service, on_member};
 use chinwag_base::Role;
 use chinwag_base::limits::CATALOG_INSTANCES_MAX;
 use futures::future::join_all;
@@ -72,8 +72,9 @@ async fn admit(state: &State, id: &str, registration: Registration) -> Result<Re
     let me = engine.id();
     let role = engine.query(move |node, _, now| node.membership().member(now, &me).map(|member| member.role));
     if role.await? == Some(Role::Reader) {
-        return Err(refused(Kind::ReadOnly, "this daemon has the role reader, and can't write".into())
-            .hint(format!("run `chinwag grant {} --role member` on an admin's machine", state.name())));
+        return Err(refused(Kind::ReadOnly, "this daemon has the role reader, and can't write".into()).hint(
+            on_member("an admin's machine", &format!("chinwag grant {} --role member", state.name())),
+        ));
     }
     if state.services().is_withdrawn() {
         return Err(refused(Kind::Leaving, "this daemon is leaving its overlay".into()));

@@ -91,6 +91,7 @@ pub(crate) async fn status(state: &State) -> Result<Status, Failure> {
         transfer: stats.transfer,
         receiving: engine.query(receiving).await?,
         metered: state.is_metered(),
+        no_room: engine.query(super::room::no_room).await?,
         gossip: Gossip {
             queue: stats.queued_entries,
             queue_max: STAGED_ENTRIES_MAX as u64,

@@ -7,8 +7,9 @@
 use crate::engine::{Command, Engine, State};
 use crate::events::LogEvent;
 use crate::ops::files::count_owned_chunks;
-use chinwag_api::Failure;
+use crate::ops::room::room_of;
 use chinwag_api::event::Level;
+use chinwag_api::{Failure, Room};
 use chinwag_base::Moment;
 use chinwag_base::limits::LOG_PENDING_MAX;
 use chinwag_crdt::Dot;
@@ -116,8 +117,7 @@ async fn update(
     let counts: Vec<_> = due.map(|incoming| incoming.count(state)).collect();
     stream::iter(counts).buffer_unordered(CONCURRENT_COUNTS).count().await;
     // Nothing is on its way to a full member.
-    let is_full =
-        |node: &Node, _: &_, _| node.dht().full_members().any(|member| member == node.membership().me());
+    let is_full = |node: &Node, _: &_, _| room_of(node, &node.membership().me()) != Room::Available;
     let is_full = engine.query(is_full).await?;
     let receptions = incoming_files.values().filter(|incoming| !incoming.is_complete && !is_full);
     let receptions = receptions.filter_map(|incoming| Some(incoming.counted?.0));

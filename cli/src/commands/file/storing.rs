@@ -55,21 +55,12 @@ pub(super) fn print_stored(context: &mut Context, stored: &FileStored) -> Result
         human::duration_ms(stored.after_ms)
     ))?;
     let sign = out.paint_message(Tone::Warning, "!");
-    let is_full = |name: &&String| !stored.metered.contains(name) && !stored.disk_absent.contains(name);
-    let full = stored.full.iter().filter(is_full).cloned().collect();
-    for (names, state) in [
-        (&stored.offline, "offline"),
-        (&full, "full"),
-        (&stored.metered, "metered"),
-        (&stored.disk_absent, "without a disk for chunks"),
-    ] {
-        if !names.is_empty() && stored.copies < stored.owners {
-            let are = if names.len() == 1 { "is" } else { "are" };
-            out.note(&format!(
-                "{sign} {} {are} {state}, so the file may have fewer copies",
-                text::names(names)
-            ))?;
-        }
+    let are = if stored.offline.len() == 1 { "is" } else { "are" };
+    let offline =
+        (!stored.offline.is_empty()).then(|| format!("{} {are} offline", text::names(&stored.offline)));
+    let no_room = stored.no_room.explain("").into_iter().map(|(reason, _)| reason);
+    for reason in offline.into_iter().chain(no_room).filter(|_| stored.copies < stored.owners) {
+        out.note(&format!("{sign} {}, so the file may have fewer copies", printable(&reason)))?;
     }
     warn_of_silent_members(out, &stored.silent)?;
     if stored.replaced {

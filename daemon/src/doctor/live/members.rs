@@ -4,7 +4,7 @@ use super::{LISTED_PEERS_MAX, Peer};
 use crate::engine::gauges::Gauges;
 use crate::ops::join::format_sockets;
 use crate::ops::members::OFFLINE_PROBLEM;
-use chinwag_api::{CheckStatus, Finding, Problem};
+use chinwag_api::{CheckStatus, Finding, Problem, on_member};
 use chinwag_base::address::Transport;
 use chinwag_base::{Address, NodeId};
 use std::collections::BTreeMap;
@@ -28,7 +28,7 @@ pub(super) fn health_tag_finding(peer: &Peer) -> Option<Finding> {
     Some(Finding::warning(
         "health",
         format!("{} reports: {health}", peer.name),
-        "`chinwag doctor`, on that machine",
+        on_member("that machine", "chinwag doctor"),
     ))
 }
 
@@ -68,7 +68,7 @@ pub(super) fn connections_finding(peers: &[Peer], gauges: &Gauges) -> Finding {
     let connections = &gauges.connections;
     if connections.is_empty() && peers.iter().all(|peer| peer.is_stopped) {
         let message = "all other members are shut down, so new writes are only on this machine";
-        return Finding::info("members", message, "start one of them: `chinwag up`, on its machine");
+        return Finding::info("members", message, on_member("one of them", "chinwag up"));
     }
     if connections.is_empty() {
         let at = |peer: &Peer| {

@@ -3,7 +3,7 @@
 use super::Peer;
 use crate::doctor::quic;
 use crate::engine::gauges::Gauges;
-use chinwag_api::{Finding, human};
+use chinwag_api::{Finding, human, on_member};
 use chinwag_base::address::Transport;
 use chinwag_base::limits::ADDRESSES_MAX;
 use chinwag_base::{Address, NodeId};
@@ -92,7 +92,7 @@ pub(super) fn inbound_connection_finding(
     }
     let message = "not checked: no other machine has connected to this one lately";
     Finding::unknown("port", message)
-        .hint("if another member shows this one as down, run `chinwag doctor` on that member")
+        .hint(on_member("a member that shows this one as down", "chinwag doctor"))
 }
 
 /// Probes the QUIC ports of connected members.

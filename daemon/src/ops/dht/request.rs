@@ -135,10 +135,14 @@ impl OwnerReplies {
         Ok(holders.map(|asked| asked.name.clone()).collect())
     }
 
-    /// The names of the members that have refused for this reason.
+    /// The names of the members that have refused for this reason. An empty text in it stands for any.
     pub(in crate::ops) fn refusers(&self, why: &Refusal) -> Vec<String> {
-        let why = Some(why.to_string());
-        self.trace.iter().filter(|asked| asked.why == why).map(|asked| asked.name.clone()).collect()
+        let why = why.to_string();
+        self.trace
+            .iter()
+            .filter(|asked| asked.why.as_ref().is_some_and(|it| it.starts_with(&why)))
+            .map(|asked| asked.name.clone())
+            .collect()
     }
 
     /// Returns the outcome, or the API's error. It names the members that didn't reply, or whose disk failed.
@@ -151,7 +155,7 @@ impl OwnerReplies {
         {
             return Err(Failure::new(Kind::Storage, format!("{name} cannot use its disk"))
                 .because(why.to_string())
-                .hint(format!("on {name}: chinwag doctor")));
+                .hint(chinwag_api::on_member(name, "chinwag doctor")));
         }
         self.result.clone().map_err(|error| {
             let failure = ask_failure(error, &self.key);

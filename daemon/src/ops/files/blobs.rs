@@ -13,7 +13,7 @@ use chinwag_api::file::tree::{Seek, TreeCursor};
 use chinwag_api::{BlobHash, Failure, FilePutQuery, Kind};
 use chinwag_base::Blob;
 use chinwag_crdt::Dot;
-use chinwag_dht::{Content, DhtError, Input, Outcome, Record, RecordKey, RecordOp, Refusal};
+use chinwag_dht::{Content, DhtError, Input, Outcome, Record, RecordKey, RecordOp, Refusal, Text};
 use chinwag_node::{Node, files};
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
@@ -56,17 +56,13 @@ pub(super) async fn store(
     let len = blob.len();
     let put = RecordOp::PutChunk { bytes: blob, pin, may_be_stored, quorum };
     let replies = ask(state, &engine, put, key, query.timeout_ms).await?;
-    let refusing = replies.refusers(&Refusal::Full);
+    let refusing = [Refusal::Full, Refusal::Disk(Text::new(""))].map(|why| replies.refusers(&why)).concat();
     if replies.result.is_err() && refusing.iter().all(|name| *name == state.name().as_str()) {
         // To the DHT, a member without its disk has no room.
         loss::check_blob_disk(&engine).await?;
     }
     if matches!(replies.result, Err(DhtError::Refused { why: Refusal::Full })) {
-        // A member that stores no blobs at all is no owner, and is not in the trace.
-        let announced = engine.query(|node, reporter, _| {
-            node.dht().full_members().map(|member| reporter.name(&member)).collect::<Vec<_>>()
-        });
-        return Ok(StoreResult::Full(announced.await?.into_iter().chain(refusing).collect()));
+        return Ok(StoreResult::Full(refusing.into_iter().collect()));
     }
     let Outcome::Stored { holders, .. } = replies.outcome()? else { unreachable!("a put is stored") };
     let sent_bytes = if replies.has_sent_record { len } else { 0 };

@@ -5,14 +5,13 @@ use super::pipeline::Pipeline;
 use super::{NAME_TIMEOUT, parse_name, room};
 use crate::engine::State;
 use crate::ops::dht::owners::Owners;
-use crate::ops::members::{disk_absent_names, metered_names};
 use crate::ops::reader;
 use crate::ops::secrets;
 use crate::ops::write::{commit, summarize_members};
 use chinwag_api::file::cut::{Cuts, Cutter};
 use chinwag_api::file::manifest::{Child, ManifestError};
 use chinwag_api::file::tree::TreeBuilder;
-use chinwag_api::{BlobHash, Failure, FilePutQuery, FileStored, Kind};
+use chinwag_api::{BlobHash, Failure, FilePutQuery, FileStored, Kind, Room};
 use chinwag_base::limits::TTL_MS_MAX;
 use chinwag_base::{Blob, FileAttributes, FileName, PROTOCOL_0_2};
 use chinwag_crdt::Op;
@@ -167,7 +166,7 @@ impl Put {
             }
             Some(StoreResult::Full(members)) => {
                 self.pin.keeps_chunks = false;
-                Err(room::ended(&*self.state.member_engine().await?, &self.name, self.len, members).await?)
+                Err(room::ended(&self.state, &self.name, self.len, members).await?)
             }
         }
     }
@@ -234,10 +233,8 @@ impl Put {
         let lacking =
             summarize_members(&self.state, written.lacking).await.into_iter().map(|member| member.name);
         self.silent_members.extend(lacking);
-        let mut metered = engine.query(metered_names).await?;
-        metered.retain(|name| self.full_members.contains(name));
-        let mut disk_absent = engine.query(disk_absent_names).await?;
-        disk_absent.retain(|name| self.full_members.contains(name));
+        let mut no_room = room::reasons(&engine, &self.full_members).await?;
+        no_room.0.retain(|name, _| self.full_members.contains(name));
         Ok(FileStored {
             name: self.name.to_string(),
             hash,
@@ -245,8 +242,9 @@ impl Put {
             copies,
             owners: full_count,
             full: self.full_members.into_iter().collect(),
-            metered,
-            disk_absent,
+            metered: no_room.names(Room::Metered),
+            disk_absent: no_room.names(Room::DiskAbsent),
+            no_room,
             replaced,
             replaced_put_by,
             sent_bytes: self.is_repeat.then_some(self.sent_bytes),

@@ -3,21 +3,19 @@
 //!
 //! The estimate is generous, and a file that passes may still be refused when the room ends.
 
-use crate::engine::Engine;
+use crate::engine::{Engine, State};
 use crate::events::Reporter;
-use crate::ops::members::{disk_absent_names, metered_names};
 use crate::ops::reader;
+use crate::ops::room::{no_room, with_reasons};
 use crate::store::disk;
 use chinwag_api::file::CHUNK_BYTES;
-use chinwag_api::{Failure, Kind, human};
+use chinwag_api::{Failure, Kind, NoRoom, Room, human};
 use chinwag_base::DiskErrorKind;
 use chinwag_base::{FileName, Moment, NodeId};
 use chinwag_dht::OWNERS_DEFAULT;
 use chinwag_node::{Node, files};
 use chinwag_os::hints::quote;
 use std::collections::BTreeSet;
-
-const STORAGE_MAX_HINT: &str = "`chinwag config set storage_max SIZE`    on a member whose disk has room";
 
 /// The error for a file of `len` bytes that exceeds the room of the online members; `None` if it may fit.
 pub(super) fn refusal(
@@ -54,61 +52,40 @@ pub(super) fn refusal(
         human::size(len),
         members.join(", ")
     ));
-    let failure = explain_metered(failure, &metered_names(node, reporter, now));
-    let failure = explain_absent_disks(failure, &disk_absent_names(node, reporter, now))
-        .hint(STORAGE_MAX_HINT)
+    // For this file, the members with some room are full too.
+    let full = free.iter().map(|(id, _)| (reporter.name(id), Room::Full));
+    let reasons = NoRoom(full.chain(no_room(node, reporter, now).0).collect());
+    let failure = with_reasons(failure, &reasons, &reporter.name(&node.membership().me()))
         .hint(format!("{piped}    skips this check, if most of its chunks repeat or are stored already"));
     Some(failure)
 }
 
 /// The error for a put whose chunk the members in `refusing` had no room for, after `len` bytes.
 pub(super) async fn ended(
-    engine: &Engine,
+    state: &State,
     name: &FileName,
     len: u64,
     refusing: BTreeSet<String>,
 ) -> Result<Failure, Failure> {
-    // These members refuse chunks as full ones do, and more room wouldn't help them.
-    let metered = engine.query(metered_names).await?;
-    let disk_absent = engine.query(disk_absent_names).await?;
-    let explain = |failure| explain_absent_disks(explain_metered(failure, &metered), &disk_absent);
-    let is_full = |member: &String| !metered.contains(member) && !disk_absent.contains(member);
-    let full: Vec<String> = refusing.into_iter().filter(is_full).collect();
-    if full.is_empty() {
-        return Ok(explain(Failure::new(
-            Kind::Storage,
-            format!("too few members accept {name}; the put has changed nothing"),
-        )));
-    }
-    let failure = Failure::new(Kind::Storage, format!("{name} does not fit"))
-        .because(format!("full: {}", full.join(", ")))
-        .because(format!(
-            "the room ended within its first {}; the put has changed nothing",
-            human::size(len)
-        ));
-    Ok(explain(failure).hint("chinwag file ls").hint(STORAGE_MAX_HINT))
+    let no_room = reasons(&*state.member_engine().await?, &refusing).await?;
+    let failure = match no_room.names(Room::Full).is_empty() {
+        true => {
+            Failure::new(Kind::Storage, format!("too few members accept {name}; the put has changed nothing"))
+        }
+        false => Failure::new(Kind::Storage, format!("{name} does not fit"))
+            .because(format!(
+                "the room ended within its first {}; the put has changed nothing",
+                human::size(len)
+            ))
+            .hint("chinwag file ls"),
+    };
+    Ok(with_reasons(failure, &no_room, state.name().as_str()))
 }
 
-/// Adds to a lack of room that these members have no disk for chunks.
-fn explain_absent_disks(failure: Failure, members: &[String]) -> Failure {
-    if members.is_empty() {
-        return failure;
-    }
-    let names = members.join(", ");
-    failure
-        .because(format!("the disk for chunks is absent: {names}"))
-        .hint(format!("`chinwag doctor`    on {names}"))
-}
-
-/// Adds to a lack of room that these members announce none.
-fn explain_metered(failure: Failure, metered: &[String]) -> Failure {
-    if metered.is_empty() {
-        return failure;
-    }
-    let names = metered.join(", ");
-    failure
-        .because(format!("metered, and so accepting no chunks from others: {names}"))
-        .hint(format!("`chinwag config set metered off`    on {names}"))
+/// The members without room, including those that were `refusing` a chunk and have not announced that yet.
+pub(super) async fn reasons(engine: &Engine, refusing: &BTreeSet<String>) -> Result<NoRoom, Failure> {
+    let announced = engine.query(no_room).await?;
+    Ok(NoRoom(refusing.iter().map(|name| (name.clone(), Room::Full)).chain(announced.0).collect()))
 }
 
 /// `None` if the room of one of them is unknown. Only connected members keep announcing theirs.
