@@ -7,7 +7,6 @@ use crate::ops::status::NodeStats;
 use crate::store::{repair, state::read_replica};
 use chinwag_api::{Failure, FileInfo, Files, FilesQuery, Finding, Room, human};
 use chinwag_node::files::{FileVersion, list_stored, list_unsent};
-use chinwag_os::hints::quote;
 
 const CHECK: &str = "copies";
 /// The maximum number of files that one finding names.
@@ -46,7 +45,7 @@ async fn lost_name_findings(state: &State, engine: &Engine) -> Result<Vec<Findin
     lost.retain(|file| current.iter().all(|it| (&it.name, it.hash) != (&file.name, file.hash)));
     let finding = |FileVersion { name, hash, .. }| {
         let message = format!("the file {name} lost its name with a damaged store; its hash is {hash}");
-        Finding::warning("names", message, format!("chinwag file get {hash} -o {}", quote(name.as_str())))
+        Finding::warning("names", message, format!("chinwag file get {hash}"))
     };
     Ok(lost.into_iter().map(finding).collect())
 }

@@ -9,6 +9,7 @@ use crate::exit::Abort;
 use crate::progress;
 use crate::render::output::{Output, Tone};
 use crate::render::text;
+use chinwag_api::file::normalize_name;
 use chinwag_api::{BlobHash, Client, Exit, Failure, FileFetched, FileInfo, FilesQuery, Kind, Pattern, human};
 use chinwag_base::FileAttributes;
 use chinwag_base::key::printable;
@@ -75,7 +76,9 @@ impl GetArgs {
                 .note(&format!("{sign} {} put another file of this name: {get}", printable(&other.by)))?;
         }
         let path = if self.update.is_update() {
-            self.target_of_update(file.as_ref().map_or(name, |file| &file.name), attributes.folder)?
+            let stored_name = file.as_ref().map_or(name, |file| &file.name);
+            self.check_name_is_typed(name, stored_name)?;
+            self.target_of_update(stored_name, attributes.folder)?
         } else if self.output.as_deref() == Some(Path::new("-")) {
             return self.print(&client, name, hash, &mut context.out).await;
         } else {
@@ -148,6 +151,16 @@ impl GetArgs {
                 })
             }
         }
+    }
+
+    /// Refuses an update by hash unless --output repeats the file's name, which any member may have chosen.
+    fn check_name_is_typed(&self, typed: &str, name: &str) -> Result<(), Failure> {
+        if normalize_name(typed) == name || self.output.as_ref().is_some_and(|path| path.ends_with(name)) {
+            return Ok(());
+        }
+        Err(Failure::new(Kind::BadRequest, "an update by hash needs a path that ends with the file's name")
+            .because(format!("its name is {name}"))
+            .hint(hint(typed, "PATH") + " --update"))
     }
 
     /// The path to update. It ends with the name, so that a mistyped --output can't replace another folder.
