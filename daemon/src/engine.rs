@@ -30,6 +30,7 @@ pub(crate) use supervisor::Supervisor;
 
 use crate::config::{Config, Listen};
 use crate::events::history::Recorder;
+use crate::events::join_time::JoinTime;
 use crate::events::{EventSink, LogEvent, Reporter};
 use crate::net::kad::{self, BlobStore};
 use crate::net::nat::ExternalAddresses;
@@ -142,6 +143,7 @@ impl Engine {
         let record_store = repair::open_records(state)?;
         let mut reporter =
             Reporter::new(keypair.id(), state.name().clone(), events.clone(), config.log_private);
+        reporter.set_join_time(JoinTime::new(data_dir.joined_at(), seed.is_some()));
         let members = match &credentials {
             Some(credentials) => recovery::stored_members(data_dir, credentials, &reporter)?,
             None => StoredMembers::default(),

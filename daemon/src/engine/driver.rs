@@ -244,7 +244,8 @@ impl Driver {
         let is_partial = !self.node.membership().knows_all_members();
         let mut gauges = lock(&self.gauges);
         gauges.sample(now);
-        // The hint follows the members' states. Only an event ends the problem: the keys may still be loading.
+        // The hint follows the members' states. Only an event ends the problem: the keys may still be
+        // loading.
         let hint = || awaited::hint(&self.node, &self.reporter);
         if let Some(problem) = health::loss_problem(self.node.gossip().replica().loss(), hint) {
             gauges.loss = Some(problem);
@@ -582,7 +583,9 @@ impl Driver {
             _ => {}
         }
         let wall = clock::wall();
-        if let Event::Gossip(Gossip::Applied { change, .. }) = event {
+        if let Event::Gossip(Gossip::Applied { change, path, .. }) = event
+            && !self.reporter.join_time().is_after(change, *path)
+        {
             self.past.record(wall, change);
         }
         self.recorder.on_event(wall, event);

@@ -12,6 +12,7 @@ mod writes;
 
 pub(crate) use describe::arrival_path;
 
+use crate::events::join_time::JoinTime;
 use crate::events::names::Names;
 use crate::events::{EventSink, LogEvent};
 use crate::store::state::replaced::file_name;
@@ -39,6 +40,7 @@ pub(crate) struct Reporter {
     absences: Absences,
     writes: WriteLog,
     records: RecordLog,
+    join_time: JoinTime,
     /// Whether events include values and generations, which the history checkers of tests need.
     /// A generation would help an attacker to guess a short value from two digests.
     is_private: bool,
@@ -57,6 +59,7 @@ impl Reporter {
             absences: Absences::default(),
             writes,
             records: RecordLog::default(),
+            join_time: JoinTime::default(),
             is_private,
         }
     }
@@ -64,6 +67,14 @@ impl Reporter {
     /// Records the members that a starting node has stored, so that they aren't logged as new.
     pub(crate) fn start(&mut self, now: Moment, membership: &chinwag_membership::Membership) {
         self.absences = Absences::new(now, membership);
+    }
+
+    pub(crate) fn set_join_time(&mut self, join_time: JoinTime) {
+        self.join_time = join_time;
+    }
+
+    pub(crate) fn join_time(&self) -> &JoinTime {
+        &self.join_time
     }
 
     pub(crate) fn learn_name(&mut self, id: NodeId, name: &Name) {
@@ -102,8 +113,12 @@ impl Reporter {
         match event {
             Event::Gossip(Gossip::Applied { change, path, age_ms }) => {
                 let changes = self.changes.on_applied(at, change, *path, *age_ms, replica, &self.names);
+                let is_before_join = self.join_time.is_after(change, *path);
                 // The latest writes are those of users, so the daemon's own keys are left out.
-                if let Some(dot) = change.dot.filter(|_| ReservedPrefix::of(change.key.as_str()).is_none()) {
+                if let Some(dot) = change
+                    .dot
+                    .filter(|_| ReservedPrefix::of(change.key.as_str()).is_none() && !is_before_join)
+                {
                     changes.iter().for_each(|seen| self.latest.push(dot, seen, &change.what, *age_ms));
                 }
                 self.events.bus().publish_changes(changes);
@@ -113,6 +128,9 @@ impl Reporter {
                     self.events.emit_at(at, self.describe(event));
                 } else {
                     self.events.count(WRITE_APPLIED);
+                }
+                if is_before_join {
+                    return;
                 }
                 // A write that names a file is logged as a line about that file, and not about its key.
                 if ReservedPrefix::of(change.key.as_str()) != Some(ReservedPrefix::Files) {
@@ -190,6 +208,7 @@ impl Reporter {
     /// Records which of the latest changes have reached all members.
     pub(crate) fn track_replication(&mut self, now: impl Fn() -> WallTime, gossip: &Replication) {
         self.latest.track_replication(now, gossip);
+        self.join_time.check_first_sync(gossip);
     }
 
     /// The latest changes, and which members have them.

@@ -12,7 +12,7 @@ use chinwag_node::{Input, Node, Reply};
 use chinwag_os::clock;
 use std::time::Duration;
 
-/// Returns the shared events of the member `name`, which may be this one.
+/// Returns the shared events of the member `name`, which may be this one, since this member joined.
 ///
 /// # Errors
 /// `inconclusive` if the member is offline or doesn't answer, `incompatible` if it is too old.
@@ -32,7 +32,10 @@ pub(crate) async fn page(state: &State, name: String, query: LogQuery) -> Result
     let page = ask(&engine, &member, start).await?;
     let received = clock::wall();
     let ahead_ms = engine.clocks().correct(member.id, page.read_at, asked, (clock::now(), received));
-    Ok(shift(page, ahead_ms, received))
+    let mut page = shift(page, ahead_ms, received);
+    let joined_at = state.data_dir().joined_at();
+    page.events.retain(|event| event.at_unix_ms >= joined_at.unix_ms());
+    Ok(page)
 }
 
 fn start_of(query: &LogQuery, now: WallTime) -> Result<PageStart, Failure> {

@@ -5,10 +5,11 @@ use crate::store::dht::read_entries;
 use crate::store::state::{confirmed, journal_path, read_replica};
 use crate::store::{matching_paths, members, repair, unsent};
 use chinwag_api::{Failure, Kind, UnsentOrigin};
-use chinwag_base::{Keypair, Name, NodeId};
+use chinwag_base::{Keypair, Name, NodeId, WallTime};
 use chinwag_crdt::Clock;
 use chinwag_dht::IndexEntry;
 use chinwag_node::files::{FileVersion, list_unsent};
+use chinwag_os::clock;
 use chinwag_os::fs::{create_private_dir, sync_dir};
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -17,6 +18,8 @@ use std::path::{Path, PathBuf};
 const ARCHIVE_PREFIX: &str = "left-";
 /// The extension of that directory until all files are in it. Its existence commits the move.
 const UNFINISHED: &str = "new";
+/// The file with the time of the last `init` or `join`.
+const JOINED: &str = "joined";
 /// The prefixes of the databases of an earlier membership.
 const OLD_STORE: &str = "store-before-join";
 const OLD_RECORDS: &str = "records-before-join";
@@ -84,7 +87,15 @@ impl DataDir {
             self.change_key(key)?;
         }
         self.write("name", name.as_str().as_bytes())?;
+        self.write(JOINED, clock::wall().unix_ms().to_string().as_bytes())?;
         self.save_credentials(credentials)
+    }
+
+    /// When the membership began, by this machine's clock. It is 1970 if release 0.1.0 has joined.
+    pub(crate) fn joined_at(&self) -> WallTime {
+        let unix_ms = fs::read_to_string(self.path().join(JOINED)).ok().and_then(|text| text.parse().ok());
+        // A clock that was ahead at the join would hide all events until then.
+        unix_ms.map(WallTime::from_unix_ms).filter(|at| *at <= clock::wall()).unwrap_or_default()
     }
 
     /// Calls [`unsent::reduce`] for each store that [`DataDir::begin_membership`] or a repair has set
@@ -174,7 +185,7 @@ impl DataDir {
         let exists = |file: &&str| self.path().join(file).exists();
         // The key is removed last: a grant without its key can't start,
         // and the key shows that the work is unfinished.
-        let identity = ["port", "overlay.toml", "members", "name", "identity.key"];
+        let identity = ["port", JOINED, "overlay.toml", "members", "name", "identity.key"];
         let mut first_failure = None;
         for file in identity.into_iter().filter(exists) {
             // A file that can't be removed must not keep the key on the disk.
