@@ -6,6 +6,8 @@
 //!
 //! `CHINWAG_SEED=N` is the first seed, and `CHINWAG_TRIALS=N` the number of trials on the databases.
 
+mod peers;
+
 use crate::dht::random_bytes;
 use crate::faults::rng::Rng;
 use crate::store::copy_dir;

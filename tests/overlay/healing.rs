@@ -1,5 +1,8 @@
 //! What a user sees of a damaged or absent disk: refused reads, repairs, and the commands that end a wait.
 
+mod copies;
+mod room;
+
 use crate::consul::HttpClient;
 use crate::dht::random_bytes;
 use crate::files::wait_for_output;
@@ -12,13 +15,13 @@ use std::path::{Path, PathBuf};
 use std::process::Stdio;
 use std::time::Duration;
 
-async fn shut_down(daemon: &mut Daemon) {
+pub(crate) async fn shut_down(daemon: &mut Daemon) {
     daemon.terminate();
     daemon.wait_exit().await;
 }
 
 /// Flips a bit `offset` bytes after the start of each occurrence of `text`, in place.
-fn flip(file: &Path, text: &[u8], offset: usize) {
+pub(crate) fn flip(file: &Path, text: &[u8], offset: usize) {
     use std::os::unix::fs::FileExt as _;
     let bytes = fs::read(file).unwrap();
     let open = fs::File::options().write(true).open(file).unwrap();
@@ -38,14 +41,14 @@ fn overwrite(file: &Path) {
     }
 }
 
-fn zero_header(file: &Path) {
+pub(crate) fn zero_header(file: &Path) {
     let mut bytes = fs::read(file).unwrap();
     bytes[..4_096].fill(0);
     fs::write(file, bytes).unwrap();
 }
 
 /// Runs commands that must succeed.
-async fn run_all(env: &TestEnv, name: &str, lines: &[&str]) {
+pub(crate) async fn run_all(env: &TestEnv, name: &str, lines: &[&str]) {
     for line in lines {
         env.run(&format!("-n {name} {line}")).await.exits(0);
     }
@@ -138,7 +141,13 @@ async fn a_member_that_has_lost_its_store_denies_nothing_and_runs_no_watch() {
         assert!(env.run("-n bob doctor").await.exits(1).out.contains("data accept-loss"));
         run_all(&env, "bob", &["set new v", "get new", "keys new", "sadd set y", "del new", "set new v"])
             .await;
-        env.run("-n bob get set").await.exits(7);
+        for line in ["get set", "srem set y", "del set", "trace set"] {
+            env.run(&format!("-n bob {line}")).await.exits(7);
+        }
+        for line in ["incr count", "sadd set z"] {
+            let reply = env.run(&format!("-n bob {line}")).await.exits(0).out;
+            assert!(reply.contains("is unknown after a loss"), "{reply}");
+        }
         bob.kill_9();
         bob.restart().await;
     }
@@ -409,27 +418,6 @@ async fn an_absent_disk_loses_no_chunk_and_prevents_a_leave() {
 }
 
 #[tokio::test]
-async fn a_member_without_its_disk_is_not_called_full() {
-    let env = TestEnv::new();
-    let [ada, bob] = env.overlay(["ada", "bob"]).await;
-    fs::write(env.path().join("first"), "first").unwrap();
-    fs::write(env.path().join("second"), "second").unwrap();
-    run_all(&env, "ada", &["file put first --wait all"]).await;
-    fs::rename(bob.data.join("blobs"), env.path().join("away")).unwrap();
-    eventually("ada sees that bob's disk is absent", async || {
-        let members = env.run("-n ada members").await.out;
-        ensure(members.contains("disk absent"), || members)
-    })
-    .await;
-    let refused = env.run("-n ada file put second --wait all").await.assert_stderr("chunks is absent: bob");
-    let stored = env.run("-n ada file put second").await.exits(0).assert_stderr("bob is without a disk");
-    for text in [refused.err, stored.err, env.run("-n bob doctor").await.out] {
-        assert!(!text.contains("is full") && !text.contains("storage_max"), "{text}");
-    }
-    assert!(ada.status().await.healthy);
-}
-
-#[tokio::test]
 async fn an_empty_mount_point_takes_no_chunk_until_its_disk_is_given_up() {
     let env = TestEnv::new();
     let [mut ada, mut bob] = env.overlay(["ada", "bob"]).await;
@@ -450,4 +438,60 @@ async fn an_empty_mount_point_takes_no_chunk_until_its_disk_is_given_up() {
     run_all(&env, "ada", &["wait"]).await;
     shut_down(&mut bob).await;
     assert_gets(&env, "ada", "film", &film).await;
+}
+
+#[tokio::test]
+async fn a_peer_that_never_had_a_confirmed_write_does_not_end_its_loss() {
+    let env = TestEnv::new();
+    let [mut ada, mut bob, mut old] = env.overlay(["ada", "bob", "old"]).await;
+    shut_down(&mut old).await;
+    run_all(&env, "ada", &["set port 80 --wait majority"]).await;
+    shut_down(&mut bob).await;
+    shut_down(&mut ada).await;
+    for file in ["store.redb", "store.journal"] {
+        fs::remove_file(ada.data.join(file)).unwrap();
+    }
+    ada.restart().await;
+    old.restart().await;
+    run_all(&env, "ada", &["set again yes --wait 2 --timeout 30s"]).await;
+    run_all(&env, "old", &["wait --online"]).await;
+    wait_for_output(&env, "-n ada get port", "start bob;").await;
+    env.run("-n ada wait --online --timeout 3s").await.exits(7);
+    bob.restart().await;
+    wait_for_problem(&ada, None).await;
+    assert_eq!(ada.get("port").await, Ok(register("80")));
+}
+
+/// The cell's row of the key `db/host` with this value: a checksum, the key, and the rest.
+fn row_of(store: &[u8], value: &str) -> Vec<u8> {
+    let starts = (4..store.len()).filter(|at| store[*at..].starts_with(b"\x07db/host\0"));
+    let mut rows = starts.flat_map(|at| (at..at + 200).map(move |end| &store[at - 4..end]));
+    let is_row = |row: &&[u8]| {
+        crc32fast::hash(&row[4..]).to_le_bytes() == row[..4] && String::from_utf8_lossy(row).contains(value)
+    };
+    rows.find(is_row).unwrap().to_vec()
+}
+
+#[tokio::test]
+async fn an_outdated_row_beside_a_damaged_one_deletes_no_key() {
+    let env = TestEnv::new();
+    let [mut ada, bob] = env.overlay(["ada", "bob"]).await;
+    let store = ada.data.join("store.redb");
+    run_all(&env, "ada", &["set other easy-to-find", "set db/host host-one --wait 2", "data compact"]).await;
+    let old = row_of(&fs::read(&store).unwrap(), "host-one");
+    run_all(&env, "ada", &["set db/host host-two --wait 2", "data compact"]).await;
+    shut_down(&mut ada).await;
+    let mut bytes = fs::read(&store).unwrap();
+    let new = row_of(&bytes, "host-two");
+    while let Some(at) = bytes.windows(new.len()).position(|row| row == new) {
+        bytes[at..at + new.len()].copy_from_slice(&old);
+    }
+    fs::write(&store, bytes).unwrap();
+    flip(&store, b"easy-to-find", 0);
+    ada.restart().await;
+    assert!(ada.wait_for_events("store.replaced", 1).await[0].field("why").contains("sketch"));
+    wait_for_problem(&ada, None).await;
+    for member in [&ada, &bob] {
+        assert_eq!(member.get("db/host").await, Ok(register("host-two")));
+    }
 }

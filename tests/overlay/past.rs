@@ -155,3 +155,27 @@ async fn the_setting_and_another_overlay_end_the_past() {
     stop(&mut ada).await;
     assert!(!ada.data.join("past").exists());
 }
+
+#[tokio::test]
+async fn a_newcomer_shows_nothing_from_before_its_join() {
+    use crate::healing::{run_all, shut_down};
+    let env = TestEnv::new();
+    let [mut ada, mut bob, mut cleo] = env.overlay(["ada", "bob", "cleo"]).await;
+    // The log keeps these writes for Bob. Cleo's arrive only after the guest's first sync.
+    shut_down(&mut bob).await;
+    run_all(&env, "ada", &["set bank/pin the-secret", "del bank/pin"]).await;
+    shut_down(&mut ada).await;
+    run_all(&env, "cleo", &["set bank/pin the-secret", "del bank/pin"]).await;
+    shut_down(&mut cleo).await;
+    ada.restart().await;
+    let _guest = env.start_with("guest", &[], &["--join", &ada.invite().await]).await;
+    run_all(&env, "guest", &["wait --online"]).await;
+    cleo.restart().await;
+    run_all(&env, "ada", &["set later one --wait 3 --timeout 30s", "set later two --wait 3"]).await;
+    run_all(&env, "guest", &["wait --online", "get later --back 1"]).await;
+    env.run("-n guest history bank/pin").await.exits(1);
+    for member in ["guest", "cleo"] {
+        let log = env.run(&format!("-n guest logs --member {member}")).await.exits(0).out;
+        assert!(!log.is_empty() && !log.contains("bank/pin"), "{log}");
+    }
+}

@@ -302,3 +302,21 @@ async fn a_member_that_lacks_chunks_is_not_in_sync_and_logs_the_file_once() {
     eventually("the reception ends", async || ensure(ada.status().await.receiving.is_empty(), String::new))
         .await;
 }
+
+#[tokio::test]
+async fn a_get_by_hash_writes_only_to_a_name_that_was_typed() {
+    let env = TestEnv::new();
+    let [_ada] = env.overlay(["ada"]).await;
+    let own = env.path().join(".bashrc");
+    fs::write(&own, "mine").unwrap();
+    fs::write(env.path().join("content"), "theirs").unwrap();
+    let stored = env.run("file put content --as .bashrc --json").await.exits(0).json();
+    let get = format!("file get {}", stored["hash"].as_str().unwrap());
+    env.run(&get).await.exits(0);
+    for flags in ["--update", "--update -o ."] {
+        env.run(&format!("{get} {flags}")).await.exits(2).assert_stderr("its name is .bashrc");
+    }
+    assert_eq!(fs::read(&own).unwrap(), b"mine");
+    env.run(&format!("{get} --update -o .bashrc")).await.exits(0);
+    assert_eq!(fs::read(&own).unwrap(), b"theirs");
+}

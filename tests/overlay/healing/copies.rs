@@ -1,0 +1,83 @@
+//! An owner keeps the chunks that a named file may need.
+
+use super::*;
+
+/// Bob has the chunks of `film`, and is off while Ada runs `lines`. She is metered when he returns.
+async fn overlay_after(env: &TestEnv, lines: &[&str]) -> ([Daemon; 2], Vec<u8>) {
+    let [ada, mut bob] = env.overlay(["ada", "bob"]).await;
+    fs::write(env.path().join("small"), "the first version of a day stays").unwrap();
+    let film = film(env);
+    run_all(env, "ada", &["file put small --as film --wait all", "file put film --wait all"]).await;
+    shut_down(&mut bob).await;
+    run_all(env, "ada", lines).await;
+    run_all(env, "ada", &["config set metered on"]).await;
+    bob.restart().await;
+    wait_converged(&[&ada, &bob]).await;
+    ([ada, bob], film)
+}
+
+#[tokio::test]
+async fn a_returning_member_keeps_the_chunks_whose_new_pins_it_has_missed() {
+    let histories: [(&[&str], &str); 3] = [
+        (&["file put film", "file put film"], "film"),
+        (&["file rm film", "file restore film", "file put film"], "film"),
+        (&["file put film --as movie", "file rm film --purge"], "movie"),
+    ];
+    for (lines, name) in histories {
+        let env = TestEnv::new();
+        let ([mut ada, _bob], film) = overlay_after(&env, lines).await;
+        // This waits for Bob's collection.
+        run_all(&env, "bob", &["wait"]).await;
+        shut_down(&mut ada).await;
+        assert_gets(&env, "bob", name, &film).await;
+    }
+}
+
+#[tokio::test]
+async fn an_unreachable_manifest_keeps_purged_chunks_until_it_returns_or_they_must_go() {
+    for exit in ["return", "compact", "room"] {
+        let env = TestEnv::new();
+        fs::write(env.path().join("new"), "only Ada has this").unwrap();
+        let [mut ada, bob] = env.overlay(["ada", "bob"]).await;
+        film(&env);
+        run_all(&env, "bob", &["file put film --wait all", "config set metered on"]).await;
+        wait_for_output(&env, "-n ada status", "bob is metered").await;
+        run_all(&env, "ada", &["file put new"]).await;
+        shut_down(&mut ada).await;
+        env.run("-n bob file rm film --purge").await.exits(0).assert_stderr("new can't be reached");
+        wait_for_output(&env, "-n bob doctor", "released chunks are kept").await;
+        assert_eq!(chunks(&bob).len(), 3);
+        match exit {
+            "return" => ada.restart().await,
+            "compact" => run_all(&env, "bob", &["data compact --chunks"]).await,
+            _ => run_all(&env, "bob", &["config set storage_max 0", "restart"]).await,
+        }
+        eventually("the chunks are deleted", async || ensure(chunks(&bob).is_empty(), || exit.to_owned()))
+            .await;
+    }
+}
+
+#[tokio::test]
+async fn a_mount_point_with_other_files_is_not_taken_for_the_disk() {
+    let env = TestEnv::new();
+    let [mut ada, mut bob] = env.overlay(["ada", "bob"]).await;
+    shut_down(&mut bob).await;
+    let film = film(&env);
+    run_all(&env, "ada", &["file put film"]).await;
+    shut_down(&mut ada).await;
+    // Like `mv blobs/* /usb`, which leaves hidden files behind.
+    let moved = chunks(&ada);
+    let on_disk = |chunk: &PathBuf| env.path().join(chunk.file_name().unwrap());
+    moved.iter().for_each(|chunk| fs::rename(chunk, on_disk(chunk)).unwrap());
+    for name in [".present".to_owned(), "0".repeat(64)] {
+        fs::write(ada.data.join("blobs").join(name), "").unwrap();
+    }
+    ada.restart().await;
+    wait_for_problem(&ada, Some("blobs")).await;
+    moved.iter().for_each(|chunk| fs::rename(on_disk(chunk), chunk).unwrap());
+    wait_for_problem(&ada, None).await;
+    bob.restart().await;
+    wait_converged(&[&ada, &bob]).await;
+    run_all(&env, "ada", &["leave"]).await;
+    assert_gets(&env, "bob", "film", &film).await;
+}
