@@ -511,7 +511,10 @@ impl Gossip {
         if self.agreement.online_peers_agree() {
             state.record_online_agreement();
         }
-        state.record_synced_members();
+        // A node without other members may have lost their list too.
+        if state.members().count() > 1 {
+            state.record_synced_members();
+        }
         if commits.may_delete(cx) {
             commits.delete_expired(expiry::values_to_delete(cx, state, self.began));
         }
@@ -526,7 +529,11 @@ impl Gossip {
             }
         }
         members.into_iter().for_each(|member| self.state.set_member(member));
+        let count = self.state.members().count();
         gone.into_iter().for_each(|node| self.state.remove_member(node));
+        if self.state.members().count() < count {
+            self.state.record_synced_members();
+        }
         self.anti_entropy.members_changed();
         self.indirect_agreement.plan(&self.cx, &self.state);
         self.commits.members_changed(&mut self.cx, &self.state);

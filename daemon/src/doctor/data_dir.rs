@@ -130,7 +130,8 @@ fn unsent_finding(unsent: &Unsent) -> Finding {
             "unsent",
             message,
             "leave it unchanged: once each member has been in sync, it is reduced to the missing keys",
-        ),
+        )
+        .hint("if it stays although no member is awaited, it can't be reduced; an import then needs --force"),
     }
 }
 

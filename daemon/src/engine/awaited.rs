@@ -5,6 +5,7 @@ use crate::events::Reporter;
 use chinwag_api::status::AWAITED_PROBLEM;
 use chinwag_api::{Problem, on_member};
 use chinwag_base::{Moment, NodeId, Role};
+use chinwag_gossip::PeerView;
 use chinwag_node::Node;
 
 fn members(node: &Node) -> impl Iterator<Item = NodeId> {
@@ -21,9 +22,14 @@ fn names(reporter: &Reporter, members: impl Iterator<Item = NodeId>) -> Option<S
 
 /// Whether the other members have returned all that they have, so that saved keys may be written again.
 pub(crate) fn is_over(node: &Node) -> bool {
-    node.gossip().replica().integrity().may_read_all()
+    let integrity = node.gossip().replica().integrity();
+    // A join replaces the store, and with it the record of the members that have been in sync.
+    let is_recorded = integrity.loss().noticed_by.is_some();
+    integrity.may_read_all()
+        && integrity.loss().synced.is_none()
         && node.membership().knows_all_members()
         && members(node).next().is_none()
+        && (is_recorded || node.gossip().is_converged())
 }
 
 /// The step that ends the wait.
@@ -32,6 +38,9 @@ pub(crate) fn hint(node: &Node, reporter: &Reporter) -> String {
     let is_reader = |id: &NodeId| {
         membership.record_of(id).and_then(|it| membership.role(it.grant())) == Some(Role::Reader)
     };
+    let (readers, writers): (Vec<_>, Vec<_>) = node.gossip().peers().partition(|it| is_reader(&it.peer));
+    let has_own_state =
+        |reader: &&PeerView| !reader.in_sync && writers.iter().all(|it| it.digest != reader.digest);
     let last_resort = match node.gossip().replica().integrity().may_read_all() {
         true => on_member("an admin", "chinwag evict NAME"),
         false => "chinwag data accept-loss".to_owned(),
@@ -40,9 +49,12 @@ pub(crate) fn hint(node: &Node, reporter: &Reporter) -> String {
         ACCEPT_LOSS_HINT.to_owned()
     } else if let Some(offline) = names(reporter, members(node).filter(|id| !membership.is_alive(id))) {
         format!("start {offline}; if a member is gone for good: {last_resort}")
-    } else if let Some(reader) = members(node).find(is_reader) {
-        let grant = format!("chinwag grant {} --role member", reporter.name(&reader));
-        format!("a reader can't send what is lost; if this lasts: {}", on_member("an admin", &grant))
+    } else if let Some(reader) = readers.iter().find(has_own_state) {
+        let grant = format!("chinwag grant {} --role member", reporter.name(&reader.peer));
+        format!(
+            "a reader can't send what is lost; if this lasts: {}; or else: {last_resort}",
+            on_member("an admin", &grant)
+        )
     } else if members(node).next().is_some() {
         format!("chinwag wait    and if this lasts: {last_resort}")
     } else {

@@ -13,7 +13,7 @@ pub(crate) use source::Record;
 
 use super::key::{parse_field, parse_pattern};
 use super::write::{self, Batch};
-use super::{read, snapshots};
+use super::{read, reader, snapshots};
 use crate::engine::{State, awaited};
 use crate::store::undo::{self, UndoTarget};
 use crate::store::unsent;
@@ -94,12 +94,14 @@ pub(crate) async fn import(
 
 /// Refuses old state that this member has lost, and that another one may still have.
 async fn check_not_awaited(state: &State, is_snapshot: bool, file: Arc<File>) -> Result<(), Failure> {
-    let awaited = state.engine().await?.query(awaited::problem).await?;
+    let engine = state.engine().await?;
+    let awaited = engine.query(awaited::problem).await?;
+    let has_unsynced = engine.query(|node, _, _| reader::unchecked(node).loss().synced.is_some()).await?;
     let dir = state.data_dir().path().to_owned();
     let is_pending =
         spawn_blocking(move || unsent::is_pending(&dir, &file)).await.map_err(io::Error::from).flatten();
     let is_pending = is_pending.map_err(|error| Failure::new(Kind::Storage, error.to_string()))?;
-    if !(is_pending || is_snapshot && awaited.is_some()) {
+    if !(is_pending || is_snapshot && (has_unsynced || awaited.is_some())) {
         return Ok(());
     }
     let mut failure = Failure::new(Kind::Refused, "another member may still have these keys")
@@ -107,6 +109,9 @@ async fn check_not_awaited(state: &State, is_snapshot: bool, file: Arc<File>) ->
     if let Some(awaited) = awaited {
         failure.because.push(awaited.message);
         failure.tries.extend(awaited.hint);
+    } else {
+        failure =
+            failure.hint("review the keys with --dry-run; if no member has them: --force --existing skip");
     }
     Err(failure)
 }

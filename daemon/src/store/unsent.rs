@@ -8,18 +8,18 @@
 //! is reduced after it. An interrupted join leaves a file with more keys than necessary, never with fewer.
 //! The file's name depends only on the old store, so the next start or join finds the file, and reduces it.
 //!
-//! The keys of a damaged store may be on any member. So their file is `unsent-DIGEST.pending.jsonl` until each
-//! member has been in sync. It is then reduced a last time, and renamed to `unsent-DIGEST.salvaged.jsonl`.
+//! The keys of a damaged store may be on any member. So their file is `unsent-DIGEST.pending.jsonl` until
+//! each member has been in sync. It is then reduced a last time, and renamed to
+//! `unsent-DIGEST.salvaged.jsonl`.
 
 use crate::store::convert::{content, to_api_cell};
 use crate::store::{export, matching_paths};
 use chinwag_api::export::encode;
 use chinwag_api::{Cell, Failure, Kind, Unsent, UnsentOrigin};
-use chinwag_base::limits::CELL_JSON_BYTES_MAX;
 use chinwag_base::{Key, ReservedPrefix};
 use chinwag_crdt::{Clock, Replica};
 use chinwag_os::fs::{rename, sync_dir};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File};
 use std::io::{self, BufRead as _, BufReader, Read as _, Seek as _};
 use std::path::{Path, PathBuf};
@@ -47,8 +47,8 @@ pub(super) fn save(dir: &Path, old: &Replica, origin: UnsentOrigin) -> Result<()
     write(&path(dir, old, origin), &cells(old, &Clock::default()))
 }
 
-/// Removes the keys whose writes `overlay` covers from the file that [`save`] has written, unless a person has
-/// edited it. `is_final` says that no member has further writes, and ends the wait of a pending file.
+/// Removes the keys whose writes `overlay` covers from the file that [`save`] has written, unless a person
+/// has edited it. `is_final` says that no member has further writes, and ends the wait of a pending file.
 pub(super) fn reduce(dir: &Path, old: &Replica, overlay: &Clock, is_final: bool) -> Result<(), Failure> {
     for origin in [UnsentOrigin::Join, UnsentOrigin::Salvaged, UnsentOrigin::Pending] {
         let file = path(dir, old, origin);
@@ -110,14 +110,18 @@ pub(crate) fn list(dir: &Path) -> Vec<Unsent> {
     matching_paths(dir, PREFIX, SUFFIX).into_iter().map(describe).collect()
 }
 
-/// Whether `imported` begins with a line of a pending file, as that file and each excerpt of it do.
+/// Whether `imported` gives a key the content that it has in a pending file, as each excerpt of that file
+/// does.
 pub(crate) fn is_pending(dir: &Path, mut imported: &File) -> io::Result<bool> {
-    imported.rewind()?;
-    let first = BufReader::new(imported.take(CELL_JSON_BYTES_MAX as u64)).split(b'\n').next().transpose()?;
-    imported.rewind()?;
+    fn cells_in(file: impl io::Read) -> impl Iterator<Item = Cell> {
+        serde_json::Deserializer::from_reader(BufReader::new(file)).into_iter().map_while(Result::ok)
+    }
     let files = matching_paths(dir, PREFIX, suffix(UnsentOrigin::Pending)).into_iter().flat_map(File::open);
-    let mut lines = files.flat_map(|file| BufReader::new(file).split(b'\n').map_while(Result::ok));
-    Ok(lines.any(|line| Some(line) == first))
+    let pending: BTreeMap<_, _> = files.flat_map(cells_in).map(|cell| (cell.key, cell.content)).collect();
+    imported.rewind()?;
+    let is_pending =
+        !pending.is_empty() && cells_in(imported).any(|cell| pending.get(&cell.key) == Some(&cell.content));
+    imported.rewind().map(|()| is_pending)
 }
 
 /// Renames the file of unsent keys that has the same bytes as `imported`, so that [`list`] omits it.
