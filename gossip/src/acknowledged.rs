@@ -27,11 +27,10 @@ impl AcknowledgedClocks {
         &self.confirmed
     }
 
-    /// Forgets the confirmed writes that `ours` lacks after a loss has ended. They would delay each later repair.
+    /// Forgets the confirmed writes that `ours` lacks after a loss has ended. They would delay each later
+    /// repair.
     pub(crate) fn forget_lost_writes(&mut self, ours: &Clock) {
-        if !ours.contains_all(&self.confirmed) {
-            self.confirmed = ours.clone();
-        }
+        self.confirmed = common_prefix(&self.confirmed, ours);
     }
 
     /// Whether no member has ever acknowledged a write.
@@ -84,4 +83,16 @@ impl AcknowledgedClocks {
     fn clock_unless_superseded(&self, member: NodeId, peer: Option<&Peer>) -> Option<&Clock> {
         self.clocks.get(&member).filter(|_| !peer.is_some_and(Peer::is_clock_known))
     }
+}
+
+/// The writes of `clock` that `ours` covers; if that isn't all, only those before a gap.
+pub(crate) fn common_prefix(clock: &Clock, ours: &Clock) -> Clock {
+    if ours.contains_all(clock) {
+        return clock.clone();
+    }
+    let mut common = Clock::new();
+    let ends = clock.replicas().map(|writer| (writer, clock.base(writer).min(ours.base(writer))));
+    ends.filter(|(_, end)| *end > 0)
+        .for_each(|(writer, end)| common.merge(&Clock::up_to(Dot::new(writer, end))));
+    common
 }

@@ -2,7 +2,7 @@
 //! All components of `Gossip` read it, and those that change it take `&mut State`.
 
 use crate::Spans;
-use crate::acknowledged::AcknowledgedClocks;
+use crate::acknowledged::{AcknowledgedClocks, common_prefix};
 use crate::members::Members;
 use crate::peer::{Comparison, Peer};
 use crate::versions::{Version, Versions};
@@ -485,7 +485,8 @@ impl State {
         let mut confirmed = ours.only(ours.replicas().filter(|writer| writer.node != self.replica.me().node));
         confirmed.merge(self.acknowledged.confirmed());
         self.acknowledged_clocks().for_each(|(_, clock)| confirmed.merge(&clock));
-        confirmed
+        // A peer may have reported writes that never arrive.
+        if self.integrity().may_read_all() { common_prefix(&confirmed, ours) } else { confirmed }
     }
 
     /// Whether the local clock lacks a write that a peer has confirmed on an earlier connection.
