@@ -285,7 +285,7 @@ impl AntiEntropy {
     }
 
     pub(crate) fn is_catching_up(&self) -> bool {
-        self.pull.is_catching_up()
+        self.pull.is_catching_up() || self.transfer.peer().is_some()
     }
 
     pub(crate) fn received_request_count(&self) -> u64 {

@@ -379,8 +379,8 @@ impl Gossip {
         self.state.acknowledged_clocks().collect()
     }
 
-    /// The writes that another member has made or acknowledged. The driver saves this clock outside the store,
-    /// for [`Recovered::confirmed`], so that a member that loses its store knows what to wait for.
+    /// The writes that another member has made or acknowledged. The driver saves this clock outside the
+    /// store, for [`Recovered::confirmed`], so that a member that loses its store knows what to wait for.
     pub fn confirmed(&self) -> Clock {
         self.state.confirmed()
     }
@@ -464,7 +464,7 @@ impl Gossip {
         self.state.log_waits_for()
     }
 
-    /// Whether many missed entries are being fetched.
+    /// Whether cells, or many missed entries, are being fetched.
     pub fn is_catching_up(&self) -> bool {
         self.anti_entropy.is_catching_up()
     }

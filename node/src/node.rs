@@ -293,9 +293,9 @@ impl Node {
         SoleCopies::of(&self.gossip, &self.dht)
     }
 
-    /// The named files whose manifests can't be reached, so that released chunks are deleted only for room.
+    /// The named files whose manifests are not read yet, so that released chunks are kept.
     pub fn files_delaying_collection(&self) -> Vec<FileVersion> {
-        let pins = self.pins.unreachable_versions();
+        let pins = self.pins.unread_versions();
         files::list_stored(self.gossip.replica(), false)
             .into_iter()
             .filter(|file| pins.contains(&file.pin))

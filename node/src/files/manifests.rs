@@ -1,13 +1,15 @@
 //! Reads the manifests of the named files before an owner collects a chunk.
 //!
-//! A put releases an old version's pin by a write, and pins the same chunks again by messages to their owners.
-//! An owner that was away gets the write first, and would delete chunks that the new version has. So once an
-//! owner has a blob without a held pin, it fetches each named version's manifests, once in a process, and
-//! passes their lists to the DHT. [`CollectionMode`] says what it may delete meanwhile.
+//! A put releases an old version's pin by a write, and pins the same chunks again by messages to their
+//! owners. An owner that was away gets the write first, and would delete chunks that the new version has. So
+//! once an owner has a blob without a held pin, it fetches each named version's manifests, once in a process,
+//! and passes their lists to the DHT. [`CollectionMode`] says what it may delete meanwhile.
 
 use chinwag_base::{BlobHash, Core, Moment, RequestId};
 use chinwag_crdt::Dot;
-use chinwag_dht::{CollectionMode, Content, Dht, Input, Outcome, Record, RecordKey, RecordOp, Reply};
+use chinwag_dht::{
+    AttemptStatus, CollectionMode, Content, Dht, Input, Outcome, Record, RecordKey, RecordOp, Reply,
+};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
@@ -84,9 +86,9 @@ impl Manifests {
         }
     }
 
-    /// The pins of the versions whose manifests can't be reached.
-    pub(super) fn unreachable(&self) -> BTreeSet<Dot> {
-        self.unreachable.iter().map(|(pin, _)| *pin).collect()
+    /// The pins of the versions whose manifests are not all read.
+    pub(super) fn unread(&self) -> BTreeSet<Dot> {
+        self.unreachable.iter().chain(&self.queued).chain(&self.requested).map(|(pin, _)| *pin).collect()
     }
 
     /// Requests the next manifest if one is needed. Returns whether a request is open.
@@ -115,12 +117,15 @@ impl Manifests {
         }
     }
 
-    /// Handles the answer to the open request. `is_in_sync` says whether the online members have the local keys.
+    /// Handles the answer to the open request. `is_in_sync` says whether the online members have the local
+    /// keys.
     pub(super) fn on_reply(&mut self, now: Moment, reply: Reply, is_in_sync: bool, dht: &mut Dht) {
         let Some(manifest @ (pin, _)) = self.requested.take().filter(|it| self.known.contains(it)) else {
             return;
         };
         self.unreachable.remove(&manifest);
+        let is_absent =
+            reply.unasked.is_empty() && reply.trace.iter().all(|asked| asked.status == AttemptStatus::Absent);
         match reply.result {
             Ok(Outcome::Found(Some(Record { content: Content::Blob(bytes), .. }))) => {
                 match (self.decode)(&bytes) {
@@ -132,7 +137,7 @@ impl Manifests {
                 }
             }
             // The file is lost. Before the sync it may have been replaced by a version that is unknown here.
-            Ok(_) if reply.unasked.is_empty() && is_in_sync => {}
+            Ok(_) if is_absent && is_in_sync => {}
             _ => {
                 self.unreachable.insert(manifest);
                 self.failed_at = now;

@@ -80,6 +80,7 @@ impl PinReview {
         }
         self.manifests.fetch_next(now, dht);
         let mode = match self.manifests.mode() {
+            _ if gossip.is_catching_up() => CollectionMode::Paused,
             CollectionMode::All if !is_current => CollectionMode::ForRoom,
             mode => mode,
         };
@@ -103,8 +104,8 @@ impl PinReview {
         }
     }
 
-    pub(crate) fn unreachable_versions(&self) -> BTreeSet<Dot> {
-        self.manifests.unreachable()
+    pub(crate) fn unread_versions(&self) -> BTreeSet<Dot> {
+        self.manifests.unread()
     }
 
     fn pass_states(&mut self, now: Moment, gossip: &Gossip, dht: &mut Dht) {

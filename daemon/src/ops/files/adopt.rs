@@ -136,6 +136,10 @@ pub(crate) async fn delete_unindexed(state: &State) -> Result<u64, Failure> {
     loss::check_blob_disk(&engine).await?;
     adopt(state).await?;
     let (released_bytes, _) = super::delayed_collection(&engine).await?.unwrap_or_default();
+    if released_bytes > 0 && engine.query(|node, _, _| node.dht().store().is_collecting()).await? {
+        return Err(Failure::new(Kind::Busy, "the manifests of the files are still being read")
+            .hint("try again in a moment"));
+    }
     let bytes = released_bytes + engine.query(|node, _, _| unnamed_bytes(node)).await?;
     engine.send(Command::Input(chinwag_gossip::Input::ForgetLoss.into()))?;
     engine.send(Command::Input(Input::DeleteUnnamed.into()))?;

@@ -75,15 +75,16 @@ impl Store {
         self.collection_mode() == CollectionMode::Paused && self.pin_index.removed_bytes() > 0
     }
 
-    /// The released blobs that are kept because a manifest can't be reached.
+    /// The released blobs that are kept until the manifests are read.
     pub fn deferred(&self) -> impl Iterator<Item = &IndexEntry> {
-        let ids = self.pin_index.deferred().filter(|_| self.collection_mode() == CollectionMode::ForRoom);
+        let ids = self.pin_index.deferred();
         ids.filter_map(|id| Some(&**self.row(&id)?)).filter(|entry| self.pin_index.is_reclaimable(entry))
     }
 
     /// The blobs that only an operator deletes: the unindexed and the deferred ones.
     pub fn unnamed(&self) -> impl Iterator<Item = Id> {
-        self.unindexed.keys().copied().chain(self.deferred().map(|entry| entry.key.id()))
+        let deferred = self.deferred().filter(|_| self.collection_mode() == CollectionMode::ForRoom);
+        self.unindexed.keys().copied().chain(deferred.map(|entry| entry.key.id()))
     }
 
     /// Whether the durable blob `id` has this pin.
