@@ -1,13 +1,14 @@
 //! Whether the disk of the blobs is there.
 //!
-//! An unmounted disk looks like a directory that has lost all its files. So a missing file counts as damage only
-//! beside a *witness*: the file of another indexed blob. A marker of its own could stay in the mount point when
-//! the blobs are moved.
+//! An unmounted disk looks like a directory that has lost all its files. So a missing file counts as damage
+//! only beside a *witness*: the file of another indexed blob. A marker of its own could stay in the mount
+//! point when the blobs are moved.
 
 use super::RecordReader;
 use chinwag_base::{DiskError, DiskErrorKind};
 use chinwag_dht::Id;
 use chinwag_os::lock;
+use std::io;
 
 impl RecordReader {
     /// # Errors
@@ -15,11 +16,15 @@ impl RecordReader {
     pub(super) fn check_disk_present(&self) -> Result<(), DiskError> {
         let mut witness = lock(&self.witness);
         let is_present = match *witness {
-            None => self.files.ids().is_ok(),
-            Some(id) if self.files.path(&id).exists() => true,
-            Some(_) => self.find_witness().inspect(|found| *witness = Some(*found)).is_some(),
+            None => self.files.ids().map(|_| true),
+            Some(id) if self.files.path(&id).exists() => Ok(true),
+            Some(_) => self.find_witness().map(|found| found.inspect(|id| *witness = Some(*id)).is_some()),
         };
-        if is_present { Ok(()) } else { Err(DiskError::new(DiskErrorKind::Absent, "its disk is absent")) }
+        match is_present {
+            Ok(true) => Ok(()),
+            Err(error) if error.kind() == io::ErrorKind::PermissionDenied => Err(error.into()),
+            _ => Err(DiskError::new(DiskErrorKind::Absent, "its disk is absent")),
+        }
     }
 
     /// Call this after a commit, while the files of its `deleted` rows still exist.
@@ -28,7 +33,9 @@ impl RecordReader {
         if let Some(old) = witness.filter(|id| deleted.contains(id)) {
             let found = self.find_witness();
             // Otherwise the disk has gone during the search.
-            if self.files.path(&old).exists() {
+            if let Ok(found) = found
+                && self.files.path(&old).exists()
+            {
                 *witness = found;
             }
         }
@@ -36,7 +43,7 @@ impl RecordReader {
     }
 
     /// Takes the highest id, because the collection deletes that one last.
-    fn find_witness(&self) -> Option<Id> {
-        self.files.ids().ok()?.into_iter().rfind(|id| self.has_row(id) == Ok(true))
+    fn find_witness(&self) -> io::Result<Option<Id>> {
+        Ok(self.files.ids()?.into_iter().rfind(|id| self.has_row(id) == Ok(true)))
     }
 }

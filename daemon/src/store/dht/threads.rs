@@ -191,12 +191,12 @@ impl Writer {
         let _ = self.events.send(RecordStorageEvent::Space(usable));
     }
 
-    /// Returns the error of the last write, until a test write succeeds. Peers send no blobs that would show that.
+    /// Returns the error of the last write, until a test write succeeds. Peers send no blobs that would show
+    /// that.
     fn probe(&mut self) -> Option<DiskError> {
-        if let Some((error, _)) = self.write_fault.take_if(|(_, due)| *due <= Instant::now())
-            && self.store.files.probe().is_err()
-        {
-            self.write_fault = Some((error, Instant::now() + PROBE_INTERVAL));
+        if self.write_fault.as_ref().is_some_and(|(_, due)| *due <= Instant::now()) {
+            self.write_fault =
+                self.store.files.probe().err().map(|error| (error.into(), Instant::now() + PROBE_INTERVAL));
         }
         self.write_fault.as_ref().map(|(error, _)| error.clone())
     }
