@@ -192,6 +192,20 @@ async fn a_damaged_cell_makes_only_its_key_inconclusive_also_in_consuls_api() {
 }
 
 #[tokio::test]
+async fn up_reports_a_lost_store_and_an_absent_disk() {
+    let env = TestEnv::new();
+    let [mut ada] = env.overlay(["ada"]).await;
+    film(&env);
+    run_all(&env, "ada", &["file put film"]).await;
+    shut_down(&mut ada).await;
+    fs::remove_file(ada.data.join("store.redb")).unwrap();
+    fs::remove_dir_all(ada.data.join("blobs")).unwrap();
+    let output = env.run("-n ada up --data ada --listen 127.0.0.1:0").await.exits(0);
+    run_all(&env, "ada", &["down"]).await;
+    output.assert_stderr("! this member has lost writes").assert_stderr("`blobs` is absent");
+}
+
+#[tokio::test]
 async fn a_replaced_store_keeps_its_unsent_write() {
     let env = TestEnv::new();
     let [mut ada, mut bob] = env.overlay(["ada", "bob"]).await;

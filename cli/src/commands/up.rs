@@ -3,6 +3,7 @@ use crate::context::Context;
 use crate::daemon::{self, DaemonArgs, SettingFlags};
 use crate::exit::Abort;
 use crate::start;
+use chinwag_api::status::INCOMPLETE_PROBLEM;
 use chinwag_api::{Exit, Failure, Kind, Schema, Status};
 use chinwag_base::key::printable;
 use chinwag_base::{Name, OverlayName};
@@ -146,10 +147,11 @@ impl UpArgs {
             let status = context.out.localize_hint("chinwag status");
             context.out.line(&format!("! It is not a member: {}. See {status}", failure.message))?;
         }
-        // A saved address that can't be bound doesn't stop the start, so it would go unnoticed. The start has
-        // succeeded, even if this request fails.
+        // An address that can't be bound, lost keys and an absent disk don't stop the start, so they would go
+        // unnoticed. The start has succeeded, even if this request fails.
         let problems = started.client().status().await.map(|status| status.problems).unwrap_or_default();
-        for problem in problems.iter().filter(|problem| problem.kind == "address") {
+        let kinds = ["address", INCOMPLETE_PROBLEM, "blobs"];
+        for problem in problems.iter().filter(|problem| kinds.contains(&problem.kind.as_str())) {
             context.out.note(&format!("! {}", printable(&problem.message)))?;
         }
         // Offline members are normal, and a script that starts the daemon at each login should stay quiet
