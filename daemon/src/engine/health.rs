@@ -261,9 +261,10 @@ pub(super) fn fault_problems(gauges: &Gauges, now: Moment) -> impl Iterator<Item
     let transfer = gauges.transfer_fault.as_ref().filter(|(at, _)| now.since(*at) < TRANSFER_FAULT_TTL);
     let partial = gauges.members_partial_since.filter(|since| now.since(*since) >= MEMBER_LIST_TIMEOUT);
     let absent = "the disk of the directory `blobs` is absent: this member neither serves nor stores files";
+    let kind_of = |fault: &Option<DiskError>| fault.as_ref().map(DiskError::kind);
     let problems = [
         gauges.loss.clone(),
-        match gauges.blobs_fault.as_ref().map(DiskError::kind) {
+        match kind_of(&gauges.blobs_fault) {
             Some(kind @ DiskErrorKind::Absent) => {
                 Some(Problem::new(ProblemKind::Blobs, absent, disk::hint(kind)))
             }
@@ -279,7 +280,8 @@ pub(super) fn fault_problems(gauges: &Gauges, now: Moment) -> impl Iterator<Item
             Problem::new(ProblemKind::Storage, message, hint)
         }),
         refused(ProblemKind::Storage, "changes of the member list", &gauges.members_fault),
-        refused(ProblemKind::Records, "DHT records", &gauges.records_fault),
+        refused(ProblemKind::Records, "DHT records", &gauges.records_fault)
+            .filter(|_| kind_of(&gauges.records_fault) != kind_of(&gauges.blobs_fault)),
         partial.map(|_| {
             let message = "the list of members is incomplete: counts are too low, and --wait cannot be met";
             Problem::new(ProblemKind::Members, message, ACCEPT_LOSS_HINT)

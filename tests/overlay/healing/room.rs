@@ -79,6 +79,7 @@ async fn each_command_names_each_reason_and_the_copies_follow_when_it_ends() {
             }
             Room::Metered => run_all(&env, "bob", &["config set metered off"]).await,
             Room::DiskAbsent => {
+                assert_eq!(bob.status().await.problems.len(), 1);
                 assert!(!env.run("-n bob doctor").await.out.contains("storage_max"));
                 fs::rename(&away, &blobs).unwrap();
             }
