@@ -129,9 +129,9 @@ fn unsent_finding(unsent: &Unsent) -> Finding {
         None => Finding::warning(
             "unsent",
             message,
-            "leave it unchanged: once each member has been in sync, it is reduced to the missing keys",
+            "start the other members: once each has been in sync, the file keeps only the keys that they lack",
         )
-        .hint("if it stays although no member is awaited, it can't be reduced; an import then needs --force"),
+        .hint("if `chinwag status` awaits no member, the log says why the file is not reduced"),
     }
 }
 
@@ -140,7 +140,7 @@ fn damaged_file_finding(path: &Path) -> Finding {
     let finding = Finding::info(
         "damaged",
         message,
-        "check the disk; once nothing is missing or pending, the files of that name can be deleted",
+        "check the disk; delete this file once `chinwag doctor` finds no problem",
     );
     // Snapshots have only the keys.
     match path.file_name().is_some_and(|name| name.as_encoded_bytes().starts_with(b"store")) {

@@ -133,6 +133,7 @@ fn findings(
             "each file has at least two copies online"
         };
         findings.push(Finding::good(CHECK, message));
+        findings.extend(no_room.iter().map(|(reason, hint)| Finding::info("room", reason, hint)));
     }
     findings
 }

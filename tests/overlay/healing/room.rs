@@ -46,6 +46,10 @@ async fn each_command_names_each_reason_and_the_copies_follow_when_it_ends() {
             Room::DiskAbsent => fs::rename(&blobs, &away).unwrap(),
             _ => remount(&blobs, "ro"),
         }
+        if room == Room::Metered {
+            // No copy is missing yet.
+            wait_for_output(&env, "-n ada doctor", reason).await;
+        }
         // The first put succeeds too, although it may be the one that reveals the fault.
         run_all(&env, "ada", &["file put film"]).await;
         wait_for_output(&env, "-n ada status", reason).await;
