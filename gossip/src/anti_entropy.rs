@@ -144,7 +144,7 @@ impl AntiEntropy {
 /// Notifications and queries from the other components of `Gossip`.
 impl AntiEntropy {
     pub(crate) fn on_peer_connected(&mut self, cx: &mut Context, state: &State, peer: NodeId) {
-        self.transfer.on_peer_connected(peer);
+        self.transfer.on_peer_connected(cx.now(), peer);
         self.pull.on_peer_disconnected(peer);
         if self.exchanges.on_peer_connected(peer) && !self.pull.has_open_requests() {
             return self.begin_exchange(cx, state, peer);

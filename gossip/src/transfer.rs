@@ -185,8 +185,8 @@ impl Transfer {
         self.corrupt.insert(peer);
     }
 
-    pub(crate) fn on_peer_connected(&mut self, peer: NodeId) {
-        self.repair.on_peer_connected(peer);
+    pub(crate) fn on_peer_connected(&mut self, now: Moment, peer: NodeId) {
+        self.repair.on_peer_connected(now, peer);
         self.differing.remove(&peer);
     }
 }

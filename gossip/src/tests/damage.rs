@@ -459,6 +459,36 @@ fn a_peer_that_is_far_behind_repairs_a_cell_once_all_members_are_asked() {
     }
 }
 
+#[test]
+fn the_writes_of_members_with_the_same_damage_are_given_up_only_after_a_timeout() {
+    let mut world = with_short_log(3, 21, 20_000);
+    world.partition(&[2]);
+    world.write(0, vec![set("aaa", "x")]);
+    // Only node 1 restores the value from its log, which overflows afterwards.
+    for node in [1, 0] {
+        world.run(100 * MS);
+        world.handle(node, Input::RequestCheckpoint);
+        world.run(100 * MS);
+        world.crash(node);
+        damage_cell(&mut world, node, 0);
+        world.start(node);
+        for n in 0..50 {
+            world.write(0, vec![set(&format!("k{n}"), "x")]);
+            world.write(1, vec![set(&format!("l{n}"), "x")]);
+            world.run(100 * MS);
+        }
+    }
+    world.connect(0, 1);
+    world.run(60_000 * MS);
+    world.connect(0, 2);
+    world.connect(1, 2);
+    world.run(20_000 * MS);
+    assert!((0..2).all(|node| damaged_keys(&world, node) == ["aaa"]));
+    world.run_until(120_000 * MS, "all agree", |world| world.digests().len() == 1);
+    let is_saved = world.nodes[1].replaced.iter().any(|it| it.key.as_str() == "aaa");
+    assert!(is_saved || world.read(2, "aaa").is_some());
+}
+
 /// Node 0 has lost its store with a write that node 1 has confirmed, and has caught up with node 2.
 fn world_that_lacks_a_confirmed_write() -> World {
     let mut world = World::new(3, 1);

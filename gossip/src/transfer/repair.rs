@@ -2,8 +2,9 @@
 
 use super::SESSION_TIMEOUT;
 use crate::context::Context;
+use crate::peer::Peer;
 use crate::state::State;
-use chinwag_base::{Moment, NodeId};
+use chinwag_base::{Digest, Moment, NodeId};
 use chinwag_crdt::Clock;
 use chinwag_crdt::loss::can_repair;
 use std::collections::BTreeSet;
@@ -14,15 +15,18 @@ pub(super) struct Repair {
     tried: BTreeSet<NodeId>,
     /// When this process started.
     began: Moment,
+    /// When a peer last connected.
+    connected_at: Moment,
 }
 
 impl Repair {
     pub(super) fn new(now: Moment) -> Self {
-        Repair { tried: BTreeSet::new(), began: now }
+        Repair { tried: BTreeSet::new(), began: now, connected_at: now }
     }
 
     /// Allows asking `peer` for a repair again, after it has reconnected.
-    pub(super) fn on_peer_connected(&mut self, peer: NodeId) {
+    pub(super) fn on_peer_connected(&mut self, now: Moment, peer: NodeId) {
+        self.connected_at = now;
         self.tried.remove(&peer);
     }
 
@@ -48,6 +52,19 @@ impl Repair {
             && self.began + SESSION_TIMEOUT <= cx.now()
     }
 
+    /// Whether the peers' clocks say who has a value. An unsettled peer may have one beyond its clock, and a
+    /// peer with the same damage one in its log. So peers that differ get time to exchange these. A reader
+    /// sends no cells, so time does not help it.
+    fn have_peers_exchanged(&self, cx: &Context, state: &State) -> bool {
+        let summaries = || state.peers().values().filter_map(Peer::summary);
+        let writers = state.peers().iter().filter(|(id, _)| state.may_send_cells(**id));
+        let on_writers: BTreeSet<Digest> =
+            writers.filter_map(|(_, peer)| Some(peer.summary()?.state)).collect();
+        let are_equal = summaries().map(|it| it.both()).collect::<BTreeSet<_>>().len() == 1;
+        summaries().all(|it| !it.unsettled || on_writers.contains(&it.state))
+            && (are_equal || self.connected_at + SESSION_TIMEOUT <= cx.now())
+    }
+
     /// The writes of all members that may have the damaged cells; `None` until all have reported their
     /// clocks.
     fn writes_elsewhere(&self, cx: &Context, state: &State) -> Option<Clock> {
@@ -69,6 +86,6 @@ impl Repair {
                 return None;
             }
         }
-        Some(writes)
+        self.have_peers_exchanged(cx, state).then_some(writes)
     }
 }

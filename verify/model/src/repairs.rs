@@ -3,7 +3,8 @@
 //! The decisions are the daemon's: [`Integrity`] and [`can_repair`]. The state is abstract, a bit for each
 //! write, because [`cells`](crate::cells) checks the merge itself. Any two members may meet at any time while
 //! the third is absent, and any member may cut its log, after which its peers need a state transfer. The last
-//! member may be a reader, which sends entries but no cells. The confirmed clock is saved at once.
+//! member may be a reader, which sends entries but no cells. The confirmed clock is saved at once, and
+//! connected members exchange what they can within a repair's timeout.
 
 use chinwag_base::{Generation, Key, ReplicaId};
 use chinwag_crdt::loss::can_repair;
@@ -27,6 +28,8 @@ pub enum Rules {
     RepairIgnoresReaders,
     /// A repair waits for the writes of a member whose own cell is damaged too.
     RepairAwaitsDamagedCopies,
+    /// A repair gives writes up before the other members have exchanged what they have.
+    RepairOvertakesExchanges,
     QuarantineServesCells,
     /// A start misses an outdated cell beside a damaged one, and only a peer with an equal clock reveals it.
     VerifiesAtEqualClocks,
@@ -143,7 +146,10 @@ impl State {
     }
 
     fn is_nothing_denied(&self) -> bool {
-        let current = self.members.iter().fold(0, |all, it| all | it.values) & !self.replaced_by(Bits::MAX);
+        // What remains in a quarantined cell can be sent only from the log. A repair saves it to a file.
+        let unservable = |it: &Member| it.quarantined.map_or(0, |key| self.writes_to(key) & !it.log);
+        let current = self.members.iter().fold(0, |all, it| all | it.values & !unservable(it))
+            & !self.replaced_by(Bits::MAX);
         self.members.iter().filter(|it| it.history != History::LossAccepted).all(|member| {
             let missing = member.confirmed & current & !member.values;
             (0..KEYS.len())
@@ -262,11 +268,21 @@ impl Repairs {
         let has_third_failed = state.members[third].quarantined == Some(key)
             && self.is_writer(state, third)
             && is_asked(third, Some(source.clock));
+        let is_exchanging = |(me, peer)| {
+            [Step::Fetch { peer }, Step::Transfer { peer }]
+                .into_iter()
+                .any(|step| self.next_state(state, (me, step)).is_some())
+        };
+        let is_unsettled_reader =
+            !self.is_writer(state, third) && !state.members[third].integrity.may_settle_peer();
+        let is_early = !source.agrees_with(&state.members[third])
+            && (is_unsettled_reader || [(peer, third), (third, peer)].into_iter().any(is_exchanging));
         let on_third = match self.rules {
             Rules::RepairIgnoresAbsentMembers => Some(0),
             Rules::RepairNeedsAllWrites => None,
             _ if !are_all_connected => None,
             Rules::RepairIgnoresReaders if !self.is_writer(state, third) => Some(0),
+            rules if is_early && rules != Rules::RepairOvertakesExchanges => None,
             rules if has_third_failed && rules != Rules::RepairAwaitsDamagedCopies => Some(0),
             _ => Some(state.members[third].clock),
         };

@@ -8,9 +8,9 @@ fn model(rules: Rules, writes: usize, faults: u8, has_reader: bool) -> Repairs {
 }
 
 #[test]
-fn one_write_survives_one_fault() {
+fn one_write_survives_two_faults() {
     for has_reader in [false, true] {
-        println!("{}", explore(model(Rules::Correct, 1, 1, has_reader), 100));
+        println!("{}", explore(model(Rules::Correct, 1, 2, has_reader), 1_000));
     }
 }
 
@@ -23,16 +23,11 @@ fn two_writes_survive_two_faults() {
 }
 
 #[test]
-#[ignore = "slow"]
-fn three_writes_survive_one_fault() {
-    println!("{}", explore(model(Rules::Correct, 3, 1, false), 100_000));
-}
-
-#[test]
 fn mutants_that_one_write_reveals_are_detected() {
     for (mutant, property) in [
         (model(Rules::RepairNeedsAllWrites, 1, 1, false), CONVERGENCE),
         (model(Rules::RepairAwaitsDamagedCopies, 1, 2, false), CONVERGENCE),
+        (model(Rules::RepairOvertakesExchanges, 1, 2, false), NOTHING_DENIED),
         (model(Rules::RepairIgnoresAbsentMembers, 1, 1, false), NO_HARM),
         (model(Rules::RepairIgnoresReaders, 1, 1, true), NO_HARM),
         (model(Rules::QuarantineServesCells, 1, 1, false), NO_HARM),
