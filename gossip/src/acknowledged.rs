@@ -7,7 +7,7 @@
 use crate::peer::Peer;
 use chinwag_base::NodeId;
 use chinwag_crdt::{Clock, Dot};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// Each member's clock at the end of its last connection.
 #[derive(Debug)]
@@ -15,12 +15,22 @@ pub(crate) struct AcknowledgedClocks {
     clocks: BTreeMap<NodeId, Clock>,
     /// The union of all such clocks so far, also of those that a member has lost since.
     confirmed: Clock,
+    synced: BTreeSet<NodeId>,
 }
 
 impl AcknowledgedClocks {
     pub(crate) fn new(recovered: BTreeMap<NodeId, Clock>, mut confirmed: Clock) -> Self {
         recovered.values().for_each(|clock| confirmed.merge(clock));
-        AcknowledgedClocks { clocks: recovered, confirmed }
+        let synced = recovered.iter().filter(|(_, clock)| !clock.is_empty()).map(|(id, _)| *id).collect();
+        AcknowledgedClocks { clocks: recovered, confirmed, synced }
+    }
+
+    pub(crate) fn synced(&self) -> &BTreeSet<NodeId> {
+        &self.synced
+    }
+
+    pub(crate) fn mark_synced(&mut self, member: NodeId) {
+        self.synced.insert(member);
     }
 
     pub(crate) fn confirmed(&self) -> &Clock {
@@ -76,6 +86,7 @@ impl AcknowledgedClocks {
 
     pub(crate) fn remove(&mut self, member: NodeId) {
         self.clocks.remove(&member);
+        self.synced.remove(&member);
     }
 
     /// The member's clock from its last connection, or `None` once the current connection has reported a

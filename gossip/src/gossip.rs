@@ -379,6 +379,11 @@ impl Gossip {
         self.state.acknowledged_clocks().collect()
     }
 
+    /// The members that have been in sync with this process, or have acknowledged writes to an earlier one.
+    pub fn synced_members(&self) -> &BTreeSet<NodeId> {
+        self.state.synced_members()
+    }
+
     /// The writes that another member has made or acknowledged. The driver saves this clock outside the
     /// store, for [`Recovered::confirmed`], so that a member that loses its store knows what to wait for.
     pub fn confirmed(&self) -> Clock {

@@ -363,7 +363,12 @@ impl State {
             && let Some(peer) = self.peers.get_mut(&id)
         {
             peer.mark_in_sync(self.replica.clock());
+            self.acknowledged.mark_synced(id);
         }
+    }
+
+    pub(crate) fn synced_members(&self) -> &BTreeSet<NodeId> {
+        self.acknowledged.synced()
     }
 
     /// Records that the peer `from` covers `clock`, as shown by an acknowledgement or a transfer context.

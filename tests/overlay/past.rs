@@ -179,3 +179,19 @@ async fn a_newcomer_shows_nothing_from_before_its_join() {
         assert!(!log.is_empty() && !log.contains("bank/pin"), "{log}");
     }
 }
+
+#[tokio::test]
+async fn a_join_time_that_is_too_late_hides_no_write_of_a_known_member() {
+    use crate::healing::{run_all, shut_down};
+    let env = TestEnv::new();
+    let [_ada, mut bob] = env.overlay(["ada", "bob"]).await;
+    run_all(&env, "ada", &["set note one --wait all"]).await;
+    run_all(&env, "bob", &["wait"]).await;
+    shut_down(&mut bob).await;
+    run_all(&env, "ada", &["set note two", "set note three"]).await;
+    let now = std::time::UNIX_EPOCH.elapsed().unwrap();
+    std::fs::write(bob.data.join("joined"), now.as_millis().to_string()).unwrap();
+    bob.restart().await;
+    run_all(&env, "bob", &["wait"]).await;
+    assert_eq!(env.run("-n bob get note --back 1").await.exits(0).out.trim(), "two");
+}

@@ -208,7 +208,7 @@ impl Reporter {
     /// Records which of the latest changes have reached all members.
     pub(crate) fn track_replication(&mut self, now: impl Fn() -> WallTime, gossip: &Replication) {
         self.latest.track_replication(now, gossip);
-        self.join_time.check_first_sync(gossip);
+        self.join_time.track_syncs(gossip);
     }
 
     /// The latest changes, and which members have them.
