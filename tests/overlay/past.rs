@@ -168,7 +168,8 @@ async fn a_newcomer_shows_nothing_from_before_its_join() {
     run_all(&env, "cleo", &["set bank/pin the-secret", "del bank/pin"]).await;
     shut_down(&mut cleo).await;
     ada.restart().await;
-    let _guest = env.start_with("guest", &[], &["--join", &ada.invite().await]).await;
+    let _guest =
+        env.start_with("guest", &["--listen", "127.0.0.1:0"], &["--join", &ada.invite().await]).await;
     run_all(&env, "guest", &["wait --online"]).await;
     cleo.restart().await;
     run_all(&env, "ada", &["set later one --wait 3 --timeout 30s", "set later two --wait 3"]).await;

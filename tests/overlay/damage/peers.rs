@@ -55,7 +55,8 @@ async fn values(env: &TestEnv, member: &str, keys: &str) -> String {
 
 /// The stopped victim and its stopped peer. Each has writes that the other lacks, unless it is a reader.
 async fn overlay(env: &TestEnv, kind: Peer) -> (Daemon, Option<Daemon>) {
-    let [mut victim] = env.overlay_with(["victim"], &["--history-max", "64KiB"]).await;
+    let [mut victim] =
+        env.overlay_with(["victim"], &["--listen", "127.0.0.1:0", "--history-max", "64KiB"]).await;
     run_all(
         env,
         "victim",
@@ -75,8 +76,14 @@ async fn overlay(env: &TestEnv, kind: Peer) -> (Daemon, Option<Daemon>) {
     if kind != Peer::None {
         let role = if kind == Peer::Reader { "reader" } else { "member" };
         let invite = env.run(&format!("-n victim invite --role {role} --json")).await.exits(0).json();
-        let peer =
-            peer.insert(env.start_with("peer", &[], &["--join", invite["token"].as_str().unwrap()]).await);
+        let peer = peer.insert(
+            env.start_with(
+                "peer",
+                &["--listen", "127.0.0.1:0"],
+                &["--join", invite["token"].as_str().unwrap()],
+            )
+            .await,
+        );
         wait_converged(&[&victim, peer]).await;
         run_all(env, "peer", &["data compact"]).await;
         shut_down(peer).await;
