@@ -14,6 +14,7 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(5);
 /// The interval at which the store is verified on the disk, while its content is still in memory.
 const VERIFY_INTERVAL: Duration = Duration::from_secs(24 * 3_600);
 const MEMBERS_POLL_INTERVAL: Duration = Duration::from_secs(1);
+const REVIEW_DELAY_MAX: Duration = Duration::from_secs(3_600);
 const COMPLETION_POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 pub(super) async fn watch_databases(state: Arc<State>) {
@@ -73,5 +74,13 @@ async fn release_saved_keys(state: &Arc<State>) -> Result<(), Failure> {
         }
         clock::tick(MEMBERS_POLL_INTERVAL).await;
     }
-    review_unsent(state).await.map(drop)
+    // The doctor may have the salvaged store open, or the disk may be full.
+    let mut delay = MEMBERS_POLL_INTERVAL;
+    while review_unsent(state).await?.iter().any(|it| it.origin == UnsentOrigin::Pending) {
+        if tokio::time::timeout(delay, engine.stopped()).await.is_ok() {
+            break;
+        }
+        delay = (2 * delay).min(REVIEW_DELAY_MAX);
+    }
+    Ok(())
 }
