@@ -52,7 +52,7 @@ impl Repair {
             && self.began + SESSION_TIMEOUT <= cx.now()
     }
 
-    /// Whether the peers' clocks say who has a value. An unsettled peer may have one beyond its clock, and a
+    /// Whether each peer's clock covers its values. An unsettled peer may have one beyond its clock, and a
     /// peer with the same damage one in its log. So peers that differ get time to exchange these. A reader
     /// sends no cells, so time does not help it.
     fn have_peers_exchanged(&self, cx: &Context, state: &State) -> bool {
