@@ -41,6 +41,8 @@ async fn lost_name_findings(state: &State, engine: &Engine) -> Result<Vec<Findin
         let replicas = stores.iter().filter_map(|store| read_replica(store).ok());
         replicas.flat_map(|replica| list_unsent(&replica, &clock)).collect::<Vec<_>>()
     };
+    // The reduction of the unsent keys opens these stores too, and redb allows one handle.
+    let _guard = state.locks().unsent.lock().await;
     let mut lost = tokio::task::spawn_blocking(read).await.unwrap_or_default();
     lost.retain(|file| current.iter().all(|it| (&it.name, it.hash) != (&file.name, file.hash)));
     let finding = |FileVersion { name, hash, .. }| {

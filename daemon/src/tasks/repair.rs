@@ -74,7 +74,7 @@ async fn release_saved_keys(state: &Arc<State>) -> Result<(), Failure> {
         }
         clock::tick(MEMBERS_POLL_INTERVAL).await;
     }
-    // The doctor may have the salvaged store open, or the disk may be full.
+    // The reduction fails while the disk is full.
     let mut delay = MEMBERS_POLL_INTERVAL;
     while review_unsent(state).await?.iter().any(|it| it.origin == UnsentOrigin::Pending) {
         if tokio::time::timeout(delay, engine.stopped()).await.is_ok() {
