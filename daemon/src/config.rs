@@ -137,7 +137,7 @@ pub struct Config {
     #[serde(deserialize_with = "amount::deserialize_checkpoint_every")]
     pub checkpoint_every: u64,
     /// The log level (error, warn, info, debug or trace), or a filter such as chinwag=debug,libp2p_swarm=info
-    #[arg(long, value_name = "FILTER", value_parser = log_filter::check, default_value = "warn,chinwag=info")]
+    #[arg(long, value_name = "FILTER", value_parser = log_filter::check, default_value = "error,chinwag=info")]
     #[serde(deserialize_with = "log_filter::deserialize")]
     pub log: String,
     /// The format of the log
