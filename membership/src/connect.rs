@@ -1,5 +1,6 @@
 //! Connections: which members to dial, how to reach those behind NATs, and which connections to close.
 
+mod absent;
 pub(crate) mod connections;
 pub(crate) mod dialer;
 pub(crate) mod mesh;

@@ -39,8 +39,8 @@
 //! **Connections** (`connect/`)
 //! - A small overlay is a full mesh; in a large one each member has about 2K + 8 connections
 //!   (`view/topology`, `mesh`).
-//! - An offline member is redialled after one second to one minute, and up to ten minutes after three days
-//!   (`dialer`). On reconnecting it learns of the verdict and refutes it.
+//! - An offline member is redialled after one second to one minute (`dialer`), and then within a budget
+//!   (`absent`). On reconnecting it learns of the verdict and refutes it.
 //! - A member behind a NAT is reached by hole punching or through a relay (`nat`).
 //! - An operator's reach query asks every member which others it hears (`reach`).
 //!

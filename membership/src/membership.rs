@@ -398,7 +398,7 @@ impl Membership {
         let Membership { cx, view, .. } = self;
         let is_outbound = self.dialer.on_connected(&peer);
         let now = cx.now();
-        let was_down = view.is_down(&peer);
+        let was_offline = view.is_offline(&peer);
         cx.connections_mut().insert(peer, now, is_outbound);
         self.detector.on_connected(cx, peer);
         self.view_sync.send_hello(cx, view, peer);
@@ -414,8 +414,8 @@ impl Membership {
             deadlines::end_connecting(view, &peer);
         }
         self.broadcasts.on_connected();
-        if was_down {
-            self.dialer.reset_backoffs(cx);
+        if was_offline {
+            self.dialer.on_member_found(cx, view);
         }
         self.mesh.close_excess(cx, view, |peer| self.detector.needs_connection_to(peer));
     }

@@ -213,6 +213,11 @@ impl View {
         self.get(id).is_some_and(Entry::is_online)
     }
 
+    /// Whether a member is down or stopped.
+    pub(crate) fn is_offline(&self, id: &NodeId) -> bool {
+        self.get(id).is_some_and(|entry| !entry.is_online())
+    }
+
     /// Whether a member is offline without having announced a shutdown.
     pub(crate) fn is_down(&self, id: &NodeId) -> bool {
         self.get(id).is_some_and(Entry::is_down)

@@ -2,10 +2,11 @@
 //!
 //! Every unconnected member has a *plan*, the time of its next dial: it is dialled soon when new, then with a
 //! back-off from one second to one minute. Members that are down or stopped are dialled too, so a healed
-//! partition or a reopened laptop rejoins by itself, also if its own dials don't get through. After a long
-//! absence they are dialled up to ten minutes apart, so no isolation is permanent.
+//! partition or a reopened laptop rejoins by itself, also if its own dials don't get through. After a minute
+//! they share a budget: see [`absent`].
 //! Dials for the failure detector ignore the plan. First dials are paced: see [`pace`](super::pace).
 
+use crate::connect::absent;
 use crate::connect::connections::Route;
 use crate::connect::pace::{DIAL_SPACING, DialPace, UNPACED_CONNECTIONS_MAX, UNPACED_MEMBERS_MAX};
 use crate::context::{Context, Effect};
@@ -25,8 +26,8 @@ use std::time::Duration;
 const BACKOFF_MIN: Duration = Duration::from_secs(1);
 /// Longest wait after a failed dial.
 const BACKOFF_MAX: Duration = Duration::from_secs(60);
-/// Longest wait for a member that has been offline for [`Config::long_absence`](crate::Config::long_absence).
-const BACKOFF_ABSENT_MAX: Duration = Duration::from_secs(600);
+/// Longest wait once this node is no member any more.
+const BACKOFF_REMOVED_MAX: Duration = Duration::from_secs(600);
 /// Maximum concurrent dials to long-absent members, so that these dials don't use up the dial limit at the
 /// expense of members that may be back.
 const LONG_ABSENT_DIALS_MAX: usize = 2;
@@ -93,6 +94,15 @@ impl Dialer {
         later.into_iter().for_each(|(_, peer)| self.plan_now(cx, peer));
     }
 
+    /// Makes all planned dials due now, because other members may have returned with this one.
+    /// An absent member gets one dial, and then waits for its turn again.
+    pub(crate) fn on_member_found(&mut self, cx: &Context, view: &View) {
+        for (plan, peer) in Vec::from_iter(self.plans.iter().filter(|(plan, _)| plan.due > cx.now())) {
+            let failures = if self.is_absent(view, &peer) { plan.failures } else { 0 };
+            self.plans.set(peer, PlannedDial { due: cx.now(), failures });
+        }
+    }
+
     /// Adds addresses from an invite or from discovery, and plans to dial them.
     pub(crate) fn add_seed(&mut self, cx: &Context, view: &View, peer: NodeId, mut addresses: Vec<Address>) {
         // In a partial mesh, the observers of an online member stay connected to it.
@@ -102,6 +112,9 @@ impl Dialer {
         addresses.truncate(ADDRESSES_MAX);
         if self.seeds.get(&peer) == Some(&addresses) {
             return; // Discovery repeats itself; keep the schedule.
+        }
+        if self.is_absent(view, &peer) {
+            self.on_member_found(cx, view);
         }
         if self.seeds.len() >= SEEDS_MAX
             && !self.seeds.contains_key(&peer)
@@ -282,10 +295,15 @@ impl Dialer {
         }
         let is_relay = cx.connections().is_needed_as_relay(&peer, |id| view.is_online(id));
         let failures = if is_relay { 0 } else { self.failures(&peer) };
-        let is_unlikely = self.is_long_absent(cx, view, &peer) || view.access().own_removal().is_some();
-        let longest = if is_unlikely { BACKOFF_ABSENT_MAX } else { BACKOFF_MAX };
+        let is_removed = view.access().own_removal().is_some();
+        let longest = if is_removed { BACKOFF_REMOVED_MAX } else { BACKOFF_MAX };
         let wait = (BACKOFF_MIN * (1 << failures.min(10))).min(longest);
-        let due = cx.random_deadline(wait.mul_f64(0.75), wait.mul_f64(1.25));
+        let mut due = cx.random_deadline(wait.mul_f64(0.75), wait.mul_f64(1.25));
+        if failures + 1 >= absent::OWN_DIALS
+            && let Some(turn) = absent::next_turn(cx, view, &peer)
+        {
+            due = if is_removed { due.max(turn) } else { turn };
+        }
         if self.should_retry(view, &peer) {
             self.plans.set(peer, PlannedDial { due, failures: failures + 1 });
         }
@@ -345,13 +363,17 @@ impl Dialer {
         self.plans.get(peer).map_or(0, |plan| plan.failures)
     }
 
+    fn is_absent(&self, view: &View, peer: &NodeId) -> bool {
+        view.is_offline(peer) && self.failures(peer) >= absent::OWN_DIALS
+    }
+
     fn should_retry(&self, view: &View, peer: &NodeId) -> bool {
         view.contains(peer) && view.should_dial(peer) || self.seeds.contains_key(peer)
     }
 
     fn is_long_absent(&self, cx: &Context, view: &View, peer: &NodeId) -> bool {
         let offline_for = view.get(peer).and_then(|entry| entry.offline_for(cx.now()));
-        // The first dial after a start, a discovery or a change of network is never delayed.
+        // The first dial after a start, its discovery or a change of network is never delayed.
         offline_for.is_some_and(|time| time >= cx.config().long_absence) && self.failures(peer) > 0
     }
 }

@@ -379,3 +379,69 @@ fn member_record_changes_are_stored_once_a_second_and_before_shutdown() {
     assert!(rest.windows(2).all(|pair| pair[1].0.since(pair[0].0) >= s(1)), "{snapshots:?}");
     assert_eq!(rest[rest.len() - 1].1, 302, "{snapshots:?}");
 }
+
+/// Ten members, of which all but node 0 have vanished a while ago; node 9 was the last.
+fn alone_among_ten() -> Network {
+    let mut network = Network::converged(Profile::Lan, 1, 10, s(10));
+    (1..9).for_each(|n| network.unplug(n));
+    network.run(s(20));
+    network.unplug(9);
+    network.run(s(100));
+    network.dialled.clear();
+    network
+}
+
+#[test]
+fn nine_absent_members_cost_less_than_two_dials_a_minute() {
+    let mut network = alone_among_ten();
+    network.run(s(HOUR));
+    assert!(network.dialled.len() <= 110, "{}", network.dialled.len());
+    for n in 1..10 {
+        let times: Vec<Moment> =
+            network.dialled.iter().filter(|(_, to)| *to == n).map(|(at, _)| *at).collect();
+        let longest = times.windows(2).map(|pair| pair[1].since(pair[0])).max().unwrap();
+        assert!(longest <= if n == 9 { s(81) } else { s(600) }, "node {n}: {longest:?}");
+    }
+}
+
+#[test]
+fn a_new_network_a_waking_a_discovery_and_a_success_each_dial_all_absent_members() {
+    let causes: [fn(&mut Network); 4] = [
+        |network| network.handle(0, Input::NetworkChanged),
+        |network| network.handle(0, Input::Suspended { lasted: s(60) }),
+        |network| network.seed(0, 9),
+        |network| network.restart(9, 9),
+    ];
+    for cause in causes {
+        let mut network = alone_among_ten();
+        cause(&mut network);
+        network.run(s(12));
+        assert!((1..9).all(|n| network.dialled.iter().any(|(_, to)| *to == n)), "{:?}", network.dialled);
+    }
+}
+
+#[test]
+fn two_laptops_meet_within_ninety_seconds_after_a_silent_cut_of_an_hour() {
+    for seed in 0..5 {
+        let mut network = Network::converged(Profile::Lan, seed, 10, s(10));
+        (2..10).for_each(|n| network.unplug(n));
+        network.run(s(20));
+        network.partition(&[0], &[1]);
+        network.run(s(HOUR));
+        network.cut.clear();
+        network.wait_for(s(90), Network::is_complete);
+    }
+}
+
+#[test]
+fn a_repeated_discovery_and_a_return_cost_one_dial_of_each_absent_member() {
+    let mut network = alone_among_ten();
+    for _ in 0..30 {
+        network.seed(0, 9);
+        network.run(s(10));
+    }
+    network.restart(9, 9);
+    network.run(s(120));
+    let dials = network.dialled.iter().filter(|(_, to)| *to != 9).count();
+    assert!(dials <= 2 * 8 + 8, "{dials}");
+}

@@ -138,6 +138,8 @@ pub(crate) struct Network {
     /// Dials that have reached a running process, and dials that its host has refused.
     pub(crate) handshakes: u64,
     pub(crate) refusals: u64,
+    /// The time and the target of each dial of node 0.
+    pub(crate) dialled: Vec<(Moment, usize)>,
     /// One-way latency, uniform, in microseconds.
     pub(crate) latency_us: core::ops::Range<u64>,
     pub(crate) config: Config,
@@ -167,6 +169,7 @@ impl Network {
             bytes: 0,
             handshakes: 0,
             refusals: 0,
+            dialled: Vec::new(),
             latency_us: 1_000..50_000,
             config: Config { profile, ..Config::new(overlay()) },
             serial: 0,
@@ -385,6 +388,9 @@ impl Network {
         };
         self.serial += 1;
         self.dials.insert((n, peer), self.serial);
+        if n == 0 {
+            self.dialled.push((self.now(), peer));
+        }
         let reachable = !self.cut.contains(&(n, peer)) && !self.cut.contains(&(peer, n));
         if self.nodes[peer].is_unplugged || !reachable || !self.passes_nat(n, peer) {
             return self.post_failure(n, peer, s(5), DialFailure::TimedOut);
