@@ -1,5 +1,6 @@
 //! Configuration and initial state of the `Membership` state machine.
 
+use crate::detector::phi::Curve;
 use crate::view::pool::RecordPool;
 use crate::view::rings::RINGS;
 use chinwag_base::{
@@ -102,6 +103,11 @@ impl Config {
             protocols: (PROTOCOL_VERSION_MIN, PROTOCOL_VERSION),
             pool: RecordPool::default(),
         }
+    }
+
+    /// The curve of phi for a member without stalls or a history of silences.
+    pub(crate) fn usual_curve(&self) -> Curve {
+        Curve::exponential(self.profile.stall_floor())
     }
 }
 

@@ -54,6 +54,8 @@ pub(crate) enum Effect {
     Investigate(NodeId),
     /// Members may be able to confirm the unverified verdicts now.
     ProbersAvailable,
+    /// This node's own link has dropped out, and works again.
+    OwnDropout,
     /// This process didn't run.
     Stalled(Stall),
     /// A relay is connected again. Until now, the members behind the relay had no way to answer.
@@ -73,6 +75,8 @@ pub(crate) enum Effect {
     Online(NodeId),
     /// A member has announced a new public address.
     AddressChanged(NodeId),
+    /// A member that was alive is suspect, for any reason.
+    FellSilent(NodeId),
     /// The view has accepted a peer's claim that this member is suspect.
     Suspected(NodeId),
     /// A peer claims that a connected member is down. The detector must check the claim.

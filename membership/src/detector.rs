@@ -4,6 +4,7 @@
 //! through other members before it counts. [`Detector`] chooses the subjects and pings them,
 //! and composes these modules:
 //!
+//! - `phi`: the rule that decides, and its inputs: measured `silences` and advertised `pauses`;
 //! - `links`: round trips, loss and unanswered pings per peer;
 //! - `schedule`: the ping slots of the members that observe this node;
 //! - `investigation`: the rounds from a timeout to a verdict, and `claims`, the check of a peer's verdict;
@@ -19,7 +20,10 @@ mod indirect_probe;
 mod investigation;
 pub(crate) mod isolation;
 pub(crate) mod links;
+pub(crate) mod pauses;
+pub(crate) mod phi;
 mod schedule;
+mod silences;
 pub(crate) mod stall;
 mod status;
 
@@ -215,6 +219,7 @@ impl Detector {
             cx.log_evidence(peer, Evidence::FrameReceived);
         }
         self.links.on_frame(cx.now(), &peer);
+        self.links.silences_mut().on_frame(cx, peer, self.investigations.subjects());
     }
 }
 
@@ -333,7 +338,7 @@ impl Detector {
         if self.subjects.contains(&id) {
             self.investigate(cx, view, id);
         }
-        claims::schedule_check(cx, view, id);
+        claims::schedule_check(cx, view, &self.links, id);
     }
 
     /// Investigates a member that peers suspect, for as long as it stays suspect.
@@ -362,8 +367,18 @@ impl Detector {
 
 /// Changes of the view.
 impl Detector {
+    /// Begins to measure the silence of a member that has become suspect.
+    pub(crate) fn on_fell_silent(&mut self, cx: &mut Context, view: &View, id: NodeId) {
+        self.links.silences_mut().on_suspicion(cx, view, id);
+    }
+
+    pub(crate) fn expire_silences(&mut self, cx: &mut Context, view: &View) {
+        self.links.silences_mut().expire(cx, view);
+    }
+
     /// Ends all probing of a member after a sign of life, and prompts an accused member to refute.
     pub(crate) fn on_alive(&mut self, cx: &mut Context, view: &View, id: NodeId) {
+        self.links.silences_mut().on_alive(cx, &id);
         self.investigations.close(cx, &id);
         self.indirect_probes.finish(cx, id, ProbeResult::Alive);
         if matches!(view.state(&id), Some(State::Suspect | State::Down)) {
@@ -373,6 +388,7 @@ impl Detector {
 
     /// Ends the investigation of a member that has signed a newer record.
     pub(crate) fn on_record(&mut self, cx: &mut Context, view: &View, id: NodeId) {
+        self.links.silences_mut().on_record(cx, view, &id);
         self.investigations.close(cx, &id);
         if view.is_online(&id) {
             if self.links.is_refused(&id) {
@@ -439,6 +455,7 @@ impl Detector {
             self.links.reset_pings(cx);
         } else {
             self.discard_evidence(cx, &Evidence::LocalStall);
+            self.links.silences_mut().on_stalled();
         }
         cx.effect(Effect::Stalled(stall));
     }

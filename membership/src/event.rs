@@ -1,7 +1,9 @@
 //! Membership events: the only source of logs, metrics, `watch` and the simulator's checkers.
 
+use crate::detector::phi::SilenceSummary;
 use crate::view::record::RecordError;
 use chinwag_base::{Digest, Generation, Incarnation, Name, NodeId, Role, Tags};
+use std::time::Duration;
 
 /// A change of membership, as this node sees it.
 #[derive(Debug, Clone, PartialEq)]
@@ -35,6 +37,15 @@ pub enum Event {
         /// Too few indirect probers have confirmed the verdict, so it is not gossiped.
         unverified: bool,
     },
+    /// A member, or this node, has fallen silent repeatedly. Reported once, before a suspicion.
+    LinkUnstable {
+        id: NodeId,
+        silences: SilenceSummary,
+        /// The silence after which the member is down now.
+        down_after: Duration,
+    },
+    /// An unstable link has had no silence for ten minutes.
+    LinkSteady { id: NodeId },
     /// A member has announced its shutdown. It stays a member.
     Stopped { id: NodeId, name: Name },
     /// A member, or this node, has left the overlay permanently.

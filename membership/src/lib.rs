@@ -14,8 +14,8 @@
 //!   an indirect probe. A sign of life ends it. Phi decides suspicion and verdict; they are gossiped only
 //!   with NACKs from distinct members. So two members detect as fast as ten, and a node that was itself cut
 //!   off accuses no member.
-//! - Phi is `-log10(p^n + S(t))`, from the measured loss and the stalls that the subject advertises
-//!   (`estimate`).
+//! - Phi is `-log10(p^n + S(t))`, from the measured loss, the subject's history of silences and the
+//!   pauses that it advertises (`phi`).
 //! - A refused connection is evidence of a dead process: the host answers that nothing listens, which it
 //!   doesn't do for a suspended one. A killed process is down within a second;
 //!   a suspended one gets the full time.
@@ -122,6 +122,7 @@ mod view;
 pub use config::{Config, Identity, Profile};
 pub use connect::connections::Route;
 pub use detector::isolation::Isolation;
+pub use detector::phi::SilenceSummary;
 pub use event::Event;
 pub use evidence::{Evidence, LoggedEvidence};
 pub use io::{DialFailure, DisconnectCause, Input, Output, ReachResult, Reply};

@@ -8,9 +8,10 @@ use crate::connect::mesh::Mesh;
 use crate::connect::nat::{self, NatTraversal};
 use crate::connect::reach::ReachQueries;
 use crate::context::{Context, Effect};
+use crate::detector::Detector;
 use crate::detector::isolation::Isolation;
+use crate::detector::phi::SilenceSummary;
 use crate::detector::stall::Stall;
-use crate::detector::{Detector, estimate};
 use crate::dissemination::access_sync::AccessSync;
 use crate::dissemination::broadcast::BroadcastQueue;
 use crate::dissemination::leave::PendingLeaves;
@@ -285,6 +286,9 @@ impl Membership {
             }
             Effect::Investigate(id) => detector.investigate(cx, view, id),
             Effect::ProbersAvailable => detector.on_probers_available(cx, view),
+            Effect::OwnDropout => {
+                self.local.advertise_pauses(cx, view, detector.links().silences().own_stretch(cx))
+            }
             Effect::Stalled(stall) => self.on_stalled(stall),
             Effect::RelayRestored => detector.discard_evidence(cx, &Evidence::LocalOutage),
 
@@ -316,6 +320,7 @@ impl Membership {
             Effect::Restored(id) => dialer.plan_now(cx, id),
             Effect::Online(id) => dialer.plan_first_dial(cx, view, id),
             Effect::AddressChanged(id) => self.nat.on_address_changed(cx, view, id),
+            Effect::FellSilent(id) => detector.on_fell_silent(cx, view, id),
             Effect::Suspected(id) => detector.on_suspected(cx, view, id),
             Effect::DownClaimed(id, claim) => detector.on_down_claimed(cx, view, id, claim),
             Effect::Down { id, was_down } => {
@@ -349,7 +354,7 @@ impl Membership {
             deadlines::begin_connecting(cx, view);
             cx.peers().into_iter().for_each(|peer| cx.output(Output::Close { peer }));
             self.dialer.on_network_changed(cx, view, self.detector.links());
-        } else if stall.lasted() >= estimate::silence_at(cx.config().phi_down, floor) {
+        } else if stall.lasted() >= cx.config().usual_curve().silence_at(cx.config().phi_down) {
             // Peers may have declared this node down. Shorter stalls repeat on an overloaded machine, and
             // would disable the back-off.
             self.dialer.reset_backoffs(cx);
@@ -380,7 +385,8 @@ impl Membership {
         let Membership { cx, view, .. } = self;
         self.snapshots.schedule_offline_time(cx, view);
         self.view_sync.mark_complete_if_digests_match(cx, view, self.local.grant());
-        self.local.advertise_stall_mean(cx, view);
+        self.detector.expire_silences(cx, view);
+        self.local.advertise_pauses(cx, view, self.detector.links().silences().own_stretch(cx));
         nat::connect_assigned_relays(cx, view, cx.me());
         self.apply_effects();
         let Membership { cx, view, .. } = self;
@@ -774,7 +780,22 @@ impl Membership {
     /// The mean length of this process's stalls (pauses), which it advertises so that the members that ping
     /// it wait longer.
     pub fn stall_mean(&self) -> Duration {
-        self.local.stall_mean()
+        self.local.stall_mean().max(self.cx.config().profile.stall_floor())
+    }
+
+    /// The recent silences of a member; for this node, the times at which it has lost all peers at once.
+    pub fn silences(&self, id: &NodeId) -> Option<SilenceSummary> {
+        self.detector.links().silences().summary(&self.cx, id)
+    }
+
+    /// The silence after which a member would be down, on a network without loss.
+    pub fn down_after(&self, id: &NodeId) -> Duration {
+        self.detector.links().silences().curve(&self.cx, &self.view, id).silence_at(self.phi_down())
+    }
+
+    /// Whether [`Event::LinkUnstable`](crate::Event::LinkUnstable) holds for a member or for this node.
+    pub fn is_link_unstable(&self, id: &NodeId) -> bool {
+        [id, &self.me()].into_iter().any(|id| self.detector.links().silences().is_unstable(id))
     }
 
     /// The phi at which a member is declared down.

@@ -2,6 +2,7 @@
 
 mod absence;
 mod basics;
+mod dropouts;
 mod eviction;
 mod evidence;
 mod faults;

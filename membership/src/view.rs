@@ -233,12 +233,6 @@ impl View {
         self.topology.includes(id) || !self.is_online(id)
     }
 
-    /// The mean stall that a member advertises, at least the profile's minimum.
-    pub(crate) fn stall_mean(&self, config: &Config, id: &NodeId) -> Duration {
-        let floor = config.profile.stall_floor();
-        self.get(id).map_or(floor, |entry| entry.stall_mean(floor))
-    }
-
     /// Another online member with the same name.
     pub(crate) fn name_conflict(&self, id: &NodeId) -> Option<NodeId> {
         let name = self.get(id)?.name();

@@ -85,7 +85,7 @@ fn members_line(status: &Status) -> String {
             members += &format!(" · {count} {state}");
         }
     }
-    if let Some(phi) = &status.phi_highest {
+    if let Some(phi) = status.phi_highest.as_ref().filter(|highest| highest.phi > 0.0) {
         members +=
             &format!("     highest φ {:.1} ({}, down at {})", phi.phi, printable(&phi.name), phi.down_at);
     }

@@ -20,6 +20,8 @@ const EVENTS: &[&str] = &[
     "file.received",
     "file.removed",
     "handoff.done",
+    "link.steady",
+    "link.unstable",
     "member.alive",
     "member.down",
     "member.evicted",
@@ -58,7 +60,8 @@ const EVENTS: &[&str] = &[
 /// The fields of those events, separated by spaces.
 const FIELDS: &str = "after_ms ahead_ms also away_ms blobs by bytes cells check count delay_ms digest field from id key \
     keys lasted_ms local lost members missing more name of op others overwritten peer phi received records \
-    release role sent service shown silent_ms status suppressed they_lack to took_ms types unverified we_lack";
+    release role sent service shown silent_ms status suppressed they_lack to took_ms types unverified we_lack \
+    down_after_ms mean_ms";
 
 pub(super) fn is_shared(event: &str) -> bool {
     EVENTS.contains(&event)

@@ -153,7 +153,7 @@ impl NodeStats {
                 continue;
             }
             in_sync.members += u64::from(node.gossip().agrees_with(member.id));
-            if member.phi > phi_highest.as_ref().map_or(0.0, |p| p.phi) {
+            if phi_highest.as_ref().is_none_or(|highest| member.phi > highest.phi) {
                 phi_highest = Some(Phi {
                     name: reporter.name(&member.id),
                     phi: member.phi,

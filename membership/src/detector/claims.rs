@@ -12,7 +12,7 @@
 //!   before its stall is over, or at once if its connection breaks meanwhile. It refutes when it runs again.
 
 use crate::context::Context;
-use crate::detector::estimate;
+use crate::detector::links::Links;
 use crate::timers::Timer;
 use crate::view::View;
 use chinwag_base::NodeId;
@@ -39,10 +39,10 @@ pub(crate) fn can_check_claim(cx: &Context, view: &View, subject: &NodeId) -> bo
 /// Schedules the check of a suspect. The observers' verdict is due when the silence has grown from the
 /// suspicion threshold to the verdict threshold. Most stalls end earlier, so probing sooner would only add
 /// traffic from all peers at once.
-pub(super) fn schedule_check(cx: &mut Context, view: &View, subject: NodeId) {
+pub(super) fn schedule_check(cx: &mut Context, view: &View, links: &Links, subject: NodeId) {
     let config = cx.config();
-    let silence = |phi| estimate::silence_at(phi, view.stall_mean(config, &subject));
-    let verdict = silence(config.phi_down).saturating_sub(silence(config.phi_suspect));
+    let curve = links.silences().curve(cx, view, &subject);
+    let verdict = curve.silence_at(config.phi_down).saturating_sub(curve.silence_at(config.phi_suspect));
     let delay = if can_check_claim(cx, view, &subject) {
         verdict.saturating_sub(config.profile.rto_initial() * CHECK_RTOS_BEFORE_VERDICT)
     } else {

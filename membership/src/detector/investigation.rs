@@ -12,7 +12,7 @@
 
 use crate::context::{Context, Effect};
 use crate::detector::links::Links;
-use crate::detector::{PendingClaim, estimate};
+use crate::detector::{PendingClaim, phi};
 use crate::evidence::Evidence;
 use crate::message::{Message, PingReq, PingReqReply, ProbeResult, Purpose};
 use crate::timers::Timer;
@@ -369,14 +369,14 @@ impl Investigations {
         let verdict = |state, by, phi| Effect::Verdict { id: subject, state, by, phi };
         let unverified =
             |state| Effect::UnverifiedVerdict { id: subject, state, silent: now.since(since), phi };
-        if view.state(&subject) == Some(State::Alive) && estimate::reaches_threshold(phi, phi_suspect) {
+        if view.state(&subject) == Some(State::Alive) && phi::reaches_threshold(phi, phi_suspect) {
             cx.effect(if nacks > 0 {
                 verdict(State::Suspect, cx.me(), phi)
             } else {
                 unverified(Unverified::Suspect)
             });
         }
-        let is_down = estimate::reaches_threshold(phi, phi_down);
+        let is_down = phi::reaches_threshold(phi, phi_down);
         let confirmed = self.claim(&subject).filter(|_| investigation.own_failed && nacks >= needed);
         if is_down && needed > 0 && nacks >= needed {
             cx.effect(verdict(State::Down, cx.me(), phi));
@@ -388,8 +388,8 @@ impl Investigations {
                 cx.effect(Effect::ProbersAvailable);
             }
         } else {
-            let mean = view.stall_mean(cx.config(), &subject);
-            let silence = |phi| estimate::time_to_phi(links.loss(), investigation.failures, phi, mean);
+            let curve = links.silences().curve(cx, view, &subject);
+            let silence = |phi| phi::time_to_phi(links.loss(), investigation.failures, phi, curve);
             let thresholds = [phi_suspect, phi_down].into_iter().filter_map(silence);
             let next = thresholds.map(|silent| since + silent + ROUNDING_MARGIN).filter(|at| *at > now).min();
             cx.update_timer(Timer::PhiThreshold(subject), next);
@@ -401,6 +401,10 @@ impl Investigations {
 impl Investigations {
     pub(super) fn contains(&self, subject: &NodeId) -> bool {
         self.open.contains_key(subject)
+    }
+
+    pub(super) fn subjects(&self) -> impl Iterator<Item = NodeId> + '_ {
+        self.open.keys().copied()
     }
 
     pub(super) fn claim(&self, subject: &NodeId) -> Option<PendingClaim> {
@@ -435,8 +439,8 @@ impl Investigations {
             0 => links.is_refused(subject),
             needed => refusals >= needed,
         };
-        let stall_mean = (!has_ended).then(|| view.stall_mean(cx.config(), subject));
-        estimate::phi(links.loss(), investigation.failures, now.since(investigation.silent_since), stall_mean)
+        let curve = (!has_ended).then(|| links.silences().curve(cx, view, subject));
+        phi::phi(links.loss(), investigation.failures, now.since(investigation.silent_since), curve)
     }
 
     /// Estimated time until a member's silence leads to a verdict.
@@ -444,6 +448,7 @@ impl Investigations {
         &self,
         cx: &Context,
         view: &View,
+        links: &Links,
         now: Moment,
         id: &NodeId,
     ) -> Option<Duration> {
@@ -453,7 +458,7 @@ impl Investigations {
             None if entry.state() == State::Suspect => entry.since(),
             None => return None,
         };
-        let silent = estimate::silence_at(cx.config().phi_down, view.stall_mean(cx.config(), id));
+        let silent = links.silences().curve(cx, view, id).silence_at(cx.config().phi_down);
         Some((since + silent).since(now))
     }
 

@@ -6,7 +6,6 @@
 //! Members on the same machine don't count, since they are reachable without a network.
 
 use crate::context::Context;
-use crate::detector::estimate;
 use crate::detector::links::Links;
 use crate::io::DialFailure;
 use crate::view::View;
@@ -60,7 +59,7 @@ impl IsolationMonitor {
     /// is down.
     pub(super) fn check(&self, cx: &Context, view: &View, links: &Links, now: Moment) -> Option<Isolation> {
         let silent = now.since(self.last_contact(cx, view, links));
-        let detection = estimate::silence_at(cx.config().phi_down, cx.config().profile.stall_floor());
+        let detection = cx.config().usual_curve().silence_at(cx.config().phi_down);
         if silent <= detection + cx.period() * ISOLATION_MARGIN_PERIODS {
             return None;
         }

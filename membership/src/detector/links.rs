@@ -1,7 +1,8 @@
-//! Measurements of the path to each peer: unanswered pings, round trips, arrivals and loss.
+//! Measurements of the path to each peer: unanswered pings, round trips, silences and loss.
 
 use crate::context::Context;
-use crate::detector::estimate::{Arrivals, LossRate, RoundTrip};
+use crate::detector::estimate::{LossRate, RoundTrip};
+use crate::detector::silences::Silences;
 use crate::detector::stall::Stall;
 use crate::timers::Timer;
 use chinwag_base::{Moment, NodeId};
@@ -29,7 +30,6 @@ struct Link {
     rtt: RoundTrip,
     /// The shortest round trip on the current connection and network. Queues don't lengthen it.
     shortest_rtt: Option<Duration>,
-    arrivals: Arrivals,
     /// Sequence number of the last ping.
     sequence: u64,
     /// Pings without an ack: sequence and time, oldest first.
@@ -43,6 +43,7 @@ struct Link {
 pub(crate) struct Links {
     links: BTreeMap<NodeId, Link>,
     loss: LossRate,
+    silences: Silences,
     /// Time of the first unanswered ping since the last frame from any peer.
     silent_since: Option<Moment>,
     /// End of the last local stall or outage.
@@ -108,7 +109,6 @@ impl Links {
         self.silent_since = None;
         if let Some(link) = self.links.get_mut(peer) {
             link.last_heard = Some(now);
-            link.arrivals.sample(now);
         }
     }
 
@@ -180,6 +180,10 @@ impl Links {
         self.overloaded_until = (!stall.is_sleep()).then(|| cx.now() + cx.period() * OVERLOAD_PERIODS);
     }
 
+    pub(super) fn silences_mut(&mut self) -> &mut Silences {
+        &mut self.silences
+    }
+
     pub(super) fn remove(&mut self, peer: &NodeId) {
         self.links.remove(peer);
     }
@@ -240,9 +244,8 @@ impl Links {
         self.links.get(peer).is_some_and(|link| link.is_refused)
     }
 
-    /// Phi of a peer's current silence, by the arrival history of its frames.
-    pub(super) fn arrival_phi(&self, cx: &Context, now: Moment, peer: &NodeId) -> f64 {
-        self.links.get(peer).map_or(0.0, |link| link.arrivals.phi(now, cx.config().profile.stall_floor()))
+    pub(crate) fn silences(&self) -> &Silences {
+        &self.silences
     }
 
     /// The time for which no peer at all has answered our pings.

@@ -38,22 +38,12 @@ impl<'a> Status<'a> {
         Liveness {
             id,
             state: entry.member_state(),
-            phi: phi.unwrap_or_else(|| self.phi_without_investigation(entry)),
+            // Without a failed probe or an accusation, nothing speaks against the member.
+            phi: phi.or(entry.accuser().map(|(_, phi)| phi)).unwrap_or(0.0),
             heard: self.links.last_heard(&id).map(|heard| now.since(heard)),
             connected: cx.is_connected(&id),
             observed: self.subjects.contains(&id),
         }
-    }
-
-    /// Phi of the accusation, or of a subject's current silence.
-    fn phi_without_investigation(&self, entry: &Entry) -> f64 {
-        let Status { cx, now, .. } = *self;
-        let id = entry.record().id();
-        let history = if self.subjects.contains(&id) { self.links.arrival_phi(cx, now, &id) } else { 0.0 };
-        if entry.last_state() == MemberState::Alive {
-            return history.min(cx.config().phi_suspect); // The arrival history alone doesn't raise a suspicion.
-        }
-        entry.accuser().map_or(history, |(_, phi)| phi)
     }
 
     /// A member's entry together with the measurements.
@@ -88,8 +78,8 @@ impl<'a> Status<'a> {
             tags,
             role: entry.role(),
             suspected_by,
-            down_in: self.investigations.time_to_verdict(cx, view, now, &id),
-            stall_mean: view.stall_mean(cx.config(), &id),
+            down_in: self.investigations.time_to_verdict(cx, view, self.links, now, &id),
+            stall_mean: entry.pauses().mean(cx.config().profile.stall_floor()),
             connected,
             observed,
         }

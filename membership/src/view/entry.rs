@@ -1,6 +1,6 @@
 //! One member's entry in the view.
 
-use crate::detector::estimate::STALL_FACTOR_MAX;
+use crate::detector::pauses::Pauses;
 use crate::message::{Claim, Update, Verdict};
 use crate::view::record::Record;
 use crate::view::version::{State, Version};
@@ -198,10 +198,9 @@ impl Entry {
         if self.is_gossiped_online() { digest } else { Digest::of("offline member", &digest.to_bytes()) }
     }
 
-    /// The mean stall that the member advertises, at least `floor`.
-    pub(super) fn stall_mean(&self, floor: Duration) -> Duration {
-        Duration::from_millis(u64::from(self.record.statement().stall_mean_ms))
-            .clamp(floor, floor * STALL_FACTOR_MAX)
+    /// The pauses that the member advertises.
+    pub(crate) fn pauses(&self) -> Pauses {
+        Pauses::from_millis(self.record.statement().stall_mean_ms)
     }
 
     /// The accusation of this member, if any.

@@ -3,7 +3,8 @@
 use crate::config::Identity;
 use crate::connect::nat::has_new_public_address;
 use crate::context::{Context, Effect};
-use crate::detector::estimate::{self, Stalls};
+use crate::detector::pauses::{Pauses, Stalls};
+use crate::detector::phi::STRETCH_MAX;
 use crate::detector::stall::Stall;
 use crate::event::Event;
 use crate::message::{Message, Update};
@@ -26,6 +27,8 @@ const SHUTDOWN_PEERS_MAX: usize = 16;
 const SHUTDOWN_DELAY: Duration = Duration::from_millis(100);
 /// Minimum time between refutations. An honest accuser of the new incarnation needs longer than this anyway.
 const REFUTATION_INTERVAL: Duration = Duration::from_millis(300);
+/// The least time for which a short sleep is advertised, so that all observers learn of it.
+const SLEEP_NOTICE: Duration = Duration::from_secs(5);
 
 /// This node's own identity and state, from which its record is signed.
 #[derive(Debug)]
@@ -34,6 +37,9 @@ pub(crate) struct LocalMember {
     incarnation: Incarnation,
     state: AnnouncedState,
     stalls: Stalls,
+    /// The factor by which the dropouts of our link stretch our allowance.
+    dropout_stretch: f64,
+    sleep_notice_until: Moment,
     /// The mean stall in our newest record.
     stall_mean: Duration,
     last_refutation: Option<Moment>,
@@ -53,6 +59,8 @@ impl LocalMember {
             incarnation: Incarnation::new(1),
             state: AnnouncedState::Alive,
             stalls: Stalls::default(),
+            dropout_stretch: 1.0,
+            sleep_notice_until: Moment::ZERO,
             stall_mean: Duration::ZERO,
             last_refutation: None,
             accused: None,
@@ -63,7 +71,7 @@ impl LocalMember {
 
     /// Signs our record at the current incarnation, and puts it into the view.
     pub(crate) fn publish(&mut self, cx: &mut Context, view: &mut View) {
-        self.stall_mean = self.stalls.mean(cx.now(), cx.config().profile.stall_floor());
+        self.stall_mean = self.mean_to_advertise(cx);
         let record = Record::sign(cx.config(), &self.identity, self.incarnation, self.state, self.stall_mean);
         merge::insert(cx, view, Arc::new(record), None);
         cx.effect(Effect::BeliefChanged(cx.me()));
@@ -119,19 +127,38 @@ impl LocalMember {
         }
         if is_sleep {
             self.stalls.on_sleep();
-        } else if lasted >= estimate::silence_at(cx.config().phi_suspect, floor) {
+            // Observers recognise a longer sleep by its length. They may notice a silence some periods late.
+            if lasted <= cx.config().usual_curve().allowance() * (STRETCH_MAX + 1) && !view.has_stopped() {
+                self.sleep_notice_until = cx.now() + SLEEP_NOTICE;
+                self.publish_next(cx, view);
+            }
+        } else if lasted >= cx.config().usual_curve().silence_at(cx.config().phi_suspect) {
             self.stalls.record(cx.now(), lasted);
         }
-        self.advertise_stall_mean(cx, view);
+        self.advertise_pauses(cx, view, self.dropout_stretch);
     }
 
-    /// Publishes a new record if stalls have begun or ceased to repeat.
-    pub(crate) fn advertise_stall_mean(&mut self, cx: &mut Context, view: &mut View) {
-        if self.stalls.mean(cx.now(), cx.config().profile.stall_floor()) != self.stall_mean
-            && !view.has_stopped()
-        {
+    /// Publishes a new record if our stalls or dropouts need another allowance.
+    pub(crate) fn advertise_pauses(&mut self, cx: &mut Context, view: &mut View, dropout_stretch: f64) {
+        self.dropout_stretch = dropout_stretch;
+        if self.mean_to_advertise(cx) != self.stall_mean && !view.has_stopped() {
             self.publish_next(cx, view);
         }
+    }
+
+    fn mean_to_advertise(&self, cx: &Context) -> Duration {
+        let floor = cx.config().profile.stall_floor();
+        let stalls = self.stalls.mean(cx.now(), floor);
+        let pauses = if stalls > floor {
+            Pauses::Stalls(stalls)
+        } else if self.dropout_stretch > 1.0 {
+            Pauses::Dropouts(floor.mul_f64(self.dropout_stretch))
+        } else if cx.now() < self.sleep_notice_until {
+            Pauses::Sleep
+        } else {
+            Pauses::Stalls(floor)
+        };
+        Duration::from_millis(pauses.to_millis().into())
     }
 
     /// Announces the shutdown to our observers and some other peers.

@@ -37,8 +37,8 @@ pub struct Member {
     pub offline_for: Option<Duration>,
     pub generation: Generation,
     pub incarnation: Incarnation,
-    /// Phi, -log10 of the probability that a live member is silent for this long; 0 for members that this
-    /// node doesn't observe.
+    /// Phi, -log10 of the probability that a live member is silent for this long; 0 while no probe
+    /// has failed.
     pub phi: f64,
     /// Smoothed round-trip time.
     pub rtt: Option<Duration>,

@@ -253,6 +253,7 @@ pub(crate) fn accusation(cx: &mut Context, view: &mut View, id: NodeId, state: S
     if state == State::Suspect {
         if before == MemberState::Alive {
             deadlines::restart_silence(cx, view, id);
+            cx.effect(Effect::FellSilent(id));
             cx.event(Event::Suspect { id, name, generation, incarnation, by, phi, unverified: false });
         }
         return;
@@ -282,6 +283,7 @@ pub(crate) fn unverified_verdict(
             view.set_unverified(&id, Some(state), Duration::ZERO, cx.now());
             deadlines::restart_silence(cx, view, id);
             cx.log_evidence(id, Evidence::Accused { state: State::Suspect, by, phi });
+            cx.effect(Effect::FellSilent(id));
             cx.event(Event::Suspect { id, name, generation, incarnation, by, phi, unverified: true });
         }
         return;

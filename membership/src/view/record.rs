@@ -50,6 +50,7 @@ pub struct Statement {
     /// Tags, for people and tools.
     pub tags: Tags,
     /// Mean length of the subject's stalls in milliseconds; observers allow that much more time.
+    /// An odd value stands for dropouts of its link, and zero for a sleep that has just ended.
     pub stall_mean_ms: u32,
     /// The oldest and the newest wire protocol that the subject supports.
     pub protocols: (u16, u16),

@@ -185,6 +185,9 @@ pub(crate) fn describe_event(world: &World, host: Host, event: &Event) -> Option
             M::Evicted { id, by, .. } => format!("{} is evicted by {}", name(world, id), name(world, by)),
             M::EvictionUnsettled { id, .. } => format!("the eviction of {} has no effect", name(world, id)),
             M::Granted { id, role, .. } => format!("{} is {role}", name(world, id)),
+            M::LinkUnstable { id, down_after, .. } => {
+                format!("finds the link of {} unstable: down after {down_after:.1?}", name(world, id))
+            }
             M::SelfRefuted { incarnation } => format!("refutes, incarnation {incarnation}"),
             M::SelfStalled { ms, .. } => format!("detects its own stall of {ms} ms"),
             M::Diverged { peer, .. } => format!("and {} reconcile their views", name(world, peer)),

@@ -123,6 +123,13 @@ impl<'a> Describer<'a> {
                 .with("phi", round_to_tenths(*phi))
                 .with("by", self.name(by))
                 .with_some("unverified", unverified.then_some(true)),
+            Membership::LinkUnstable { id, silences, down_after } => {
+                LogEvent::about(Level::Warn, "link.unstable", id, self.names)
+                    .with("count", silences.count)
+                    .with("mean_ms", millis(&silences.mean))
+                    .with("down_after_ms", millis(down_after))
+            }
+            Membership::LinkSteady { id } => LogEvent::about(Level::Info, "link.steady", id, self.names),
             Membership::Stopped { id, .. } => LogEvent::about(Level::Info, "member.stopped", id, self.names),
             Membership::Granted { name, role, .. } => LogEvent::new(Level::Info, "member.granted")
                 .with("name", name.to_string())

@@ -78,6 +78,8 @@ impl World {
                     self.observe(Fact::EvictionUnsettled { host, about });
                 }
             }
+            E::LinkUnstable { .. } => self.count("links_unstable"),
+            E::LinkSteady { .. } => self.count("links_steady_again"),
             E::Granted { .. } => self.count("grants"),
             E::SelfRefuted { .. } => self.count("refutations"),
             E::SelfStalled { .. } => self.count("stalls_noticed"),

@@ -1,0 +1,117 @@
+//! What a member advertises about its own pauses, in `stall_mean_ms` of its record.
+//!
+//! The observer with the shortest allowance decides, and a new observer has no history. So each member
+//! advertises what it has measured itself. Release 0.1.0 takes any value for the mean of an exponential
+//! distribution, and clamps it. That leaves zero and the lowest bit free to name the cause.
+
+use crate::detector::phi::{Curve, MEMORY, STRETCH_MAX};
+use chinwag_base::Moment;
+use std::time::Duration;
+
+/// A measured mean is rounded up to a multiple of this, so that few dropouts need a new record.
+const STEP_MS: u32 = 50;
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Pauses {
+    /// The process stalls, with this mean. That also delays a suspicion, because refutations would add to
+    /// the machine's load. An even number.
+    Stalls(Duration),
+    /// The link drops out, and needs the allowance of stalls with this mean. An odd number.
+    Dropouts(Duration),
+    /// The silence that has just ended was a sleep, which says nothing about the next one. Zero.
+    Sleep,
+}
+
+impl Pauses {
+    pub(crate) fn from_millis(millis: u32) -> Self {
+        let mean = Duration::from_millis(millis.into());
+        match millis {
+            0 => Pauses::Sleep,
+            _ if millis.is_multiple_of(2) => Pauses::Stalls(mean),
+            _ => Pauses::Dropouts(mean),
+        }
+    }
+
+    pub(crate) fn to_millis(self) -> u32 {
+        match self {
+            Pauses::Sleep => 0,
+            Pauses::Stalls(mean) => mean.as_millis() as u32 & !1,
+            Pauses::Dropouts(mean) => (mean.as_millis() as u32).next_multiple_of(STEP_MS) | 1,
+        }
+    }
+
+    /// The mean, within the bounds of a profile whose own is `floor`.
+    pub(crate) fn mean(self, floor: Duration) -> Duration {
+        match self {
+            Pauses::Stalls(mean) | Pauses::Dropouts(mean) => mean.clamp(floor, floor * STRETCH_MAX),
+            Pauses::Sleep => floor,
+        }
+    }
+
+    pub(crate) fn curve(self, floor: Duration) -> Curve {
+        let curve = Curve::exponential(self.mean(floor));
+        match self {
+            Pauses::Dropouts(_) => Curve::exponential(floor).stretched_to(curve.allowance()),
+            Pauses::Stalls(_) | Pauses::Sleep => curve,
+        }
+    }
+}
+
+/// The recent stalls of this process. One stall says nothing about the next; a second shows a machine that
+/// swaps or is overloaded.
+#[derive(Debug, Clone, Copy, Default)]
+pub(crate) struct Stalls {
+    last: Option<Moment>,
+    repeated_until: Moment,
+}
+
+impl Stalls {
+    /// A stall that overlaps the last one is the same stall, measured again.
+    pub(crate) fn record(&mut self, now: Moment, lasted: Duration) {
+        if self.last.replace(now).is_some_and(|last| (lasted..MEMORY).contains(&now.since(last))) {
+            self.repeated_until = now + MEMORY;
+        }
+    }
+
+    /// Forgets a single stall, because a machine is often slow just before and after a sleep.
+    pub(crate) fn on_sleep(&mut self) {
+        self.last = None;
+    }
+
+    /// The mean stall to advertise.
+    pub(crate) fn mean(&self, now: Moment, floor: Duration) -> Duration {
+        if now < self.repeated_until { floor * STRETCH_MAX } else { floor }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::tests::network::ms;
+
+    #[test]
+    fn only_repeated_stalls_raise_the_advertised_mean_and_only_for_a_while() {
+        let at = |seconds: u64| Moment::from_millis(seconds * 1_000);
+        let mut stalls = Stalls::default();
+        stalls.record(at(10), ms(2_000));
+        stalls.record(at(700), ms(2_000));
+        stalls.on_sleep();
+        stalls.record(at(800), ms(2_000));
+        stalls.record(at(800), ms(2_000));
+        assert_eq!(stalls.mean(at(800), ms(300)), ms(300));
+        stalls.record(at(900), ms(2_000));
+        stalls.on_sleep();
+        assert_eq!([1_499, 1_500].map(|now| stalls.mean(at(now), ms(300))), [ms(900), ms(300)]);
+    }
+
+    #[test]
+    fn dropouts_and_stalls_with_one_mean_differ_only_in_the_time_of_the_suspicion() {
+        let silences_ms = |pauses: Pauses| {
+            let curve = Pauses::from_millis(pauses.to_millis()).curve(ms(300));
+            [1.0, 8.0].map(|phi| curve.silence_at(phi).as_millis())
+        };
+        assert_eq!(silences_ms(Pauses::Stalls(ms(900))), [2_072, 16_578]);
+        assert_eq!(silences_ms(Pauses::Dropouts(ms(880))), [690, 16_578]);
+        assert_eq!(silences_ms(Pauses::Sleep), [690, 5_526]);
+    }
+}
