@@ -69,7 +69,7 @@ impl Handle {
             None => None,
         };
         // Subscribed before the engine starts, so that the hook misses no event.
-        let hook = config.on_member.clone().map(|command| (command, events.bus().events(Level::Info)));
+        let hook = config.on_member.clone().map(|command| (command, events.bus().member_events()));
         // The invite of an earlier run may have old addresses, and another machine may read it at any time.
         if let Some(path) = &config.invite_to {
             unattended::clear_invite_file(path)?;

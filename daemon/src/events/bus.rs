@@ -230,6 +230,8 @@ pub(crate) struct EventBus {
     changes: Ring,
     /// One ring for each minimum level, so that debug events don't make a subscriber of warnings miss any.
     events: [Ring; Level::ALL.len()],
+    /// The events `member.*` of all levels.
+    member_events: Ring,
 }
 
 /// The subscription of a resumed watch, or the reason why it must start over.
@@ -243,13 +245,15 @@ impl EventBus {
             run_id,
             changes: Ring::new(WATCH_KEPT_MAX, WATCH_KEPT_BYTES_MAX),
             events: Level::ALL.map(|_| Ring::new(EVENTS_KEPT_MAX, EVENTS_KEPT_BYTES_MAX)),
+            member_events: Ring::new(EVENTS_KEPT_MAX, EVENTS_KEPT_BYTES_MAX),
         }
     }
 
     /// Publishes an event to the current subscribers of its level.
     /// Only [`EventSink`](super::EventSink) calls it.
     pub(crate) fn publish(&self, level: Level, event: &EncodedEvent) {
-        for ring in &self.events[..=level as usize] {
+        let about_members = event.subject().starts_with("member.").then_some(&self.member_events);
+        for ring in self.events[..=level as usize].iter().chain(about_members) {
             if ring.has_subscribers() {
                 ring.push(|_| BufferedEvent::Encoded(event.clone()));
             } else {
@@ -279,6 +283,10 @@ impl EventBus {
     /// Subscribes to future events from `level` up.
     pub(crate) fn events(&self, level: Level) -> Subscription {
         self.events[level as usize].subscribe()
+    }
+
+    pub(crate) fn member_events(&self) -> Subscription {
+        self.member_events.subscribe()
     }
 
     pub(crate) fn changes(&self) -> Subscription {

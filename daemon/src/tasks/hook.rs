@@ -58,15 +58,22 @@ pub(crate) async fn run(command: String, name: String, subscription: Subscriptio
 async fn enqueue(mut subscription: Subscription, queue: mpsc::Sender<EncodedEvent>, events: &EventSink) {
     while let Some(event) = subscription.next().await {
         let dropped = match event {
-            Ok(event) if HOOK_EVENTS.contains(&event.subject()) => u64::from(queue.try_send(event).is_err()),
+            Ok(event) if runs_command(&event) => u64::from(queue.try_send(event).is_err()),
             Ok(_) => 0,
-            // Some of the missed events may have been about members.
             Err(Missed(missed)) => missed,
         };
         if dropped > 0 {
             events.emit(LogEvent::new(Level::Warn, "hook.dropped").with_suppressed(dropped - 1));
         }
     }
+}
+
+/// The command also runs for the suspicions of an unstable link, which the default log leaves out.
+fn runs_command(event: &EncodedEvent) -> bool {
+    serde_json::from_str::<NodeEvent>(event.json()).is_ok_and(|event| {
+        HOOK_EVENTS.contains(&event.event.as_str())
+            && (event.level >= Level::Info || event.fields.contains_key("unstable"))
+    })
 }
 
 async fn run_queued(

@@ -28,6 +28,8 @@ pub(super) struct Absences {
     /// The members that were loaded from disk and have not been missing since,
     /// each with the time at which it was found.
     remembered: BTreeMap<NodeId, Option<Moment>>,
+    /// The suspects whose suspicion the default log has left out, because their link is unstable.
+    unlogged: BTreeSet<NodeId>,
 }
 
 impl Absences {
@@ -39,7 +41,7 @@ impl Absences {
             membership.members(now).filter_map(|member| Some((member.id, (now, member.offline_for?))));
         let since = offline.filter(|(_, (_, offline))| *offline >= OFFLINE_AT_START_MIN).collect();
         let remembered = known.iter().map(|id| (*id, None)).collect();
-        Absences { known, is_newcomer, since, remembered }
+        Absences { known, is_newcomer, since, remembered, unlogged: BTreeSet::new() }
     }
 
     /// Marks all current members as known after a join. Call this when this node has converged, and so has
@@ -60,6 +62,10 @@ impl Absences {
         membership: &Membership,
         names: &Names,
     ) -> LogEvent {
+        let line = match self.is_routine(event, membership) {
+            true => line.at_level(Level::Debug).with("unstable", true),
+            false => line,
+        };
         match event {
             Event::Alive { id, .. } if self.known.insert(*id) && !self.is_newcomer => {
                 let Some(record) = membership.records().find(|record| record.id() == *id) else {
@@ -88,6 +94,23 @@ impl Absences {
                 line
             }
             _ => line,
+        }
+    }
+
+    /// Whether an earlier `link.unstable` stands for this event: a suspicion, or its end.
+    fn is_routine(&mut self, event: &Event, membership: &Membership) -> bool {
+        match event {
+            Event::Suspect { id, .. } => membership.is_link_unstable(id) && self.unlogged.insert(*id),
+            Event::Alive { id, .. } => self.unlogged.remove(id),
+            Event::SelfRefuted { .. } => membership.is_link_unstable(&membership.me()),
+            Event::Down { id, .. }
+            | Event::Stopped { id, .. }
+            | Event::Left { id, .. }
+            | Event::Evicted { id, .. } => {
+                self.unlogged.remove(id);
+                false
+            }
+            _ => false,
         }
     }
 
