@@ -12,12 +12,29 @@ pub struct Explanation {
     pub member: Member,
     /// The phi at which a member is declared down.
     pub phi_down: f64,
+    /// The silence after which the member would be declared down, by what this daemon has learned.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub down_after_ms: Option<u64>,
+    /// The member's recent silences. For the daemon itself, the times at which it has lost all peers at once.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub silences: Option<Silences>,
     /// Problems of this daemon that make the reported state unreliable, as in
     /// [`Members::problems`](crate::Members::problems).
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub problems: Vec<Problem>,
     /// Recent evidence, oldest first.
     pub evidence: Vec<EvidenceEntry>,
+}
+
+/// The silences after which a member has answered again.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Silences {
+    /// Their number.
+    pub count: u32,
+    /// The time for which a silence is remembered.
+    pub within_ms: u64,
+    /// Their mean length.
+    pub mean_ms: u64,
 }
 
 /// One observation of the failure detector. Consecutive equal observations are merged into one entry.

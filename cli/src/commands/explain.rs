@@ -3,7 +3,7 @@ mod sync;
 use crate::complete;
 use crate::context::Context;
 use crate::exit::Abort;
-use crate::render::evidence::{conclusion, describe_evidence, latest_incident};
+use crate::render::evidence::{conclusion, describe_evidence, latest_incident, learned};
 use crate::render::output::{Output, Tone};
 use crate::render::text::{self, Align};
 use chinwag_api::{Diff, EvidenceEntry, EvidenceKind, Exit, Explanation, MemberState, Schema, human};
@@ -51,6 +51,9 @@ impl ExplainArgs {
         let explained = Explained { sync: sync::compare(&client, &explanation.member).await?, explanation };
         if !context.out.json(&explained)? {
             context.out.line(&conclusion(&explained.explanation))?;
+            if let Some(learned) = learned(&explained.explanation) {
+                context.out.line(&learned)?;
+            }
             self.print_evidence(&mut context.out, &explained.explanation.evidence)?;
             if let Some(diff) = &explained.sync {
                 sync::print(&mut context.out, diff)?;

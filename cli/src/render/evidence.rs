@@ -7,7 +7,7 @@ use chinwag_base::key::printable;
 /// Returns a sentence with the member's state, and with its cause as far as the evidence shows it.
 #[warn(clippy::wildcard_enum_match_arm)]
 pub(crate) fn conclusion(explained: &Explanation) -> String {
-    let Explanation { member, phi_down, problems, evidence } = explained;
+    let Explanation { member, phi_down, problems, evidence, .. } = explained;
     let name = printable(&member.name);
     let heard = format_last_heard(member);
     let phi = member.phi.map_or_else(String::new, |phi| format!(" φ is {phi:.1}; at {phi_down} it is down."));
@@ -48,6 +48,18 @@ pub(crate) fn conclusion(explained: &Explanation) -> String {
         },
         state => format!("{name} is {state}{heard}."),
     }
+}
+
+/// Returns a sentence with what the failure detector has learned, if the member was silent repeatedly.
+pub(crate) fn learned(explained: &Explanation) -> Option<String> {
+    let silences = explained.silences.filter(|silences| silences.count > 1)?;
+    Some(format!(
+        "It was silent {} times in {} min, for {} on average; down after {}.",
+        silences.count,
+        silences.within_ms / 60_000,
+        human::duration_ms(silences.mean_ms as f64),
+        human::duration_ms(explained.down_after_ms? as f64)
+    ))
 }
 
 /// Returns the evidence since the member last became silent. For a live member it starts at the last outage,

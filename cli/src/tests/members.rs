@@ -213,6 +213,8 @@ async fn explain_prints_the_evidence_as_a_table() {
             ..member("gamma", MemberState::Suspect)
         },
         phi_down: 8.0,
+        down_after_ms: None,
+        silences: None,
         problems: vec![],
         evidence: vec![
             entry(6_300, 2_100, 4, EvidenceKind::Unanswered { rto_ms: 120.0 }),
@@ -283,7 +285,8 @@ async fn an_explanation_begins_with_its_conclusion() {
         ),
     ] {
         let evidence = [&earlier[..], &[not_reached(why), gone.clone()]].concat();
-        let explained = Explanation { member, phi_down: 8.0, problems, evidence };
+        let explained =
+            Explanation { member, phi_down: 8.0, down_after_ms: None, silences: None, problems, evidence };
         let env = TestEnv::with_daemon(move |_| FakeResponse::ok(&explained));
         let result = env.chinwag(&["explain", "cy"]).await;
         assert_eq!(result.out.lines().next(), Some(conclusion));

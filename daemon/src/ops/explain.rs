@@ -4,7 +4,7 @@ use super::member_name::resolve;
 use super::members::{describe, former_members, isolation_problem, peer_views, version_problem};
 use crate::engine::State;
 use crate::events::Reporter;
-use chinwag_api::{EvidenceEntry, EvidenceKind, Explanation, Failure, Kind, Member};
+use chinwag_api::{EvidenceEntry, EvidenceKind, Explanation, Failure, Kind, Member, Silences};
 use chinwag_base::{MemberState, Moment, address};
 use chinwag_membership::{DialFailure, Evidence, LoggedEvidence, ProbeResult};
 use chinwag_node::Node;
@@ -42,7 +42,13 @@ fn with_evidence(node: &Node, reporter: &Reporter, now: Moment, member: Member) 
     // so isolation doesn't explain its state.
     let is_local = address::is_here(&member.addresses, &membership.record().statement().addresses);
     let problems = isolation_problem(node, reporter, now).filter(|_| !is_local).into_iter().collect();
-    Explanation { phi_down: membership.phi_down(), problems, evidence, member }
+    let silences = membership.silences(&member.id).map(|it| Silences {
+        count: it.count,
+        within_ms: it.within.as_millis() as u64,
+        mean_ms: it.mean.as_millis() as u64,
+    });
+    let down_after_ms = Some(membership.down_after(&member.id).as_millis() as u64);
+    Explanation { phi_down: membership.phi_down(), down_after_ms, silences, problems, evidence, member }
 }
 
 fn describe_evidence(reporter: &Reporter, now: Moment, entry: &LoggedEvidence) -> EvidenceEntry {
