@@ -401,7 +401,7 @@ impl Gossip {
         diff::diff(&self.state, peer)
     }
 
-    /// The members that keep a write with [`Wait::Online`](crate::Wait::Online) waiting.
+    /// The members that keep a write waiting.
     pub fn awaited_members(&self) -> impl Iterator<Item = NodeId> + use<> {
         self.commits.awaited_members().into_iter()
     }

@@ -156,9 +156,13 @@ impl Waits {
             .for_each(|peer| cx.output(Output::Connect { peer }));
     }
 
-    /// The members that keep a [`Wait::Online`] open.
+    /// The members that keep a wait open.
     pub(crate) fn awaited_members(&self) -> BTreeSet<NodeId> {
-        self.open.values().flat_map(|wait| wait.required.iter().flatten()).copied().collect()
+        self.open
+            .values()
+            .flat_map(|wait| wait.required.as_ref().unwrap_or(&wait.expected))
+            .copied()
+            .collect()
     }
 
     /// Removes the wait of a disconnected client.

@@ -7,3 +7,4 @@ pub(crate) mod mesh;
 pub(crate) mod nat;
 mod pace;
 pub(crate) mod reach;
+pub(crate) mod recovery;

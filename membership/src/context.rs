@@ -40,6 +40,8 @@ pub(crate) enum Effect {
     KeepConnected(NodeId),
     /// Try hole punching and relays for this member, unless it connects first.
     TraverseNat(NodeId),
+    /// The connection to this member stays silent, although other members reach it.
+    PathCut(NodeId),
     /// Store a snapshot of the view now.
     Snapshot,
 

@@ -230,6 +230,13 @@ impl Detector {
         self.links.on_connected(peer);
     }
 
+    /// Repeats an overdue ping on a connection that has replaced another. The old pings weren't lost at
+    /// random.
+    pub(crate) fn on_rerouted(&mut self, cx: &mut Context, peer: NodeId) {
+        self.links.forget_pings(&peer);
+        cx.effect(Effect::Ping(peer));
+    }
+
     /// Handles a closed connection. Returns whether its loss confirms a claim that the member is down.
     pub(crate) fn on_disconnected(
         &mut self,

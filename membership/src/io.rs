@@ -24,7 +24,7 @@ pub enum Input {
     /// The route of a peer's connection, reported after `Connected` and when a new connection to the peer
     /// replaces the old one. The default is [`Route::Local`].
     Route { peer: NodeId, route: Route },
-    /// Pings a connected peer out of turn, to measure the round trip.
+    /// Pings a connected peer out of turn, to measure or to test its path.
     Measure { peer: NodeId },
     /// A network interface of this machine has gained or lost an address.
     NetworkChanged,
@@ -116,6 +116,8 @@ pub enum DialFailure {
     TimedOut,
     /// The peer answered and doesn't admit us.
     Denied(String),
+    /// The peer answered, and has no capacity for a connection now.
+    Busy,
     /// Anything else: no address, no route, our own limit, a wrong key.
     Other,
 }
@@ -154,6 +156,9 @@ pub enum Output {
         /// The member's addresses, best first.
         addresses: Vec<Address>,
     },
+    /// Dial a peer whose direct connection is silent, unless such a dial is running. The old connection stays
+    /// until the new one replaces it. Answered by `Route`, or not at all.
+    Redial { peer: NodeId, addresses: Vec<Address> },
     /// Open a connection through the first of these relays that reaches the member, replacing any relayed
     /// connection. Answered by `Connected`, or not at all.
     DialThrough {

@@ -41,7 +41,8 @@
 //!   (`view/topology`, `mesh`).
 //! - An offline member is redialled after one second to one minute (`dialer`), and then within a budget
 //!   (`absent`). On reconnecting it learns of the verdict and refutes it.
-//! - A member behind a NAT is reached by hole punching or through a relay (`nat`).
+//! - A silent connection is replaced, or closed if only its path is cut (`recovery`).
+//! - A member behind a NAT or a cut path is reached by hole punching or through a relay (`nat`).
 //! - An operator's reach query asks every member which others it hears (`reach`).
 //!
 //! # Components
@@ -65,6 +66,7 @@
 //! | `Dialer` | planned and running dials, their pace, seeds | `connect/dialer.rs` |
 //! | `Mesh` | connections on demand in a partial mesh | `connect/mesh.rs` |
 //! | `NatTraversal` | hole punching, the choice of relays | `connect/nat.rs` |
+//! | `Recovery` | the checks of silent connections | `connect/recovery.rs` |
 //! | `ReachQueries` | the queries of `chinwag doctor --reach` | `connect/reach.rs` |
 //!
 //! # Usage

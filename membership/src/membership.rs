@@ -7,6 +7,7 @@ use crate::connect::dialer::Dialer;
 use crate::connect::mesh::Mesh;
 use crate::connect::nat::{self, NatTraversal};
 use crate::connect::reach::ReachQueries;
+use crate::connect::recovery::Recovery;
 use crate::context::{Context, Effect};
 use crate::detector::Detector;
 use crate::detector::isolation::Isolation;
@@ -29,8 +30,7 @@ use crate::view::snapshots::{Snapshots, StoredMembers};
 use crate::view::version::{State, Version};
 use crate::view::{View, deadlines, merge};
 use chinwag_base::{
-    AccessChange, AccessList, Core, Digest, Grant, Lane, MemberState, Moment, NodeId, Removal, Role,
-    WallTime, tag,
+    AccessChange, AccessList, Core, Digest, Grant, Lane, MemberState, Moment, NodeId, Removal, Role, WallTime,
 };
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -57,6 +57,7 @@ pub struct Membership {
     dialer: Dialer,
     mesh: Mesh,
     nat: NatTraversal,
+    recovery: Recovery,
     reach: ReachQueries,
 }
 
@@ -83,6 +84,7 @@ impl Membership {
             dialer: Dialer::default(),
             mesh: Mesh::default(),
             nat: NatTraversal::default(),
+            recovery: Recovery::default(),
             reach: ReachQueries::default(),
         };
         this.local.publish(&mut this.cx, &mut this.view);
@@ -121,7 +123,13 @@ impl Core for Membership {
             Input::Connected { peer } => self.on_connected(peer),
             Input::Disconnected { peer, reason } => self.on_disconnected(peer, reason),
             Input::DialFailed { peer, why } => self.on_dial_failed(peer, why),
-            Input::Route { peer, route } => self.nat.on_route(cx, view, peer, route, self.dialer.running()),
+            Input::Route { peer, route } => {
+                self.nat.on_route(cx, view, peer, route, self.dialer.running());
+                if self.recovery.is_silent(&peer) {
+                    self.detector.on_rerouted(cx, peer);
+                    self.recovery.close_circuits(cx, peer);
+                }
+            }
             Input::Measure { peer } => cx.effect(Effect::Ping(peer)),
             Input::NetworkChanged => {
                 self.detector.on_network_changed(cx);
@@ -212,7 +220,13 @@ impl Membership {
             },
             Timer::Unobserved => detector.on_unobserved(cx, view),
             Timer::SlowDial(subject) => detector.on_slow_dial(cx, view, subject),
-            Timer::PingTimeout(peer) => detector.on_ping_timeout(cx, view, peer),
+            Timer::PingTimeout(peer) => {
+                detector.on_ping_timeout(cx, view, peer);
+                self.recovery.on_ping_timeout(cx, detector.links(), peer);
+            }
+            Timer::Recovery(peer) => {
+                self.recovery.check(cx, view, detector.links(), peer, detector.is_investigating(&peer))
+            }
             Timer::InvestigationRound(subject) => detector.start_round(cx, view, subject),
             Timer::PhiThreshold(subject) => detector.evaluate(cx, view, subject),
             Timer::DialProbers(subject) => detector.dial_probers(cx, subject),
@@ -276,10 +290,14 @@ impl Membership {
             }
             Effect::RestartDial(peer) => dialer.restart(cx, view, detector.links(), peer),
             Effect::KeepConnected(peer) => self.mesh.keep_connected(cx, view, peer),
-            Effect::TraverseNat(peer) => nat::schedule(cx, peer),
+            Effect::TraverseNat(peer) => self.nat.schedule(cx, peer),
+            Effect::PathCut(peer) => self.nat.on_path_cut(cx, peer),
             Effect::Snapshot => self.snapshots.store(cx, view, self.leaves.unstored_leaves()),
 
-            Effect::Confirmed(id) => self.on_alive(id),
+            Effect::Confirmed(id) => {
+                self.nat.on_confirmed(cx, id);
+                self.on_alive(id);
+            }
             Effect::Verdict { id, state, by, phi } => merge::accusation(cx, view, id, state, by, phi),
             Effect::UnverifiedVerdict { id, state, silent, phi } => {
                 merge::unverified_verdict(cx, view, id, state, silent, phi);
@@ -436,7 +454,8 @@ impl Membership {
         self.apply_effects();
         // If the disconnect confirmed a claim, marking the member down has already planned the next dial.
         if !confirms_claim {
-            self.dialer.on_disconnected(&mut self.cx, &self.view, peer);
+            self.dialer.plan_redial(&mut self.cx, &self.view, peer);
+            self.nat.on_disconnected(&mut self.cx, &self.view, peer);
         }
         if self.view.get(&peer).is_some_and(Entry::is_connecting) && self.view.should_dial(&peer) {
             self.detector.dial_with_timeout(&mut self.cx, peer);
@@ -448,6 +467,7 @@ impl Membership {
         if !self.cx.is_connected(&peer) {
             deadlines::end_connecting(&mut self.view, &peer);
             self.detector.on_dial_failed(&mut self.cx, &self.view, peer, &why);
+            self.nat.on_dial_failed(&mut self.cx, &self.view, peer, &why);
             self.apply_effects();
         }
     }
@@ -455,6 +475,7 @@ impl Membership {
     /// Handles any frame from a peer as a sign of life.
     fn on_frame(&mut self, peer: NodeId) {
         self.detector.on_frame(&mut self.cx, peer);
+        self.recovery.end(&mut self.cx, peer);
         self.apply_effects();
         self.on_alive(peer);
         self.reach.on_frame(&mut self.cx, &self.view, peer);
@@ -679,12 +700,12 @@ impl Membership {
 
     /// Whether a member is alive, and not suspected.
     pub fn is_alive(&self, id: &NodeId) -> bool {
-        self.view.get(id).is_some_and(|entry| entry.last_state() == MemberState::Alive)
+        self.view.is_alive(id)
     }
 
     /// Whether a member, which may be this node, has announced that its network is metered.
     pub fn is_metered(&self, id: &NodeId) -> bool {
-        self.record_of(id).is_some_and(|record| record.statement().tags.contains_key(tag::METERED))
+        self.view.is_metered(id)
     }
 
     pub fn state(&self, id: &NodeId) -> Option<MemberState> {

@@ -30,6 +30,8 @@ pub(crate) enum Timer {
     IndirectProbeTimeout(NodeId),
     /// A planned dial is due, or a running one times out.
     Dial,
+    /// Check the silent connection to this peer.
+    Recovery(NodeId),
     /// Send this peer a hole-punch request, and dial it through relays.
     NatTraversal(NodeId),
     CheckRelays,

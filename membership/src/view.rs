@@ -22,7 +22,7 @@ use crate::config::Config;
 use crate::message::PARTS_BITS_MAX;
 use access::Access;
 use chinwag_base::limits::{FORMER_MEMBERS_MAX, MEMBERS_MAX};
-use chinwag_base::{Address, Digest, Moment, Name, NodeId, Role};
+use chinwag_base::{Address, Digest, MemberState, Moment, Name, NodeId, Role, tag};
 use entry::{Entry, Unverified};
 use record::Record;
 use rings::Rings;
@@ -211,6 +211,15 @@ impl View {
 
     pub(crate) fn is_online(&self, id: &NodeId) -> bool {
         self.get(id).is_some_and(Entry::is_online)
+    }
+
+    /// Whether a member is online, and not suspected.
+    pub(crate) fn is_alive(&self, id: &NodeId) -> bool {
+        self.get(id).is_some_and(|entry| entry.last_state() == MemberState::Alive)
+    }
+
+    pub(crate) fn is_metered(&self, id: &NodeId) -> bool {
+        self.get(id).is_some_and(|entry| entry.record().statement().tags.contains_key(tag::METERED))
     }
 
     /// Whether a member is down or stopped.

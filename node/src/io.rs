@@ -148,6 +148,9 @@ pub enum Output {
         /// The member's addresses, best first.
         addresses: Vec<Address>,
     },
+    /// Dial a peer whose direct connection is silent, unless such a dial is running. The old connection stays
+    /// until the new one replaces it. Answered by `Route`, or not at all.
+    Redial { peer: NodeId, addresses: Vec<Address> },
     /// Open a connection through the first of these relays that reaches the member, replacing any existing
     /// relayed connection. Answered by `Connected`, or not at all.
     DialThrough {

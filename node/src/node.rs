@@ -16,7 +16,7 @@ use chinwag_base::{
 };
 use chinwag_crdt::{Signer, Verifier};
 use chinwag_dht::Dht;
-use chinwag_gossip::{Gossip, Message, Wait};
+use chinwag_gossip::{AbandonReason, Gossip, Message, Wait};
 use chinwag_membership::Membership;
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
@@ -31,7 +31,7 @@ pub struct Node {
     pending_reads: PendingReads,
     log_queries: LogQueries,
     feed: MemberFeed,
-    /// Since when a write may have waited for the online members.
+    /// Since when a write may have waited for other members.
     awaited_since: Option<Moment>,
     pins: PinReview,
     /// Number of undecodable or forged frames from each peer since the peer connected.
@@ -235,9 +235,9 @@ impl Core for Node {
             }
             Input::Membership(input) => self.membership.handle(now, input),
             Input::Gossip(input) => {
-                // A member that has just failed would keep this write waiting until it is declared down, so
-                // the members that are slow to confirm get an early probe.
-                if matches!(input, chinwag_gossip::Input::Write { wait: Wait::Online, .. }) {
+                // A member that has just failed, or whose path is cut, would keep this write waiting. So the
+                // members that are slow to confirm get an early probe.
+                if matches!(input, chinwag_gossip::Input::Write { wait, .. } if wait != Wait::Local) {
                     self.awaited_since.get_or_insert(now);
                 }
                 self.gossip.handle(now, input);
@@ -572,6 +572,7 @@ impl Node {
         self.outputs.push_back(match output {
             From::Send { to, lane, message } => return self.send([to], lane, &Frame::Membership(message)),
             From::Dial { peer, addresses } => Output::Dial { peer, addresses },
+            From::Redial { peer, addresses } => Output::Redial { peer, addresses },
             From::DialThrough { peer, relays } => Output::DialThrough { peer, relays },
             From::Close { peer } => Output::Close { peer },
             From::Store { serial, members } => Output::Store { serial, members },
@@ -596,7 +597,14 @@ impl Node {
             From::Checkpoint { checkpoint, cut } => Output::Checkpoint { checkpoint, cut },
             From::Reply { request: PinReview::REQUEST, .. } => return,
             From::Reply { request, reply } => Output::Reply { request, reply: Reply::Gossip(reply) },
-            From::Event(event) => Output::Event(Event::Gossip(event)),
+            From::Event(event) => {
+                // Only observers ping a member regularly, so other peers learn of a cut path this way.
+                if let chinwag_gossip::Event::ExchangeAbandoned { peer, why: AbandonReason::Timeout } = event
+                {
+                    self.membership.handle(now, chinwag_membership::Input::Measure { peer });
+                }
+                Output::Event(Event::Gossip(event))
+            }
         };
         self.outputs.push_back(output);
     }

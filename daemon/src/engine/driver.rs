@@ -476,6 +476,7 @@ impl Driver {
             Output::Dial { peer, addresses } => {
                 return self.connections.dial(peer, addresses, self.node.membership());
             }
+            Output::Redial { peer, addresses } => self.connections.redial(peer, addresses),
             Output::DialThrough { peer, relays } => {
                 if let Some(network) = self.connections.network() {
                     network.dial_through(peer, relays);

@@ -210,6 +210,12 @@ impl Network {
         let _full = self.commands.try_send(Command::Reroute { peer, addresses, is_far });
     }
 
+    /// Dials a peer whose TCP connection is silent, to replace that. Success is reported as
+    /// [`NetEvent::Rerouted`], failure not at all. Has no effect while such a dial runs.
+    pub(crate) fn redial(&self, peer: NodeId, addresses: Vec<Address>) {
+        let _full = self.commands.try_send(Command::Redial(peer, addresses));
+    }
+
     /// Dials `peer` through each of `relays` in turn; success is reported as [`NetEvent::Connected`], failure
     /// not at all. An existing connection is closed first if it uses an unlisted relay; otherwise it stays,
     /// and nothing is dialled.

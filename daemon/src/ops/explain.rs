@@ -61,7 +61,7 @@ fn describe_evidence(reporter: &Reporter, now: Moment, entry: &LoggedEvidence) -
                 DialFailure::Refused => "refused",
                 DialFailure::TimedOut => "timed_out",
                 DialFailure::Denied(_) => "denied",
-                DialFailure::Other => "other",
+                DialFailure::Busy | DialFailure::Other => "other",
             }
             .to_owned(),
         },

@@ -26,7 +26,7 @@ pub(crate) struct Connection {
 #[derive(Debug, Default)]
 pub(crate) struct Connections {
     open: BTreeMap<NodeId, Connection>,
-    /// All routes except [`Route::Local`], so the map is empty on one LAN.
+    /// All routes except [`Route::Local`], so the map is usually empty on one LAN.
     /// A route outlives its connection, because the next connection is likely to take the same route.
     routes: BTreeMap<NodeId, Route>,
 }
@@ -117,6 +117,6 @@ impl Connections {
 
     /// Whether no member has been connected across the internet.
     pub(super) fn are_all_local(&self) -> bool {
-        self.routes.is_empty()
+        !self.routes.values().any(|route| *route == Route::Internet)
     }
 }

@@ -276,14 +276,6 @@ impl Dialer {
         self.running.remove(peer).is_some()
     }
 
-    pub(crate) fn on_disconnected(&mut self, cx: &mut Context, view: &View, peer: NodeId) {
-        self.plan_redial(cx, view, peer);
-        // The peer was relayed, so most likely only the relay has failed.
-        if cx.connections().last_relay(&peer).is_some() && view.is_online(&peer) && view.should_dial(&peer) {
-            cx.effect(Effect::TraverseNat(peer));
-        }
-    }
-
     /// Plans the next dial, with exponential back-off.
     pub(crate) fn on_failed(&mut self, cx: &mut Context, view: &View, peer: NodeId, why: &DialFailure) {
         self.running.remove(&peer);

@@ -10,6 +10,9 @@
 //! - Dials through a *relay*, a member that is directly connected to both. Hole punching goes on at growing
 //!   intervals, and a direct connection replaces the relayed one.
 //!
+//! Members of a LAN relay too, for example between the isolated clients of a Wi-Fi, but only once the direct
+//! path has failed. A dial that is merely slow there means a busy machine.
+//!
 //! A relay in use is pinged every second. If it, or a peer behind it, stops answering, the peer is dialled
 //! through another relay. Meanwhile the peer's silence is no evidence against it: see `indirect_probe`.
 
@@ -17,7 +20,7 @@ use crate::connect::connections::Route;
 use crate::context::{Context, Effect};
 use crate::detector::links::Links;
 use crate::event::Event;
-use crate::io::Output;
+use crate::io::{DialFailure, Output};
 use crate::message::{HolePunch, Message};
 use crate::timers::Timer;
 use crate::view::View;
@@ -53,17 +56,31 @@ const PUNCH_DIALS_MAX: u32 = 8;
 /// Dials per window to new addresses of one member, so that it can't aim this node's packets at a host.
 /// One change of network changes a member's record twice.
 const NEW_ADDRESS_DIALS_MAX: u32 = 4;
+/// After this time a cut path is dialled as rarely as one through hard NATs, to spare a metered link.
+const BRIEF_CUT_MAX: Duration = Duration::from_secs(600);
 
-/// The attempts to connect directly to peers behind NATs. Empty in an overlay on one LAN.
+/// The attempts to connect directly to peers behind NATs.
 #[derive(Debug, Default)]
 pub(crate) struct NatTraversal {
     peers: BTreeMap<NodeId, Traversal>,
     punch_dials: RateLimit,
 }
 
+/// What is known about the direct path to a peer.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
+enum DirectPath {
+    #[default]
+    Untried,
+    /// A dial has failed while the peer was alive.
+    Unreachable,
+    /// A connection has fallen silent at this time.
+    Cut(Moment),
+}
+
 /// The attempts to connect to one peer.
 #[derive(Debug, Default)]
 struct Traversal {
+    direct: DirectPath,
     /// Index into [`PUNCH_INTERVALS_S`].
     punches: usize,
     next_punch: Moment,
@@ -123,8 +140,48 @@ impl NatTraversal {
         }
         if route == Route::Internet {
             // This peer may be the first member that can relay, so retry NAT traversal for the running dials.
-            dialling.into_iter().for_each(|peer| schedule(cx, peer));
+            dialling.into_iter().for_each(|peer| self.schedule(cx, peer));
         }
+    }
+
+    /// Schedules NAT traversal beside a direct dial: at once if the last connection needed a relay.
+    pub(crate) fn schedule(&self, cx: &mut Context, peer: NodeId) {
+        if cx.connections().last_relay(&peer).is_some() {
+            cx.set_timer_earlier(Timer::NatTraversal(peer), cx.now());
+        } else if self.needs_relay(cx, &peer) || !cx.connections().are_all_local() {
+            cx.set_timer_earlier(Timer::NatTraversal(peer), cx.now() + DIRECT_DIAL_HEAD_START);
+        }
+    }
+
+    pub(crate) fn on_path_cut(&mut self, cx: &Context, peer: NodeId) {
+        self.traversal(peer).direct = DirectPath::Cut(cx.now());
+    }
+
+    pub(crate) fn on_dial_failed(&mut self, cx: &mut Context, view: &View, peer: NodeId, why: &DialFailure) {
+        // A peer that denies admission would do so through a relay too.
+        if view.is_alive(&peer) && !matches!(why, DialFailure::Denied(_) | DialFailure::Busy) {
+            let direct = &mut self.traversal(peer).direct;
+            *direct = DirectPath::Unreachable.max(*direct);
+            cx.set_timer_earlier(Timer::NatTraversal(peer), cx.now() + DIRECT_DIAL_HEAD_START);
+        }
+    }
+
+    /// Looks for a relay again, because another member has just reached the peer.
+    pub(crate) fn on_confirmed(&self, cx: &mut Context, peer: NodeId) {
+        if !cx.is_connected(&peer) && self.needs_relay(cx, &peer) {
+            self.schedule(cx, peer);
+        }
+    }
+
+    pub(crate) fn on_disconnected(&self, cx: &mut Context, view: &View, peer: NodeId) {
+        if self.needs_relay(cx, &peer) && view.is_online(&peer) && view.should_dial(&peer) {
+            self.schedule(cx, peer);
+        }
+    }
+
+    fn needs_relay(&self, cx: &Context, peer: &NodeId) -> bool {
+        cx.connections().last_relay(peer).is_some()
+            || self.peers.get(peer).is_some_and(|traversal| traversal.direct != DirectPath::Untried)
     }
 
     fn set_route(&mut self, cx: &mut Context, peer: NodeId, route: Route) {
@@ -150,8 +207,9 @@ impl NatTraversal {
         if view.is_online(&peer) && is_dialling {
             cx.set_timer(Timer::NatTraversal(peer), cx.now() + RETRY_INTERVAL);
         }
-        let relays = choose_relays(cx, view, links, peer);
-        let Some(&best) = relays.first() else { return };
+        let with_local = view.is_alive(&peer) && self.needs_relay(cx, &peer) && !links.is_overloaded(cx);
+        let relays = choose_relays(cx, view, links, peer, with_local);
+        let Some(&best) = relays.iter().min_by_key(|id| !view.is_publicly_reachable(id)) else { return };
         // A publicly reachable member that is known to relay would reach the peer if it were alive.
         let is_proven = view.is_publicly_reachable(&best)
             && cx.connections().relayed().any(|(id, relay)| relay == best && cx.is_connected(&id));
@@ -198,7 +256,7 @@ impl NatTraversal {
             self.punch(cx, view, peer, &[peer]);
             let is_failing = links.is_overdue(&relay) || links.is_overdue(&peer);
             if self.traversal(peer).failing_for(cx.now(), is_failing) >= RELAY_TIMEOUT {
-                let mut relays = choose_relays(cx, view, links, peer);
+                let mut relays = choose_relays(cx, view, links, peer, false);
                 // Dialling through another relay closes the current connection, so use only relays that the
                 // peer can reach too.
                 relays.retain(|other| *other != relay && view.is_publicly_reachable(other));
@@ -234,8 +292,11 @@ impl NatTraversal {
             return;
         }
         traversal.next_punch = cx.now() + Duration::from_secs(PUNCH_INTERVALS_S[traversal.punches]);
-        // Only a temporary fault keeps a publicly reachable peer relayed, so its intervals stay short.
-        let last = if view.is_publicly_reachable(&peer) { 1 } else { PUNCH_INTERVALS_S.len() - 1 };
+        // The intervals stay short if the obstacle is no NAT, and may end at any time.
+        let is_temporary = view.is_publicly_reachable(&peer)
+            || matches!(traversal.direct, DirectPath::Cut(at) if cx.now().since(at) < BRIEF_CUT_MAX)
+            || cx.connections().are_all_local();
+        let last = if is_temporary { 1 } else { PUNCH_INTERVALS_S.len() - 1 };
         traversal.punches = (traversal.punches + 1).min(last);
         let request = HolePunch { from: cx.me(), to: peer };
         through.iter().for_each(|member| cx.send(*member, Lane::Probe, Message::HolePunch(request)));
@@ -270,37 +331,42 @@ impl NatTraversal {
     }
 }
 
-/// Schedules NAT traversal beside a direct dial: at once if the last connection needed a relay.
-pub(crate) fn schedule(cx: &mut Context, peer: NodeId) {
-    if !cx.connections().are_all_local() {
-        let due = if cx.connections().last_relay(&peer).is_some() {
-            cx.now()
-        } else {
-            cx.now() + DIRECT_DIAL_HEAD_START
-        };
-        cx.set_timer_earlier(Timer::NatTraversal(peer), due);
-    }
-}
-
-/// The members to ask to relay a connection to `peer`, best first: publicly reachable ones,
-/// then by round trip.
-fn choose_relays(cx: &mut Context, view: &View, links: &Links, peer: NodeId) -> Vec<NodeId> {
+/// The members to ask to relay a connection to `peer`, best first: those on the peer's side of our router,
+/// the others, and then the metered ones. Members of this LAN are asked only `with_local`.
+/// Within each group, publicly reachable and near members come first.
+fn choose_relays(
+    cx: &mut Context,
+    view: &View,
+    links: &Links,
+    peer: NodeId,
+    with_local: bool,
+) -> Vec<NodeId> {
     let assigned = connect_assigned_relays(cx, view, peer);
     let connections = cx.connections();
-    let can_relay = |id: &NodeId| {
-        let is_outside = connections.route(id) == Some(Route::Internet) || view.is_publicly_reachable(id);
-        is_outside && connections.is_direct(id) && !links.is_overdue(id)
-    };
-    let mut relays: Vec<NodeId> = connections.peers().filter(can_relay).collect();
-    relays.sort_by_cached_key(|id| {
-        (
-            !assigned.contains(id),
-            !view.is_publicly_reachable(id),
-            links.round_trip(id).unwrap_or(Duration::MAX),
-        )
-    });
-    let others = relays.split_off(RELAYS.min(relays.len()));
-    relays.extend(cx.sample(others, 1));
+    let is_ours = |at: &Address| view.own_addresses().iter().any(|own| own.socket.ip() == at.socket.ip());
+    let is_remote = view
+        .get(&peer)
+        .is_some_and(|entry| entry.addresses().iter().any(|at| at.is_public() && !is_ours(at)));
+    let mut groups = BTreeMap::<(bool, bool), Vec<NodeId>>::new();
+    for id in connections.peers().filter(|id| connections.is_direct(id) && !links.is_overdue(id)) {
+        let is_outside = connections.route(&id) == Some(Route::Internet) || view.is_publicly_reachable(&id);
+        if is_outside || with_local {
+            groups.entry((view.is_metered(&id), is_outside != is_remote)).or_default().push(id);
+        }
+    }
+    let mut relays = Vec::new();
+    for mut group in groups.into_values() {
+        group.sort_by_cached_key(|id| {
+            (
+                !assigned.contains(id),
+                !view.is_publicly_reachable(id),
+                links.round_trip(id).unwrap_or(Duration::MAX),
+            )
+        });
+        let others = group.split_off(RELAYS.min(group.len()));
+        relays.extend(group);
+        relays.extend(cx.sample(others, 1));
+    }
     relays
 }
 

@@ -110,7 +110,7 @@ impl IndirectProbes {
             // A process that denies admission runs, but it can neither confirm writes nor own records.
             DialFailure::TimedOut | DialFailure::Denied(_) => self.finish(cx, subject, ProbeResult::Silent),
             // Local limits and missing routes are no evidence about the peer.
-            DialFailure::Other => {
+            DialFailure::Busy | DialFailure::Other => {
                 self.0.remove(&subject);
                 cx.cancel_timer(Timer::IndirectProbeTimeout(subject));
             }

@@ -221,6 +221,18 @@ impl Links {
         self.links.iter().filter_map(|(id, link)| Some((id, link.last_heard?)))
     }
 
+    /// Whether a ping was sent to this peer since its last frame. Other members may have reached it.
+    pub(crate) fn is_unanswered(&self, peer: &NodeId) -> bool {
+        self.links.get(peer).is_some_and(|link| {
+            link.unanswered.back().is_some_and(|(_, sent)| Some(*sent) >= link.last_heard)
+        })
+    }
+
+    /// Whether an indirect probe has reached this peer within that time.
+    pub(crate) fn was_confirmed_within(&self, cx: &Context, peer: &NodeId, time: Duration) -> bool {
+        self.links.get(peer).and_then(|link| link.last_confirmed).is_some_and(|at| cx.now().since(at) < time)
+    }
+
     /// Whether a ping to this peer has timed out, and no frame has arrived since.
     pub(crate) fn is_overdue(&self, peer: &NodeId) -> bool {
         self.overdue_since(peer).is_some()
@@ -256,7 +268,7 @@ impl Links {
     /// Whether this process has recently had to wait for a processor. It then avoids handshakes for indirect
     /// probes: they would make other acks late, and each late ack starts another investigation.
     /// (Lifeguard's local health; Dadgar, Phillips, Currey 2018, section IV.)
-    pub(super) fn is_overloaded(&self, cx: &Context) -> bool {
+    pub(crate) fn is_overloaded(&self, cx: &Context) -> bool {
         self.overloaded_until.is_some_and(|until| cx.now() < until)
     }
 

@@ -105,13 +105,47 @@ fn hole_punch_requests_are_forwarded_once_and_rate_limited() {
 }
 
 #[test]
-fn on_a_lan_no_member_punches_holes_or_relays() {
-    let mut network = Network::converged(Profile::Lan, 1, 5, s(10));
-    network.partition(&[1], &[2]);
+fn on_a_lan_without_cuts_no_member_punches_holes_or_relays() {
+    let mut network = Network::on_loopback(1, 5, s(10));
     network.kill(2);
+    network.run(s(20));
     network.restart(2, 2);
     network.run(s(60));
-    assert_eq!((hole_punches(&network), route(&network, 2, 1)), (0, None));
+    assert_eq!((hole_punches(&network), route(&network, 2, 1)), (0, Some(Route::Local)));
+}
+
+#[test]
+fn a_cut_path_on_a_lan_is_relayed_until_it_returns() {
+    for cut in [&[(1, 2)][..], &[(1, 2), (2, 1)]] {
+        let mut network = Network::converged(Profile::Lan, 1, 3, s(10));
+        for restarts in [false, true, false] {
+            network.cut.extend(cut);
+            if restarts {
+                network.kill(2);
+                network.restart(2, 2);
+            }
+            let has_route =
+                |network: &Network, wanted| [route(network, 1, 2), route(network, 2, 1)] == [Some(wanted); 2];
+            network.wait_for(s(10), |network| has_route(network, Route::Relay(network.id(0))));
+            network.run(s(900));
+            network.cut.clear();
+            network.wait_for(s(31), |network| has_route(network, Route::Local));
+        }
+        assert_eq!(network.accusations(1), []);
+    }
+}
+
+#[test]
+fn a_metered_member_relays_only_once_no_other_can() {
+    for seed in 0..5 {
+        let mut network = Network::converged(Profile::Lan, seed, 4, s(10));
+        network.handle(0, Input::Tags([(chinwag_base::tag::METERED.into(), "on".into())].into()));
+        network.partition(&[1], &[2]);
+        network.run(s(15));
+        assert_eq!(route(&network, 1, 2), Some(Route::Relay(network.id(3))));
+        network.unplug(3);
+        network.wait_for(s(15), |network| route(network, 1, 2) == Some(Route::Relay(network.id(0))));
+    }
 }
 
 #[test]

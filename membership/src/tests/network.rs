@@ -426,7 +426,11 @@ impl Network {
     fn dial_through(&mut self, n: usize, id: NodeId, relays: &[NodeId]) {
         let peer = self.hosts.host_of(&id).expect("only members are dialled");
         let mut relays = relays.iter().filter_map(|relay| self.hosts.host_of(relay));
-        if let Some(relay) = relays.find(|relay| self.is_direct(*relay, peer)) {
+        if let Some(relay) = relays.find(|relay| {
+            self.is_direct(*relay, peer)
+                && !self.cut.contains(&(*relay, peer))
+                && !self.cut.contains(&(n, *relay))
+        }) {
             let delay = (0..14).map(|_| self.latency()).sum();
             self.hosts.put(self.now() + delay, peer, Arrival::Circuit { from: n, relay });
         }
@@ -446,7 +450,11 @@ impl Network {
 
     /// Schedules an arrival; streams keep their order.
     fn post(&mut self, from: usize, to: usize, lane: Lane, arrival: Arrival) {
-        if self.cut.contains(&(from, to)) || self.nodes[to].is_unplugged {
+        let is_cut = match self.ends.get(&(from, to)).and_then(|connection| self.relays.get(connection)) {
+            Some(&relay) => self.cut.contains(&(from, relay)) || self.cut.contains(&(relay, to)),
+            None => self.cut.contains(&(from, to)),
+        };
+        if is_cut || self.nodes[to].is_unplugged {
             return;
         }
         let at = self.now() + self.latency();
@@ -486,10 +494,9 @@ impl Network {
                 let peer = self.id(peer);
                 self.handle(end, Input::Connected { peer });
             }
-            if !self.nats.is_empty() {
-                let route = relay.map_or(Route::Internet, |relay| Route::Relay(self.id(relay)));
-                self.handle(end, Input::Route { peer: self.id(peer), route });
-            }
+            let direct = if self.nats.is_empty() { Route::Local } else { Route::Internet };
+            let route = relay.map_or(direct, |relay| Route::Relay(self.id(relay)));
+            self.handle(end, Input::Route { peer: self.id(peer), route });
         }
     }
 }
@@ -519,6 +526,8 @@ impl World for Network {
                 self.post(n, peer, lane, Arrival::Frame { from: n, connection, message });
             }
             Output::Dial { peer, .. } => self.dial(n, peer),
+            // These connections don't back off, so a new one would only cost its handshake.
+            Output::Redial { .. } => self.handshakes += 1,
             Output::DialThrough { peer, relays } => self.dial_through(n, peer, &relays),
             Output::Close { peer: id } => {
                 let peer = self.hosts.host_of(&id).expect("only peers are closed");

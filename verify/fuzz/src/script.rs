@@ -452,7 +452,7 @@ impl World {
             Output::ReadLog { peer, number, .. } => {
                 Some(Input::LogRead { peer, number, page: Default::default() })
             }
-            Output::DialThrough { .. } => unreachable!("all simulated routes are near"),
+            Output::Redial { .. } | Output::DialThrough { .. } => None,
             Output::Close { peer } => {
                 let closed = self.links.remove(&peer);
                 closed.then_some(Input::Disconnected { peer, reason: DisconnectCause::Local })

@@ -5,6 +5,7 @@
 //! the pause, then the timers. Every frame passes through the real codec. Nothing reads a clock or calls the
 //! operating system, and all randomness comes from the plan's seed, so a plan determines its run exactly.
 
+mod circuits;
 mod clients;
 mod disk;
 mod events;
@@ -344,6 +345,10 @@ impl World {
                     self.feed(host, chinwag_membership::Input::DialFailed { peer, why });
                 }
             }
+            SimEvent::CircuitOpened { from, relay, to, processes } => {
+                self.on_circuit_opened(from, relay, to, processes)
+            }
+            SimEvent::CheckCircuit(connection) => self.check_circuit(connection),
             SimEvent::Lost { connection, to, reason } => self.on_lost(connection, to, reason),
             SimEvent::Idle { connection } => self.on_idle(connection),
             SimEvent::LogWritten { host, process, batch, first, rows } => {
@@ -401,6 +406,11 @@ impl World {
     pub(crate) fn is_alive(&self, host: Host, process: ProcessId) -> bool {
         let machine = &self.machines[host.index()];
         machine.process == process && machine.is_up()
+    }
+
+    /// Whether the host runs release 0.1.0.
+    pub(crate) fn is_older(&self, host: Host) -> bool {
+        self.machines[host.index()].protocol < chinwag_base::PROTOCOL_VERSION
     }
 
     fn tick(&mut self, host: Host, process: ProcessId) {
@@ -647,7 +657,10 @@ impl World {
         match output {
             Output::Send { to, lane, slot, bytes } => self.send(host, to, lane, slot, bytes, node),
             Output::Dial { peer, .. } => self.dial(host, peer),
-            Output::DialThrough { .. } => unreachable!("all simulated routes are near"),
+            // Release 0.1.0 does neither on a LAN.
+            Output::Redial { .. } | Output::DialThrough { .. } if self.is_older(host) => {}
+            Output::Redial { peer, .. } => self.redial(host, peer),
+            Output::DialThrough { peer, relays } => self.dial_through(host, peer, &relays),
             Output::Close { peer } => self.close(host, peer),
             Output::Persist { batch, first, rows, replaced } => {
                 self.track_replaced(host, &replaced);

@@ -286,6 +286,13 @@ impl Connections {
         (!has_started).then(|| Membership::DialFailed { peer, why }.into())
     }
 
+    pub(super) fn redial(&mut self, peer: NodeId, addresses: Vec<Address>) {
+        if let Some(network) = self.network() {
+            network.redial(peer, addresses);
+        }
+        self.reroutes.on_redial(&peer);
+    }
+
     /// Closes all connections and deletes the port mapping.
     pub(super) async fn close(self) {
         if let Some((network, _)) = self.transport {
@@ -341,11 +348,10 @@ fn dial_failure(why: DialFailure) -> chinwag_membership::DialFailure {
         DialFailure::Refused => To::Refused,
         DialFailure::TimedOut => To::TimedOut,
         // A peer at its limit of connections is healthy, so a prober must not send a NACK.
-        DialFailure::Denied(RefusalReason::Busy | RefusalReason::TooSlow) => To::Other,
+        DialFailure::Denied(RefusalReason::Busy | RefusalReason::TooSlow) => To::Busy,
         DialFailure::Denied(_) | DialFailure::Evicted(_) => To::Denied(why.to_string()),
         // A live peer also resets when its handshake queue is full, so only the next dial can show a crash.
-        DialFailure::Reset | DialFailure::WrongPeer(_) | DialFailure::NoAddress | DialFailure::Other(_) => {
-            To::Other
-        }
+        DialFailure::Reset => To::Busy,
+        DialFailure::WrongPeer(_) | DialFailure::NoAddress | DialFailure::Other(_) => To::Other,
     }
 }

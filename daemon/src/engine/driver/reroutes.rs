@@ -28,7 +28,8 @@ struct PathSearch {
     attempts: usize,
     due: Moment,
     is_tcp: bool,
-    is_relayed: bool,
+    /// Whether any direct connection would replace this one, because it is relayed or silent.
+    is_provisional: bool,
     /// The pings that were sent on this path.
     pings: u8,
 }
@@ -45,16 +46,21 @@ impl Reroutes {
             return self.remove(&peer);
         }
         let search = self.0.entry(peer).or_default();
-        if search.is_relayed && path.is_direct() {
+        if search.is_provisional && path.is_direct() {
             search.restart();
         }
-        search.is_relayed = !path.is_direct();
+        search.is_provisional = !path.is_direct();
         search.is_tcp = path.address.is_some_and(|at| at.transport == Transport::Tcp);
         search.pings = 0;
     }
 
     pub(super) fn remove(&mut self, peer: &NodeId) {
         self.0.remove(peer);
+    }
+
+    /// The first address that answers may not be the best one, so the next path begins a new search.
+    pub(super) fn on_redial(&mut self, peer: &NodeId) {
+        self.0.entry(*peer).and_modify(|search| search.is_provisional = true);
     }
 
     pub(super) fn on_moved(&mut self) {

@@ -107,6 +107,8 @@ impl Report {
         Some(match kind {
             ReachKind::Open | ReachKind::NoUdp => finding,
             ReachKind::Public => finding.hint(format!("allow UDP and TCP port {port} in this machine's firewall")),
+            ReachKind::Local if self.unreachable.is_empty() && !self.has_down_member => finding
+                .hint("for direct connections, check the Wi-Fi's client isolation, the firewalls and the VPN"),
             ReachKind::EasyNat | ReachKind::HardNat | ReachKind::Local => finding
                 .hint("for direct connections, switch on PCP or UPnP in the router")
                 .hint(format!("forward UDP and TCP port {port} to this machine, then: chinwag config set announce ROUTER_IP_OR_NAME:{port}")),

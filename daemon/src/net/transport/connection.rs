@@ -151,9 +151,12 @@ impl Peer {
         self.wake();
     }
 
-    pub(super) fn set_connections(&self, connections: Vec<Arc<Connection>>) {
-        *lock(&self.connections) = connections;
+    /// Returns whether the first of `connections` takes over from another one.
+    pub(super) fn set_connections(&self, connections: Vec<Arc<Connection>>) -> bool {
+        let used = connections.first().cloned();
+        let before = std::mem::replace(&mut *lock(&self.connections), connections);
         self.wake();
+        before.first().zip(used).is_some_and(|(before, used)| !Arc::ptr_eq(before, &used))
     }
 
     pub(super) fn push(&self, lane: Lane, slot: u8, frame: Vec<u8>) -> Result<(), SendError> {

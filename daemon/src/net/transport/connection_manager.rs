@@ -129,6 +129,20 @@ impl ConnectionManager {
         self.start_extra_dial(peer, &better);
     }
 
+    /// See [`Network::redial`](super::Network::redial).
+    pub(super) fn redial(&mut self, peer: NodeId, addresses: &[Address]) {
+        let Some(link) = self.peers.get(&peer).and_then(Links::only) else { return };
+        // QUIC sends each new ping at once and recovers with its ack. Loopback loses no packets.
+        let backs_off = |at: &Address| at.transport == address::Transport::Tcp && !at.is_loopback();
+        let Some(used) = link.path().address.filter(backs_off) else { return };
+        // The smaller id wins every tie-break.
+        if self.me < peer || link.can_be_replaced() {
+            let mut order = dial_order(addresses, &self.own);
+            order.sort_by_key(|at| at.socket.ip() != used.socket.ip());
+            self.start_extra_dial(peer, &order);
+        }
+    }
+
     fn start_extra_dial(&mut self, peer: NodeId, order: &[Address]) {
         let may_start = self.extra_dials.len() < DIALS_MAX && !self.extra_dials.contains_key(&peer);
         if let Some(peer_id) = to_peer(&peer).filter(|_| may_start && !order.is_empty()) {

@@ -103,9 +103,10 @@ impl Links {
         self.reported.as_ref().map(|(_, path)| *path)
     }
 
-    /// The peer's connection, unless another one is opening or retiring.
+    /// The connection in use, unless another one is opening.
     pub(super) fn only(&self) -> Option<&Link> {
-        self.all.first().filter(|link| link.ready && self.all.len() == 1)
+        let mut staying = self.all.iter().filter(|link| link.connection.close_mode() != CloseMode::Retired);
+        staying.next().filter(|link| link.ready && staying.next().is_none())
     }
 
     /// Adds a connection whose lanes are not open yet, or returns the reason for refusing it.
@@ -169,7 +170,7 @@ impl Links {
         Some((NetEvent::Disconnected { peer: peer.id(), reason }, Some(peer)))
     }
 
-    /// Selects the connection to use and retires the others. Returns `Rerouted` if the path has changed.
+    /// Selects the connection to use and retires the others. Returns `Rerouted` if the choice has changed.
     pub(super) fn choose(&mut self, me: NodeId) -> Option<NetEvent> {
         let (peer, path) = self.reported.as_mut()?;
         let by_smaller = |link: &Link| link.path.dialled == (me < peer.id());
@@ -187,11 +188,11 @@ impl Links {
         // Frames are written to the first connection of the list.
         let mut connections = vec![best.connection.clone()];
         connections.extend(others.iter().map(|link| link.connection.clone()));
-        peer.set_connections(connections);
+        let is_another = peer.set_connections(connections);
         for link in others {
             link.connection.close(CloseMode::Retired);
         }
-        let has_changed = *path != best.path;
+        let has_changed = is_another || *path != best.path;
         *path = best.path;
         has_changed.then_some(NetEvent::Rerouted { peer: peer.id(), path: best.path })
     }

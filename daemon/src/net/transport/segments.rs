@@ -21,11 +21,15 @@ use std::io;
 use std::net::SocketAddr;
 use std::pin::Pin;
 use std::task::{Context, Poll};
+use std::time::Duration;
 use tokio::net::TcpSocket;
+use tokio::time::{sleep, timeout};
 
 /// TCP's maximum segment size. With IPv4 and TCP headers a packet has 1,228 bytes, like one with a QUIC
 /// datagram of 1,200 bytes.
 const SEGMENT_BYTES_MAX: u32 = 1_188;
+/// The interval of further attempts to connect while the first has no answer.
+const SYN_INTERVAL: Duration = Duration::from_millis(500);
 
 /// libp2p's TCP transport with a small maximum segment size on dials.
 pub(super) struct SmallSegmentTcp(Tcp);
@@ -52,7 +56,7 @@ impl Transport for SmallSegmentTcp {
 
     fn dial(&mut self, address: Multiaddr, _: DialOpts) -> Result<Self::Dial, TransportError<io::Error>> {
         match from_multiaddr(&address).filter(|to| to.transport == Kind::Tcp && to.socket.port() != 0) {
-            Some(to) => Ok(connect(to.socket).boxed()),
+            Some(to) => Ok(connect_without_backoff(to.socket).boxed()),
             None => Err(TransportError::MultiaddrNotSupported(address)),
         }
     }
@@ -62,6 +66,23 @@ impl Transport for SmallSegmentTcp {
         cx: &mut Context<'_>,
     ) -> Poll<TransportEvent<Self::ListenerUpgrade, io::Error>> {
         Pin::new(&mut self.0).poll(cx)
+    }
+}
+
+/// The kernel repeats a SYN after one and three seconds. Further sockets notice sooner that a path has
+/// returned. The first one stays, for paths with a long round trip.
+async fn connect_without_backoff(to: SocketAddr) -> io::Result<TcpStream> {
+    let further = async {
+        sleep(SYN_INTERVAL).await;
+        loop {
+            if let Ok(result) = timeout(SYN_INTERVAL, connect(to)).await {
+                return result;
+            }
+        }
+    };
+    tokio::select! {
+        result = connect(to) => result,
+        result = further => result,
     }
 }
 

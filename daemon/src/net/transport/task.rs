@@ -34,6 +34,7 @@ const ROUTE_DELAY: Duration = Duration::from_millis(200);
 /// A request from a `Network` handle to the swarm's task.
 pub(super) enum Command {
     Dial(NodeId, Vec<Address>),
+    Redial(NodeId, Vec<Address>),
     DialThrough(NodeId, Vec<NodeId>),
     Reroute { peer: NodeId, addresses: Vec<Address>, is_far: bool },
     Listen(Vec<Address>),
@@ -147,6 +148,7 @@ impl Task {
                 event = self.swarm.select_next_some() => self.on_event(event).await,
                 command = commands.recv() => match command {
                     Some(Command::Dial(peer, addresses)) => self.swarm.behaviour_mut().connections.dial(peer, &addresses),
+                    Some(Command::Redial(peer, addresses)) => self.swarm.behaviour_mut().connections.redial(peer, &addresses),
                     Some(Command::DialThrough(peer, relays)) => {
                         self.swarm.behaviour_mut().connections.dial_through(peer, &relays)
                     }

@@ -84,7 +84,7 @@ impl MemberAddress {
             (Some(ip), _) => {
                 ip.to_canonical().is_loopback().then_some("offers it only on its loopback address")
             }
-            (None, Location::BehindNat) => Some("is behind a NAT"),
+            (None, Location::BehindNat) => Some("is behind a NAT or a firewall"),
         }
     }
 }

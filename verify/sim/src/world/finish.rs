@@ -137,8 +137,8 @@ impl World {
         self.progress.since = self.elapsed();
     }
 
-    /// Whether every running host considers exactly the running hosts alive, and has a working connection to
-    /// each of these hosts.
+    /// Whether every running host considers exactly the running hosts alive, and has a working direct
+    /// connection to each of these hosts.
     fn is_fully_connected(&self) -> bool {
         /// With more hosts than this, only the digests of the views are compared,
         /// and no full mesh is required.
@@ -162,7 +162,8 @@ impl World {
                     let link = machine.links.get(other);
                     is_alive
                         && (other == host
-                            || link.is_some_and(|link| !self.network.is_stalled(link.connection)))
+                            || self.is_direct(*host, *other)
+                                && link.is_some_and(|link| !self.network.is_stalled(link.connection)))
                 };
                 if !running.iter().all(knows) {
                     return false;

@@ -13,12 +13,13 @@ use crate::observation::{Host, Stop};
 use crate::plan::Transport;
 use chinwag_base::{Core, limits::CONNECTIONS_INBOUND_MAX};
 use chinwag_base::{Lane, NodeId};
-use chinwag_membership::{DialFailure, DisconnectCause};
+use chinwag_membership::{DialFailure, DisconnectCause, Route};
 use chinwag_node::{Input, Node};
 use std::time::Duration;
 
 const DIAL_TIMEOUT: Duration = Duration::from_secs(5);
-/// Waits before an unanswered dial is retried.
+/// Waits before an unanswered dial is retried: over TCP, and over the other transports.
+const SYN_RETRY_DELAYS: [Duration; 9] = [Duration::from_millis(500); 9];
 const DIAL_RETRY_DELAYS: [Duration; 3] =
     [Duration::from_millis(500), Duration::from_secs(1), Duration::from_secs(2)];
 /// Idle time-out of a QUIC connection.
@@ -79,6 +80,14 @@ impl World {
         self.queue.put(self.now + DIAL_TIMEOUT, fails);
     }
 
+    /// Dials a peer whose connection is silent. As in the daemon, only TCP needs that.
+    pub(crate) fn redial(&mut self, from: Host, peer: NodeId) {
+        let is_dialling = |to| self.machines[from.index()].dials.contains_key(&to);
+        if self.plan.network.transport == Transport::Tcp && !self.host_of(&peer).is_some_and(is_dialling) {
+            self.dial(from, peer);
+        }
+    }
+
     pub(crate) fn on_dialled(&mut self, from: Host, to: Host, dial: u64, attempt: u8) {
         let dialler = &self.machines[from.index()];
         if dialler.dials.get(&to) != Some(&dial) || !dialler.is_up() {
@@ -87,7 +96,9 @@ impl World {
         let lost = self.network.loss > 0.0 && rand::RngExt::random_bool(&mut self.rng, self.network.loss);
         let passes = !lost && !self.network.is_cut(from, to) && !self.network.is_cut(to, from);
         let retry = |world: &mut World| {
-            if let Some(wait) = DIAL_RETRY_DELAYS.get(attempt as usize) {
+            let is_tcp = world.plan.network.transport == Transport::Tcp;
+            let delays: &[Duration] = if is_tcp { &SYN_RETRY_DELAYS } else { &DIAL_RETRY_DELAYS };
+            if let Some(wait) = delays.get(attempt as usize) {
                 world
                     .queue
                     .put(world.now + *wait, SimEvent::Dialled { from, to, dial, attempt: attempt + 1 });
@@ -152,11 +163,30 @@ impl World {
         }
         self.machines[from.index()].dials.remove(&to);
         if self.are_connected(from, to, processes) {
-            // Both hosts dialled. One connection is retired, and its frames in flight are still delivered.
-            return self.count("dialled_at_once");
+            self.count("connections_replaced");
+            self.replace_connection(self.machines[from.index()].links[&to].connection);
+            for (host, peer) in [(from, to), (to, from)] {
+                self.feed(
+                    host,
+                    chinwag_membership::Input::Route { peer: self.id_of(peer), route: Route::Local },
+                );
+            }
+        } else {
+            self.connect(from, to, processes, None);
         }
+    }
+
+    /// Opens a connection, and reports it to both ends.
+    pub(crate) fn connect(
+        &mut self,
+        from: Host,
+        to: Host,
+        processes: (ProcessId, ProcessId),
+        relay: Option<Host>,
+    ) -> ConnectionId {
         self.count("connections");
-        let connection = self.network.open([from, to], [processes.0, processes.1]);
+        let connection = self.network.open([from, to], [processes.0, processes.1], relay);
+        let route = relay.map_or(Route::Local, |relay| Route::Relay(self.id_of(relay)));
         let version = self.machines[from.index()].protocol.min(self.machines[to.index()].protocol);
         if version < chinwag_base::PROTOCOL_VERSION {
             self.count("older_connections");
@@ -172,10 +202,12 @@ impl World {
                 self.forget_connection(before.connection);
             }
             inputs.push((host, Input::Connected { peer, grant, version }));
+            inputs.push((host, chinwag_membership::Input::Route { peer, route }.into()));
         }
         for (host, input) in inputs {
             self.feed(host, input);
         }
+        connection
     }
 
     /// Whether the processes at both ends share one connection.
@@ -198,7 +230,7 @@ impl World {
 
     /// Notifies end `to` that a connection was closed. If the link is cut, that end times out instead.
     pub(crate) fn notify_closed(&mut self, id: ConnectionId, to: u8, reason: DisconnectCause) {
-        let Some(connection) = self.network.get(id) else { return };
+        let Some(connection) = self.network.get(id).filter(|it| it.relay.is_none()) else { return };
         let host = connection.hosts[to as usize];
         let from = connection.hosts[1 - to as usize];
         if self.network.is_cut(from, host) {
@@ -234,7 +266,7 @@ impl World {
 
     /// Ends a connection to a dead process, or one whose links have been cut for too long.
     pub(crate) fn on_idle(&mut self, id: ConnectionId) {
-        let Some(connection) = self.network.get(id) else { return };
+        let Some(connection) = self.network.get(id).filter(|it| it.relay.is_none()) else { return };
         let hosts = connection.hosts;
         let processes = connection.processes;
         let since = self.now - self.idle_max();

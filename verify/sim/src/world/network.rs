@@ -4,8 +4,9 @@
 //! daemon's. On a *stream* no frame is lost or reordered: a lost packet, or a cut, stalls the stream until
 //! the packet is retransmitted, with the back-off of TCP (RFC 6298, section 5.5), and the frames behind it
 //! wait (head-of-line blocking). Three packets arriving behind it trigger an earlier retransmission (fast
-//! retransmit: RFC 5681, section 3.2). Over TCP all lanes share one stream, over QUIC each has its own. As
-//! *datagrams*, probe and gossip frames may be lost, duplicated or reordered; bulk frames keep their stream.
+//! retransmit: RFC 5681, section 3.2), but not once a cut has shrunk TCP's window to one packet. Over TCP all
+//! lanes share one stream, over QUIC each has its own. As *datagrams*, probe and gossip frames may be lost,
+//! duplicated or reordered; bulk frames keep their stream.
 //!
 //! Each lane has a receive window. Beyond it, and while a link is busy, frames wait at their sender in the
 //! daemon's own queues ([`chinwag_node::lanes`]): the probe lane keeps the newest frame of each kind, the
@@ -51,6 +52,7 @@ pub(crate) struct Connection {
     pub(crate) hosts: [Host; 2],
     /// The processes at the two ends.
     pub(crate) processes: [ProcessId; 2],
+    pub(crate) relay: Option<Host>,
     /// The sending state of each end.
     directions: [Direction; 2],
 }
@@ -122,8 +124,13 @@ pub struct Traffic {
 }
 
 impl Network {
-    pub(crate) fn open(&mut self, hosts: [Host; 2], processes: [ProcessId; 2]) -> ConnectionId {
-        let connection = Some(Connection { hosts, processes, directions: Default::default() });
+    pub(crate) fn open(
+        &mut self,
+        hosts: [Host; 2],
+        processes: [ProcessId; 2],
+        relay: Option<Host>,
+    ) -> ConnectionId {
+        let connection = Some(Connection { hosts, processes, relay, directions: Default::default() });
         match self.vacant.pop() {
             Some(id) => {
                 self.connections[id as usize] = connection;
@@ -281,7 +288,7 @@ impl World {
         mut left: Duration,
     ) {
         let Some((sender, receiver)) = self.hosts_at_ends(id, from) else { return };
-        if self.network.is_cut(sender, receiver) {
+        if self.is_blocked(id, from) {
             left += SLICE_TIME;
         } else {
             let at = self.now + self.latency(sender, receiver);
@@ -302,7 +309,7 @@ impl World {
         let Some(connection) = self.network.get(id) else { return };
         let sender = connection.hosts[from as usize];
         let receiver = connection.hosts[1 - from as usize];
-        let is_cut = self.network.is_cut(sender, receiver);
+        let is_cut = self.is_blocked(id, from);
         let is_lost = self.network.loss > 0.0 && self.rng.random_bool(self.network.loss);
         self.traffic.frames += 1;
         self.traffic.bytes += bytes.len() as u64 + OVERHEAD_BYTES;
@@ -324,8 +331,9 @@ impl World {
         direction.open[lane as usize] += bytes.len() as u32;
         if let Some(stall) = direction.backlog.as_mut().and_then(|t| t.stalls[stream as usize].as_mut()) {
             stall.frames.push_back((lane, bytes));
-            stall.arrived += u32::from(!is_cut && !is_lost);
-            if stall.arrived == FAST_RETRANSMIT_THRESHOLD && !self.network.is_cut(receiver, sender) {
+            let has_window = transport != Transport::Tcp || stall.attempt == stall.lost;
+            stall.arrived += u32::from(!is_cut && !is_lost && has_window);
+            if stall.arrived == FAST_RETRANSMIT_THRESHOLD && !self.is_blocked(id, 1 - from) {
                 self.schedule_retry(id, from, stream, 0);
             }
         } else if is_cut || is_lost {
@@ -375,7 +383,10 @@ impl World {
     }
 
     fn schedule_retry(&mut self, id: ConnectionId, from: u8, stream: u8, attempt: u32) {
-        let at = self.now + self.retry_timeout(attempt);
+        // A circuit recovers with the two connections that carry it.
+        let is_circuit = self.network.get(id).is_some_and(|it| it.relay.is_some());
+        let at =
+            self.now + self.retry_timeout(if is_circuit { attempt.min(RETRIES_LOST_MAX) } else { attempt });
         let backlog = self.network.direction(id, from).and_then(|d| d.backlog.as_mut());
         let Some(stall) = backlog.and_then(|t| t.stalls[stream as usize].as_mut()) else { return };
         if stall.due <= self.now || at < stall.due {
@@ -388,7 +399,7 @@ impl World {
         let Some(connection) = self.network.get(id) else { return };
         let sender = connection.hosts[from as usize];
         let receiver = connection.hosts[1 - from as usize];
-        let is_cut = self.network.is_cut(sender, receiver);
+        let is_cut = self.is_blocked(id, from);
         let is_lost = !is_cut && self.network.loss > 0.0 && self.rng.random_bool(self.network.loss);
         let Some(direction) = self.network.direction(id, from) else { return };
         let Some(backlog) = &mut direction.backlog else { return };
@@ -417,6 +428,37 @@ impl World {
         self.pump(id, from);
     }
 
+    /// Lets a new direct connection take over. The old one delivers its stalled frames at its next
+    /// retransmission, and so after newer frames.
+    pub(crate) fn replace_connection(&mut self, id: ConnectionId) {
+        let Some(connection) = &mut self.network.connections[id as usize] else { return };
+        connection.relay = None;
+        for (direction, to) in connection.directions.iter_mut().zip([1, 0]) {
+            direction.open = [0; 3];
+            for stall in direction.backlog.iter_mut().flat_map(|it| &mut it.stalls).filter_map(Option::take) {
+                for (lane, bytes) in stall.frames {
+                    self.queue.put(
+                        stall.due.max(direction.last[0]).max(direction.last[lane as usize]),
+                        SimEvent::Frame { connection: id, to, lane, bytes },
+                    );
+                }
+            }
+        }
+        self.pump(id, 0);
+        self.pump(id, 1);
+    }
+
+    /// Whether a cut, or a relay that doesn't run, drops the packets of this end.
+    fn is_blocked(&self, id: ConnectionId, from: u8) -> bool {
+        let Some(connection) = self.network.get(id) else { return true };
+        let sender = connection.hosts[from as usize];
+        let receiver = connection.hosts[1 - from as usize];
+        let Some(relay) = connection.relay else { return self.network.is_cut(sender, receiver) };
+        !self.machines[relay.index()].is_running()
+            || self.network.is_cut(sender, relay)
+            || self.network.is_cut(relay, receiver)
+    }
+
     /// Frees space in the receive window after the receiver has read a frame.
     pub(crate) fn on_frame_read(&mut self, id: ConnectionId, from: u8, lane: Lane, len: usize) {
         if stream_of(self.plan.network.transport, lane).is_none() {
@@ -439,7 +481,10 @@ impl World {
         let Some(connection) = self.network.get(id) else { return Duration::ZERO };
         let a = connection.hosts[from as usize];
         let b = connection.hosts[1 - from as usize];
-        self.latency(a, b)
+        match connection.relay {
+            Some(relay) => self.latency(a, relay) + self.latency(relay, b),
+            None => self.latency(a, b),
+        }
     }
 
     /// Draws the latency of one packet.

@@ -85,6 +85,15 @@ pub(crate) enum SimEvent {
         dial: u64,
         why: DialFailure,
     },
+    /// The handshakes of a dial through a relay have ended.
+    CircuitOpened {
+        from: Host,
+        relay: Host,
+        to: Host,
+        processes: (ProcessId, ProcessId),
+    },
+    /// Ends a relayed connection that has lost its relay or its other end.
+    CheckCircuit(ConnectionId),
     /// A connection ended; informs the end `to`.
     Lost {
         connection: ConnectionId,
@@ -162,6 +171,8 @@ impl SimEvent {
             SimEvent::Exit(..) => 17,
             SimEvent::FatalError(..) => 18,
             SimEvent::Outdated(..) => 41,
+            SimEvent::CircuitOpened { .. } => 42,
+            SimEvent::CheckCircuit(_) => 43,
             SimEvent::Evict(_) => 19,
             SimEvent::Recover(..) => 20,
             SimEvent::FileStep(..) => 21,
