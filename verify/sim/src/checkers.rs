@@ -5,9 +5,12 @@
 //! and a checker must detect every one of them.
 
 mod bit_set;
+mod dropouts;
 mod exemptions;
 mod faults;
+mod lan;
 mod ledger;
+mod neighbours;
 mod reads;
 mod registers;
 
@@ -63,6 +66,7 @@ pub use tokens::Tokens;
 pub use ttl::Ttl;
 
 use crate::observation::Observation;
+use crate::plan::Plan;
 use chinwag_base::Moment;
 use serde::Serialize;
 use std::any::Any;
@@ -149,6 +153,16 @@ impl Checkers {
     /// Creates a set of the given checkers.
     pub fn new(all: Vec<Box<dyn Checker>>) -> Self {
         Checkers { all, violations: Vec::new() }
+    }
+
+    /// Adds the checkers of dropouts and partial cuts, if they apply to the plan.
+    #[must_use]
+    pub fn with_lan_checkers(mut self, plan: &Plan) -> Self {
+        if let Some(lan) = lan::Lan::of(plan) {
+            self.all.push(Box::new(dropouts::Dropouts::new(lan.clone())));
+            self.all.push(Box::new(neighbours::Neighbours::new(lan)));
+        }
+        self
     }
 
     pub fn observe(&mut self, observation: &Observation) {

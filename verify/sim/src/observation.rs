@@ -176,6 +176,11 @@ pub enum Fact {
         request: Request,
         host: Host,
     },
+    /// The write of this request waits for all members.
+    FullWaitBegan {
+        request: Request,
+        host: Host,
+    },
     /// The client was answered. A request without an answer, because the process died,
     /// may or may not have taken effect.
     WriteAnswered {

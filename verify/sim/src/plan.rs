@@ -457,6 +457,17 @@ impl Plan {
         if is_older { PROTOCOL_0_1 } else { PROTOCOL_VERSION }
     }
 
+    /// Whether the network is a fast LAN without loss, and all members and disks are ordinary.
+    pub fn is_plain_lan(&self) -> bool {
+        let network = &self.network;
+        let is_fast =
+            network.latency_us.1 + network.distance_us <= 5_000 && network.bytes_per_second.is_none();
+        let is_plain = self.hostile.is_empty()
+            && self.laptops == LaptopPlan::default()
+            && self.disk == DiskPlan::default();
+        self.profile == Profile::Lan && network.loss == 0.0 && is_fast && is_plain
+    }
+
     /// Whether `host` runs a hostile member.
     pub fn is_hostile(&self, host: Host) -> bool {
         self.hostile.iter().any(|hostile| hostile.host == host)

@@ -3,7 +3,7 @@
 use crate::checkers::{Checkers, TimeLimits, Violation};
 use crate::metrics::{Metrics, PropagationRecorder};
 use crate::observation::Observation;
-use crate::plan::{Action, DiskPlan, LaptopPlan, Plan, StatePlan, Transport};
+use crate::plan::{Action, Plan, StatePlan, Transport};
 use crate::world::{Tally, Tracer, Traffic, World};
 use chinwag_membership::Profile;
 use std::time::Duration;
@@ -75,7 +75,7 @@ pub fn run_in(world: World) -> Outcome {
 
 /// Runs a world to its end, and calls `on_step` after each event with the resulting observations.
 pub fn run_observed(mut world: World, on_step: &mut dyn FnMut(&World, &[Observation])) -> Outcome {
-    let mut checkers = crate::checkers::all(time_limits(world.plan()));
+    let mut checkers = crate::checkers::all(time_limits(world.plan())).with_lan_checkers(world.plan());
     let mut recorder = PropagationRecorder::default();
     let mut observations: Vec<Observation> = Vec::new();
     while world.step() {
@@ -140,10 +140,6 @@ pub fn time_limits(plan: &Plan) -> TimeLimits {
         let is_return = matches!(action, Action::Resume { .. } | Action::Start { damage: None, .. });
         !(is_vanishing || is_return || matches!(action, Action::Write { .. } | Action::Put { .. }))
     });
-    let is_lan =
-        plan.profile == Profile::Lan && network.loss == 0.0 && round_trip <= Duration::from_millis(10);
-    let is_plain =
-        plan.hostile.is_empty() && plan.laptops == LaptopPlan::default() && plan.disk == DiskPlan::default();
     let data = network.bytes_per_second.map_or(Duration::ZERO, |rate| {
         let bytes = 600 * plan.steps.len() as u64 * u64::from(plan.hosts);
         Duration::from_millis(bytes * 1_000 / rate)
@@ -173,7 +169,7 @@ pub fn time_limits(plan: &Plan) -> TimeLimits {
         crash_known: Duration::from_secs(45 * slow),
         // A stream stalled by a cut is retried up to a minute later.
         meshed: Duration::from_secs(if cuts { 140 } else { 75 }),
-        is_clean_lan: is_lan && is_plain && !has_other_faults && network.bytes_per_second.is_none(),
+        is_clean_lan: plan.is_plain_lan() && !has_other_faults,
         converged: 3 * ROUND + 3 * retries + 8 * Duration::from_micros(plan.disk.fsync_us.1) + data + cells,
         grace_period: Duration::from_secs(45 * slow),
     }

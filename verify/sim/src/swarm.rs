@@ -6,6 +6,7 @@
 //! and the properties of network and clients.
 
 mod files;
+mod lan;
 mod laptops;
 
 use crate::observation::{Damage, Host};
@@ -79,6 +80,9 @@ const FAULT_KINDS: [FaultKind; 12] = [
 pub fn draw(seed: u64, overrides: &Overrides) -> Plan {
     if overrides.files {
         return files::draw(seed, overrides);
+    }
+    if let Some(fault) = lan::LanFault::of_seed(seed).filter(|_| *overrides == Overrides::default()) {
+        return lan::draw(seed, fault);
     }
     // The world's generator has the same seed, so draw the plan from a different stream.
     let mut rng = ChaCha8Rng::seed_from_u64(seed);

@@ -3,6 +3,7 @@
 
 mod determinism;
 mod files;
+mod lan;
 mod laptops;
 mod mutants;
 mod scale;

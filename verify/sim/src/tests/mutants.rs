@@ -518,13 +518,14 @@ impl Interceptor for HidesItsStalls {
     }
 }
 
-/// A plan in which one member is paused three times.
+/// A plan in which one member is paused three times. The first two pauses are too long for its observers to
+/// learn from.
 fn three_pauses_plan(seed: u64) -> Plan {
     let mut plan = fault_free_plan(seed, 0.0);
     let host = Host(2);
-    for at_ms in [10_000, 20_000, 45_000] {
+    for (at_ms, lasts_ms) in [(6_000, 10_000), (20_000, 10_000), (45_000, 3_900)] {
         plan.steps.push(Step { at_ms, action: Action::Pause { host } });
-        plan.steps.push(Step { at_ms: at_ms + 3_900, action: Action::Resume { host } });
+        plan.steps.push(Step { at_ms: at_ms + lasts_ms, action: Action::Resume { host } });
     }
     plan.heal_ms = 60_000;
     plan

@@ -71,6 +71,8 @@ impl World {
         self.count("writes");
         if wait == WaitFor::Online {
             self.observe(Fact::OnlineWaitBegan { request, host });
+        } else if wait == WaitFor::All {
+            self.observe(Fact::FullWaitBegan { request, host });
         }
         let wait = match wait {
             WaitFor::Local => Wait::Local,
