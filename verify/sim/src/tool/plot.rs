@@ -8,7 +8,7 @@ use chinwag_sim::plan::{Action, Plan};
 use chinwag_sim::world::World;
 use plotters::coord::Shift;
 use plotters::prelude::*;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -32,8 +32,7 @@ type Area<'a> = DrawingArea<SVGBackend<'a>, Shift>;
 pub(crate) struct Plots {
     every: Duration,
     next: Moment,
-    /// The member whose phi is plotted.
-    subject: Host,
+    /// For each host with a fault: the highest phi that a host without one computes for it, over time.
     phi: BTreeMap<Host, Vec<(f64, f64)>>,
     /// The plot follows the propagation of one in this many writes.
     one_in: usize,
@@ -50,19 +49,19 @@ pub(crate) struct Plots {
 
 impl Plots {
     pub(crate) fn new(plan: &Plan) -> Self {
-        let faulty = plan.steps.iter().find_map(|step| match &step.action {
+        let faulty = plan.steps.iter().filter_map(|step| match &step.action {
             Action::Kill { host } | Action::PowerCut { host } | Action::Pause { host } => Some(*host),
             Action::Cut { to, .. } => Some(*to),
             Action::Partition { side } => side.last().copied(),
             _ => None,
         });
+        let subjects = BTreeSet::from_iter(faulty).into_iter().take(LINES_MAX.min(plan.hosts as usize / 2));
         let writes = plan.steps.iter().filter(|step| matches!(step.action, Action::Write { .. })).count();
         let one_row_in = (plan.hosts as usize).div_ceil(ROWS_MAX).max(1);
         Plots {
             every: (plan.heal() + Duration::from_secs(20)) / SAMPLES,
             next: Moment::ZERO,
-            subject: faulty.unwrap_or(Host(plan.hosts.saturating_sub(1).min(1))),
-            phi: BTreeMap::new(),
+            phi: subjects.map(|host| (host, Vec::new())).collect(),
             one_in: writes.div_ceil(WRITES_MAX).max(1),
             writes: 0,
             propagations: BTreeMap::new(),
@@ -109,13 +108,14 @@ impl Plots {
 
     fn sample(&mut self, world: &World) {
         let at = seconds(world.now());
-        let subject = world.id_of(self.subject);
-        for host in world.running_hosts() {
-            let Some(node) = world.node(host) else { continue };
-            let phi = node.membership().member(world.moment_of(host), &subject).map_or(0.0, |m| m.phi);
-            if phi > 0.0 && host != self.subject {
-                self.phi.entry(host).or_default().push((at, phi.min(PHI_MAX)));
-            }
+        let mut observers = Vec::from_iter(world.running_hosts());
+        observers.retain(|host| !self.phi.contains_key(host));
+        for (subject, points) in &mut self.phi {
+            let belief = |host: &Host| {
+                world.node(*host)?.membership().member(world.moment_of(*host), &world.id_of(*subject))
+            };
+            let phi = observers.iter().filter_map(belief).map(|member| member.phi).fold(0.0, f64::max);
+            points.push((at, phi.min(PHI_MAX)));
         }
         let nothing = Clock::new();
         let lacks = |host: &Host| {
@@ -149,11 +149,10 @@ impl Plots {
         Ok(drawn)
     }
 
-    /// Plots the phi of one member, as computed by the members that ping it.
     fn draw_phi(&self, area: &Area<'_>) -> Result<(), Box<dyn std::error::Error>> {
         let end = self.lacking.last().map_or(1.0, |(at, _)| *at);
         let mut chart = ChartBuilder::on(area)
-            .caption(format!("phi of {}, as its observers find it", self.subject), ("sans-serif", 20))
+            .caption("phi of the hosts with a fault", ("sans-serif", 20))
             .margin(12)
             .x_label_area_size(40)
             .y_label_area_size(50)
@@ -163,19 +162,12 @@ impl Plots {
             chart.draw_series(LineSeries::new([(0.0, phi), (end, phi)], BLACK.mix(0.4)))?;
             chart.draw_series([Text::new(name, (end * 0.005, phi + 0.5), ("sans-serif", 13))])?;
         }
-        let mut observers: Vec<_> = self.phi.iter().collect();
-        observers.sort_by_key(|(host, points)| (std::cmp::Reverse(points.len()), **host));
-        for (n, (host, points)) in observers.into_iter().take(LINES_MAX).enumerate() {
+        for (n, (host, points)) in self.phi.iter().enumerate() {
             let colour = Palette99::pick(n).mix(0.9);
-            // Break the line where samples are missing.
-            let gap = self.every.as_secs_f64() * 3.0;
-            for part in points.chunk_by(|a, b| b.0 - a.0 < gap) {
-                chart.draw_series(LineSeries::new(part.iter().copied(), colour.stroke_width(2)))?;
-            }
             let legend = move |(x, y)| PathElement::new([(x, y), (x + 18, y)], colour.stroke_width(2));
             chart
-                .draw_series(LineSeries::new(points.iter().take(1).copied(), colour))?
-                .label(format!("{host} observes"))
+                .draw_series(LineSeries::new(points.iter().copied(), colour.stroke_width(2)))?
+                .label(host.to_string())
                 .legend(legend);
         }
         chart
