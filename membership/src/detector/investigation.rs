@@ -205,7 +205,9 @@ impl Investigations {
         let Some(investigation) = self.open.get_mut(&subject) else { return };
         let shortest = rto.mul_f64(2.2).min(SLOW_ROUND_INTERVAL);
         let longest = cx.period().max(shortest);
-        investigation.interval = investigation.interval.mul_f64(ROUND_GROWTH).clamp(shortest, longest);
+        // Refusals lead to a verdict within a few rounds, which a back-off would only delay.
+        let growth = if links.is_refused(&subject) && view.is_online(&subject) { 1.0 } else { ROUND_GROWTH };
+        investigation.interval = investigation.interval.mul_f64(growth).clamp(shortest, longest);
         // A dial that is still running has had a whole round.
         if investigation.is_own_probe_open {
             investigation.failures = investigation.failures.saturating_add(1);
