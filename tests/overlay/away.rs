@@ -10,7 +10,7 @@ use chinwag_harness::{Daemon, TestEnv, ensure, eventually, eventually_with_timeo
 use std::time::Duration;
 
 /// Starts a member on a machine. The first one founds the overlay.
-async fn start(
+pub(crate) async fn start(
     env: &TestEnv,
     machine: [&str; 4],
     name: &str,

@@ -65,6 +65,17 @@ impl Lan {
         }
     }
 
+    /// Whether the switch forwards a machine's packets. The machine notices no change of its link.
+    pub(crate) fn set_forwarding(&self, machine: usize, forwards: bool) {
+        let master = if forwards { "master br0" } else { "nomaster" };
+        self.switch.run(&format!("ip link set port{machine} {master}")).unwrap();
+    }
+
+    /// Keeps a machine from reaching other isolated ones, like a client of a hotel's Wi-Fi.
+    pub(crate) fn isolate(&self, machine: usize) {
+        self.switch.run(&format!("bridge link set dev port{machine} isolated on")).unwrap();
+    }
+
     pub(crate) fn command_prefix(&self, machine: usize) -> [&str; 4] {
         self.machines[machine].command_prefix()
     }

@@ -53,6 +53,7 @@ mod offline;
 mod offline_members;
 mod operations;
 mod past;
+mod paths;
 mod process_env;
 mod releases;
 mod removal;
