@@ -15,6 +15,7 @@ pub mod http;
 pub mod hung;
 #[cfg(feature = "in-process")]
 pub mod kad;
+pub mod lan;
 pub mod latency;
 pub mod link;
 pub mod load;

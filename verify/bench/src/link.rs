@@ -3,12 +3,12 @@
 //!
 //! Their addresses are private, as in a VPN. TCP uses Cubic, the default of Linux, macOS and Windows.
 
+use crate::lan::Host;
 use crate::packets::{self, Shape};
 use crate::wire::run_ip;
-use anyhow::{Context as _, Result, ensure};
-use std::io::{BufRead as _, BufReader};
+use anyhow::Result;
 use std::net::Ipv4Addr;
-use std::process::{Child, Command, Stdio};
+use std::process::Command;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -22,8 +22,7 @@ const LAPTOP_DEVICE: &str = "laptop0";
 /// The link. Both namespaces end with this process.
 #[derive(Debug)]
 pub struct Link {
-    /// Keeps the laptop's namespace until its standard input closes.
-    laptop: Child,
+    laptop: Host,
     uploaded: Arc<AtomicU64>,
     downloaded: Arc<AtomicU64>,
 }
@@ -31,10 +30,10 @@ pub struct Link {
 impl Link {
     /// Creates the laptop, and a link with `shape` in each direction.
     pub fn start(shape: Shape) -> Result<Self> {
-        let laptop = start_namespace()?;
+        let laptop = Host::start()?;
         let home_end = packets::create_device(HOME_DEVICE)?;
         let laptop_end = packets::create_device(LAPTOP_DEVICE)?;
-        run_ip(Command::new("ip"), &format!("link set {LAPTOP_DEVICE} netns {}", laptop.id()))?;
+        run_ip(Command::new("ip"), &format!("link set {LAPTOP_DEVICE} netns {}", laptop.pid()))?;
         let uploaded = packets::forward(laptop_end.clone(), home_end.clone(), shape);
         let downloaded = packets::forward(home_end, laptop_end, shape);
         let link = Link { laptop, uploaded, downloaded };
@@ -49,10 +48,7 @@ impl Link {
 
     /// A command that runs the program of `command`, with its arguments, on the laptop.
     pub fn on_laptop(&self, command: &Command) -> Command {
-        let mut wrapped = Command::new("nsenter");
-        wrapped.arg(format!("--net=/proc/{}/ns/net", self.laptop.id()));
-        wrapped.arg(command.get_program()).args(command.get_args());
-        wrapped
+        self.laptop.wrap(command)
     }
 
     /// The bytes that the laptop has sent so far.
@@ -64,16 +60,6 @@ impl Link {
     pub fn downloaded_bytes(&self) -> u64 {
         self.downloaded.load(Ordering::Relaxed)
     }
-}
-
-/// Starts a process in a new network namespace, and waits until it is there.
-fn start_namespace() -> Result<Child> {
-    let mut command = Command::new("unshare");
-    command.args(["--net", "sh", "-c", "echo; exec cat"]).stdin(Stdio::piped()).stdout(Stdio::piped());
-    let mut child = command.spawn().context("cannot run unshare; try: apt install util-linux")?;
-    let output = child.stdout.take().context("unshare has no output")?;
-    ensure!(BufReader::new(output).read_line(&mut String::new())? > 0, "cannot create a network namespace");
-    Ok(child)
 }
 
 /// The arguments for `ip`, for each of its calls.

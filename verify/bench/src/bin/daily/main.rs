@@ -9,6 +9,7 @@ mod agents;
 mod change;
 mod chinwag;
 mod cluster;
+mod dropouts;
 mod etcd;
 mod fanout;
 mod file;
@@ -97,6 +98,7 @@ enum Task {
         keys: usize,
     },
     Meet(meet::MeetArgs),
+    Dropouts(dropouts::DropoutArgs),
     Recover(recover::RecoverArgs),
     File(file::FileArgs),
     Folder(file::FolderArgs),
@@ -164,7 +166,7 @@ fn main() -> ExitCode {
 #[tokio::main]
 async fn run() -> Result<ExitCode> {
     let args = Args::parse();
-    if matches!(args.task, Task::Link(_) | Task::Copies(_))
+    if matches!(args.task, Task::Link(_) | Task::Copies(_) | Task::Dropouts(_))
         && let Some(code) = wire::enter_namespace()?
     {
         return Ok(code);
@@ -180,6 +182,7 @@ async fn run() -> Result<ExitCode> {
         Task::Catchup { writes } => keys::catch_up(&setup, writes).await?,
         Task::Memory { keys } => keys::memory(&setup, keys).await?,
         Task::Meet(task) => meet::run(task, &setup).await?,
+        Task::Dropouts(task) => task.run(&setup).await?,
         Task::Recover(task) => task.run(&setup).await?,
         Task::File(task) => task.run(&setup).await?,
         Task::Folder(task) => task.run(&setup).await?,
