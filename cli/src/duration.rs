@@ -2,7 +2,8 @@
 //! They accept every form that [`chinwag_api::human::duration`] prints.
 
 use chinwag_base::limits::INVITE_TTL_S_MAX;
-use jiff::{SignedDuration, Span, SpanRelativeTo};
+use jiff::civil::{DateTime, Time};
+use jiff::{SignedDuration, Span, SpanRelativeTo, Timestamp, Zoned};
 use std::time::Duration;
 
 const DAY: Duration = Duration::from_secs(86_400);
@@ -22,6 +23,28 @@ pub(crate) fn parse(text: &str) -> Result<Duration, String> {
         Err(_) => text.parse::<Span>().ok().and_then(with_unit),
     };
     parsed.ok_or_else(|| "expected a duration such as 30s, 10m, 1h30m or 7d".into())
+}
+
+/// Parses the value of `--since` to Unix milliseconds: an age, a local time of day, a date, or `yesterday`.
+pub(crate) fn since(text: &str) -> Result<u64, String> {
+    let at = moment_before(&Zoned::now(), text.trim());
+    let at = at.ok_or("expected a past time such as 10m, 09:00, yesterday or '2026-12-24 18:00'")?;
+    Ok(u64::try_from(at.as_millisecond()).unwrap_or(0))
+}
+
+fn moment_before(now: &Zoned, text: &str) -> Option<Timestamp> {
+    if let Some(age) = parse(text).ok().filter(|_| !text.contains(':')) {
+        return Some(now.timestamp().checked_sub(age).unwrap_or(Timestamp::MIN));
+    }
+    let today = now.date();
+    let yesterday = today.yesterday().ok()?;
+    // A time such as 9:00 needs its leading zero.
+    let text = match format!("{text:0>5}").parse::<Time>().ok().filter(|_| !text.contains('-')) {
+        Some(time) => format!("{} {time}", if time <= now.time() { today } else { yesterday }),
+        None => text.replace("yesterday", &yesterday.to_string()).replace("today", &today.to_string()),
+    };
+    let local = || now.time_zone().to_timestamp(text.parse::<DateTime>()?);
+    text.parse().or_else(|_| local()).ok().filter(|at| *at <= now.timestamp())
 }
 
 /// Parses a timeout of at most a day.
@@ -106,5 +129,31 @@ mod tests {
         assert!(record_ttl("366d").is_err() && record_ttl("10ms").is_err());
         assert_eq!(invite_ttl("30d"), Ok(30 * DAY));
         assert_eq!(invite_ttl("31d"), Err("expected 1s to 30d".into()));
+    }
+
+    #[test]
+    fn since_takes_an_age_a_time_of_day_and_a_date() {
+        let now: Zoned = "2026-12-31T10:00+01:00[+01:00]".parse().unwrap();
+        for (text, utc) in [
+            ("90", "31 08:58"),
+            ("1h", "31 08:00"),
+            ("9:00", "31 08:00"),
+            ("09:30:00", "31 08:30"),
+            ("17:00", "30 16:00"),
+            ("today", "30 23:00"),
+            ("yesterday", "29 23:00"),
+            ("yesterday 17:52", "30 16:52"),
+            ("2026-12-24", "23 23:00"),
+            ("2026-12-24T18:00:00Z", "24 18:00"),
+        ] {
+            assert_eq!(
+                moment_before(&now, text).expect(text).strftime("%d %H:%M").to_string(),
+                utc,
+                "{text}"
+            );
+        }
+        for text in ["", "soon", "25:00", "2027-01-01", "-1h"] {
+            assert_eq!(moment_before(&now, text), None, "{text}");
+        }
     }
 }

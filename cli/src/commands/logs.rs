@@ -3,10 +3,10 @@ mod merge;
 
 use super::watch::{is_away, wait_for_restart};
 use crate::context::Context;
-use crate::duration::{self, to_ms};
+use crate::duration;
 use crate::exit::Abort;
 use crate::render::output::{Output, Tone};
-use crate::render::time::now_unix_ms;
+
 use crate::{complete, daemon, select, stopped};
 use all::MergedLog;
 use chinwag_api::client::EventItem;
@@ -15,7 +15,6 @@ use chinwag_api::{Client, EventsQuery, Exit, Failure, Kind, NodeEvent, Pattern};
 use chinwag_base::key::printable;
 use clap::builder::{PossibleValuesParser, TypedValueParser};
 use std::path::{Path, PathBuf};
-use std::time::Duration;
 
 /// The number of past events that `--follow` shows first, unless `--since` is given.
 const FOLLOW_PAST_EVENTS: usize = 20;
@@ -50,9 +49,9 @@ pub(crate) struct LogsArgs {
     /// Show only events that name a matching key or file, such as note or 'cfg/*'
     #[arg(long, value_name = "PATTERN", add = complete::keys())]
     key: Option<Pattern>,
-    /// Show only events newer than this, such as 10m or 1h
-    #[arg(long, value_name = "TIME", value_parser = duration::parse)]
-    since: Option<Duration>,
+    /// Show only events newer than this, such as 10m, 09:00, yesterday or 2026-12-24
+    #[arg(long, value_name = "TIME", value_parser = duration::since)]
+    since: Option<u64>,
     /// Show only the last N of the past events
     #[arg(long, value_name = "N")]
     tail: Option<usize>,
@@ -99,7 +98,7 @@ impl LogsArgs {
     }
 
     async fn print(&self, context: &mut Context) -> Result<Exit, Abort> {
-        let since = self.since.map_or(0, |since| now_unix_ms().saturating_sub(to_ms(since)));
+        let since = self.since.unwrap_or(0);
         if self.all || !self.member.is_empty() {
             return MergedLog::open(self, context.client()?, since).await?.print(context).await;
         }
