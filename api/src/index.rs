@@ -43,6 +43,7 @@ const ENDPOINTS: &[(&str, &str, &str, &str)] = &[
     ("POST", paths::IMPORT, "", "writes the keys of an export or of a snapshot"),
     ("GET", paths::TRACE, "/KEY", "how the last write to a key reached each member"),
     ("GET", paths::TRACE, "/KEY/FIELD", "how the last write to a field reached each member"),
+    ("GET", paths::PAST, "", "the latest writes to many keys"),
     ("GET", paths::PAST, "/KEY", "the earlier values of a key"),
     ("GET", paths::PAST, "/KEY/FIELD", "the earlier values of a field"),
     ("DELETE", paths::PAST, "/KEY", "erases the earlier values of a key on this daemon"),

@@ -54,6 +54,7 @@
 //! | `GET /v1/convergence?online&keys&began=&timeout_ms=` | [`Convergence`] |
 //! | `GET /v1/diff/NAME`, with a member's name, id, or a unique prefix | [`Diff`] |
 //! | `GET /v1/trace/KEY`, `GET /v1/trace/KEY/FIELD` | [`Trace`] |
+//! | `GET /v1/past` | [`KeyChanges`] |
 //! | `GET /v1/past/KEY`, `GET /v1/past/KEY/FIELD` | [`Past`] |
 //! | `DELETE /v1/past/KEY`, `DELETE /v1/past/KEY/FIELD` | [`PastCleared`] |
 //! | `GET /v1/files?pattern=&removed&copies`, `GET /v1/files/NAME/versions` | [`Files`] |
@@ -162,7 +163,7 @@ pub use overlay::{
     InitReply, InitRequest, InviteReply, InviteRequest, Inviter, JoinReply, JoinRequest, Overlay, StopReply,
     StopRequest, Unsent, UnsentOrigin,
 };
-pub use past::{Past, PastCleared, PastWrite};
+pub use past::{KeyChange, KeyChanges, KeyChangesQuery, Past, PastCleared, PastWrite};
 pub use reach::{Reach, ReachAnswer, ReachFailure, ReachMember, UnreachableMember};
 pub use room::{NoRoom, Room};
 pub use schema::{Schema, from_json, to_json, to_printable_json};

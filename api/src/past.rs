@@ -51,3 +51,51 @@ impl Past {
         self.writes.iter().find(|write| write.back == Some(back))
     }
 }
+
+/// The most changes in one reply.
+pub const CHANGES_MAX: u32 = 10_000;
+
+/// The query of `GET /v1/past`.
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub struct KeyChangesQuery {
+    /// Only the keys that match this pattern.
+    pub pattern: Option<String>,
+    /// Only the writes since this time, by their writers' clocks.
+    pub since_unix_ms: Option<u64>,
+    /// Only the writes of this member, which may be a former one.
+    pub member: Option<String>,
+    /// Only this many of the newest writes, up to [`CHANGES_MAX`].
+    pub limit: Option<u32>,
+}
+
+/// `GET /v1/past`: the writes to registers, from the current and the earlier values of this member.
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+pub struct KeyChanges {
+    /// The newest writes, oldest first.
+    pub changes: Vec<KeyChange>,
+    /// The number of older writes that the limit, or the size of a reply, has left out.
+    pub more: u64,
+    /// The number of matching counters, sets and flags, whose writes have no time.
+    pub without_history: u64,
+    /// As [`Past::recording`].
+    pub recording: bool,
+    /// Whether the daemon may have dropped earlier values of that time, for their age or their number.
+    pub cut: bool,
+}
+
+/// A write in [`KeyChanges`].
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct KeyChange {
+    /// The key.
+    pub key: String,
+    /// The path of the field; empty for the key itself.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub field: Vec<String>,
+    /// The write, without `back`.
+    #[serde(flatten)]
+    pub write: PastWrite,
+    /// The value that a deletion has removed.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub was: Option<crate::Bytes>,
+}

@@ -90,6 +90,7 @@ schemas! {
     crate::Grants => "chinwag.grants/1",
     crate::Trace => "chinwag.trace/1",
     crate::Past => "chinwag.past/1",
+    crate::KeyChanges => "chinwag.key_changes/1",
     crate::PastCleared => "chinwag.past_cleared/1",
     crate::Check => "chinwag.check/1",
     crate::LossAccepted => "chinwag.loss_accepted/1",

@@ -28,6 +28,7 @@ pub(crate) mod import;
 pub(crate) mod invite;
 pub(crate) mod join;
 pub(crate) mod key;
+pub(crate) mod key_changes;
 pub(crate) mod lab;
 pub(crate) mod leave;
 pub(crate) mod logs;

@@ -3,8 +3,8 @@
 use super::Client;
 use crate::{
     AcceptLossQuery, Check, CheckQuery, CompactQuery, Compacted, Diff, EvictRequest, Evicted, Failure,
-    GrantRequest, GrantRow, Grants, ImportQuery, Imported, LabCut, LogPage, LogQuery, LossAccepted, Past,
-    PastCleared, Settings, SnapshotTaken, Trace, paths,
+    GrantRequest, GrantRow, Grants, ImportQuery, Imported, KeyChanges, KeyChangesQuery, LabCut, LogPage,
+    LogQuery, LossAccepted, Past, PastCleared, Settings, SnapshotTaken, Trace, paths,
 };
 use chinwag_base::NodeId;
 use hyper::Method;
@@ -154,6 +154,15 @@ impl Client {
     /// `no_such_key` or `wrong_kind` if it has neither, or a transport error.
     pub async fn past(&self, key: &str, field: &[String]) -> Result<Past, Failure> {
         self.get(&paths::past(key, field), self.timeout).await
+    }
+
+    /// Lists the latest writes to many keys.
+    ///
+    /// # Errors
+    /// `bad_request` for an invalid pattern, `no_such_member`, or a transport error.
+    pub async fn key_changes(&self, query: &KeyChangesQuery) -> Result<KeyChanges, Failure> {
+        // The daemon may have to scan millions of keys.
+        self.get(&format!("{}{}", paths::PAST, paths::query(query)), self.timeout_for(Some(60_000))).await
     }
 
     /// Erases the daemon's earlier values of a key or field, and of the fields below it.

@@ -100,6 +100,7 @@ fn key_routes() -> Router<Api> {
         .route(paths::WRITES, get(async |d: Daemon, Query(q)| json(history::latest_writes(&d, q).await)))
         .route(&format!("{}/{{*key}}", paths::TRACE), get(trace))
         .route(&format!("{}/{{*key}}", paths::PAST), get(past).delete(clear_past))
+        .route(paths::PAST, get(key_changes))
 }
 
 fn service_routes() -> Router<Api> {
@@ -205,6 +206,10 @@ async fn trace(daemon: Daemon, uri: Uri) -> ApiResult {
 async fn past(daemon: Daemon, uri: Uri) -> ApiResult {
     let (key, field) = paths::parse_past_path(uri.path()).ok_or_else(invalid_path)?;
     json(ops::past::list(&daemon, &key, &field).await)
+}
+
+async fn key_changes(daemon: Daemon, Query(query): Query<chinwag_api::KeyChangesQuery>) -> ApiResult {
+    json(ops::key_changes::list(&daemon, query).await)
 }
 
 async fn clear_past(daemon: Daemon, uri: Uri) -> ApiResult {

@@ -27,15 +27,7 @@ pub(crate) async fn list(state: &State, key: &str, field: &[String]) -> Result<P
         let replica = reader::read(node, reporter, Scope::Key(&key))?;
         let content = replica.get(&key);
         let current = content.as_ref().map_or(&[][..], siblings);
-        let describe = |sibling: &Sibling| PastWrite {
-            back: None,
-            what: AppliedOp::Set { value: (&sibling.value).into() },
-            origin: Some(reporter.name(&sibling.dot.replica.node)),
-            at_unix_ms: sibling.hlc.millis(),
-            current: true,
-            concurrent: current.len() > 1,
-        };
-        let mut writes: Vec<PastWrite> = current.iter().map(describe).collect();
+        let mut writes = current_writes(current, reporter);
         writes.extend(past.writes(&key, clock::wall(), |id| reporter.name(id)));
         if writes.is_empty() {
             return Err(no_values_failure(
@@ -55,6 +47,18 @@ pub(crate) async fn list(state: &State, key: &str, field: &[String]) -> Result<P
     engine.query(list).await?
 }
 
+pub(super) fn current_writes(current: &[Sibling], reporter: &Reporter) -> Vec<PastWrite> {
+    let describe = |sibling: &Sibling| PastWrite {
+        back: None,
+        what: AppliedOp::Set { value: (&sibling.value).into() },
+        origin: Some(reporter.name(&sibling.dot.replica.node)),
+        at_unix_ms: sibling.hlc.millis(),
+        current: true,
+        concurrent: current.len() > 1,
+    };
+    current.iter().map(describe).collect()
+}
+
 /// The values of a register, the winner first. Empty for other types.
 fn siblings(content: &KeyContent) -> &[Sibling] {
     match content {
@@ -69,7 +73,7 @@ fn siblings(content: &KeyContent) -> &[Sibling] {
 fn no_values_failure(key: &Key, content: Option<&KeyContent>, fields: &[Key], is_recording: bool) -> Failure {
     let failure = match content.and_then(KeyContent::kind) {
         Some(kind) => Failure::new(Kind::WrongKind, format!("{key} is a {}", kind.as_str()))
-            .because("only values have a past, also those in the fields of a map"),
+            .because("counters and sets have no history, and a map has one for each field"),
         None => Failure::new(Kind::NoSuchKey, format!("no such key: {key}")).because(
             match (is_recording, fields) {
                 (false, _) => "this member keeps no earlier values, because its setting `past` is off",

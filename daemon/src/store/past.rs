@@ -17,6 +17,7 @@ use chinwag_os::fs::{private_options, rename, sync_dir};
 use chinwag_os::{clock, lock};
 use std::fs::{self, File};
 use std::io::{self, ErrorKind, Read as _, Write as _};
+use std::ops::Bound;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -109,6 +110,16 @@ impl Past {
         name: impl Fn(&NodeId) -> String,
     ) -> Vec<PastWrite> {
         lock(&self.0.memory).values.writes(key, now, name)
+    }
+
+    /// The first `count` keys and fields from `start` on that have earlier values.
+    pub(crate) fn keys(&self, start: Bound<&Key>, count: usize) -> Vec<Key> {
+        lock(&self.0.memory).values.keys(start).take(count).cloned().collect()
+    }
+
+    /// Whether values that were replaced after `since` may have been dropped, for their age or for room.
+    pub(crate) fn may_be_cut(&self, since: WallTime, now: WallTime) -> bool {
+        since.plus_ms(PAST_TTL_MS) < now || lock(&self.0.memory).values.is_crowded()
     }
 
     /// The first `count` fields of `key` that have earlier values.

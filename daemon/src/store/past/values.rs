@@ -13,6 +13,7 @@ use chinwag_crdt::{Change, ChangeKind};
 use serde::{Deserialize, Serialize};
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
+use std::ops::Bound;
 
 /// Memory for a value besides its bytes and its key, rounded up.
 const VALUE_OVERHEAD_BYTES: usize = 256;
@@ -193,6 +194,16 @@ impl PastValues {
             writes.push(write(set, Some(old.writer), old.written, old.is_concurrent));
         }
         writes
+    }
+
+    /// The keys and fields from `start` on that have earlier values.
+    pub(super) fn keys(&self, start: Bound<&Key>) -> impl Iterator<Item = &Key> {
+        self.keys.range::<Key, _>((start, Bound::Unbounded)).map(|(key, _)| key)
+    }
+
+    /// Whether values may have been dropped to make room.
+    pub(super) fn is_crowded(&self) -> bool {
+        self.bytes > PAST_BYTES_MAX / 2
     }
 
     /// The fields of `key` that have earlier values.
