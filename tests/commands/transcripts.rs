@@ -75,7 +75,8 @@ async fn text_output_matches_its_transcript() {
         ! undo: chinwag data import [..]
         $ chinwag get greeting
         ! error: no such key: greeting
-        !   try: chinwag keys
+        !   alpha deleted the value [..]
+        !   try: chinwag history greeting
         ? 1
 
         $ chinwag members

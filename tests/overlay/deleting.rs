@@ -168,8 +168,8 @@ async fn commands_share_one_pattern_rule_and_del_takes_no_key_for_a_prefix() {
         &env,
         r#"
         $ chinwag keys -l cfg/
-        register cfg/a "v"
-        register cfg/b "v"
+        register cfg/a alpha [..] "v"
+        register cfg/b alpha [..] "v"
         $ chinwag data export cfg/
         [..]"key":"cfg/a"[..]
         [..]"key":"cfg/b"[..]

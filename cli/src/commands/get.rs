@@ -1,5 +1,5 @@
 use super::after::AfterArgs;
-use super::history::earlier_cell;
+use super::history::{earlier_cell, with_deletion};
 use super::write::{FieldArgs, with_key_hint};
 use crate::context::Context;
 use crate::exit::Abort;
@@ -55,7 +55,12 @@ impl GetArgs {
         let query = CellQuery { siblings: self.siblings || output.is_some(), token, timeout_ms };
         let cell = match self.back {
             Some(back) => earlier_cell(&client.past(&self.key, &self.field.field).await?, back),
-            None => client.field(&self.key, &self.field.field, &query).await,
+            None => match client.field(&self.key, &self.field.field, &query).await {
+                Err(failure) if failure.kind == Kind::NoSuchKey => {
+                    Err(with_deletion(&client, &self.key, &self.field.field, failure).await)
+                }
+                found => found,
+            },
         };
         let cell = cell.map_err(|e| with_key_hint(e, "chinwag keys"))?;
         if let Some(path) = output {

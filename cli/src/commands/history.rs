@@ -1,31 +1,54 @@
 use super::get::key_arguments;
 use super::write::FieldArgs;
-use crate::complete;
 use crate::context::Context;
 use crate::exit::Abort;
+use crate::render::output::Output;
 use crate::render::text::{self, Align, UNKNOWN};
-use crate::render::time::timestamp;
+use crate::render::time::{day_and_time, timestamp};
 use crate::render::value::{key_path, quoted_value};
-use chinwag_api::{Cell, Content, Exit, Failure, Kind, Past, PastWrite, Sibling};
+use crate::{complete, duration};
+use chinwag_api::past::CHANGES_MAX;
+use chinwag_api::{
+    Cell, Client, Content, Exit, Failure, KeyChange, KeyChanges, KeyChangesQuery, Kind, Past, PastWrite,
+    Pattern, Sibling,
+};
 use chinwag_base::key::printable;
 
-/// Show the earlier values of a key
+const CHANGES_DEFAULT: u32 = 100;
+
+/// Show what has changed, when, and by which member
+///
+/// With one key, lists its values. With a pattern or nothing, lists the latest writes to all those keys.
 ///
 /// Each member keeps the last 10 values that it has seen replaced or deleted, for 30 days. Counters, sets,
 /// and values with a --ttl or --ephemeral leave none. `chinwag get KEY --back N` prints a value exactly.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Examples:
+  chinwag history --since yesterday
+  chinwag history cfg/ --member bob
   chinwag history notes
   chinwag history user --field city
+  chinwag logs --all --key visits  # for a counter, a set or a file
   chinwag get notes --back 1 -o old && chinwag set notes - < old  # undoes the last write")]
+#[command(mut_arg("field", |field| field.requires("key")))]
 pub(crate) struct HistoryArgs {
-    /// The key
+    /// A key, or a pattern such as 'cfg/*' [default: all keys]
     #[arg(add = complete::keys())]
-    key: String,
+    key: Option<String>,
+    /// Show only writes newer than this, such as 10m, 09:00, yesterday or 2026-12-24
+    #[arg(long, value_name = "TIME", value_parser = duration::since, conflicts_with_all = ["field", "clear"])]
+    since: Option<u64>,
+    /// Show only the writes of this member
+    #[arg(long, value_name = "NAME", add = complete::members(), conflicts_with_all = ["field", "clear"])]
+    member: Option<String>,
+    /// Show only the last N writes [default: 100]
+    #[arg(long, value_name = "N", conflicts_with_all = ["field", "clear"])]
+    #[arg(value_parser = clap::value_parser!(u32).range(1..=i64::from(CHANGES_MAX)))]
+    limit: Option<u32>,
     #[command(flatten)]
     field: FieldArgs,
     /// Erase the earlier values on this member, also those of the key's fields
-    #[arg(long)]
+    #[arg(long, requires = "key")]
     clear: bool,
 }
 
@@ -33,16 +56,30 @@ impl HistoryArgs {
     pub(crate) async fn run(self, context: &mut Context) -> Result<Exit, Abort> {
         let client = context.client()?;
         let out = &mut context.out;
+        let is_narrowed = self.since.is_some() || self.member.is_some() || self.limit.is_some();
+        let Some(key) = self.key.as_deref().filter(|_| !is_narrowed) else {
+            return self.list_changes(&client, out).await;
+        };
+        let is_pattern = self.field.field.is_empty()
+            && key.parse::<Pattern>().is_ok_and(|it| it.literal().is_none_or(|key| key.ends_with('/')));
         if self.clear {
-            let cleared = client.clear_past(&self.key, &self.field.field).await?;
+            let cleared = client.clear_past(key, &self.field.field).await?;
+            if is_pattern && cleared.values == 0 && client.past(key, &[]).await.is_err() {
+                return Err(Failure::new(Kind::BadRequest, "--clear needs one key, not a pattern").into());
+            }
             if !out.json(&cleared)? {
                 let values = text::count(cleared.values, "earlier value");
-                out.done(&format!("erased {values} of {}", key_path(&self.key, &self.field.field)))?;
+                out.done(&format!("erased {values} of {}", key_path(key, &self.field.field)))?;
                 out.note("Other members keep theirs, and so do snapshots and undo files.")?;
             }
             return Ok(Exit::Yes);
         }
-        let past = client.past(&self.key, &self.field.field).await?;
+        let past = match client.past(key, &self.field.field).await {
+            Err(failure) if failure.kind == Kind::NoSuchKey && is_pattern => {
+                return self.list_changes(&client, out).await;
+            }
+            past => past?,
+        };
         if !out.json(&past)? {
             let columns = [
                 ("BACK", Align::Right),
@@ -58,20 +95,98 @@ impl HistoryArgs {
         }
         Ok(Exit::Yes)
     }
+
+    async fn list_changes(&self, client: &Client, out: &mut Output) -> Result<Exit, Abort> {
+        let query = KeyChangesQuery {
+            pattern: self.key.clone(),
+            since_unix_ms: self.since,
+            member: self.member.clone(),
+            limit: self.limit.or(Some(CHANGES_DEFAULT)),
+        };
+        let found = client.key_changes(&query).await?;
+        if out.json(&found)? {
+            return Ok(Exit::Yes);
+        }
+        if found.changes.is_empty() {
+            out.note("This member knows of no such write.")?;
+        } else {
+            let columns = ["WHEN", "WRITER", "OP", "KEY", "VALUE"].map(|name| (name, Align::Left));
+            out.table(&columns, &found.changes.iter().map(change_row).collect::<Vec<_>>(), |_| None)?;
+        }
+        out.note(&omissions(&found, &query))?;
+        Ok(Exit::Yes)
+    }
 }
 
-fn row(write: &PastWrite) -> Vec<String> {
+fn change_row(change: &KeyChange) -> Vec<String> {
+    let write = &change.write;
+    let was = change.was.as_ref().map(|value| format!("was {}", quoted_value(value)));
+    vec![
+        written(write, day_and_time),
+        printable(write.origin.as_deref().unwrap_or(UNKNOWN)).into_owned(),
+        write.what.name().to_owned(),
+        key_path(&change.key, &change.field),
+        was.unwrap_or_else(|| value(write)),
+    ]
+}
+
+fn omissions(found: &KeyChanges, query: &KeyChangesQuery) -> String {
+    let mut omitted = Vec::new();
+    if found.more > 0 {
+        omitted.push(format!("{} (see --limit)", text::count(found.more, "older write")));
+    }
+    if !found.recording {
+        omitted.push("deleted and replaced values (the setting `past` is off)".to_owned());
+    } else if found.cut {
+        omitted.push("earlier values that this member no longer keeps".to_owned());
+    }
+    if query.member.is_some() {
+        omitted.push("deletions by an unknown writer".to_owned());
+    }
+    omitted.push("counters, sets, files, and earlier values that expire".to_owned());
+    format!("Not listed: {}.", omitted.join("; "))
+}
+
+/// Adds the key's deletion to the error that it doesn't exist, if the daemon remembers one.
+pub(super) async fn with_deletion(client: &Client, key: &str, field: &[String], failure: Failure) -> Failure {
+    let query = KeyChangesQuery { pattern: Some(Pattern::escape(key)), ..KeyChangesQuery::default() };
+    let changes = client.key_changes(&query).await.unwrap_or_default().changes;
+    let deletion =
+        changes.iter().rfind(|it| it.key == key && it.field.starts_with(field) && it.was.is_some());
+    let Some(KeyChange { write, field, was: Some(was), .. }) = deletion else { return failure };
+    let writer = printable(write.origin.as_deref().unwrap_or("another member"));
+    // The key may have returned since as a type without a history, so this names the value.
+    let of_field = if field.is_empty() { String::new() } else { format!(" of {}", key_path(key, field)) };
+    Failure::new(failure.kind, failure.message)
+        .because(format!(
+            "{writer} deleted the value {}{of_field} {}",
+            quoted_value(was),
+            written(write, day_and_time)
+        ))
+        .hint(format!("chinwag history {}", key_arguments(key, field)))
+}
+
+/// The time of a write. Of one without a writer, only the time of its arrival is known.
+fn written(write: &PastWrite, format: fn(u64) -> String) -> String {
+    format!("{}{}", if write.origin.is_none() { "before " } else { "" }, format(write.at_unix_ms))
+}
+
+fn value(write: &PastWrite) -> String {
     let note = match (write.current, write.concurrent) {
         (true, true) => "  (in conflict)",
         (false, true) => "  (was in conflict)",
         (_, false) => "",
     };
+    write.what.value().map(quoted_value).unwrap_or_default() + note
+}
+
+fn row(write: &PastWrite) -> Vec<String> {
     vec![
         write.back.map_or_else(|| UNKNOWN.to_owned(), |back| back.to_string()),
-        timestamp(write.at_unix_ms),
+        written(write, timestamp),
         printable(write.origin.as_deref().unwrap_or(UNKNOWN)).into_owned(),
         write.what.name().to_owned(),
-        write.what.value().map(quoted_value).unwrap_or_default() + note,
+        value(write),
     ]
 }
 

@@ -2,8 +2,10 @@ use super::after::AfterArgs;
 use super::pattern::PatternArg;
 use crate::context::Context;
 use crate::exit::Abort;
+use crate::render::text::UNKNOWN;
+use crate::render::time::day_and_time;
 use crate::render::value::brief;
-use chinwag_api::{Cell, Cells, CellsQuery, Exit, Failure, KeyRow, Keys, KeysQuery};
+use chinwag_api::{Cell, Cells, CellsQuery, Content, Exit, Failure, KeyRow, Keys, KeysQuery, Sibling};
 use chinwag_base::key::printable;
 
 /// The widest that the column of keys gets. A longer key overflows it.
@@ -18,7 +20,7 @@ const KEY_WIDTH_MAX: usize = 40;
 pub(crate) struct KeysArgs {
     #[command(flatten)]
     pattern: PatternArg,
-    /// Also show each key's type and value
+    /// Also show each key's type, writer, time and value
     #[arg(long, short)]
     long: bool,
     /// List only keys that have several values or types after concurrent writes
@@ -38,7 +40,8 @@ impl KeysArgs {
         let pattern = self.pattern.pattern.clone();
         let conflicts = self.conflicts;
         if self.long {
-            let query = CellsQuery { pattern, conflicts, token, timeout_ms, ..CellsQuery::default() };
+            let query =
+                CellsQuery { pattern, conflicts, siblings: true, token, timeout_ms, ..CellsQuery::default() };
             let fetch = async |cursor, limit| {
                 let page = client.cells(&CellsQuery { cursor, limit, ..query.clone() }).await?;
                 Ok((page.cells, page.next))
@@ -87,11 +90,31 @@ impl KeysArgs {
     }
 }
 
-/// One line for each cell: its type, key and value.
+/// One line for each cell: its type, key, writer, time and value.
 fn long_lines(cells: &[Cell]) -> Vec<String> {
     let width = cells.iter().map(|cell| cell.key.chars().count()).max().unwrap_or(0).min(KEY_WIDTH_MAX);
-    let line = |cell: &Cell| {
-        format!("{:<8}  {:<width$}  {}", cell.content.kind(), printable(&cell.key), brief(&cell.content))
+    let writes = Vec::from_iter(cells.iter().map(|cell| last_write(&cell.content)));
+    let writers = column(&writes, |write| printable(&write.origin).into_owned());
+    let times = column(&writes, |write| day_and_time(write.at_unix_ms));
+    let line = |((cell, writer), time): ((&Cell, _), _)| {
+        let key = printable(&cell.key);
+        format!("{:<8}  {key:<width$}  {writer}  {time}  {}", cell.content.kind(), brief(&cell.content))
     };
-    cells.iter().map(line).collect()
+    cells.iter().zip(writers).zip(times).map(line).collect()
+}
+
+/// The newest write to a register in `content`. Other types have no writer.
+fn last_write(content: &Content) -> Option<&Sibling> {
+    match content {
+        Content::Register { siblings, .. } => siblings.first(),
+        Content::Map { fields } => fields.values().filter_map(last_write).max_by_key(|it| it.at_unix_ms),
+        _ => None,
+    }
+}
+
+/// A text for each write, padded to the longest.
+fn column(writes: &[Option<&Sibling>], format: fn(&Sibling) -> String) -> Vec<String> {
+    let texts = Vec::from_iter(writes.iter().map(|write| write.map_or(UNKNOWN.to_owned(), format)));
+    let width = texts.iter().map(|text| text.chars().count()).max().unwrap_or(0);
+    texts.iter().map(|text| format!("{text:<width$}")).collect()
 }

@@ -20,6 +20,25 @@ pub(crate) fn timestamp_ms(unix_ms: u64) -> String {
     format_at(unix_ms, &Zoned::now(), true)
 }
 
+/// A past moment for a list that spans days: `today 08:10`, `yesterday 17:52`, `21 Dec 02:37`.
+pub(crate) fn day_and_time(unix_ms: u64) -> String {
+    format_day_and_time(unix_ms, &Zoned::now())
+}
+
+fn format_day_and_time(unix_ms: u64, now: &Zoned) -> String {
+    match in_zone_of(now, unix_ms) {
+        Some(at) if at.date() == now.date() => at.strftime("today %H:%M").to_string(),
+        Some(at) if at.date().tomorrow().ok() == Some(now.date()) => {
+            at.strftime("yesterday %H:%M").to_string()
+        }
+        _ => format_at(unix_ms, now, false),
+    }
+}
+
+fn in_zone_of(now: &Zoned, unix_ms: u64) -> Option<Zoned> {
+    Some(Timestamp::from_millisecond(unix_ms.try_into().ok()?).ok()?.to_zoned(now.time_zone().clone()))
+}
+
 /// Formats a future time with the time left: `21 Dec 02:37 (in 3d00h)`.
 pub(crate) fn timestamp_with_countdown(unix_ms: u64) -> String {
     let left = unix_ms.saturating_sub(now_unix_ms());
@@ -27,9 +46,7 @@ pub(crate) fn timestamp_with_countdown(unix_ms: u64) -> String {
 }
 
 fn format_at(unix_ms: u64, now: &Zoned, with_ms: bool) -> String {
-    let timestamp = i64::try_from(unix_ms).ok().and_then(|ms| Timestamp::from_millisecond(ms).ok());
-    let Some(timestamp) = timestamp else { return UNKNOWN.into() };
-    let timestamp = timestamp.to_zoned(now.time_zone().clone());
+    let Some(timestamp) = in_zone_of(now, unix_ms) else { return UNKNOWN.into() };
     let is_today = timestamp.date() == now.date();
     let date = match (is_today, timestamp.year() == now.year()) {
         (true, _) => "",
@@ -61,5 +78,13 @@ mod tests {
         for never in [u64::MAX, i64::MAX as u64] {
             assert_eq!(format_at(never, &now, true), UNKNOWN);
         }
+    }
+
+    #[test]
+    fn the_last_two_days_have_names() {
+        let now: Zoned = "2027-01-01T08:10+01:00[+01:00]".parse().unwrap();
+        let before = |hours: u64| now.timestamp().as_millisecond() as u64 - hours * 3_600_000;
+        let texts = [8, 9, 33].map(|hours| format_day_and_time(before(hours), &now));
+        assert_eq!(texts, ["today 00:10", "yesterday 23:10", "30 Dec 2026 23:10"]);
     }
 }
