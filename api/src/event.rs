@@ -71,6 +71,9 @@ pub enum WatchItem {
     Cell(Cell),
 }
 
+/// The event that stands for the dropped events of its level, up to its time.
+pub const LOG_TRUNCATED: &str = "log.truncated";
+
 /// Confirms the subscription: every later item is sent.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Ready {

@@ -355,8 +355,9 @@ pub const EVENTS_KEPT_MAX: usize = 2_048;
 pub const EVENTS_KEPT_BYTES_MAX: usize = 4 * 1024 * 1024;
 /// Bytes of past events from `info` up that a daemon keeps for `chinwag logs`, encoded: about 10,000 events,
 /// which are months of a quiet overlay or an hour under load.
-/// The backlog file on disk is at most an eighth larger.
 pub const BACKLOG_BYTES_MAX: usize = 2 * 1024 * 1024;
+/// Bytes of older warnings and errors that a daemon keeps besides, so that writes don't displace an outage.
+pub const BACKLOG_WARNING_BYTES_MAX: usize = 512 * 1024;
 /// Bytes of past `debug` events that a daemon keeps, in memory only: about 1,000, enough to look at an
 /// incident right after it.
 pub const BACKLOG_DEBUG_BYTES_MAX: usize = 256 * 1024;

@@ -222,7 +222,8 @@ impl Problems {
 
 fn unhealthy_event(problems: &[Problem]) -> LogEvent {
     let messages: Vec<&str> = problems.iter().map(Problem::message).collect();
-    LogEvent::new(Level::Warn, "daemon.unhealthy").with("problems", messages.join("; "))
+    let kinds: Vec<&str> = problems.iter().map(|problem| problem.kind.as_str()).collect();
+    LogEvent::new(Level::Warn, "daemon.unhealthy").with("kinds", kinds).with("problems", messages.join("; "))
 }
 
 /// Converts the problems and the deferred addresses to findings of `chinwag doctor`, except for what the

@@ -4,24 +4,32 @@
 //! the daemon keeps the latest events on its own, and those from `info` up also in a file with one JSON
 //! object a line. The file is never synced, and the daemon works without it.
 //!
+//! The last event that a queue has dropped becomes a `log.truncated`, with its time and level. So a reader
+//! meets that line exactly if its request reaches further back than the backlog.
+//!
 //! The file outlasts `leave`. So each event has the number of the membership in which it happened, and other
 //! members get only those of the current one.
 
+mod order;
+
 use crate::events::bus::EncodedEvent;
-use crate::events::shared;
+use crate::events::{LogEvent, shared};
 use chinwag_api::NodeEvent;
-use chinwag_api::event::Level;
+use chinwag_api::event::{LOG_TRUNCATED, Level};
 use chinwag_base::WallTime;
-use chinwag_base::limits::{BACKLOG_BYTES_MAX, BACKLOG_DEBUG_BYTES_MAX, LOG_PAGE_BYTES_MAX};
+use chinwag_base::limits::{
+    BACKLOG_BYTES_MAX, BACKLOG_DEBUG_BYTES_MAX, BACKLOG_WARNING_BYTES_MAX, LOG_PAGE_BYTES_MAX,
+};
 use chinwag_node::logs::{Cursor, Page, PageStart};
 use chinwag_os::fs::private_options;
+use order::{in_order, moved_to};
 use std::collections::VecDeque;
 use std::fs::{self, File};
 use std::io::{self, Read as _, Write as _};
 use std::path::{Path, PathBuf};
 
 /// The size at which the file is rewritten from the events in memory.
-const FILE_BYTES_MAX: usize = BACKLOG_BYTES_MAX + BACKLOG_BYTES_MAX / 8;
+const FILE_BYTES_MAX: usize = BACKLOG_BYTES_MAX + BACKLOG_WARNING_BYTES_MAX + BACKLOG_BYTES_MAX / 8;
 /// The size up to which release 0.1.0 lets the file grow.
 const READ_BYTES_MAX: usize = 2 * BACKLOG_BYTES_MAX;
 /// The start of a line in the file whose event has a membership.
@@ -31,7 +39,9 @@ const MEMBERSHIP_PREFIX: &str = "{\"membership\":";
 /// levels.
 #[derive(Debug, Default)]
 pub(super) struct Backlog {
-    persistent: Queue,
+    recent: Queue,
+    /// The warnings and errors that `recent` has no room for, and the ends of their states.
+    older_warnings: Queue,
     debug: Queue,
     /// The serial number of the next event.
     next: u64,
@@ -43,6 +53,40 @@ pub(super) struct Backlog {
 struct Queue {
     events: VecDeque<Entry>,
     bytes: usize,
+    truncation: Option<Entry>,
+}
+
+impl Queue {
+    /// Adds an entry, and returns those that it displaces.
+    fn push(&mut self, entry: Entry, bytes_max: usize) -> Vec<Entry> {
+        self.bytes += entry.encoded.frame().len();
+        self.events.push_back(entry);
+        let mut displaced = Vec::new();
+        while self.bytes > bytes_max
+            && let Some(oldest) = self.events.pop_front()
+        {
+            self.bytes -= oldest.encoded.frame().len();
+            displaced.push(oldest);
+        }
+        displaced
+    }
+
+    fn push_and_truncate(&mut self, entry: Entry, bytes_max: usize) {
+        self.push(entry, bytes_max).into_iter().for_each(|dropped| self.note_dropped(dropped));
+    }
+
+    fn note_dropped(&mut self, dropped: Entry) {
+        let level =
+            self.truncation.as_ref().map_or(dropped.level, |earlier| earlier.level.max(dropped.level));
+        let event = LogEvent::new(level, LOG_TRUNCATED)
+            .with("lost", format!("older events up to level {}", level.as_str()));
+        let encoded = EncodedEvent::from_event(&event.into_event(dropped.cursor.at));
+        self.truncation = Some(Entry { level, encoded, ..dropped });
+    }
+
+    fn entries(&self) -> impl Iterator<Item = &Entry> {
+        self.truncation.iter().chain(&self.events)
+    }
 }
 
 #[derive(Debug, Clone)]
@@ -57,33 +101,51 @@ pub(super) struct Entry {
 impl Backlog {
     /// Stores an event, unless its level is `trace`.
     pub(super) fn push(&mut self, event: &NodeEvent, encoded: EncodedEvent) {
-        let (queue, bytes_max) = match event.level {
-            Level::Trace => return,
-            Level::Debug => (&mut self.debug, BACKLOG_DEBUG_BYTES_MAX),
-            Level::Info | Level::Warn | Level::Error => (&mut self.persistent, BACKLOG_BYTES_MAX),
-        };
-        queue.bytes += encoded.frame().len();
         let at = WallTime::from_unix_ms(event.at_unix_ms);
-        let rank =
-            queue.events.back().filter(|last| last.cursor.at == at).map_or(0, |last| last.cursor.rank + 1);
-        queue.events.push_back(Entry {
+        let rank = self
+            .recent
+            .events
+            .back()
+            .filter(|last| last.cursor.at == at)
+            .map_or(0, |last| last.cursor.rank + 1);
+        let entry = Entry {
             serial: self.next,
             cursor: Cursor { at, rank },
             membership: self.membership,
             level: event.level,
             encoded,
-        });
+        };
         self.next += 1;
-        while queue.bytes > bytes_max
-            && let Some(oldest) = queue.events.pop_front()
-        {
-            queue.bytes -= oldest.encoded.frame().len();
+        match event.level {
+            Level::Trace => {}
+            Level::Debug => self.debug.push_and_truncate(entry, BACKLOG_DEBUG_BYTES_MAX),
+            Level::Info | Level::Warn | Level::Error => {
+                for old in self.recent.push(entry, BACKLOG_BYTES_MAX) {
+                    let name = old.encoded.subject();
+                    if old.level >= Level::Warn && !shared::is_about_stranger(name)
+                        || shared::ENDS_OF_WARNINGS.contains(&name)
+                    {
+                        self.older_warnings.push_and_truncate(old, BACKLOG_WARNING_BYTES_MAX);
+                    } else {
+                        self.recent.note_dropped(old);
+                    }
+                }
+            }
         }
+    }
+
+    /// The events from `info` up whose serial number is at least `first`, oldest first.
+    fn persistent(&self, first: u64) -> Vec<&Entry> {
+        let mut entries = Vec::from_iter(
+            self.older_warnings.entries().chain(self.recent.entries()).filter(|entry| entry.serial >= first),
+        );
+        entries.sort_by_key(|entry| entry.serial);
+        entries
     }
 
     /// The events of `level` or higher that happened at or after `since`, oldest first.
     pub(super) fn since(&self, level: Level, since: WallTime) -> Vec<EncodedEvent> {
-        let all = self.persistent.events.iter().chain(&self.debug.events);
+        let all = self.persistent(0).into_iter().chain(self.debug.entries());
         let mut found: Vec<&Entry> =
             all.filter(|entry| entry.level >= level && entry.cursor.at >= since).collect();
         found.sort_by_key(|entry| entry.serial);
@@ -96,13 +158,22 @@ impl Backlog {
 
     /// A page of the events that other members may read.
     pub(super) fn page(&self, start: PageStart, now: WallTime) -> Page {
-        let events = &self.persistent.events;
-        let (first, has_gap) = self.find(start, now);
+        // A follower asks twice a second, and mostly finds nothing.
+        if let PageStart::After(cursor) = start
+            && self.recent.events.back().is_some_and(|last| last.cursor == cursor)
+        {
+            return Page { cursor, read_at: now, ..Page::default() };
+        }
+        let events = self.persistent(0);
+        let times = in_order(&Vec::from_iter(events.iter().map(|entry| entry.cursor.at)), now);
+        let (first, has_gap) = self.find(&events, &times, start, now);
         let cursor = first.checked_sub(1).map(|last| events[last].cursor).unwrap_or_default();
         let mut page = Page { cursor, has_gap, read_at: now, ..Page::default() };
-        for entry in events.range(first..) {
+        for (entry, at) in events.iter().zip(times).skip(first) {
             let event = self.is_shared(entry).then(|| shared::parse(entry.encoded.json())).flatten();
-            let line = event.and_then(|event| serde_json::to_string(&event).ok()).map(|json| json + "\n");
+            let line = event
+                .and_then(|event| serde_json::to_string(&moved_to(event, at)).ok())
+                .map(|json| json + "\n");
             let line = line.unwrap_or_default();
             if line.len() > LOG_PAGE_BYTES_MAX {
                 page.has_gap = true;
@@ -118,8 +189,7 @@ impl Backlog {
     }
 
     /// The index of the first event of a page, and whether events before it may be missing.
-    fn find(&self, start: PageStart, now: WallTime) -> (usize, bool) {
-        let events = &self.persistent.events;
+    fn find(&self, events: &[&Entry], times: &[WallTime], start: PageStart, now: WallTime) -> (usize, bool) {
         let after_last = |is_it: &dyn Fn(Cursor) -> bool| {
             events.iter().rposition(|entry| is_it(entry.cursor)).map(|last| last + 1)
         };
@@ -131,12 +201,12 @@ impl Backlog {
                 None => (after_last(&|it| it.at <= cursor.at).unwrap_or(0), cursor != Cursor::default()),
             },
             PageStart::Past { age_ms_max, tail, tail_age_ms } => {
-                let age_ms = |it: Cursor| now.unix_ms().saturating_sub(it.at.unix_ms());
-                let young = events.iter().position(|entry| age_ms(entry.cursor) <= age_ms_max);
-                let tail_end = after_last(&|it| age_ms(it) >= tail_age_ms).unwrap_or(0);
+                let age_ms = |at: &WallTime| now.unix_ms().saturating_sub(at.unix_ms());
+                let young = times.partition_point(|at| age_ms(at) > age_ms_max);
+                let tail_end = times.partition_point(|at| age_ms(at) >= tail_age_ms);
                 let left_out =
-                    (0..tail_end).rev().filter(|at| self.is_shared(&events[*at])).nth(tail as usize);
-                (young.unwrap_or(events.len()).max(left_out.map_or(0, |last| last + 1)), false)
+                    (0..tail_end).rev().filter(|at| self.is_shared(events[*at])).nth(tail as usize);
+                (young.max(left_out.map_or(0, |last| last + 1)), false)
             }
         }
     }
@@ -144,13 +214,12 @@ impl Backlog {
     fn is_shared(&self, entry: &Entry) -> bool {
         entry.membership.is_some()
             && entry.membership == self.membership
-            && shared::is_shared(entry.encoded.subject())
+            && shared::is_shared(entry.level, entry.encoded.subject())
     }
 
     /// The events that belong in the file (`info` and higher) whose serial number is at least `first`.
     pub(super) fn events_to_save_from(&self, first: u64) -> Vec<Entry> {
-        let events = &self.persistent.events;
-        events.range(events.partition_point(|entry| entry.serial < first)..).cloned().collect()
+        self.persistent(first).into_iter().cloned().collect()
     }
 }
 

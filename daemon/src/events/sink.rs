@@ -247,7 +247,7 @@ impl EventSink {
 mod tests {
     use super::*;
     use crate::events::backlog;
-    use chinwag_base::limits::BACKLOG_BYTES_MAX;
+    use chinwag_base::limits::{BACKLOG_BYTES_MAX, BACKLOG_WARNING_BYTES_MAX};
 
     const EVENT_TIME: WallTime = WallTime::from_unix_ms(1_000_000);
 
@@ -336,7 +336,11 @@ mod tests {
 
     fn keys(page: &Page) -> Vec<String> {
         let events = page.events.lines().map(|line| serde_json::from_str::<NodeEvent>(line).unwrap());
-        events.map(|event| event.fields["key"].as_str().unwrap().to_owned()).collect()
+        events
+            .map(|event| {
+                event.fields.get("key").map_or(&*event.event, |key| key.as_str().unwrap()).to_owned()
+            })
+            .collect()
     }
 
     #[test]
@@ -354,7 +358,10 @@ mod tests {
         sink.save();
         for sink in [sink, open_member(&dir, 2)] {
             let page = sink.page(WHOLE_LOG);
-            assert!(keys(&page) == ["shown"] && !page.events.contains("secret"), "{page:?}");
+            assert!(
+                keys(&page) == ["invite.ignored", "shown"] && !page.events.contains("secret"),
+                "{page:?}"
+            );
         }
     }
 
@@ -397,7 +404,7 @@ mod tests {
         log_write(&sink, EVENT_TIME.plus_ms(3), &"x".repeat(BACKLOG_BYTES_MAX));
         log_write(&sink, EVENT_TIME.plus_ms(4), "last");
         let page = sink.page(PageStart::After(page.cursor));
-        assert!(page.has_gap && keys(&page) == ["last"], "{page:?}");
+        assert!(page.has_gap && keys(&page) == ["log.truncated", "last"], "{page:?}");
     }
 
     #[test]
@@ -433,10 +440,13 @@ mod tests {
                     .with("text", "x".repeat(BACKLOG_BYTES_MAX / 10)),
             );
             sink.save();
-            assert!(std::fs::metadata(&path).unwrap().len() <= BACKLOG_BYTES_MAX as u64 * 9 / 8);
+            assert!(
+                std::fs::metadata(&path).unwrap().len()
+                    <= (BACKLOG_BYTES_MAX * 9 / 8 + BACKLOG_WARNING_BYTES_MAX) as u64
+            );
         }
         let numbers =
-            |events: Vec<NodeEvent>| events.iter().map(|e| e.fields["n"].clone()).collect::<Vec<_>>();
+            |events: Vec<NodeEvent>| events[1..].iter().map(|e| e.fields["n"].clone()).collect::<Vec<_>>();
         assert_eq!(numbers(sink.backlog(Level::Info)), (91..100).collect::<Vec<_>>());
         assert_eq!(
             numbers(EventSink::open(EventBus::new(1), path).backlog(Level::Info)),
