@@ -227,7 +227,7 @@ impl Driver {
         self.handle(now, Input::Wall(clock::wall()));
         self.update_gauges(now);
         self.recorder.sample(now, clock::wall(), &self.node);
-        self.reporter.check_records(now, clock::wall(), &self.node);
+        self.reporter.on_second(now, clock::wall(), &self.node);
         self.cancel_abandoned_requests(now);
         self.advertise_addresses(now);
         for ping in self.connections.seek_better_paths(now, self.node.membership()) {

@@ -8,6 +8,7 @@ mod hidden;
 mod latest;
 mod records;
 mod throttle;
+mod warnings;
 mod writes;
 
 pub(crate) use describe::arrival_path;
@@ -27,7 +28,8 @@ use chinwag_node::{Event, Node};
 use describe::{Describer, WRITE_APPLIED};
 use latest::LatestWrites;
 use records::RecordLog;
-use writes::{WriteLog, author};
+use warnings::OpenWarnings;
+use writes::{WriteLog, author, service_line};
 
 /// Converts the node's events to log events and changes, and publishes them.
 /// Also stores the members' display names, and tracks the latest writes.
@@ -38,6 +40,7 @@ pub(crate) struct Reporter {
     latest: LatestWrites,
     changes: ChangeFeed,
     absences: Absences,
+    warnings: OpenWarnings,
     writes: WriteLog,
     records: RecordLog,
     join_time: JoinTime,
@@ -57,6 +60,7 @@ impl Reporter {
             latest: LatestWrites::default(),
             changes: ChangeFeed::default(),
             absences: Absences::default(),
+            warnings: OpenWarnings::default(),
             writes,
             records: RecordLog::default(),
             join_time: JoinTime::default(),
@@ -109,6 +113,9 @@ impl Reporter {
 
     /// Logs and publishes an event of the node.
     pub(crate) fn on_event(&mut self, now: Moment, at: WallTime, event: &Event, node: &Node) {
+        if let Some(line) = self.warnings.on_event(at, event, &self.names) {
+            self.events.emit_at(at, line);
+        }
         let replica = node.gossip().replica();
         match event {
             Event::Gossip(Gossip::Applied { change, path, age_ms }) => {
@@ -132,10 +139,21 @@ impl Reporter {
                 if is_before_join {
                     return;
                 }
-                // A write that names a file is logged as a line about that file, and not about its key.
-                if ReservedPrefix::of(change.key.as_str()) != Some(ReservedPrefix::Files) {
-                    self.writes.on_applied((now, at), change, (*path, *age_ms), replica, &self.names);
-                } else if let Some(line) = self.records.on_applied(change, replica) {
+                // A file or a service is logged by its name, and not by its key.
+                let line = match ReservedPrefix::of(change.key.as_str()) {
+                    Some(ReservedPrefix::Files) => self.records.on_applied(change, replica),
+                    Some(ReservedPrefix::Services) => service_line(change),
+                    _ => {
+                        return self.writes.on_applied(
+                            (now, at),
+                            change,
+                            (*path, *age_ms),
+                            replica,
+                            &self.names,
+                        );
+                    }
+                };
+                if let Some(line) = line {
                     let author = author(change, *path).map(|author| self.name(&author));
                     self.writes.log((now, at), line.with_some("from", author));
                 }
@@ -180,8 +198,12 @@ impl Reporter {
         }
     }
 
-    /// Logs the received files, and the conflicts of records and files. Call this once a second.
-    pub(crate) fn check_records(&mut self, now: Moment, at: WallTime, node: &Node) {
+    /// Logs the received files, the conflicts of records and files, and the ends of warnings.
+    pub(crate) fn on_second(&mut self, now: Moment, at: WallTime, node: &Node) {
+        self.warnings
+            .take_ended(node, &self.names)
+            .into_iter()
+            .for_each(|line| self.events.emit_at(at, line));
         let lines = self.records.flush((Some(now), at), node, &self.names);
         lines.into_iter().for_each(|line| self.writes.log((now, at), line));
     }

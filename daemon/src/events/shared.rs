@@ -41,6 +41,7 @@ const EVENTS: &[&str] = &[
     "self.refuted",
     "self.slept",
     "self.stalled",
+    "service.changed",
     "service.checked",
     "service.deregistered",
     "service.registered",
@@ -59,12 +60,16 @@ const EVENTS: &[&str] = &[
 /// The events at level `info` that end the state of a warning. They are shared and kept like the warnings.
 pub(super) const ENDS_OF_WARNINGS: &[&str] = &[
     "address.bound",
+    "clock.corrected",
+    "conflict.resolved",
     "daemon.healthy",
     "host.resolved",
     "link.steady",
     "member.alive",
+    "names.distinct",
     "record.repaired",
     "state.complete",
+    "sync.resumed",
 ];
 
 /// The fields of those events, separated by spaces.

@@ -98,6 +98,8 @@ impl Throttle {
             deferred.convergence = Some(line);
         } else if let Some(at) = deferred.others.iter().position(|(first, _)| first.name() == line.name()) {
             let (first, mut more) = deferred.others.remove(at);
+            let status = (first.text("status") != line.text("status")).then_some("various");
+            let first = first.with_some("status", status);
             ["key", "name", "to"].iter().find_map(|field| line.text(field)).inspect(|name| more.add(name));
             deferred.others.insert(at, (first.with_suppressed(line.occurrences()), more));
         } else {

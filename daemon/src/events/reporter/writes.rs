@@ -9,11 +9,12 @@ use crate::events::EventSink;
 use crate::events::names::{Names, key_as_arguments};
 use crate::events::reporter::effect::op;
 use chinwag_api::event::Level;
+use chinwag_api::{HealthStatus, Service};
 use chinwag_base::limits::LOG_PENDING_MAX;
 use chinwag_base::{Key, Moment, NodeId, WallTime};
 use chinwag_crdt::{Change, ChangeKind, Conflict, Replica};
 use chinwag_gossip::{Event, Path};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 /// A divergence that lasts this long is not just a write in flight, so the convergence that ends it is logged
@@ -34,6 +35,9 @@ pub(super) struct WriteLog {
     /// The number of new conflicts that didn't fit into `conflicts`,
     /// which has at most [`LOG_PENDING_MAX`] keys.
     more_conflicts: u64,
+    /// At most [`LOG_PENDING_MAX`] logged conflicts by their top-level key. A write shows by itself that it
+    /// ends a conflict of values, but not one of types.
+    logged: BTreeMap<String, Key>,
 }
 
 impl WriteLog {
@@ -44,6 +48,7 @@ impl WriteLog {
             is_catching_up: false,
             conflicts: BTreeSet::new(),
             more_conflicts: 0,
+            logged: BTreeMap::new(),
         }
     }
 
@@ -80,6 +85,17 @@ impl WriteLog {
         self.events.count(name);
         if let Some(line) = self.throttle.write(now, change.key.root_str(), author, line) {
             self.events.publish(at, line);
+        }
+        // A conflict that is still pending was never logged.
+        let had_conflict = change.replaced.windows(2).any(|pair| pair[0].value != pair[1].value);
+        let logged = self.logged.get(change.key.root_str());
+        let key =
+            if had_conflict && !self.conflicts.contains(&change.key) { Some(&change.key) } else { logged };
+        if let Some(key) = key.filter(|key| replica.conflict(key).is_none()).cloned() {
+            if logged == Some(&key) {
+                self.logged.remove(key.root_str());
+            }
+            self.log((now, at), with_key(LogEvent::new(Level::Info, "conflict.resolved"), &key));
         }
     }
 
@@ -163,6 +179,9 @@ impl WriteLog {
             if let Some((key, conflict)) = replica.conflict(&key) {
                 let line = conflict_line(&key, &conflict, false, names);
                 self.log(now, line.with_suppressed(std::mem::take(&mut more)));
+                if self.logged.len() < LOG_PENDING_MAX {
+                    self.logged.insert(key.root_str().to_owned(), key);
+                }
             }
         }
     }
@@ -172,6 +191,21 @@ impl WriteLog {
 pub(super) fn author(change: &Change, path: Path) -> Option<NodeId> {
     // A state transfer doesn't show which write removed a value.
     arrival_path(path).1.map(|peer| change.dot.map_or(peer, |dot| dot.replica.node))
+}
+
+/// The line for a write to the key of a service.
+pub(super) fn service_line(change: &Change) -> Option<LogEvent> {
+    let line = LogEvent::new(Level::Info, "service.changed")
+        .with("name", change.key.root_str().splitn(3, '/').last()?);
+    let status = match &change.what {
+        ChangeKind::Set { value, .. } => {
+            let service: Service = serde_json::from_slice(value.as_bytes()).ok()?;
+            service.checks.iter().map(|check| check.status).max().unwrap_or(HealthStatus::Passing).as_str()
+        }
+        ChangeKind::Deleted { survives: false, .. } => "removed",
+        _ => return None,
+    };
+    Some(line.with("status", status))
 }
 
 fn with_key(line: LogEvent, key: &Key) -> LogEvent {
