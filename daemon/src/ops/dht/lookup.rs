@@ -23,6 +23,7 @@ use chinwag_base::{Moment, NodeId};
 use chinwag_dht::{OWNERS_DEFAULT, RecordKey};
 use chinwag_node::Node;
 use chinwag_os::clock;
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 /// Default time for a request, with its lookup: longer than a verdict takes, and shorter than the CLI's
@@ -108,6 +109,9 @@ impl Routing {
         self.has_looked_up = true;
         let key = self.key.clone();
         let list_owners = engine.query(move |node, _, _| node.dht().owners_of(&key)).await?;
+        let listed = engine
+            .query(|node, _, _| BTreeSet::from_iter(node.membership().records().map(|it| it.id())))
+            .await?;
         let timeout = match cause {
             LookupCause::Requested => self.time_for_lookup(),
             _ => self.time_for_lookup().min(LOOKUP_TIMEOUT.saturating_sub(self.elapsed())),
@@ -120,13 +124,10 @@ impl Routing {
             self.wait_until_listed(engine, &lookup.nearest).await?;
         }
         let after_ms = self.elapsed().as_millis() as u64;
+        let key = self.key.to_string();
         let report = engine.query(move |node, reporter, now| {
             let lookup = lookup.map(|lookup| describe(node, reporter, now, cause, &lookup, &list_owners));
-            let event = LogEvent::new(Level::Debug, "record.lookup").with("cause", cause.to_string());
-            let asked = lookup.as_ref().map(|lookup| lookup.steps.len());
-            reporter.emit(
-                event.with("finished", lookup.is_some()).with_some("asked", asked).with("after_ms", after_ms),
-            );
+            reporter.emit(log_event(key, cause, lookup.as_ref(), &listed).with("after_ms", after_ms));
             lookup
         });
         self.lookup = report.await?;
@@ -150,6 +151,27 @@ impl Routing {
             tokio::time::sleep(HELLO_POLL_INTERVAL).await;
         }
     }
+}
+
+/// The default log has the lookups that a client has requested, and those that found a member beyond
+/// `listed`.
+fn log_event(
+    key: String,
+    cause: LookupCause,
+    lookup: Option<&DhtLookup>,
+    listed: &BTreeSet<NodeId>,
+) -> LogEvent {
+    let steps = lookup.map_or(&[][..], |lookup| &lookup.steps);
+    let new = steps.iter().filter(|step| step.answered && !listed.contains(&step.id));
+    let found = Vec::from_iter(new.map(|step| step.name.as_str()));
+    let level = if cause == LookupCause::Requested || !found.is_empty() { Level::Info } else { Level::Debug };
+    LogEvent::new(level, "record.lookup")
+        .with("key", key)
+        .with("cause", cause.to_string())
+        .with("finished", lookup.is_some())
+        .with_some("asked", lookup.map(|_| steps.len()))
+        .with("peer", Vec::from_iter(steps.iter().map(|step| step.name.as_str())))
+        .with_some("found", Some(found).filter(|found| !found.is_empty()))
 }
 
 /// Whether a lookup has any member to ask.
