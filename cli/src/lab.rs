@@ -13,10 +13,11 @@ mod startup;
 use crate::context::Context;
 use crate::daemon;
 use crate::exit::Abort;
-use crate::render::output::Tone;
+use crate::render::fold::{Burst, Folded};
+use crate::render::output::{Output, Tone};
 use crate::render::time::now_unix_ms;
 use crate::web::{Server, lab_routes};
-use child::{Child, Log};
+use child::{Child, Line, Log};
 use chinwag_api::{Digest, Exit, Failure, InviteRequest, Kind, NodeEvent, Schema, Status, from_json, human};
 use chinwag_base::key::printable;
 use chinwag_base::{Address, NodeId};
@@ -26,6 +27,7 @@ pub(crate) use dir::LabDir;
 use futures::future::try_join_all;
 use serde::Serialize;
 use startup::StartupFilter;
+use std::io;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 use tokio::sync::mpsc;
@@ -85,7 +87,12 @@ impl Lab {
     }
 
     /// Starts the daemons, waits until they agree, and prints their further logs until all have ended.
-    pub(crate) async fn run(&mut self, context: &mut Context, with_page: bool) -> Result<Exit, Abort> {
+    pub(crate) async fn run(
+        &mut self,
+        context: &mut Context,
+        with_page: bool,
+        unfold: bool,
+    ) -> Result<Exit, Abort> {
         self.start(context, true).await?;
         let statuses = self.wait_converged(context.started + STEP_TIMEOUT).await?;
         let filter = StartupFilter::Hiding { agreed_unix_ms: now_unix_ms() };
@@ -98,7 +105,7 @@ impl Lab {
             self.print_converged(context, &statuses, None)?;
             drop(handle);
         }
-        self.print_logs_and_run_jobs(context, filter, jobs).await
+        self.print_logs_and_run_jobs(context, filter, unfold, jobs).await
     }
 
     /// Starts the first daemon, and then all other daemons concurrently,
@@ -223,46 +230,62 @@ impl Lab {
         &mut self,
         context: &mut Context,
         mut filter: StartupFilter,
+        unfold: bool,
         mut jobs: mpsc::Receiver<Job>,
     ) -> Result<Exit, Abort> {
         // With a web page, keep running after all daemons have exited, because the page can restart them.
         let has_page = !jobs.is_closed();
+        let mut burst = Burst::default();
         let mut check = tokio::time::interval(Duration::from_millis(200));
         loop {
             tokio::select! {
                 line = self.log.next() => {
-                    if !filter.admit(&line.text) {
-                        continue;
+                    if filter.admit(&line.text) {
+                        self.print_log_line(&mut context.out, &line, (!unfold).then_some(&mut burst))?;
                     }
-                    // Show the daemon's name for `-n`, which may have a numeric suffix that its directory's
-                    // name lacks.
-                    let number = self.children.iter().position(|c| c.label() == line.source).unwrap_or(0);
-                    let name = self.children.get(number).map_or(line.source.as_str(), Child::name);
-                    let width = self.children.iter().map(|c| c.name().len()).max().unwrap_or(0);
-                    let source = context.out.paint_message(Tone::Source(number), &format!("{name:<width$}"));
-                    let text = format_log_line(&line.text, context.out.has_message_color());
-                    context.out.message(&format!("{source}  {text}"))?;
                 }
+                () = burst.wait_until_due() => self.print_folded(&mut context.out, &burst.take())?,
                 Some(job) = jobs.recv() => job(self),
-                _ = check.tick() => {
-                    for number in 0..self.children.len() {
-                        let child = &mut self.children[number];
-                        if child.poll_started(&self.lab_dir.runtime) && !self.cut.is_empty() {
-                            let requests = self.partition_requests(Some(self.children[number].name()));
-                            tokio::spawn(control::send_partition_requests(requests));
-                        }
-                    }
-                    for child in &mut self.children {
-                        if let Some(how) = child.poll_exit() {
-                            context.out.message(&format!("{} has ended: {how}", child.name()))?;
-                        }
-                    }
-                    if !has_page && !self.children.iter().any(Child::is_running) {
-                        return Err(Failure::new(Kind::Gone, "all daemons of the lab have ended").into());
-                    }
-                }
+                _ = check.tick() => self.poll_children(&mut context.out)?,
+            }
+            if !has_page && !self.children.iter().any(Child::is_running) {
+                self.print_folded(&mut context.out, &burst.take())?;
+                return Err(Failure::new(Kind::Gone, "all daemons of the lab have ended").into());
             }
         }
+    }
+
+    /// Tells restarted daemons of the partition, and reports those that have ended.
+    fn poll_children(&mut self, out: &mut Output) -> io::Result<()> {
+        for number in 0..self.children.len() {
+            let name = self.children[number].name().to_owned();
+            if self.children[number].poll_started(&self.lab_dir.runtime) && !self.cut.is_empty() {
+                tokio::spawn(control::send_partition_requests(self.partition_requests(Some(&name))));
+            }
+            if let Some(how) = self.children[number].poll_exit() {
+                out.message(&format!("{name} has ended: {how}"))?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Prints a daemon's line, or adds it to the `burst` that is being folded.
+    fn print_log_line(&self, out: &mut Output, line: &Line, burst: Option<&mut Burst>) -> io::Result<()> {
+        // The daemon's name for `-n` may have a numeric suffix that its directory's name lacks.
+        let number = self.children.iter().position(|c| c.label() == line.source).unwrap_or(0);
+        let name = self.children[number].name();
+        let width = self.children.iter().map(|c| c.name().len()).max().unwrap_or(0);
+        let source = out.paint_message(Tone::Source(number), &format!("{name:<width$}  "));
+        match (from_json::<NodeEvent>(line.text.as_bytes()), burst) {
+            (Ok(event), Some(burst)) => self.print_folded(out, &burst.push(number, name, event)),
+            (Ok(event), None) => out.message(&out.message_log_format().event(&source, &event)),
+            (Err(_), _) => out.message(&format!("{source}{}", printable(&line.text))),
+        }
+    }
+
+    fn print_folded(&self, out: &mut Output, lines: &[Folded]) -> io::Result<()> {
+        let names = Vec::from_iter(self.children.iter().map(Child::name));
+        lines.iter().try_for_each(|line| out.message(&out.message_log_format().folded(line, &names)))
     }
 
     /// Stops all daemons, and kills those that miss the deadline.
@@ -290,11 +313,8 @@ impl Lab {
     pub(crate) fn with_log(&mut self, mut failure: Failure) -> Failure {
         const LINES: usize = 30;
         self.log.collect();
-        let lines: Vec<String> = self
-            .log
-            .last(LINES)
-            .map(|l| format!("{}: {}", l.source, format_log_line(&l.text, false)))
-            .collect();
+        let lines: Vec<String> =
+            self.log.last(LINES).map(|l| format!("{}: {}", l.source, format_log_line(&l.text))).collect();
         failure.because.extend(lines);
         failure
     }
@@ -324,9 +344,9 @@ fn member(status: &Status) -> LabMember {
 
 /// Formats a daemon's JSON log event as `chinwag logs` does.
 /// Other output, such as an error message, is only escaped.
-fn format_log_line(line: &str, color: bool) -> String {
+fn format_log_line(line: &str) -> String {
     match from_json::<NodeEvent>(line.as_bytes()) {
-        Ok(event) => daemon::line(&event, daemon::Style { local_time: true, color }),
+        Ok(event) => daemon::line(&event, daemon::Style { local_time: true, ..Default::default() }),
         Err(_) => printable(line).into_owned(),
     }
 }

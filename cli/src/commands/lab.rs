@@ -28,6 +28,9 @@ pub(crate) struct LabArgs {
     /// Serve a page on 127.0.0.1 with buttons to write, pause, kill and partition
     #[arg(long, conflicts_with = "check")]
     web: bool,
+    /// Print each daemon's own log line, instead of one line for each fact
+    #[arg(long, conflicts_with = "check")]
+    unfold: bool,
     /// Keep the daemons' data in this directory, and reuse it next time
     #[arg(long, value_name = "DIR")]
     dir: Option<PathBuf>,
@@ -71,6 +74,6 @@ impl LabArgs {
         if self.check {
             return check::run(lab, context, self.keep_going).await;
         }
-        lab.run(context, self.web).await
+        lab.run(context, self.web, self.unfold || context.out.is_json()).await
     }
 }

@@ -10,7 +10,7 @@ use crate::render::output::{Output, Tone};
 use crate::{complete, daemon, select, stopped};
 use all::MergedLog;
 use chinwag_api::client::EventItem;
-use chinwag_api::event::Level;
+use chinwag_api::event::{LOG_TRUNCATED, Level};
 use chinwag_api::{Client, EventsQuery, Exit, Failure, Kind, NodeEvent, Pattern};
 use chinwag_base::key::printable;
 use clap::builder::{PossibleValuesParser, TypedValueParser};
@@ -21,21 +21,20 @@ const FOLLOW_PAST_EVENTS: usize = 20;
 
 /// Show the daemon's log, or the logs of all members
 ///
-/// The daemon keeps its last 10,000 or so events at level info and above, across restarts, and its last 1,000
-/// at debug, regardless of its `log` setting. Debug events of single writes and requests, and all trace
-/// events, appear only with --follow.
+/// The daemon keeps its last 10,000 or so events, and older warnings, across restarts. It also has its last
+/// 1,000 debug events. Those of single writes and requests, and all trace events, appear only with --follow.
 ///
 /// If no daemon is running, this shows the log that is saved in the data directory.
 ///
-/// With --all, each member gives its events about members, keys, files and services, and their times are
-/// shifted to this machine's clock. A member that is offline or too old is named, and without --follow the
-/// exit code is then 1.
+/// With --all, each member gives its warnings and its events about members, keys, files and services. A fact
+/// that several members report has one short line, by this machine's clock. A member that is offline or too
+/// old is named, and without --follow the exit code is then 1.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Examples:
   chinwag logs -f
   chinwag logs --all -f
   chinwag logs --member cleo --key 'cfg/*' --tail 5
-  chinwag logs --since 1h --level warn")]
+  chinwag logs --all --since yesterday --level warn  # did anything go wrong?")]
 pub(crate) struct LogsArgs {
     /// Show the last 20 events, then new ones as they happen, also after a restart of the daemon
     #[arg(long, short)]
@@ -43,16 +42,20 @@ pub(crate) struct LogsArgs {
     /// Merge the logs of all members
     #[arg(long, short, conflicts_with = "data")]
     all: bool,
+    /// With --all, print each member's own line, with all fields
+    #[arg(long)]
+    unfold: bool,
     /// Merge the logs of only these members; may be repeated
     #[arg(long, value_name = "NAME", value_delimiter = ',', conflicts_with = "data", add = complete::members())]
     member: Vec<String>,
-    /// Show only events that name a matching key or file, such as note or 'cfg/*'
+    /// Show only events that name a matching key or file, such as note or 'cfg/*', and summaries that end in
+    /// …
     #[arg(long, value_name = "PATTERN", add = complete::keys())]
     key: Option<Pattern>,
     /// Show only events newer than this, such as 10m, 09:00, yesterday or 2026-12-24
     #[arg(long, value_name = "TIME", value_parser = duration::since)]
     since: Option<u64>,
-    /// Show only the last N of the past events
+    /// Show only the last N of the past lines
     #[arg(long, value_name = "N")]
     tail: Option<usize>,
     /// Show events at this level and above
@@ -93,7 +96,10 @@ impl LogsArgs {
     }
 
     fn is_shown(&self, event: &NodeEvent) -> bool {
-        let names_key = |pattern: &Pattern| named_keys(event).any(|key| pattern.matches(key));
+        let names_key = |pattern: &Pattern| {
+            // These lines stand for events whose keys are unknown.
+            event.event == LOG_TRUNCATED || named_keys(event).any(|key| pattern.matches(key) || key == "…")
+        };
         event.level >= self.level && self.key.as_ref().is_none_or(names_key)
     }
 
@@ -154,6 +160,9 @@ impl LogsArgs {
         past[skipped..].iter().try_for_each(|event| print_event(context, event))?;
         let last = seen.insert(past.pop());
         if !self.follow {
+            if last.is_none() {
+                note_no_events(&mut context.out)?;
+            }
             return Ok(());
         }
         loop {
@@ -197,13 +206,14 @@ fn count_seen(past: &[NodeEvent], last: Option<&NodeEvent>) -> usize {
 fn print_event(context: &mut Context, event: &NodeEvent) -> Result<(), Abort> {
     let out = &mut context.out;
     if !out.json(event)? {
-        out.line(&format_event(out, event))?;
+        out.line(&out.log_format().event("", event))?;
     }
     Ok(())
 }
 
-fn format_event(out: &Output, event: &NodeEvent) -> String {
-    daemon::line(event, daemon::Style { local_time: out.is_terminal(), color: out.has_color() })
+/// Tells a person that an empty output is the answer.
+fn note_no_events(out: &mut Output) -> std::io::Result<()> {
+    if out.is_terminal() { out.note("No event matches.") } else { Ok(()) }
 }
 
 /// The keys, records and files that an event names. A summary of many has a list, which may be cut.

@@ -1,5 +1,6 @@
 //! All output of the CLI: data is written to standard output, and messages to standard error.
 
+use super::log::LogFormat;
 use super::text::{Align, table};
 use crate::invocation::Invocation;
 use anstyle::{AnsiColor, Style};
@@ -225,9 +226,19 @@ impl Output {
         self.color_data
     }
 
-    /// Whether [`Self::paint_message`] adds colours.
-    pub(crate) fn has_message_color(&self) -> bool {
-        self.color_message
+    /// The format of log lines for [`Self::line`].
+    pub(crate) fn log_format(&self) -> LogFormat {
+        LogFormat::new(self.is_terminal, self.color_data, self.columns(self.is_terminal))
+    }
+
+    /// The format of log lines for [`Self::message`].
+    pub(crate) fn message_log_format(&self) -> LogFormat {
+        LogFormat::new(true, self.color_message, self.columns(io::stderr().is_terminal()))
+    }
+
+    fn columns(&self, is_terminal: bool) -> Option<usize> {
+        let (columns, _) = (self.is_standard && is_terminal).then(crossterm::terminal::size)?.ok()?;
+        (columns > 0).then_some(columns.into())
     }
 
     /// Colours `text` for [`Self::line`], if standard output has colours.

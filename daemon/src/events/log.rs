@@ -7,7 +7,7 @@
 
 mod line;
 
-pub use line::{Style, line};
+pub use line::{Style, line, line_parts};
 
 use crate::config::{LogFormat, log_filter};
 use crate::events::backlog;
@@ -159,9 +159,11 @@ impl Formatter {
         let wants_color = std::env::var_os("NO_COLOR").is_none_or(|value| value.is_empty());
         match format {
             LogFormat::Json => Formatter::Json,
-            LogFormat::Text => {
-                Formatter::Text(Style { local_time: is_terminal, color: is_terminal && wants_color })
-            }
+            LogFormat::Text => Formatter::Text(Style {
+                local_time: is_terminal,
+                color: is_terminal && wants_color,
+                compact: false,
+            }),
         }
     }
 }

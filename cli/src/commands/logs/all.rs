@@ -3,14 +3,15 @@
 //! This process keeps the cursors, so no line is lost or repeated when any daemon restarts.
 
 use super::merge::{self, Absence, MemberLog};
-use super::{LogsArgs, format_event};
+use super::{LogsArgs, note_no_events};
 use crate::commands::watch::{is_away, note_stopped_daemon};
 use crate::context::Context;
 use crate::exit::Abort;
+use crate::render::fold::{Burst, Folded};
 use crate::render::output::{Output, Tone};
 use crate::render::time::{now_unix_ms, timestamp};
 use chinwag_api::event::Level;
-use chinwag_api::{Client, Exit, Failure, Kind, LogQuery, NodeEvent, Schema};
+use chinwag_api::{Client, Exit, Failure, Kind, LogQuery, NodeEvent, Schema, to_printable_json};
 use chinwag_base::NodeId;
 use chinwag_base::key::printable;
 use chinwag_base::limits::CONNECTIONS_ON_DEMAND_MAX;
@@ -27,6 +28,8 @@ const POLL_INTERVAL: Duration = Duration::from_millis(500);
 const SLOW_ANSWER_MS: u64 = 1_000;
 /// Open requests. Each is a connection to the daemon.
 const REQUESTS_MAX: usize = 64;
+/// The events that `--tail` fetches of each member for one line, which may have several subjects.
+const EVENTS_PER_LINE: usize = 8;
 
 /// With `--json`, each line names its member.
 #[derive(Serialize)]
@@ -63,8 +66,10 @@ pub(super) struct MergedLog<'a> {
     first_query: LogQuery,
     started_unix_ms: u64,
     logs: Vec<MemberLog>,
-    /// The last past events, with the index of their member, until it is known that they are the last.
-    tail: Option<(usize, VecDeque<(usize, NodeEvent)>)>,
+    burst: Burst,
+    /// The last past lines, until it is known that they are the last.
+    tail: Option<(usize, VecDeque<String>)>,
+    has_events: bool,
     is_daemon_away: bool,
 }
 
@@ -88,7 +93,10 @@ impl<'a> MergedLog<'a> {
         let first_query = LogQuery {
             cursor: None,
             since_unix_ms: Some(since_unix_ms),
-            tail: args.tail().filter(|_| !is_filtered).and_then(|tail| tail.try_into().ok()),
+            tail: args
+                .tail()
+                .filter(|_| !is_filtered)
+                .and_then(|tail| tail.saturating_mul(EVENTS_PER_LINE).try_into().ok()),
             tail_unix_ms: Some(started_unix_ms),
         };
         let tail = args.tail().map(|count| (count, VecDeque::new()));
@@ -100,6 +108,8 @@ impl<'a> MergedLog<'a> {
             started_unix_ms,
             logs: Vec::new(),
             tail,
+            burst: Burst::default(),
+            has_events: false,
             is_daemon_away: false,
         })
     }
@@ -114,7 +124,11 @@ impl<'a> MergedLog<'a> {
         loop {
             self.print_released(&mut context.out)?;
             if !self.args.follow && self.logs.iter().all(MemberLog::is_finished) {
+                self.print_burst(&mut context.out)?;
                 self.print_tail(&mut context.out)?;
+                if !self.has_events {
+                    note_no_events(&mut context.out)?;
+                }
                 return Ok(if self.logs.iter().any(MemberLog::is_absent) { Exit::No } else { Exit::Yes });
             }
             while requests.len() < REQUESTS_MAX
@@ -127,6 +141,7 @@ impl<'a> MergedLog<'a> {
             }
             let result = tokio::select! {
                 Some((at, page)) = requests.next() => self.on_reply(&mut context.out, at, page),
+                () = self.burst.wait_until_due(), if self.args.follow => Ok(self.print_burst(&mut context.out)?),
                 _ = polls.tick() => self.update_members(&mut context.out).await,
             };
             match result {
@@ -172,6 +187,10 @@ impl<'a> MergedLog<'a> {
         at: usize,
         page: Result<chinwag_api::LogPage, Failure>,
     ) -> Result<(), Abort> {
+        // The notice of a return follows the lines that came before it.
+        if self.logs[at].is_absent() && page.is_ok() {
+            self.print_burst(out)?;
+        }
         let log = &mut self.logs[at];
         let page = match page {
             Ok(page) => page,
@@ -206,13 +225,7 @@ impl<'a> MergedLog<'a> {
             if self.args.follow && event.at_unix_ms >= self.started_unix_ms {
                 self.print_tail(out)?;
             }
-            match &mut self.tail {
-                Some((count, events)) => {
-                    events.push_back((at, event));
-                    events.drain(..events.len().saturating_sub(*count));
-                }
-                None => self.print_event(out, at, &event)?,
-            }
+            self.print_event(out, at, event)?;
         }
         if self.args.follow && merge::complete_until(&self.logs, slow_before) >= self.started_unix_ms {
             self.print_tail(out)?;
@@ -221,18 +234,46 @@ impl<'a> MergedLog<'a> {
     }
 
     fn print_tail(&mut self, out: &mut Output) -> io::Result<()> {
-        let (_, events) = self.tail.take().unwrap_or_default();
-        events.iter().try_for_each(|(at, event)| self.print_event(out, *at, event))
+        if self.tail.is_some() {
+            self.print_burst(out)?;
+        }
+        let (_, lines) = self.tail.take().unwrap_or_default();
+        lines.iter().try_for_each(|line| out.line(line))
     }
 
-    fn print_event(&self, out: &mut Output, at: usize, event: &NodeEvent) -> io::Result<()> {
+    fn print_event(&mut self, out: &mut Output, at: usize, event: NodeEvent) -> io::Result<()> {
+        self.has_events = true;
         let log = &self.logs[at];
-        if out.json(&MemberLine { member: log.name(), member_id: log.id(), content: event })? {
-            return Ok(());
-        }
-        let width = self.logs.iter().map(|log| log.name().chars().count()).max().unwrap_or(0);
-        let name = out.paint(Tone::Source(at), &format!("{:<width$}", printable(log.name())));
-        out.line(&format!("{name}  {}", format_event(out, event)))
+        let line = if out.is_json() {
+            to_printable_json(&MemberLine { member: log.name(), member_id: log.id(), content: &event })
+        } else if self.args.unfold || !self.selected.is_empty() {
+            let width = self.logs.iter().map(|log| log.name().chars().count()).max().unwrap_or(0);
+            let name = out.paint(Tone::Source(at), &format!("{:<width$}  ", printable(log.name())));
+            out.log_format().event(&name, &event)
+        } else {
+            let ended = self.burst.push(at, log.name(), event);
+            return self.print_folded(out, &ended);
+        };
+        self.print_line(out, line)
+    }
+
+    fn print_burst(&mut self, out: &mut Output) -> io::Result<()> {
+        let lines = self.burst.take();
+        self.print_folded(out, &lines)
+    }
+
+    fn print_folded(&mut self, out: &mut Output, lines: &[Folded]) -> io::Result<()> {
+        lines.iter().try_for_each(|line| {
+            let line = out.log_format().folded(line, &Vec::from_iter(self.logs.iter().map(MemberLog::name)));
+            self.print_line(out, line)
+        })
+    }
+
+    fn print_line(&mut self, out: &mut Output, line: String) -> io::Result<()> {
+        let Some((count, lines)) = &mut self.tail else { return out.line(&line) };
+        lines.push_back(line);
+        lines.drain(..lines.len().saturating_sub(*count));
+        Ok(())
     }
 }
 

@@ -19,6 +19,7 @@ use serde_json::Value;
 
 /// The width to which event names are padded, so that the fields of frequent events line up.
 const NAME_WIDTH: usize = 15;
+const COMPACT_NAME_WIDTH: usize = 12;
 
 /// The style of a log line. The default suits files and pipes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
@@ -27,10 +28,18 @@ pub struct Style {
     pub local_time: bool,
     /// Whether to use ANSI colours.
     pub color: bool,
+    /// Whether to leave out the milliseconds and some padding.
+    pub compact: bool,
 }
 
 /// Formats an event as one line, without a line break. Control characters are escaped.
 pub fn line(event: &NodeEvent, style: Style) -> String {
+    line_parts(event, style).join(" ").trim_end().to_owned()
+}
+
+/// The parts between which a [`line()`] may break: its head, and each field. A field without a name is its
+/// value.
+pub fn line_parts(event: &NodeEvent, style: Style) -> Vec<String> {
     let paint = |sgr: &str, text: &str| match style.color && !sgr.is_empty() {
         true => format!("\x1b[{sgr}m{text}\x1b[0m"),
         false => text.to_owned(),
@@ -44,25 +53,36 @@ pub fn line(event: &NodeEvent, style: Style) -> String {
         Level::Error => ("31", "1;31"),
     };
     let at = format_time(event.at_unix_ms, style.local_time.then(Zoned::now).as_ref());
-    let level = format!("{:<5}", event.level.as_str().to_uppercase());
-    let name = format!("{:<NAME_WIDTH$}", printable(&event.event));
-    let mut line =
-        format!("{} {} {}", paint(ANSI_FAINT, &at), paint(of_level, &level), paint(of_name, &name));
+    let (at, level_width, name_width) = match at.rsplit_once('.').filter(|_| style.compact) {
+        Some((seconds, rest)) => {
+            (seconds.to_owned() + rest.trim_start_matches(char::is_numeric), 4, COMPACT_NAME_WIDTH)
+        }
+        None => (at, 5, NAME_WIDTH),
+    };
+    let level = format!("{:<level_width$}", event.level.as_str().to_uppercase());
+    let name = format!("{:<name_width$}", printable(&event.event));
+    let mut parts =
+        vec![format!("{} {} {}", paint(ANSI_FAINT, &at), paint(of_level, &level), paint(of_name, &name))];
     for (field, value) in &event.fields {
         let (field, value) = match (field.as_str(), field.strip_suffix("_ms").zip(value.as_f64())) {
             ("id", _) => continue,
             ("after_ms", _) if event.fields.contains_key("took_ms") => continue,
             ("of", _) if value.is_number() => {
-                line += &format!("/{value}");
+                *parts.last_mut().expect("at least the head") += &format!("/{value}");
                 continue;
             }
             ("bytes", _) => ("size", human::size(value.as_u64().unwrap_or(0)).replace(' ', "")),
             (_, Some((field, ms))) => (field, format_duration(ms)),
             (field, None) => (field, format_value(value)),
         };
-        line += &format!(" {}{value}", paint(ANSI_FAINT, &format!("{}=", printable(field))));
+        let label = if field.is_empty() {
+            String::new()
+        } else {
+            paint(ANSI_FAINT, &format!("{}=", printable(field)))
+        };
+        parts.push(label + &value);
     }
-    line.trim_end().to_owned()
+    parts
 }
 
 /// Formats a field's value, quoted if it would run into the next field.
@@ -170,7 +190,8 @@ mod tests {
         assert_eq!(format_time(AT_MS, Some(&now(AT_MS as i64))), "23:13:21.234");
         assert_eq!(format_time(AT_MS, Some(&now(AT_MS as i64 + 86_400_000))), "14 Nov 23:13:21.234");
         assert!(format_time(u64::MAX, None).starts_with("9999-12-"));
-        let colored = line(&event("converged", json!({})), Style { local_time: true, color: true });
+        let colored =
+            line(&event("converged", json!({})), Style { local_time: true, color: true, compact: false });
         assert!(colored.contains("\x1b[1;32mconverged"), "{colored}");
     }
 }

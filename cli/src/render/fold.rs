@@ -1,0 +1,227 @@
+//! Folds the events in which several members report one fact.
+//!
+//! Events are folded in *bursts*, which pauses separate. First, events that differ only in their measurements
+//! become one fact. Then facts that differ only in their subject, a key or a member, share a line if the same
+//! members report them. So each member of a line has reported all of it, and the two sides of a cut stay
+//! apart. A member's events about one subject keep their order.
+
+use chinwag_api::NodeEvent;
+use serde_json::{Map, Value};
+use std::collections::BTreeSet;
+use std::time::Duration;
+use tokio::time::{Instant, sleep_until};
+
+/// The pause that ends a burst. Observers notice one cut up to a protocol period apart.
+const PAUSE_MS: u64 = 2_000;
+const BURST_MS_MAX: u64 = 5_000;
+/// The time of a fold grows with the square of this.
+const BURST_EVENTS_MAX: usize = 4_096;
+const LOOK_BACK_LINES: usize = 64;
+/// The time for which a followed log waits for further reporters.
+const HOLD_TIME: Duration = Duration::from_millis(900);
+/// The most bytes of subjects that share a line, which can't break between them.
+const SUBJECTS_BYTES_MAX: usize = 40;
+
+/// An event, and the number of the member that has logged it.
+pub(crate) type Report = (usize, NodeEvent);
+
+/// The events that are held back.
+#[derive(Default)]
+pub(crate) struct Burst {
+    reports: Vec<Report>,
+    due: Option<Instant>,
+}
+
+impl Burst {
+    /// Adds an event of the member with this number and name. Returns the lines of the burst that it ends.
+    pub(crate) fn push(&mut self, member: usize, name: &str, mut event: NodeEvent) -> Vec<Folded> {
+        let since =
+            |report: Option<&Report>| report.map_or(0, |(_, it)| it.at_unix_ms.abs_diff(event.at_unix_ms));
+        let has_ended = since(self.reports.last()) > PAUSE_MS
+            || since(self.reports.first()) > BURST_MS_MAX
+            || self.reports.len() == BURST_EVENTS_MAX;
+        let lines = if has_ended { self.take() } else { Vec::new() };
+        // A writer reports the same fact as the receivers, which name it.
+        if matches!(
+            event.event.as_str(),
+            "write.local" | "record.put" | "record.removed" | "file.put" | "file.removed" | "service.changed"
+        ) {
+            event.fields.entry("from").or_insert(name.into());
+        }
+        self.reports.push((member, event));
+        self.due.get_or_insert_with(|| Instant::now() + HOLD_TIME);
+        lines
+    }
+
+    /// Completes when the first event has been held for long enough.
+    pub(crate) async fn wait_until_due(&self) {
+        match self.due {
+            Some(due) => sleep_until(due).await,
+            None => std::future::pending().await,
+        }
+    }
+
+    pub(crate) fn take(&mut self) -> Vec<Folded> {
+        let mut facts = Vec::new();
+        std::mem::take(self)
+            .reports
+            .into_iter()
+            .for_each(|report| add_report(&mut facts, Folded::new(report)));
+        let mut lines = Vec::new();
+        facts.into_iter().for_each(|fact| add_fact(&mut lines, fact));
+        lines
+    }
+}
+
+/// Adds a report to the first equal fact after the member's last one about that subject.
+fn add_report(facts: &mut Vec<Folded>, new: Folded) {
+    let start = facts.iter().rposition(|fact| fact.must_precede(&new)).map_or(0, |at| at + 1);
+    match facts[start..].iter_mut().find(|fact| fact.subjects == new.subjects && fact.claim == new.claim) {
+        Some(fact) => {
+            fact.reporters.extend(new.reporters);
+            fact.reports.extend(new.reports);
+        }
+        None => facts.push(new),
+    }
+}
+
+fn add_fact(lines: &mut Vec<Folded>, mut fact: Folded) {
+    for step in Vec::from_iter(lines.extract_if(.., |line| line.is_step_towards(&fact))) {
+        fact.reports.extend(step.reports);
+    }
+    for line in lines.iter_mut().rev().take(LOOK_BACK_LINES) {
+        if line.can_share_line_with(&fact) {
+            line.subjects.extend(fact.subjects);
+            return line.reports.extend(fact.reports);
+        }
+        // A digest doesn't cover the writes after it.
+        if line.must_precede(&fact) || line.claim.contains_key("digest") && fact.claim.contains_key("op") {
+            break;
+        }
+    }
+    lines.push(fact);
+}
+
+/// One line of a folded log.
+#[derive(Debug)]
+pub(crate) struct Folded {
+    /// The kind, the level and the fields on which the reporters agree.
+    claim: Map<String, Value>,
+    subjects: Vec<String>,
+    reporters: BTreeSet<usize>,
+    reports: Vec<Report>,
+}
+
+impl Folded {
+    fn new((member, event): Report) -> Self {
+        let mut claim = event.fields.clone();
+        claim.retain(|field, _| !is_measurement(&event, field));
+        let subject = subject_field(&event).and_then(|field| Some(claim.remove(field)?.as_str()?.to_owned()));
+        claim.insert("event".into(), kind(&event).into());
+        claim.insert("level".into(), event.level.as_str().into());
+        Folded {
+            claim,
+            subjects: Vec::from_iter(subject),
+            reporters: [member].into(),
+            reports: vec![(member, event)],
+        }
+    }
+
+    /// Whether a member has reported both, about the same subject or the same state of its own.
+    fn must_precede(&self, later: &Folded) -> bool {
+        let topic = |it: &Folded| match it.claim.contains_key("digest") {
+            true => None,
+            false => it.reports[0].1.event.split('.').next().map(str::to_owned),
+        };
+        !self.reporters.is_disjoint(&later.reporters)
+            && match later.subjects.first() {
+                Some(subject) => self.subjects.contains(subject),
+                None => self.subjects.is_empty() && topic(self) == topic(later),
+            }
+    }
+
+    /// While a cut heals, members report each growth of the group that has the final state.
+    fn is_step_towards(&self, end: &Folded) -> bool {
+        end.claim["event"] == "converged"
+            && self.claim["event"] == "sync.partial"
+            && self.claim.get("digest") == end.claim.get("digest")
+            && self.reporters.is_subset(&end.reporters)
+    }
+
+    fn can_share_line_with(&self, other: &Folded) -> bool {
+        // The writes of one batch share a line, but a deletion must be visible.
+        let claim = |it: &Folded| {
+            let mut claim = it.claim.clone();
+            claim
+                .retain(|field, value| field != "op" || value != "set" && value != "incr" && value != "sadd");
+            claim
+        };
+        let bytes: usize = self.subjects.iter().chain(&other.subjects).map(String::len).sum();
+        !self.subjects.is_empty()
+            && !other.subjects.is_empty()
+            && bytes <= SUBJECTS_BYTES_MAX
+            && self.reporters == other.reporters
+            && claim(self) == claim(other)
+    }
+
+    pub(crate) fn reporters(&self) -> &BTreeSet<usize> {
+        &self.reporters
+    }
+
+    /// One event for the line. It has the subjects in a field without a name, the fields that are equal in
+    /// all events, and the longest of each duration unless the subjects differ in it.
+    pub(crate) fn summary(&self) -> NodeEvent {
+        let events =
+            || self.reports.iter().map(|(_, event)| event).filter(|it| self.claim["event"] == kind(it));
+        let first = &self.reports[0].1;
+        let mut summary = events().find(|it| it.event == kind(it)).unwrap_or(first).clone();
+        summary.at_unix_ms = first.at_unix_ms;
+        summary.fields.retain(|field, value| {
+            let mut values = events().filter_map(|event| event.fields.get(field));
+            if field.ends_with("_ms") {
+                let longest = values.clone().filter_map(Value::as_f64).fold(0.0, f64::max);
+                *value = longest.into();
+                return self.subjects.len() <= 1
+                    || values.filter_map(Value::as_f64).all(|ms| longest - ms <= BURST_MS_MAX as f64);
+            }
+            Some(field.as_str()) != subject_field(first) && values.all(|other| other == value)
+        });
+        let mut subjects = self.subjects.clone();
+        subjects.sort();
+        let counted = subjects.chunk_by(String::eq).map(|same| match same.len() {
+            1 => same[0].clone(),
+            count => format!("{}×{count}", same[0]),
+        });
+        if !subjects.is_empty() {
+            summary.fields.shift_insert(0, String::new(), counted.collect());
+        }
+        summary
+    }
+}
+
+/// The name of the event with which a fact begins.
+fn kind(event: &NodeEvent) -> &str {
+    match event.event.as_str() {
+        "write.received" => "write.local",
+        "record.received" => "record.put",
+        name => name,
+    }
+}
+
+fn subject_field(event: &NodeEvent) -> Option<&'static str> {
+    let is_about_reporter = event.event.starts_with("daemon.");
+    ["key", "name"]
+        .into_iter()
+        .find(|field| !is_about_reporter && event.fields.get(*field).is_some_and(Value::is_string))
+}
+
+/// Whether a field says how a member has learned the fact, so that members differ in it without disagreeing.
+fn is_measurement(event: &NodeEvent, field: &str) -> bool {
+    match (event.event.as_str(), field) {
+        ("member.suspect" | "member.down", "phi" | "by") | ("sync.done", "peer" | "sent") => true,
+        _ => field.ends_with("_ms") || matches!(field, "id" | "incarnation" | "try"),
+    }
+}
+
+#[cfg(test)]
+mod tests;

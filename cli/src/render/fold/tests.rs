@@ -1,0 +1,142 @@
+use super::*;
+use crate::render::log::LogFormat;
+use chinwag_api::event::Level;
+use proptest::prelude::*;
+use serde_json::json;
+
+const MEMBERS: [&str; 5] = ["ada", "bob", "cleo", "dan", "eve"];
+
+fn event(at_unix_ms: u64, name: &str, fields: Value) -> NodeEvent {
+    NodeEvent {
+        at_unix_ms,
+        level: Level::Info,
+        event: name.into(),
+        fields: fields.as_object().unwrap().clone(),
+    }
+}
+
+fn fold(reports: &[Report]) -> Vec<Folded> {
+    let mut burst = Burst::default();
+    let mut lines = Vec::new();
+    for (member, event) in reports {
+        lines.extend(burst.push(*member, MEMBERS[*member], event.clone()));
+    }
+    lines.extend(burst.take());
+    lines
+}
+
+/// The lines without their times and levels.
+fn texts(reports: &[Report]) -> Vec<String> {
+    let text = |line| LogFormat::new(false, false, None).folded(line, &MEMBERS);
+    let lines = fold(reports);
+    lines.iter().map(text).map(|line| line.split_once("INFO ").unwrap().1.to_owned()).collect()
+}
+
+#[test]
+fn both_sides_of_a_cut_have_one_line() {
+    let mut reports = Vec::new();
+    for (member, about) in (0..25).map(|pair| (pair / 5, pair % 5)).filter(|(a, b)| (*a < 3) != (*b < 3)) {
+        let fields =
+            json!({"name": MEMBERS[about], "silent_ms": 6_000 + 100 * member, "by": MEMBERS[member]});
+        reports.push((member, event(0, "member.down", fields)));
+    }
+    assert_eq!(
+        texts(&reports),
+        [
+            "member.down  dan,eve silent=6.2s  seen by ada +2",
+            "member.down  ada,bob,cleo silent=6.4s  seen by dan,eve"
+        ]
+    );
+}
+
+#[test]
+fn a_write_has_one_line_and_a_late_receiver_another() {
+    let received = |at| event(at, "write.received", json!({"key": "k", "op": "del", "from": "bob"}));
+    let local = event(1, "write.local", json!({"key": "k", "op": "del"}));
+    assert_eq!(
+        texts(&[(0, received(0)), (1, local), (2, received(9_000))]),
+        ["write.local  k op=del from=bob  seen by ada,bob", "write.received k op=del from=bob  seen by cleo"]
+    );
+}
+
+#[test]
+fn a_line_breaks_between_fields() {
+    let event = event(0, "conflict", json!({"key": "a b c", "try": "chinwag keys --conflicts", "n": 1}));
+    let text = LogFormat::new(false, false, Some(70)).event("", &event);
+    assert!(text.ends_with("key=\"a b c\"\n    try=\"chinwag keys --conflicts\" n=1"), "{text}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn later_events_do_not_prolong_the_hold() {
+    let begun = Instant::now();
+    let mut burst = Burst::default();
+    for member in 0..2 {
+        burst.push(member, "", event(0, "converged", json!({})));
+        tokio::time::sleep(HOLD_TIME / 3).await;
+    }
+    burst.wait_until_due().await;
+    assert!(begun.elapsed() <= Duration::from_secs(1));
+}
+
+/// Reports of few different facts. Each has another time, which identifies it.
+fn reports() -> impl Strategy<Value = Vec<Report>> {
+    let report = (0..MEMBERS.len(), 0..6, "[ab]", prop_oneof![9 => 1..50u64, 1 => 1..3_000u64]);
+    prop::collection::vec(report, 0..80).prop_map(|all| {
+        let mut at = 0;
+        let report = |(member, kind, word, pause_ms)| {
+            at += pause_ms;
+            let (name, fields) = match kind {
+                0 => ("member.down", json!({"name": word, "silent_ms": at})),
+                1 => ("member.alive", json!({"name": word})),
+                2 => ("write.received", json!({"key": "k", "op": "set", "from": word})),
+                3 => ("conflict", json!({"key": "k", "shown": word})),
+                4 => ("sync.partial", json!({"digest": word})),
+                _ => ("converged", json!({"digest": word})),
+            };
+            (member, event(at, name, fields))
+        };
+        all.into_iter().map(report).collect()
+    })
+}
+
+proptest! {
+    #[test]
+    fn each_event_is_in_exactly_one_line(reports in reports()) {
+        let mut folded = Vec::from_iter(fold(&reports).into_iter().flat_map(|line| line.reports));
+        folded.sort_by_key(|(_, event)| event.at_unix_ms);
+        prop_assert_eq!(folded, reports);
+    }
+
+    #[test]
+    fn each_member_of_a_line_has_reported_all_of_it(reports in reports()) {
+        for line in fold(&reports) {
+            let shown = line.summary();
+            for member in line.reporters() {
+                let own = line.reports.iter().filter(|(by, it)| by == member && it.event == shown.event);
+                let own = Vec::from_iter(own.map(|(_, event)| event));
+                prop_assert_eq!(own.len(), line.subjects.len().max(1));
+                let subjects = own.iter().filter_map(|it| it.fields[subject_field(it)?].as_str());
+                prop_assert_eq!(Vec::from_iter(subjects), line.subjects.clone());
+                for field in ["digest", "from", "shown"] {
+                    prop_assert!(own.iter().all(|it| it.fields.get(field) == shown.fields.get(field)));
+                }
+            }
+        }
+    }
+
+    #[test]
+    fn a_members_events_about_one_subject_keep_their_order(reports in reports()) {
+        let folded = fold(&reports).into_iter().flat_map(|line| line.reports);
+        let about_a = folded.filter(|(by, it)| *by == 0 && it.fields.get("name") == Some(&json!("a")));
+        prop_assert!(about_a.is_sorted_by_key(|(_, event)| event.at_unix_ms));
+    }
+}
+
+#[test]
+fn a_line_does_not_give_the_absence_of_one_member_to_another() {
+    let alive = |name, ms| (0, event(0, "member.alive", json!({"name": name, "away_ms": ms})));
+    assert_eq!(
+        texts(&[alive("bob", 9_000_000), alive("cleo", 5_000)]),
+        ["member.alive bob,cleo  seen by ada"]
+    );
+}

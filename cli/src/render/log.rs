@@ -1,0 +1,96 @@
+//! The lines of a log, for `logs` and `lab`.
+
+use super::fold::Folded;
+use crate::daemon::{Style, line_parts};
+use chinwag_api::NodeEvent;
+use chinwag_api::event::Level;
+use chinwag_base::key::printable;
+use ratatui::text::Span;
+
+/// The width that a folded line should keep to, unless the terminal is wider.
+const FOLDED_COLUMNS: usize = 80;
+/// The fields that a folded line leaves out until it fits, the least useful first.
+const DETAILS: [&str; 7] = ["try", "by", "phi", "after_ms", "delay_ms", "silent_ms", "away_ms"];
+
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct LogFormat {
+    style: Style,
+    /// The terminal's width; `None` for a file or pipe.
+    columns: Option<usize>,
+}
+
+impl LogFormat {
+    pub(crate) fn new(local_time: bool, color: bool, columns: Option<usize>) -> Self {
+        LogFormat { style: Style { local_time, color, compact: false }, columns }
+    }
+
+    /// The line of one event, after `prefix`.
+    pub(crate) fn event(self, prefix: &str, event: &NodeEvent) -> String {
+        let mut parts = line_parts(event, self.style);
+        parts[0].insert_str(0, prefix);
+        self.join(&parts)
+    }
+
+    /// `members` has the names of all members, by their numbers.
+    pub(crate) fn folded(self, line: &Folded, members: &[&str]) -> String {
+        let mut event = line.summary();
+        let reporters = reporters(line, &event, members);
+        let parts = |event: &NodeEvent| {
+            [line_parts(event, Style { compact: true, ..self.style }), vec![reporters.clone()]].concat()
+        };
+        let fits = |event: &NodeEvent| {
+            let text = line_parts(event, Style { compact: true, ..Style::default() }).join(" ");
+            width(text.trim_start_matches(|c| c != ' ')) + 1 + width(&reporters)
+                <= self.columns.unwrap_or(0).max(FOLDED_COLUMNS) - "00:00:00".len()
+        };
+        // The digest stands for the keys.
+        if event.event == "converged" {
+            event.fields.shift_remove("keys");
+        }
+        // Other lines are rare, and may need each field.
+        let is_routine = event.level == Level::Info
+            || matches!(event.event.as_str(), "member.suspect" | "member.down" | "conflict");
+        for detail in DETAILS {
+            if is_routine && event.event != "record.lookup" && !fits(&event) {
+                event.fields.shift_remove(detail);
+            }
+        }
+        if event.event == "sync.done" && !fits(&event) {
+            event.fields.shift_remove("peer");
+        }
+        self.join(&parts(&event))
+    }
+
+    /// Joins the parts of a line, and breaks it between them.
+    fn join(self, parts: &[String]) -> String {
+        let mut rows = vec![parts[0].clone()];
+        for part in &parts[1..] {
+            match rows.last_mut().filter(|row| self.columns.is_none_or(|max| width(row) + width(part) < max))
+            {
+                Some(row) => *row += &format!(" {part}"),
+                None => rows.push(format!("    {}", part.trim_start())),
+            }
+        }
+        rows.join("\n").trim_end().to_owned()
+    }
+}
+
+/// Formats the members of a line: `seen by alpha +3`, or `on bob` if the event is about them.
+fn reporters(line: &Folded, event: &NodeEvent, members: &[&str]) -> String {
+    let names = Vec::from_iter(line.reporters().iter().map(|at| printable(members[*at])));
+    let is_shared_fact = event.event.starts_with("member.")
+        || ["from", "digest", "shown"].iter().any(|field| event.fields.contains_key(*field));
+    let names = match names.len() {
+        count if count > 1 && count == members.len() => "all".to_owned(),
+        // Each member with a fault of its own is named.
+        count if count > 2 && (is_shared_fact || event.level <= Level::Info) => {
+            format!("{} +{}", names[0], count - 1)
+        }
+        _ => names.join(","),
+    };
+    format!(" {} {names}", if is_shared_fact { "seen by" } else { "on" })
+}
+
+fn width(text: &str) -> usize {
+    anstream::adapter::strip_str(text).map(|plain| Span::raw(plain).width()).sum()
+}
