@@ -8,6 +8,7 @@ pub(crate) mod check;
 mod child;
 mod control;
 mod dir;
+pub(crate) mod restart;
 mod startup;
 
 use crate::context::Context;
@@ -39,7 +40,7 @@ const STEP_TIMEOUT: Duration = Duration::from_secs(30);
 /// The interval at which daemons are polled. A request costs well below a millisecond.
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
 /// The most daemons that get a line at the start. With the instructions below them, they fit 24 rows.
-const LISTED_DAEMONS_MAX: usize = 10;
+const LISTED_DAEMONS_MAX: usize = 8;
 /// The names of the first ten daemons. Further daemons are named node11, node12 and so on.
 const NAMES: [&str; 10] =
     ["alpha", "beta", "gamma", "delta", "epsilon", "zeta", "eta", "theta", "iota", "kappa"];
@@ -202,8 +203,7 @@ impl Lab {
             "{agree} (digest {digest:#}) after {}. Ctrl-C stops {all}.",
             human::duration(after)
         ))?;
-        let first = self.children[0].name();
-        let last = self.children[self.count - 1].name();
+
         match reply.url {
             Some(url) => {
                 context.out.line("Next, in a browser on this machine:")?;
@@ -215,14 +215,29 @@ impl Lab {
         if let Some(dir) = context.global.invocation.dir_missing_from_path() {
             context.out.line(&format!("  {}", hints::add_to_path(&dir)))?;
         }
-        context.out.line(&format!("  chinwag -n {first} set greeting hello"))?;
-        context.out.line(&format!("  chinwag -n {last} get greeting"))?;
-        context.out.line(&format!("  chinwag -n {first} members"))?;
-        if let [_, .., killed] = self.children.as_slice() {
-            context.out.line(&format!("  {}", hints::kill(killed.pid())))?;
-            context.out.line(&format!("  chinwag -n {first} explain {last}"))?;
+        Ok(self.tour().iter().try_for_each(|command| context.out.line(&format!("  {command}")))?)
+    }
+
+    /// The commands that show gossip, failure detection, anti-entropy and the DHT.
+    fn tour(&self) -> Vec<String> {
+        let on = |child: &Child, command: &str| format!("chinwag -n {} {command}", child.name());
+        let first = &self.children[0];
+        let last = &self.children[self.count - 1];
+        let mut commands = vec![on(first, "set greeting hello")];
+        if self.count > 1 {
+            commands.extend([
+                hints::kill(last.pid()),
+                on(first, "set greeting again"),
+                on(first, &format!("explain {}", last.name())),
+                on(last, "up"),
+            ]);
         }
-        Ok(())
+        commands.extend([
+            on(last, "get greeting"),
+            on(first, "dht put motto hello"),
+            on(last, "dht find motto --lookup"),
+        ]);
+        commands
     }
 
     /// Prints the daemons' log lines and runs the web page's jobs, until all daemons have exited.
@@ -255,7 +270,7 @@ impl Lab {
         }
     }
 
-    /// Tells restarted daemons of the partition, and reports those that have ended.
+    /// Tells restarted daemons of the partition, reports those that have ended, and starts them on request.
     fn poll_children(&mut self, out: &mut Output) -> io::Result<()> {
         for number in 0..self.children.len() {
             let name = self.children[number].name().to_owned();
@@ -263,7 +278,13 @@ impl Lab {
                 tokio::spawn(control::send_partition_requests(self.partition_requests(Some(&name))));
             }
             if let Some(how) = self.children[number].poll_exit() {
-                out.message(&format!("{name} has ended: {how}"))?;
+                out.message(&format!("{name} has ended: {how}. To start it: chinwag -n {name} up"))?;
+            }
+            if !self.children[number].is_running()
+                && restart::take_request(&self.lab_dir.data(self.children[number].label()))
+                && let Err(failure) = self.start_again(&name)
+            {
+                out.failure(&failure)?;
             }
         }
         Ok(())
@@ -378,10 +399,10 @@ mod tests {
     #[test]
     fn the_log_of_a_lab_has_local_times() {
         let event = r#"{"at_unix_ms":1797602602118,"level":"info","event":"member.alive","fields":{"away_ms":52000}}"#;
-        let line = format_log_line(event, false);
+        let line = format_log_line(event);
         assert!(line.ends_with(":22.118 INFO  member.alive    away=52s") && !line.contains('Z'), "{line}");
         for other in ["", "error: port 7171 is taken", "thread 'main' panicked"] {
-            assert_eq!(format_log_line(other, true), other);
+            assert_eq!(format_log_line(other), other);
         }
     }
 }

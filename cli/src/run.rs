@@ -1,5 +1,7 @@
 //! Runs a parsed command line, and turns its result into an exit code.
 
+mod other_member;
+
 use crate::args::{Cli, Command};
 use crate::context::Context;
 use crate::daemon;
@@ -34,7 +36,12 @@ pub(crate) fn run(cli: Cli, started: Instant) -> ExitCode {
         out,
         started,
     };
-    let result = runtime.block_on(dispatch(command, &mut context));
+    let result = match runtime.block_on(dispatch(command, &mut context)) {
+        Err(Abort::Failure(failure)) if failure.kind == Kind::Unreachable => {
+            Err(runtime.block_on(other_member::failure(&context)).unwrap_or(failure).into())
+        }
+        result => result,
+    };
     finish(result, &mut context.out)
 }
 

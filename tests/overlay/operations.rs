@@ -36,7 +36,7 @@ async fn the_check_compact_trace_and_diff_commands_match_their_transcript() {
         $ chinwag trace nothing
         ! error: there is no trace of nothing
         !   no write to it is remembered: the last 4096 are, since this daemon started
-        !   try: chinwag -n NAME trace nothing    on a daemon that has run for longer
+        !   try: chinwag logs --all --key nothing
         ? 1
         $ chinwag set ada --field city london
         ada[city] = "london" · on 1 of 1 member after [..]

@@ -2,7 +2,8 @@ use super::config;
 use crate::context::Context;
 use crate::daemon::{self, DaemonArgs, SettingFlags};
 use crate::exit::Abort;
-use crate::start;
+use crate::lab::restart;
+use crate::{start, stopped};
 use chinwag_api::status::INCOMPLETE_PROBLEM;
 use chinwag_api::{Exit, Failure, Kind, Schema, Status};
 use chinwag_base::key::printable;
@@ -43,6 +44,8 @@ pub(crate) struct UpArgs {
     runtime_dir: Option<PathBuf>,
     #[command(flatten)]
     settings: SettingFlags,
+    #[arg(skip)]
+    is_in_lab: bool,
 }
 
 /// The output of `--json`.
@@ -86,7 +89,19 @@ impl UpArgs {
         }
         // CHINWAG_NAME selects a daemon, and must not rename one.
         let name = context.global.name.clone().filter(|_| context.global.invocation.has_name());
-        self.start(context, name.as_ref()).await
+        match name.as_ref().and_then(|name| self.lab_data(context, name)) {
+            Some(data) => UpArgs { data: Some(data), is_in_lab: true, ..self }.start(context, None).await,
+            None => self.start(context, name.as_ref()).await,
+        }
+    }
+
+    /// The data directory of a lab's daemon, if `-n` means that one.
+    fn lab_data(&self, context: &Context, name: &Name) -> Option<PathBuf> {
+        let stopped = stopped::members(context.default_data.as_deref(), &context.runtime);
+        let data = restart::data_of(name, &context.runtime)?;
+        let is_another =
+            stopped.iter().any(|member| member.matches(&context.selector()) && member.data != data);
+        (self.data.is_none() && self.init.is_none() && self.join.is_none() && !is_another).then_some(data)
     }
 
     /// Does what `chinwag up --data DATA` does.
@@ -106,13 +121,18 @@ impl UpArgs {
         };
         // The daemon reads its settings from the file, so they are saved before it starts.
         let saved = config::save(&self.settings, &args, None).await?;
+        let is_started_by_lab = match args.data.as_ref().filter(|_| self.is_in_lab) {
+            Some(data) => restart::request(data, &context.runtime).await,
+            None => false,
+        };
         let started = start::start(context, &args).await;
         match &started {
             // After a timeout the daemon is still starting, with these settings.
             Err(failure) if failure.kind != Kind::Timeout => saved.undo().await,
             _ => saved.report(&mut context.out)?,
         }
-        let started = started?;
+        let mut started = started?;
+        started.was_running &= !is_started_by_lab;
         // A former member starts, so that its keys can be exported. But with --join, the command was meant to
         // make it a member.
         if let Some(failure) = started.exclusion.clone().filter(|_| args.join.is_some()) {

@@ -219,7 +219,7 @@ impl Lab {
         chosen.filter(listens).filter_map(request).collect()
     }
 
-    fn start_again(&mut self, name: &str) -> Result<(), Failure> {
+    pub(super) fn start_again(&mut self, name: &str) -> Result<(), Failure> {
         let child = self.member(name)?;
         if child.is_running() {
             return Err(Failure::new(Kind::Refused, format!("{name} runs already")));

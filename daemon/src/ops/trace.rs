@@ -4,7 +4,7 @@ use super::key::parse_field;
 use super::reader::{self, Scope};
 use crate::engine::State;
 use crate::events::Reporter;
-use crate::events::names::key_as_arguments;
+
 use crate::events::reporter::arrival_path;
 use crate::store::convert::dot_text;
 use chinwag_api::{Failure, Kind, Trace, TraceMember, TracePath};
@@ -30,8 +30,8 @@ pub(crate) async fn trace(state: &State, key: &str, field: &[String]) -> Result<
         TraceError::Unknown => Failure::new(Kind::NoSuchKey, format!("there is no trace of {key}"))
             .because(why.to_string())
             .hint(format!(
-                "chinwag -n NAME trace {}    on a daemon that has run for longer",
-                key_as_arguments(&key)
+                "chinwag logs --all --key {}",
+                chinwag_os::hints::quote(chinwag_api::Pattern::escape(key.root_str()))
             )),
     })?;
     let with_names = move |_: &Node, reporter: &Reporter, _| {

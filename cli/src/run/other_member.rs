@@ -1,0 +1,44 @@
+//! The error for `-n` with the name of a member that has no daemon running here.
+
+use crate::context::Context;
+use crate::lab::restart;
+use crate::stopped;
+use chinwag_api::{Client, Failure, Kind};
+use std::time::Duration;
+
+/// The time for each running daemon to list its members.
+const REPLY_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// Returns a better error than that no such daemon runs; `None` if `-n` names no such member.
+pub(super) async fn failure(context: &Context) -> Option<Failure> {
+    let name = context.global.name.as_ref().filter(|_| context.global.socket.is_none())?;
+    let mut running = context.runtime.list_all().ok()?.concat();
+    let stopped = stopped::members(context.default_data.as_deref(), &context.runtime);
+    if running.iter().any(|entry| entry.name == *name)
+        || stopped.iter().any(|it| it.matches(&context.selector()))
+    {
+        return None;
+    }
+    if restart::data_of(name, &context.runtime).is_some() {
+        let failure = Failure::new(Kind::Unreachable, format!("the lab's daemon {name} is not running"));
+        return Some(failure.hint(format!("chinwag -n {name} up")));
+    }
+    running.dedup_by_key(|entry| entry.overlay);
+    for entry in running {
+        let Ok(list) = Client::new(&entry.socket).with_timeout(REPLY_TIMEOUT).members().await else {
+            continue;
+        };
+        let Some(member) = list.members.iter().find(|member| member.name == name.as_str()) else { continue };
+        if !member.state.is_online() && member.addresses.iter().all(|at| at.is_loopback()) {
+            return None;
+        }
+        let failure = Failure::new(Kind::Unreachable, format!("{name} is a member on another machine"))
+            .because(format!(
+                "-n selects a daemon on this machine; for {name}'s own view, run the command there"
+            ));
+        let hint =
+            |failure: Failure, command| failure.hint(format!("chinwag -n {} {command} {name}", entry.name));
+        return Some(["explain", "logs --member", "history --member"].into_iter().fold(failure, hint));
+    }
+    None
+}
