@@ -102,10 +102,24 @@ const GROUPS: [(&str, &[&str]); 5] = [
     ("More", &["services", "dht", "data", "completions"]),
 ];
 
+const FIRST_STEPS: &str = "Examples:
+  chinwag lab                 # try three daemons on this machine
+  chinwag init home           # create an overlay on the first machine
+  chinwag invite              # prints the command to run on the next one
+  chinwag set greeting hello
+  chinwag get greeting        # on any member
+
+`chinwag --help` describes the commands, and each has its own --help.";
+
 impl Cli {
     /// Parses the process's arguments. A usage error ends the process with exit code 2, help with 0.
     pub(crate) fn from_process() -> Self {
-        let matches = Cli::command_with_grouped_help()
+        let command = if std::env::args_os().len() > 1 {
+            Cli::command_with_grouped_help()
+        } else {
+            Cli::command_with_overview()
+        };
+        let matches = command
             .try_get_matches_from(without_list(std::env::args_os().collect()))
             .unwrap_or_else(|error| {
                 let line: Vec<String> = std::env::args_os().map(|word| word.display().to_string()).collect();
@@ -116,6 +130,14 @@ impl Cli {
         let mut cli = Cli::from_arg_matches(&matches).unwrap_or_else(|error| exit_with(&error));
         cli.global.invocation = Invocation::new(&matches, Command::has_subcommand);
         cli
+    }
+
+    /// Builds the clap command, with a help text that fits a terminal of 80 by 24.
+    fn command_with_overview() -> clap::Command {
+        let groups = GROUPS.map(|(title, names)| format!("  {title:<15} {}\n", names.join(" "))).concat();
+        let template =
+            format!("{{about-with-newline}}\n{{usage-heading}} {{usage}}\n\n{groups}\n{FIRST_STEPS}");
+        Cli::command().help_template(template)
     }
 
     /// Builds the clap command, with a help text that lists the subcommands under the headings of [`GROUPS`].

@@ -61,7 +61,7 @@ async fn healthy_daemon_has_no_problems() {
     assert_eq!(finding_for(&found, "multicast").status, CheckStatus::Unknown, "mDNS is off on loopback");
 
     // The text format: a symbol, the check and the result, in columns.
-    let output = env.run("-n alpha doctor").await;
+    let output = env.run("-n alpha doctor --all").await;
     let rows: Vec<&str> = output.out.lines().filter(|line| !line.trim_start().starts_with("try: ")).collect();
     assert!(rows.len() >= 15, "{output:#?}");
     for row in &rows {

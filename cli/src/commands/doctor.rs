@@ -9,6 +9,7 @@ use crate::{daemon, select, stopped};
 use chinwag_api::runtime::{Listing, Runtime};
 use chinwag_api::{CheckStatus, Client, Doctor, Exit, Failure, Finding, Kind, human};
 use chinwag_base::key::printable;
+use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -30,6 +31,9 @@ pub(crate) struct DoctorArgs {
     /// Check this data directory, whether or not a daemon runs on it [default: the daemon's]
     #[arg(long, value_name = "DIR", env = "CHINWAG_DATA")]
     data: Option<PathBuf>,
+    /// Give each check that has passed its own line
+    #[arg(long)]
+    all: bool,
     /// Verify the store on disk instead
     ///
     /// Verifies every checksum, and compares the result with the running daemon's keys. A running
@@ -64,7 +68,7 @@ impl DoctorArgs {
         if context.out.json(&report)? {
             return Ok(exit);
         }
-        print_findings(context, &report.findings)?;
+        print_findings(context, &report.findings, self.all)?;
         Ok(exit)
     }
 
@@ -137,14 +141,26 @@ fn offline_report(name: Option<String>, data: PathBuf, mut findings: Vec<Finding
     Doctor::new(name, data, findings)
 }
 
-/// Prints one line for each finding, and then the number of problems.
-fn print_findings(context: &mut Context, findings: &[Finding]) -> std::io::Result<()> {
-    let width = findings.iter().map(|finding| finding.check.chars().count()).max().unwrap_or(0);
-    for finding in findings {
+/// Prints the findings, and then the number of problems. Without `all`, the passed checks share a line.
+fn print_findings(context: &mut Context, findings: &[Finding], all: bool) -> std::io::Result<()> {
+    let (passed, listed): (Vec<&Finding>, Vec<_>) =
+        findings.iter().partition(|it| !all && it.status == CheckStatus::Good && it.tries.is_empty());
+    let width = listed.iter().map(|finding| finding.check.chars().count()).max().unwrap_or(0);
+    for finding in &listed {
         print_finding(context, finding, width)?;
     }
+    let checks =
+        passed.iter().map(|it| it.check.as_str()).filter(|check| listed.iter().all(|it| it.check != *check));
+    let checks = Vec::from_iter(BTreeSet::from_iter(checks));
+    if !checks.is_empty() {
+        context.out.done(&printable(&checks.join(" ")))?;
+    }
+    let is_cut_off = findings.iter().any(|it| {
+        it.status == CheckStatus::Info && matches!(it.check.as_str(), "offline" | "silent" | "members")
+    });
     let problems = findings.iter().filter(|finding| finding.status.needs_action()).count() as u64;
     context.out.note(&match problems {
+        0 if is_cut_off => "This machine reaches no other member.".to_owned(),
         0 => "No problems found.".to_owned(),
         1 => "1 problem needs attention.".to_owned(),
         n => format!("{} need attention.", count(n, "problem")),

@@ -12,6 +12,8 @@ use std::path::PathBuf;
 /// Create an overlay, with this machine as its first member
 ///
 /// Starts the daemon in the background, unless it is already running, and offers to start it at each login.
+///
+/// Also takes the settings of `chinwag daemon --help`, such as --listen, and saves them for later starts.
 #[derive(Debug, clap::Args)]
 #[command(
     after_help = "Examples:\n  chinwag init home\n  chinwag init home --autostart on\n  chinwag -n atwork init work --data work  # a second overlay"

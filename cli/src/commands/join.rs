@@ -27,6 +27,8 @@ const CATCH_UP_IDLE_TIMEOUT: Duration = Duration::from_secs(3);
 ///
 /// A machine that was evicted, or has lost its credentials, takes the overlay's keys.
 /// Its own keys that the overlay lacks are saved to a file for `chinwag data import`.
+///
+/// Also takes the settings of `chinwag daemon --help`, such as --listen, and saves them for later starts.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Examples:\n  chinwag join cw2home-7QX4-M2KD-9ZTA-8FJ2-C0A8-0114-0G3B-N5WR")]
 pub(crate) struct JoinArgs {

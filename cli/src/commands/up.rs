@@ -16,6 +16,8 @@ use std::path::PathBuf;
 /// Waits up to two seconds for the first sync with the other members. Succeeds if the daemon is already
 /// running. The log goes to chinwag.log in the data directory. With autostart on, the service manager runs
 /// the daemon. `chinwag daemon` runs it in the foreground.
+///
+/// Also takes the settings of `chinwag daemon --help`, such as --listen, and saves them for later starts.
 #[derive(Debug, Default, clap::Args)]
 #[command(
     after_help = "Examples:\n  chinwag up\n  chinwag up --listen 7000 --mdns off  # saved for later starts\n  chinwag up --data work --name atwork  # a second daemon"

@@ -109,7 +109,7 @@ fn parse_value(flag: &Arg, text: &str) -> Result<Config, String> {
 /// The flags of `chinwag up`, `init` and `join` that are saved in `config.toml`.
 ///
 /// They have no environment variables, because only what a person has typed should last.
-/// The help omits the settings that have a heading of their own in `chinwag daemon --help`.
+/// Only `chinwag daemon --help` lists them.
 #[derive(Debug, Clone, Default)]
 pub struct SettingFlags(Vec<(String, String)>);
 
@@ -143,10 +143,7 @@ impl SettingFlags {
 
 impl Args for SettingFlags {
     fn augment_args(command: Command) -> Command {
-        command.args(Self::flags().map(|flag| {
-            let is_rare = flag.get_help_heading().is_some();
-            flag.hide(is_rare).help_heading("Settings (saved for later starts; `chinwag config` has all)")
-        }))
+        command.args(Self::flags().map(|flag| flag.hide(true)))
     }
 
     fn augment_args_for_update(command: Command) -> Command {

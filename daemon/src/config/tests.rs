@@ -202,7 +202,7 @@ fn only_typed_flags_are_saved_and_their_tags_add_to_the_file() {
     std::fs::write(&path, "[tags]\na = 'b'\n").unwrap();
     let mut command = SettingFlags::augment_args(Command::new("up"));
     let help = command.render_help().to_string();
-    assert!(help.contains("--mdns [<on|off>]") && !help.contains("--history-max"), "{help}");
+    assert!(!help.contains("--mdns"), "{help}");
     let matches = command.get_matches_from("up --listen 1 --listen 2 --relay --tags c=d".split(' '));
     edit(&path, &SettingFlags::from_arg_matches(&matches).unwrap().changes().unwrap()).unwrap();
     let expected = "listen = [\"1\", \"2\"]\nrelay = true\n[tags]\na = 'b'\nc = \"d\"\n";

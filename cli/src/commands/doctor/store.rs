@@ -10,7 +10,7 @@ use std::path::Path;
 pub(super) async fn run(context: &mut Context, data: Option<&Path>, blobs: bool) -> Result<Exit, Abort> {
     let check = check(context, data, blobs).await?;
     if !context.out.json(&check)? {
-        print_findings(context, &check.findings)?;
+        print_findings(context, &check.findings, true)?;
     }
     Ok(if check.healthy { Exit::Yes } else { Exit::No })
 }
