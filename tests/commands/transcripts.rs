@@ -60,12 +60,12 @@ async fn text_output_matches_its_transcript() {
         $ chinwag incr greeting
         ! error: `greeting` is a register, not a counter
         !   `chinwag set` makes a register, `chinwag incr` a counter
-        !   try: use another key for the counter
+        !   try: another key    or: chinwag del greeting    deletes the register
         ? 4
         $ chinwag set visits 7
         ! error: `visits` is a counter, not a register
         !   `chinwag incr` makes a counter, `chinwag set` a register
-        !   try: use another key for the register
+        !   try: another key    or: chinwag del visits    deletes the counter
         ? 4
         $ chinwag del greetin
         greetin does not exist · nothing changed
@@ -135,7 +135,7 @@ async fn json_output_matches_its_transcript() {
         $ chinwag --json del greeting
         {"schema":"chinwag.write/1","token":"[..]","holders":1,"of":1,"met":true,"after_ms":[..],"results":[{"op":"del","key":"greeting","changed":false}]}
         $ chinwag --json incr hosts
-        ! {"schema":"chinwag.error/1","kind":"wrong_kind","message":"`hosts` is a set, not a counter","because":["`chinwag sadd` makes a set, `chinwag incr` a counter"],"try":["use another key for the counter"],"exit":4}
+        ! {"schema":"chinwag.error/1","kind":"wrong_kind","message":"`hosts` is a set, not a counter","because":["`chinwag sadd` makes a set, `chinwag incr` a counter"],"try":["another key","chinwag del hosts    deletes the set"],"exit":4}
         ? 4
 
         $ chinwag --json members

@@ -157,7 +157,7 @@ async fn check_faults_and_recovery(browser: &mut Browser) {
     browser.wait_for_heading("^All 5").await;
     // Each side has overwritten the value, and neither write is lost.
     browser.evaluate("location.hash = '#/keys'").await;
-    browser.wait_for_heading("greeting has two values").await;
+    browser.wait_for_heading("greeting is in conflict").await;
     browser.evaluate("location.hash = '#/lab'").await;
     browser.wait_until("document.querySelectorAll('.greeting .held bdi').length === 10").await;
     browser.click(&lab_button("beta", 1), "Write").await;

@@ -82,7 +82,7 @@ async fn fields_have_a_past_and_other_types_and_leases_have_none() {
         Oslo
         $ chinwag history visits
         ! error: visits is a counter
-        ! only values have a past, also those in the fields of a map
+        ! counters and sets have no history, and a map has one for each field
         ? 4
         $ chinwag history lock
         BACK WRITTEN ORIGIN OP VALUE

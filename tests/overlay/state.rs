@@ -42,7 +42,7 @@ async fn batch_is_atomic() {
         ! error: line 8: `title` is a register, not a counter
         !   `chinwag set` makes a register, `chinwag incr` a counter
         !   nothing was written
-        !   try: use another key for the counter
+        !   try: another key    or: chinwag del title    deletes the register
         ? 4
         $ chinwag data batch gone
         m is off already
@@ -327,7 +327,7 @@ async fn importing_a_field_keeps_the_other_fields() {
         $ chinwag data import within --existing overwrite
         ! error: line 1: `r` is a register, not a map
         !   `chinwag set` makes a register, `--field` a map
-        !   try: use another key for the map
+        !   try: another key    or: chinwag del r    deletes the register
         ? 4
         $ chinwag get m --field b --raw
         ! error: m[b] is a counter, which has no raw bytes

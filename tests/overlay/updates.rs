@@ -114,7 +114,7 @@ async fn an_update_keeps_what_it_replaces_and_only_known_files_expire() {
         ! ! notes/mine may have a local edit
         $ chinwag file get notes -o out/notes --update
         ! out/notes [..] · 1 added, 2 replaced after [..]
-        ! 2 files here are not in it; --delete removes them
+        ! 2 local files are not in the shared folder; --delete removes them
         ! ! notes/edited may have a local edit; it is kept in out/.notes.replaced/[..]
         ! The replaced file is in out/.notes.replaced/[..] for a week
         $ chinwag file get notes -o out --update --delete

@@ -26,10 +26,10 @@ pub(crate) struct GetArgs {
     /// The key
     #[arg(add = complete::keys())]
     key: String,
-    /// Show all concurrent values with their writers and times, the winner first
+    /// Show all values of a conflict with their writers and times, the winner first
     #[arg(long)]
     siblings: bool,
-    /// Print an earlier or a concurrent value instead, by its number in `chinwag history`
+    /// Print an earlier or a conflicting value instead, by its number in `chinwag history`
     #[arg(long, value_name = "N", conflicts_with_all = ["siblings", "after"])]
     back: Option<u32>,
     #[command(flatten)]
@@ -99,7 +99,7 @@ pub(super) fn register(cell: &Cell) -> Result<(&[u8], &[Sibling]), Failure> {
 
 fn note_versions(context: &mut Context, verb: &str, typed: &str, count: usize) -> std::io::Result<()> {
     let all = context.out.localize_hint(&format!("chinwag {verb} {typed} --siblings"));
-    context.out.note(&format!("{count} versions exist: {all}"))
+    context.out.note(&format!("{count} values are in conflict: {all}"))
 }
 
 fn no_bytes_failure(verb: &str, key: &str, field: &[String], content: &Content) -> Failure {
@@ -200,7 +200,7 @@ pub(crate) fn print(
                 _ => format!("delete it and put it again: chinwag dht del {typed}"),
             };
             let cure = context.out.localize_hint(&cure);
-            context.out.note(&format!("{named} was written concurrently as several types; {cure}"))?;
+            context.out.note(&format!("{named} has several types in conflict; {cure}"))?;
         }
         other => context.out.line(&summary(other))?,
     }

@@ -23,7 +23,7 @@ pub(crate) struct KeysArgs {
     /// Also show each key's type, writer, time and value
     #[arg(long, short)]
     long: bool,
-    /// List only keys that have several values or types after concurrent writes
+    /// List only keys in conflict: concurrent writes have left several values or types
     #[arg(long)]
     conflicts: bool,
     /// Show at most this many keys

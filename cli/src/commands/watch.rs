@@ -200,11 +200,12 @@ impl ColumnWidths {
             format!("{at}  {name:<5}  {key:<k$}  {value:<v$}  {origin:<o$}  +{} ms", change.age_ms);
         let is_merge = matches!(change.what, AppliedOp::Merge { .. });
         // A merge shows the winning value, which may differ from the value that has just arrived.
-        let label = if is_merge { "concurrent with" } else { "was" };
+        let label = if is_merge { "in conflict with" } else { "was" };
         let was = (!change.was.is_empty()).then(|| {
             format!("{label} {}", change.was.iter().map(quoted_value).collect::<Vec<_>>().join(", "))
         });
-        let concurrent = (change.concurrent && !(is_merge && was.is_some())).then(|| "concurrent".to_owned());
+        let concurrent =
+            (change.concurrent && !(is_merge && was.is_some())).then(|| "in conflict".to_owned());
         let notes: Vec<String> = was.into_iter().chain(concurrent).collect();
         if !notes.is_empty() {
             line += &format!("  {}", notes.join("; "));
@@ -231,7 +232,7 @@ mod tests {
         let merge = change(AppliedOp::Merge { value: "hi".into() }, &["hello"], true, 63);
         assert_eq!(
             widths.line(&merge, "T"),
-            "T  merge  greeting  \"hi\"     gamma  +63 ms  concurrent with \"hello\""
+            "T  merge  greeting  \"hi\"     gamma  +63 ms  in conflict with \"hello\""
         );
         let incr = change(
             AppliedOp::Incr { by: chinwag_api::Count(2), count: chinwag_api::Count(9) },

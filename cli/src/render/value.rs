@@ -25,7 +25,7 @@ pub(crate) fn quoted_value(value: &Bytes) -> String {
 pub(crate) fn summary(content: &Content) -> String {
     match content {
         Content::Register { value, siblings } if siblings.len() > 1 => {
-            format!("{} ({} versions)", quoted_value(value), siblings.len())
+            format!("{} ({} in conflict)", quoted_value(value), siblings.len())
         }
         Content::Register { value, .. } => quoted_value(value),
         Content::Counter { count } => count.to_string(),

@@ -89,8 +89,7 @@ async fn siblings_are_shown_with_their_writers() {
         vec![sibling("hi", "be\u{1b}[2Jta", "12D3…m2Xk.19a0:7"), sibling("hello", "alpha", "12D3…q7Vf.2:31")];
     let content = Content::Register { value: "hi".into(), siblings };
     let env = TestEnv::with_daemon(move |_| FakeResponse::ok(&Cell::new("k", content.clone())));
-    let hint =
-        "2 versions exist: chinwag get k --siblings\nTo replace them with one value: chinwag set k VALUE\n";
+    let hint = "2 values are in conflict: chinwag get k --siblings\nTo replace them with one value: chinwag set k VALUE\n";
     assert_eq!(env.chinwag(&["get", "k"]).await, output(0, "hi\n", hint));
     let out = "\
 VALUE    ORIGIN         WRITTEN  DOT

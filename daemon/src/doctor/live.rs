@@ -78,11 +78,11 @@ async fn examine_hosts(state: &State) -> Result<Vec<Finding>, Failure> {
 fn conflicts_finding(keys: u64) -> Option<Finding> {
     let keys = match keys {
         0 => return None,
-        1 => "1 key has".to_owned(),
-        CONFLICTS_COUNTED_MAX.. => format!("at least {keys} keys have"),
-        _ => format!("{keys} keys have"),
+        1 => "1 key is".to_owned(),
+        CONFLICTS_COUNTED_MAX.. => format!("at least {keys} keys are"),
+        _ => format!("{keys} keys are"),
     };
-    let message = format!("{keys} several values from concurrent writes; none is lost");
+    let message = format!("{keys} in conflict; no value is lost");
     Some(Finding::warning("conflicts", message, "chinwag keys --conflicts"))
 }
 
@@ -213,6 +213,9 @@ mod tests {
     fn conflicts_need_attention() {
         assert!(conflicts_finding(0).is_none());
         let finding = conflicts_finding(2).unwrap();
-        assert!(finding.status.needs_action() && finding.message.starts_with("2 keys have"), "{finding:?}");
+        assert!(
+            finding.status.needs_action() && finding.message.starts_with("2 keys are in conflict"),
+            "{finding:?}"
+        );
     }
 }

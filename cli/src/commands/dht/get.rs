@@ -17,7 +17,7 @@ use std::time::Duration;
 pub(super) struct GetArgs {
     /// The key
     key: String,
-    /// Show all concurrent values with their writers and times, the winner first
+    /// Show all values of a conflict with their writers and times, the winner first
     #[arg(long)]
     siblings: bool,
     /// Wait until this many owners have answered [default: a majority of those online]

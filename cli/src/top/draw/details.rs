@@ -3,7 +3,7 @@
 
 use super::canvas::{BOLD, Canvas, FAINT, cut, sentence};
 use super::{lists, overview};
-use crate::render::evidence::{conclusion, describe_evidence};
+use crate::render::evidence::{conclusion, describe_dated_evidence};
 use crate::render::text::{argument, count, list, thousands};
 use crate::render::value::summary;
 use crate::top::fetch::Detail;
@@ -77,7 +77,7 @@ pub(super) fn evidence(canvas: &mut Canvas<'_>, model: &Model, first: usize, las
             }
             _ => Style::new(),
         };
-        let text = vec![Span::styled(describe_evidence(&entry.what), style)];
+        let text = vec![Span::styled(describe_dated_evidence(member, entry), style)];
         lists::draw_list_row(canvas, (0, width), y, &at, text, times);
     }
 }
@@ -114,9 +114,9 @@ pub(super) fn keys(
         cells.iter().filter(|cell| has_conflict(&cell.content)).map(|cell| short(&cell.key)).collect();
     let heading = match divided.len() {
         0 => format!("{}.", count(cells.len() as u64, "key")),
-        1 => format!("{} has several values.", divided[0]),
-        2 | 3 => format!("{} have several values.", list(&divided)),
-        n => format!("{n} keys have several values."),
+        1 => format!("{} is in conflict.", divided[0]),
+        2 | 3 => format!("{} are in conflict.", list(&divided)),
+        n => format!("{n} keys are in conflict."),
     };
     let line = if divided.is_empty() {
         ""
@@ -153,9 +153,9 @@ fn key(canvas: &mut Canvas<'_>, model: &Model, cell: &Cell, first: usize, last: 
         Content::Register { siblings, .. } if siblings.len() > 1 => {
             let set =
                 format!("chinwag -n {} set {} VALUE", argument(&model.status.name), argument(&cell.key));
-            format!("{} concurrent values. To replace them: {set}", siblings.len())
+            format!("{} values are in conflict. To replace them: {set}", siblings.len())
         }
-        Content::Conflict { .. } => "Several types were written concurrently. chinwag get says more.".into(),
+        Content::Conflict { .. } => "Several types are in conflict. chinwag get says more.".into(),
         content => format!("A {}.", content.kind()),
     };
     let mut y = sentence(canvas, first, &name, &line) + 1;

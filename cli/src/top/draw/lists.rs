@@ -193,7 +193,7 @@ fn format_write(write: &LatestWrite) -> Vec<Span<'static>> {
     #[warn(clippy::wildcard_enum_match_arm)]
     let value = match &write.what {
         AppliedOp::Set { .. } => format!(" = {}", change_value(&write.what)),
-        AppliedOp::Merge { .. } => format!(" = {} concurrently", change_value(&write.what)),
+        AppliedOp::Merge { .. } => format!(" = {} in conflict", change_value(&write.what)),
         AppliedOp::Add { .. } => format!(" gains {}", change_value(&write.what)),
         AppliedOp::Rm { .. } => format!(" loses {}", change_value(&write.what)),
         AppliedOp::Incr { by, .. } if by.0 < 0 => format!(" - {}", by.0.unsigned_abs()),

@@ -32,7 +32,7 @@ function row({ name, hash, bytes, by, copies, held_by = [] }, isConcurrent) {
   return h(
     "tr",
     { key: `${name} ${hash} ${by}` },
-    h("th", { scope: "row" }, isolated(name), isConcurrent && h("span.aside", "put concurrently")),
+    h("th", { scope: "row" }, isolated(name), isConcurrent && h("span.aside", "in conflict")),
     h("td.size", size(bytes)),
     h("td", h("span", { class: WARNINGS[copies]?.class ?? "" }, copies == null ? "…" : `${copies} ${copies === 1 ? "copy" : "copies"}`)),
     h("td.holders", held_by.flatMap((holder, n) => [n > 0 && ", ", link(holder)])),

@@ -71,8 +71,8 @@ function heading(page, cell, cells, total) {
     return [key(cell.key), ` ${verb} ${summary(cell)}.`];
   }
   const split = cells.filter(hasSiblings);
-  if (split.length === 1) return [key(split[0].key), ` has ${summary(split[0])}.`];
-  if (split.length) return `${split.length} keys have several values.`;
+  if (split.length === 1) return [key(split[0].key), " is in conflict."];
+  if (split.length) return `${split.length} keys are in conflict.`;
   return total ? `${count(total, "key")}.` : "No keys yet.";
 }
 

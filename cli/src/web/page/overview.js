@@ -50,7 +50,7 @@ function faultList(page, members) {
 
 const CHANGES = {
   set: (write) => `= ${value(write)}`,
-  merge: (write) => `= ${value(write)} concurrently`,
+  merge: (write) => `= ${value(write)} in conflict`,
   incr: ({ by }) => `${by < 0 ? "−" : "+"} ${thousands(String(by).replace("-", ""))}`,
   add: (write) => `+ ${value(write)}`,
   rm: (write) => `− ${value(write)}`,

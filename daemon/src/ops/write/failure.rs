@@ -39,13 +39,14 @@ pub(super) fn write_failure(error: WriteError) -> Failure {
             "chinwag del {} --kind TYPE    deletes one of the types",
             key_as_pattern_arguments(&key)
         )),
-        (_, WriteError::Op(OpError::WrongKind { is, wanted, .. })) => failure
+        (_, WriteError::Op(OpError::WrongKind { key, is, wanted })) => failure
             .because(format!(
                 "{} makes a {is}, {} a {wanted}",
                 creating_command(is),
                 creating_command(wanted)
             ))
-            .hint(format!("use another key for the {wanted}")),
+            .hint("another key")
+            .hint(format!("chinwag del {}    deletes the {is}", key_as_pattern_arguments(&key))),
         _ => failure,
     }
 }
@@ -99,6 +100,6 @@ fn describe_found(found: &ActualContent) -> String {
     };
     match values {
         1 => format!("it is {text}"),
-        _ => format!("it has {values} concurrent values, and a read shows {text}"),
+        _ => format!("it has {values} values in conflict, and a read shows {text}"),
     }
 }

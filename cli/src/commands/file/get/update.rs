@@ -98,9 +98,11 @@ impl UpdateArgs {
         out.note(&describe(&if counts.is_empty() { "up to date".to_owned() } else { counts.join(", ") }))?;
         match changes.extra.len() as u64 {
             0 => {}
-            1 => out.note("1 file here is not in it; --delete removes it")?,
-            count => out
-                .note(&format!("{} here are not in it; --delete removes them", text::count(count, "file")))?,
+            1 => out.note("1 local file is not in the shared folder; --delete removes it")?,
+            count => out.note(&format!(
+                "{} are not in the shared folder; --delete removes them",
+                text::count(count, "local file")
+            ))?,
         }
         let moved_to = changes.moved_to.as_deref().map(printable);
         let sign = out.paint_message(Tone::Warning, "!");
