@@ -173,8 +173,8 @@ pub use service::{
 };
 pub use snapshot::SnapshotTaken;
 pub use status::{
-    Counts, Gossip, Health, KadGatewayStatus, Phi, Problem, ReachKind, Reachability, Receiving,
-    StateTransfer, Status, SyncCount, Version,
+    Counts, Gossip, Health, KadGatewayStatus, OfflineMember, Phi, Problem, ReachKind, Reachability,
+    Receiving, StateTransfer, Status, SyncCount, Version,
 };
 pub use trace::{Trace, TraceMember, TracePath};
 pub use write::{

@@ -114,6 +114,9 @@ pub struct Member {
     pub rtt_ms: Option<f64>,
     /// The time since the last message from the member.
     pub heard_ms: Option<u64>,
+    /// The time at which this daemon has last seen an offline member. It may have run for longer, unseen.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub last_seen_unix_ms: Option<u64>,
     /// Operations that this daemon has and the member lacked at the last anti-entropy exchange.
     pub behind: Option<u64>,
     /// The digest of the member's replicated state at the last anti-entropy exchange.

@@ -61,6 +61,9 @@ pub struct Status {
     /// The member with the highest suspicion level (phi).
     #[serde(default)]
     pub phi_highest: Option<Phi>,
+    /// The members that are down or stopped, the most recently seen first.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub offline: Vec<OfflineMember>,
     /// Number of live keys.
     pub keys: u64,
     /// Keys on which concurrent writes have left several values or types, counted up to
@@ -109,6 +112,19 @@ pub struct Status {
     pub socket: PathBuf,
     /// The data directory.
     pub data: PathBuf,
+}
+
+/// A member that is down or stopped, with those fields of [`Member`](crate::Member).
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct OfflineMember {
+    /// The member's name.
+    pub name: String,
+    /// The member's state.
+    pub state: crate::MemberState,
+    /// The time at which this daemon has last seen it.
+    pub last_seen_unix_ms: Option<u64>,
+    /// The writes that it hasn't confirmed.
+    pub behind: Option<u64>,
 }
 
 /// A daemon's reachability from other networks.

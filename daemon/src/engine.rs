@@ -31,6 +31,7 @@ pub(crate) use supervisor::Supervisor;
 use crate::config::{Config, Listen};
 use crate::events::history::Recorder;
 use crate::events::join_time::JoinTime;
+use crate::events::last_seen::LastSeen;
 use crate::events::{EventSink, LogEvent, Reporter};
 use crate::net::kad::{self, BlobStore};
 use crate::net::nat::ExternalAddresses;
@@ -143,6 +144,7 @@ impl Engine {
         let record_store = repair::open_records(state)?;
         let mut reporter =
             Reporter::new(keypair.id(), state.name().clone(), events.clone(), config.log_private);
+        *reporter.last_seen_mut() = LastSeen::open(data_dir.last_seen_path());
         reporter.set_join_time(JoinTime::new(data_dir.joined_at(), seed.is_some()));
         let members = match &credentials {
             Some(credentials) => recovery::stored_members(data_dir, credentials, &reporter)?,

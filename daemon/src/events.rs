@@ -15,6 +15,7 @@ mod backlog;
 pub(crate) mod bus;
 pub(crate) mod history;
 pub(crate) mod join_time;
+pub(crate) mod last_seen;
 pub mod log;
 mod log_event;
 pub(crate) mod names;

@@ -2,6 +2,7 @@
 
 use crate::state::State;
 use chinwag_base::{Digest, Key, NodeId};
+use chinwag_crdt::{Dot, Replica};
 use std::collections::BTreeMap;
 
 /// The difference between a peer and this node. It is based on the peer's *known* clock, which may lag
@@ -27,10 +28,24 @@ pub struct Diff {
     pub is_truncated: bool,
 }
 
-/// Computes the difference to `peer`. Returns `None` for an unconnected peer, whose clock is unknown.
-pub(crate) fn diff(state: &State, peer: NodeId) -> Option<Diff> {
-    let peer = state.peers().get(&peer)?;
-    let replica = state.replica();
+/// The number of writes that an offline member hasn't confirmed; `None` if it was never connected.
+pub(crate) fn unconfirmed(state: &State, member: NodeId) -> Option<u64> {
+    let missing = state.replica().clock().minus(state.last_clock(member)?);
+    Some(
+        missing
+            .filter(|(writer, _)| writer.node != member)
+            .map(|(_, span)| span.end() - span.start() + 1)
+            .sum(),
+    )
+}
+
+/// Computes the difference to a peer, or to the last clock of an offline member.
+pub(crate) fn diff(state: &State, member: NodeId) -> Option<Diff> {
+    let Some(peer) = state.peers().get(&member) else {
+        let they_lack = unconfirmed(state, member).filter(|_| !state.is_alive(member))?;
+        let diff = Diff { has_reported: true, they_lack, ..Diff::default() };
+        return Some(with_keys(diff, state.replica(), |dot| state.holds(member, dot)));
+    };
     let ours = state.replica().clock();
     let mut diff = Diff {
         in_sync: state.is_in_sync(peer),
@@ -46,9 +61,13 @@ pub(crate) fn diff(state: &State, peer: NodeId) -> Option<Diff> {
         return Some(diff);
     }
     diff.they_lack = ours.count_minus(peer.known_clock());
+    Some(with_keys(diff, state.replica(), |dot| peer.covers(dot)))
+}
+
+/// Adds the keys of the logged writes that the member doesn't hold.
+fn with_keys(mut diff: Diff, replica: &Replica, holds: impl Fn(Dot) -> bool) -> Diff {
     let mut logged = 0;
-    for (_, dot) in
-        replica.logged_after(0).filter(|(_, dot)| !peer.covers(*dot) && replica.bundle(*dot).is_some())
+    for (_, dot) in replica.logged_after(0).filter(|(_, dot)| !holds(*dot) && replica.bundle(*dot).is_some())
     {
         logged += 1;
         if let Some(entry) = replica.entry(dot) {
@@ -56,5 +75,5 @@ pub(crate) fn diff(state: &State, peer: NodeId) -> Option<Diff> {
         }
     }
     diff.beyond_log = diff.they_lack.saturating_sub(logged);
-    Some(diff)
+    diff
 }

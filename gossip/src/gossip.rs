@@ -396,7 +396,12 @@ impl Gossip {
         self.differences.stuck_peers(&self.state)
     }
 
-    /// Computes the difference to `peer`. Returns `None` for an unconnected peer, whose clock is unknown.
+    /// The number of writes that an offline member hasn't confirmed; `None` if it was never connected.
+    pub fn unconfirmed_by(&self, member: NodeId) -> Option<u64> {
+        diff::unconfirmed(&self.state, member)
+    }
+
+    /// Computes the difference to a connected or an offline member. `None` if its clock is unknown.
     pub fn diff(&self, peer: NodeId) -> Option<Diff> {
         diff::diff(&self.state, peer)
     }

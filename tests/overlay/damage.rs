@@ -71,8 +71,8 @@ fn expected_outcome(file: &str, damage: Damage) -> Option<Outcome> {
         // Peers can't safely supply these.
         "identity.key" | "overlay.toml" | "members" | "services.json" | "config.toml" => Outcome::MayRefuse,
         "store.redb" | "store.journal" | "store.end" | "store.confirmed" | "records.redb" => Outcome::Heals,
-        "ages" | "scrub" | "events.jsonl" | "history" | "past" | "joined" | "lock" | "name" | "port"
-        | "http.key" => Outcome::Heals,
+        "ages" | "scrub" | "events.jsonl" | "history" | "past" | "last-seen" | "joined" | "lock" | "name"
+        | "port" | "http.key" => Outcome::Heals,
         file if file.starts_with("blobs/") || file.starts_with("snapshots/") => Outcome::Heals,
         _ => return None,
     })

@@ -319,10 +319,8 @@ async fn down_member_is_evicted_by_name() {
     gamma.kill_9();
     alpha.wait_for_state("gamma", MemberState::Down).await;
     beta.wait_for_state("gamma", MemberState::Down).await;
-    let refused = alpha.client.diff("gamma").await.unwrap_err();
-    assert!(refused.message.contains("gamma is down and not connected"), "{refused:?}");
-    assert!(env.run("-n alpha explain gamma --json").await.exits(0).json()["sync"].is_null());
     alpha.write(vec![set("while", "it is away")]).await.unwrap();
+    assert_eq!(env.run("-n alpha explain gamma --json").await.exits(0).json()["sync"]["they_lack"], 1);
     env.run("-n alpha evict gamma --yes").await.exits(0);
     for daemon in [&alpha, &beta] {
         eventually("gamma is no longer listed", async || {

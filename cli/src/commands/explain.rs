@@ -3,20 +3,20 @@ mod sync;
 use crate::complete;
 use crate::context::Context;
 use crate::exit::Abort;
-use crate::render::evidence::{conclusion, describe_evidence, latest_incident, learned};
+use crate::render::evidence::{conclusion, describe_dated_evidence, latest_incident, learned};
 use crate::render::output::{Output, Tone};
 use crate::render::text::{self, Align};
-use chinwag_api::{Diff, EvidenceEntry, EvidenceKind, Exit, Explanation, MemberState, Schema, human};
+use chinwag_api::{Diff, EvidenceEntry, EvidenceKind, Exit, Explanation, Member, MemberState, Schema, human};
 use clap::builder::NonEmptyStringValueParser;
 use serde::Serialize;
 
-/// Show why a member is up or down, and whether it is in sync
+/// Show why and since when a member is down, and what it lacks
 ///
 /// The first line is the conclusion. The evidence of the latest incident follows, oldest first: which members
 /// could not reach the member, which were asked to check, and what they found.
 /// Another daemon may have more evidence than this one.
 ///
-/// If the member is connected, the last lines show the writes that either side was missing when the two last
+/// The last lines show the writes that either side was missing when the two last
 /// compared.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Examples:
@@ -36,7 +36,7 @@ pub(crate) struct ExplainArgs {
 struct Explained {
     #[serde(flatten)]
     explanation: Explanation,
-    /// The comparison with the member; null if it is not connected.
+    /// The comparison with the member; null if its writes are unknown.
     sync: Option<Diff>,
 }
 
@@ -54,7 +54,7 @@ impl ExplainArgs {
             if let Some(learned) = learned(&explained.explanation) {
                 context.out.line(&learned)?;
             }
-            self.print_evidence(&mut context.out, &explained.explanation.evidence)?;
+            self.print_evidence(&mut context.out, &explained.explanation)?;
             if let Some(diff) = &explained.sync {
                 sync::print(&mut context.out, diff)?;
             }
@@ -62,13 +62,16 @@ impl ExplainArgs {
         Ok(Exit::Yes)
     }
 
-    fn print_evidence(&self, out: &mut Output, all: &[EvidenceEntry]) -> std::io::Result<()> {
+    fn print_evidence(&self, out: &mut Output, explanation: &Explanation) -> std::io::Result<()> {
+        let all = &explanation.evidence[..];
         let evidence = if self.all { all } else { latest_incident(all) };
         if evidence.is_empty() {
             return out.note("There are no recent incidents.");
         }
-        let rows: Vec<Vec<String>> =
-            evidence.iter().map(|entry| vec![format_entry_age(entry), describe_entry(entry)]).collect();
+        let rows: Vec<Vec<String>> = evidence
+            .iter()
+            .map(|entry| vec![format_entry_age(entry), describe_entry(&explanation.member, entry)])
+            .collect();
         out.table(&[("AGO", Align::Right), ("WHAT", Align::Left)], &rows, |row| tone(&evidence[row]))?;
         if evidence.len() < all.len() {
             out.note("--all includes earlier incidents.")?;
@@ -84,8 +87,8 @@ fn format_entry_age(entry: &EvidenceEntry) -> String {
     if entry.times < 2 || first == last { last } else { format!("{first} to {last}") }
 }
 
-fn describe_entry(entry: &EvidenceEntry) -> String {
-    let text = describe_evidence(&entry.what);
+fn describe_entry(member: &Member, entry: &EvidenceEntry) -> String {
+    let text = describe_dated_evidence(member, entry);
     if entry.times < 2 { text } else { format!("{text}, {} times", text::thousands(entry.times.into())) }
 }
 

@@ -2,12 +2,13 @@ use crate::context::Context;
 use crate::exit::Abort;
 use crate::render::output::{Output, Tone};
 use crate::render::summary::format_receiving;
-use crate::render::text;
+use crate::render::{text, time};
 use chinwag_api::status::CONFLICTS_COUNTED_MAX;
-use chinwag_api::{DhtStatus, Exit, Gossip, Status, SyncCount, human};
+use chinwag_api::{DhtStatus, Exit, Gossip, OfflineMember, Status, SyncCount, human};
 use chinwag_base::Address;
 use chinwag_base::key::printable;
 
+const OFFLINE_SHOWN_MAX: usize = 5;
 /// The kind of problem that a former member reports, whether it was evicted or has left.
 pub(super) const REMOVAL_PROBLEM: &str = "evicted";
 
@@ -65,6 +66,10 @@ fn lines(status: &Status, health: &str, out: &Output) -> Vec<String> {
     }
 
     lines.push(members_line(status));
+    lines.extend(status.offline.iter().take(OFFLINE_SHOWN_MAX).map(offline_line));
+    if status.offline.len() > OFFLINE_SHOWN_MAX {
+        lines.push(format!("         … and {} more", status.offline.len() - OFFLINE_SHOWN_MAX));
+    }
     lines.extend(state_lines(status, out));
     lines.extend(status.dht.as_ref().map(dht_line));
     lines.push(gossip_line(&status.gossip));
@@ -90,6 +95,15 @@ fn members_line(status: &Status) -> String {
             &format!("     highest φ {:.1} ({}, down at {})", phi.phi, printable(&phi.name), phi.down_at);
     }
     members
+}
+
+fn offline_line(member: &OfflineMember) -> String {
+    let mut parts = vec![format!("{} is {}", printable(&member.name), member.state)];
+    parts.extend(member.last_seen_unix_ms.map(|at| format!("last seen {}", time::past_moment(at))));
+    parts.extend(
+        member.behind.filter(|writes| *writes > 0).map(|writes| text::count(writes, "unconfirmed write")),
+    );
+    format!("         {}", parts.join(" · "))
 }
 
 fn state_lines(status: &Status, out: &Output) -> Vec<String> {

@@ -1,6 +1,6 @@
 //! Explains a member's state from the failure detector's evidence, for `chinwag explain` and `chinwag top`.
 
-use super::text;
+use super::{text, time};
 use chinwag_api::{EvidenceEntry, EvidenceKind, Explanation, Member, MemberState, human};
 use chinwag_base::key::printable;
 
@@ -18,12 +18,10 @@ pub(crate) fn conclusion(explained: &Explanation) -> String {
     match member.state {
         _ if member.is_self => format!("{name} is this daemon."),
         MemberState::Stopped => {
-            format!("{name} has stopped: its daemon was ended with `chinwag down`, Ctrl-C or SIGTERM.")
+            format!("{name} has stopped{heard}: its daemon was ended with `chinwag down`, Ctrl-C or SIGTERM.")
         }
         _ if is_offline => {
-            let last = member
-                .heard_ms
-                .map(|ms| format!("; it was last heard {} ago", human::duration_ms(ms as f64)));
+            let last = last_seen(member).map(|when| format!("; it was last heard {when}"));
             let last = last.unwrap_or_default();
             format!("This machine seems to be offline, so it is not known whether {name} runs{last}.")
         }
@@ -115,8 +113,27 @@ fn cause(incident: &[EvidenceEntry]) -> SilenceCause {
     }
 }
 
+/// When this daemon has last seen the member: `3.1 s ago`, `yesterday 17:52`.
+pub(crate) fn last_seen(member: &Member) -> Option<String> {
+    let heard = member.heard_ms.map(|ms| format!("{} ago", human::duration_ms(ms as f64)));
+    member.last_seen_unix_ms.map(time::past_moment).or(heard)
+}
+
+/// Like [`describe_evidence`], but marks a stop or a verdict that is older than its entry. That is so if this
+/// daemon hadn't heard the member shortly before.
+pub(crate) fn describe_dated_evidence(member: &Member, entry: &EvidenceEntry) -> String {
+    let is_end =
+        matches!(entry.what, EvidenceKind::Stopped | EvidenceKind::Accused { state: MemberState::Down, .. });
+    let is_late = member.heard_ms.is_none_or(|heard_ms| heard_ms > entry.first_ms + 60_000);
+    format!(
+        "{}{}",
+        if is_end && is_late { "learned that it was " } else { "" },
+        describe_evidence(&entry.what)
+    )
+}
+
 fn format_last_heard(member: &Member) -> String {
-    let ago = member.heard_ms.map(|ms| format!(", heard {} ago", human::duration_ms(ms as f64)));
+    let ago = last_seen(member).map(|when| format!(", heard {when}"));
     ago.unwrap_or_else(|| ", according to other members".into())
 }
 

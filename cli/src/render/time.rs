@@ -25,6 +25,14 @@ pub(crate) fn day_and_time(unix_ms: u64) -> String {
     format_day_and_time(unix_ms, &Zoned::now())
 }
 
+/// A past moment: `4m12s ago` within an hour, and otherwise as [`day_and_time`].
+pub(crate) fn past_moment(unix_ms: u64) -> String {
+    match now_unix_ms().checked_sub(unix_ms).filter(|age_ms| *age_ms < 3_600_000) {
+        Some(age_ms) => format!("{} ago", human::duration_ms(age_ms as f64)),
+        None => day_and_time(unix_ms),
+    }
+}
+
 fn format_day_and_time(unix_ms: u64, now: &Zoned) -> String {
     match in_zone_of(now, unix_ms) {
         Some(at) if at.date() == now.date() => at.strftime("today %H:%M").to_string(),

@@ -209,6 +209,7 @@ async fn explain_prints_the_evidence_as_a_table() {
         member: Member {
             phi: Some(5.1),
             suspected_by: vec!["beta".into()],
+            heard_ms: Some(20),
             down_in_ms: Some(1800),
             ..member("gamma", MemberState::Suspect)
         },
@@ -281,7 +282,7 @@ async fn an_explanation_begins_with_its_conclusion() {
             member("cy", MemberState::Stopped),
             vec![],
             "refused",
-            "cy has stopped: its daemon was ended with `chinwag down`, Ctrl-C or SIGTERM.",
+            "cy has stopped, according to other members: its daemon was ended with `chinwag down`, Ctrl-C or SIGTERM.",
         ),
     ] {
         let evidence = [&earlier[..], &[not_reached(why), gone.clone()]].concat();

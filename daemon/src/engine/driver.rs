@@ -448,6 +448,7 @@ impl Driver {
         self.services.invalidate_catalog();
         self.reporter.close(clock::now(), clock::wall(), &self.node);
         self.connections.close().await;
+        self.reporter.last_seen_mut().close().await;
         if let Some(members) = self.members {
             members.close().await;
         }

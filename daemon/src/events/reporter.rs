@@ -14,6 +14,7 @@ mod writes;
 pub(crate) use describe::arrival_path;
 
 use crate::events::join_time::JoinTime;
+use crate::events::last_seen::LastSeen;
 use crate::events::names::Names;
 use crate::events::{EventSink, LogEvent};
 use crate::store::state::replaced::file_name;
@@ -28,6 +29,7 @@ use chinwag_node::{Event, Node};
 use describe::{Describer, WRITE_APPLIED};
 use latest::LatestWrites;
 use records::RecordLog;
+use std::time::Duration;
 use warnings::OpenWarnings;
 use writes::{WriteLog, author, service_line};
 
@@ -41,6 +43,7 @@ pub(crate) struct Reporter {
     changes: ChangeFeed,
     absences: Absences,
     warnings: OpenWarnings,
+    last_seen: LastSeen,
     writes: WriteLog,
     records: RecordLog,
     join_time: JoinTime,
@@ -61,6 +64,7 @@ impl Reporter {
             changes: ChangeFeed::default(),
             absences: Absences::default(),
             warnings: OpenWarnings::default(),
+            last_seen: LastSeen::default(),
             writes,
             records: RecordLog::default(),
             join_time: JoinTime::default(),
@@ -75,6 +79,14 @@ impl Reporter {
 
     pub(crate) fn set_join_time(&mut self, join_time: JoinTime) {
         self.join_time = join_time;
+    }
+
+    pub(crate) fn last_seen(&self) -> &LastSeen {
+        &self.last_seen
+    }
+
+    pub(crate) fn last_seen_mut(&mut self) -> &mut LastSeen {
+        &mut self.last_seen
     }
 
     pub(crate) fn join_time(&self) -> &JoinTime {
@@ -181,8 +193,14 @@ impl Reporter {
                 // The line is built from the known names, so a new member is recorded first.
                 if let Membership::Alive { id, name, .. } = membership {
                     self.learn_name(*id, name);
+                    let seen = self.last_seen.unix_ms(id).unwrap_or(u64::MAX);
+                    self.absences.lengthen(now, id, Duration::from_millis(at.unix_ms().saturating_sub(seen)));
                 }
-                let line = self.describe(event);
+                let mut line = self.describe(event);
+                if let Membership::Stopped { id, .. } | Membership::Down { id, .. } = membership {
+                    self.last_seen.sample(now, at, node.membership());
+                    line = line.with_some("time", self.last_seen.is_long_ago(id, at).then_some("earlier"));
+                }
                 let line = self.absences.describe(now, membership, line, node.membership(), &self.names);
                 self.events.emit_at(at, line);
             }
@@ -200,6 +218,7 @@ impl Reporter {
 
     /// Logs the received files, the conflicts of records and files, and the ends of warnings.
     pub(crate) fn on_second(&mut self, now: Moment, at: WallTime, node: &Node) {
+        self.last_seen.sample(now, at, node.membership());
         self.warnings
             .take_ended(node, &self.names)
             .into_iter()
@@ -222,6 +241,7 @@ impl Reporter {
 
     /// Logs all deferred lines. Call it when the node stops.
     pub(crate) fn close(&mut self, now: Moment, at: WallTime, node: &Node) {
+        self.last_seen.sample(now, at, node.membership());
         let lines = self.records.flush((None, at), node, &self.names);
         lines.into_iter().for_each(|line| self.writes.log((now, at), line));
         self.writes.close((now, at), node.gossip().replica(), &self.names);

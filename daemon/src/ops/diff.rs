@@ -1,4 +1,4 @@
-//! Compares this node's vector clock with a connected member's, and lists the writes that each side lacks.
+//! Compares this node's vector clock with a member's, and lists the writes that each side lacks.
 
 use super::member_name::resolve;
 use super::reader;
@@ -46,12 +46,11 @@ pub(crate) async fn diff(state: &State, name: String) -> Result<Diff, Failure> {
 }
 
 /// The error for a member that is not connected.
-/// A node knows a peer's vector clock only while that peer is connected.
 fn not_connected_failure(member: &ReachMember) -> Failure {
     Failure::new(
         Kind::Refused,
         format!("{} is {} and not connected to this daemon", member.name, member.state),
     )
-    .because("a daemon can compare itself with connected members only")
+    .because("this daemon does not know which writes it has")
     .hint(format!("chinwag explain {}", member.name))
 }

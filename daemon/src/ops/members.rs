@@ -172,7 +172,13 @@ pub(super) fn describe(
         generation: m.generation,
         rtt_ms: m.rtt.map(|rtt| rtt.as_secs_f64() * 1_000.0),
         heard_ms: m.heard.map(|heard| heard.as_millis() as u64),
-        behind: if has_our_state { Some(0) } else { peer.and_then(|peer| peer.behind) },
+        last_seen_unix_ms: reporter.last_seen().unix_ms(&m.id).filter(|_| !m.state.is_online()),
+        behind: match peer {
+            _ if has_our_state => Some(0),
+            Some(peer) => peer.behind,
+            None if m.state.is_online() => None,
+            None => node.gossip().unconfirmed_by(m.id),
+        },
         digest: if has_our_state {
             Some(reader::unchecked(node).digest())
         } else {

@@ -12,8 +12,8 @@ use crate::net::nat::Report;
 use crate::net::transport::admission::Admission;
 use chinwag_api::status::CONFLICTS_COUNTED_MAX;
 use chinwag_api::{
-    Counts, DhtStatus, Failure, Gossip, Health, Phi, Problem, Receiving, StateTransfer, Status, SyncCount,
-    Version,
+    Counts, DhtStatus, Failure, Gossip, Health, OfflineMember, Phi, Problem, Receiving, StateTransfer,
+    Status, SyncCount, Version,
 };
 use chinwag_base::limits::STAGED_ENTRIES_MAX;
 use chinwag_base::{Digest, MemberState, Moment, PROTOCOL_VERSION, PROTOCOL_VERSION_MIN};
@@ -83,6 +83,7 @@ pub(crate) async fn status(state: &State) -> Result<Status, Failure> {
         problems,
         members: stats.members,
         phi_highest: stats.phi_highest,
+        offline: engine.query(offline_members).await?,
         keys: stats.keys,
         conflicts: stats.conflicts,
         digest: stats.digest,
@@ -179,6 +180,21 @@ impl NodeStats {
             dht: dht_status(node),
         }
     }
+}
+
+fn offline_members(node: &Node, reporter: &Reporter, now: Moment) -> Vec<OfflineMember> {
+    let offline = node
+        .membership()
+        .liveness(now)
+        .filter(|it| matches!(it.state, MemberState::Down | MemberState::Stopped));
+    let mut all = Vec::from_iter(offline.map(|member| OfflineMember {
+        name: reporter.name(&member.id),
+        state: member.state,
+        last_seen_unix_ms: reporter.last_seen().unix_ms(&member.id),
+        behind: node.gossip().unconfirmed_by(member.id),
+    }));
+    all.sort_by_key(|member| std::cmp::Reverse(member.last_seen_unix_ms));
+    all
 }
 
 fn receiving(node: &Node, reporter: &Reporter, now: Moment) -> Vec<Receiving> {

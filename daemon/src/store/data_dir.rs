@@ -16,6 +16,7 @@
 //! | `http.key` | the secret of the tokens for `--http`, once `chinwag config token` has run | 0600 |
 //! | `events.jsonl` | the latest events, for `chinwag logs` | 0600 |
 //! | `history` | the state of each member in each minute of the last day | 0600 |
+//! | `last-seen` | the time at which each member was last seen | 0600 |
 //! | `past` | the earlier values of keys, for `chinwag history` | 0600 |
 //! | `ages` | how long the values that expire have been here | 0600 |
 //! | `scrub` | how far the check of the blobs has come | 0600 |
@@ -196,6 +197,11 @@ impl DataDir {
     /// The path of the earlier values of keys.
     pub(crate) fn past_path(&self) -> PathBuf {
         self.dir.join("past")
+    }
+
+    /// The path of the times at which members were last seen.
+    pub(crate) fn last_seen_path(&self) -> PathBuf {
+        self.dir.join("last-seen")
     }
 
     /// The path of the ages of values that expire.

@@ -2,16 +2,17 @@
 
 use crate::render::output::Output;
 use crate::render::text::{Align, count, thousands};
-use chinwag_api::{Client, Diff, Failure, Kind, Member};
+use chinwag_api::{Client, Diff, DiffKey, Failure, Kind, Member};
+use chinwag_base::ReservedPrefix;
 use chinwag_base::key::printable;
 
 /// The most keys that the text output lists; `--json` lists up to a thousand.
 const KEYS_SHOWN_MAX: usize = 20;
 
-/// Compares the daemon with `member`. Returns `None` if the member is the daemon itself or is not connected
-/// to it.
+/// Compares the daemon with `member`. Returns `None` if the member is the daemon itself, or its writes are
+/// unknown.
 pub(super) async fn compare(client: &Client, member: &Member) -> Result<Option<Diff>, Failure> {
-    if member.is_self || member.via.is_none() {
+    if member.is_self || member.via.is_none() && member.behind.is_none() {
         return Ok(None);
     }
     match client.diff(&member.id.to_string()).await {
@@ -26,19 +27,29 @@ pub(super) fn print(out: &mut Output, diff: &Diff) -> std::io::Result<()> {
     for line in summary(diff) {
         out.line(&out.localize_hint(&line))?;
     }
-    let rows: Vec<Vec<String>> = diff
-        .keys
-        .iter()
-        .take(KEYS_SHOWN_MAX)
-        .map(|key| vec![printable(&key.key).into_owned(), thousands(key.writes)])
-        .collect();
+    let keys = Vec::from_iter(diff.keys.chunk_by(|a, b| label(&a.key) == label(&b.key)));
+    let row = |same: &&[DiffKey]| {
+        vec![label(&same[0].key), thousands(same.iter().map(|key| key.writes).sum::<u64>())]
+    };
+    let rows = Vec::from_iter(keys.iter().take(KEYS_SHOWN_MAX).map(row));
     if rows.is_empty() {
         return Ok(());
     }
     out.table(&[("KEY", Align::Left), ("WRITES", Align::Right)], &rows, |_| None)?;
-    match diff.keys.len().saturating_sub(KEYS_SHOWN_MAX) as u64 + diff.more_keys {
+    match keys.len().saturating_sub(KEYS_SHOWN_MAX) as u64 + diff.more_keys {
         0 => Ok(()),
         more => out.line(&format!("… and {} more", count(more, "key"))),
+    }
+}
+
+/// The key, or the file or service for which a reserved key stands.
+fn label(key: &str) -> String {
+    let key = printable(key);
+    let rest = key.split_once('/').map_or("", |(_, rest)| rest);
+    match (ReservedPrefix::of(&key), rest.rsplit_once('/'), rest.split_once('/')) {
+        (Some(ReservedPrefix::Files), Some((name, _)), _) => format!("{name} (file)"),
+        (Some(ReservedPrefix::Services), _, Some((_, name))) => format!("{name} (service)"),
+        _ => key.into_owned(),
     }
 }
 
@@ -53,6 +64,7 @@ fn summary(diff: &Diff) -> Vec<String> {
     let mut lines = Vec::new();
     match diff.they_lack {
         0 => lines.push(format!("{name} has all writes of this daemon")),
+        n if !diff.state.is_online() => lines.push(format!("{name} has not confirmed {}", count(n, "write"))),
         n => lines.push(format!("{name} may be missing {}", count(n, "write"))),
     }
     if diff.beyond_log > 0 {
@@ -69,7 +81,7 @@ fn summary(diff: &Diff) -> Vec<String> {
     if diff.we_may_lack_more {
         lines.push("more are missing here; the member reports them once these have arrived".to_owned());
     }
-    if diff.they_lack == 0 && diff.we_lack.is_empty() {
+    if diff.they_lack == 0 && diff.we_lack.is_empty() && diff.state.is_online() {
         lines.push(
             "both have the same writes but different values: run chinwag doctor --store, and report this"
                 .to_owned(),
@@ -99,6 +111,12 @@ mod tests {
             we_lack: Vec::new(),
             we_may_lack_more: false,
         }
+    }
+
+    #[test]
+    fn files_and_services_are_listed_by_their_names() {
+        let labels = ["cfg/a/b", "_files/a/b/006e", "_services/12D3/web"].map(label);
+        assert_eq!(labels, ["cfg/a/b", "a/b (file)", "web (service)"]);
     }
 
     #[test]

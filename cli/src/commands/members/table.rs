@@ -1,5 +1,6 @@
 //! The tables of `members`.
 
+use crate::render::evidence::last_seen;
 use crate::render::output::{Output, Tone};
 use crate::render::text::{self, Align, UNKNOWN};
 use crate::render::time;
@@ -17,7 +18,7 @@ const COLUMNS: [Column; 12] = [
         let mark = if m.unverified && m.state == MemberState::Down { " ?" } else { "" };
         Some(if m.incompatible { "incompatible".into() } else { format!("{}{mark}", m.state) })
     }),
-    ("LAST SEEN", Align::Right, |m, _| m.heard_ms.map(|ms| human::duration_ms(ms as f64))),
+    ("LAST SEEN", Align::Right, |m, _| Some(last_seen(m)?.trim_end_matches(" ago").to_owned())),
     ("BEHIND", Align::Right, |m, _| m.behind.map(text::thousands)),
     ("ADDRESS", Align::Left, |m, _| {
         Some(text::address(m.address.as_ref().map_or(&m.addresses, std::slice::from_ref)))

@@ -82,6 +82,13 @@ impl Absences {
             // and then with its current one.
             Event::Alive { id, .. } if self.is_found_again(now, id) => line.at_level(Level::Debug),
             Event::Alive { id, .. } => self.end_absence(now, id, line),
+            // This process has never seen the member online, so the line's time is not that of the fact.
+            Event::Stopped { id, .. } | Event::Down { id, .. }
+                if !self.known.contains(id) || self.remembered.get(id) == Some(&None) =>
+            {
+                self.begin_absence(now, id, membership);
+                line.with("time", "earlier")
+            }
             Event::Suspect { id, .. } | Event::Stopped { id, .. } => {
                 self.begin_absence(now, id, membership);
                 line
@@ -132,6 +139,13 @@ impl Absences {
             membership.member(now, id).filter(|member| member.observed).and_then(|member| member.heard);
         let (at, silent) = *self.since.entry(*id).or_insert((now, heard.unwrap_or_default()));
         silent + now.since(at)
+    }
+
+    /// Extends a member's absence to the time for which it was `unseen`, which includes this node's downtime.
+    pub(super) fn lengthen(&mut self, now: Moment, id: &NodeId, unseen: Duration) {
+        self.since
+            .entry(*id)
+            .and_modify(|(at, silent)| *silent = unseen.saturating_sub(now.since(*at)).max(*silent));
     }
 
     /// Marks a member as no longer missing, and adds the length of its absence to `line`.

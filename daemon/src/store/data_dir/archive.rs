@@ -185,7 +185,7 @@ impl DataDir {
         let exists = |file: &&str| self.path().join(file).exists();
         // The key is removed last: a grant without its key can't start,
         // and the key shows that the work is unfinished.
-        let identity = ["port", JOINED, "overlay.toml", "members", "name", "identity.key"];
+        let identity = ["port", "last-seen", JOINED, "overlay.toml", "members", "name", "identity.key"];
         let mut first_failure = None;
         for file in identity.into_iter().filter(exists) {
             // A file that can't be removed must not keep the key on the disk.

@@ -1,0 +1,92 @@
+//! The time at which this daemon has last seen each member, across restarts. It is only displayed.
+//!
+//! The file `last-seen` is a JSON object with Unix milliseconds by member id. It is never synced, and a
+//! missing or damaged one loses only those times.
+
+use chinwag_base::{MemberState, Moment, NodeId, WallTime};
+use chinwag_membership::Membership;
+use chinwag_os::fs::{private_options, rename};
+use std::collections::BTreeMap;
+use std::fs;
+use std::io::Write as _;
+use std::path::PathBuf;
+use std::time::Duration;
+use tokio::task::{JoinHandle, spawn_blocking};
+
+/// The interval of saves while no member comes or goes. After a power cut, a time is too early by up to this.
+const SAVE_INTERVAL: Duration = Duration::from_secs(3_600);
+const CONTACT_AGE_MAX: Duration = Duration::from_secs(3);
+
+#[derive(Debug, Default)]
+pub(crate) struct LastSeen {
+    path: Option<PathBuf>,
+    unix_ms: BTreeMap<NodeId, u64>,
+    sampled: Moment,
+    /// The time of the last save, and the members that were alive then.
+    saved: (Moment, Vec<NodeId>),
+    writer: Option<JoinHandle<()>>,
+}
+
+impl LastSeen {
+    pub(crate) fn open(path: PathBuf) -> Self {
+        let unix_ms = fs::read(&path).ok().and_then(|json| serde_json::from_slice(&json).ok());
+        LastSeen { path: Some(path), unix_ms: unix_ms.unwrap_or_default(), ..LastSeen::default() }
+    }
+
+    pub(crate) fn unix_ms(&self, member: &NodeId) -> Option<u64> {
+        self.unix_ms.get(member).copied()
+    }
+
+    /// Whether the member may have gone long before `now`, because this node was asleep or cut off.
+    pub(crate) fn is_long_ago(&self, member: &NodeId, now: WallTime) -> bool {
+        self.unix_ms(member).is_some_and(|seen| now.unix_ms().saturating_sub(seen) > 60_000)
+    }
+
+    /// Dates the frames since the last call, and saves the file if that is due. Call this once a second.
+    pub(crate) fn sample(&mut self, now: Moment, wall: WallTime, membership: &Membership) {
+        let elapsed = now.since(std::mem::replace(&mut self.sampled, now));
+        let mut alive = Vec::new();
+        let is_in_contact = membership
+            .liveness(now)
+            .any(|peer| peer.id != membership.me() && peer.heard.is_some_and(|age| age <= CONTACT_AGE_MAX));
+        for member in membership.liveness(now).filter(|member| member.id != membership.me()) {
+            let is_alive = member.state == MemberState::Alive;
+            alive.extend(is_alive.then_some(member.id));
+            // Other members watch it. After a sleep, their verdict is only known once one of them is heard.
+            let is_watched = is_alive && !member.connected && !member.observed && is_in_contact;
+            let heard = if is_watched { Some(Duration::ZERO) } else { member.heard };
+            if let Some(age) = heard.filter(|age| *age <= elapsed) {
+                self.unix_ms.insert(member.id, wall.unix_ms().saturating_sub(age.as_millis() as u64));
+            }
+        }
+        let (saved_at, saved_alive) = &self.saved;
+        let is_due = alive != *saved_alive || !alive.is_empty() && now.since(*saved_at) > SAVE_INTERVAL;
+        if is_due && self.writer.as_ref().is_none_or(JoinHandle::is_finished) {
+            self.unix_ms.retain(|id, _| membership.is_member(id));
+            self.saved = (now, alive);
+            self.writer = self.save();
+        }
+    }
+
+    /// Saves the file for the last time.
+    pub(crate) async fn close(&mut self) {
+        if let Some(earlier) = self.writer.take() {
+            let _ = earlier.await;
+        }
+        if let Some(last) = self.save() {
+            let _ = last.await;
+        }
+    }
+
+    fn save(&self) -> Option<JoinHandle<()>> {
+        let path = self.path.clone().filter(|_| !self.unix_ms.is_empty())?;
+        let json = serde_json::to_vec(&self.unix_ms).ok()?;
+        Some(spawn_blocking(move || {
+            let new = path.with_extension("new");
+            let file = private_options().write(true).create(true).truncate(true).open(&new);
+            if file.and_then(|mut file| file.write_all(&json)).and_then(|()| rename(&new, &path)).is_err() {
+                let _absent = fs::remove_file(new);
+            }
+        }))
+    }
+}
