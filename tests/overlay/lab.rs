@@ -1,6 +1,6 @@
 //! The output of `chinwag lab` in a terminal.
 
-use chinwag_harness::{TIMEOUT, TestEnv, ensure, eventually};
+use chinwag_harness::{TIMEOUT, TestEnv, ensure, eventually, run_to_exit};
 use rustix::process::{Pid, Signal, kill_process};
 use std::process::Stdio;
 use tokio::io::{AsyncBufReadExt as _, BufReader};
@@ -16,9 +16,9 @@ async fn first_screen_fits_a_terminal_and_stays_until_a_write() {
 
 #[tokio::test]
 #[ignore = "slow"]
-async fn first_screen_of_a_large_lab_lists_ten_daemons() {
+async fn first_screen_of_a_large_lab_lists_eight_daemons() {
     let screen = check_first_screen(12).await;
-    assert!(screen.contains("\n  … and 2 more\n"), "{screen}");
+    assert!(screen.contains("\n  … and 4 more\n"), "{screen}");
 }
 
 /// Runs a lab with its longest instructions: for a page, and for a program that isn't in `PATH`.
@@ -36,7 +36,7 @@ async fn check_first_screen(daemons: usize) -> String {
     };
 
     let mut screen = String::new();
-    while !screen.contains(" explain ") {
+    while !screen.contains(" --lookup") {
         screen += &next_line().await;
         screen.push('\n');
         assert!(!screen.contains("error:"), "{screen}");
@@ -58,9 +58,28 @@ async fn check_first_screen(daemons: usize) -> String {
     env.run("-n alpha set greeting hello").await.exits(0);
     let first = next_line().await;
     // On a busy machine, a suspicion may precede the write.
-    assert!(first.contains(" key=greeting ") || first.contains(" WARN "), "the log begins with: {first}");
+    assert!(first.contains(" greeting op=set ") || first.contains(" WARN "), "the log begins with: {first}");
     // A write causes the same event as a start, and now it is printed.
-    while !next_line().await.contains(&format!("{all} keys=1")) {}
+    while !next_line().await.contains(&all) {}
+
+    // The tour continues: kill, write, explain, start, read, and the DHT.
+    let tour = Vec::from_iter(screen.lines().skip_while(|line| !line.contains("kill -9")));
+    for line in &tour {
+        let run = async || {
+            let mut shell = env.command("/bin/sh");
+            shell.args(["-c", line]);
+            let output = run_to_exit(shell).await;
+            ensure(output.code == 0 && (!line.contains(" get ") || output.out == "again"), || {
+                format!("{output:?}")
+            })
+        };
+        eventually(line, run).await;
+    }
+    // Only the restarted daemon logs this.
+    while !next_line().await.contains("record.lookup motto cause=requested") {}
+    let again = env.run(tour[3].trim_start().strip_prefix("chinwag ").unwrap()).await.exits(0);
+    assert!(again.out.contains("already"), "{again:?}");
+    assert!(!env.path().join(".local/share/chinwag/config.toml").exists());
 
     kill_process(Pid::from_raw(lab.id().unwrap().try_into().unwrap()).unwrap(), Signal::TERM).unwrap();
     tokio::time::timeout(TIMEOUT, lab.wait()).await.expect("it ends").unwrap();

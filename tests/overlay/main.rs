@@ -55,6 +55,7 @@ mod operations;
 mod past;
 mod paths;
 mod process_env;
+mod questions;
 mod releases;
 mod removal;
 mod replacing;

@@ -60,7 +60,7 @@ async fn the_merged_log_is_filtered_and_names_a_member_that_is_offline() {
     ada.write_everywhere(vec![set("other", "secret")]).await;
     let log = async |flags: &str| env.run(&format!("-n ada logs {flags}")).await.exits(0).out;
     eventually_with_timeout(TIMEOUT, "all is logged", async || {
-        let text = log("--all --key other").await;
+        let text = log("--all --unfold --key other").await;
         ensure(text.lines().count() == 2, || text)
     })
     .await;
@@ -69,7 +69,7 @@ async fn the_merged_log_is_filtered_and_names_a_member_that_is_offline() {
     let private = ["secret", "config.", "invited_by", "generation", "incarnation", "pid", "DEBUG"];
     assert!(all.contains("member.joined") && !private.iter().any(|text| all.contains(text)), "{all}");
     let members = |text: String| text.lines().map(|line| line[..3].to_owned()).collect::<Vec<_>>();
-    assert_eq!(members(log("--all --key cfg/").await).len(), 2);
+    assert_eq!(members(log("--all --unfold --key cfg/").await).len(), 2);
     assert_eq!(members(log("--member bob --key pla? --tail 1").await), ["bob"]);
     assert_eq!(members(log("--all --tail 3").await).len(), 3);
     assert_eq!(log("--key cfg/*").await.lines().count(), 1);
@@ -81,7 +81,7 @@ async fn the_merged_log_is_filtered_and_names_a_member_that_is_offline() {
 
     stop(&mut bob).await;
     ada.wait_for_state("bob", MemberState::Stopped).await;
-    let output = env.run("-n ada logs --all").await.exits(1);
+    let output = env.run("-n ada logs --all --unfold").await.exits(1);
     assert!(output.out.starts_with("— bob is offline —\nada"), "{output:?}");
 
     let follower = Follower::start(&env, "-n ada logs --all -f");
@@ -110,7 +110,7 @@ async fn a_member_shares_nothing_from_an_earlier_overlay() {
 async fn a_followed_log_has_each_line_once_through_restarts_of_both_daemons() {
     let env = TestEnv::new();
     let mut daemons = env.overlay(["ada", "bob"]).await;
-    let follower = Follower::start(&env, "-n ada logs --all -f --since 1h");
+    let follower = Follower::start(&env, "-n ada logs --all --unfold -f --since 1h");
     for (key, restarted) in [("first", None), ("second", Some(1)), ("third", Some(0))] {
         if let Some(at) = restarted {
             stop(&mut daemons[at]).await;
@@ -147,7 +147,8 @@ async fn three_laptops_with_wrong_clocks_a_cut_a_sleep_and_a_restart_have_one_lo
     }
     let [ada, bob, cleo] = &mut daemons[..] else { unreachable!() };
     wait_converged(&[ada, bob, cleo]).await;
-    let text = Follower::start(&env, "-n ada logs --all -f");
+    let text = Follower::start(&env, "-n ada logs --all --unfold -f");
+    let folded = Follower::start(&env, "-n ada logs --all -f");
     let json = Follower::start(&env, "-n ada logs --all -f --since 1h --json");
     text.wait_for("cleo", "converged").await;
 
@@ -178,7 +179,8 @@ async fn three_laptops_with_wrong_clocks_a_cut_a_sleep_and_a_restart_have_one_lo
     for name in ["ada", "bob", "cleo"] {
         json.wait_for(&format!(r#"{{"schema":"chinwag.event/1","member":"{name}""#), r#""last""#).await;
     }
-    eprintln!("{}", text.text());
+    folded.wait_for("2", "conflict note shown=").await;
+    eprintln!("{}", folded.text());
 
     let lines: Vec<Value> = json.text().lines().map(|line| serde_json::from_str(line).unwrap()).collect();
     for daemon in [&ada, &bob, &cleo] {

@@ -453,4 +453,52 @@ mod tests {
             (91..100).collect::<Vec<_>>()
         );
     }
+
+    #[test]
+    fn writes_displace_no_outage_and_leave_one_mark_also_after_a_restart() {
+        let dir = tempfile::tempdir().unwrap();
+        let sink = open_member(&dir, 1);
+        sink.emit_at(EVENT_TIME, LogEvent::new(Level::Warn, "member.down"));
+        sink.emit_at(EVENT_TIME, LogEvent::new(Level::Info, "member.alive"));
+        let key = "k".repeat(1_000);
+        (0..3_000).for_each(|n| log_write(&sink, EVENT_TIME.plus_ms(n), &key));
+        sink.save();
+        for sink in [sink, open_member(&dir, 1)] {
+            assert_eq!(names(sink.backlog(Level::Warn)), ["member.down"]);
+            assert_eq!(
+                names(sink.backlog(Level::Info))[..4],
+                ["member.down", "member.alive", "log.truncated", "write.local"]
+            );
+            assert!(sink.page(WHOLE_LOG).events.contains("log.truncated"));
+            let (recent, _) = sink.subscribe(Level::Info, Some(EVENT_TIME.plus_ms(2_000)));
+            assert_eq!(recent.len(), 1_000);
+            (0..3_000).for_each(|_| {
+                sink.emit(LogEvent::new(Level::Error, "record.damaged").with("key", key.as_str()))
+            });
+            assert_eq!(sink.backlog(Level::Error)[0].event, "log.truncated");
+        }
+    }
+
+    #[test]
+    fn any_error_is_shared_without_its_text() {
+        let dir = tempfile::tempdir().unwrap();
+        let sink = open_member(&dir, 1);
+        sink.emit(LogEvent::new(Level::Error, "storage.failed").with("why", "/home/bob is full"));
+        let received = crate::events::shared::parse(sink.page(WHOLE_LOG).events.trim_end()).unwrap();
+        assert_eq!(json!([received.event, received.fields]), json!(["storage.failed", {"private": ["why"]}]));
+    }
+
+    #[test]
+    fn an_event_from_the_future_makes_no_later_one_recent() {
+        let dir = tempfile::tempdir().unwrap();
+        let sink = open_member(&dir, 1);
+        log_write(&sink, clock::wall().plus_ms(7_200_000), "early");
+        log_write(&sink, EVENT_TIME, "old");
+        log_write(&sink, clock::wall(), "new");
+        assert_eq!(
+            keys(&sink.page(PageStart::Past { age_ms_max: 3_600_000, tail: u32::MAX, tail_age_ms: 0 })),
+            ["new"]
+        );
+        assert_eq!(sink.page(WHOLE_LOG).events.matches("guessed").count(), 1);
+    }
 }

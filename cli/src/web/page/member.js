@@ -149,8 +149,9 @@ function conclusion(page, member, health) {
   return page.at == null ? heading : `At ${clock(page.at * 1000)} ${heading}`;
 }
 
-function detail({ self, heard_ms, down_in_ms }) {
+function detail({ self, heard_ms, last_seen_unix_ms, down_in_ms }) {
   if (self) return "It is the daemon that this page asks.";
+  if (last_seen_unix_ms != null) return `Last heard ${duration(Math.max(0, Date.now() - last_seen_unix_ms))} ago.`;
   const heard = heard_ms == null ? "This daemon is not connected to it." : `Last heard ${duration(heard_ms)} ago.`;
   const down =
     down_in_ms == null ? "" : ` It will be declared down in ${Math.ceil(down_in_ms / 1000)} s unless it answers.`;
