@@ -53,6 +53,7 @@ pages! {
     first_overlay => "docs/src/first-overlay.md",
     several_laptops => "docs/src/several-laptops.md",
     working => "docs/src/working.md",
+    questions => "docs/src/questions.md",
     sharing_files => "docs/src/files.md",
     on_the_road => "docs/src/on-the-road.md",
     raspberry_pi => "docs/src/raspberry-pi.md",
