@@ -6,6 +6,7 @@ use crate::event::Event;
 use crate::io::{Config, DhtError, LoadId, Outcome, Output, Reply, RequestId};
 use crate::message::{Message, RpcId, Want};
 use crate::pins::PinnedBlob;
+use crate::record::ValidRecord;
 use chinwag_base::limits::BLOB_READS_MAX;
 use chinwag_base::{BulkActivity, Moment, NodeId, ReplicaId, Uptime, UptimeClock, WallTime};
 use chinwag_crdt::Signer;
@@ -27,6 +28,8 @@ pub(crate) enum LoadPurpose {
     PeerGet { from: NodeId, rpc: RpcId, want: Want },
     /// To complete a peer's [`Message::Pin`] to a put.
     PeerPin(PinRequest),
+    /// To put a chunk that this node has already. Its file is only measured.
+    LocalPin(AttemptId, ValidRecord),
     /// To answer a get that this node coordinates.
     LocalGet(AttemptId),
     /// To hand the blob off to another owner.
@@ -158,10 +161,20 @@ impl Context {
 
     /// Requests a blob's bytes from the disk.
     pub(crate) fn load(&mut self, id: Id, purpose: LoadPurpose) {
-        self.last_load += 1;
-        let load = LoadId(self.last_load);
-        self.loads.insert(load, (id, purpose));
+        let load = self.begin_load(id, purpose);
         self.output(Output::Load { load, id });
+    }
+
+    /// Requests the length of a blob's file from the disk. That counts as a read.
+    pub(crate) fn measure(&mut self, id: Id, purpose: LoadPurpose) {
+        let load = self.begin_load(id, purpose);
+        self.output(Output::Measure { load, id });
+    }
+
+    fn begin_load(&mut self, id: Id, purpose: LoadPurpose) -> LoadId {
+        self.last_load += 1;
+        self.loads.insert(LoadId(self.last_load), (id, purpose));
+        LoadId(self.last_load)
     }
 
     /// Marks the open reads of deleted blobs.

@@ -293,6 +293,7 @@ impl Core for Dht {
                 handoff.on_persist_failed(cx, members, owner.store());
                 self.acknowledge(completions);
             }
+            Input::Measured { load, len } => self.on_measured(load, len),
             Input::Loaded { load, blob } => self.on_loaded(load, blob),
         }
         self.handoff.report_ended_sessions(&mut self.cx);
@@ -322,6 +323,13 @@ impl Dht {
         let Dht { cx, members, coordinator, owner, .. } = self;
         while let Some(request) = coordinator.poll(cx, members) {
             match request {
+                LocalRequest::Put { record, source: PutSource::Local(attempt) }
+                    if !record.pins.is_empty()
+                        && cx.can_load()
+                        && owner.store().pinnable_len(&record.key.id()).is_some() =>
+                {
+                    cx.measure(record.key.id(), LoadPurpose::LocalPin(attempt, record));
+                }
                 LocalRequest::Put { record, source } => {
                     if let Some((attempt, result)) = owner.put(cx, members, record, source) {
                         coordinator.on_local_put(cx, attempt, result);
@@ -378,8 +386,9 @@ impl Dht {
             Message::Pin { rpc, blob, forwarded, holder } => {
                 let id = blob.key().id();
                 let pin = PinRequest { from, rpc, blob, forwarded, holder };
-                if let Some(copy) = owner.get(cx, id, Want::Verified, LoadPurpose::PeerPin(pin.clone())) {
-                    self.on_pin_verified(pin, copy);
+                match owner.store().pinnable_len(&id).filter(|_| cx.can_load()) {
+                    Some(_) => cx.measure(id, LoadPurpose::PeerPin(pin)),
+                    None => self.pin_with_bytes(pin),
                 }
             }
             Message::BlobMissing { rpc } => {
@@ -427,6 +436,53 @@ impl Dht {
                 }
             }
             Message::HandoffReport(report) => self.check.on_report(cx, members, from, report),
+        }
+    }
+
+    /// Adds a pin to the row of a chunk whose file is there. Any other pin is handled as a put of the bytes.
+    fn on_measured(&mut self, load: LoadId, len: Option<usize>) {
+        let Dht { cx, members, coordinator, owner, .. } = self;
+        let Some((id, purpose)) = cx.finish_load(load) else { return };
+        let is_present = !cx.take_outdated(load) && len.is_some() && len == owner.store().pinnable_len(&id);
+        match purpose {
+            LoadPurpose::PeerPin(pin @ PinRequest { from, rpc, forwarded, .. }) => {
+                let is_allowed =
+                    |entry: &IndexEntry| !members.is_reader(&from) && (forwarded || entry.publisher == from);
+                match len.filter(|_| is_present).and_then(|len| pin.blob.to_entry(len)).filter(is_allowed) {
+                    Some(entry) => {
+                        _ = owner.put_entry(
+                            cx,
+                            members,
+                            entry,
+                            None,
+                            PutSource::Peer { from, rpc, forwarded },
+                        )
+                    }
+                    None => self.pin_with_bytes(pin),
+                }
+            }
+            LoadPurpose::LocalPin(attempt, record) => {
+                let (entry, blob) = IndexEntry::of(record);
+                if let Some((_, result)) = owner.put_entry(
+                    cx,
+                    members,
+                    entry,
+                    blob.filter(|_| !is_present),
+                    PutSource::Local(attempt),
+                ) {
+                    coordinator.on_local_put(cx, attempt, result);
+                }
+            }
+            _ => {}
+        }
+    }
+
+    fn pin_with_bytes(&mut self, pin: PinRequest) {
+        let id = pin.blob.key().id();
+        if let Some(copy) =
+            self.owner.get(&mut self.cx, id, Want::Verified, LoadPurpose::PeerPin(pin.clone()))
+        {
+            self.on_pin_verified(pin, copy);
         }
     }
 
@@ -537,7 +593,7 @@ impl Dht {
             LoadPurpose::PeerPin(pin) => self.on_pin_verified(pin, result),
             LoadPurpose::LocalGet(attempt) => coordinator.on_local_get(cx, attempt, result),
             LoadPurpose::Handoff { to } => handoff.on_loaded(cx, members, owner.store(), to, id, result),
-            LoadPurpose::Scrub => {}
+            LoadPurpose::Scrub | LoadPurpose::LocalPin(..) => {}
         }
     }
 }

@@ -190,6 +190,11 @@ pub enum Input {
         batch: BatchId,
         why: DiskError,
     },
+    /// The length of a blob's file; `None` if it is missing or can't be opened.
+    Measured {
+        load: LoadId,
+        len: Option<usize>,
+    },
     /// A blob's bytes as read from disk; `None` if missing.
     /// The core compares their hash with the blob's name.
     Loaded {
@@ -263,6 +268,11 @@ pub enum Output {
     /// A connection to this member is needed, for a request or a handoff.
     Connect {
         peer: NodeId,
+    },
+    /// Look up the length of this blob's file without reading it, then answer `Measured`.
+    Measure {
+        load: LoadId,
+        id: Id,
     },
     /// Read the bytes of this blob, then answer `Loaded`.
     Load {

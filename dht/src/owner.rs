@@ -32,7 +32,7 @@ use chinwag_base::{Blob, BlobHash, DiskError, Moment, NodeId, Uptime};
 use chinwag_crdt::Dot;
 use commit::Commits;
 use expiry::Expiry;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -52,6 +52,8 @@ pub(crate) struct Owner {
     store: Store,
     commits: Commits,
     expiry: Expiry,
+    /// The blobs that have failed a check while their rows were changing. They are read again afterwards.
+    unchecked: BTreeSet<Id>,
     scrub_at: Moment,
     /// The last record that the scrub (the periodic hash check of blobs) has visited.
     scrub_cursor: Option<Id>,
@@ -67,6 +69,7 @@ impl Owner {
             store,
             commits: Commits::default(),
             expiry: Expiry::new(cx.now()),
+            unchecked: BTreeSet::new(),
             scrub_at,
             scrub_cursor: None,
             fast_scrubs_left: 0,
@@ -177,10 +180,23 @@ impl Owner {
         record: ValidRecord,
         source: PutSource,
     ) -> Option<(AttemptId, PutResult)> {
-        let id = record.key.id();
-        let delta = record.content.cell().cloned();
+        let (entry, blob) = IndexEntry::of(record);
+        self.put_entry(cx, members, entry, blob, source)
+    }
+
+    /// Like [`Owner::put`]. A blob needs its bytes unless it has a [`Store::pinnable_len`].
+    pub(crate) fn put_entry(
+        &mut self,
+        cx: &mut Context,
+        members: &Members,
+        entry: IndexEntry,
+        blob: Option<Blob>,
+        source: PutSource,
+    ) -> Option<(AttemptId, PutResult)> {
+        let id = entry.key.id();
+        let delta = entry.cell().cloned();
         // Counted twice, because the waiting put and the store each keep a copy of the change.
-        let bytes = 2 * record.content.len();
+        let bytes = 2 * (delta.as_ref().map_or(0, Cell::weight) + blob.as_ref().map_or(0, |blob| blob.len()));
         // A leaving node accepts only blob repairs, which restore a copy that it must still hand off.
         let result = if members.is_leaving() && !matches!(source, PutSource::BlobRepair) {
             Err(Refusal::Leaving)
@@ -191,8 +207,8 @@ impl Owner {
         } else if self.commits.is_full() {
             Err(Refusal::Busy)
         } else {
-            self.make_room_for(cx, &record);
-            match self.store.stage(record, source.is_forwarded(), cx.wall()) {
+            self.make_room_for(cx, &entry);
+            match self.store.stage_entry(entry, blob, source.is_forwarded(), cx.wall()) {
                 Ok(Some(_)) => {
                     self.commits.add_waiter(&self.store, id, source, delta, bytes);
                     return None;
@@ -206,10 +222,10 @@ impl Owner {
         self.acknowledge(cx, Completion { source, delta, result })
     }
 
-    /// Deletes blobs of removed files if `record` needs their space.
+    /// Deletes blobs of removed files if `entry` needs their space.
     /// The deletions are written before the record.
-    fn make_room_for(&mut self, cx: &mut Context, record: &ValidRecord) {
-        let deleted = self.store.make_room_for(record);
+    fn make_room_for(&mut self, cx: &mut Context, entry: &IndexEntry) {
+        let deleted = self.store.make_room_for(entry);
         if !deleted.is_empty() {
             cx.event(Event::Collected { blobs: deleted.clone() });
         }
@@ -256,6 +272,12 @@ impl Owner {
     /// Writes the next batch, unless a batch is being written.
     pub(crate) fn commit(&mut self, cx: &mut Context) {
         self.commits.write_batch(cx, &self.store);
+        while cx.can_load()
+            && let Some(&id) = self.unchecked.iter().find(|id| self.store.staged(id).is_none())
+        {
+            self.unchecked.remove(&id);
+            cx.load(id, LoadPurpose::Scrub);
+        }
     }
 
     /// Makes a durable batch visible. Returns the changed digests, and the puts to acknowledge.
@@ -338,10 +360,12 @@ impl Owner {
             Err(why) => (GetResult::Refused(Refusal::Disk(Text::new(why.to_string()))), None),
             Ok(Ok(record)) => (GetResult::Record(record), None),
             Ok(Err(_)) if is_being_replaced => (GetResult::Absent, None),
+            // The staged row would return to the index, and hide the damage from the repair.
+            Ok(Err(_)) if self.store.staged(&id).is_some() => {
+                self.unchecked.insert(id);
+                (GetResult::Absent, None)
+            }
             Ok(Err(why)) => {
-                // Repair the blob with its newest entry, even one that isn't durable yet: a pending put may
-                // have added a pin.
-                let entry = self.store.newest(&id, cx.wall()).cloned().unwrap_or(entry);
                 let change = self.store.remove_damaged(id);
                 self.fast_scrubs_left = self.store.usage().blobs.min(FAST_SCRUB_BLOBS);
                 self.scrub_at = self.scrub_at.min(cx.now() + FAST_SCRUB_INTERVAL);

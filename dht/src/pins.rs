@@ -9,7 +9,7 @@
 //! So a name that is merely absent deletes nothing: a newcomer, a restored backup or a member behind a
 //! partition doesn't cover the dot.
 
-use crate::index_entry::IndexEntry;
+use crate::index_entry::{IndexEntry, IndexedContent, Retention};
 use crate::record::{Content, Record, RecordKey};
 use chinwag_base::limits::BLOB_PINS_MAX;
 use chinwag_base::{Blob, BlobHash, NodeId, Uptime, WallTime};
@@ -128,6 +128,18 @@ impl PinnedBlob {
 
     pub(crate) fn key(&self) -> RecordKey {
         RecordKey::Blob(self.hash)
+    }
+
+    /// The index entry of the blob, which has `len` bytes. `None` without a pin.
+    pub(crate) fn to_entry(&self, len: usize) -> Option<IndexEntry> {
+        (!self.pins.is_empty()).then(|| IndexEntry {
+            key: self.key(),
+            body: IndexedContent::Blob { len: len as u32 },
+            publisher: self.publisher,
+            expires: self.expires,
+            retention: Retention { since: Uptime::ZERO, ttl_ms: self.ttl_ms },
+            pins: self.pins.clone(),
+        })
     }
 
     pub(crate) fn into_record(self, bytes: Blob) -> Record {

@@ -186,6 +186,8 @@ pub enum Output {
         /// The changes to DHT records, by id.
         changes: Vec<(chinwag_dht::Id, chinwag_dht::Change)>,
     },
+    /// Look up the length of a blob's file, then answer the DHT with `Measured`.
+    MeasureBlob { load: chinwag_dht::LoadId, id: chinwag_dht::Id },
     /// Read a blob's bytes, then answer the DHT with `Loaded`.
     LoadBlob {
         /// The id of this read, repeated in `Loaded`.

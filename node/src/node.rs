@@ -620,6 +620,7 @@ impl Node {
             }
             From::Send { to, message } => return self.send([to], Lane::Bulk, &Frame::Dht(message)),
             From::Persist { batch, changes } => Output::PersistRecords { batch, changes },
+            From::Measure { load, id } => Output::MeasureBlob { load, id },
             From::Load { load, id } => Output::LoadBlob { load, id },
             From::Reply { request: Manifests::REQUEST, reply } => {
                 return self.pins.on_manifest(now, reply, &self.gossip, &mut self.dht);

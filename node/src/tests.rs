@@ -304,6 +304,9 @@ impl chinwag_world::World for World {
                 }
                 self.input(id, Dht::Persisted { batch });
             }
+            Output::MeasureBlob { load, id: record } => {
+                self.input(id, Dht::Measured { load, len: self.blobs.get(&record).map(|blob| blob.len()) });
+            }
             Output::LoadBlob { load, id: record } => {
                 self.input(id, Dht::Loaded { load, blob: Ok(self.blobs.get(&record).cloned()) });
             }

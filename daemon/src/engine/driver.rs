@@ -513,6 +513,7 @@ impl Driver {
                 }
             }
             Output::PersistRecords { batch, changes } => self.disks.records().commit(batch, changes),
+            Output::MeasureBlob { load, id } => self.disks.records().measure(load, id),
             Output::LoadBlob { load, id } => self.disks.records().load(load, id),
             Output::ReadLog { peer, number, start } => {
                 return Some(Input::LogRead { peer, number, page: self.events.page(start) });

@@ -125,8 +125,7 @@ pub enum Change {
     /// Stores this index entry, and a blob's bytes.
     Write {
         entry: Arc<IndexEntry>,
-        /// The bytes of a blob that was put.
-        /// They replace a copy on disk that differs, so no new pin rests on damaged bytes.
+        /// The bytes of a blob that was put. They replace a copy on disk that differs.
         blob: Option<Blob>,
     },
     /// Deletes the index entry and the blob's bytes.
@@ -282,8 +281,28 @@ impl Store {
         forwarded: bool,
         now: WallTime,
     ) -> Result<Option<Id>, PutError> {
-        let id = record.key.id();
-        let (mut entry, blob) = IndexEntry::of(record);
+        let (entry, blob) = IndexEntry::of(record);
+        self.stage_entry(entry, blob, forwarded, now)
+    }
+
+    /// The length of a durable blob whose row can change without its bytes: its disk works, and its file is
+    /// being neither deleted nor written.
+    pub(crate) fn pinnable_len(&self, id: &Id) -> Option<usize> {
+        let keeps_file = matches!(self.staged.get(id), None | Some(Change::Write { blob: None, .. }));
+        self.row(id)
+            .filter(|_| keeps_file && self.blob_disk == BlobDisk::Working)
+            .map(|entry| entry.blob_bytes())
+    }
+
+    /// Like [`Store::stage`]. A blob needs its bytes unless it has a [`Store::pinnable_len`].
+    pub(super) fn stage_entry(
+        &mut self,
+        mut entry: IndexEntry,
+        blob: Option<Blob>,
+        forwarded: bool,
+        now: WallTime,
+    ) -> Result<Option<Id>, PutError> {
+        let id = entry.key.id();
         // A change that only removes is accepted even if the cell stays too large.
         let adds = entry.cell().is_some_and(|cell| !cell.is_deleted());
         entry.retention.since = self.uptime;
@@ -405,11 +424,7 @@ impl Store {
 
     /// Removes a damaged row from the index, so that the record can be received again.
     pub(super) fn remove_damaged(&mut self, id: Id) -> DigestChange {
-        self.track_digest(id, |store| {
-            // A staged change relies on the damaged bytes.
-            store.unstage(&id);
-            store.remove(&id);
-        })
+        self.track_digest(id, |store| drop(store.remove(&id)))
     }
 
     /// Runs `change`, and returns its effect on the digest of the row `id`.

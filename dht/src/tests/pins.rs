@@ -242,11 +242,11 @@ fn an_owner_without_the_chunk_gets_the_bytes_even_after_the_quorum() {
 }
 
 #[test]
-fn a_damaged_copy_is_replaced_before_it_is_pinned() {
+fn a_copy_of_another_length_is_replaced_before_it_is_pinned() {
     let mut world = World::with_nodes(2);
     let id = key_of("photo").id();
     assert!(put_chunk(&mut world, "photo", 1));
-    world.disk(2).blobs.insert(id, Blob::from(*b"phoTo"));
+    world.disk(2).blobs.insert(id, Blob::from(*b"phot"));
     assert_eq!(put_again(&mut world, "photo", 2, 2), 2);
     assert_eq!(world.disk(2).blobs[&id], Blob::from(*b"photo"));
     assert_eq!(stored_pins(&mut world, 2, "photo"), Some(vec![1, 2]));
@@ -296,5 +296,47 @@ fn peers_know_of_a_reception_until_it_ends_or_is_not_repeated() {
         world.handle(0, Input::Receiving(announced));
         world.run(ms(wait_ms));
         assert_eq!(world.dht(2).receptions(world.now()).count(), shown);
+    }
+}
+
+/// Two members with the chunk `a`, whose scrubs stay out of the way.
+fn world_with_chunk() -> World {
+    let mut world = World::new(2, Config { scrub_every: ms(3_600_000), ..Config::default() }, 1);
+    assert!(put_chunk(&mut world, "a", 1));
+    world
+}
+
+#[test]
+fn a_pin_reads_no_chunk_and_replaces_one_that_is_missing_or_cut() {
+    let id = key_of("a").id();
+    // Other bytes of the same length stay, which shows that they weren't read.
+    for (found, left) in [(Some("x"), "x"), (Some(""), "a"), (None, "a")] {
+        for n in [1, 2] {
+            let mut world = world_with_chunk();
+            world.disk(n).blobs = found.map(|text| (id, text.as_bytes().into())).into_iter().collect();
+            assert!(put_chunk(&mut world, "a", 2));
+            world.run(ms(1_000));
+            assert_eq!(stored_pins(&mut world, n, "a"), Some(vec![1, 2]));
+            assert_eq!(&world.disk(n).blobs[&id][..], left.as_bytes(), "{found:?} on node {n}");
+        }
+    }
+}
+
+#[test]
+fn damage_that_is_found_at_any_moment_of_a_pin_is_repaired() {
+    let id = key_of("a").id();
+    for delay_ms in (0..120).step_by(5) {
+        let mut world = world_with_chunk();
+        world.disk_latency = ms(20);
+        world.disk(2).blobs.insert(id, b"x"[..].into());
+        world.submit(
+            1,
+            RecordOp::PutChunk { bytes: b"a"[..].into(), pin: pin(2), may_be_stored: true, quorum: None },
+        );
+        world.run(ms(delay_ms));
+        world.handle(1, Input::Scrub(id));
+        world.run(ms(2_000));
+        assert_eq!(&world.disk(2).blobs[&id][..], b"a", "after {delay_ms} ms");
+        assert_eq!(stored_pins(&mut world, 2, "a"), Some(vec![1, 2]), "after {delay_ms} ms");
     }
 }

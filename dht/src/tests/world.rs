@@ -36,6 +36,7 @@ pub(super) enum WorldEvent {
     Arrives(NodeId, Message),
     Persisted(BatchId, Vec<(Id, Change)>),
     Loaded(LoadId, Id),
+    Measured(LoadId, Id),
 }
 
 /// Nodes 1 to n. A node's `disk` outlives its process.
@@ -327,6 +328,7 @@ impl chinwag_world::World for World {
             Output::Persist { batch, changes } => {
                 self.hosts.put(written, host, WorldEvent::Persisted(batch, changes));
             }
+            Output::Measure { load, id } => self.hosts.put(written, host, WorldEvent::Measured(load, id)),
             Output::Load { load, id } => self.hosts.put(written, host, WorldEvent::Loaded(load, id)),
             Output::Reply { request, reply } => {
                 assert!(self.replies.insert(request, (now, reply)).is_none(), "answered twice");
@@ -365,6 +367,10 @@ impl chinwag_world::World for World {
                     }
                 }
                 self.handle(host, Input::Persisted { batch });
+            }
+            WorldEvent::Measured(load, id) => {
+                let len = disk.blobs.get(&id).filter(|_| !disk.unreadable).map(|blob| blob.len());
+                self.handle(host, Input::Measured { load, len });
             }
             WorldEvent::Loaded(load, id) => {
                 let blob = if disk.unreadable {

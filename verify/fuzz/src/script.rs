@@ -442,6 +442,10 @@ impl World {
                 let why = DiskError::new(DiskErrorKind::Full, "no space");
                 self.complete(Dht::Persisted { batch }, Dht::PersistFailed { batch, why })
             }
+            Output::MeasureBlob { load, id } => {
+                let len = self.blobs.get(&id).map(|blob| blob.len());
+                self.complete(Dht::Measured { load, len }, Dht::Measured { load, len: None })
+            }
             Output::LoadBlob { load, id } => {
                 let blob = Ok(self.blobs.get(&id).cloned());
                 self.complete(

@@ -365,6 +365,17 @@ impl World {
                     self.feed(host, chinwag_membership::Input::Stored { serial });
                 }
             }
+            SimEvent::Measured { host, process, load, id } => {
+                if self.is_alive(host, process) {
+                    let disk = &self.machines[host.index()].disk;
+                    let len = disk
+                        .blobs
+                        .get(&id)
+                        .filter(|_| disk.blob_disk != BlobDisk::Absent)
+                        .map(|blob| blob.len());
+                    self.feed(host, Dht::Measured { load, len });
+                }
+            }
             SimEvent::Loaded { host, process, load, id } => {
                 if self.is_alive(host, process) {
                     let disk = &self.machines[host.index()].disk;
@@ -676,6 +687,10 @@ impl World {
                 let at = self.now + self.draw_fsync_duration(host);
                 self.machines[host.index()].unsynced_records = changes.clone();
                 self.queue.put(at, SimEvent::RecordsWritten { host, process, batch, changes });
+            }
+            Output::MeasureBlob { load, id } => {
+                let at = self.now + self.draw_fsync_duration(host);
+                self.queue.put(at, SimEvent::Measured { host, process, load, id });
             }
             Output::LoadBlob { load, id } => {
                 let at = self.now + self.draw_fsync_duration(host);

@@ -153,6 +153,7 @@ impl Disks {
                 lock(&self.gauges).records_fault = Some(why.clone());
                 Ok(Dht::PersistFailed { batch, why })
             }
+            RecordStorageEvent::Measured(load, len) => Ok(Dht::Measured { load, len }),
             RecordStorageEvent::Loaded(load, blob) => Ok(Dht::Loaded { load, blob }),
             RecordStorageEvent::Space(usable_bytes) => Ok(Dht::DiskSpace { usable_bytes }),
             RecordStorageEvent::BlobDisk(fault) => {

@@ -24,10 +24,14 @@ use std::fs::{self, File};
 use std::io::{self, ErrorKind, Read as _, Write as _};
 use std::path::{Path, PathBuf};
 use std::thread::{self, Builder};
+use std::time::{Duration, UNIX_EPOCH};
 
 /// Files that are written and synced at a time, each by a thread. A batch of large blobs has fewer.
 pub(super) const CONCURRENT_SYNCS_MAX: usize = 16;
 const MARKER_SUFFIX: &str = ".pending";
+/// The mtime of a file that is known to be damaged, in 1990. This mark outlasts a restart, needs no room,
+/// and ends when the file is written again.
+const DAMAGED_MTIME: Duration = Duration::from_secs(631_152_000);
 
 /// The directory of the blobs. It is created with the first one.
 #[derive(Debug, Clone)]
@@ -92,10 +96,23 @@ impl BlobFiles {
         for _ in 0..2 {
             blob = self.read_once(id)?;
             if blob.as_ref().is_some_and(|blob| RecordKey::Blob(blob.hash()).id() == *id) {
-                break;
+                return Ok(blob);
             }
         }
+        self.mark_damaged(id);
         Ok(blob)
+    }
+
+    /// Excludes a file from [`BlobFiles::len`], so that the next put of the blob writes its bytes.
+    fn mark_damaged(&self, id: &Id) {
+        let file = File::options().write(true).open(self.path(id));
+        let _ = file.and_then(|file| file.set_modified(UNIX_EPOCH + DAMAGED_MTIME));
+    }
+
+    /// The length of a file that can be opened, and isn't known to be damaged.
+    pub(super) fn len(&self, id: &Id) -> Option<usize> {
+        let about = File::open(self.path(id)).ok()?.metadata().ok()?;
+        (about.modified().ok()? != UNIX_EPOCH + DAMAGED_MTIME).then_some(about.len() as usize)
     }
 
     fn read_once(&self, id: &Id) -> io::Result<Option<Blob>> {

@@ -373,3 +373,16 @@ async fn examine_reports_damaged_rows_and_blobs_without_changing_them() {
     assert!(has(&whole, "do not match its hash") && whole.bad.len() == 3, "{whole:?}");
     assert_eq!(examine(&path, true).unwrap(), Some(whole), "nothing was set aside");
 }
+
+#[test]
+fn a_damaged_file_takes_no_pin_after_a_restart_until_it_is_written_again() {
+    let dir = tempfile::tempdir().unwrap();
+    let start = || BlobFiles::beside(&dir.path().join("records"));
+    let id = blob_of(b"hello").0;
+    start().create_dir().unwrap();
+    std::fs::write(start().path(&id), "hallo").unwrap();
+    start().read(&id).unwrap();
+    assert_eq!(start().len(&id), None);
+    start().write(&[(id, &Blob::from(*b"hello"), false)], &mut Vec::new()).unwrap();
+    assert_eq!(start().len(&id), Some(5));
+}

@@ -33,6 +33,8 @@ pub(crate) enum RecordStorageEvent {
     Failed(BatchId, DiskError),
     /// The result of reading a blob.
     Loaded(LoadId, Result<Option<Blob>, DiskError>),
+    /// The length of a blob's file, if it can be opened.
+    Measured(LoadId, Option<usize>),
     /// The bytes that further blobs may take on the disk, after all batches that were reported before.
     Space(i64),
     /// The disk of the blobs has begun to refuse them with this error, or works again.
@@ -61,6 +63,7 @@ enum Batch {
 #[derive(Debug)]
 enum Load {
     Blob(LoadId, Id),
+    Length(LoadId, Id),
     Close,
 }
 
@@ -83,11 +86,15 @@ impl RecordStorage {
         let progress = reads.clone();
         let reading = Builder::new().name("records-reader".into());
         let reading = reading.spawn(move || {
-            while let Ok(Load::Blob(load, id)) = queue.recv() {
+            for job in queue {
                 progress.begin(COMMIT_STUCK_MS);
-                let blob = blobs.blob(&id);
+                let event = match job {
+                    Load::Blob(load, id) => RecordStorageEvent::Loaded(load, blobs.blob(&id)),
+                    Load::Length(load, id) => RecordStorageEvent::Measured(load, blobs.files.len(&id)),
+                    Load::Close => return progress.end(),
+                };
                 progress.end();
-                let _ = report.send(RecordStorageEvent::Loaded(load, blob));
+                let _ = report.send(event);
             }
         })?;
         let (batches, queue) = channel();
@@ -115,6 +122,11 @@ impl RecordStorage {
     /// Reads the bytes of a blob. The result is a [`RecordStorageEvent`].
     pub(crate) fn load(&self, load: LoadId, id: Id) {
         let _ = self.loads.send(Load::Blob(load, id));
+    }
+
+    /// Like [`RecordStorage::load`], for the length only.
+    pub(crate) fn measure(&self, load: LoadId, id: Id) {
+        let _ = self.loads.send(Load::Length(load, id));
     }
 
     /// Returns a handle that reads records on the calling thread, bypassing the reader and writer threads.

@@ -7,7 +7,7 @@ use super::{DigestChange, PutError, Store};
 use crate::distance::Id;
 use crate::index_entry::IndexEntry;
 use crate::pins::{CollectionMode, PinState, PinStates, Pins};
-use crate::record::{RecordKey, ValidRecord};
+use crate::record::RecordKey;
 use crate::space::BlobDisk;
 use chinwag_base::BlobHash;
 use chinwag_base::limits::{BLOB_PINS_MAX, SCAN_RECORDS_MAX};
@@ -132,15 +132,17 @@ impl Store {
         step
     }
 
-    /// Stages the deletion of removed files' blobs until `record` fits. Returns their ids.
-    pub(in crate::owner) fn make_room_for(&mut self, record: &ValidRecord) -> Vec<Id> {
-        let id = record.key.id();
-        let needs_room = record.content.cell().is_none()
-            && self.latest_row(&id).is_none()
-            && !self.unindexed.contains_key(&id);
+    /// Stages the deletion of removed files' blobs until `entry` fits. Returns their ids.
+    pub(in crate::owner) fn make_room_for(&mut self, entry: &IndexEntry) -> Vec<Id> {
+        let id = entry.key.id();
+        let needs_room =
+            entry.cell().is_none() && self.latest_row(&id).is_none() && !self.unindexed.contains_key(&id);
         // A leaving member hands over removed files too. They displace no others.
-        let is_removed = || self.pin_index.is_removed(&IndexEntry::of(record.clone()).0);
-        if needs_room && !is_removed() { self.reclaim(record.content.len()) } else { Vec::new() }
+        if needs_room && !self.pin_index.is_removed(entry) {
+            self.reclaim(entry.blob_bytes())
+        } else {
+            Vec::new()
+        }
     }
 
     /// Drops the pins of removed files from an entry that has too many.

@@ -130,6 +130,12 @@ pub(crate) enum SimEvent {
         load: LoadId,
         id: Id,
     },
+    Measured {
+        host: Host,
+        process: ProcessId,
+        load: LoadId,
+        id: Id,
+    },
     /// A snapshot of the members was written.
     MembersStored {
         host: Host,
@@ -167,6 +173,7 @@ impl SimEvent {
             SimEvent::CheckpointWritten { .. } => 17,
             SimEvent::RecordsWritten { .. } => 15,
             SimEvent::Loaded { .. } => 16,
+            SimEvent::Measured { .. } => 44,
             SimEvent::MembersStored { .. } => 40,
             SimEvent::Exit(..) => 17,
             SimEvent::FatalError(..) => 18,
