@@ -197,8 +197,8 @@ impl Engine {
         }
 
         let (ages_file, ages) = AgesFile::open(data_dir.ages_path(), clock::now());
-        if let Some(cursor) = ages_file.scrub_cursor() {
-            let _ = commands.try_send(Command::Input(chinwag_dht::Input::ResumeScrub(cursor).into()));
+        if let Some(progress) = ages_file.scrub() {
+            let _ = commands.try_send(Command::Input(chinwag_dht::Input::ResumeScrub(progress).into()));
         }
         // The node begins without its keys, so that it answers pings while a large state is read.
         let recovered = chinwag_node::Recovered {

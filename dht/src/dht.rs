@@ -3,14 +3,14 @@
 
 use crate::context::{Context, LoadPurpose, PinRequest};
 use crate::coordinator::{Coordinator, LocalRequest};
-use crate::distance::Id;
+
 use crate::handoff::{Comparison, Handoff};
 use crate::handoff_check::{HandoffCheck, HandoffProgress};
 use crate::index_entry::IndexEntry;
 use crate::io::{Config, Input, LoadId, Member, Output};
 use crate::members::Members;
 use crate::message::{GetResult, Message, PutResult, Refusal, RpcId, Want};
-use crate::owner::{Ages, Completion, Owner, PutSource, Store};
+use crate::owner::{Ages, Completion, Owner, PutSource, ScrubProgress, Store};
 use crate::receptions::{Reception, Receptions};
 use crate::record::{Content, Record, RecordKey};
 use crate::space::{BlobDisk, Space, SpaceAnnouncer};
@@ -75,9 +75,8 @@ impl Dht {
         self.owner.ages(&self.cx, now)
     }
 
-    /// The last record that the scrub has visited, which the driver stores for the next process.
-    pub fn scrub_cursor(&self) -> Option<Id> {
-        self.owner.scrub_cursor()
+    pub fn scrub_progress(&self) -> ScrubProgress {
+        self.owner.scrub_progress()
     }
 
     /// The records on this node.
@@ -252,7 +251,7 @@ impl Core for Dht {
                     self.on_blob_owners_changed();
                 }
             }
-            Input::ResumeScrub(cursor) => owner.set_scrub_cursor(cursor),
+            Input::ResumeScrub(progress) => owner.resume_scrub(progress),
             Input::Scrub(id) => {
                 if cx.can_load() {
                     cx.load(id, LoadPurpose::Scrub);

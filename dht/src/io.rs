@@ -31,7 +31,7 @@ pub struct Config {
     pub limits: StoreLimits,
     /// Interval at which owners compare the digest sums of their shared records.
     pub compare_every: Duration,
-    /// Interval at which one blob is read and checked against its hash.
+    /// Delay of the scrub's first read, and interval at which it checks whether a burst is due.
     pub scrub_every: Duration,
     /// Time for which an offline member still owns its blobs, so that they aren't copied to other members.
     pub absence_grace: Duration,
@@ -148,9 +148,8 @@ pub enum Input {
     },
     /// The disk of the blobs works until this input says otherwise.
     BlobDisk(crate::BlobDisk),
-    /// Makes the scrub continue after this record: the [`Dht::scrub_cursor`](crate::Dht::scrub_cursor) of an
-    /// earlier process.
-    ResumeScrub(Id),
+    /// Continues the scrub of an earlier process.
+    ResumeScrub(crate::ScrubProgress),
     /// Checks this blob now, and repairs it if it is damaged. Ignored while too many blobs are being read.
     Scrub(Id),
     /// The blobs that the disk has without an index entry, with their sizes.

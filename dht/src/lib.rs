@@ -118,7 +118,7 @@ pub use io::{
     Reply, RequestId,
 };
 pub use message::{GetResult, Message, OfferedRecords, PutResult, Refusal, RpcId, Text, Want};
-pub use owner::{Ages, Change, PutError, Store, StoreLimits, Usage};
+pub use owner::{Ages, Change, PutError, ScrubProgress, Store, StoreLimits, Usage};
 pub use pins::{CollectionMode, PinState, PinStates, PinnedBlob, Pins};
 pub use placement::OWNERS_DEFAULT;
 pub use receptions::Reception;

@@ -3,16 +3,15 @@
 //! Every blob that is read from disk is checked against its hash. A blob whose bytes have changed or are
 //! missing is *damaged*: it is removed from the index, so that this node doesn't claim to hold it, fetched
 //! from the other owners, and written again.
-//!
-//! The *scrub* reads one blob after the other, slowly. A fault of a disk seldom hits a single file, so after
-//! each damaged blob it reads the next ones fast.
 
 mod commit;
 mod expiry;
+mod scrub;
 mod store;
 
 pub(crate) use commit::{Completion, PutSource};
 pub use expiry::Ages;
+pub use scrub::ScrubProgress;
 pub(crate) use store::DigestChange;
 pub use store::{Change, PutError, Store, StoreLimits, Usage};
 
@@ -27,20 +26,14 @@ use crate::message::{GetResult, Message, PutResult, Refusal, RpcId, Text, Want};
 use crate::pins::{CollectionMode, PinStates};
 use crate::record::{Record, RecordError, RecordKey, ValidRecord};
 use crate::space::BlobDisk;
-use chinwag_base::limits::SCAN_RECORDS_MAX;
+
 use chinwag_base::{Blob, BlobHash, DiskError, Moment, NodeId, Uptime};
 use chinwag_crdt::Dot;
 use commit::Commits;
 use expiry::Expiry;
+use scrub::Scrub;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use std::time::Duration;
-
-/// Blobs that the scrub reads fast after a damaged one. If a tenth of all blobs is damaged, they almost
-/// certainly include another.
-const FAST_SCRUB_BLOBS: usize = 64;
-/// At most 5 MiB a second, which leaves an SD card time for other work.
-const FAST_SCRUB_INTERVAL: Duration = Duration::from_millis(100);
 
 /// A blob that failed its check and was removed from the index.
 pub(crate) struct DamagedBlob {
@@ -54,11 +47,7 @@ pub(crate) struct Owner {
     expiry: Expiry,
     /// The blobs that have failed a check while their rows were changing. They are read again afterwards.
     unchecked: BTreeSet<Id>,
-    scrub_at: Moment,
-    /// The last record that the scrub (the periodic hash check of blobs) has visited.
-    scrub_cursor: Option<Id>,
-    /// The number of blobs that the scrub still reads at [`FAST_SCRUB_INTERVAL`].
-    fast_scrubs_left: usize,
+    scrub: Scrub,
 }
 
 impl Owner {
@@ -70,9 +59,7 @@ impl Owner {
             commits: Commits::default(),
             expiry: Expiry::new(cx.now()),
             unchecked: BTreeSet::new(),
-            scrub_at,
-            scrub_cursor: None,
-            fast_scrubs_left: 0,
+            scrub: Scrub::new(ScrubProgress::default(), scrub_at),
         }
     }
 
@@ -113,21 +100,14 @@ impl Owner {
     }
 
     pub(crate) fn next_deadline(&self, cx: &Context) -> Option<Moment> {
-        let scrub = (self.store.usage().blob_bytes > 0).then_some(self.scrub_at);
+        let scrub = (self.store.usage().blob_bytes > 0).then_some(self.scrub.due());
         scrub.into_iter().chain(self.expiry.next_deadline(cx, &self.store)).min()
     }
 
     /// Checks the next blob's hash and expires records. Returns the digest changes of the records that have
     /// expired, or are valid again because the clock was set back.
     pub(crate) fn on_tick(&mut self, cx: &mut Context) -> Vec<DigestChange> {
-        if self.scrub_at <= cx.now() {
-            self.fast_scrubs_left = self.fast_scrubs_left.saturating_sub(1);
-            let is_fast = self.fast_scrubs_left > 0;
-            self.scrub_at = cx.now() + if is_fast { FAST_SCRUB_INTERVAL } else { cx.config().scrub_every };
-            if !self.store.is_blob_disk_absent() {
-                self.scrub(cx);
-            }
-        }
+        self.scrub.on_tick(cx, &self.store);
         let expired = self.expiry.on_tick(cx, &mut self.store);
         expired.staged.into_iter().for_each(|id| self.commits.enqueue(id));
         expired.toggled
@@ -367,34 +347,19 @@ impl Owner {
             }
             Ok(Err(why)) => {
                 let change = self.store.remove_damaged(id);
-                self.fast_scrubs_left = self.store.usage().blobs.min(FAST_SCRUB_BLOBS);
-                self.scrub_at = self.scrub_at.min(cx.now() + FAST_SCRUB_INTERVAL);
+                self.scrub.on_damage(cx.now(), self.store.usage().blobs);
                 cx.event(Event::Damaged { key: entry.key.clone(), why });
                 (GetResult::Absent, Some(DamagedBlob { entry, change }))
             }
         }
     }
 
-    pub(crate) fn scrub_cursor(&self) -> Option<Id> {
-        self.scrub_cursor
+    pub(crate) fn scrub_progress(&self) -> ScrubProgress {
+        self.scrub.progress()
     }
 
-    pub(crate) fn set_scrub_cursor(&mut self, cursor: Id) {
-        self.scrub_cursor = Some(cursor);
-    }
-
-    /// Reads the next blob, to detect disk damage before the blob is needed.
-    fn scrub(&mut self, cx: &mut Context) {
-        let mut last = None;
-        for (id, entry) in self.store.rows_after(self.scrub_cursor).take(SCAN_RECORDS_MAX) {
-            last = Some(*id);
-            // The chunks of removed files count too, because an undo reads them.
-            if entry.cell().is_none() && !entry.has_expired(cx.wall()) {
-                cx.load(*id, LoadPurpose::Scrub);
-                break;
-            }
-        }
-        self.scrub_cursor = last; // Starts again after the last record.
+    pub(crate) fn resume_scrub(&mut self, progress: ScrubProgress) {
+        self.scrub = Scrub::new(progress, self.scrub.due());
     }
 }
 

@@ -3,13 +3,12 @@
 //! Values are deleted by these ages, never by the wall clock. The file is written periodically and at a clean
 //! shutdown. If it is outdated, damaged or missing, ages are too low, which only delays deletions.
 //!
-//! The file `scrub` beside it has the last record that the scrub has visited,
-//! and is written at the same times.
+//! The file `scrub` beside it has the progress of the scrub, and is written at the same times.
 
 use crate::store::state::replaced::FileAges;
 use crate::store::state::rows::{Checksummed as _, to_row};
 use chinwag_base::Moment;
-use chinwag_dht::Id;
+use chinwag_dht::ScrubProgress;
 use chinwag_node::{Ages, Node};
 use chinwag_os::fs::{open_private, replace};
 use std::path::{Path, PathBuf};
@@ -32,7 +31,7 @@ pub(crate) struct AgesFile {
     /// The ages of the `replaced-*.jsonl` files as read at the start. The first write takes them.
     recovered: FileAges,
     /// The content of the file `scrub`.
-    scrub_cursor: Option<Id>,
+    scrub: Option<ScrubProgress>,
 }
 
 impl AgesFile {
@@ -42,15 +41,12 @@ impl AgesFile {
         let row = open_private(&path).and_then(|_| std::fs::read(&path));
         let content = row.ok().and_then(|row| <(Ages, FileAges)>::from_row(&row).ok());
         let (ages, recovered) = content.unwrap_or_default();
-        let scrub_cursor = std::fs::read(scrub_path(&path)).ok().and_then(|row| Id::from_row(&row).ok());
-        (
-            AgesFile { path, saved: now, interval: SAVE_EVERY_MIN, writing: None, recovered, scrub_cursor },
-            ages,
-        )
+        let scrub = std::fs::read(scrub_path(&path)).ok().and_then(|row| ScrubProgress::from_row(&row).ok());
+        (AgesFile { path, saved: now, interval: SAVE_EVERY_MIN, writing: None, recovered, scrub }, ages)
     }
 
-    pub(crate) fn scrub_cursor(&self) -> Option<Id> {
-        self.scrub_cursor
+    pub(crate) fn scrub(&self) -> Option<ScrubProgress> {
+        self.scrub
     }
 
     /// Whether the interval has passed, and [`AgesFile::save`] won't wait for the disk.
@@ -69,8 +65,8 @@ impl AgesFile {
     /// Starts a write, after the previous one has finished. Nothing is written until the node is ready.
     pub(crate) async fn save(&mut self, now: Moment, node: &mut Node) {
         let Some(ages) = node.ages(now) else { return };
-        let moved_cursor = node.dht().scrub_cursor().filter(|cursor| Some(*cursor) != self.scrub_cursor);
-        self.scrub_cursor = node.dht().scrub_cursor();
+        let progress = Some(node.dht().scrub_progress()).filter(|_| node.dht().store().usage().blobs > 0);
+        let changed = progress.filter(|progress| self.scrub.replace(*progress) != Some(*progress));
         self.interval = (2 * self.interval).min(SAVE_EVERY_MAX);
         let mut files = self.finish().await;
         let path = self.path.clone();
@@ -79,8 +75,8 @@ impl AgesFile {
             files.remove_old(path.parent().unwrap_or(Path::new(".")), elapsed);
             // A disk that refuses writes is reported by the store, and the next interval tries again.
             let _ = replace(&path, &to_row(&(ages, &files)));
-            if let Some(cursor) = moved_cursor {
-                let _ = replace(&scrub_path(&path), &to_row(&cursor));
+            if let Some(progress) = changed {
+                let _ = replace(&scrub_path(&path), &to_row(&progress));
             }
             files
         }));

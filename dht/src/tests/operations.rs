@@ -278,17 +278,16 @@ fn one_damaged_blob_makes_the_scrub_find_the_others_soon() {
     let all = world.disk(2).blobs.clone();
     let lost: Vec<_> = all.keys().step_by(2).copied().collect();
     world.disk(2).blobs.retain(|id, _| !lost.contains(id));
-    // At its usual pace, the scrub needs more than half an hour.
+    let key = RecordKey::Blob(all[&lost[0]].hash());
+    world.execute_op(2, RecordOp::Get { key, quorum: None });
+    // At its usual pace, the scrub needs two weeks.
     world.run(ms(90_000));
     assert_eq!(world.disk(2).blobs, all);
 
     world.run(ms(60_000));
-    let mut cursors = BTreeSet::new();
-    for _ in 0..30 {
-        world.run(ms(1_000));
-        cursors.insert(world.dht(2).scrub_cursor());
-    }
-    assert!(cursors.len() <= 4, "the scrub is slow again: {} blobs in 30 s", cursors.len());
+    let progress = world.dht(2).scrub_progress();
+    world.run(ms(600_000));
+    assert_eq!(world.dht(2).scrub_progress(), progress, "the disk rests again");
 }
 
 #[test]
@@ -367,4 +366,21 @@ fn a_find_waits_at_most_a_second_for_late_members() {
     let late: Vec<_> =
         reply.trace.iter().filter(|a| a.status == AttemptStatus::Late).map(|a| a.rank).collect();
     assert_eq!(late, [2]);
+}
+
+#[test]
+fn the_scrub_rests_between_daily_bursts_and_reads_each_blob_in_two_weeks() {
+    let mut world = World::with_nodes(1);
+    (0..28).for_each(|n| _ = world.execute_op(1, blob(&[n])));
+    world.run(ms(30_000));
+    let last = world.disk(1).blobs.pop_last().unwrap().0;
+    let found_on_day = (1..=14).find(|day| {
+        let rested = world.dht(1).scrub_progress();
+        world.run(ms(600_000));
+        assert_eq!(world.dht(1).scrub_progress(), rested);
+        world.set_clock_offset(1, day * (86_400_000 - 620_000));
+        world.run(ms(40_000));
+        world.dht(1).store().digest(&last).is_none()
+    });
+    assert!(found_on_day > Some(7), "{found_on_day:?}");
 }
