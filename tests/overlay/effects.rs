@@ -262,3 +262,44 @@ async fn get_writes_a_file_once_and_a_watch_needs_one_key_for_a_file() {
     env.run(&format!("watch {} --to note", "k".repeat(2_000))).await.assert_stderr("error: ");
     assert_eq!(read(&env, "note"), "idle talk");
 }
+
+#[tokio::test]
+async fn a_restart_runs_the_command_only_if_a_value_has_changed_meanwhile() {
+    let env = TestEnv::new();
+    let [mut ada] = env.overlay(["ada"]).await;
+    ada.write(vec![set("cfg/port", "1")]).await.unwrap();
+    let watch = watch(&env, "watch cfg/", "chinwag get cfg/port >> runs");
+    wait_for(&env, "said", "exit 0").await;
+    ada.write(vec![set("cfg/port", "2")]).await.unwrap();
+    wait_for(&env, "runs", "12").await;
+    for value in ["2", "3"] {
+        send(&watch, Signal::STOP);
+        ada.kill_9();
+        ada.restart().await;
+        ada.write(vec![set("cfg/port", value)]).await.unwrap();
+        send(&watch, Signal::CONT);
+        // Time to reconnect, and to act.
+        tokio::time::sleep(std::time::Duration::from_secs(2)).await;
+    }
+    wait_for(&env, "runs", "3").await;
+    assert_eq!(read(&env, "runs"), "123");
+}
+
+#[tokio::test]
+async fn a_command_that_wants_the_terminal_fails_with_that_reason() {
+    if !chinwag_harness::settings::has_programs(&["script"]) {
+        return;
+    }
+    let env = TestEnv::new();
+    let [_ada] = env.overlay(["ada"]).await;
+    let mut terminal = Command::from(env.command("script"));
+    terminal.args([
+        "-qfc",
+        "exec chinwag watch cfg/ -- sh -c 'echo $$ >>pids; stty -echo </dev/tty'",
+        "said",
+    ]);
+    let _terminal = terminal.stdin(Stdio::piped()).stdout(Stdio::null()).kill_on_drop(true).spawn().unwrap();
+    wait_for(&env, "said", "it wants the terminal").await;
+    let pid = read(&env, "pids").lines().next().unwrap().parse().unwrap();
+    eventually("the command has ended", async || ensure(!is_running(pid), String::new)).await;
+}

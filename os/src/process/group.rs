@@ -29,6 +29,11 @@ impl ProcessGroup {
         }
     }
 
+    /// Whether the system has stopped the group for using the terminal, which belongs to another group.
+    pub fn waits_for_terminal(&self) -> bool {
+        self.0.as_ref().is_some_and(imp::Group::waits_for_terminal)
+    }
+
     /// Lets the group's remaining processes run on.
     pub fn release(mut self) {
         self.0 = None;

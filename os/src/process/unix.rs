@@ -92,6 +92,19 @@ impl Group {
         }
     }
 
+    /// The signal goes to the whole group, so it stops the guard even if the leader handles it.
+    pub(super) fn waits_for_terminal(&self) -> bool {
+        use sys::{WaitId, WaitIdOptions as Options};
+        let stop = sys::waitid(
+            WaitId::Pgid(Some(self.leader)),
+            Options::STOPPED | Options::NOHANG | Options::NOWAIT,
+        );
+        let signal = stop.ok().flatten().and_then(|status| status.stopping_signal());
+        signal.is_some_and(|signal| {
+            [sys::Signal::TTIN, sys::Signal::TTOU].map(sys::Signal::as_raw).contains(&signal)
+        })
+    }
+
     pub(super) fn kill(&self) {
         let _ = sys::kill_process_group(self.leader, sys::Signal::KILL);
     }

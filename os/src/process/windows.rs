@@ -154,6 +154,10 @@ impl Group {
         let _ = leader.wait().await;
     }
 
+    pub(super) fn waits_for_terminal(&self) -> bool {
+        false
+    }
+
     pub(super) fn kill(&self) {
         // SAFETY: The job is open.
         unsafe { windows_sys::Win32::System::JobObjects::TerminateJobObject(self.0.as_raw_handle(), KILLED) };

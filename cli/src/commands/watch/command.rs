@@ -8,11 +8,13 @@ use std::ffi::{OsStr, OsString};
 use std::process::Stdio;
 use std::time::Duration;
 use tokio::process::{Child, Command};
-use tokio::time::{Instant, timeout_at};
+use tokio::time::{Instant, sleep, timeout_at};
 
 /// A command that still runs is reported after this time, and then at growing intervals.
 const REPORT_INTERVAL_MIN: Duration = Duration::from_secs(10);
 const REPORT_INTERVAL_MAX: Duration = Duration::from_secs(3_600);
+
+const STOP_CHECK_INTERVAL: Duration = Duration::from_millis(500);
 
 pub(super) struct WatchCommand {
     command: Command,
@@ -62,7 +64,15 @@ impl WatchCommand {
     /// Waits for the next event; forever if the command doesn't run. Cancel safe.
     pub(super) async fn next_event(&mut self) -> CommandEvent {
         let Some(run) = &mut self.run else { return std::future::pending().await };
-        let status = timeout_at(run.next_report, run.child.wait()).await;
+        let is_stopped = async {
+            while !run.group.waits_for_terminal() {
+                sleep(STOP_CHECK_INTERVAL).await;
+            }
+        };
+        let status = tokio::select! {
+            status = timeout_at(run.next_report, run.child.wait()) => status,
+            () = is_stopped => return self.end_stopped(),
+        };
         let elapsed = run.started.elapsed();
         let after = human::duration(elapsed);
         let Ok(status) = status else {
@@ -79,6 +89,16 @@ impl WatchCommand {
             Ok((None, signal)) => CommandEvent::Failed(self.line(format!("{signal} after {after}"))),
             Err(error) => CommandEvent::Failed(self.line(error)),
         }
+    }
+
+    /// A watch runs unattended, so its command gets no terminal.
+    fn end_stopped(&mut self) -> CommandEvent {
+        if let Some(run) = self.run.take() {
+            tokio::spawn(run.group.terminate(run.child));
+        }
+        CommandEvent::Failed(
+            self.line("ended, because it wants the terminal; it must not ask for a password"),
+        )
     }
 
     /// Ends the command and its descendants, if it runs.

@@ -5,6 +5,7 @@
 //! connection loses nothing. An edit of the file stays until the key changes, and then remains in a copy.
 
 use super::command::{CommandEvent, WatchCommand};
+use super::values::ValueHashes;
 use super::{RECONNECT_DELAY, is_away, note_stopped_daemon};
 use crate::commands::get::{register, write_to};
 use crate::context::Context;
@@ -177,8 +178,8 @@ impl WatchAction {
         mut watch: Watch,
     ) -> Result<Infallible, Abort> {
         if let Watched::Keys(keys) = &mut self.watched {
-            *keys = WatchedKeys::default();
-            self.is_command_due = true;
+            keys.written.clear();
+            keys.values.outdate_all();
         }
         self.due = Some(Instant::now());
         let mut first_change = None;
@@ -203,6 +204,10 @@ impl WatchAction {
     /// Returns whether `item` is a reason to act.
     fn on_item(&mut self, item: &WatchItem) -> bool {
         let Watched::Keys(keys) = &mut self.watched else { return true };
+        match item {
+            WatchItem::Change(change) => keys.values.outdate(&change.key),
+            _ => keys.values.outdate_all(),
+        }
         let is_new = keys.is_new(item);
         self.is_command_due |= is_new;
         is_new
@@ -212,7 +217,7 @@ impl WatchAction {
     async fn act(&mut self, context: &mut Context, client: &Client) -> Result<(), Abort> {
         self.print_report(context)?;
         match &mut self.watched {
-            Watched::Keys(_) => {}
+            Watched::Keys(keys) => self.is_command_due |= keys.values.refresh(client, &self.pattern).await?,
             Watched::File(file) => match file.write(context, client).await {
                 Ok(line) => self.report.extend(line),
                 Err(Abort::Failure(why)) if why.kind == Kind::Permission => {
@@ -315,6 +320,7 @@ async fn next_event(command: &mut Option<WatchCommand>) -> CommandEvent {
 struct WatchedKeys {
     /// The keys and fields that were written since the last change, including it. They have a value.
     written: HashSet<(String, Vec<String>)>,
+    values: ValueHashes,
 }
 
 impl WatchedKeys {
