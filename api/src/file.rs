@@ -151,6 +151,9 @@ pub struct FileUpdate {
     pub replaced: Vec<String>,
     /// The files and links that `--delete` has removed.
     pub removed: Vec<String>,
+    /// The files and directories that have got another mode.
+    #[serde(default)]
+    pub mode_changed: Vec<String>,
     /// The files and links that the folder doesn't have, and that stay without `--delete`.
     pub extra: Vec<String>,
     /// The replaced and removed files that no get has written. They may be local edits, and never expire.

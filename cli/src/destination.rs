@@ -7,7 +7,7 @@
 //! hidden directory; that directory is renamed.
 
 use crate::folder;
-use chinwag_api::{BlobHash, Failure, Kind, human};
+use chinwag_api::{BlobHash, Failure, Kind, Pattern, human};
 use chinwag_base::FileAttributes;
 use chinwag_os::User;
 use chinwag_os::fs::{
@@ -137,12 +137,12 @@ impl Destination {
     ///
     /// # Errors
     /// `AlreadyExists` if the name is taken. The archive stays after an error, for the next attempt.
-    pub(crate) async fn finish_folder(&mut self, bar: &ProgressBar) -> io::Result<()> {
+    pub(crate) async fn finish_folder(&mut self, excluded: &[Pattern], bar: &ProgressBar) -> io::Result<()> {
         let Some((part, path)) = &self.rename else { return Err(ErrorKind::AlreadyExists.into()) };
         let unpacked = part.with_extension(UNPACKED_EXTENSION);
         // A process that was killed may have left it.
         let _ = remove_tree(&unpacked);
-        let entries = folder::unpack(&self.file, &unpacked, bar).await?;
+        let entries = folder::unpack(&self.file, &unpacked, excluded, bar).await?;
         rename(&unpacked, path, false)?;
         self.len = 0;
         // The folder is complete. Without the list, its first update only fetches and keeps more.

@@ -4,13 +4,16 @@
 //! unchanged folder gives the same bytes. There are only files, directories and symbolic links, and no
 //! owners. Times are whole seconds.
 
+mod exclusion;
 mod pack;
+mod target;
 mod unpack;
 mod update;
 
+pub(crate) use exclusion::is_own_name;
 pub(crate) use pack::pack;
 pub(crate) use unpack::unpack;
-pub(crate) use update::{Update, remember, was_fetched};
+pub(crate) use update::{StoredFile, Update, UpdateOptions, remember, was_fetched};
 
 use chinwag_base::BlobHash;
 use chinwag_os::fs::entry_name;
@@ -24,17 +27,20 @@ const UNSUPPORTED_TYPE: &str = "it is not a file, a folder or a symbolic link";
 const DEPTH_MAX: usize = 128;
 
 /// A file, a directory or a link of an archive.
-#[derive(Debug, Clone, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Entry {
     /// The path in the folder; empty for the folder itself.
+    #[serde(with = "any_path")]
     path: PathBuf,
     content: Content,
+    /// Whether it is a link to a directory of the archive. Windows has a kind of link for that.
+    links_to_dir: bool,
     mode: u32,
     modified_unix_s: u64,
     /// The [`file_hash`] or the [`link_hash`], once the archive has been read.
     hash: Option<BlobHash>,
-    /// The offset of a file's bytes in that archive.
-    #[serde(skip)]
+    /// The offsets of its headers, and of a file's bytes, in that archive.
+    start: u64,
     offset: u64,
 }
 
@@ -42,18 +48,55 @@ pub(crate) struct Entry {
 #[serde(rename_all = "snake_case")]
 enum Content {
     Dir,
-    File { len: u64 },
-    Link { target: PathBuf },
+    File {
+        len: u64,
+    },
+    Link {
+        #[serde(with = "any_path")]
+        target: PathBuf,
+    },
 }
 
 impl Entry {
     fn new(path: PathBuf, content: Content, mode: u32, modified_unix_s: u64) -> Self {
-        Entry { path, content, mode, modified_unix_s, hash: None, offset: 0 }
+        Entry { path, content, links_to_dir: false, mode, modified_unix_s, hash: None, start: 0, offset: 0 }
+    }
+
+    /// The offset of the next entry.
+    fn end(&self) -> u64 {
+        self.offset + self.len().next_multiple_of(pack::BLOCK_BYTES)
+    }
+
+    /// The path in the folder to which a link leads.
+    fn linked_path(&self) -> Option<PathBuf> {
+        let Content::Link { target } = &self.content else { return None };
+        let ups = target.components().filter(|part| *part == Component::ParentDir).count();
+        let names = target.components().filter(|part| matches!(part, Component::Normal(_)));
+        Some(self.path.ancestors().nth(ups + 1)?.components().chain(names).collect())
+    }
+
+    fn is_dir(&self) -> bool {
+        self.content == Content::Dir
     }
 
     /// The length of a file; 0 for other entries.
     fn len(&self) -> u64 {
         if let Content::File { len } = self.content { len } else { 0 }
+    }
+}
+
+/// serde's own encoding of a path refuses one that isn't Unicode.
+mod any_path {
+    use serde::{Deserialize as _, Deserializer, Serialize as _, Serializer};
+    use std::ffi::OsString;
+    use std::path::{Path, PathBuf};
+
+    pub(super) fn serialize<S: Serializer>(path: &Path, to: S) -> Result<S::Ok, S::Error> {
+        path.to_str().ok_or(path.as_os_str()).serialize(to)
+    }
+
+    pub(super) fn deserialize<'de, D: Deserializer<'de>>(from: D) -> Result<PathBuf, D::Error> {
+        Ok(Result::<PathBuf, OsString>::deserialize(from)?.unwrap_or_else(PathBuf::from))
     }
 }
 

@@ -9,6 +9,7 @@
 
 #[cfg(unix)]
 mod attributes;
+mod entries;
 #[cfg_attr(unix, path = "fs/unix.rs")]
 #[cfg_attr(windows, path = "fs/windows.rs")]
 mod imp;
@@ -16,6 +17,10 @@ mod links;
 mod options;
 mod replacement;
 
+pub use entries::{
+    ChangeClock, Stamp, changeable_mode, create_dir_in, create_file_in, has_room_beside,
+    reopen_for_attributes, set_exact_mode, symlink_in, without_umask,
+};
 pub use links::follow_links;
 pub use options::PrivateOptions;
 pub use replacement::{
@@ -123,8 +128,10 @@ pub fn starts_private(mode: u32) -> bool {
 /// without those of the umask. A file system that lacks them, such as FAT, keeps its own.
 pub fn set_attributes(file: &File, mode: Option<u32>, modified_unix_s: Option<u64>) -> io::Result<()> {
     let modified = modified_unix_s.and_then(|seconds| UNIX_EPOCH.checked_add(Duration::from_secs(seconds)));
-    let results =
-        [modified.map(|at| file.set_modified(at)), mode.map(|mode| imp::set_mode(file, mode & 0o777))];
+    let results = [
+        modified.map(|at| file.set_modified(at)),
+        mode.map(|mode| set_exact_mode(file, without_umask(mode))),
+    ];
     let lacks = |error: &io::Error| {
         matches!(error.kind(), io::ErrorKind::PermissionDenied | io::ErrorKind::Unsupported)
     };
@@ -134,17 +141,6 @@ pub fn set_attributes(file: &File, mode: Option<u32>, modified_unix_s: Option<u6
 /// Lets the owner change the entries of the open directory `dir`.
 pub fn make_writable(dir: &File) -> io::Result<()> {
     imp::make_writable(dir)
-}
-
-/// Opens a directory for [`set_attributes`].
-pub fn open_dir(dir: &Path) -> io::Result<File> {
-    imp::open_dir(dir)
-}
-
-/// Creates a symbolic link. On Windows that needs a privilege,
-/// and a directory must exist before a link to it.
-pub fn symlink(target: &Path, link: &Path) -> io::Result<()> {
-    imp::symlink(target, link)
 }
 
 /// Like [`std::fs::remove_dir_all`], but also removes read-only directories.

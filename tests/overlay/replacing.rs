@@ -50,15 +50,19 @@ fn attribute(path: &Path, name: &str) -> Option<Vec<u8>> {
 }
 
 #[tokio::test]
-async fn a_replaced_file_of_a_folder_keeps_its_attributes_and_gets_the_stored_mode() {
+async fn a_replaced_file_of_a_folder_keeps_its_attributes_and_gets_a_new_stored_mode() {
     let env = TestEnv::new();
     let _ada = start(&env).await;
-    let put = "mkdir -p site copy; echo $TEXT > site/page; chmod 640 site/page; chinwag file put site";
-    let update = async |text| {
-        run(&env, &["sh"], &format!("TEXT={text}; umask 022; {put}; chinwag file get site -o copy --update"))
-            .await;
+    let put = "mkdir -p site copy; echo $TEXT > site/page; chmod $MODE site/page; chinwag file put site";
+    let update = async |text, mode| {
+        run(
+            &env,
+            &["sh"],
+            &format!("TEXT={text}; MODE={mode}; umask 022; {put}; chinwag file get site -o copy --update"),
+        )
+        .await;
     };
-    update("old").await;
+    update("old", 644).await;
     let path = env.path().join("copy/site/page");
     if setxattr(&path, "user.colour", b"red", XattrFlags::empty()).is_err() {
         return skip("the file system has no extended attributes");
@@ -67,7 +71,7 @@ async fn a_replaced_file_of_a_folder_keeps_its_attributes_and_gets_the_stored_mo
     let _ = chown(&path, Some(USER), None);
     fs::set_permissions(&path, Permissions::from_mode(0o666)).unwrap();
     let owner = path.metadata().unwrap().uid();
-    update("new").await;
+    update("new", 640).await;
     let after = path.metadata().unwrap();
     assert_eq!(
         (fs::read(&path).unwrap(), after.uid(), after.mode() & 0o777),

@@ -116,11 +116,11 @@ async fn an_update_keeps_what_it_replaces_and_only_known_files_expire() {
         ! out/notes [..] · 1 added, 2 replaced after [..]
         ! 2 local files are not in the shared folder; --delete removes them
         ! ! notes/edited may have a local edit; it is kept in out/.notes.replaced/[..]
-        ! The replaced file is in out/.notes.replaced/[..] for a week
+        ! The unedited file is in out/.notes.replaced/[..] for up to a week
         $ chinwag file get notes -o out --update --delete
         ! out/notes [..] · 2 removed after [..]
         ! ! notes/mine may have a local edit; it is kept in out/.notes.replaced/[..]
-        ! The old file is in out/.notes.replaced/[..] for a week
+        ! The unedited file is in out/.notes.replaced/[..] for up to a week
         $ chinwag file get notes -o out --update
         ! out/notes [..] · up to date after [..]";
     assert_transcript(&env, session).await;

@@ -24,7 +24,7 @@ use std::time::Duration;
 /// value of each key.
 ///
 /// With --to, --file or a COMMAND the watch acts on the current state instead: once at the start, and again a
-/// moment after a new value or a restart of the daemon. One command runs at a time, and a failed one is
+/// moment after a new value. One command runs at a time, and a failed one is
 /// repeated after 1 s, 2 s, and so on up to a minute. Such a watch waits for its daemon, and runs until a
 /// signal ends it together with its command. A command that asks at the terminal fails.
 #[derive(Debug, clap::Args)]

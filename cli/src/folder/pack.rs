@@ -1,7 +1,8 @@
+use super::exclusion::{is_excluded, is_own_name};
 use super::{Content, Entry, UNSUPPORTED_TYPE, check_depth, check_link};
 use crate::source::{self, Source, at};
 use chinwag_api::Pattern;
-use chinwag_api::file::normalize_name;
+
 use std::fs::{self, File};
 use std::io::{self, Cursor, ErrorKind, Read};
 use std::path::{Path, PathBuf};
@@ -50,24 +51,13 @@ pub(super) fn scan(root: &Path, excluded: &[Pattern], omitted: &Sender<String>) 
             };
             let mut below: Vec<PathBuf> =
                 names.iter().map(|name: &fs::DirEntry| inner.join(name.file_name())).collect();
-            below.retain(|inner| !excluded.iter().any(|pattern| excludes(pattern, root, inner)));
+            below.retain(|inner| !is_excluded(excluded, inner, || root.join(inner).is_dir()));
             below.sort_by(|a, b| b.cmp(a));
             waiting.extend(below);
         }
         entries.push(entry);
     }
     Ok(entries)
-}
-
-/// A pattern matches a name at any depth, or the path in the folder if it has a slash before its end.
-/// A final slash restricts it to directories.
-fn excludes(pattern: &Pattern, root: &Path, inner: &Path) -> bool {
-    let is_path = pattern.as_str().trim_end_matches('/').contains('/');
-    let names = inner.iter().skip(if is_path { 0 } else { inner.iter().count() - 1 });
-    let names: Vec<_> = names.map(|name| normalize_name(&name.to_string_lossy())).collect();
-    let start = if pattern.as_str().starts_with('/') { "/" } else { "" };
-    let is_for_dir = pattern.as_str().ends_with('/') && root.join(inner).is_dir();
-    pattern.matches(&format!("{start}{}{}", names.join("/"), if is_for_dir { "/" } else { "" }))
 }
 
 /// The tar headers of an entry in the folder `name`.
@@ -113,6 +103,9 @@ fn open(root: &Path, inner: &Path, omitted: &Sender<String>) -> io::Result<Optio
 /// `Unsupported` for an entry that an archive can't have.
 fn describe(path: &Path, inner: &Path) -> io::Result<(Entry, Option<Source>)> {
     check_depth(inner)?;
+    if is_own_name(inner) {
+        return Err(io::Error::new(ErrorKind::Unsupported, "chinwag keeps its own files under that name"));
+    }
     let mut about = path.symlink_metadata()?;
     let mut source = None;
     // The daemon recognises the keys of its own overlay under any name. This rule covers other overlays.

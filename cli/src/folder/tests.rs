@@ -30,7 +30,7 @@ fn forge(entries: &[Forged]) -> Vec<u8> {
 }
 
 async fn unpack_at(archive: &[u8], root: &Path) -> io::Result<()> {
-    unpack(Cursor::new(archive), root, &ProgressBar::hidden()).await.map(drop)
+    unpack(Cursor::new(archive), root, &[], &ProgressBar::hidden()).await.map(drop)
 }
 
 fn packed(root: &Path) -> Vec<u8> {

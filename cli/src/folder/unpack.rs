@@ -3,60 +3,85 @@
 //! Each entry is created anew, in a directory that an earlier entry has created.
 //! So no entry is written through a link, and two names that the file system takes for one are an error.
 
-use super::{Content, Entry, UNSUPPORTED_TYPE, below, check_depth, check_link, file_hash, link_hash};
-use crate::source::at;
-use chinwag_os::fs::{self as os, entry_name, private_options, set_attributes, starts_private};
+use super::exclusion::wanted;
+use super::target::Target;
+use super::{Content, Entry, UNSUPPORTED_TYPE, check_depth, check_link, file_hash, link_hash};
+use chinwag_api::Pattern;
+use chinwag_os::fs::{self as os, entry_name};
 use indicatif::ProgressBar;
-use std::collections::BTreeSet;
-use std::fs::{self, File};
-use std::io::{self, BufReader, ErrorKind, Read, Seek, SeekFrom};
+use std::collections::{BTreeMap, BTreeSet};
+use std::io::{self, ErrorKind, Read, Seek, SeekFrom};
 use std::path::{Path, PathBuf};
 use tar::{Archive, EntryType};
+use tokio::task::coop::consume_budget;
 
 /// The longest path or target of a link, as on Linux.
 const PATH_BYTES_MAX: u64 = 4_096;
 
-/// Creates the directory `root` with the folder in `archive`, durably, and returns its entries.
+/// Creates the directory `root` with the folder in `archive`, durably, and returns all its entries.
 /// After an error or a cancellation, a part of it remains.
 pub(crate) async fn unpack(
     mut archive: impl Read + Seek,
     root: &Path,
+    excluded: &[Pattern],
     bar: &ProgressBar,
 ) -> io::Result<Vec<Entry>> {
-    let entries = read_entries(&mut archive).await?;
-    create(bar.wrap_read(archive), &entries, root, |_| true).await?;
-    let root_dir = os::open_dir(root)?;
-    // Inner directories come first, because a mode may deny access to them.
-    for entry in entries.iter().rev().filter(|entry| entry.content == Content::Dir) {
-        let dir = os::open_dir(&root.join(&entry.path)).map_err(at(&entry.path))?;
-        set_attributes(&dir, Some(entry.mode), Some(entry.modified_unix_s)).map_err(at(&entry.path))?;
-    }
-    os::sync_batch(&root_dir)?;
+    let entries = read_entries(&mut archive, BTreeMap::new()).await?;
+    let wanted = wanted(&entries, excluded);
+    let target = Target::open(root)?;
+    create(bar.wrap_read(archive), &wanted, &target).await?;
+    wanted.iter().filter(|entry| entry.is_dir()).try_for_each(|dir| target.finish_dir(dir))?;
+    os::sync_batch(&target.open_file(Path::new(""))?)?;
     Ok(entries)
 }
 
-/// Reads and checks the entries of an archive. Each one follows its directory.
-pub(super) async fn read_entries(mut archive: impl Read + Seek) -> io::Result<Vec<Entry>> {
-    archive.rewind()?;
-    check_headers(&mut archive)?;
-    archive.rewind()?;
-    let mut entries = Vec::new();
+/// Reads and checks the entries of an archive, except those that are `known` by their start.
+/// Each one follows its directory.
+pub(super) async fn read_entries(
+    mut archive: impl Read + Seek,
+    mut known: BTreeMap<u64, Entry>,
+) -> io::Result<Vec<Entry>> {
+    let mut entries: Vec<Entry> = Vec::new();
     let mut dirs = BTreeSet::new();
-    for entry in Archive::new(BufReader::new(archive)).entries()? {
-        let mut entry = entry?;
-        entries.push(read_entry(&mut entry, &mut dirs).map_err(|error| refusal(&entry.path_bytes(), error))?);
+    loop {
+        let start = entries.last().map_or(0, Entry::end);
+        let Some(entry) =
+            known.remove(&start).map_or_else(|| read_entry(&mut archive, start), |it| Ok(Some(it)))?
+        else {
+            break;
+        };
+        if !entry.path.parent().map_or(entry.is_dir(), |parent| dirs.contains(parent)) {
+            return Err(entry_refusal(&entry, io::Error::other("it is not in a folder of the archive")));
+        }
+        if entry.is_dir() && !dirs.insert(entry.path.clone()) {
+            return Err(entry_refusal(&entry, ErrorKind::AlreadyExists.into()));
+        }
+        entries.push(entry);
         // Lets Ctrl-C cancel.
-        tokio::task::yield_now().await;
+        consume_budget().await;
+    }
+    for entry in &mut entries {
+        entry.links_to_dir = entry.linked_path().is_some_and(|path| dirs.contains(&path));
     }
     if entries.is_empty() { Err(io::Error::other("the archive is empty")) } else { Ok(entries) }
 }
 
-/// `dirs` has the directories so far.
-fn read_entry(entry: &mut tar::Entry<'_, impl Read>, dirs: &mut BTreeSet<PathBuf>) -> io::Result<Entry> {
+/// Reads the entry at `start`; `None` at the end of the archive.
+fn read_entry(mut archive: impl Read + Seek, start: u64) -> io::Result<Option<Entry>> {
+    archive.seek(SeekFrom::Start(start))?;
+    check_headers(&mut archive)?;
+    archive.seek(SeekFrom::Start(start))?;
+    let mut parser = Archive::new(archive);
+    let Some(mut raw) = parser.entries()?.next().transpose()? else { return Ok(None) };
+    let entry = describe(&mut raw).map_err(|error| refusal(&raw.path_bytes(), error))?;
+    Ok(Some(Entry { start, offset: start + raw.raw_file_position(), ..entry }))
+}
+
+fn describe(entry: &mut tar::Entry<'_, impl Read>) -> io::Result<Entry> {
     let path = inner_path(&entry.path_bytes())?;
     let kind = entry.header().entry_type();
     check_depth(&path)?;
-    if !path.parent().map_or(kind.is_dir(), |parent| dirs.contains(parent)) {
+    if !kind.is_dir() && path.file_name().is_none() {
         return Err(io::Error::other("it is not in a folder of the archive"));
     }
     let (content, hash) = if kind.is_symlink() {
@@ -65,73 +90,59 @@ fn read_entry(entry: &mut tar::Entry<'_, impl Read>, dirs: &mut BTreeSet<PathBuf
         let hash = link_hash(&target);
         return Ok(Entry { hash: Some(hash), ..Entry::new(path, Content::Link { target }, 0o777, 0) });
     } else if kind.is_dir() {
-        dirs.insert(path.clone());
         (Content::Dir, None)
     } else if kind.is_file() {
-        (Content::File { len: entry.size() }, Some(file_hash(&mut *entry)?))
+        let len = entry.size();
+        let mut bytes = entry.take(len);
+        let hash = file_hash(&mut bytes)?;
+        if bytes.limit() > 0 {
+            return Err(io::Error::other("unexpected EOF in the archive"));
+        }
+        (Content::File { len }, Some(hash))
     } else {
         return Err(io::Error::other(UNSUPPORTED_TYPE));
     };
     // The next update must be able to read the entry.
     let mode = entry.header().mode()? | if kind.is_dir() { 0o500 } else { 0o400 };
-    let modified_unix_s = entry.header().mtime()?;
-    Ok(Entry { path, content, mode, modified_unix_s, hash, offset: entry.raw_file_position() })
+    Ok(Entry { hash, ..Entry::new(path, content, mode, entry.header().mtime()?) })
 }
 
-/// Creates the entries at `root`. A file stays empty unless `is_needed` returns true for it.
-/// Directories don't get their attributes, and nothing is durable before [`os::sync_batch`].
+/// Creates the first of the entries as `root`, and the others below it.
+/// Nothing is durable before [`os::sync_batch`].
 pub(super) async fn create(
     mut archive: impl Read + Seek,
-    entries: &[Entry],
-    root: &Path,
-    is_needed: impl Fn(&Entry) -> bool,
+    entries: &[&Entry],
+    root: &Target,
 ) -> io::Result<()> {
-    // Windows needs the target of a link first.
-    let (links, others): (Vec<_>, Vec<_>) =
+    // Windows creates entries by their paths, which must not lead through a link.
+    let (links, others): (Vec<&Entry>, Vec<_>) =
         entries.iter().partition(|entry| matches!(entry.content, Content::Link { .. }));
     for entry in others.into_iter().chain(links) {
-        let created = create_entry(&mut archive, entry, &below(root, &entry.path), is_needed(entry));
-        created.map_err(|error| refusal(entry.path.as_os_str().as_encoded_bytes(), error))?;
+        let inner = entry.path.strip_prefix(&entries[0].path).map_err(io::Error::other)?;
+        let file = root.create(inner, entry, &mut archive).map_err(|error| entry_refusal(entry, error))?;
+        file.map_or(Ok(()), os::close_in_batch)?;
         tokio::task::yield_now().await;
     }
     Ok(())
 }
 
-fn create_entry(
-    mut archive: impl Read + Seek,
-    entry: &Entry,
-    path: &Path,
-    is_needed: bool,
-) -> io::Result<()> {
-    let mut file = match (&entry.content, starts_private(entry.mode)) {
-        (Content::Link { target }, _) => return os::symlink(target, path),
-        (Content::Dir, true) => return os::create_private_dir(path),
-        (Content::Dir, false) => return fs::create_dir(path),
-        (Content::File { .. }, true) => private_options().write(true).create_new(true).open(path)?,
-        (Content::File { .. }, false) => File::create_new(path)?,
-    };
-    if !is_needed {
-        return Ok(());
+/// Refuses the headers of the next entry that the parser would read into memory, whatever their size,
+/// and all unsupported types.
+fn check_headers(archive: impl Read) -> io::Result<()> {
+    for header in Archive::new(archive).entries()?.raw(true) {
+        let header = header?;
+        match header.header().entry_type() {
+            EntryType::Regular => break,
+            EntryType::Directory | EntryType::Symlink if header.size() == 0 => break,
+            EntryType::GNULongName | EntryType::GNULongLink if header.size() <= PATH_BYTES_MAX => {}
+            _ => return Err(refusal(&header.path_bytes(), io::Error::other(UNSUPPORTED_TYPE))),
+        }
     }
-    archive.seek(SeekFrom::Start(entry.offset))?;
-    if io::copy(&mut archive.take(entry.len()), &mut file)? < entry.len() {
-        return Err(ErrorKind::UnexpectedEof.into());
-    }
-    set_attributes(&file, Some(entry.mode), Some(entry.modified_unix_s))?;
-    os::close_in_batch(file)
+    Ok(())
 }
 
-/// Refuses the headers that the parser would read into memory, whatever their size,
-/// and all unsupported types.
-fn check_headers(archive: impl Read + Seek) -> io::Result<()> {
-    Archive::new(archive).entries_with_seek()?.raw(true).try_for_each(|entry| {
-        let entry = entry?;
-        match entry.header().entry_type() {
-            EntryType::Regular | EntryType::Directory | EntryType::Symlink => Ok(()),
-            EntryType::GNULongName | EntryType::GNULongLink if entry.size() <= PATH_BYTES_MAX => Ok(()),
-            _ => Err(refusal(&entry.path_bytes(), io::Error::other(UNSUPPORTED_TYPE))),
-        }
-    })
+pub(super) fn entry_refusal(entry: &Entry, error: io::Error) -> io::Error {
+    refusal(entry.path.as_os_str().as_encoded_bytes(), error)
 }
 
 fn refusal(name: &[u8], mut error: io::Error) -> io::Error {

@@ -1,277 +1,274 @@
-//! Makes a local folder or file equal to a stored one, and fetches only the chunks that it lacks.
+//! Makes a local folder or file equal to a stored one. It fetches and reads only what may have changed.
 //!
-//! 1. [`Archive`] cuts the local copy as a put would, and fetches the other chunks.
-//! 2. The entries are compared with the local ones, and created in the [`HiddenFolder`], the unchanged files
-//!    as empty ones. The file system then shows which names it takes for one, and which local names the
-//!    archive lacks.
-//! 3. Each changed entry is renamed into the [`Target`], after the old one has a name in the hidden folder.
+//! 1. The [`Index`] supplies the entries in unchanged chunks. The others are read from the [`Archive`].
+//! 2. A [`Comparison`] finds the local entries that differ.
+//! 3. [`Staging`] creates their replacements, and renames each after the old one has a name in the
+//!    [`HiddenFolder`].
 //!
 //! Each step begins with what is on the disk, so the same update finishes an interrupted one.
 
 mod archive;
+mod copies;
 mod hidden;
-mod target;
+mod index;
+mod plan;
+mod staging;
 
-use super::unpack::{create, read_entries};
+use super::exclusion::{is_own_name, wanted};
+use super::target::Target;
+use super::unpack::read_entries;
 use super::{Content, Entry, below, file_hash, pack};
 use crate::render::time::now_unix_ms;
 use archive::Archive;
-use chinwag_api::FileUpdate;
 use chinwag_api::file::cut::Cuts;
 use chinwag_api::file::manifest::Child;
-use chinwag_base::{Blob, BlobHash, FileAttributes};
-use chinwag_os::fs::{self as os, copy_access, must_write_in_place, set_attributes};
-use hidden::{HiddenFolder, WrittenEntries};
-use std::collections::BTreeSet;
-use std::fs::File;
+use chinwag_api::{FileUpdate, Pattern};
+use chinwag_base::{Blob, FileAttributes};
+use chinwag_os::fs as os;
+use copies::{FILE_OVERHEAD_BYTES, KeptCopy};
+use futures::{Stream, StreamExt as _};
+use hidden::HiddenFolder;
+use index::{Index, Tail};
+use plan::{Comparison, Plan};
+use staging::Staging;
 use std::io::{self, ErrorKind};
+use std::iter::once;
+use std::ops::Range;
 use std::path::{Path, PathBuf};
-use std::time::UNIX_EPOCH;
-use target::{LocalEntry, Target};
 
 pub(crate) use hidden::was_fetched;
 
+/// The room for directories and lists.
+const RESERVE_BYTES: u64 = 1 << 20;
+
 /// Records that a get has created the folder at `path` with these entries, for a later update.
 pub(crate) fn remember(path: &Path, entries: Vec<Entry>) -> io::Result<()> {
-    HiddenFolder::open(path)?.save_written(WrittenEntries::new(entries, Vec::new()))
+    let index = Index::new(Vec::new(), entries.into_iter().map(|it| (it, None)), Vec::new());
+    HiddenFolder::open(path)?.save_index(&index.encode())
 }
 
-/// One update of the file or folder at a path.
-pub(crate) struct Update {
-    attributes: FileAttributes,
+pub(crate) struct StoredFile<'a> {
+    pub(crate) name: &'a str,
+    pub(crate) attributes: FileAttributes,
+    pub(crate) cuts: Cuts,
+    pub(crate) chunks: Vec<Child>,
+}
+
+pub(crate) struct UpdateOptions<'a> {
+    /// Whether to remove the local entries that the archive lacks.
+    pub(crate) deletes: bool,
+    pub(crate) is_dry_run: bool,
+    /// The entries that are neither written nor removed.
+    pub(crate) excluded: &'a [Pattern],
+}
+
+/// One update of the file or folder at a path. `fetch` returns the bytes of some chunks, in any order.
+pub(crate) struct Update<'a, F> {
+    file: StoredFile<'a>,
+    options: UpdateOptions<'a>,
+    fetch: F,
     target: Target,
     hidden: HiddenFolder,
-    written: WrittenEntries,
-    archive: Archive,
+    index: Index,
+    fetched_bytes: u64,
 }
 
-/// The differences between the target and the archive, by paths in the folder.
-#[derive(Default)]
-struct UpdatePlan {
-    /// The entries that the target lacks, or has with other content.
-    changed: BTreeSet<PathBuf>,
-    /// The topmost local paths that the archive lacks.
-    unknown: Vec<PathBuf>,
-    /// The files, links and empty directories that appear, that give way, and that are in `unknown`.
-    added: Vec<PathBuf>,
-    replaced: Vec<PathBuf>,
-    extra: Vec<PathBuf>,
-}
-
-impl Update {
-    /// Reads the local copy at `path` of the file `name`, which has these `chunks` now.
-    ///
+impl<'a, F: Fn(Vec<Child>) -> S, S: Stream<Item = io::Result<Blob>> + Unpin> Update<'a, F> {
     /// # Errors
     /// If `path` is of another type than the file, or another update of it is running.
     pub(crate) fn begin(
         path: &Path,
-        name: &str,
-        attributes: FileAttributes,
-        cuts: Cuts,
-        chunks: Vec<Child>,
+        file: StoredFile<'a>,
+        options: UpdateOptions<'a>,
+        fetch: F,
     ) -> io::Result<Self> {
         let path = os::follow_links(path)?;
-        let about = path.symlink_metadata().ok();
-        if about
-            .as_ref()
-            .is_some_and(|about| if attributes.folder { !about.is_dir() } else { !about.is_file() })
+        let is_folder = file.attributes.folder;
+        if path
+            .symlink_metadata()
+            .is_ok_and(|about| if is_folder { !about.is_dir() } else { !about.is_file() })
         {
-            let kind = if attributes.folder { "folder" } else { "file" };
+            let kind = if is_folder { "folder" } else { "file" };
             return Err(io::Error::new(
                 ErrorKind::AlreadyExists,
-                format!("{name} is a {kind}, and this is none"),
+                format!("{} is a {kind}, and this is none", file.name),
             ));
         }
         let target = Target::open(&path)?;
         let hidden = HiddenFolder::open(&path)?;
-        let written = hidden.written();
-        let mut archive = Archive::new(chunks, Target::open(&path)?, hidden.work_dir()?);
-        match about {
-            None => {}
-            Some(about) if !attributes.folder => archive.index_file(about.len()),
-            // The list has the sender's modes and times, and omits local additions.
-            // Both keep the chunks equal.
-            Some(_) if !written.entries().is_empty() => {
-                archive.index_folder(name, written.entries(), cuts)?
-            }
-            Some(_) => {
-                let entries = pack::scan(&path, &[], &std::sync::mpsc::channel().0).unwrap_or_default();
-                archive.index_folder(name, &entries, cuts)?;
-            }
-        }
-        Ok(Update { attributes, target, hidden, written, archive })
-    }
-
-    /// The chunks that [`Update::add_chunk`] must receive.
-    pub(crate) fn missing_chunks(&self) -> Vec<Child> {
-        self.archive.missing_chunks()
-    }
-
-    /// Stores a chunk, also for the repetition of an interrupted update.
-    pub(crate) fn add_chunk(&self, chunk: &Blob) -> io::Result<()> {
-        self.archive.add_chunk(chunk)
+        Ok(Update { file, options, fetch, target, index: hidden.index(), hidden, fetched_bytes: 0 })
     }
 
     /// Changes the target unless this is a dry run, and reports the changes.
-    /// `deletes` removes the local entries that the archive lacks.
-    pub(crate) async fn finish(mut self, deletes: bool, is_dry_run: bool) -> io::Result<FileUpdate> {
-        let entries = self.read_entries().await?;
-        let staged = self.hidden.staging_path()?;
-        let mut plan = self.compare(&entries)?;
-        create(&mut self.archive, &entries, &staged, |entry| {
-            !is_dry_run && plan.changed.contains(&entry.path)
-        })
-        .await?;
-        self.find_extra(&entries, &staged, &mut plan)?;
+    pub(crate) async fn run(mut self) -> io::Result<FileUpdate> {
+        let mut archive = self.open_archive()?;
+        self.make_room(0)?;
+        let entries = self.read_entries(&mut archive).await?;
+        let plan =
+            Comparison::new(&self.target, &self.hidden, self.options.excluded).run(&entries, &self.index)?;
 
-        let removed = if deletes { std::mem::take(&mut plan.extra) } else { Vec::new() };
-        let (known, edited) = self.tell_edits(plan.replaced.iter().chain(&removed))?;
-        let mut report = FileUpdate {
+        let unknown = plan.unknown.iter().flat_map(|path| self.target.leaves(path));
+        let unknown = unknown.filter(|leaf| !leaf.ancestors().any(is_own_name));
+        let (removed, extra): (Vec<_>, Vec<_>) = unknown.partition(|_| self.options.deletes);
+        let (copies, edited) = self.tell_edits(plan.replaced.iter().chain(&removed))?;
+        if !self.options.is_dry_run {
+            self.hidden.begin_moves(copies);
+            self.apply(archive, &entries, &plan).await?;
+            let stamped = entries.iter().map(|entry| (entry.clone(), plan.stamps.get(&entry.start).copied()));
+            let index = Index::new(self.file.chunks.clone(), stamped, self.index.written_at(&extra));
+            if index != self.index {
+                let encoded = index.encode();
+                self.hidden.remove_work()?;
+                self.make_room(encoded.len() as u64 + FILE_OVERHEAD_BYTES)?;
+                self.hidden.save_index(&encoded)?;
+            }
+        }
+        let report = FileUpdate {
+            fetched_bytes: self.fetched_bytes,
             added: self.labels(&plan.added),
             replaced: self.labels(&plan.replaced),
             removed: self.labels(&removed),
-            extra: self.labels(&plan.extra),
+            mode_changed: self.labels(plan.modes.keys()),
+            extra: self.labels(&extra),
             edited: self.labels(&edited),
-            ..FileUpdate::default()
+            moved_to: self.hidden.moved_to().map(|path| path.display().to_string()),
         };
-        if is_dry_run {
-            return self.hidden.abandon().map(|()| report);
+        self.hidden.close(self.options.is_dry_run).map(|()| report)
+    }
+
+    /// Finds the chunks that the target has: by the index, or else by cutting it as a put would.
+    fn open_archive(&self) -> io::Result<Archive> {
+        let StoredFile { name, attributes, cuts, chunks } = &self.file;
+        let mut archive = Archive::new(chunks, Target::open(self.target.path())?, self.hidden.work_dir());
+        archive.remove_stale_chunks();
+        match self.target.metadata(Path::new(""))? {
+            None => {}
+            Some(about) if !attributes.folder => archive.expect_file(about.len(), self.index.chunks()),
+            Some(_) if !self.index.chunks().is_empty() => {
+                archive.expect_folder(name, self.index.entries(), self.index.chunks())
+            }
+            // The index has the sender's modes and times, and omits local additions. Both keep the chunks
+            // equal.
+            Some(_) if self.index.entries().next().is_some() => {
+                archive.cut_folder(name, self.index.entries(), *cuts)
+            }
+            Some(_) => {
+                let entries =
+                    pack::scan(self.target.path(), self.options.excluded, &std::sync::mpsc::channel().0);
+                archive.cut_folder(name, entries.unwrap_or_default().iter(), *cuts);
+            }
         }
-        self.hidden.begin_moves(known);
-        self.apply(&entries, &plan, &staged, deletes)?;
-        report.moved_to = self.hidden.moved_to().map(|path| path.display().to_string());
-        let extra: BTreeSet<&PathBuf> = plan.extra.iter().collect();
-        let left = self.written.all().filter(|entry| extra.contains(&entry.path)).cloned().collect();
-        self.hidden.save_written(WrittenEntries::new(entries, left))?;
-        self.hidden.clean()?;
-        Ok(report)
+        Ok(archive)
     }
 
     /// A plain file is taken for an archive with one entry.
-    async fn read_entries(&mut self) -> io::Result<Vec<Entry>> {
-        if self.attributes.folder {
-            return read_entries(&mut self.archive).await;
+    async fn read_entries(&mut self, archive: &mut Archive) -> io::Result<Vec<Entry>> {
+        let FileAttributes { folder, mode, modified_unix_s } = self.file.attributes;
+        let is_same_type = self.index.entries().next().is_some_and(|root| root.is_dir() == folder);
+        let (mut known, tails) =
+            self.index.entries_within(if is_same_type { &self.file.chunks } else { &[] });
+        if folder {
+            self.fetch_missing(archive, tails.iter().map(Tail::range).collect()).await?;
+            known.extend(tails.into_iter().filter_map(|tail| tail.verify(archive)).map(|it| (it.start, it)));
+            let gaps = once(0)
+                .chain(known.values().map(Entry::end))
+                .zip(known.keys().copied().chain([archive.len()]));
+            let gaps = Vec::from_iter(gaps.map(|(start, end)| start..end));
+            self.fetch_missing(archive, gaps).await?;
+            return read_entries(archive, known).await;
         }
-        let content = Content::File { len: self.archive.len() };
-        let modified_unix_s = self.attributes.modified_unix_s.unwrap_or(now_unix_ms() / 1_000);
-        let entry =
-            Entry::new(PathBuf::new(), content, self.attributes.mode.unwrap_or(0o666), modified_unix_s);
-        Ok(vec![Entry { hash: Some(file_hash(&mut self.archive)?), ..entry }])
+        let len = archive.len();
+        let mut hash = known.get(&0).filter(|old| old.len() == len).and_then(|old| old.hash);
+        if hash.is_none() {
+            self.fetch_missing(archive, Vec::from_iter(once(0..len))).await?;
+            hash = Some(file_hash(archive)?);
+        }
+        let modified_unix_s = modified_unix_s.unwrap_or(now_unix_ms() / 1_000);
+        Ok(vec![Entry {
+            hash,
+            ..Entry::new(PathBuf::new(), Content::File { len }, mode.unwrap_or(0o666), modified_unix_s)
+        }])
     }
 
-    fn compare(&self, entries: &[Entry]) -> io::Result<UpdatePlan> {
-        let mut plan = UpdatePlan::default();
-        for (index, entry) in entries.iter().enumerate() {
-            match self.target.node(&entry.path)? {
-                LocalEntry::Dir if entry.content == Content::Dir => continue,
-                LocalEntry::Leaf(hash @ Some(_)) if hash == entry.hash => continue,
-                LocalEntry::Absent
-                    if entries.get(index + 1).is_some_and(|next| next.path.starts_with(&entry.path)) => {}
-                LocalEntry::Absent => plan.added.push(entry.path.clone()),
-                LocalEntry::Dir | LocalEntry::Leaf(_) => {
-                    plan.replaced.extend(self.target.leaves(&entry.path))
-                }
-            }
-            plan.changed.insert(entry.path.clone());
+    /// Stores the chunks of these ranges that the target lacks, also for the repetition of an interrupted
+    /// update.
+    async fn fetch_missing(&mut self, archive: &mut Archive, ranges: Vec<Range<u64>>) -> io::Result<()> {
+        let missing = archive.missing_chunks(ranges.into_iter());
+        if missing.is_empty() {
+            return Ok(());
         }
-        Ok(plan)
-    }
-
-    fn find_extra(&self, entries: &[Entry], staged: &Path, plan: &mut UpdatePlan) -> io::Result<()> {
-        for dir in entries
-            .iter()
-            .filter(|entry| entry.content == Content::Dir && !plan.changed.contains(&entry.path))
-        {
-            for path in self.target.children(&dir.path)? {
-                if staged
-                    .join(&path)
-                    .symlink_metadata()
-                    .is_err_and(|error| error.kind() == ErrorKind::NotFound)
-                {
-                    plan.extra.extend(self.target.leaves(&path));
-                    plan.unknown.push(path);
-                }
-            }
+        // No copy is given up before the first chunk has arrived, nor unless the new files will fit too.
+        let chunk_bytes: u64 = missing.iter().map(|chunk| chunk.len + FILE_OVERHEAD_BYTES).sum();
+        let mut needed_bytes = Some(RESERVE_BYTES + 2 * chunk_bytes);
+        let mut chunks = (self.fetch)(missing);
+        while let Some(chunk) = chunks.next().await.transpose()? {
+            needed_bytes.take().map_or(Ok(()), |bytes| self.make_room(bytes))?;
+            archive.add_chunk(&chunk)?;
+            self.fetched_bytes += chunk.len() as u64;
         }
         Ok(())
     }
 
-    /// Returns the hashes of those `paths` that a get has written, and the other paths.
-    fn tell_edits<'a>(
-        &self,
-        paths: impl Iterator<Item = &'a PathBuf>,
-    ) -> io::Result<(BTreeSet<BlobHash>, Vec<PathBuf>)> {
-        let written: BTreeSet<BlobHash> = self.written.all().filter_map(|entry| entry.hash).collect();
-        let mut known = BTreeSet::new();
-        let mut edited = Vec::new();
-        for path in paths {
-            match self.target.node(path)? {
-                LocalEntry::Leaf(Some(hash)) if written.contains(&hash) => drop(known.insert(hash)),
-                LocalEntry::Leaf(_) => edited.push(path.clone()),
-                LocalEntry::Dir | LocalEntry::Absent => {}
-            }
-        }
-        Ok((known, edited))
+    fn make_room(&self, bytes: u64) -> io::Result<()> {
+        let folder_bytes = self.file.chunks.iter().map(|chunk| chunk.len).sum();
+        if self.options.is_dry_run { Ok(()) } else { self.hidden.make_room(folder_bytes, bytes) }
     }
 
-    fn apply(
-        &mut self,
-        entries: &[Entry],
-        plan: &UpdatePlan,
-        staged: &Path,
-        deletes: bool,
-    ) -> io::Result<()> {
-        let deleted = if deletes { &plan.unknown[..] } else { &[] };
-        // As with a plain get, a replaced file keeps its access. In a folder it gets the stored mode later.
-        for Entry { path, content, .. } in entries.iter().filter(|entry| plan.changed.contains(&entry.path)) {
-            let (Content::File { .. }, Ok(old)) = (content, self.target.open_file(path)) else { continue };
-            if !old.metadata()?.is_file() {
-                continue;
-            }
-            // Windows needs the right to write for that, which on Unix the new mode may deny.
-            let new = below(staged, path);
-            copy_access(&old, &File::options().write(true).open(&new).or_else(|_| File::open(&new))?)?;
-            if !self.attributes.folder && must_write_in_place(&old, &new)? {
-                self.hidden.copy(&self.target, path)?;
-                return self.hidden.overwrite(&self.target, path);
+    /// Hashes `paths`. Returns those that a get has written, and the others.
+    fn tell_edits<'p>(
+        &self,
+        paths: impl Iterator<Item = &'p PathBuf>,
+    ) -> io::Result<(Vec<KeptCopy>, Vec<PathBuf>)> {
+        let written = self.index.hashes();
+        let mut copies = Vec::new();
+        let mut edited = Vec::new();
+        for path in paths {
+            let Some(about) = self.target.metadata(path)?.filter(|about| !about.is_dir()) else { continue };
+            match self.target.hash(path).filter(|hash| written.contains(hash)) {
+                Some(hash) => copies.push(KeptCopy::new(below(self.target.name(), path), about.len(), hash)),
+                None => edited.push(path.clone()),
             }
         }
+        Ok((copies, edited))
+    }
+
+    async fn apply(&mut self, mut archive: Archive, entries: &[Entry], plan: &Plan<'_>) -> io::Result<()> {
+        let deleted = if self.options.deletes { &plan.unknown[..] } else { &[] };
+        if plan.changed.is_empty() && plan.modes.is_empty() && plan.leftovers.is_empty() && deleted.is_empty()
+        {
+            return Ok(());
+        }
+        let changed = || plan.changed.values().flatten();
+        self.fetch_missing(&mut archive, changed().map(|it| it.offset..it.offset + it.len()).collect())
+            .await?;
+        plan.touched_dirs(deleted).iter().try_for_each(|dir| self.target.make_writable(dir))?;
+        plan.leftovers.iter().try_for_each(|path| self.target.remove(path))?;
+        let mut staging = Staging::new(&self.target);
+        self.make_room(
+            RESERVE_BYTES + changed().map(|entry| entry.len() + FILE_OVERHEAD_BYTES).sum::<u64>(),
+        )?;
+        // A directory becomes private before its new entries appear.
+        for (path, mode) in plan.modes.iter().filter(|(path, _)| !plan.changed.contains_key(*path)) {
+            let while_writing = if self.target.is_dir(path) { 0o700 } else { 0 };
+            os::set_exact_mode(&self.target.open_file(path)?, mode | while_writing)
+                .map_err(self.target.at(path))?;
+        }
+        for (path, tree) in &plan.changed {
+            staging.add(&mut archive, tree, plan.modes.get(path).copied()).await?;
+        }
+        // Windows moves no directory that is open.
+        drop(archive);
         // A name must not lead to bytes that a power cut can lose.
         self.hidden.sync_all()?;
-        let touched: BTreeSet<&Path> =
-            plan.changed.iter().chain(deleted).filter_map(|path| path.parent()).collect();
-        for dir in touched.iter().filter(|dir| !plan.changed.contains(**dir)) {
-            self.target.make_writable(dir)?;
-        }
-        for path in deleted {
-            self.hidden.take(&self.target, path, false)?;
-        }
-        for entry in entries.iter().filter(|entry| plan.changed.contains(&entry.path)) {
-            let is_dir = entry.content == Content::Dir;
-            self.hidden.take(&self.target, &entry.path, !is_dir)?;
-            match is_dir {
-                true => self.target.create_dir(&entry.path, entry.mode)?,
-                false => self.hidden.give(&self.target, &entry.path)?,
-            }
-        }
-        for entry in entries.iter().filter(|_| self.attributes.folder) {
-            self.set_attributes(entry)?;
+        deleted.iter().try_for_each(|path| self.hidden.take(&self.target, path, false))?;
+        staging.commit(&mut self.hidden)?;
+        for dir in wanted(entries, self.options.excluded).into_iter().filter(|entry| entry.is_dir()) {
+            self.target.finish_dir(dir)?;
         }
         self.hidden.sync_all()
     }
 
-    /// Gives a file or a directory of the target its mode, and a directory its time, unless they have them.
-    fn set_attributes(&self, entry: &Entry) -> io::Result<()> {
-        if let Content::Link { .. } = entry.content {
-            return Ok(());
-        }
-        let file = self.target.open_file(&entry.path)?;
-        let modified = file.metadata()?.modified()?.duration_since(UNIX_EPOCH).unwrap_or_default().as_secs();
-        let is_outdated = entry.content == Content::Dir && modified != entry.modified_unix_s;
-        set_attributes(&file, Some(entry.mode), is_outdated.then_some(entry.modified_unix_s))
-    }
-
-    fn labels(&self, paths: &[PathBuf]) -> Vec<String> {
-        paths.iter().map(|path| below(self.target.name(), path).display().to_string()).collect()
+    fn labels(&self, paths: impl IntoIterator<Item = impl AsRef<Path>>) -> Vec<String> {
+        paths.into_iter().map(|path| below(self.target.name(), path.as_ref()).display().to_string()).collect()
     }
 }

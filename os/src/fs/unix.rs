@@ -1,6 +1,7 @@
 use super::options::CreateMode;
 use crate::User;
 use crate::hints::quote;
+use cap_std::fs::{Dir, MetadataExt as _};
 use rustix::fs::{Mode, OFlags};
 use std::ffi::OsStr;
 use std::fs::{DirBuilder, File, Metadata, OpenOptions, Permissions, TryLockError};
@@ -93,16 +94,6 @@ pub(super) fn entry_name(bytes: &[u8]) -> Option<&OsStr> {
     Some(OsStr::from_bytes(bytes))
 }
 
-pub(super) fn set_mode(file: &File, mode: u32) -> io::Result<()> {
-    let mode = mode & !*UMASK;
-    // A change of the inode would wake backups and other programs that watch the file.
-    if file.metadata()?.mode() & 0o777 == mode {
-        Ok(())
-    } else {
-        file.set_permissions(Permissions::from_mode(mode))
-    }
-}
-
 /// Only setting the umask returns it. A file that another thread creates in between is private.
 static UMASK: LazyLock<u32> = LazyLock::new(|| {
     let umask = rustix::process::umask(Mode::RWXG | Mode::RWXO);
@@ -162,7 +153,47 @@ pub(super) fn open_dir(dir: &Path) -> io::Result<File> {
     File::open(dir)
 }
 
-pub(super) use std::os::unix::fs::symlink;
+pub(super) fn create_file_in(dir: &Dir, path: &Path, mode: u32) -> io::Result<File> {
+    let flags = OFlags::WRONLY | OFlags::CREATE | OFlags::EXCL | OFlags::CLOEXEC;
+    Ok(rustix::fs::openat(dir, path.file_name().unwrap_or_default(), flags, Mode::from_raw_mode(mode as _))?
+        .into())
+}
+
+pub(super) fn create_dir_in(dir: &Dir, path: &Path, mode: u32) -> io::Result<()> {
+    Ok(rustix::fs::mkdirat(dir, path.file_name().unwrap_or_default(), Mode::from_raw_mode(mode as _))?)
+}
+
+pub(super) fn symlink_in(dir: &Dir, path: &Path, target: &Path, _: bool) -> io::Result<()> {
+    Ok(rustix::fs::symlinkat(target, dir, path.file_name().unwrap_or_default())?)
+}
+
+pub(super) fn changeable_mode(about: &cap_std::fs::Metadata) -> Option<u32> {
+    let user = rustix::process::geteuid();
+    (user.is_root() || user.as_raw() == about.uid()).then(|| about.mode() & 0o777)
+}
+
+pub(super) fn without_umask(mode: u32) -> u32 {
+    mode & !*UMASK
+}
+
+pub(super) fn set_exact_mode(file: &File, mode: u32) -> io::Result<()> {
+    let about = file.metadata()?;
+    let kept = if about.is_dir() { about.mode() & 0o3000 } else { 0 };
+    // A change of the inode would wake backups and other programs that watch the file.
+    if about.mode() & 0o777 == mode {
+        Ok(())
+    } else {
+        file.set_permissions(Permissions::from_mode(kept | mode))
+    }
+}
+
+/// The device and the stamp of a file.
+pub(super) fn stamp(about: &cap_std::fs::Metadata) -> Option<(u64, super::Stamp)> {
+    let nanos = |seconds: i64, rest: i64| seconds.checked_mul(1_000_000_000)?.checked_add(rest);
+    let changed = nanos(about.ctime(), about.ctime_nsec())?;
+    let modified = nanos(about.mtime(), about.mtime_nsec())?;
+    Some((about.dev(), [changed, modified, about.ino().cast_signed(), about.size().cast_signed()]))
+}
 
 pub(super) fn make_removable(path: &Path) -> io::Result<()> {
     if !path.symlink_metadata()?.is_dir() {

@@ -6,6 +6,7 @@ use super::options::CreateMode;
 use crate::User;
 use crate::hints::quote;
 use crate::windows::{Security, check, has_code, own, wide, with_dacl};
+use cap_std::fs::Dir;
 use std::ffi::OsStr;
 use std::fmt;
 use std::fs::{File, Metadata, OpenOptions, TryLockError};
@@ -183,7 +184,31 @@ pub(super) fn entry_name(bytes: &[u8]) -> Option<&OsStr> {
         .then_some(OsStr::new(name))
 }
 
-pub(super) fn set_mode(_: &File, _: u32) -> io::Result<()> {
+pub(super) fn create_file_in(_: &Dir, path: &Path, mode: u32) -> io::Result<File> {
+    match super::starts_private(mode) {
+        true => super::private_options().write(true).create_new(true).open(path),
+        false => File::create_new(path),
+    }
+}
+
+pub(super) fn create_dir_in(_: &Dir, path: &Path, mode: u32) -> io::Result<()> {
+    if super::starts_private(mode) { create_private_dir(path) } else { std::fs::create_dir(path) }
+}
+
+pub(super) fn changeable_mode(_: &cap_std::fs::Metadata) -> Option<u32> {
+    None
+}
+
+pub(super) fn without_umask(mode: u32) -> u32 {
+    mode
+}
+
+/// Programs can set a file's change time here.
+pub(super) fn stamp(_: &cap_std::fs::Metadata) -> Option<(u64, super::Stamp)> {
+    None
+}
+
+pub(super) fn set_exact_mode(_: &File, _: u32) -> io::Result<()> {
     Ok(())
 }
 
@@ -201,8 +226,8 @@ pub(super) fn clear_set_id(_: &File) -> io::Result<()> {
     Ok(())
 }
 
-pub(super) fn may_write(_: &Path) -> bool {
-    true
+pub(super) fn may_write(dir: &Path) -> bool {
+    !open_dir(dir).is_err_and(|error| error.kind() == io::ErrorKind::PermissionDenied)
 }
 
 pub(super) fn is_mount_root(_: &File) -> bool {
@@ -217,10 +242,10 @@ pub(super) fn open_dir(dir: &Path) -> io::Result<File> {
     open_with_rights(dir, GENERIC_WRITE)
 }
 
-pub(super) fn symlink(target: &Path, link: &Path) -> io::Result<()> {
+pub(super) fn symlink_in(_: &Dir, link: &Path, target: &Path, to_dir: bool) -> io::Result<()> {
     // A link's target needs backslashes.
     let target: PathBuf = target.components().collect();
-    if link.with_file_name(&target).is_dir() {
+    if to_dir || link.with_file_name(&target).is_dir() {
         symlink_dir(target, link)
     } else {
         symlink_file(target, link)

@@ -46,6 +46,10 @@ pub(super) struct GetArgs {
     /// With -o -, write the exact bytes on a terminal too
     #[arg(long, requires = "output")]
     raw: bool,
+    /// Neither write nor delete the entries of a folder that have this name, or this path in it; they are
+    /// still transferred
+    #[arg(long, value_name = "PATTERN")]
+    exclude: Vec<Pattern>,
     #[command(flatten)]
     update: UpdateArgs,
     /// Wait at most this long for one chunk, such as 30s or 5m [default: 1m]
@@ -92,17 +96,23 @@ impl GetArgs {
                 return Ok((bytes, resumed_bytes, None));
             }
             let name = file.as_ref().map_or(name, |file| &file.name);
-            let source = Source { name, hash, attributes, timeout_ms: self.timeout.map(to_ms) };
+            let source = Source {
+                name,
+                hash,
+                attributes,
+                timeout_ms: self.timeout.map(to_ms),
+                excluded: &self.exclude,
+            };
             self.update
                 .run(&client, source, &path, &bar)
                 .await
                 .map(|(bytes, changes)| (bytes, 0, Some(changes)))
         };
-        // Neither kind of get pauses once it has begun to change the path.
+        // Neither kind of get pauses once it has begun to replace files.
         let saved = tokio::select! {
             saved = save => saved,
             () = chinwag_os::signal::ctrl_c() => {
-                let failure = Failure::new(Kind::Interrupted, format!("interrupted; {shown} is unchanged"));
+                let failure = Failure::new(Kind::Interrupted, format!("interrupted; the content of {shown} is unchanged"));
                 Err(failure.hint("repeat the command to continue"))
             }
         };
@@ -223,7 +233,7 @@ impl GetArgs {
         };
         let finished = match attributes.folder {
             true => destination
-                .finish_folder(bar)
+                .finish_folder(&self.exclude, bar)
                 .await
                 .map_err(|error| destination.note_kept_bytes(unfinished(error))),
             false => destination.finish(self.output.as_deref() == Some(path)).map_err(unfinished),
@@ -243,6 +253,9 @@ impl GetArgs {
             |message: &str| Abort::from(Failure::new(Kind::BadRequest, message).hint(hint(name, "PATH")));
         if out.is_json() {
             return Err(refuse("the bytes and a JSON object cannot both go to standard output"));
+        }
+        if !self.exclude.is_empty() {
+            return Err(refuse("--exclude needs a path, because standard output gets the whole archive"));
         }
         let not_text = || refuse("the file is not text, and the output is a terminal");
         let mut escaper = (out.is_terminal() && !self.raw).then(Escaper::default);
@@ -291,6 +304,10 @@ async fn resolve(
 fn entry_of(dir: Option<&Path>, name: &str) -> Result<PathBuf, Failure> {
     if chinwag_os::fs::entry_name(name.as_bytes()).is_none() {
         let message = format!("{name} is not a plain file name on this system");
+        return Err(Failure::new(Kind::BadRequest, message).hint(hint(name, "PATH")));
+    }
+    if crate::folder::is_own_name(Path::new(name)) {
+        let message = format!("chinwag keeps its own files under the name {name}");
         return Err(Failure::new(Kind::BadRequest, message).hint(hint(name, "PATH")));
     }
     Ok(dir.unwrap_or(Path::new("")).join(name))

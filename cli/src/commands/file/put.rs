@@ -85,6 +85,10 @@ impl PutArgs {
         // `.` and `..` have their names only in a real path.
         let real = chinwag_os::fs::real_path(path).unwrap_or_default();
         let own = path.file_name().or(real.file_name()).and_then(|name| name.to_str());
+        if folder::is_own_name(&real) {
+            return Err(Failure::new(Kind::BadRequest, format!("{} is chinwag's own", path.display()))
+                .hint("rename it first"));
+        }
         let name = self.stored_as.as_deref().or(own.filter(|name| *name != "-")).unwrap_or_default();
         normalize_name(name).parse::<FileName>().map_err(|why| name_failure(path, why.to_string()))
     }

@@ -3,9 +3,10 @@
 //! The archive is never written as a whole. Each chunk is verified when it is read, so a local file that
 //! changes meanwhile fails the update, and never gives wrong bytes.
 
-use super::target::Target;
+use super::index::with_offsets;
 use crate::folder::Entry;
 use crate::folder::pack::{BLOCK_BYTES, END_BYTES, headers};
+use crate::folder::target::Target;
 use chinwag_api::file::CHUNK_BYTES;
 use chinwag_api::file::cut::{Cuts, Cutter};
 use chinwag_api::file::manifest::Child;
@@ -16,28 +17,29 @@ use std::io::{self, Read, Seek, SeekFrom};
 use std::ops::Range;
 use std::path::PathBuf;
 
+/// The verified chunks that stay in memory, so that the neighbours of a small change are read once.
+const CACHED_CHUNKS_MAX: usize = 32;
+
 pub(super) struct Archive {
     /// The chunks, each after its offset.
     chunks: Vec<(u64, Child)>,
     local: LocalArchive,
-    /// The offsets of the chunks in `local`.
+    /// The offsets at which `local` has had these chunks.
     local_chunks: BTreeMap<BlobHash, u64>,
     /// The directory with the fetched chunks, a file each.
     fetched: PathBuf,
+    /// The chunks that are known to be local or fetched, the first ones with their bytes.
+    verified: BTreeMap<BlobHash, Option<Vec<u8>>>,
     position: u64,
     /// The chunk that was read last, after its offset.
     current: (u64, Vec<u8>),
 }
 
 impl Archive {
-    pub(super) fn new(chunks: Vec<Child>, target: Target, fetched: PathBuf) -> Self {
-        let mut end = 0;
-        let with_offset = |chunk: Child| {
-            end += chunk.len;
-            (end - chunk.len, chunk)
-        };
+    pub(super) fn new(chunks: &[Child], target: Target, fetched: PathBuf) -> Self {
         Archive {
-            chunks: chunks.into_iter().map(with_offset).collect(),
+            chunks: with_offsets(chunks),
+            verified: BTreeMap::new(),
             local: LocalArchive { target, parts: BTreeMap::new() },
             local_chunks: BTreeMap::new(),
             fetched,
@@ -50,35 +52,41 @@ impl Archive {
         self.chunks.last().map_or(0, |(offset, chunk)| offset + chunk.len)
     }
 
-    /// Finds the chunks of the target, which is a file of `len` bytes.
-    pub(super) fn index_file(&mut self, len: u64) {
+    /// Expects each chunk where the target, which is a file of `len` bytes, has had it or would have it.
+    pub(super) fn expect_file(&mut self, len: u64, old_chunks: &[Child]) {
         self.local.parts.insert(0, ArchivePart::File { path: PathBuf::new(), len });
-        self.index(len, Cuts::Fixed);
+        self.local_chunks.extend(self.chunks.iter().rev().map(|(offset, chunk)| (chunk.hash, *offset)));
+        self.expect_chunks(old_chunks);
+    }
+
+    /// Expects the chunks that the last archive of the folder `name` has had with these entries.
+    pub(super) fn expect_folder<'a>(
+        &mut self,
+        name: &str,
+        entries: impl Iterator<Item = &'a Entry>,
+        old_chunks: &[Child],
+    ) {
+        self.expect_chunks(old_chunks);
+        entries.for_each(|entry| _ = self.local.add(entry.start, name, entry));
+    }
+
+    fn expect_chunks(&mut self, chunks: &[Child]) {
+        self.local_chunks.extend(with_offsets(chunks).iter().map(|(offset, chunk)| (chunk.hash, *offset)));
     }
 
     /// Finds the chunks of the archive that the folder `name` would have with these entries.
-    pub(super) fn index_folder(&mut self, name: &str, entries: &[Entry], cuts: Cuts) -> io::Result<()> {
-        let mut offset = 0;
-        for entry in entries {
-            let headers = headers(name, entry)?;
-            let start = offset + headers.len() as u64;
-            self.local.parts.insert(offset, ArchivePart::Headers(headers));
-            if entry.len() > 0 {
-                self.local
-                    .parts
-                    .insert(start, ArchivePart::File { path: entry.path.clone(), len: entry.len() });
-            }
-            offset = start + entry.len().next_multiple_of(BLOCK_BYTES);
-        }
-        self.index(offset + END_BYTES, cuts);
-        Ok(())
-    }
-
-    fn index(&mut self, len: u64, cuts: Cuts) {
+    pub(super) fn cut_folder<'a>(
+        &mut self,
+        name: &str,
+        entries: impl Iterator<Item = &'a Entry>,
+        cuts: Cuts,
+    ) {
+        let len = entries.fold(0, |start, entry| self.local.add(start, name, entry)) + END_BYTES;
         let mut cutter = Cutter::new(cuts);
         let mut offset = 0;
         let mut add = |chunk: Blob| {
             self.local_chunks.insert(chunk.hash(), offset);
+            self.verified.insert(chunk.hash(), None);
             offset += chunk.len() as u64;
         };
         for start in (0..len).step_by(CHUNK_BYTES) {
@@ -89,20 +97,51 @@ impl Archive {
         cutter.finish().into_iter().for_each(add);
     }
 
-    /// The chunks that are neither local nor fetched, each once.
-    pub(super) fn missing_chunks(&self) -> Vec<Child> {
-        let mut seen = BTreeSet::new();
-        let chunks = self.chunks.iter().map(|(_, chunk)| *chunk).filter(|chunk| seen.insert(chunk.hash));
-        chunks
-            .filter(|chunk| !self.local_chunks.contains_key(&chunk.hash) && self.load(*chunk).is_none())
-            .collect()
+    /// The chunks of these `ranges` that are neither local nor fetched, each once. The caller must add them.
+    pub(super) fn missing_chunks(&mut self, ranges: impl Iterator<Item = Range<u64>>) -> Vec<Child> {
+        let mut missing = Vec::new();
+        for range in ranges.filter(|range| !range.is_empty()) {
+            let first = self.chunks.partition_point(|(offset, chunk)| offset + chunk.len <= range.start);
+            for (_, chunk) in self.chunks[first..].iter().take_while(|(offset, _)| *offset < range.end) {
+                if self.verified.contains_key(&chunk.hash) {
+                    continue;
+                }
+                let mut bytes = self.load(*chunk);
+                if bytes.is_none() && self.local_chunks.remove(&chunk.hash).is_some() {
+                    bytes = self.load(*chunk);
+                }
+                missing.extend(bytes.is_none().then_some(*chunk));
+                self.verified.insert(chunk.hash, bytes.filter(|_| self.verified.len() < CACHED_CHUNKS_MAX));
+            }
+        }
+        missing
+    }
+
+    /// Removes the chunks that an unfinished update has fetched for another version.
+    pub(super) fn remove_stale_chunks(&self) {
+        let names = BTreeSet::from_iter(self.chunks.iter().map(|(_, chunk)| chunk.hash.to_string()));
+        let files = self.fetched.read_dir().into_iter().flatten().flatten();
+        files
+            .filter(|file| !names.contains(&*file.file_name().to_string_lossy()))
+            .for_each(|file| _ = fs::remove_file(file.path()));
     }
 
     pub(super) fn add_chunk(&self, chunk: &Blob) -> io::Result<()> {
+        fs::create_dir_all(&self.fetched)?;
         fs::write(self.fetched.join(chunk.hash().to_string()), &chunk[..])
     }
 
+    /// Whether `chunk` is local, and begins with the bytes that the archive has in `range`.
+    pub(super) fn is_start_of(&mut self, range: Range<u64>, chunk: Child) -> bool {
+        let mut bytes = vec![0; (range.end - range.start) as usize];
+        self.position = range.start;
+        self.read_exact(&mut bytes).is_ok() && self.load(chunk).is_some_and(|old| old.starts_with(&bytes))
+    }
+
     fn load(&self, chunk: Child) -> Option<Vec<u8>> {
+        if let Some(Some(bytes)) = self.verified.get(&chunk.hash) {
+            return Some(bytes.clone()).filter(|it| it.len() as u64 == chunk.len);
+        }
         let bytes = match self.local_chunks.get(&chunk.hash) {
             Some(&offset) => self.local.read(offset..offset + chunk.len),
             None => fs::read(self.fetched.join(chunk.hash.to_string())).ok()?,
@@ -153,6 +192,18 @@ enum ArchivePart {
 }
 
 impl LocalArchive {
+    /// Adds an entry of the folder `name` at `start`, and returns its end.
+    fn add(&mut self, start: u64, name: &str, entry: &Entry) -> u64 {
+        // A forged archive may have had an entry that can't be packed. Its chunk is then fetched.
+        let headers = headers(name, entry).unwrap_or_default();
+        let offset = start + headers.len() as u64;
+        self.parts.insert(start, ArchivePart::Headers(headers));
+        if entry.len() > 0 {
+            self.parts.insert(offset, ArchivePart::File { path: entry.path.clone(), len: entry.len() });
+        }
+        offset + entry.len().next_multiple_of(BLOCK_BYTES)
+    }
+
     /// Bytes that can't be read are zeros. Their chunk then has another hash, and is fetched.
     fn read(&self, range: Range<u64>) -> Vec<u8> {
         let mut bytes = vec![0; (range.end - range.start) as usize];

@@ -1,66 +1,42 @@
-//! The private folder `.NAME.replaced` beside the target of an update.
+//! The private folder `.NAME.replaced` beside the target of an update. It is `.chinwag.replaced` inside a
+//! target that is a mount point, or whose parent isn't writable.
 //!
 //! | path | content |
 //! |---|---|
-//! | `written.json` | the entries that a get has written, with their hashes |
+//! | `index` | see [`Index`] |
 //! | `TIME/` | what one update has replaced or removed |
-//! | `TIME.hashes` | the hashes of those files that a get had written; only they expire |
-//! | `work/` | the fetched chunks and the new files of an unfinished update |
+//! | `TIME.copies` | those of them that a get had written; only they expire, see [`copies`] |
+//! | `work/` | the fetched chunks of an unfinished update, and its check of names |
 //! | `lock` | locked by the running update |
 
-use super::target::{LocalEntry, Target};
-use crate::folder::{Entry, below};
+use super::copies::{self, KeptCopy};
+use super::index::Index;
+use crate::folder::below;
+use crate::folder::target::Target;
 use crate::source::at;
-use cap_fs_ext::{FollowSymlinks, OpenOptionsFollowExt as _};
 use cap_std::ambient_authority;
-use cap_std::fs::{Dir, OpenOptions};
+use cap_std::fs::{Dir, Metadata};
 use chinwag_base::BlobHash;
-use chinwag_base::limits::REMOVED_FILE_TTL_MS;
 use chinwag_os::User;
-use chinwag_os::fs::{self as os, Access};
-use serde::{Deserialize, Serialize};
-use std::collections::BTreeSet;
+use chinwag_os::fs::{self as os, Access, ChangeClock};
 use std::fs::{self, File, TryLockError};
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
-use std::time::Duration;
+use std::time::SystemTime;
 
-const WRITTEN: &str = "written.json";
+const INSIDE: &str = ".chinwag.replaced";
+const INDEX: &str = "index";
 const WORK: &str = "work";
-const STAGING: &str = "work/new";
-const HASHES: &str = "hashes";
-
-/// The entries that gets have written. Without this list an update fetches more, and keeps more.
-#[derive(Default, Serialize, Deserialize)]
-pub(super) struct WrittenEntries {
-    /// The entries of the last archive, in its order.
-    entries: Vec<Entry>,
-    /// The entries of earlier archives that are still in the target.
-    earlier: Vec<Entry>,
-}
-
-impl WrittenEntries {
-    pub(super) fn new(mut entries: Vec<Entry>, earlier: Vec<Entry>) -> Self {
-        // JSON can't hold a name that isn't Unicode.
-        entries.retain(|entry| serde_json::to_writer(io::sink(), entry).is_ok());
-        WrittenEntries { entries, earlier }
-    }
-
-    pub(super) fn entries(&self) -> &[Entry] {
-        &self.entries
-    }
-
-    pub(super) fn all(&self) -> impl Iterator<Item = &Entry> {
-        self.entries.iter().chain(&self.earlier)
-    }
-}
 
 /// Whether a get has written `target`.
 pub(crate) fn was_fetched(target: &Path) -> bool {
-    path_beside(target).join(WRITTEN).exists()
+    path_for(target).join(INDEX).exists()
 }
 
-fn path_beside(target: &Path) -> PathBuf {
+fn path_for(target: &Path) -> PathBuf {
+    if target.is_dir() && !os::has_room_beside(target) {
+        return target.join(INSIDE);
+    }
     // The target's name may have the maximum length already.
     let mut name = target.file_name().unwrap_or_default().to_string_lossy();
     if name.len() > 200 {
@@ -74,16 +50,16 @@ pub(super) struct HiddenFolder {
     dir: Dir,
     lock: File,
     is_new: bool,
-    /// The hashes that expire among the files that this update moves here.
-    expiring: BTreeSet<BlobHash>,
+    /// Those of the files that this update moves here that expire.
+    expiring: Vec<KeptCopy>,
     /// The name of the directory with those files, from the first one on.
     moves: Option<String>,
 }
 
 impl HiddenFolder {
-    /// Creates and locks the folder beside `target`.
+    /// Creates and locks the folder of `target`.
     pub(super) fn open(target: &Path) -> io::Result<Self> {
-        let path = path_beside(target);
+        let path = path_for(target);
         let is_new = path.symlink_metadata().is_err();
         if is_new {
             os::create_private_dir_all(&path).map_err(at(&path))?;
@@ -98,36 +74,50 @@ impl HiddenFolder {
             return Err(io::Error::other("another process is updating it"));
         }
         let dir = Dir::open_ambient_dir(&path, ambient_authority())?;
-        Ok(HiddenFolder { path, dir, lock, is_new, expiring: BTreeSet::new(), moves: None })
+        Ok(HiddenFolder { path, dir, lock, is_new, expiring: Vec::new(), moves: None })
     }
 
-    pub(super) fn written(&self) -> WrittenEntries {
-        fs::read(self.path.join(WRITTEN))
-            .ok()
-            .and_then(|json| serde_json::from_slice(&json).ok())
-            .unwrap_or_default()
+    pub(super) fn index(&self) -> Index {
+        fs::read(self.path.join(INDEX)).ok().and_then(|bytes| Index::decode(&bytes)).unwrap_or_default()
     }
 
-    pub(super) fn save_written(&self, written: WrittenEntries) -> io::Result<()> {
-        os::replace(&self.path.join(WRITTEN), &serde_json::to_vec(&written)?)?;
+    pub(super) fn save_index(&self, encoded: &[u8]) -> io::Result<()> {
+        os::replace(&self.path.join(INDEX), encoded)?;
         os::sync_dir(&self.path)
     }
 
-    /// Creates the directory for the fetched chunks.
-    pub(super) fn work_dir(&self) -> io::Result<PathBuf> {
-        let path = self.path.join(WORK);
-        os::create_private_dir_all(&path).map(|()| path)
+    /// The directory for the fetched chunks, which may not exist yet.
+    pub(super) fn work_dir(&self) -> PathBuf {
+        self.path.join(WORK)
     }
 
-    /// A free path for the new entries.
-    pub(super) fn staging_path(&self) -> io::Result<PathBuf> {
-        let path = self.path.join(STAGING);
-        match path.symlink_metadata() {
-            Ok(about) if about.is_dir() => os::remove_tree(&path)?,
-            Ok(_) => fs::remove_file(&path)?,
-            Err(_) => {}
-        }
-        Ok(path)
+    pub(super) fn remove_work(&self) -> io::Result<()> {
+        if self.work_dir().exists() { os::remove_tree(&self.work_dir()) } else { Ok(()) }
+    }
+
+    pub(super) fn is_inside(&self) -> bool {
+        self.path.ends_with(INSIDE)
+    }
+
+    pub(super) fn read_clock(&self) -> Option<ChangeClock> {
+        ChangeClock::read(&self.lock)
+    }
+
+    /// Whether the file system stores modes, unlike FAT.
+    pub(super) fn keeps_modes(&self) -> bool {
+        let _ = os::set_exact_mode(&self.lock, 0o600);
+        Metadata::from_file(&self.lock).is_ok_and(|about| os::changeable_mode(&about) == Some(0o600))
+    }
+
+    /// Deletes the copies that have expired, and others until the disk has room for `needed_bytes`.
+    pub(super) fn make_room(&self, folder_bytes: u64, needed_bytes: u64) -> io::Result<()> {
+        // Some network file systems report no size at all.
+        let disk = os::disk_space(&self.path).ok().filter(|disk| disk.total_bytes > 0);
+        copies::clean(
+            &self.path,
+            folder_bytes,
+            disk.map_or(0, |disk| needed_bytes.saturating_sub(disk.free_bytes)),
+        )
     }
 
     /// Makes all changes here and in the target durable.
@@ -135,8 +125,8 @@ impl HiddenFolder {
         os::sync_batch(&self.lock)
     }
 
-    /// Sets the hashes with which the files of [`HiddenFolder::take`] expire.
-    pub(super) fn begin_moves(&mut self, expiring: BTreeSet<BlobHash>) {
+    /// Lists those of the files of [`HiddenFolder::take`] that expire.
+    pub(super) fn begin_moves(&mut self, expiring: Vec<KeptCopy>) {
         self.expiring = expiring;
     }
 
@@ -184,24 +174,6 @@ impl HiddenFolder {
         os::sync_dir(&kept.with_file_name(""))
     }
 
-    /// Like [`HiddenFolder::give`], but writes the target's file in place.
-    pub(super) fn overwrite(&self, target: &Target, path: &Path) -> io::Result<()> {
-        let (dir, name) = target.locate(path).map_err(target.at(path))?;
-        let old = dir.open_with(&name, OpenOptions::new().write(true).follow(FollowSymlinks::No));
-        let new = self.path.join(below(Path::new(STAGING), path));
-        old.and_then(|old| os::move_into(&new, &old.into_std())).map_err(target.at(path))
-    }
-
-    /// Moves the new file or link at `path` into the target.
-    pub(super) fn give(&self, target: &Target, path: &Path) -> io::Result<()> {
-        let new = below(Path::new(STAGING), path);
-        let (dir, name) = target.locate(path).map_err(target.at(path))?;
-        match self.dir.rename(&new, &dir, &name) {
-            Err(error) if error.kind() == ErrorKind::ResourceBusy => self.overwrite(target, path),
-            renamed => renamed.map_err(target.at(path)),
-        }
-    }
-
     fn moves_dir(&mut self) -> io::Result<PathBuf> {
         if let Some(moves) = &self.moves {
             return Ok(moves.into());
@@ -210,51 +182,16 @@ impl HiddenFolder {
         let mut names = std::iter::once(time.clone()).chain((2..).map(|number| format!("{time}_{number}")));
         let name =
             names.find(|name| !self.path.join(name).exists()).expect("a name, because the numbers don't end");
-        let hashes: String = self.expiring.iter().map(|hash| format!("{hash}\n")).collect();
-        fs::write(self.path.join(&name).with_extension(HASHES), hashes)?;
+        copies::write_list(&self.path.join(&name), self.expiring.iter(), SystemTime::now())?;
         Ok(PathBuf::from(&*self.moves.insert(name)))
     }
 
-    /// Ends a dry run: removes what it has created.
-    pub(super) fn abandon(self) -> io::Result<()> {
+    /// Ends an update: removes its work, and after a dry run a folder that it has created.
+    pub(super) fn close(self, is_dry_run: bool) -> io::Result<()> {
+        self.remove_work()?;
         let HiddenFolder { path, dir, lock, is_new, .. } = self;
         // Windows removes nothing that is open.
         drop((dir, lock));
-        os::remove_tree(&if is_new { path } else { path.join(WORK) })
-    }
-
-    /// Ends an update: removes its work, and the files of earlier updates that have expired.
-    pub(super) fn clean(self) -> io::Result<()> {
-        os::remove_tree(&self.path.join(WORK))?;
-        let ttl = Duration::from_millis(REMOVED_FILE_TTL_MS);
-        for entry in self.path.read_dir()? {
-            let path = entry?.path();
-            if path.extension().is_some_and(|it| it == HASHES)
-                && path.metadata()?.modified()?.elapsed().is_ok_and(|age| age > ttl)
-            {
-                let hashes =
-                    fs::read_to_string(&path)?.lines().filter_map(|line| line.parse().ok()).collect();
-                remove_known(&Target::open(&path.with_extension(""))?, Path::new(""), &hashes)?;
-                fs::remove_file(path)?;
-            }
-        }
-        Ok(())
-    }
-}
-
-/// Removes the files at and below `path` that have one of the `hashes`, and the directories that become
-/// empty. A file is hashed again, because a program may have written to it after its move.
-fn remove_known(moved: &Target, path: &Path, hashes: &BTreeSet<BlobHash>) -> io::Result<()> {
-    match moved.node(path)? {
-        LocalEntry::Leaf(Some(hash)) if hashes.contains(&hash) => {
-            let (dir, name) = moved.locate(path)?;
-            cap_fs_ext::DirExt::remove_file_or_symlink(&dir, name)
-        }
-        // A directory that this user may not change stays.
-        LocalEntry::Dir if moved.make_writable(path).is_ok() => {
-            moved.children(path)?.iter().try_for_each(|child| remove_known(moved, child, hashes))?;
-            moved.locate(path).map(|(dir, name)| drop(dir.remove_dir(name)))
-        }
-        LocalEntry::Dir | LocalEntry::Leaf(_) | LocalEntry::Absent => Ok(()),
+        if is_new && is_dry_run { os::remove_tree(&path) } else { Ok(()) }
     }
 }

@@ -1,11 +1,12 @@
 //! `chinwag file get --update`.
 
 use crate::destination::write_failure;
-use crate::folder::Update;
+use crate::folder::{StoredFile, Update, UpdateOptions};
 use crate::render::output::{Output, Tone};
 use crate::render::text;
 use chinwag_api::file::CHUNK_TIMEOUT_MS;
-use chinwag_api::{BlobHash, Client, Failure, FileUpdate};
+use chinwag_api::file::manifest::Child;
+use chinwag_api::{BlobHash, Client, Failure, FileUpdate, Pattern};
 use chinwag_base::key::printable;
 use chinwag_base::{Blob, FileAttributes};
 use futures::{StreamExt as _, stream};
@@ -21,8 +22,8 @@ pub(super) struct UpdateArgs {
     /// Change a copy that exists, and fetch only what differs
     ///
     /// Files that the folder lacks stay. Each replaced file is moved to the hidden folder .NAME.replaced, and
-    /// deleted after a week unless it may be a local edit. --output is then a directory that gets NAME, or a
-    /// path that ends with NAME. All entries of a folder get their stored mode, also the unchanged ones.
+    /// deleted within a week unless it may be a local edit. --output is then a directory that gets NAME, or a
+    /// path that ends with NAME. The permissions of group and others stay until the stored mode changes.
     #[arg(long, conflicts_with = "raw")]
     update: bool,
     /// With --update, move the files that the folder lacks to the hidden folder too
@@ -39,6 +40,7 @@ pub(super) struct Source<'a> {
     pub(super) hash: BlobHash,
     pub(super) attributes: FileAttributes,
     pub(super) timeout_ms: Option<u64>,
+    pub(super) excluded: &'a [Pattern],
 }
 
 impl UpdateArgs {
@@ -54,28 +56,32 @@ impl UpdateArgs {
         path: &Path,
         bar: &ProgressBar,
     ) -> Result<(u64, FileUpdate), Failure> {
-        let Source { name, hash, attributes, timeout_ms } = source;
+        let Source { name, hash, attributes, timeout_ms, excluded } = source;
         let timeout_ms = timeout_ms.or(Some(CHUNK_TIMEOUT_MS));
-        let failed = |error: io::Error| write_failure(path, &error);
+        let failed = |error: io::Error| error.downcast().unwrap_or_else(|error| write_failure(path, &error));
         let unavailable = |mut failure: Failure| {
             failure.message = format!("{name} is unavailable: {}", failure.message);
             failure
         };
         let (cuts, chunks) = client.file_chunks(hash, timeout_ms).await.map_err(unavailable)?;
         let len = chunks.iter().map(|chunk| chunk.len).sum();
-        let update = Update::begin(path, name, attributes, cuts, chunks).map_err(failed)?;
-        let missing = update.missing_chunks();
-        let fetched_bytes = missing.iter().map(|chunk| chunk.len).sum();
-        bar.set_length(fetched_bytes);
-        let fetches = missing.iter().map(|chunk| client.dht_blob(chunk.hash, timeout_ms));
-        let mut fetches = stream::iter(fetches).buffer_unordered(CONCURRENT_CHUNKS);
-        while let Some(chunk) = fetches.next().await {
-            let chunk = Blob::new(chunk.map_err(unavailable)?);
-            update.add_chunk(&chunk).map_err(failed)?;
-            bar.inc(chunk.len() as u64);
-        }
-        let changes = update.finish(self.delete, self.dry_run).await.map_err(failed)?;
-        Ok((len, FileUpdate { fetched_bytes, ..changes }))
+        let fetch_one = async |chunk: Child| {
+            let bytes = client
+                .dht_blob(chunk.hash, timeout_ms)
+                .await
+                .map_err(unavailable)
+                .map_err(io::Error::other)?;
+            bar.inc(chunk.len);
+            Ok(Blob::new(bytes))
+        };
+        let fetch = |missing: Vec<Child>| {
+            bar.inc_length(missing.iter().map(|chunk| chunk.len).sum());
+            stream::iter(missing).map(&fetch_one).buffer_unordered(CONCURRENT_CHUNKS)
+        };
+        let options = UpdateOptions { deletes: self.delete, is_dry_run: self.dry_run, excluded };
+        let update = Update::begin(path, StoredFile { name, attributes, cuts, chunks }, options, fetch)
+            .map_err(failed)?;
+        Ok((len, update.run().await.map_err(failed)?))
     }
 
     /// Prints the changes. `describe` makes the main line from their numbers.
@@ -85,13 +91,18 @@ impl UpdateArgs {
         changes: &FileUpdate,
         describe: impl Fn(&str) -> String,
     ) -> io::Result<()> {
-        let kinds =
-            [("added", &changes.added), ("replaced", &changes.replaced), ("removed", &changes.removed)];
+        let kinds = [
+            ("added", &changes.added),
+            ("replaced", &changes.replaced),
+            ("removed", &changes.removed),
+            ("mode", &changes.mode_changed),
+        ];
         let mut counts = Vec::new();
         for (kind, paths) in kinds.into_iter().filter(|(_, paths)| !paths.is_empty()) {
             for path in paths.iter().filter(|_| self.dry_run) {
                 out.line(&format!("{kind:<8}  {}", printable(path)))?;
             }
+            let kind = if kind == "mode" { "given another mode" } else { kind };
             let would = if self.dry_run { "would be " } else { "" };
             counts.push(format!("{} {would}{kind}", text::thousands(paths.len() as u64)));
         }
@@ -111,10 +122,11 @@ impl UpdateArgs {
             out.note(&format!("{sign} {} may have a local edit{kept}", printable(path)))?;
         }
         let kind = if changes.removed.is_empty() { "replaced" } else { "old" };
+        let kind = if changes.edited.is_empty() { kind } else { "unedited" };
         match (moved_to, changes.replaced.len() + changes.removed.len() - changes.edited.len()) {
             (None, _) | (_, 0) => Ok(()),
-            (Some(dir), 1) => out.note(&format!("The {kind} file is in {dir} for a week")),
-            (Some(dir), _) => out.note(&format!("The {kind} files are in {dir} for a week")),
+            (Some(dir), 1) => out.note(&format!("The {kind} file is in {dir} for up to a week")),
+            (Some(dir), _) => out.note(&format!("The {kind} files are in {dir} for up to a week")),
         }
     }
 }
