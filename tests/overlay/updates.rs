@@ -1,5 +1,6 @@
 //! The second day of a folder: repeated puts, `file get --update`, and what a put leaves out or refuses.
 
+mod following;
 mod random_trees;
 
 use crate::dht::random_bytes;
