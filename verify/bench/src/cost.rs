@@ -36,6 +36,19 @@ pub fn written_by(pid: u32) -> Result<u64> {
     number_in(&format!("/proc/{pid}/io"), "write_bytes:")
 }
 
+/// The bytes that a process and its ended children have read from files, also from the page cache.
+pub fn read_by(pid: u32) -> Result<u64> {
+    number_in(&format!("/proc/{pid}/io"), "rchar:")
+}
+
+/// The processor time of this process's ended children.
+pub fn cpu_of_children() -> Result<Duration> {
+    let stat = fs::read_to_string("/proc/self/stat")?;
+    let fields = stat.rsplit(") ").take(1).flat_map(str::split_whitespace);
+    let ticks = fields.skip(13).take(2).map(str::parse::<f64>).sum::<Result<f64, _>>()?;
+    Ok(Duration::from_secs_f64(ticks / rustix::param::clock_ticks_per_second() as f64))
+}
+
 /// How often the current threads of another process have gone to sleep, and so have been woken.
 pub fn wakeups_of(pid: u32) -> Result<u64> {
     let threads =

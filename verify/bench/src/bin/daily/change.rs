@@ -1,6 +1,7 @@
-//! The bytes that cross the network when one byte of a folder has changed.
+//! The bytes that cross the network when one byte of a folder has changed, and those that the disks read.
 //!
-//! They are counted on the loopback interface, with all headers, so no other program may use it meanwhile.
+//! The former are counted on the loopback interface, with all headers, so no other program may use it
+//! meanwhile.
 
 use crate::chinwag::Chinwag;
 use crate::cluster::{run, until};
@@ -9,11 +10,13 @@ use crate::rsync::Rsync;
 use crate::syncthing::Syncthing;
 use crate::{Figures, Setup};
 use anyhow::{Context as _, Result};
+use chinwag_bench::cost;
 use chinwag_bench::report::note;
 use std::fs::{self, File};
 use std::net::Ipv4Addr;
 use std::os::unix::fs::FileExt as _;
 use std::path::Path;
+use std::process::Command;
 use std::time::{Duration, Instant, SystemTime};
 
 /// The time for the traffic that follows a transfer.
@@ -38,6 +41,7 @@ impl ChangeArgs {
         let overlay = Chinwag::start(setup, 2).await?;
         overlay.update(&folder).await?;
         let ours = measure(&folder, &overlay.cluster.dir().join("film"), overlay.update(&folder)).await?;
+        let reads = self.measure_reads(&overlay, &folder).await?;
         drop(overlay);
 
         note("rsync ...");
@@ -54,7 +58,39 @@ impl ChangeArgs {
 
         let title = format!("bytes after a change of one byte in a folder of {} files", self.files);
         let rows = [("chinwag", ours), ("rsync", rsync), ("syncthing", syncthing)];
-        Ok(Figures::table("change", &title, ["kilobytes", "seconds"], &rows))
+        let mut figures = Figures::table("change", &title, ["kilobytes", "seconds"], &rows);
+        figures.json["reads"] = reads.json;
+        figures.text += &format!("\n{}", reads.text);
+        Ok(figures)
+    }
+
+    /// Repeats the put and the update without a change.
+    async fn measure_reads(&self, overlay: &Chinwag, folder: &Path) -> Result<Figures> {
+        let pids = overlay.cluster.pids();
+        let counters = || {
+            let read = |pid| anyhow::Ok(cost::read_by(pid)? as f64 / f64::from(self.files) / 20_000.0);
+            anyhow::Ok([
+                read(std::process::id())?,
+                read(pids[0])?,
+                read(pids[1])?,
+                cost::cpu_of_children()?.as_secs_f64(),
+            ])
+        };
+        let mut put = overlay.command(0, &["file", "put", "--wait", "all", "--as", "film"]);
+        put.arg(folder);
+        let mut update = overlay.command(1, &["file", "get", "film", "--update", "-o"]);
+        update.arg(overlay.cluster.dir());
+        let mut rsync = Command::new("rsync");
+        rsync.arg("-a").arg(folder.join("")).arg(overlay.cluster.dir().join("film"));
+        let mut rows = Vec::new();
+        for (name, command) in [("put", put), ("get --update", update), ("rsync", rsync)] {
+            let before = counters()?;
+            run(command).await?;
+            let after = counters()?;
+            rows.push((name, std::array::from_fn(|n| after[n] - before[n])));
+        }
+        let title = "bytes read without a change, as multiples of the folder's size";
+        Ok(Figures::table("change", title, ["command", "sender", "other_owner", "command_cpu_s"], &rows))
     }
 }
 
