@@ -7,8 +7,8 @@ const FILE_BYTES_MAX: usize = 500_000;
 
 const TOP_LEVEL: &str = ".cargo .ci .config .dockerignore .git-blame-ignore-revs .gitattributes .github \
     .gitignore ARCHITECTURE.md CHANGELOG.md CONTRIBUTING.md Cargo.lock Cargo.toml Dockerfile LICENSE-APACHE LICENSE-MIT README.md \
-    SECURITY.md api base cli clippy.toml compose.yaml crdt daemon deny.toml dht docs examples gossip \
-    membership node os packaging rustfmt.toml tests verify";
+    SECURITY.md api base build.rs cli clippy.toml compose.yaml crdt daemon deny.toml dht docs examples folder gossip \
+    membership net node os packaging rustfmt.toml src store tests verify";
 
 /// The paths in git's index, or all files of a source archive.
 fn tracked_files() -> Vec<String> {

@@ -4,8 +4,6 @@
 //! release build follows the checkout's commit, and a development build names none unless `CHINWAG_COMMIT`
 //! gives it.
 
-#![expect(clippy::print_stdout, reason = "cargo reads it")]
-
 use std::path::Path;
 use std::process::Command;
 
