@@ -6,6 +6,7 @@
 
 mod exclusion;
 mod pack;
+pub(crate) mod source;
 mod target;
 mod unpack;
 mod update;

@@ -18,7 +18,6 @@
 //! | `invocation` | the program's path and flags, for suggested commands |
 //! | `render` | output streams, tables, times, values, conclusions |
 //! | `input` | values and JSON lines from files and standard input |
-//! | `source` | a local file that is being put |
 //! | `folder` | a folder as a tar archive |
 //! | `destination` | an output file that appears atomically |
 //! | `process` | signals, and waiting for a process to end |
@@ -56,7 +55,6 @@ mod progress;
 mod render;
 mod run;
 mod select;
-mod source;
 mod start;
 mod stopped;
 #[cfg(test)]

@@ -25,7 +25,6 @@ const LAYERS: [(&str, &[&str]); 2] = [
             "invocation",
             "render",
             "input",
-            "source",
             "folder",
             "destination",
             "process",

@@ -1,6 +1,6 @@
 use super::exclusion::{is_excluded, is_own_name};
 use super::{Content, Entry, UNSUPPORTED_TYPE, check_depth, check_link};
-use crate::source::{self, Source, at};
+use crate::folder::source::{self, Source, at};
 use chinwag_api::Pattern;
 
 use std::fs::{self, File};

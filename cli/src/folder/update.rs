@@ -18,7 +18,6 @@ use super::exclusion::{is_own_name, wanted};
 use super::target::Target;
 use super::unpack::read_entries;
 use super::{Content, Entry, below, file_hash, pack};
-use crate::render::time::now_unix_ms;
 use archive::Archive;
 use chinwag_api::file::cut::Cuts;
 use chinwag_api::file::manifest::Child;
@@ -35,6 +34,7 @@ use std::io::{self, ErrorKind};
 use std::iter::once;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
+use std::time::UNIX_EPOCH;
 
 pub(crate) use hidden::was_fetched;
 
@@ -183,7 +183,7 @@ impl<'a, F: Fn(Vec<Child>) -> S, S: Stream<Item = io::Result<Blob>> + Unpin> Upd
             self.fetch_missing(archive, Vec::from_iter(once(0..len))).await?;
             hash = Some(file_hash(archive)?);
         }
-        let modified_unix_s = modified_unix_s.unwrap_or(now_unix_ms() / 1_000);
+        let modified_unix_s = modified_unix_s.unwrap_or(UNIX_EPOCH.elapsed().unwrap_or_default().as_secs());
         Ok(vec![Entry {
             hash,
             ..Entry::new(PathBuf::new(), Content::File { len }, mode.unwrap_or(0o666), modified_unix_s)

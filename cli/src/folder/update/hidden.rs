@@ -12,8 +12,8 @@
 use super::copies::{self, KeptCopy};
 use super::index::Index;
 use crate::folder::below;
+use crate::folder::source::at;
 use crate::folder::target::Target;
-use crate::source::at;
 use cap_std::ambient_authority;
 use cap_std::fs::{Dir, Metadata};
 use chinwag_base::BlobHash;
