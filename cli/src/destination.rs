@@ -6,9 +6,9 @@
 //! device or a pipe is written directly. The part file of a folder is its archive, which is unpacked into a
 //! hidden directory; that directory is renamed.
 
-use crate::folder;
 use chinwag_api::{BlobHash, Failure, Kind, Pattern, human};
 use chinwag_base::FileAttributes;
+use chinwag_folder as folder;
 use chinwag_os::User;
 use chinwag_os::fs::{
     Access, FileId, copy_access, drop_from_cache, follow_links, move_over, open_untrusted, private_options,

@@ -18,7 +18,6 @@
 //! | `invocation` | the program's path and flags, for suggested commands |
 //! | `render` | output streams, tables, times, values, conclusions |
 //! | `input` | values and JSON lines from files and standard input |
-//! | `folder` | a folder as a tar archive |
 //! | `destination` | an output file that appears atomically |
 //! | `process` | signals, and waiting for a process to end |
 //! | `select` | selection among the running daemons |
@@ -45,7 +44,6 @@ mod duration;
 mod exit;
 #[cfg(test)]
 mod fixtures;
-mod folder;
 mod input;
 mod invocation;
 mod lab;

@@ -6,7 +6,7 @@ use crate::{fixtures, repo_relative_path, tree};
 
 /// For each crate, the workspace crates that it may import, including dev-dependencies.
 /// `world` and `fake` are for tests only; a new crate needs a row.
-const ALLOWED_DEPENDENCIES: [(&str, &[&str]); 14] = [
+const ALLOWED_DEPENDENCIES: [(&str, &[&str]); 15] = [
     ("base", &[]),
     ("world", &["base"]),
     ("fake", &["os"]),
@@ -20,7 +20,8 @@ const ALLOWED_DEPENDENCIES: [(&str, &[&str]); 14] = [
     ("os", &["base"]),
     ("api", &["base", "os", "fake"]),
     ("daemon", &["base", "membership", "crdt", "gossip", "dht", "node", "os", "api", "world"]),
-    ("cli", &["base", "os", "api", "daemon", "fake"]),
+    ("folder", &["base", "os", "api"]),
+    ("cli", &["base", "os", "api", "daemon", "folder", "fake"]),
 ];
 
 /// Third-party crates that a pure crate may depend on. None has I/O, a clock or threads, and none uses

@@ -25,7 +25,6 @@ const LAYERS: [(&str, &[&str]); 2] = [
             "invocation",
             "render",
             "input",
-            "folder",
             "destination",
             "process",
             "select",
@@ -50,7 +49,7 @@ const HTTP_LAYERS: [&str; 2] = ["daemon/src/http", "cli/src/web"];
 
 /// The crates that do I/O but must stay portable.
 /// They reach OS-specific features only through the `os` crate.
-const PORTABLE_CRATES: [&str; 3] = ["api", "daemon", "cli"];
+const PORTABLE_CRATES: [&str; 4] = ["api", "daemon", "folder", "cli"];
 
 /// Paths that exist on some operating systems only, and calls that need more care on Windows: `os` has
 /// `rename` and `real_path`.

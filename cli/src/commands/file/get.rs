@@ -306,7 +306,7 @@ fn entry_of(dir: Option<&Path>, name: &str) -> Result<PathBuf, Failure> {
         let message = format!("{name} is not a plain file name on this system");
         return Err(Failure::new(Kind::BadRequest, message).hint(hint(name, "PATH")));
     }
-    if crate::folder::is_own_name(Path::new(name)) {
+    if chinwag_folder::is_own_name(Path::new(name)) {
         let message = format!("chinwag keeps its own files under the name {name}");
         return Err(Failure::new(Kind::BadRequest, message).hint(hint(name, "PATH")));
     }
@@ -316,7 +316,7 @@ fn entry_of(dir: Option<&Path>, name: &str) -> Result<PathBuf, Failure> {
 /// Refuses to create the folder `name` in a directory that is probably the copy to update.
 fn check_not_nested(dir: &Path, name: &str) -> Result<(), Failure> {
     let Ok(real) = chinwag_os::fs::real_path(dir) else { return Ok(()) };
-    let is_copy = |path: &&Path| crate::folder::was_fetched(path) || *path == real && path.ends_with(name);
+    let is_copy = |path: &&Path| chinwag_folder::was_fetched(path) || *path == real && path.ends_with(name);
     let Some(copy) = real.ancestors().find(is_copy) else { return Ok(()) };
     let message = format!("--update would create a new folder {name} inside {}", copy.display());
     let rename =

@@ -1,7 +1,6 @@
 //! `chinwag file get --update`.
 
 use crate::destination::write_failure;
-use crate::folder::{StoredFile, Update, UpdateOptions};
 use crate::render::output::{Output, Tone};
 use crate::render::text;
 use chinwag_api::file::CHUNK_TIMEOUT_MS;
@@ -9,6 +8,7 @@ use chinwag_api::file::manifest::Child;
 use chinwag_api::{BlobHash, Client, Failure, FileUpdate, Pattern};
 use chinwag_base::key::printable;
 use chinwag_base::{Blob, FileAttributes};
+use chinwag_folder::{StoredFile, Update, UpdateOptions};
 use futures::{StreamExt as _, stream};
 use indicatif::ProgressBar;
 use std::io;

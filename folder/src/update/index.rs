@@ -3,7 +3,7 @@
 //! It is only a cache. Without it an update reads the whole copy, and keeps all that it replaces.
 
 use super::archive::Archive;
-use crate::folder::Entry;
+use crate::Entry;
 use chinwag_api::file::manifest::Child;
 use chinwag_base::{BlobHash, codec};
 use chinwag_os::fs::Stamp;

@@ -20,7 +20,7 @@ const PATH_BYTES_MAX: u64 = 4_096;
 
 /// Creates the directory `root` with the folder in `archive`, durably, and returns all its entries.
 /// After an error or a cancellation, a part of it remains.
-pub(crate) async fn unpack(
+pub async fn unpack(
     mut archive: impl Read + Seek,
     root: &Path,
     excluded: &[Pattern],

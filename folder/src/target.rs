@@ -3,8 +3,8 @@
 //! An earlier version of the folder, or another program, may have put a link anywhere in it. So each path is
 //! walked with directory handles, and no link is followed.
 
-use crate::folder::source::at;
-use crate::folder::{Content, Entry, below, file_hash, link_hash};
+use crate::source::at;
+use crate::{Content, Entry, below, file_hash, link_hash};
 use cap_fs_ext::{
     DirExt as _, FollowSymlinks, OpenOptionsFollowExt as _, OpenOptionsMaybeDirExt as _,
     OpenOptionsSyncExt as _,

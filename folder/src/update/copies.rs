@@ -4,7 +4,7 @@
 //! copies together take at most the folder's size. Both give way if an update needs their room. An edit is in
 //! no list, and always stays.
 
-use crate::folder::target::Target;
+use crate::target::Target;
 use chinwag_base::BlobHash;
 use chinwag_base::limits::REMOVED_FILE_TTL_MS;
 use serde::{Deserialize, Serialize};
@@ -23,7 +23,7 @@ pub(super) const FILE_OVERHEAD_BYTES: u64 = 4_096;
 /// A file that a get had written, by its path in a directory of copies.
 #[derive(Serialize, Deserialize)]
 pub(super) struct KeptCopy {
-    #[serde(with = "crate::folder::any_path")]
+    #[serde(with = "crate::any_path")]
     path: PathBuf,
     bytes: u64,
     hash: BlobHash,

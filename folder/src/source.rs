@@ -9,7 +9,7 @@ use std::time::UNIX_EPOCH;
 
 /// Reads the bytes that a file had at the start. If the file has changed since, and not only grown, the read
 /// of the last bytes fails. So the daemon never receives a whole mixture of two versions.
-pub(crate) struct Source {
+pub struct Source {
     path: PathBuf,
     file: io::Take<File>,
     before: Metadata,
@@ -19,7 +19,7 @@ pub(crate) struct Source {
 
 impl Source {
     /// `before` is the metadata of `file`.
-    pub(crate) fn new(path: &Path, file: File, before: Metadata) -> Self {
+    pub fn new(path: &Path, file: File, before: Metadata) -> Self {
         Source { path: path.to_owned(), file: file.take(before.len()), before, sum: crc32fast::Hasher::new() }
     }
 
@@ -56,7 +56,7 @@ impl Read for Source {
 }
 
 /// The mode and the time of the file or directory at `path`, which has this metadata.
-pub(crate) fn attributes(path: &Path, about: &Metadata) -> io::Result<FileAttributes> {
+pub fn attributes(path: &Path, about: &Metadata) -> io::Result<FileAttributes> {
     let modified_unix_s = about.modified()?.duration_since(UNIX_EPOCH).ok().map(|since| since.as_secs());
     Ok(FileAttributes { folder: false, mode: Some(Access::of(path, about)?.mode()), modified_unix_s })
 }

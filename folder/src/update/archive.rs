@@ -4,9 +4,9 @@
 //! changes meanwhile fails the update, and never gives wrong bytes.
 
 use super::index::with_offsets;
-use crate::folder::Entry;
-use crate::folder::pack::{BLOCK_BYTES, END_BYTES, headers};
-use crate::folder::target::Target;
+use crate::Entry;
+use crate::pack::{BLOCK_BYTES, END_BYTES, headers};
+use crate::target::Target;
 use chinwag_api::file::CHUNK_BYTES;
 use chinwag_api::file::cut::{Cuts, Cutter};
 use chinwag_api::file::manifest::Child;

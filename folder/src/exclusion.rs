@@ -8,7 +8,7 @@ use std::path::Path;
 
 /// Whether chinwag gives the last name of `path` to what it keeps beside a user's files: the hidden folder of
 /// an update, an unfinished file, or a watch's copy. Case is ignored, as by some file systems.
-pub(crate) fn is_own_name(path: &Path) -> bool {
+pub fn is_own_name(path: &Path) -> bool {
     let name = path.file_name().unwrap_or_default().to_string_lossy().to_ascii_lowercase();
     let Some((stem, extension)) = name.strip_prefix('.').and_then(|name| name.rsplit_once('.')) else {
         return false;

@@ -1,20 +1,37 @@
-//! A folder as one tar archive, in GNU's format.
+//! Packs a local folder as one archive, and creates or updates a local copy from such an archive.
 //!
+//! | command | begin with |
+//! |---|---|
+//! | `file put` | [`pack()`] for a folder, [`source::Source`] for each file |
+//! | `file get` | [`unpack()`], and then [`remember`] |
+//! | `file get --update` | [`Update`] |
+//!
+//! The crate knows no daemon: its caller stores and fetches the bytes. Chunks and manifests are defined in
+//! [`chinwag_api::file`].
+//!
+//! # Trust
+//!
+//! Any member can store an archive, so each entry is checked before the first is written. No path and no link
+//! may lead out of the folder, and no local link is followed. An update keeps what it replaces.
+//!
+//! # Format
+//!
+//! The archive is a tar file in GNU's format.
 //! The first entry is the folder itself. Each directory precedes its entries, which are sorted by name, so an
 //! unchanged folder gives the same bytes. There are only files, directories and symbolic links, and no
 //! owners. Times are whole seconds.
 
 mod exclusion;
 mod pack;
-pub(crate) mod source;
+pub mod source;
 mod target;
 mod unpack;
 mod update;
 
-pub(crate) use exclusion::is_own_name;
-pub(crate) use pack::pack;
-pub(crate) use unpack::unpack;
-pub(crate) use update::{StoredFile, Update, UpdateOptions, remember, was_fetched};
+pub use exclusion::is_own_name;
+pub use pack::pack;
+pub use unpack::unpack;
+pub use update::{StoredFile, Update, UpdateOptions, remember, was_fetched};
 
 use chinwag_base::BlobHash;
 use chinwag_os::fs::entry_name;
@@ -29,7 +46,7 @@ const DEPTH_MAX: usize = 128;
 
 /// A file, a directory or a link of an archive.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
-pub(crate) struct Entry {
+pub struct Entry {
     /// The path in the folder; empty for the folder itself.
     #[serde(with = "any_path")]
     path: PathBuf,

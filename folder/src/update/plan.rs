@@ -3,10 +3,10 @@
 use super::hidden::HiddenFolder;
 use super::index::Index;
 use super::staging::is_leftover;
-use crate::folder::exclusion::{is_excluded, is_own_name, wanted};
-use crate::folder::target::Target;
-use crate::folder::unpack::entry_refusal;
-use crate::folder::{Content, Entry};
+use crate::exclusion::{is_excluded, is_own_name, wanted};
+use crate::target::Target;
+use crate::unpack::entry_refusal;
+use crate::{Content, Entry};
 use chinwag_api::Pattern;
 use chinwag_os::fs::{self as os, Stamp};
 use std::collections::{BTreeMap, BTreeSet, HashSet};

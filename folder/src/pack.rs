@@ -1,6 +1,6 @@
 use super::exclusion::{is_excluded, is_own_name};
 use super::{Content, Entry, UNSUPPORTED_TYPE, check_depth, check_link};
-use crate::folder::source::{self, Source, at};
+use crate::source::{self, Source, at};
 use chinwag_api::Pattern;
 
 use std::fs::{self, File};
@@ -19,7 +19,7 @@ pub(super) const END_BYTES: u64 = 2 * BLOCK_BYTES;
 ///
 /// # Errors
 /// If an entry can't be read, is the key in a data directory, or is too deep.
-pub(crate) fn pack(
+pub fn pack(
     root: &Path,
     name: &str,
     excluded: &[Pattern],

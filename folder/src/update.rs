@@ -36,34 +36,34 @@ use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::time::UNIX_EPOCH;
 
-pub(crate) use hidden::was_fetched;
+pub use hidden::was_fetched;
 
 /// The room for directories and lists.
 const RESERVE_BYTES: u64 = 1 << 20;
 
 /// Records that a get has created the folder at `path` with these entries, for a later update.
-pub(crate) fn remember(path: &Path, entries: Vec<Entry>) -> io::Result<()> {
+pub fn remember(path: &Path, entries: Vec<Entry>) -> io::Result<()> {
     let index = Index::new(Vec::new(), entries.into_iter().map(|it| (it, None)), Vec::new());
     HiddenFolder::open(path)?.save_index(&index.encode())
 }
 
-pub(crate) struct StoredFile<'a> {
-    pub(crate) name: &'a str,
-    pub(crate) attributes: FileAttributes,
-    pub(crate) cuts: Cuts,
-    pub(crate) chunks: Vec<Child>,
+pub struct StoredFile<'a> {
+    pub name: &'a str,
+    pub attributes: FileAttributes,
+    pub cuts: Cuts,
+    pub chunks: Vec<Child>,
 }
 
-pub(crate) struct UpdateOptions<'a> {
+pub struct UpdateOptions<'a> {
     /// Whether to remove the local entries that the archive lacks.
-    pub(crate) deletes: bool,
-    pub(crate) is_dry_run: bool,
+    pub deletes: bool,
+    pub is_dry_run: bool,
     /// The entries that are neither written nor removed.
-    pub(crate) excluded: &'a [Pattern],
+    pub excluded: &'a [Pattern],
 }
 
 /// One update of the file or folder at a path. `fetch` returns the bytes of some chunks, in any order.
-pub(crate) struct Update<'a, F> {
+pub struct Update<'a, F> {
     file: StoredFile<'a>,
     options: UpdateOptions<'a>,
     fetch: F,
@@ -76,7 +76,7 @@ pub(crate) struct Update<'a, F> {
 impl<'a, F: Fn(Vec<Child>) -> S, S: Stream<Item = io::Result<Blob>> + Unpin> Update<'a, F> {
     /// # Errors
     /// If `path` is of another type than the file, or another update of it is running.
-    pub(crate) fn begin(
+    pub fn begin(
         path: &Path,
         file: StoredFile<'a>,
         options: UpdateOptions<'a>,
@@ -100,7 +100,7 @@ impl<'a, F: Fn(Vec<Child>) -> S, S: Stream<Item = io::Result<Blob>> + Unpin> Upd
     }
 
     /// Changes the target unless this is a dry run, and reports the changes.
-    pub(crate) async fn run(mut self) -> io::Result<FileUpdate> {
+    pub async fn run(mut self) -> io::Result<FileUpdate> {
         let mut archive = self.open_archive()?;
         self.make_room(0)?;
         let entries = self.read_entries(&mut archive).await?;

@@ -11,9 +11,9 @@
 
 use super::copies::{self, KeptCopy};
 use super::index::Index;
-use crate::folder::below;
-use crate::folder::source::at;
-use crate::folder::target::Target;
+use crate::below;
+use crate::source::at;
+use crate::target::Target;
 use cap_std::ambient_authority;
 use cap_std::fs::{Dir, Metadata};
 use chinwag_base::BlobHash;
@@ -29,7 +29,7 @@ const INDEX: &str = "index";
 const WORK: &str = "work";
 
 /// Whether a get has written `target`.
-pub(crate) fn was_fetched(target: &Path) -> bool {
+pub fn was_fetched(target: &Path) -> bool {
     path_for(target).join(INDEX).exists()
 }
 

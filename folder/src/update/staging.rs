@@ -4,9 +4,9 @@
 
 use super::archive::Archive;
 use super::hidden::HiddenFolder;
-use crate::folder::target::Target;
-use crate::folder::unpack::{create, entry_refusal};
-use crate::folder::{Content, Entry, is_own_name};
+use crate::target::Target;
+use crate::unpack::{create, entry_refusal};
+use crate::{Content, Entry, is_own_name};
 use cap_fs_ext::{FollowSymlinks, OpenOptionsFollowExt as _};
 use cap_std::fs::OpenOptions;
 use chinwag_base::BlobHash;
