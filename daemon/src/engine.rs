@@ -36,13 +36,6 @@ use crate::events::{EventSink, LogEvent, Reporter};
 use crate::net::kad::{self, BlobStore};
 use crate::net::nat::ExternalAddresses;
 use crate::net::transport::{Network, PeerClocks};
-use crate::store::ages::AgesFile;
-use crate::store::data_dir::Credentials;
-use crate::store::dht::RecordStorage;
-use crate::store::disk;
-use crate::store::members::MembersWriter;
-use crate::store::past::Past;
-use crate::store::state::{self as storage, OpenInvite, Opened, PendingWriter, Storage, Store};
 use authorizer::Authorizer;
 use blob_store::OverlayBlobStore;
 use chinwag_api::event::Level;
@@ -56,6 +49,13 @@ use chinwag_gossip::Gossip;
 use chinwag_membership::{Membership, StoredMembers};
 use chinwag_node::{Input, Node, Reply};
 use chinwag_os::{Progress, clock, lock};
+use chinwag_store::ages::AgesFile;
+use chinwag_store::data_dir::Credentials;
+use chinwag_store::dht::RecordStorage;
+use chinwag_store::disk;
+use chinwag_store::members::MembersWriter;
+use chinwag_store::past::Past;
+use chinwag_store::state::{self as storage, OpenInvite, Opened, PendingWriter, Storage, Store};
 use driver::{Connections, Disks, DriverResources};
 pub(crate) use gauges::Gauges;
 use health::{Problem, ProblemKind, RESTART_HINT, check_disk_hint};
@@ -133,7 +133,7 @@ impl Engine {
         events.set_membership(credentials.as_ref().map(|credentials| (credentials.overlay(), keypair.id())));
 
         // Opening a store creates its missing files, so they are listed first.
-        let missing = crate::store::missing::lost_files_at_start(data_dir, credentials.is_some());
+        let missing = chinwag_store::missing::lost_files_at_start(data_dir, credentials.is_some());
         // A link that leads nowhere may be to a disk that isn't mounted, and fails below.
         let store_path = data_dir.store_path();
         if credentials.is_some() && missing.iter().any(|(path, _)| *path == store_path && !path.is_symlink())

@@ -5,18 +5,18 @@
 
 use crate::dns::Transport;
 use crate::net::mdns::packet::{self, Announcement, Message, Service};
-use crate::store::members;
-use crate::store::state::OpenInvite;
-use crate::store::state::rows::Checksummed as _;
 use chinwag_api::{Catalog, Failure, Token};
 use chinwag_base::{Address, NodeId, OverlayId};
+use chinwag_store::members;
+use chinwag_store::state::OpenInvite;
+use chinwag_store::state::rows::Checksummed as _;
 use std::path::Path;
 
 pub use crate::dns::sample::{catalog as dns_catalog, query as dns_query};
 pub use crate::doctor::quic::is_version_negotiation as quic_answer;
 pub use crate::net::transport::exchange::reread as admission;
 pub use crate::net::transport::frame::frames as lane;
-pub use crate::store::data_dir::Credentials;
+pub use chinwag_store::data_dir::Credentials;
 
 /// The DNS server's reply to a datagram; `None` if it sends none.
 pub fn dns(bytes: &[u8], catalog: Option<&Catalog>) -> Option<Vec<u8>> {
@@ -65,12 +65,12 @@ pub fn invite_row(row: &[u8]) -> Option<Vec<u8>> {
 
 /// Decodes a row of the file `past`, and encodes it again.
 pub fn past_row(row: &[u8]) -> Option<Vec<u8>> {
-    crate::store::state::rows::row_at::<crate::store::past::PastValue>(row).map(|(value, _)| value.to_row())
+    chinwag_store::state::rows::row_at::<chinwag_store::past::PastValue>(row).map(|(value, _)| value.to_row())
 }
 
 /// Decodes a row of the DHT's index that is stored under `id`, and encodes it again.
 pub fn record_row(id: &[u8], row: &[u8]) -> Option<Vec<u8>> {
-    crate::store::dht::read_row(id, row).ok().map(|entry| entry.to_row())
+    chinwag_store::dht::read_row(id, row).ok().map(|entry| entry.to_row())
 }
 
 /// The lines that `chinwag logs --all` prints for the events in a member's page.

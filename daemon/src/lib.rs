@@ -6,11 +6,10 @@
 //! # Layers
 //!
 //! Each module imports only those that are listed before it. All calls to the operating system are in the
-//! crate `chinwag-os`.
+//! crate `chinwag-os`, and the data directory is in `chinwag-store`.
 //!
 //! | module | contents |
 //! |---|---|
-//! | `store` | the data directory: keys, credentials, members, replicated state, DHT records |
 //! | `config` | settings from flags, environment variables and `config.toml` |
 //! | `events` | the path of every event to the log and to subscribers; the members' history |
 //! | `net` | connections to peers, admission, NAT traversal, DNS, mDNS, Kademlia |
@@ -31,7 +30,7 @@
 //! | admission | `net::transport::admission`, `engine::authorizer` |
 //! | joining, and its retries | `ops::join`, `net::transport::redeem`, `tasks::pending_join` |
 //! | discovery on a local network | `net::mdns::discovery`, `tasks::discovery` |
-//! | files | `ops::files`, `store::dht::blob_files` |
+//! | files | `ops::files`, `chinwag_store::dht::blob_files` |
 //! | services and the catalog | `tasks::services`, `ops::services`, `ops::catalog` |
 //! | health | `engine::health`, `tasks::health`, `doctor` |
 //! | a line of the log | `events::reporter::describe`, under load `events::reporter::throttle`, as text `events::log::line` |
@@ -50,13 +49,12 @@ pub mod library;
 mod net;
 mod ops;
 mod process;
-mod store;
 mod tasks;
 
 // For the commands of `chinwag` that start a daemon or read its data directory.
+pub use chinwag_store::{data_dir, undo};
 pub use config::{Config, DaemonArgs};
 pub use events::log;
 pub use ops::overlay::init_overlay;
 pub use ops::snapshots;
 pub use process::{Background, failure_in_log, last_failure, log_file, program, run};
-pub use store::{data_dir, undo};

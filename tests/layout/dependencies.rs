@@ -6,7 +6,7 @@ use crate::{fixtures, repo_relative_path, tree};
 
 /// For each crate, the workspace crates that it may import, including dev-dependencies.
 /// `world` and `fake` are for tests only; a new crate needs a row.
-const ALLOWED_DEPENDENCIES: [(&str, &[&str]); 15] = [
+const ALLOWED_DEPENDENCIES: [(&str, &[&str]); 16] = [
     ("base", &[]),
     ("world", &["base"]),
     ("fake", &["os"]),
@@ -19,7 +19,8 @@ const ALLOWED_DEPENDENCIES: [(&str, &[&str]); 15] = [
     ("model", &["base", "membership", "crdt"]),
     ("os", &["base"]),
     ("api", &["base", "os", "fake"]),
-    ("daemon", &["base", "membership", "crdt", "gossip", "dht", "node", "os", "api", "world"]),
+    ("store", &["base", "membership", "crdt", "gossip", "dht", "node", "os", "api", "world"]),
+    ("daemon", &["base", "membership", "crdt", "gossip", "dht", "node", "os", "api", "store", "world"]),
     ("folder", &["base", "os", "api"]),
     ("cli", &["base", "os", "api", "daemon", "folder", "fake"]),
 ];

@@ -10,7 +10,7 @@ const LAYERS: [(&str, &[&str]); 2] = [
     (
         "daemon",
         &[
-            "store", "config", "events", "net", "engine", "ops", "doctor", "tasks", "dns", "http", "handle",
+            "config", "events", "net", "engine", "ops", "doctor", "tasks", "dns", "http", "handle",
             "library", "process", "fuzzing",
         ],
     ),
@@ -49,7 +49,7 @@ const HTTP_LAYERS: [&str; 2] = ["daemon/src/http", "cli/src/web"];
 
 /// The crates that do I/O but must stay portable.
 /// They reach OS-specific features only through the `os` crate.
-const PORTABLE_CRATES: [&str; 4] = ["api", "daemon", "folder", "cli"];
+const PORTABLE_CRATES: [&str; 5] = ["api", "store", "daemon", "folder", "cli"];
 
 /// Paths that exist on some operating systems only, and calls that need more care on Windows: `os` has
 /// `rename` and `real_path`.

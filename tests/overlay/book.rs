@@ -284,7 +284,7 @@ fn book_lists_all_routes_events_files_and_errors() {
         }
     }
     missing("events", events, "docs/src/reference/events.md", 35);
-    let data_dir = read("daemon/src/store/data_dir.rs");
+    let data_dir = read("store/src/data_dir.rs");
     missing("files", all(&data_dir, r"//! \| `([\w.]+)` \|"), "docs/src/reference/data-directory.md", 7);
     // Each error kind must have a table row with its exit code and its HTTP status.
     for (kind, exit, status) in chinwag_api::Kind::TABLE {

@@ -2,10 +2,10 @@
 
 use crate::engine::{Command, ReplicaSummary, State};
 use crate::ops::{self, snapshots};
-use crate::store::data_dir::DataDir;
-use crate::store::dht::{self, ExaminedRecords};
-use crate::store::state::{self, ExaminedStore};
 use chinwag_api::{BlobHash, Check, CheckQuery, CheckedRecords, CheckedStore, Failure, Finding, Kind};
+use chinwag_store::data_dir::DataDir;
+use chinwag_store::dht::{self, ExaminedRecords};
+use chinwag_store::state::{self, ExaminedStore};
 use std::path::Path;
 use std::sync::Arc;
 
@@ -22,13 +22,13 @@ const RESYNC_HINT: &str = "if chinwag members shows that the others have all wri
 /// # Errors
 /// If there is no such directory, or its store cannot be opened, for example because a daemon uses it.
 pub fn check_data_dir(dir: &Path, blobs: bool) -> Result<Check, Failure> {
-    crate::store::data_dir::check_utf8(dir)?;
+    chinwag_store::data_dir::check_utf8(dir)?;
     if !dir.is_dir() {
         return Err(Failure::new(Kind::BadRequest, format!("there is no data directory {}", dir.display()))
             .hint("use another one: --data DIR"));
     }
     let data_dir = DataDir::read_only(dir);
-    crate::store::format::check(dir)?;
+    chinwag_store::format::check(dir)?;
     let examined = state::examine(&data_dir.store_path())?;
     let dht = dht::examine(&data_dir.records_path(), blobs)?.map(Ok);
     let live =

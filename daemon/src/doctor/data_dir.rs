@@ -4,13 +4,13 @@ use super::check::plural;
 use super::databases;
 use crate::config::{Config, DaemonArgs};
 use crate::events::log::stored_events;
-use crate::store::data_dir::{Credentials, DataDir, UNREADABLE_HINT};
-use crate::store::{repair, unsent};
 use chinwag_api::{Failure, Finding, NodeEvent, Unsent, human};
 use chinwag_base::{NodeId, OverlayId, WallTime};
 use chinwag_os::fs::{Access, free_bytes, private_options};
 use chinwag_os::hints::quote;
 use chinwag_os::{User, clock};
+use chinwag_store::data_dir::{Credentials, DataDir, UNREADABLE_HINT};
+use chinwag_store::{repair, unsent};
 use std::fs;
 use std::io::Write as _;
 use std::path::Path;
@@ -31,7 +31,7 @@ const DAMAGE_AGE_MAX: Duration = Duration::from_secs(30 * 24 * 3_600);
 
 /// Reports a data directory that this build can't read. It opens the databases, so no daemon should use them.
 pub fn examine_formats(dir: &Path) -> Option<Finding> {
-    crate::store::format::check(dir).err().map(|failure| failure_finding("data", &failure))
+    chinwag_store::format::check(dir).err().map(|failure| failure_finding("data", &failure))
 }
 
 /// Checks the data directory `dir`, with or without a running daemon.
@@ -102,7 +102,7 @@ fn overlay_findings(data_dir: &DataDir, id: Option<NodeId>) -> Vec<Finding> {
                 .map(|why| failure_finding("grant", &why));
             findings.extend(excluded.or_else(|| id.map(|id| examine_grant(&credentials, id))));
             findings.push(root_key_finding(data_dir, credentials.overlay()));
-            let members = crate::store::members::read(&data_dir.members_path(), credentials.overlay());
+            let members = chinwag_store::members::read(&data_dir.members_path(), credentials.overlay());
             findings.extend(members.err().map(|failure| failure_finding("members", &failure)));
         }
         // Only a member has the members file.

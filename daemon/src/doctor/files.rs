@@ -4,9 +4,9 @@ use crate::engine::{Engine, State};
 use crate::ops::files;
 use crate::ops::room::{no_room, room_of};
 use crate::ops::status::NodeStats;
-use crate::store::{repair, state::read_replica};
 use chinwag_api::{Failure, FileInfo, Files, FilesQuery, Finding, Room, human};
 use chinwag_node::files::{FileVersion, list_stored, list_unsent};
+use chinwag_store::{repair, state::read_replica};
 
 const CHECK: &str = "copies";
 /// The maximum number of files that one finding names.

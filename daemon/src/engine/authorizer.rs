@@ -3,9 +3,6 @@
 use crate::events::EventSink;
 use crate::events::LogEvent;
 use crate::net::transport::admission::{Admission, Admitted, Issued, Proof, RefusalReason};
-use crate::store::data_dir::{Credentials, DataDir};
-use crate::store::members;
-use crate::store::state::{JoinerProof, RedeemOutcome, Storage};
 use chinwag_api::event::Level;
 use chinwag_api::{Failure, Kind, human};
 use chinwag_base::{
@@ -14,6 +11,9 @@ use chinwag_base::{
 };
 use chinwag_os::clock;
 use chinwag_os::lock;
+use chinwag_store::data_dir::{Credentials, DataDir};
+use chinwag_store::members;
+use chinwag_store::state::{JoinerProof, RedeemOutcome, Storage};
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use std::sync::{Arc, Mutex};

@@ -7,13 +7,13 @@
 
 use crate::engine::Command;
 use crate::net::kad::BlobStore;
-use crate::store::dht::RecordReader;
-use chinwag_base::WallTime;
 use chinwag_base::limits::{KAD_FETCHED_BLOBS_MAX, KAD_FETCHES_MAX, KAD_READS_PER_SECOND_MAX};
-use chinwag_dht::{BlobHash, Content, Outcome, Record, RecordKey, RecordOp, ValidRecord};
+use chinwag_base::{DiskError, WallTime};
+use chinwag_dht::{BlobHash, Content, Id, Outcome, Record, RecordKey, RecordOp, ValidRecord};
 use chinwag_node::Reply;
 use chinwag_os::clock;
 use chinwag_os::lock;
+use chinwag_store::dht::{RecordReader, StoredRecord};
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
@@ -23,9 +23,27 @@ use tokio::sync::{mpsc, oneshot};
 /// Timeout for fetching a blob from its owners.
 const FETCH_TIMEOUT: Duration = Duration::from_secs(5);
 
+/// The reads of a [`RecordReader`], which tests replace.
+pub(crate) trait ReadRecords: Send + Sync {
+    fn get(&self, id: &Id) -> RecordRead;
+    fn try_get(&self, id: &Id) -> Option<RecordRead>;
+}
+
+type RecordRead = Result<Option<StoredRecord>, DiskError>;
+
+impl ReadRecords for RecordReader {
+    fn get(&self, id: &Id) -> RecordRead {
+        RecordReader::get(self, id)
+    }
+
+    fn try_get(&self, id: &Id) -> Option<RecordRead> {
+        RecordReader::try_get(self, id)
+    }
+}
+
 /// The blobs on this daemon's disk, and those that were recently fetched from other owners.
 pub(crate) struct OverlayBlobStore {
-    reader: RecordReader,
+    reader: Arc<dyn ReadRecords>,
     /// Weak, so that a swarm doesn't keep the driver running.
     commands: mpsc::WeakSender<Command>,
     cache: Arc<Mutex<Cache>>,
@@ -72,11 +90,11 @@ impl Cache {
 }
 
 impl OverlayBlobStore {
-    pub(crate) fn new(reader: RecordReader, commands: &mpsc::Sender<Command>) -> Self {
+    pub(crate) fn new(reader: impl ReadRecords + 'static, commands: &mpsc::Sender<Command>) -> Self {
         let in_flight = BTreeSet::new();
         let blobs = VecDeque::new();
         let cache = Arc::new(Mutex::new(Cache { in_flight, blobs, reads: (Instant::now(), 0) }));
-        OverlayBlobStore { reader, commands: commands.downgrade(), cache }
+        OverlayBlobStore { reader: Arc::new(reader), commands: commands.downgrade(), cache }
     }
 
     /// Reads a blob into the cache on a blocking thread.
@@ -103,7 +121,7 @@ impl OverlayBlobStore {
 }
 
 /// Converts a stored entry to a record. Returns `None` if the record is corrupt or has expired.
-fn to_verified_record((entry, blob): crate::store::dht::StoredRecord, key: &RecordKey) -> Option<Record> {
+fn to_verified_record((entry, blob): StoredRecord, key: &RecordKey) -> Option<Record> {
     let record = entry.to_record(blob).filter(|record| record.key == *key)?;
     record.validate(clock::wall()).ok().map(ValidRecord::into_record)
 }

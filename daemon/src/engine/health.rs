@@ -9,12 +9,12 @@
 use super::State;
 use super::gauges::Gauges;
 use crate::events::{EventSink, LogEvent};
-use crate::store::disk;
 use chinwag_api::event::Level;
 use chinwag_api::{Finding, human, on_member};
 use chinwag_base::{DiskError, DiskErrorKind, Moment};
 use chinwag_crdt::{Loss, Lost};
 use chinwag_os::{Progress, lock};
+use chinwag_store::disk;
 use std::collections::BTreeMap;
 use std::sync::Mutex;
 use std::time::Duration;

@@ -3,10 +3,6 @@
 use super::services::Services;
 use crate::config::{Config, ProfileName};
 use crate::events::{LogEvent, Reporter};
-use crate::store::data_dir::{Credentials, DataDir};
-use crate::store::dht::{self, default_storage_max};
-use crate::store::state::QuarantinedRow;
-use crate::store::{format, members};
 use chinwag_api::event::Level;
 use chinwag_api::file::manifest::Manifest;
 use chinwag_api::{Failure, Kind};
@@ -17,6 +13,10 @@ use chinwag_membership::StoredMembers;
 use chinwag_node::Node;
 use chinwag_node::files::Children;
 use chinwag_os::clock;
+use chinwag_store::data_dir::{Credentials, DataDir};
+use chinwag_store::dht::{self, default_storage_max};
+use chinwag_store::state::QuarantinedRow;
+use chinwag_store::{format, members};
 use std::path::PathBuf;
 
 /// Reads the files whose damage would stop a start, while another daemon may be using the directory. Nothing

@@ -5,12 +5,12 @@
 
 use super::State;
 use crate::events::{EventSink, LogEvent};
-use crate::store::data_dir::DataDir;
-use crate::store::state::database::verify_and_trim;
-use crate::store::{dht, repair};
 use chinwag_api::event::Level;
 use chinwag_api::{Failure, Kind};
 use chinwag_node::Node;
+use chinwag_store::data_dir::DataDir;
+use chinwag_store::state::database::verify_and_trim;
+use chinwag_store::{dht, repair};
 use std::path::{Path, PathBuf};
 use tokio::task::spawn_blocking;
 

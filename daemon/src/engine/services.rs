@@ -6,12 +6,12 @@ mod validate;
 pub(crate) use registry::{Clocks, DueProbe, Registry, StatusChange};
 pub(crate) use validate::{check_service, complete_registration};
 
-use crate::store::disk;
-use crate::store::format::FORMAT;
 use chinwag_api::{Catalog, Failure, Kind, json};
 use chinwag_base::ReservedPrefix;
 use chinwag_os::fs::{replace, sync_dir};
 use chinwag_os::hints::quote;
+use chinwag_store::disk;
+use chinwag_store::format::FORMAT;
 use serde::{Deserialize, Serialize};
 use std::path::PathBuf;
 use std::sync::Arc;

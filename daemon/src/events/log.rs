@@ -11,11 +11,11 @@ pub use line::{Style, line, line_parts};
 
 use crate::config::{LogFormat, log_filter};
 use crate::events::backlog;
-use crate::store::data_dir::DataDir;
 use chinwag_api::event::Level;
 use chinwag_api::{Failure, Kind, NodeEvent};
 use chinwag_os::clock;
 use chinwag_os::fs::private_options;
+use chinwag_store::data_dir::DataDir;
 use serde_json::{Map, Value, json};
 use std::fmt;
 use std::fs::{self, File};

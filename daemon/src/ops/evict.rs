@@ -8,7 +8,6 @@ use super::grants::{announced_grants, not_admin_failure};
 use super::member_name::{NamedNode, resolve_with_former};
 use crate::engine::{Command, Engine, State};
 use crate::net::transport::admission::Admission;
-use crate::store::data_dir::Credentials;
 use chinwag_api::{EvictRequest, Evicted, Failure, Kind, Renewed};
 use chinwag_base::{
     AccessChange, AccessList, Grant, MemberState, Name, NodeId, OverlayId, Removal, Role, RootCode,
@@ -16,6 +15,7 @@ use chinwag_base::{
 };
 use chinwag_membership::{Input, Membership};
 use chinwag_os::clock;
+use chinwag_store::data_dir::Credentials;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::Instant;

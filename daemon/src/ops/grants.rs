@@ -4,11 +4,11 @@ use super::member_name::{NamedNode, resolve_with_former};
 use crate::engine::{Command, Engine, State};
 use crate::events::Reporter;
 use crate::net::transport::admission::Admission;
-use crate::store::data_dir::Credentials;
 use chinwag_api::{Failure, GrantRequest, GrantRow, Grants, Kind, Problem};
 use chinwag_base::{AccessChange, Grant, GrantError, Moment, Name, NodeId, Role};
 use chinwag_membership::Input;
 use chinwag_node::Node;
+use chinwag_store::data_dir::Credentials;
 use std::sync::Arc;
 
 /// Returns the name and the announced grant of each member and former member.

@@ -8,14 +8,14 @@ use crate::engine::health::ACCEPT_LOSS_HINT;
 use crate::engine::{Engine, State};
 use crate::events::Reporter;
 use crate::net::transport::admission::Admission;
-use crate::store::data_dir::Credentials;
-use crate::store::disk;
 use chinwag_api::{Failure, InviteReply, InviteRequest, Kind, on_member};
 use chinwag_base::auth::invite::{OverlayHint, Secret};
 use chinwag_base::limits::{INVITE_TTL_S_MAX, INVITE_USES_MAX, INVITES_MAX};
 use chinwag_base::{Address, Invite, Role};
 use chinwag_node::Node;
 use chinwag_os::clock;
+use chinwag_store::data_dir::Credentials;
+use chinwag_store::disk;
 use std::time::Duration;
 
 const DEFAULT_TTL: Duration = Duration::from_secs(10 * 60);

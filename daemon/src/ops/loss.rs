@@ -3,12 +3,12 @@
 use super::join::review_unsent;
 use crate::engine::{Command, Engine, State, awaited};
 use crate::events::LogEvent;
-use crate::store::dht;
-use crate::store::disk;
 use chinwag_api::event::Level;
 use chinwag_api::{AcceptLossQuery, Failure, Kind, LossAccepted, UnsentOrigin};
 use chinwag_base::DiskErrorKind;
 use chinwag_node::{Input, Node};
+use chinwag_store::dht;
+use chinwag_store::disk;
 use std::sync::Arc;
 
 /// Refuses a request that would lose the chunks on an absent disk.

@@ -2,11 +2,11 @@
 
 use crate::engine::authorizer::stored_exclusion;
 use crate::engine::{State, StopMode, StopReason};
-use crate::store::data_dir::{Credentials, DataDir};
-use crate::store::unsent;
 use chinwag_api::{Failure, InitReply, InitRequest, Kind, Overlay, StopReply, StopRequest};
 use chinwag_base::Name;
 use chinwag_os::clock;
+use chinwag_store::data_dir::{Credentials, DataDir};
+use chinwag_store::unsent;
 use std::path::Path;
 use std::sync::Arc;
 

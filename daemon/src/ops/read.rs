@@ -5,7 +5,6 @@ use super::reader::{self, Scope};
 use super::token::wait_until_visible;
 use crate::engine::{Engine, State};
 use crate::events::Reporter;
-use crate::store::convert::{cell_kind, content, to_api_cell};
 use chinwag_api::cell::{CELLS_PAGE_BYTES_MAX, CELLS_PAGE_MAX, KEYS_PAGE_MAX};
 use chinwag_api::file::normalize_name;
 use chinwag_api::{
@@ -17,6 +16,7 @@ use chinwag_base::{Key, ReservedPrefix};
 use chinwag_crdt::{KeyContent, Replica};
 use chinwag_node::{Node, files};
 use chinwag_os::hints::quote;
+use chinwag_store::convert::{cell_kind, content, to_api_cell};
 use tokio::task::yield_now;
 
 /// A request for one key, or for one field of a map.

@@ -4,10 +4,10 @@
 //! member's or the overlay's root, or a key file of this daemon has the same digits.
 
 use crate::engine::State;
-use crate::store::matching_paths;
 use chinwag_api::file::cut::BLOCK_BYTES;
 use chinwag_api::{Failure, Kind};
 use chinwag_base::{Keypair, NodeId, OverlayId, hex};
+use chinwag_store::matching_paths;
 use std::path::Path;
 
 const DIGITS: usize = 64;

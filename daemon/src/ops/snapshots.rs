@@ -14,7 +14,6 @@
 use crate::engine::State;
 use crate::events::LogEvent;
 use crate::ops::read;
-use crate::store::export::ExportFile;
 use chinwag_api::event::Level;
 use chinwag_api::export::{Damage, Verifier};
 use chinwag_api::{Cell, CellsQuery, Failure, Kind, SnapshotTaken};
@@ -23,6 +22,7 @@ use chinwag_base::key::printable;
 use chinwag_base::limits::{SNAPSHOT_FREE_BYTES_MIN, SNAPSHOTS_BYTES_MAX};
 use chinwag_os::clock;
 use chinwag_os::fs::{create_private_dir_all, free_bytes, sync_dir};
+use chinwag_store::export::ExportFile;
 use jiff::tz::TimeZone;
 use jiff::{Timestamp, Zoned};
 use serde::Serialize;

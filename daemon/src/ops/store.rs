@@ -2,10 +2,10 @@
 
 use super::reader;
 use crate::engine::{Command, State};
-use crate::store::disk;
-use crate::store::missing::is_missing_or_empty;
 use chinwag_api::{CompactQuery, Compacted, Failure, Kind, human};
 use chinwag_base::limits::FREE_BYTES_MIN;
+use chinwag_store::disk;
+use chinwag_store::missing::is_missing_or_empty;
 use std::sync::Arc;
 
 /// Writes a checkpoint and shrinks the store's file.

@@ -3,11 +3,11 @@
 use crate::doctor::clocks;
 use crate::engine::State;
 use crate::engine::health::{Problem, ProblemKind, health_tag};
-use crate::store::{disk, missing};
 use chinwag_api::human;
 use chinwag_base::DiskErrorKind;
 use chinwag_base::limits::{DISK_QUERY_STUCK_MS, FREE_BYTES_MIN};
 use chinwag_os::clock;
+use chinwag_store::{disk, missing};
 use std::path::PathBuf;
 use std::sync::{Arc, mpsc};
 use std::time::Duration;

@@ -4,9 +4,9 @@
 use crate::engine::{Command, State, awaited};
 use crate::ops::join::{review_unsent, wait_for_sync};
 use crate::ops::store::{is_database_missing, rewrite_databases};
-use crate::store::{repair, unsent};
 use chinwag_api::{Failure, UnsentOrigin};
 use chinwag_os::clock;
+use chinwag_store::{repair, unsent};
 use std::sync::Arc;
 use std::time::Duration;
 

@@ -3,7 +3,7 @@
 
 use crate::engine::State;
 use crate::ops::join::{find_left_behind, review_unsent, wait_for_sync};
-use crate::store::{repair, unsent};
+use chinwag_store::{repair, unsent};
 use std::sync::Arc;
 
 pub(super) async fn review(state: Arc<State>, has_joined: bool) {

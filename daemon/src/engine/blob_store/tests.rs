@@ -1,14 +1,6 @@
-use super::OverlayBlobStore;
-use crate::net::kad::BlobStore as _;
-use crate::store::dht::failing::faulty_reader;
-use chinwag_base::NodeId;
-use chinwag_base::limits::KAD_READS_PER_SECOND_MAX;
-use chinwag_dht::{BlobHash, Change, Id, IndexEntry, Record, RecordKey};
-use chinwag_os::clock;
-use std::sync::Arc;
-use std::sync::atomic::Ordering::SeqCst;
-use std::time::Duration;
-use tokio::sync::mpsc;
+use super::*;
+use chinwag_base::{DiskErrorKind, NodeId};
+use chinwag_dht::IndexEntry;
 
 /// Whether `get` finds the key within a few seconds of retries.
 async fn is_found_eventually(store: &OverlayBlobStore, key: &RecordKey) -> bool {
@@ -21,39 +13,50 @@ async fn is_found_eventually(store: &OverlayBlobStore, key: &RecordKey) -> bool 
     false
 }
 
-fn unexpired_blob(bytes: &[u8]) -> (RecordKey, (Id, Change)) {
-    let record = Record::blob(bytes.to_vec(), NodeId::from_bytes([1; 32]), clock::wall());
-    let (entry, blob) = IndexEntry::of(record.validate(clock::wall()).unwrap());
-    let key = entry.key.clone();
-    (key.clone(), (key.id(), Change::Write { entry: Arc::new(entry), blob }))
+/// A disk with one blob. Its immediate reads have the results in `script`, until that has ended.
+struct ScriptedDisk {
+    blob: StoredRecord,
+    script: Mutex<VecDeque<Option<RecordRead>>>,
+}
+
+impl ReadRecords for ScriptedDisk {
+    fn get(&self, id: &Id) -> RecordRead {
+        Ok(Some(self.blob.clone()).filter(|(entry, _)| entry.key.id() == *id))
+    }
+
+    fn try_get(&self, id: &Id) -> Option<RecordRead> {
+        lock(&self.script).pop_front().unwrap_or_else(|| Some(self.get(id)))
+    }
+}
+
+fn store_with_blob(
+    script: impl FnOnce(&StoredRecord) -> Vec<Option<RecordRead>>,
+) -> (OverlayBlobStore, RecordKey) {
+    let record = Record::blob(b"held".to_vec(), NodeId::from_bytes([1; 32]), clock::wall());
+    let blob = IndexEntry::of(record.validate(clock::wall()).unwrap());
+    let key = blob.0.key.clone();
+    let disk = ScriptedDisk { script: Mutex::new(script(&blob).into()), blob };
+    (OverlayBlobStore::new(disk, &mpsc::channel(1).0), key)
 }
 
 #[tokio::test]
-async fn a_blob_get_never_blocks_and_retries_a_failed_read_in_the_background() {
-    let dir = tempfile::tempdir().unwrap();
-    let blobs = [unexpired_blob(&[1; 100_000]), unexpired_blob(&[2; 100_000]), unexpired_blob(&[3; 100_000])];
-    let records = blobs.iter().map(|(_, change)| change.clone()).collect();
-    let (reader, faults) = faulty_reader(dir.path(), records).await;
-    let (commands, _queue) = mpsc::channel(1);
-    let store = OverlayBlobStore::new(reader.clone(), &commands);
-    assert!(store.get(&blobs[0].0).is_some(), "the first call reads it");
-    assert!(reader.while_locked(|| store.get(&blobs[0].0)).is_some(), "then it is cached");
+async fn a_blob_that_was_read_is_cached() {
+    let (store, key) = store_with_blob(|blob| vec![Some(Ok(Some(blob.clone()))), None]);
+    assert!(store.get(&key).is_some() && store.get(&key).is_some());
+}
 
-    assert!(reader.while_locked(|| store.get(&blobs[1].0)).is_none(), "a locked database is a miss");
-    assert!(is_found_eventually(&store, &blobs[1].0).await, "a later call finds it");
-
-    faults.reads.store(1, SeqCst);
-    assert!(store.get(&blobs[2].0).is_none(), "the first attempt fails");
-    assert!(is_found_eventually(&store, &blobs[2].0).await, "and is retried in the background");
+#[tokio::test]
+async fn a_read_that_fails_or_would_block_is_repeated_in_the_background() {
+    for result in [None, Some(Err(DiskError::new(DiskErrorKind::Other, "input/output error")))] {
+        let (store, key) = store_with_blob(|_| vec![result; 1_000]);
+        assert!(store.get(&key).is_none());
+        assert!(is_found_eventually(&store, &key).await);
+    }
 }
 
 #[tokio::test]
 async fn disk_reads_are_limited_per_second() {
-    let dir = tempfile::tempdir().unwrap();
-    let (key, change) = unexpired_blob(b"held");
-    let (reader, _) = faulty_reader(dir.path(), vec![change]).await;
-    let (commands, _queue) = mpsc::channel(1);
-    let store = OverlayBlobStore::new(reader, &commands);
+    let (store, key) = store_with_blob(|_| Vec::new());
     let began = std::time::Instant::now();
     for n in 0u32..KAD_READS_PER_SECOND_MAX {
         assert!(store.get(&RecordKey::Blob(BlobHash::of(&n.to_be_bytes()))).is_none());

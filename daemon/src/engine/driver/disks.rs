@@ -3,14 +3,14 @@
 
 use crate::engine::ReplicaSummary;
 use crate::engine::gauges::Gauges;
-use crate::store::ages::AgesFile;
-use crate::store::dht::{RecordStorage, RecordStorageEvent};
-use crate::store::state::{AcknowledgedClocks, Compacted, Snapshot, Storage, StorageEvent};
 use chinwag_base::{DiskError, DiskErrorKind, Moment};
 use chinwag_dht::{BlobDisk, Input as Dht};
 use chinwag_gossip::Input as Gossip;
 use chinwag_node::{Input, Node};
 use chinwag_os::{clock, lock};
+use chinwag_store::ages::AgesFile;
+use chinwag_store::dht::{RecordStorage, RecordStorageEvent};
+use chinwag_store::state::{AcknowledgedClocks, Compacted, Snapshot, Storage, StorageEvent};
 use std::collections::VecDeque;
 use std::sync::{Arc, Mutex};
 use tokio::sync::mpsc::UnboundedReceiver;

@@ -3,7 +3,6 @@
 use super::effect::op;
 use crate::events::LogEvent;
 use crate::events::names::Names;
-use crate::store::convert::dot_text;
 use chinwag_api::TracePath;
 use chinwag_api::event::Level;
 use chinwag_base::{Generation, Incarnation, NodeId};
@@ -11,6 +10,7 @@ use chinwag_dht::Event as Record;
 use chinwag_gossip::{Event as Gossip, Path};
 use chinwag_membership::Event as Membership;
 use chinwag_node::Event;
+use chinwag_store::convert::dot_text;
 use serde_json::{Value, json};
 
 pub(super) const WRITE_APPLIED: &str = "write.applied";

@@ -49,7 +49,7 @@ fn read_export(path: &Path) -> Vec<Cell> {
 }
 
 fn undo_files(node: &Node) -> usize {
-    crate::store::undo::list(node.state().data_dir().path(), "replaced-by-").len()
+    chinwag_store::undo::list(node.state().data_dir().path(), "replaced-by-").len()
 }
 
 fn skipped(done: &Imported) -> Vec<(SkipReason, String)> {

@@ -5,7 +5,6 @@ use crate::ops::dht::owners::Owners;
 use crate::ops::dht::request::{OwnerReplies, ask_owners};
 use crate::ops::loss;
 use crate::ops::reader;
-use crate::store::disk;
 use chinwag_api::file::CHUNK_TIMEOUT_MS;
 use chinwag_api::file::cut::Cuts;
 use chinwag_api::file::manifest::{Child, ManifestError};
@@ -15,6 +14,7 @@ use chinwag_base::Blob;
 use chinwag_crdt::Dot;
 use chinwag_dht::{Content, DhtError, Input, Outcome, Record, RecordKey, RecordOp, Refusal, Text};
 use chinwag_node::{Node, files};
+use chinwag_store::disk;
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 

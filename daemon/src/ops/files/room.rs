@@ -7,7 +7,6 @@ use crate::engine::{Engine, State};
 use crate::events::Reporter;
 use crate::ops::reader;
 use crate::ops::room::{no_room, with_reasons};
-use crate::store::disk;
 use chinwag_api::file::CHUNK_BYTES;
 use chinwag_api::{Failure, Kind, NoRoom, Room, human};
 use chinwag_base::DiskErrorKind;
@@ -15,6 +14,7 @@ use chinwag_base::{FileName, Moment, NodeId};
 use chinwag_dht::OWNERS_DEFAULT;
 use chinwag_node::{Node, files};
 use chinwag_os::hints::quote;
+use chinwag_store::disk;
 use std::collections::BTreeSet;
 
 /// The error for a file of `len` bytes that exceeds the room of the online members; `None` if it may fit.

@@ -2,10 +2,10 @@
 
 use crate::net::transport::admission::RefusalReason;
 use crate::net::transport::{self, DialFailure, RedeemError, Redeemed};
-use crate::store::data_dir::{Credentials, DataDir};
 use chinwag_api::{Failure, Kind};
 use chinwag_base::{Address, HostAddress, Invite, Keypair, NodeId};
 use chinwag_os::clock;
+use chinwag_store::data_dir::{Credentials, DataDir};
 use std::collections::BTreeSet;
 use std::time::Duration;
 

@@ -1,7 +1,6 @@
 //! Converts a write request to CRDT operations, and their outcomes to the reply.
 
 use crate::ops::key::parse_field;
-use crate::store::convert::cell_kind;
 use chinwag_api::{
     Bytes, CellKind, Condition, Count, Failure, Kind, Operation, Outcome as OperationResult, WriteOp,
     WriteRequest,
@@ -9,6 +8,7 @@ use chinwag_api::{
 use chinwag_base::{Key, Value};
 use chinwag_crdt::{LeaseDuration, Op, Outcome};
 use chinwag_gossip::Wait;
+use chinwag_store::convert::cell_kind;
 use std::path::PathBuf;
 use std::time::Duration;
 

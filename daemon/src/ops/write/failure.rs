@@ -1,10 +1,10 @@
 //! Converts the gossip protocol's write errors to the API's.
 
 use crate::events::names::{key_as_arguments, key_as_pattern_arguments};
-use crate::store::disk;
 use chinwag_api::{Bytes, Failure, Kind};
 use chinwag_crdt::{ActualContent, OpError};
 use chinwag_gossip::WriteError;
+use chinwag_store::disk;
 
 /// Converts a write error to an API error, with its kind, the index of the failed operation, and hints.
 pub(super) fn write_failure(error: WriteError) -> Failure {

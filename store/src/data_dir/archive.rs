@@ -1,0 +1,237 @@
+//! Moving a node's data aside when it joins or leaves an overlay. Nothing but the node's key is erased.
+
+use super::{Credentials, DataDir};
+use crate::dht::read_entries;
+use crate::state::{confirmed, journal_path, read_replica};
+use crate::{matching_paths, members, repair, unsent};
+use chinwag_api::{Failure, Kind, UnsentOrigin};
+use chinwag_base::{Keypair, Name, NodeId, WallTime};
+use chinwag_crdt::Clock;
+use chinwag_dht::IndexEntry;
+use chinwag_node::files::{FileVersion, list_unsent};
+use chinwag_os::clock;
+use chinwag_os::fs::{create_private_dir, sync_dir};
+use std::fs;
+use std::path::{Path, PathBuf};
+
+/// The prefix of the directory with the data of a member that has left.
+const ARCHIVE_PREFIX: &str = "left-";
+/// The extension of that directory until all files are in it. Its existence commits the move.
+const UNFINISHED: &str = "new";
+/// The file with the time of the last `init` or `join`.
+const JOINED: &str = "joined";
+/// The prefixes of the databases of an earlier membership.
+const OLD_STORE: &str = "store-before-join";
+const OLD_RECORDS: &str = "records-before-join";
+
+/// The files that move to an archive when a member leaves, by the beginning of their names.
+/// The root key is among them: it may be the only copy, so it is not erased.
+/// The store is first, so that a check of a half-moved directory finds no index without its blobs.
+const ARCHIVED: [&str; 13] = [
+    "store.redb",
+    "records",
+    "store",
+    "history",
+    "past",
+    "ages",
+    "scrub",
+    "services.json",
+    "snapshots",
+    "replaced-",
+    "unsent-",
+    "root.key",
+    "root-",
+];
+
+impl DataDir {
+    /// Makes this node the member `name` with `key` and `credentials`. If it was a member before, its keys
+    /// are saved as [`unsent`] and its store is set aside. So are its DHT records, unless it stays the same
+    /// member of the same overlay. Its blobs stay, to be adopted. The store must be closed.
+    ///
+    /// # Errors
+    /// If a file can't be read, written or renamed. The credentials are unchanged then, and another call
+    /// completes the work.
+    pub fn begin_membership(
+        &self,
+        name: &Name,
+        key: &Keypair,
+        credentials: &Credentials,
+    ) -> Result<(), Failure> {
+        let old = read_replica(&self.store_path())?;
+        let is_same_key = self.identity()?.is_some_and(|old| old.id() == key.id());
+        // The credentials are written last. Otherwise a crash would leave a member that replicates the old
+        // store.
+        if *old.clock() != Clock::default() || !old.integrity().may_read_all() || self.members_path().exists()
+        {
+            unsent::save(self.path(), &old, UnsentOrigin::Join)?;
+            // A start that finds a saved port reports missing databases as lost.
+            if self.last_port().is_some() {
+                self.remove("port")?;
+            }
+            let is_same_member = is_same_key
+                && matches!(members::read(&self.members_path(), credentials.overlay()), Ok(Some(_)));
+            if !is_same_member && self.records_path().exists() {
+                self.rename(&self.records_path(), &self.unused_path(OLD_RECORDS))?;
+            }
+            if self.store_path().exists() {
+                self.rename_store(&self.store_path(), &self.unused_path(OLD_STORE))?;
+            }
+        }
+        if self.path().join(confirmed::FILE_NAME).exists() {
+            self.remove(confirmed::FILE_NAME)?;
+        }
+        if self.past_path().exists() {
+            self.rename(&self.past_path(), &self.path().join(crate::past::OLD_PAST))?;
+        }
+        if !is_same_key {
+            self.change_key(key)?;
+        }
+        self.write("name", name.as_str().as_bytes())?;
+        self.write(JOINED, clock::wall().unix_ms().to_string().as_bytes())?;
+        self.save_credentials(credentials)
+    }
+
+    /// When the membership began, by this machine's clock. It is 1970 if release 0.1.0 has joined.
+    pub fn joined_at(&self) -> WallTime {
+        let unix_ms = fs::read_to_string(self.path().join(JOINED)).ok().and_then(|text| text.parse().ok());
+        // A clock that was ahead at the join would hide all events until then.
+        unix_ms.map(WallTime::from_unix_ms).filter(|at| *at <= clock::wall()).unwrap_or_default()
+    }
+
+    /// Calls `unsent::reduce` for each store that [`DataDir::begin_membership`] or a repair has set
+    /// aside, and returns the errors.
+    pub fn reduce_unsent(&self, overlay: &Clock, is_final: bool) -> Vec<Failure> {
+        let reduce = |store: PathBuf| unsent::reduce(self.path(), &read_replica(&store)?, overlay, is_final);
+        let stores = self.old_databases(OLD_STORE).chain(repair::salvaged_stores(self.path()));
+        stores.map(reduce).filter_map(Result::err).collect()
+    }
+
+    /// The files that `overlay` lacks, and all DHT records, in the databases that
+    /// [`DataDir::begin_membership`] has set aside.
+    pub fn read_old(&self, overlay: &Clock) -> Result<(Vec<FileVersion>, Vec<IndexEntry>), Failure> {
+        let mut files = Vec::new();
+        let mut records = Vec::new();
+        for path in self.old_databases(OLD_STORE) {
+            files.extend(list_unsent(&read_replica(&path)?, overlay));
+        }
+        for path in self.old_databases(OLD_RECORDS) {
+            records.extend(read_entries(&path)?);
+        }
+        Ok((files, records))
+    }
+
+    fn old_databases(&self, prefix: &'static str) -> impl Iterator<Item = PathBuf> {
+        let is_old = move |name: &String| name.starts_with(prefix) && name.ends_with(".redb");
+        self.file_names().into_iter().filter(is_old).map(|name| self.path().join(name))
+    }
+
+    fn file_names(&self) -> Vec<String> {
+        let entries = fs::read_dir(self.path()).into_iter().flatten().flatten();
+        entries.filter_map(|entry| entry.file_name().into_string().ok()).collect()
+    }
+
+    /// Moves the data of the member `id`, which has left its overlay, to an archive directory, and erases its
+    /// key, so that the daemon next starts as a new node. The store must be closed.
+    ///
+    /// # Errors
+    /// If a file can't be moved or removed. All other steps are still taken, so that the key is erased
+    /// whatever else fails.
+    pub fn archive(&self, id: NodeId) -> Result<(), Failure> {
+        let unfinished = self.archive_path(id).with_extension(UNFINISHED);
+        let created = create_private_dir(&unfinished).and_then(|()| sync_dir(self.path())).map_err(|e| {
+            Failure::new(Kind::Storage, format!("cannot create {}", unfinished.display()))
+                .because(e.to_string())
+        });
+        created.and(self.fill_archive(&unfinished))
+    }
+
+    /// Moves the member's files to the directory `unfinished`, erases the key,
+    /// and gives the directory its name.
+    fn fill_archive(&self, unfinished: &Path) -> Result<(), Failure> {
+        let mut results = Vec::new();
+        for prefix in ARCHIVED {
+            for file in self.file_names().into_iter().filter(|file| file.starts_with(prefix)) {
+                results.push(self.rename(&self.path().join(&file), &unfinished.join(&file)));
+            }
+        }
+        let blobs = self.path().join("blobs");
+        if !blobs.is_symlink() {
+            // A mount can't move. Like a link, it stays for the next membership.
+            let _ = self.rename(&blobs, &unfinished.join("blobs"));
+        }
+        let old_keys = self.file_names().into_iter().filter(|file| file.starts_with("identity-"));
+        results.extend(old_keys.map(|file| self.remove(&file)));
+        results.push(self.erase_identity());
+        results.into_iter().collect::<Result<(), Failure>>()?;
+        let mut archive = unfinished.with_extension("");
+        // Release 0.1.0 may have been interrupted, and its archive has the real data then.
+        while archive.exists() {
+            archive.push("again");
+        }
+        self.rename(unfinished, &archive)
+    }
+
+    /// Completes a [`DataDir::archive`] that a crash has interrupted.
+    pub(super) fn finish_archive(&self) -> Result<(), Failure> {
+        for unfinished in matching_paths(self.path(), ARCHIVE_PREFIX, &format!(".{UNFINISHED}")) {
+            self.fill_archive(&unfinished)?;
+        }
+        // Release 0.1.0 left the key beside an archive that had its final name.
+        let has_left = self.identity().ok().flatten().is_some_and(|key| self.archive_path(key.id()).exists());
+        if has_left && !self.path().join("overlay.toml").exists() { self.erase_identity() } else { Ok(()) }
+    }
+
+    fn erase_identity(&self) -> Result<(), Failure> {
+        let exists = |file: &&str| self.path().join(file).exists();
+        // The key is removed last: a grant without its key can't start,
+        // and the key shows that the work is unfinished.
+        let identity = ["port", "last-seen", JOINED, "overlay.toml", "members", "name", "identity.key"];
+        let mut first_failure = None;
+        for file in identity.into_iter().filter(exists) {
+            // A file that can't be removed must not keep the key on the disk.
+            if let Err(failure) = self.remove(file) {
+                first_failure.get_or_insert(failure);
+            }
+        }
+        first_failure.map_or(Ok(()), Err)
+    }
+
+    /// The directory to which [`DataDir::archive`] moves the data of the member `id`.
+    pub fn archive_path(&self, id: NodeId) -> PathBuf {
+        self.path().join(format!("{ARCHIVE_PREFIX}{}", crate::convert::id_suffix(&id)))
+    }
+
+    /// A directory that [`DataDir::archive`] has made, if there is one.
+    pub fn find_archive(&self) -> Option<PathBuf> {
+        let archive = self.file_names().into_iter().find(|name| name.starts_with(ARCHIVE_PREFIX));
+        archive.map(|name| self.path().join(name))
+    }
+
+    /// Renames a store and its journal. On error both keep their names.
+    fn rename_store(&self, from: &Path, to: &Path) -> Result<(), Failure> {
+        self.rename(from, to)?;
+        if !journal_path(from).exists() {
+            return Ok(());
+        }
+        self.rename(&journal_path(from), &journal_path(to)).or_else(|failure| {
+            self.rename(to, from)?;
+            Err(failure)
+        })
+    }
+
+    /// `NAME.redb`, with a number if that exists.
+    /// A repeated join must not replace the old databases with empty ones.
+    fn unused_path(&self, name: &str) -> PathBuf {
+        let numbers = std::iter::once(String::new()).chain((2..).map(|number: u32| format!("-{number}")));
+        let mut paths = numbers.map(|number| self.path().join(format!("{name}{number}.redb")));
+        paths.find(|path| !path.exists()).expect("a path, because the numbers don't end")
+    }
+
+    fn rename(&self, from: &Path, to: &Path) -> Result<(), Failure> {
+        let mut dirs = to.parent().filter(|dir| *dir != self.path()).into_iter().chain([self.path()]);
+        chinwag_os::fs::rename(from, to).and_then(|()| dirs.try_for_each(sync_dir)).map_err(|e| {
+            Failure::new(Kind::Storage, format!("cannot rename {} to {}", from.display(), to.display()))
+                .because(e.to_string())
+        })
+    }
+}

@@ -1,0 +1,44 @@
+//! The default data directory and the default name of a node.
+
+use chinwag_api::{Failure, Kind};
+use chinwag_base::Name;
+use std::path::{Path, PathBuf};
+
+/// The default data directory: `$CHINWAG_DATA`, else `$XDG_DATA_HOME/chinwag`, else `~/.local/share/chinwag`.
+///
+/// # Errors
+/// If `CHINWAG_DATA`, `XDG_DATA_HOME` and `HOME` are all unset.
+pub fn default_dir() -> Result<PathBuf, Failure> {
+    let var = |name: &str| std::env::var_os(name).filter(|v| !v.is_empty()).map(PathBuf::from);
+    if let Some(dir) = var("CHINWAG_DATA") {
+        return Ok(dir);
+    }
+    chinwag_os::dirs::data().ok_or_else(|| {
+        Failure::new(Kind::BadRequest, "no data directory is set")
+            .because(format!(
+                "neither CHINWAG_DATA nor {} is set",
+                chinwag_os::dirs::DATA_VARIABLES.join(" nor ")
+            ))
+            .hint("--data DIR")
+    })
+}
+
+/// The default name of the node in the directory `data`: the name under which it joined, else the first label
+/// of the host name.
+pub fn default_name(data: &Path) -> Name {
+    let saved = super::read_small(&data.join("name")).ok().flatten();
+    if let Some(name) = saved.and_then(|text| text.trim().parse().ok()) {
+        return name;
+    }
+    let host = chinwag_os::host_name();
+    let word: String = host
+        .split('.')
+        .next()
+        .unwrap_or_default()
+        .chars()
+        .filter(|c| c.is_ascii_alphanumeric() || "-_".contains(*c))
+        .skip_while(|c| !c.is_ascii_alphanumeric())
+        .take(32)
+        .collect();
+    word.parse().unwrap_or_else(|_| "node".parse().expect("a name, because it is one plain word"))
+}

@@ -1,0 +1,342 @@
+//! The DHT's records on disk, in a redb database of their own, and a plain file for each blob
+//! (`BlobFiles`).
+//!
+//! | table | key | value |
+//! |---|---|---|
+//! | `meta` | name | `format`: version of the tables; `commits`: the commit counter |
+//! | `index` | a record's id | its row: an [`IndexEntry`], in the form of [`crate::state::rows`] |
+//! | `quarantine` | a record's id | an index row that was damaged, as it was found |
+//! | `lost` | a record's id | the index row of a blob whose file was missing at a start |
+//!
+//! The index is loaded into memory at the start; blobs are read on demand. A blob needs no checksum, because
+//! its key is its hash, which the DHT's state machine verifies at each read. A damaged index row is
+//! quarantined and reported. The record's other owners send it again, and its blob is kept until then. A row
+//! without a file moves to `lost`, and returns at a start that finds the file again. While the disk of the
+//! blobs is absent, all rows stay. `dht/blob_files.rs` describes the files without a row.
+//!
+//! Records have a separate file because they are large and replaceable: other owners can restore a damaged
+//! `records.redb`, but a damaged `store.redb` may lose this node's unsent writes.
+//!
+//! One thread commits batches, and another reads and hashes blobs, so a slow disk never blocks the driver.
+//! Readers see the last commit while the next one runs.
+
+mod blob_files;
+mod examine;
+mod presence;
+mod shared;
+mod space;
+mod threads;
+
+pub use examine::{ExaminedRecords, examine, read_entries};
+pub use space::default_storage_max;
+pub use threads::{RecordStorage, RecordStorageEvent};
+
+use crate::disk;
+use crate::format::FORMAT;
+use crate::missing::is_missing_or_empty;
+use crate::state::QuarantinedRow;
+use crate::state::database::{
+    META, check_tables, corrupted, create_filled, open_database, read_guarded, unusable_database_failure,
+};
+use crate::state::rows::Checksummed as _;
+use blob_files::BlobFiles;
+use chinwag_api::{Failure, Kind};
+use chinwag_base::DiskError;
+use chinwag_dht::{Blob, Id, IndexEntry};
+use redb::{Database, ReadableTable, ReadableTableMetadata, Table, TableDefinition};
+use shared::{Opener, SharedDatabase};
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, Mutex};
+
+pub(super) const INDEX: TableDefinition<&[u8], &[u8]> = TableDefinition::new("index");
+const QUARANTINE: TableDefinition<&[u8], &[u8]> = TableDefinition::new("quarantine");
+const LOST: TableDefinition<&[u8], &[u8]> = TableDefinition::new("lost");
+
+const TABLES: [&str; 4] = ["meta", "index", "quarantine", "lost"];
+
+/// The cache limit of redb, whose default is a gigabyte. The cache only needs the B-tree's inner pages: the
+/// index is in memory.
+const CACHE_BYTES: usize = 4 * 1024 * 1024;
+
+/// An open database and its index.
+#[derive(Debug)]
+pub struct Opened {
+    /// The database, to be handed to [`RecordStorage::start`].
+    pub store: RecordStore,
+    /// The index.
+    pub records: Vec<IndexEntry>,
+    /// Damaged index rows, now in the quarantine.
+    pub bad_rows: Vec<QuarantinedRow>,
+    /// Number of blobs whose file was missing. Their rows have left the index.
+    pub lost_blobs: usize,
+    /// The sizes of the files that have no row.
+    pub unindexed: BTreeMap<Id, usize>,
+}
+
+/// An indexed blob whose file shows that the disk is present; `None` if the index has no blob.
+type Witness = Arc<Mutex<Option<Id>>>;
+
+/// The database, its commit counter, and the files of its blobs.
+#[derive(Debug)]
+pub struct RecordStore {
+    db: SharedDatabase,
+    path: PathBuf,
+    commits: u64,
+    files: BlobFiles,
+    witness: Witness,
+}
+
+/// Opens or creates the database at `path`.
+///
+/// # Errors
+/// If the file is inaccessible, is not such a database, or has another format. The file is left unchanged.
+pub fn open(path: &Path) -> Result<Opened, Failure> {
+    open_with(path, false)
+}
+
+fn open_with(path: &Path, is_disk_given_up: bool) -> Result<Opened, Failure> {
+    let files = BlobFiles::beside(path);
+    let unusable = |error| unusable_dir_failure(&files, &error);
+    let ids = files.ids();
+    let is_listed = ids.is_ok();
+    let mut without_row = ids.unwrap_or_default();
+    let (db, _) = open_database(path, CACHE_BYTES, FORMAT)?;
+    read_guarded(path, || check_tables(&db, &TABLES))?;
+    let LoadedIndex { records, bad_rows, lost_blobs, commits, is_new } =
+        read_guarded(path, || Ok(load_index(&db, &mut without_row, is_disk_given_up)?))?;
+    let witness = records.iter().rfind(|entry| entry.cell().is_none()).map(|entry| entry.key.id());
+    let is_present = is_listed && witness.is_none_or(|id| files.path(&id).exists());
+    let unindexed =
+        if is_present { files.recover(without_row, is_new).map_err(unusable)? } else { BTreeMap::new() };
+    let db = SharedDatabase::new(db, opener(path));
+    let store =
+        RecordStore { db, path: path.to_owned(), commits, files, witness: Arc::new(Mutex::new(witness)) };
+    Ok(Opened { store, records, bad_rows, lost_blobs, unindexed })
+}
+
+/// Treats the blobs of an absent disk as lost. The database at `path` must be closed.
+pub fn give_up_disk(path: &Path) -> Result<(), Failure> {
+    let files = BlobFiles::beside(path);
+    files.give_up_disk().map_err(|error| unusable_dir_failure(&files, &error))?;
+    open_with(path, true).map(drop)
+}
+
+fn unusable_dir_failure(files: &BlobFiles, error: &std::io::Error) -> Failure {
+    Failure::new(Kind::Storage, format!("the directory {} cannot be used", files.dir().display()))
+        .because(error.to_string())
+        .hint("check its owner and permissions, and that its disk is mounted")
+}
+
+/// The intact rows of the damaged database at `path`. The chunks of files among the others are adopted.
+pub(crate) fn salvage(path: &Path) -> Result<Vec<IndexEntry>, Failure> {
+    crate::state::salvage::read_current(path, INDEX)
+}
+
+/// Writes a new database with these rows to `path`, durably.
+pub(crate) fn create<'a>(path: &Path, entries: impl Iterator<Item = &'a IndexEntry>) -> Result<(), Failure> {
+    create_filled(path, |txn| {
+        txn.open_table(META)?.insert("format", FORMAT)?;
+        txn.open_table(QUARANTINE)?;
+        txn.open_table(LOST)?;
+        let mut index = txn.open_table(INDEX)?;
+        for entry in entries {
+            index.insert(entry.key.id().as_bytes().as_slice(), entry.to_row().as_slice())?;
+        }
+        Ok(())
+    })
+}
+
+fn opener(path: &Path) -> Opener {
+    let path = path.to_owned();
+    Box::new(move || {
+        // A new, empty file would pass for the index at the next start.
+        if is_missing_or_empty(&path) {
+            return Err(disk::damaged(format!("{} has been deleted", path.display())));
+        }
+        open_database(&path, CACHE_BYTES, FORMAT).map(|(db, _)| db).map_err(disk::from_failure)
+    })
+}
+
+#[derive(Default)]
+struct LoadedIndex {
+    records: Vec<IndexEntry>,
+    bad_rows: Vec<QuarantinedRow>,
+    lost_blobs: usize,
+    commits: u64,
+    /// Whether this is the first start with this index. It may have replaced one that had more rows.
+    is_new: bool,
+}
+
+/// Creates missing tables, reads the index, quarantines its bad rows and moves rows to and from `lost`
+/// according to `files`, in one transaction. Leaves only the files without a row in `files`.
+fn load_index(
+    db: &Database,
+    files: &mut BTreeSet<Id>,
+    is_disk_given_up: bool,
+) -> Result<LoadedIndex, redb::Error> {
+    let mut loaded = LoadedIndex::default();
+    let mut txn = db.begin_write()?;
+    txn.set_quick_repair(true);
+    {
+        let mut meta = txn.open_table(META)?;
+        meta.insert("format", FORMAT)?;
+        let commits = meta.get("commits")?.map(|n| n.value());
+        loaded.is_new = commits.is_none();
+        loaded.commits = commits.unwrap_or(0);
+        meta.insert("commits", loaded.commits)?;
+        let mut quarantine = txn.open_table(QUARANTINE)?;
+        let mut index = txn.open_table(INDEX)?;
+        let mut lost = txn.open_table(LOST)?;
+        restore_found_rows(&mut lost, &mut index, files)?;
+        let mut unusable = Vec::new();
+        let mut without_file = Vec::new();
+        for row in index.iter()? {
+            let (id, bytes) = row?;
+            match read_row(id.value(), bytes.value()) {
+                Ok(entry) if entry.cell().is_some() || files.remove(&entry.key.id()) => {
+                    loaded.records.push(entry);
+                    continue;
+                }
+                Ok(entry) => {
+                    without_file.push(entry);
+                    continue;
+                }
+                // A page whose keys are wrong is out of order, and a write to it would delete other rows.
+                Err(_) if IndexEntry::from_row(bytes.value()).is_ok() => {
+                    return Err(corrupted("a row of the index is stored under the wrong id"));
+                }
+                Err(why) => {
+                    quarantine.insert(id.value(), bytes.value())?;
+                    loaded.bad_rows.push(QuarantinedRow { table: "index", why });
+                }
+            }
+            unusable.push(id.value().to_vec());
+        }
+        if (loaded.records.len() + without_file.len() + unusable.len()) as u64 != index.len()? {
+            return Err(corrupted("rows of the index are missing"));
+        }
+        for id in unusable {
+            index.remove(id.as_slice())?;
+        }
+        let sees_blobs = loaded.records.iter().any(|entry| entry.cell().is_none());
+        if !sees_blobs && !is_disk_given_up {
+            loaded.records.append(&mut without_file);
+        }
+        loaded.lost_blobs = without_file.len();
+        for entry in without_file {
+            let id = entry.key.id();
+            lost.insert(id.as_bytes().as_slice(), entry.to_row().as_slice())?;
+            index.remove(id.as_bytes().as_slice())?;
+        }
+    }
+    txn.commit()?;
+    Ok(loaded)
+}
+
+/// Moves the rows whose files are back from `lost` to `index`, and drops those that `index` has again.
+fn restore_found_rows(
+    lost: &mut Table<'_, &'static [u8], &'static [u8]>,
+    index: &mut Table<'_, &'static [u8], &'static [u8]>,
+    files: &BTreeSet<Id>,
+) -> Result<(), redb::Error> {
+    let mut settled = Vec::new();
+    for row in lost.iter()? {
+        let (id, bytes) = row?;
+        let is_indexed = index.get(id.value())?.is_some();
+        if !is_indexed {
+            if !<[u8; 32]>::try_from(id.value()).is_ok_and(|id| files.contains(&Id::from_bytes(id))) {
+                continue;
+            }
+            index.insert(id.value(), bytes.value())?;
+        }
+        settled.push(id.value().to_vec());
+    }
+    for id in settled {
+        lost.remove(id.as_slice())?;
+    }
+    Ok(())
+}
+
+pub fn read_row(id: &[u8], row: &[u8]) -> Result<IndexEntry, String> {
+    let entry = IndexEntry::from_row(row)?;
+    if entry.key.id().as_bytes() != id {
+        return Err("the row is stored under the wrong id".into());
+    }
+    Ok(entry)
+}
+
+/// A record's index entry, and the bytes if it is a blob.
+pub type StoredRecord = (IndexEntry, Option<Blob>);
+
+/// Reads records from any thread; cheap to clone.
+/// It blocks on the disk, so the driver's task must not call it.
+#[derive(Debug, Clone)]
+pub struct RecordReader {
+    db: SharedDatabase,
+    files: BlobFiles,
+    witness: Witness,
+}
+
+impl RecordStore {
+    fn reader(&self) -> RecordReader {
+        RecordReader { db: self.db.clone(), files: self.files.clone(), witness: self.witness.clone() }
+    }
+}
+
+impl RecordReader {
+    /// The durable record with this id. Its expiry isn't checked, and its blob may be damaged.
+    ///
+    /// # Errors
+    /// If the read fails.
+    pub fn get(&self, id: &Id) -> Result<Option<StoredRecord>, DiskError> {
+        self.with_blob(id, self.db.read(|txn| read_entry(txn, id)).flatten())
+    }
+
+    /// Like [`RecordReader::get`], but never retries, and returns `None` while the database is being
+    /// reopened.
+    pub fn try_get(&self, id: &Id) -> Option<Result<Option<StoredRecord>, DiskError>> {
+        Some(self.with_blob(id, self.db.try_read(|txn| read_entry(txn, id))?.flatten()))
+    }
+
+    /// The content of the file of the blob with this id. It is damaged if its hash isn't the blob's name.
+    ///
+    /// # Errors
+    /// If the read fails.
+    pub fn blob(&self, id: &Id) -> Result<Option<Blob>, DiskError> {
+        let failed =
+            |error: DiskError| error.context(format!("{} cannot be read", self.files.path(id).display()));
+        let blob = self.files.read(id).map_err(DiskError::from).map_err(failed)?;
+        if blob.is_some() {
+            return Ok(blob);
+        }
+        self.check_disk_present().map_err(failed)?;
+        // The disk may have returned since the read.
+        self.files.read(id).map_err(DiskError::from).map_err(failed)
+    }
+
+    fn with_blob(
+        &self,
+        id: &Id,
+        entry: Result<Option<IndexEntry>, DiskError>,
+    ) -> Result<Option<StoredRecord>, DiskError> {
+        let Some(entry) = entry? else { return Ok(None) };
+        let blob = if entry.cell().is_none() { self.blob(id)? } else { None };
+        Ok(Some((entry, blob)))
+    }
+}
+
+/// Reads a record's index entry. The outer error is the database's; the inner error describes a damaged row.
+fn read_entry(
+    txn: &redb::ReadTransaction,
+    id: &Id,
+) -> Result<Result<Option<IndexEntry>, DiskError>, redb::Error> {
+    let index = txn.open_table(INDEX)?;
+    let Some(row) = index.get(id.as_bytes().as_slice())? else { return Ok(Ok(None)) };
+    Ok(read_row(id.as_bytes(), row.value()).map(Some).map_err(disk::damaged))
+}
+
+#[cfg(test)]
+mod failing;
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,121 @@
+//! `chinwag doctor --store` for the DHT: verifies the checksum of each index row and the hash of each blob.
+
+use super::{BlobFiles, CACHE_BYTES, FORMAT, INDEX, QUARANTINE, RecordReader, read_row};
+use super::{open_database, opener, shared::SharedDatabase};
+use crate::state::database::{read_guarded, table, verify};
+use chinwag_api::{CheckedRecords, Failure};
+use chinwag_base::{DiskError, DiskErrorKind};
+use chinwag_dht::{BlobHash, Id, IndexEntry, RecordKey};
+use redb::{ReadTransaction, ReadableDatabase, ReadableTable, ReadableTableMetadata};
+use std::path::Path;
+
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct ExaminedRecords {
+    pub counts: CheckedRecords,
+    /// A description of each damaged row or blob.
+    pub bad: Vec<String>,
+    /// The blobs among them.
+    pub bad_blobs: Vec<BlobHash>,
+}
+
+/// Checks the DHT's database at `path`, which no daemon may have open, and changes nothing.
+/// `None` if it doesn't exist.
+///
+/// # Errors
+/// If the file is unreadable or has another format.
+pub fn examine(path: &Path, blobs: bool) -> Result<Option<ExaminedRecords>, Failure> {
+    if !path.exists() {
+        return Ok(None);
+    }
+    let (db, is_new) = open_database(path, CACHE_BYTES, FORMAT)?;
+    if is_new {
+        return Ok(None);
+    }
+    let reader = RecordReader {
+        db: SharedDatabase::new(db, opener(path)),
+        files: BlobFiles::beside(path),
+        witness: Default::default(),
+    };
+    let examined = reader.examine(blobs);
+    examined.map(Some).map_err(|why| super::unusable_database_failure(path, &why.to_string()))
+}
+
+/// The intact rows of the database at `path`, which no daemon may have open.
+pub fn read_entries(path: &Path) -> Result<Vec<IndexEntry>, Failure> {
+    let (db, _) = open_database(path, CACHE_BYTES, FORMAT)?;
+    read_guarded(path, || {
+        let Some(index) = table(&db.begin_read()?, INDEX)? else { return Ok(Vec::new()) };
+        Ok(index.iter()?.flatten().filter_map(|(id, row)| read_row(id.value(), row.value()).ok()).collect())
+    })
+}
+
+impl RecordReader {
+    /// Verifies the database, whose file is at `path`, on the disk. Commits wait meanwhile.
+    pub fn verify(&self, path: &Path) -> Result<(), Failure> {
+        self.db.while_closed(|| verify(path))
+    }
+
+    /// Checks the index, and the hash of each blob if `blobs` is true. No transaction is open while the files
+    /// are read, so a reopening never waits long.
+    ///
+    /// # Errors
+    /// If the index is unreadable.
+    pub fn examine(&self, blobs: bool) -> Result<ExaminedRecords, DiskError> {
+        let (mut examined, hashes) = self.db.read(read_index)?;
+        examined.counts.blobs_read = blobs;
+        let exists = |hash: &BlobHash| self.files.path(&RecordKey::Blob(*hash).id()).exists();
+        if !hashes.is_empty() && !hashes.iter().any(exists) {
+            return Err(DiskError::new(
+                DiskErrorKind::Absent,
+                format!("the disk of {} is absent", self.files.dir().display()),
+            ));
+        }
+        for hash in hashes {
+            let id = RecordKey::Blob(hash).id();
+            let is_intact = match blobs {
+                true => self.blob(&id).map(|bytes| bytes.map(|bytes| bytes.hash() == hash)),
+                false => self
+                    .files
+                    .path(&id)
+                    .try_exists()
+                    .map(|exists| exists.then_some(true))
+                    .map_err(DiskError::from),
+            };
+            let why = match is_intact {
+                Ok(Some(true)) => continue,
+                Ok(Some(false)) => "its bytes do not match its hash".to_owned(),
+                // The record was deleted after the index was read.
+                Ok(None) if !self.has_row(&id)? => continue,
+                Ok(None) => "its bytes are missing".to_owned(),
+                Err(why) => why.to_string(),
+            };
+            examined.bad.push(format!("the blob {hash}: {why}"));
+            examined.bad_blobs.push(hash);
+        }
+        examined.counts.damaged = examined.bad.len() as u64;
+        Ok(examined)
+    }
+
+    pub(super) fn has_row(&self, id: &Id) -> Result<bool, DiskError> {
+        self.db.read(|txn| Ok(txn.open_table(INDEX)?.get(id.as_bytes().as_slice())?.is_some()))
+    }
+}
+
+/// Checks the index, and returns the hashes of the blobs in it.
+fn read_index(txn: &ReadTransaction) -> Result<(ExaminedRecords, Vec<BlobHash>), redb::Error> {
+    let mut examined = ExaminedRecords::default();
+    let mut hashes = Vec::new();
+    let Some(index) = table(txn, INDEX)? else { return Ok((examined, hashes)) };
+    for row in index.iter()? {
+        let (id, bytes) = row?;
+        examined.counts.rows += 1;
+        match read_row(id.value(), bytes.value()).map(|entry| entry.key) {
+            Ok(RecordKey::Blob(hash)) => hashes.push(hash),
+            Ok(RecordKey::Cell(_)) => {}
+            Err(why) => examined.bad.push(format!("a row of the records' index: {why}")),
+        }
+    }
+    examined.counts.blobs = hashes.len() as u64;
+    examined.counts.quarantined_rows = table(txn, QUARANTINE)?.map_or(Ok(0), |table| table.len())?;
+    Ok((examined, hashes))
+}

@@ -1,0 +1,149 @@
+//! A database that the readers and the writer share, and that any of them can reopen.
+//!
+//! After an I/O error, even in a read, redb refuses all calls until the file is reopened. So a failed call
+//! reopens it and retries once. Reopening waits for all running calls, and an epoch number ensures that one
+//! error causes only one reopening.
+
+use crate::disk;
+use crate::state::database::{GuardedDatabase, catch_damage};
+use chinwag_base::DiskError;
+use redb::{ReadTransaction, ReadableDatabase};
+use std::sync::{Arc, RwLock, RwLockReadGuard};
+
+const UNPOISONED: &str = "unpoisoned, because nothing panics while it holds this lock";
+
+/// A function that opens the database file, called again after each I/O error.
+pub(super) type Opener = Box<dyn Fn() -> Result<GuardedDatabase, DiskError> + Send + Sync>;
+
+/// A handle on the database. Cheap to clone.
+#[derive(Clone)]
+pub(super) struct SharedDatabase(Arc<Inner>);
+
+struct Inner {
+    slot: RwLock<Slot>,
+    opener: Opener,
+}
+
+struct Slot {
+    /// `None` after reopening has failed; the next call retries.
+    db: Option<GuardedDatabase>,
+    /// The number of times that the database has been opened, so that one error causes only one reopening.
+    epoch: u64,
+    /// Set when the node stops. The file is never reopened then.
+    is_closed: bool,
+}
+
+/// The result of a call, and the database's epoch (how often it had been opened) during the call.
+pub(super) struct Attempt<T> {
+    pub(super) result: Result<T, redb::Error>,
+    pub(super) epoch: u64,
+}
+
+impl std::fmt::Debug for SharedDatabase {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str("Shared")
+    }
+}
+
+impl SharedDatabase {
+    pub(super) fn new(db: GuardedDatabase, opener: Opener) -> Self {
+        let slot = RwLock::new(Slot { db: Some(db), epoch: 1, is_closed: false });
+        SharedDatabase(Arc::new(Inner { slot, opener }))
+    }
+
+    /// Runs `work` on the database, which is not reopened meanwhile.
+    ///
+    /// # Errors
+    /// If the database is not open and cannot be opened.
+    pub(super) fn with<T>(
+        &self,
+        work: impl FnOnce(&GuardedDatabase) -> Result<T, redb::Error>,
+    ) -> Result<Attempt<T>, DiskError> {
+        let mut slot = self.0.slot.read().expect(UNPOISONED);
+        if slot.db.is_none() {
+            let epoch = slot.epoch;
+            drop(slot);
+            self.reopen(epoch)?;
+            slot = self.0.slot.read().expect(UNPOISONED);
+        }
+        let db = slot.db.as_ref().ok_or_else(|| disk::other("it is not open"))?;
+        Ok(Attempt { result: work(db), epoch: slot.epoch })
+    }
+
+    /// Runs `read`. After a failure, reopens the database and retries once.
+    ///
+    /// # Errors
+    /// If the retry fails too.
+    pub(super) fn read<T>(
+        &self,
+        read: impl Fn(&ReadTransaction) -> Result<T, redb::Error>,
+    ) -> Result<T, DiskError> {
+        let read_once = |db: &GuardedDatabase| Ok(read_catching_panic(db, &read));
+        let first = self.with(read_once)?;
+        match first.result.map_err(disk::from_redb).and_then(|read| read) {
+            Ok(found) => Ok(found),
+            Err(why) => {
+                self.reopen(first.epoch)
+                    .map_err(|e| e.context(format!("{why}; and it cannot be opened again")))?;
+                self.with(read_once)?.result.map_err(disk::from_redb)?
+            }
+        }
+    }
+
+    /// Runs `read` once. Returns `None` instead of waiting for a reopening.
+    pub(super) fn try_read<T>(
+        &self,
+        read: impl Fn(&ReadTransaction) -> Result<T, redb::Error>,
+    ) -> Option<Result<T, DiskError>> {
+        let slot: RwLockReadGuard<'_, Slot> = self.0.slot.try_read().ok()?;
+        slot.db.as_ref().map(|db| read_catching_panic(db, &read))
+    }
+
+    /// Reopens the file, unless another thread has done so since the epoch `failed`.
+    ///
+    /// # Errors
+    /// If the file cannot be opened, or the node has stopped.
+    pub(super) fn reopen(&self, failed: u64) -> Result<(), DiskError> {
+        let mut slot = self.0.slot.write().expect(UNPOISONED);
+        if slot.is_closed {
+            return Err(disk::other("the node has ended"));
+        }
+        if slot.epoch != failed && slot.db.is_some() {
+            return Ok(());
+        }
+        // The open database locks the file, so it is closed first.
+        slot.db = None;
+        slot.db = Some((self.0.opener)()?);
+        slot.epoch += 1;
+        Ok(())
+    }
+
+    /// Runs `work` while the file is closed. The next call opens it again, with an empty cache.
+    pub(super) fn while_closed<T>(&self, work: impl FnOnce() -> T) -> T {
+        let mut slot = self.0.slot.write().expect(UNPOISONED);
+        slot.db = None;
+        work()
+    }
+
+    /// Closes the file for all clones, so that another node can open it. A clone may outlive its node in a
+    /// request of a client.
+    pub(super) fn close(&self) {
+        let mut slot = self.0.slot.write().expect(UNPOISONED);
+        slot.is_closed = true;
+        slot.db = None;
+    }
+
+    #[cfg(test)]
+    pub(super) fn while_locked<T>(&self, then: impl FnOnce() -> T) -> T {
+        let _slot = self.0.slot.write().unwrap();
+        then()
+    }
+}
+
+fn read_catching_panic<T>(
+    db: &GuardedDatabase,
+    read: impl Fn(&ReadTransaction) -> Result<T, redb::Error>,
+) -> Result<T, DiskError> {
+    // A panic affects only this transaction.
+    catch_damage(db.path(), || read(&db.begin_read()?))?.map_err(disk::from_redb)
+}

@@ -1,0 +1,102 @@
+//! Writes the data directory's files in the format of [`chinwag_api::export`]: snapshots, undo files, and the
+//! values that a state transfer replaces or a join leaves behind.
+
+use chinwag_api::Cell;
+use chinwag_api::export::{Encoder, encode};
+use chinwag_os::fs::{open_private, sync_dir};
+use std::fs::{self, File};
+use std::io::{self, Read as _, Seek as _, SeekFrom, Write as _};
+use std::path::{Path, PathBuf};
+
+/// A private file to which exports are appended.
+#[derive(Debug)]
+pub struct ExportFile {
+    path: PathBuf,
+    file: File,
+    encoder: Encoder,
+    /// The file's length when it was opened.
+    start: u64,
+    bytes: u64,
+}
+
+impl ExportFile {
+    /// Opens the file, or creates it.
+    pub(crate) fn open(path: &Path) -> io::Result<Self> {
+        Self::from_file(path, open_private(path)?)
+    }
+
+    /// Continues after the last complete line of `file`. A crash may have left a partial line.
+    pub fn from_file(path: &Path, mut file: File) -> io::Result<Self> {
+        let start = end_of_last_complete_line(&mut file)?;
+        file.set_len(start)?;
+        file.seek(SeekFrom::Start(start))?;
+        Ok(ExportFile { path: path.to_owned(), file, encoder: Encoder::default(), start, bytes: start })
+    }
+
+    pub fn path(&self) -> &Path {
+        &self.path
+    }
+
+    pub fn bytes(&self) -> u64 {
+        self.bytes
+    }
+
+    /// Appends cells to the current export, and ends that export if `is_last`.
+    /// Returns false, and writes nothing, if the file would exceed `bytes_max`.
+    pub fn append<'a>(
+        &mut self,
+        cells: impl IntoIterator<Item = &'a Cell>,
+        is_last: bool,
+        bytes_max: u64,
+    ) -> io::Result<bool> {
+        let mut text = self.encoder.push(cells);
+        if is_last {
+            text += &std::mem::take(&mut self.encoder).finish();
+        }
+        if self.bytes + text.len() as u64 > bytes_max {
+            return Ok(false);
+        }
+        self.file.write_all(text.as_bytes())?;
+        self.bytes += text.len() as u64;
+        Ok(true)
+    }
+
+    /// Makes the file and its name durable.
+    pub fn sync(&self) -> io::Result<()> {
+        self.file.sync_all()?;
+        self.path.parent().map_or(Ok(()), sync_dir)
+    }
+
+    /// Removes all that was appended, and the file if that leaves it empty.
+    /// If this fails, the extra lines are harmless.
+    pub fn roll_back(self) {
+        let _ = self.file.set_len(self.start);
+        if self.start == 0 {
+            let _ = fs::remove_file(&self.path);
+        }
+    }
+}
+
+/// Replaces the `.jsonl` file at `path` by an export of `cells`, atomically and durably.
+pub(crate) fn replace<'a>(path: &Path, cells: impl IntoIterator<Item = &'a Cell>) -> io::Result<()> {
+    // A full disk leaves the temporary file behind.
+    chinwag_os::fs::replace(path, encode(cells).as_bytes())
+        .inspect_err(|_| drop(fs::remove_file(path.with_extension("jsonl.new"))))?;
+    path.parent().map_or(Ok(()), sync_dir)
+}
+
+fn end_of_last_complete_line(file: &mut File) -> io::Result<u64> {
+    let mut end = file.metadata()?.len();
+    let mut block = [0; 4_096];
+    while end > 0 {
+        let from = end.saturating_sub(block.len() as u64);
+        let block = &mut block[..(end - from) as usize];
+        file.seek(SeekFrom::Start(from))?;
+        file.read_exact(block)?;
+        if let Some(at) = block.iter().rposition(|byte| *byte == b'\n') {
+            return Ok(from + at as u64 + 1);
+        }
+        end = from;
+    }
+    Ok(0)
+}

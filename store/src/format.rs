@@ -1,0 +1,236 @@
+//! The format of a data directory, and its migration.
+//!
+//! One number, [`FORMAT`], covers the databases, `overlay.toml`, `members` and `services.json`. Each of these
+//! files states it, because a person may restore one of them from an older backup.
+//! A program converts older files at its start, and refuses newer ones.
+//!
+//! 1. The outdated files are copied to the directory `migration.new`. `blobs` is never copied.
+//! 2. Each copy passes through the `STEPS` after its format, and is synced.
+//! 3. The directory is renamed to `migration`. That commits the migration.
+//! 4. The copies replace the files.
+//!
+//! A start removes `migration.new` and finishes `migration`, before it reads any format. So an older program
+//! never uses files that a committed migration is about to replace. (Garage converts each stored value as it
+//! is read; here the old program can take over again after a failure.)
+
+use super::state::database::{file_format, set_format};
+use chinwag_api::{Failure, Kind, human};
+use chinwag_os::fs::{create_private_dir, free_bytes, open_private, remove_tree, rename, replace, sync_dir};
+use std::fs::{self, File};
+use std::io;
+use std::path::{Path, PathBuf};
+
+/// Converts a copy of one file to the next format, except for its number. It gets each file, and ignores
+/// those whose layout stays. The journal of a database is beside it.
+type MigrationStep = fn(&Path) -> Result<(), Failure>;
+
+/// The format of release 0.1.0.
+pub(super) const FIRST_FORMAT: u64 = 10;
+/// The steps from [`FIRST_FORMAT`] on. A released step never changes.
+const STEPS: &[MigrationStep] = &[];
+/// The format that this build writes.
+pub const FORMAT: u64 = FIRST_FORMAT + STEPS.len() as u64;
+
+/// The files other than databases, each with the text before its number.
+const MARKERS: [(&str, &str); 3] =
+    [("overlay.toml", "format = "), ("members", "chinwag members "), ("services.json", "\"format\": ")];
+/// The extensions of the files that belong to a database.
+const JOURNAL_EXTENSIONS: [&str; 2] = ["journal", "end"];
+const UNCOMMITTED_DIR: &str = "migration.new";
+const COMMITTED_DIR: &str = "migration";
+
+/// Checks, without writing, that this build can open the data directory `dir` and has the space to convert
+/// it. A database that a daemon is using counts as having the format of the other files.
+pub fn check(dir: &Path) -> Result<(), Failure> {
+    outdated_files(dir, FORMAT).map(drop)
+}
+
+/// As [`check`], after it has ended an interrupted migration of `dir`, which this process has locked.
+pub(super) fn recover(dir: &Path) -> Result<(), Failure> {
+    finish(dir).map_err(disk_failure(dir))?;
+    check(dir)
+}
+
+/// Converts the data directory `dir`, which this process has locked, to [`FORMAT`].
+///
+/// # Errors
+/// As [`check`], or if a step or the disk fails.
+/// The files are then unchanged, or the next start finishes the migration.
+pub(super) fn migrate(dir: &Path) -> Result<(), Failure> {
+    migrate_by(dir, STEPS)
+}
+
+fn migrate_by(dir: &Path, steps: &[MigrationStep]) -> Result<(), Failure> {
+    finish(dir).map_err(disk_failure(dir))?;
+    let files = outdated_files(dir, FIRST_FORMAT + steps.len() as u64)?;
+    if files.is_empty() {
+        return Ok(());
+    }
+    let copies = dir.join(UNCOMMITTED_DIR);
+    create_private_dir(&copies).map_err(disk_failure(dir))?;
+    if let Err(failure) = files.iter().try_for_each(|(file, format)| convert(file, *format, &copies, steps)) {
+        let _ = remove_tree(&copies);
+        return Err(
+            failure.because("the data directory is unchanged, and the previous chinwag can still use it")
+        );
+    }
+    let commit = || {
+        for copy in paths_in(&copies) {
+            open_private(&copy)?.sync_all()?;
+        }
+        sync_dir(&copies)?;
+        rename(&copies, dir.join(COMMITTED_DIR))?;
+        finish(dir)
+    };
+    commit().map_err(disk_failure(dir))
+}
+
+/// Copies `file`, which has the format `from`, into the directory `copies`, and converts it there.
+fn convert(file: &Path, from: u64, copies: &Path, steps: &[MigrationStep]) -> Result<(), Failure> {
+    let copy_of = |file: &Path| copies.join(file.file_name().unwrap_or_default());
+    for file in with_journal(file) {
+        let copy = || io::copy(&mut File::open(&file)?, &mut open_private(&copy_of(&file))?);
+        copy().map_err(disk_failure(&file))?;
+    }
+    let copy = copy_of(file);
+    for (format, step) in (FIRST_FORMAT..).zip(steps).filter(|(format, _)| *format >= from) {
+        step(&copy)?;
+        match split_at_number(&copy) {
+            Some((head, _, tail)) => replace(&copy, &[head, (format + 1).to_string().into(), tail].concat())
+                .map_err(disk_failure(file))?,
+            None => set_format(&copy, format, format + 1)?,
+        }
+    }
+    Ok(())
+}
+
+/// Discards an uncommitted migration, and moves the files of a committed one into place.
+fn finish(dir: &Path) -> io::Result<()> {
+    let uncommitted = dir.join(UNCOMMITTED_DIR);
+    let committed = dir.join(COMMITTED_DIR);
+    if uncommitted.exists() {
+        remove_tree(&uncommitted)?;
+    }
+    if !committed.exists() {
+        return Ok(());
+    }
+    sync_dir(dir)?;
+    for copy in committed.read_dir()?.collect::<io::Result<Vec<_>>>()? {
+        rename(copy.path(), dir.join(copy.file_name()))?;
+    }
+    sync_dir(dir)?;
+    remove_tree(&committed)?;
+    sync_dir(dir)
+}
+
+/// The files that are older than the format `ours`, with their formats.
+/// Damage is left to the code that reads each file.
+fn outdated_files(dir: &Path, ours: u64) -> Result<Vec<(PathBuf, u64)>, Failure> {
+    let mut outdated = Vec::new();
+    let mut bytes = 0;
+    for file in paths_in(dir).filter(|file| is_database(file) || marker(file).is_some()) {
+        bytes +=
+            with_journal(&file).filter_map(|file| file.metadata().ok()).map(|about| about.len()).sum::<u64>();
+        let found = stated_format(&file).or_else(|| file_format(&file));
+        match found.filter(|found| *found != ours) {
+            // Its copy would replace the link, on another disk.
+            Some(found) if found < ours && file.is_symlink() => {
+                let message = format!("cannot convert {}, because it is a link", file.display());
+                return Err(
+                    Failure::new(Kind::Storage, message).hint("put the file itself there for one start")
+                );
+            }
+            Some(found) if (FIRST_FORMAT..ours).contains(&found) => outdated.push((file, found)),
+            Some(found) => return Err(mismatch_failure(&file, found, ours)),
+            None => {}
+        }
+    }
+    // A database that a step rewrites has its old and its new pages for a moment.
+    let needed = 2 * bytes;
+    let free = free_bytes(dir).unwrap_or(u64::MAX);
+    if !outdated.is_empty() && free < needed {
+        return Err(Failure::new(
+            Kind::Storage,
+            format!("the disk has no room to convert {}", dir.display()),
+        )
+        .because(format!(
+            "this chinwag needs {} for a moment, and {} are free",
+            human::size(needed),
+            human::size(free)
+        ))
+        .hint("free some space, or keep the previous chinwag"));
+    }
+    Ok(outdated)
+}
+
+fn paths_in(dir: &Path) -> impl Iterator<Item = PathBuf> + use<> {
+    dir.read_dir().into_iter().flatten().flatten().map(|entry| entry.path())
+}
+
+/// Whether `file` is a store or an index of records, in use or set aside by a join.
+fn is_database(file: &Path) -> bool {
+    let name = file.file_name().unwrap_or_default().to_string_lossy();
+    let stem = name.strip_suffix(".redb").and_then(|stem| stem.split("-before-join").next());
+    matches!(stem, Some("store" | "records"))
+}
+
+fn with_journal(file: &Path) -> impl Iterator<Item = PathBuf> {
+    let journal = JOURNAL_EXTENSIONS.map(|extension| file.with_extension(extension)).into_iter();
+    journal.filter(|part| is_database(file) && part.exists()).chain([file.to_owned()])
+}
+
+fn marker(file: &Path) -> Option<&'static str> {
+    MARKERS.into_iter().find(|(name, _)| file.ends_with(name)).map(|(_, marker)| marker)
+}
+
+/// The number after a file's marker, and the bytes before and after that number.
+fn split_at_number(file: &Path) -> Option<(Vec<u8>, u64, Vec<u8>)> {
+    let marker = marker(file)?.as_bytes();
+    let bytes = fs::read(file).ok()?;
+    let (head, rest) =
+        bytes.split_at(bytes.windows(marker.len()).position(|at| at == marker)? + marker.len());
+    let (digits, tail) = rest.split_at(rest.iter().take_while(|byte| byte.is_ascii_digit()).count());
+    // Damage may have cut the number short, and its first digits are no older format.
+    tail.first().filter(|byte| byte.is_ascii_whitespace() || byte.is_ascii_punctuation())?;
+    Some((head.to_vec(), str::from_utf8(digits).ok()?.parse().ok()?, tail.to_vec()))
+}
+
+/// Whether `file`, which is not a database, must be converted before this build can read it.
+pub fn is_outdated(file: &Path) -> bool {
+    stated_format(file).is_some_and(|found| found < FORMAT)
+}
+
+/// The format of a file other than a database; `None` if the file is missing, or states none.
+pub(super) fn stated_format(file: &Path) -> Option<u64> {
+    split_at_number(file).map(|(_, format, _)| format)
+}
+
+/// The error for a file whose format is `found`, where this build needs `ours`.
+pub(super) fn mismatch_failure(file: &Path, found: u64, ours: u64) -> Failure {
+    let (writer, hint) = match found {
+        _ if found > ours => {
+            ("a newer chinwag", "run the newer chinwag again, or another data directory: --data DIR")
+        }
+        FIRST_FORMAT.. => ("an older chinwag", "chinwag up    converts it"),
+        _ => (
+            "an older chinwag, from before the first release",
+            "with that program run `chinwag data export > FILE`; then start this one with a new directory \
+             (--data DIR), create or join an overlay, and run `chinwag data import FILE`",
+        ),
+    };
+    Failure::new(Kind::Storage, format!("{} was written by {writer}", file.display()))
+        .because(format!("its format is {found}, this build has {ours}"))
+        .because("it was not changed")
+        .hint(hint)
+}
+
+fn disk_failure(path: &Path) -> impl Fn(io::Error) -> Failure {
+    move |error| {
+        Failure::new(Kind::Storage, format!("cannot convert {} to a newer format", path.display()))
+            .because(error.to_string())
+            .hint("free space on the disk, and start again")
+    }
+}
+
+#[cfg(test)]
+mod tests;

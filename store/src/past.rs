@@ -1,0 +1,281 @@
+//! The past: the values that this member has seen replaced or deleted, for `chinwag history`.
+//!
+//! It is local, and no part of the replicated state. The file `past` has a header, and then a checksummed row
+//! for each value. Rows are appended without an fsync, so a crash may lose the last ones, and damage those
+//! behind it. The file is rewritten when it has grown, and when it has values that were dropped an hour ago.
+
+mod values;
+
+pub use values::PastValue;
+
+use super::state::rows::{row_at, to_row};
+use chinwag_api::PastWrite;
+use chinwag_base::limits::{PAST_BYTES_MAX, PAST_TTL_MS};
+use chinwag_base::{Key, NodeId, ReservedPrefix, WallTime};
+use chinwag_crdt::Change;
+use chinwag_os::fs::{private_options, rename, sync_dir};
+use chinwag_os::{clock, lock};
+use std::fs::{self, File};
+use std::io::{self, ErrorKind, Read as _, Write as _};
+use std::ops::Bound;
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+use tokio::sync::Notify;
+use values::PastValues;
+
+/// The name that `join` gives the file.
+pub(super) const OLD_PAST: &str = "past-before-join";
+/// The format's name and version.
+const HEADER: &[u8] = b"chinwag past 1\n";
+/// The size at which the file is rewritten from the values in memory.
+const FILE_BYTES_MAX: usize = 2 * PAST_BYTES_MAX;
+/// Minimum time between two writes of the file.
+const SAVE_SPACING: Duration = Duration::from_millis(100);
+/// The interval at which old values are dropped, and dropped values leave the file.
+const EXPIRY_INTERVAL: Duration = Duration::from_secs(3_600);
+
+/// The earlier values of all keys, and their file. Clones share both.
+#[derive(Clone)]
+pub struct Past(Arc<Inner>);
+
+struct Inner {
+    is_recording: bool,
+    memory: Mutex<PastMemory>,
+    /// `None` once it is closed. It has a lock of its own, because a write to the disk may hang.
+    file: Mutex<Option<PastFile>>,
+    has_unsaved: Notify,
+}
+
+#[derive(Default)]
+struct PastMemory {
+    values: PastValues,
+    /// The values to append to the file. Above [`PAST_BYTES_MAX`] they are only counted, and the file is
+    /// rewritten.
+    unsaved: Vec<PastValue>,
+    unsaved_bytes: usize,
+}
+
+struct PastFile {
+    path: PathBuf,
+    /// The file's size; `None` if it is missing or may end in a torn row, so that it must be rewritten.
+    bytes: Option<usize>,
+    rows: usize,
+}
+
+impl Past {
+    /// Loads the file at `path` as far as it is intact, or removes it if `is_recording` is false.
+    pub fn open(path: PathBuf, is_recording: bool) -> Self {
+        let mut memory = PastMemory::default();
+        let mut file = PastFile { path, bytes: None, rows: 0 };
+        // A process that was killed during a rewrite has left it.
+        let _absent = fs::remove_file(file.path.with_extension("new"));
+        if is_recording {
+            file.read(&mut memory.values);
+        } else {
+            let _absent = fs::remove_file(&file.path);
+            let _absent = fs::remove_file(file.path.with_file_name(OLD_PAST));
+        }
+        let file = Mutex::new(Some(file));
+        Past(Arc::new(Inner { is_recording, memory: Mutex::new(memory), file, has_unsaved: Notify::new() }))
+    }
+
+    pub fn is_recording(&self) -> bool {
+        self.0.is_recording
+    }
+
+    /// Stores the values that `change` has replaced, unless its key is one of the daemon's own.
+    pub fn record(&self, now: WallTime, change: &Change) {
+        if change.replaced.is_empty()
+            || !self.0.is_recording
+            || ReservedPrefix::of(change.key.as_str()).is_some()
+        {
+            return;
+        }
+        let PastMemory { values, unsaved, unsaved_bytes } = &mut *lock(&self.0.memory);
+        values.record(now, change, |value| {
+            if *unsaved_bytes == 0 {
+                self.0.has_unsaved.notify_one();
+            }
+            *unsaved_bytes = unsaved_bytes.saturating_add(value.bytes());
+            unsaved.extend((*unsaved_bytes <= PAST_BYTES_MAX).then(|| value.clone()));
+        });
+    }
+
+    /// The earlier values of `key` and their deletions, newest first. `name` names a writer.
+    pub fn writes(&self, key: &Key, now: WallTime, name: impl Fn(&NodeId) -> String) -> Vec<PastWrite> {
+        lock(&self.0.memory).values.writes(key, now, name)
+    }
+
+    /// The first `count` keys and fields from `start` on that have earlier values.
+    pub fn keys(&self, start: Bound<&Key>, count: usize) -> Vec<Key> {
+        lock(&self.0.memory).values.keys(start).take(count).cloned().collect()
+    }
+
+    /// Whether values that were replaced after `since` may have been dropped, for their age or for room.
+    pub fn may_be_cut(&self, since: WallTime, now: WallTime) -> bool {
+        since.plus_ms(PAST_TTL_MS) < now || lock(&self.0.memory).values.is_crowded()
+    }
+
+    /// The first `count` fields of `key` that have earlier values.
+    pub fn fields(&self, key: &Key, count: usize) -> Vec<Key> {
+        lock(&self.0.memory).values.fields(key).take(count).cloned().collect()
+    }
+
+    /// Durably erases the values of `key` and of its fields, and returns their number. Blocks.
+    ///
+    /// # Errors
+    /// If the file can neither be rewritten nor removed, and so may still have the values.
+    pub fn clear(&self, key: &Key) -> io::Result<u64> {
+        let mut file = lock(&self.0.file);
+        let file = file.as_mut().ok_or_else(|| io::Error::other("the daemon is stopping"))?;
+        let erased = lock(&self.0.memory).values.clear(key);
+        // On a full disk, the other values are written again later.
+        self.rewrite(file).and_then(|()| file.sync()).or_else(|_| file.remove())?;
+        Ok(erased)
+    }
+
+    /// Saves the file after each new value, or burst of values, and drops old ones. Never returns.
+    pub async fn persist(self) {
+        let save = async {
+            loop {
+                self.0.has_unsaved.notified().await;
+                let past = self.clone();
+                let _ = tokio::task::spawn_blocking(move || past.save()).await;
+                tokio::time::sleep(SAVE_SPACING).await;
+            }
+        };
+        let expire = async {
+            loop {
+                clock::tick(EXPIRY_INTERVAL).await;
+                let past = self.clone();
+                let _ = tokio::task::spawn_blocking(move || past.expire(clock::wall())).await;
+            }
+        };
+        tokio::select! {
+            () = save => {}
+            () = expire => {}
+        }
+    }
+
+    /// Saves the file for the last time, so that it can be moved. Blocks.
+    pub fn close(&self) {
+        self.save();
+        lock(&self.0.file).take();
+    }
+
+    fn save(&self) {
+        let mut file = lock(&self.0.file);
+        let Some(file) = file.as_mut() else { return };
+        let (unsaved, bytes) = lock(&self.0.memory).take_unsaved();
+        if bytes > PAST_BYTES_MAX || !unsaved.is_empty() && file.append(&unsaved).is_err() {
+            // After a failure the next save tries again.
+            let _ = self.rewrite(file);
+        }
+    }
+
+    fn expire(&self, now: WallTime) {
+        let mut file = lock(&self.0.file);
+        let mut memory = lock(&self.0.memory);
+        memory.values.expire(now);
+        let rows = memory.values.all().count();
+        drop(memory);
+        let Some(file) = file.as_mut() else { return };
+        if file.rows != rows {
+            let _ = self.rewrite(file);
+        }
+        let old = file.path.with_file_name(OLD_PAST);
+        let age = old.metadata().and_then(|about| about.modified()).ok().and_then(|at| at.elapsed().ok());
+        if age.is_some_and(|age| age > Duration::from_millis(PAST_TTL_MS)) {
+            let _ = fs::remove_file(old);
+        }
+    }
+
+    fn rewrite(&self, file: &mut PastFile) -> io::Result<()> {
+        let mut memory = lock(&self.0.memory);
+        memory.take_unsaved();
+        let values: Vec<PastValue> = memory.values.all().cloned().collect();
+        drop(memory);
+        file.replace(&values)
+    }
+}
+
+impl PastMemory {
+    fn take_unsaved(&mut self) -> (Vec<PastValue>, usize) {
+        (std::mem::take(&mut self.unsaved), std::mem::take(&mut self.unsaved_bytes))
+    }
+}
+
+impl PastFile {
+    fn read(&mut self, values: &mut PastValues) {
+        let mut bytes = Vec::new();
+        let _partly =
+            File::open(&self.path).and_then(|file| file.take(FILE_BYTES_MAX as u64).read_to_end(&mut bytes));
+        let Some(mut rest) = bytes.strip_prefix(HEADER) else { return };
+        while let Some((value, len)) = row_at(rest) {
+            values.insert(value);
+            self.rows += 1;
+            rest = &rest[len..];
+        }
+        self.bytes = rest.is_empty().then_some(bytes.len());
+    }
+
+    fn append(&mut self, values: &[PastValue]) -> io::Result<()> {
+        let rows = encode(values);
+        let grown =
+            self.bytes.take().map(|bytes| bytes + rows.len()).filter(|bytes| *bytes <= FILE_BYTES_MAX);
+        let grown = grown.ok_or(ErrorKind::FileTooLarge)?;
+        private_options().append(true).open(&self.path)?.write_all(&rows)?;
+        self.bytes = Some(grown);
+        self.rows += values.len();
+        Ok(())
+    }
+
+    fn replace(&mut self, values: &[PastValue]) -> io::Result<()> {
+        if values.is_empty() {
+            return self.remove();
+        }
+        self.bytes = None;
+        let rows = encode(values);
+        let new = self.path.with_extension("new");
+        let write = || {
+            let mut file = private_options().write(true).create(true).truncate(true).open(&new)?;
+            file.write_all(HEADER)?;
+            file.write_all(&rows)?;
+            drop(file);
+            rename(&new, &self.path)
+        };
+        // After a failure the partial file is removed: on a full disk the store needs the space.
+        write().inspect_err(|_| drop(fs::remove_file(&new)))?;
+        self.bytes = Some(HEADER.len() + rows.len());
+        self.rows = values.len();
+        Ok(())
+    }
+
+    fn sync(&self) -> io::Result<()> {
+        private_options().append(true).open(&self.path)?.sync_all()?;
+        sync_dir(self.dir())
+    }
+
+    fn remove(&mut self) -> io::Result<()> {
+        self.bytes = None;
+        self.rows = 0;
+        match fs::remove_file(&self.path) {
+            Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
+            removed => removed.and_then(|()| sync_dir(self.dir())),
+        }
+    }
+
+    fn dir(&self) -> &Path {
+        self.path.parent().unwrap_or(&self.path)
+    }
+}
+
+fn encode(values: &[PastValue]) -> Vec<u8> {
+    let mut rows = Vec::new();
+    values.iter().for_each(|value| rows.extend_from_slice(&to_row(value)));
+    rows
+}
+
+#[cfg(test)]
+mod tests;

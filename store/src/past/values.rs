@@ -1,0 +1,214 @@
+//! The earlier values in memory, and the choice of those that stay.
+//!
+//! Each key has at most [`PAST_VALUES_MAX`] values. When all keys together exceed [`PAST_BYTES_MAX`], the
+//! values with the highest *rank* are dropped, and among equal ranks the oldest. A value's rank is the number
+//! of newer values of its key, or the number of other keys that were overwritten before it in the same
+//! second, if that is higher. So busy keys and bulk writes displace their own values before that of a single
+//! overwritten key.
+
+use chinwag_api::{AppliedOp, PastWrite};
+use chinwag_base::limits::{PAST_BYTES_MAX, PAST_TTL_MS, PAST_VALUES_MAX};
+use chinwag_base::{Key, NodeId, Value, WallTime};
+use chinwag_crdt::{Change, ChangeKind};
+use serde::{Deserialize, Serialize};
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+use std::ops::Bound;
+
+/// Memory for a value besides its bytes and its key, rounded up.
+const VALUE_OVERHEAD_BYTES: usize = 256;
+
+/// A value that was replaced or deleted. It is a row of the file.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub struct PastValue {
+    key: Key,
+    value: Value,
+    writer: NodeId,
+    written: WallTime,
+    /// When the value ended here, by this machine's clock.
+    replaced: WallTime,
+    is_concurrent: bool,
+    /// The writer and the time of the deletion that ended it.
+    deletion: Option<Box<(Option<NodeId>, WallTime)>>,
+    /// The number of other keys that were overwritten before it in the same second.
+    earlier_keys: u32,
+}
+
+impl PastValue {
+    pub(super) fn bytes(&self) -> usize {
+        VALUE_OVERHEAD_BYTES + self.key.as_str().len() + self.value.as_bytes().len()
+    }
+
+    /// A value from the future has expired too, because it was recorded with a wrong clock.
+    fn has_expired(&self, now: WallTime) -> bool {
+        now.unix_ms().abs_diff(self.replaced.unix_ms()) > PAST_TTL_MS
+    }
+
+    /// The lowest order is the last to be dropped.
+    fn order(&self, newer_values: usize) -> (usize, Reverse<WallTime>) {
+        (newer_values.max(self.earlier_keys as usize), Reverse(self.replaced))
+    }
+}
+
+#[derive(Debug, Default)]
+pub(super) struct PastValues {
+    /// The values of each key, newest first.
+    keys: BTreeMap<Key, Vec<PastValue>>,
+    bytes: usize,
+    /// The second of the last overwrite, and the number of keys that were overwritten in it.
+    second: u64,
+    keys_in_second: u32,
+}
+
+impl PastValues {
+    /// Stores the values that `change` has replaced, and passes each to `on_stored`.
+    pub(super) fn record(&mut self, now: WallTime, change: &Change, mut on_stored: impl FnMut(&PastValue)) {
+        let (new, is_concurrent) = match &change.what {
+            ChangeKind::Set { value, was, concurrent, .. } => (Some(value), *concurrent || was.len() > 1),
+            ChangeKind::Deleted { was, survives, .. } => (None, *survives || was.len() > 1),
+            _ => (None, false),
+        };
+        // A job that repeats its write would otherwise displace the real changes.
+        let mut replaced = change.replaced.iter().filter(|old| Some(&old.value) != new).peekable();
+        while let Some(old) = replaced.next() {
+            let deletion = (new.is_none() && replaced.peek().is_none()).then(|| {
+                let at = change.hlc.map_or(now, |hlc| WallTime::from_unix_ms(hlc.millis()));
+                Box::new((change.dot.map(|dot| dot.replica.node), at))
+            });
+            let value = PastValue {
+                key: change.key.clone(),
+                value: old.value.clone(),
+                writer: old.dot.replica.node,
+                written: WallTime::from_unix_ms(old.hlc.millis()),
+                replaced: now,
+                is_concurrent,
+                deletion,
+                earlier_keys: self.count_overwrite(&change.key, now),
+            };
+            on_stored(&value);
+            self.insert(value);
+        }
+    }
+
+    /// Returns the number of other keys that were overwritten before `key` in this second.
+    fn count_overwrite(&mut self, key: &Key, now: WallTime) -> u32 {
+        let second_of = |at: WallTime| at.unix_ms() / 1_000;
+        if self.second != second_of(now) {
+            self.second = second_of(now);
+            self.keys_in_second = 0;
+        }
+        match self.keys.get(key).and_then(|values| values.first()) {
+            Some(newest) if second_of(newest.replaced) == self.second => newest.earlier_keys,
+            _ => {
+                self.keys_in_second = self.keys_in_second.saturating_add(1);
+                self.keys_in_second - 1
+            }
+        }
+    }
+
+    /// Adds a value as the newest of its key.
+    pub(super) fn insert(&mut self, value: PastValue) {
+        self.bytes += value.bytes();
+        let values = self.keys.entry(value.key.clone()).or_default();
+        if values.len() >= PAST_VALUES_MAX {
+            self.bytes -= values.pop().map_or(0, |oldest| oldest.bytes());
+        }
+        values.reserve_exact(1);
+        values.insert(0, value);
+        if self.bytes > PAST_BYTES_MAX {
+            self.make_room();
+        }
+    }
+
+    /// Frees a quarter of the room at once, so that a bulk write rarely pays for the sort.
+    fn make_room(&mut self) {
+        let values = self.keys.values().flat_map(|values| values.iter().enumerate());
+        let mut orders: Vec<_> = values.map(|(newer, value)| (value.order(newer), value.bytes())).collect();
+        orders.sort_unstable();
+        let mut kept_bytes = 0;
+        let first_dropped = orders.into_iter().find(|(_, bytes)| {
+            kept_bytes += bytes;
+            kept_bytes > PAST_BYTES_MAX / 4 * 3
+        });
+        if let Some((first_dropped, _)) = first_dropped {
+            self.retain(|newer, value| value.order(newer) < first_dropped);
+        }
+    }
+
+    /// Keeps the values for which `is_kept` is true. It also gets the number of newer values of the same key.
+    /// Returns the number of the others.
+    fn retain(&mut self, is_kept: impl Fn(usize, &PastValue) -> bool) -> u64 {
+        let mut dropped = 0;
+        self.keys.retain(|_, values| {
+            let mut newer = 0;
+            values.retain(|value| {
+                let is_kept = is_kept(newer, value);
+                newer += 1;
+                if !is_kept {
+                    self.bytes -= value.bytes();
+                    dropped += 1;
+                }
+                is_kept
+            });
+            values.shrink_to_fit();
+            !values.is_empty()
+        });
+        dropped
+    }
+
+    pub(super) fn expire(&mut self, now: WallTime) {
+        self.retain(|_, value| !value.has_expired(now));
+    }
+
+    /// Drops the values of `key` and of its fields, and returns their number.
+    pub(super) fn clear(&mut self, key: &Key) -> u64 {
+        self.retain(|_, value| value.key != *key && !value.key.is_beneath(key))
+    }
+
+    /// All values, in an order in which [`PastValues::insert`] restores them.
+    pub(super) fn all(&self) -> impl Iterator<Item = &PastValue> {
+        self.keys.values().flat_map(|values| values.iter().rev())
+    }
+
+    /// The values of `key` and their deletions, newest first, and without their numbers.
+    pub(super) fn writes(
+        &self,
+        key: &Key,
+        now: WallTime,
+        name: impl Fn(&NodeId) -> String,
+    ) -> Vec<PastWrite> {
+        let write = |what, writer: Option<NodeId>, at: WallTime, concurrent| PastWrite {
+            back: None,
+            what,
+            origin: writer.as_ref().map(&name),
+            at_unix_ms: at.unix_ms(),
+            current: false,
+            concurrent,
+        };
+        let mut writes = Vec::new();
+        for old in self.keys.get(key).into_iter().flatten().filter(|old| !old.has_expired(now)) {
+            if let Some((writer, at)) = old.deletion.as_deref() {
+                writes.push(write(AppliedOp::Del {}, *writer, *at, false));
+            }
+            let set = AppliedOp::Set { value: (&old.value).into() };
+            writes.push(write(set, Some(old.writer), old.written, old.is_concurrent));
+        }
+        writes
+    }
+
+    /// The keys and fields from `start` on that have earlier values.
+    pub(super) fn keys(&self, start: Bound<&Key>) -> impl Iterator<Item = &Key> {
+        self.keys.range::<Key, _>((start, Bound::Unbounded)).map(|(key, _)| key)
+    }
+
+    /// Whether values may have been dropped to make room.
+    pub(super) fn is_crowded(&self) -> bool {
+        self.bytes > PAST_BYTES_MAX / 2
+    }
+
+    /// The fields of `key` that have earlier values.
+    pub(super) fn fields<'a>(&'a self, key: &'a Key) -> impl Iterator<Item = &'a Key> {
+        let later = self.keys.range(key.clone()..).map(|(field, _)| field).skip_while(move |it| *it == key);
+        later.take_while(|field| field.is_beneath(key))
+    }
+}

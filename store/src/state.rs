@@ -1,0 +1,241 @@
+//! The replicated state on disk: a redb database with a journal, and one writer thread with group commit.
+//!
+//! | table | key | value |
+//! |---|---|---|
+//! | `meta` | name | `format`: version of the tables and the journal; `generation`: the last one opened; `generation sum`: its CRC-32; `journal`, `checkpoint`: their ids |
+//! | `rows` | position, 1, 2, 3 … | its position again, and a [`Row`] of the log |
+//! | `cells` | key, 0, 1, 2 … | key and index again, and some parts of the key's cell |
+//! | `checkpoint` | name, 0, 1, 2 … | the checkpoint's metadata, twice: see `tables` |
+//! | `invites` | the secret's key | the invite's role, expiry and joiners |
+//! | `acknowledged` | 0, 1, 2 … | a member's id, and a part of its last acknowledged clock |
+//! | `quarantine` | table name and key | a row whose checksum was wrong, as it was found |
+//!
+//! A row is a CRC-32 and the encoded value. A commit appends all queued entries to the log with one fsync,
+//! and only then are they acknowledged. A checkpoint later writes the changed cells in bulk and truncates the
+//! log, so a start reads the cells and a short log. A lost entry leaves a gap in the clock, and a lost cell
+//! is recorded by its key; peers repair both. After other damage the store is replaced: see `store::repair`.
+//! [`MemoryStore`](chinwag_gossip::MemoryStore) is the reference implementation.
+//!
+//! The latest rows of the log are in a file beside the database, and move into `rows` in bulk: see `journal`.
+//! So commits continue while a second thread writes a checkpoint.
+//!
+//! Values that a state transfer deletes are first saved to a file: see `replaced`.
+//!
+//! A failed commit is recoverable only if the disk was full and the reopened database does *not* contain the
+//! batch: then its clients receive an error and the daemon continues. Any other failure ends the process,
+//! because the content of the disk is unknown after a failed fsync.
+
+mod acknowledged;
+mod cells;
+pub(crate) mod confirmed;
+pub mod database;
+mod examine;
+#[cfg(test)]
+pub(crate) mod faulty;
+mod invites;
+mod journal;
+mod metrics;
+pub mod replaced;
+pub mod rows;
+pub(crate) mod salvage;
+mod storage;
+mod tables;
+mod writer;
+
+pub use acknowledged::AcknowledgedClocks;
+pub use examine::{ExaminedStore, Snapshot, examine};
+pub use invites::{JoinerProof, OpenInvite, RedeemOutcome};
+pub(crate) use journal::path_of as journal_path;
+pub(crate) use metrics::CommitMetrics;
+pub use storage::{Compacted, PendingWriter, Storage, StorageEvent};
+
+use super::format::FORMAT;
+use chinwag_api::Failure;
+use chinwag_base::{Generation, ReplicaId, WallTime};
+use chinwag_crdt::{Checkpoint, Replica, Row};
+use chinwag_gossip::Recovered;
+use database::{
+    GuardedDatabase, META, ReadError, check_tables, create_filled, open_database, read_guarded,
+    unusable_database_failure,
+};
+use journal::Journal;
+use redb::{ReadableDatabase, ReadableTable, TableDefinition, WriteTransaction};
+use std::path::Path;
+
+const ROWS: TableDefinition<u64, &[u8]> = TableDefinition::new("rows");
+const CELLS: TableDefinition<(&str, u32), &[u8]> = TableDefinition::new("cells");
+const CHECKPOINT: TableDefinition<(&str, u32), &[u8]> = TableDefinition::new("checkpoint");
+const INVITES: TableDefinition<&[u8], &[u8]> = TableDefinition::new("invites");
+const ACKNOWLEDGED: TableDefinition<u64, &[u8]> = TableDefinition::new("acknowledged");
+const QUARANTINE: TableDefinition<&[u8], &[u8]> = TableDefinition::new("quarantine");
+
+/// The tables that every store has, unless it is new.
+const TABLES: [&str; 6] = ["meta", "rows", "cells", "checkpoint", "invites", "quarantine"];
+
+/// Keys in [`META`].
+const GENERATION: &str = "generation";
+const GENERATION_SUM: &str = "generation sum";
+
+/// The size of redb's cache. The store is read only once, at the start, so the cache only needs the pages
+/// that a checkpoint changes.
+const CACHE_BYTES: usize = 8 * 1024 * 1024;
+
+/// An open store. [`Store::load`] reads its replicated state.
+#[derive(Debug)]
+pub struct Opened {
+    /// The database, to be handed to [`PendingWriter::start`].
+    pub store: Store,
+    /// This process's generation, already durable.
+    pub generation: Generation,
+}
+
+/// A damaged row that was moved to the quarantine.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct QuarantinedRow {
+    /// The name of the table that contained the row.
+    pub table: &'static str,
+    /// A description of the damage.
+    pub why: String,
+}
+
+/// The database and its journal.
+#[derive(Debug)]
+pub struct Store {
+    db: GuardedDatabase,
+    journal: Journal,
+}
+
+/// Opens or creates the store at `path`, and starts a new generation in it.
+///
+/// # Errors
+/// If the store cannot be read or written, is corrupt, or has another format. The file is left as it is.
+pub fn open(path: &Path, now: WallTime, entropy: u32) -> Result<Opened, Failure> {
+    let (db, _) = open_database(path, CACHE_BYTES, FORMAT)?;
+    read_guarded(path, || check_tables(&db, &TABLES))?;
+    let ids = read_guarded(path, || Ok(journal::ids(&db.begin_read()?)?))?;
+    let journal = Journal::open(path, &ids)
+        .map_err(|e| unusable_database_failure(&journal_path(path), &e.to_string()))?;
+    let mut opened = Opened { store: Store { db, journal }, generation: Generation::default() };
+    read_guarded(path, || opened.begin(now, entropy))?;
+    Ok(opened)
+}
+
+/// The content of a store that replaces a damaged one.
+#[derive(Default)]
+pub(crate) struct Content {
+    pub(crate) checkpoint: Checkpoint,
+    /// The log position before the first of `rows`.
+    pub(crate) rows_after: u64,
+    pub(crate) rows: Vec<Row>,
+    pub(crate) acknowledged: acknowledged::Clocks,
+    /// The next generation will be higher than this one.
+    pub(crate) generation: Generation,
+}
+
+/// Writes a new store to `path`, durably.
+pub(crate) fn create(path: &Path, content: &Content) -> Result<(), Failure> {
+    create_filled(path, |txn| {
+        write_generation(txn, content.generation)?;
+        tables::write(txn, &content.checkpoint, 0)?;
+        tables::append(txn, (content.rows_after + 1..).zip(&content.rows))?;
+        acknowledged::write(txn, &content.acknowledged)
+    })
+}
+
+/// Stores the format and the generation, and creates the missing [`TABLES`].
+fn write_generation(txn: &WriteTransaction, generation: Generation) -> Result<(), redb::Error> {
+    let mut meta = txn.open_table(META)?;
+    meta.insert("format", FORMAT)?;
+    meta.insert(GENERATION, generation.get())?;
+    meta.insert(GENERATION_SUM, generation_checksum(generation))?;
+    txn.open_table(CHECKPOINT)?;
+    txn.open_table(QUARANTINE)?;
+    txn.open_table(INVITES)?;
+    txn.open_table(ROWS)?;
+    txn.open_table(CELLS)?;
+    Ok(())
+}
+
+/// Makes the next generation of the store at `path` higher than `floor`. The store must not be open.
+///
+/// # Errors
+/// As [`open`].
+pub fn raise_generation(path: &Path, floor: Generation) -> Result<(), Failure> {
+    open(path, floor.opened(), 0).map(drop)
+}
+
+/// The replica in the store at `path`, which is empty if the store is missing. The store must not be open.
+pub fn read_replica(path: &Path) -> Result<Replica, Failure> {
+    if !path.exists() {
+        return Ok(Replica::new(ReplicaId::ZERO));
+    }
+    let (db, _) = open_database(path, CACHE_BYTES, FORMAT)?;
+    read_guarded(path, || {
+        let journal = journal::Content::read(path, &db.begin_read()?)?;
+        // Recovery may write, so the transaction is aborted.
+        let txn = db.begin_write()?;
+        let state = tables::read(&txn, &journal, &mut Vec::new())?;
+        txn.abort()?;
+        Ok(Replica::recovered(ReplicaId::ZERO, state.checkpoint, state.rows))
+    })
+}
+
+/// The last generation; `None` if it is missing or damaged. A damaged generation may lie years ahead: peers
+/// would keep its member record, and reject all processes after a replacement of the store as outdated.
+fn last_generation(meta: &impl ReadableTable<&'static str, u64>) -> Result<Option<Generation>, redb::Error> {
+    let Some(generation) = meta.get(GENERATION)?.map(|v| Generation::new(v.value())) else { return Ok(None) };
+    let is_intact =
+        meta.get(GENERATION_SUM)?.is_some_and(|sum| sum.value() == generation_checksum(generation));
+    Ok(is_intact.then_some(generation))
+}
+
+fn generation_checksum(generation: Generation) -> u64 {
+    crc32fast::hash(&generation.get().to_le_bytes()).into()
+}
+
+impl Store {
+    /// Reads the replicated state, and moves damaged rows to the quarantine.
+    /// Call this before the first commit.
+    ///
+    /// # Errors
+    /// If the store cannot be read or written, or is corrupt.
+    pub fn load(&mut self) -> Result<(Recovered, Vec<QuarantinedRow>), Failure> {
+        read_guarded(self.db.path(), || {
+            let mut txn = self.db.begin_write()?;
+            let mut bad_rows = Vec::new();
+            txn.set_quick_repair(true);
+            let state = tables::read(&txn, self.journal.content(), &mut bad_rows)?;
+            if bad_rows.is_empty() {
+                txn.abort()?;
+            } else if self.journal.content().damaged_log_rows().is_empty() {
+                txn.commit()?;
+            } else {
+                self.journal.drain(txn)?;
+            }
+            Ok((Recovered { confirmed: confirmed::read(self.db.path()), ..state }, bad_rows))
+        })
+    }
+}
+
+impl Opened {
+    /// Stores the new generation in one transaction.
+    fn begin(&mut self, now: WallTime, entropy: u32) -> Result<(), ReadError> {
+        let mut txn = self.store.db.begin_write()?;
+        txn.set_quick_repair(true);
+        let journal = &mut self.store.journal;
+        // A store without a readable clock is reported before anything is written.
+        tables::read_head(&txn.open_table(CHECKPOINT)?)?;
+        self.generation = Generation::next(last_generation(&txn.open_table(META)?)?, now, entropy);
+        write_generation(&txn, self.generation)?;
+        // Intact rows stay in the journal, so that a start on a full disk needs no space for them.
+        if journal.content().rows().is_empty() {
+            journal.drain(txn)?;
+        } else {
+            txn.commit()?;
+        }
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests;

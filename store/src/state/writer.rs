@@ -1,0 +1,461 @@
+//! The writer thread: takes all queued jobs, commits them atomically, and reports the results.
+//!
+//! A checkpoint takes as long as dozens of commits. So a second thread writes it to the database, while this
+//! one keeps appending commits to the journal. Any other job waits for the checkpoint's end.
+
+use super::database::{META, catch_damage, open_database, verify};
+use super::invites::{self, JoinerProof, RedeemOutcome};
+use super::storage::{Job, StorageEvent};
+use super::{
+    CACHE_BYTES, CommitMetrics, Compacted, FORMAT, Snapshot, Store, acknowledged, confirmed, journal,
+    replaced, tables,
+};
+use crate::disk;
+use crate::export::ExportFile;
+use crate::missing::is_missing_or_empty;
+use chinwag_base::limits::{COMMIT_ENTRIES_MAX, COMMIT_STUCK_MS, COMPACTION_STUCK_MS};
+use chinwag_base::{DiskError, DiskErrorKind};
+use chinwag_crdt::Checkpoint;
+use chinwag_os::{Progress, clock};
+use redb::{CompactionError, Database, ReadableDatabase};
+use std::path::Path;
+use std::sync::Arc;
+use std::sync::mpsc::{Receiver, RecvTimeoutError};
+use std::thread;
+use std::time::{Duration, Instant};
+use tokio::sync::mpsc;
+
+/// The polling interval while waiting for snapshots to be dropped, or for the end of a checkpoint.
+const POLL_INTERVAL: Duration = Duration::from_millis(5);
+/// The key in [`META`] of a random number that each checkpoint replaces.
+const CHECKPOINT_ID: &str = "checkpoint";
+/// The error of all jobs after a check has closed a store that is too damaged to open again.
+const CLOSED: &str = "the store is damaged; `chinwag doctor --store` writes it anew";
+
+pub(super) struct Writer {
+    store: Store,
+    events: mpsc::UnboundedSender<StorageEvent>,
+    /// A job that has arrived during a checkpoint, and must wait for its end.
+    deferred: Option<Job>,
+    /// Cloned by each [`Snapshot`], so the reference count shows whether any exists.
+    readers: Arc<()>,
+    metrics: CommitMetrics,
+    progress: Progress,
+}
+
+impl Writer {
+    pub(super) fn new(
+        store: Store,
+        events: mpsc::UnboundedSender<StorageEvent>,
+        metrics: CommitMetrics,
+        progress: Progress,
+    ) -> Self {
+        Writer { store, events, deferred: None, readers: Arc::default(), metrics, progress }
+    }
+
+    pub(super) fn run(mut self, queue: &Receiver<Job>) {
+        let path = self.store.db.path().to_owned();
+        let result = catch_damage(&path, || self.run_jobs(queue)).flatten();
+        self.progress.end();
+        match result {
+            Ok(()) => self.wait_for_readers(),
+            Err(why) => drop(self.events.send(StorageEvent::Fatal(why))),
+        }
+    }
+
+    /// Runs the jobs up to [`Job::Close`]. An error means that the content of the disk is unknown.
+    fn run_jobs(&mut self, queue: &Receiver<Job>) -> Result<(), DiskError> {
+        loop {
+            let first = self.deferred.take().unwrap_or_else(|| queue.recv().unwrap_or(Job::Close));
+            let mut jobs = vec![first];
+            while jobs.len() < COMMIT_ENTRIES_MAX
+                && let Ok(job) = queue.try_recv()
+            {
+                jobs.push(job);
+            }
+            let is_closing = jobs.iter().any(|job| matches!(job, Job::Close));
+            let mut saved = Vec::new();
+            let jobs: Vec<Job> = jobs.into_iter().filter_map(|job| self.prepare(job, &mut saved)).collect();
+            if jobs.is_empty() {
+                continue;
+            }
+            self.progress.begin(COMMIT_STUCK_MS);
+            self.write(jobs, saved, queue)?;
+            self.progress.end();
+            if is_closing {
+                return Ok(());
+            }
+        }
+    }
+
+    /// Handles the part of a job that precedes the commit. Returns the job if it needs a commit.
+    fn prepare(&self, job: Job, all_saved: &mut Vec<ExportFile>) -> Option<Job> {
+        match job {
+            // An unauthenticated peer must not be able to cause an fsync.
+            Job::Redeem { proof, reply, .. }
+                if self.store.db.is_open() && matches!(self.is_invite_known(&proof), Ok(false)) =>
+            {
+                let _ = reply.send(Ok(RedeemOutcome::Unknown));
+            }
+            // Values that a state transfer replaces are saved first.
+            Job::Commit { batch, ref replaced, .. } if !replaced.is_empty() => {
+                self.progress.begin(COMMIT_STUCK_MS);
+                let saved = replaced::save(self.dir(), replaced, clock::wall());
+                self.progress.end();
+                match saved {
+                    Ok(saved) => {
+                        all_saved.push(saved);
+                        return Some(job);
+                    }
+                    Err(why) => drop(self.events.send(StorageEvent::NotSaved(batch, why))),
+                }
+            }
+            Job::Confirmed(clock) => {
+                self.progress.begin(COMMIT_STUCK_MS);
+                confirmed::write(self.store.db.path(), &clock);
+                self.progress.end();
+            }
+            job => return Some(job),
+        }
+        None
+    }
+
+    fn dir(&self) -> &Path {
+        self.store.db.path().parent().expect("a directory, because the path is that of a file")
+    }
+
+    fn is_invite_known(&self, proof: &JoinerProof) -> Result<bool, redb::Error> {
+        invites::is_known(&self.store.db.begin_read()?, proof)
+    }
+
+    /// Runs all `jobs` and reports their results. An error means that the content of the disk is unknown.
+    fn write(
+        &mut self,
+        jobs: Vec<Job>,
+        saved: Vec<ExportFile>,
+        queue: &Receiver<Job>,
+    ) -> Result<(), DiskError> {
+        let (maintenance, mut jobs): (Vec<Job>, Vec<Job>) =
+            jobs.into_iter().partition(|job| matches!(job, Job::Compact { .. } | Job::Snapshot));
+        let started = Instant::now();
+        let result = if jobs.is_empty() { Ok(()) } else { self.commit(&mut jobs)? };
+        match result {
+            Ok(()) => self.metrics.commit(started.elapsed(), jobs.iter().map(Job::writes).sum()),
+            Err(_) => saved.into_iter().rev().for_each(ExportFile::roll_back),
+        }
+        let mut checkpoints = Vec::new();
+        for job in jobs {
+            let result = result.clone();
+            let event = match job {
+                Job::Commit { batch, .. } => result
+                    .map_or_else(|why| StorageEvent::Failed(batch, why), |()| StorageEvent::Persisted(batch)),
+                Job::Checkpoint { checkpoint, cut } => {
+                    let Err(why) = result else {
+                        checkpoints.push((checkpoint, cut));
+                        continue;
+                    };
+                    StorageEvent::CheckpointFailed(why)
+                }
+                Job::Probe => StorageEvent::Probed(result),
+                Job::AddInvite { added, reply, .. } => {
+                    let _ = reply.send(result.map(|()| added));
+                    continue;
+                }
+                Job::Redeem { redeemed, reply, .. } => {
+                    let _ = reply.send(result.map(|()| redeemed));
+                    continue;
+                }
+                Job::Acknowledged(_)
+                | Job::Confirmed(_)
+                | Job::Close
+                | Job::Snapshot
+                | Job::Compact { .. } => continue,
+            };
+            let _ = self.events.send(event);
+        }
+        for (checkpoint, cut) in checkpoints {
+            let result = self.checkpoint(&checkpoint, cut, queue)?;
+            let event = result.map_or_else(StorageEvent::CheckpointFailed, |()| StorageEvent::Checkpointed);
+            let _ = self.events.send(event);
+        }
+        for job in maintenance {
+            self.progress.begin(COMPACTION_STUCK_MS);
+            match job {
+                Job::Compact { cut, reply } => drop(reply.send(self.compact(cut)?)),
+                _ => self.snapshot(),
+            }
+        }
+        Ok(())
+    }
+
+    /// Makes `jobs` durable: a single batch in the journal if it fits, anything else in one transaction. The
+    /// inner error means that the jobs certainly had no effect,
+    /// the outer error that the content of the disk is unknown.
+    fn commit(&mut self, jobs: &mut [Job]) -> Result<Result<(), DiskError>, DiskError> {
+        if !self.store.db.is_open() {
+            return Ok(Err(disk::damaged(CLOSED)));
+        }
+        if let [Job::Commit { first, rows, .. }] = jobs
+            && self.store.journal.append(*first, rows).map_err(disk::from_redb)?
+        {
+            return Ok(Ok(()));
+        }
+        let Err(error) = self.transaction(jobs) else { return Ok(Ok(())) };
+        // Each transaction with rows replaces the journal's id.
+        self.recover_from(error, |store| Ok(store.journal.has_id(&journal::ids(&store.db.begin_read()?)?)))
+    }
+
+    fn transaction(&mut self, jobs: &mut [Job]) -> Result<(), redb::Error> {
+        let mut txn = self.store.db.begin_write()?;
+        txn.set_quick_repair(true);
+        for job in &mut *jobs {
+            match job {
+                Job::Commit { first, rows, .. } => tables::append(&txn, (*first..).zip(&*rows))?,
+                Job::Acknowledged(clocks) => acknowledged::write(&txn, clocks)?,
+                Job::Probe => drop(txn.open_table(META)?.insert("probed", clock::wall().unix_ms())?),
+                Job::AddInvite { secret, invite, now, added, .. } => {
+                    *added = invites::add(&txn, secret, invite, *now)?;
+                }
+                Job::Redeem { proof, now, redeemed, .. } => *redeemed = invites::redeem(&txn, proof, *now)?,
+                // These jobs write nothing in the transaction: they are handled before or after it.
+                Job::Checkpoint { .. }
+                | Job::Confirmed(_)
+                | Job::Close
+                | Job::Snapshot
+                | Job::Compact { .. } => {}
+            }
+        }
+        // A checkpoint must not be ahead of the log in the database, and leaves an empty journal to the
+        // commits beside it.
+        if jobs.iter().any(|job| matches!(job, Job::Commit { .. } | Job::Checkpoint { .. } | Job::Close)) {
+            self.store.journal.drain(txn)
+        } else {
+            Ok(txn.commit()?)
+        }
+    }
+
+    /// Writes a checkpoint on a second thread, and meanwhile appends the commits from `queue` to the journal.
+    /// The errors are those of [`Writer::commit`].
+    fn checkpoint(
+        &mut self,
+        checkpoint: &Checkpoint,
+        cut: u64,
+        queue: &Receiver<Job>,
+    ) -> Result<Result<(), DiskError>, DiskError> {
+        let Writer { store: Store { db, journal, .. }, events, deferred, metrics, .. } = self;
+        let db = &*db;
+        let id = rand::random();
+        let started = Instant::now();
+        let written = thread::scope(|scope| {
+            let write = || catch_damage(db.path(), || write_checkpoint(db, checkpoint, cut, id));
+            let Ok(writing) = thread::Builder::new().name("checkpoint".into()).spawn_scoped(scope, write)
+            else {
+                // The process is at its limit of threads, so commits must wait.
+                return write();
+            };
+            while deferred.is_none() && !writing.is_finished() {
+                let job = match queue.recv_timeout(POLL_INTERVAL) {
+                    Ok(job) => job,
+                    Err(RecvTimeoutError::Timeout) => continue,
+                    Err(RecvTimeoutError::Disconnected) => Job::Close,
+                };
+                let started = Instant::now();
+                match &job {
+                    Job::Commit { batch, first, rows, replaced }
+                        if replaced.is_empty()
+                            && journal.append(*first, rows).map_err(disk::from_redb)? =>
+                    {
+                        metrics.commit(started.elapsed(), job.writes());
+                        let _ = events.send(StorageEvent::Persisted(*batch));
+                    }
+                    _ => *deferred = Some(job),
+                }
+            }
+            writing.join().expect("no panic, because the thread catches it")
+        })?;
+        let Err(error) = written else {
+            self.metrics.checkpoint(started.elapsed());
+            return Ok(Ok(()));
+        };
+        self.recover_from(error, |store| {
+            let stored = store.db.begin_read()?.open_table(META)?.get(CHECKPOINT_ID)?;
+            Ok(stored.is_none_or(|stored| stored.value() != id))
+        })
+    }
+
+    /// Handles a failed transaction. It certainly had no effect, which is the inner error, only if the disk
+    /// was full and the reopened store `is_unchanged`. After any other failure, a failed fsync above all,
+    /// what can be read back proves nothing about what a power cut would leave.
+    fn recover_from(
+        &mut self,
+        error: redb::Error,
+        is_unchanged: impl FnOnce(&Store) -> Result<bool, redb::Error>,
+    ) -> Result<Result<(), DiskError>, DiskError> {
+        let why = disk::from_redb(error);
+        if why.kind() != DiskErrorKind::Full {
+            return Err(why);
+        }
+        self.reopen(&why)?;
+        if is_unchanged(&self.store).map_err(|e| disk::from_redb(e).context(&why))? {
+            Ok(Err(why))
+        } else {
+            Err(why)
+        }
+    }
+
+    /// Reopens the database: after an I/O error redb refuses all calls until then.
+    fn reopen(&mut self, why: impl std::fmt::Display) -> Result<(), DiskError> {
+        self.wait_for_readers();
+        // The file is locked as long as it is open.
+        self.store.db.close();
+        if is_missing_or_empty(self.store.db.path()) {
+            return Err(disk::damaged(format!(
+                "{why}; and {} has been deleted",
+                self.store.db.path().display()
+            )));
+        }
+        let (db, _) = open_database(self.store.db.path(), CACHE_BYTES, FORMAT)
+            .map_err(|e| disk::from_failure(e).context(format!("{why}; and it cannot be opened again")))?;
+        self.store.db = db;
+        Ok(())
+    }
+
+    /// Verifies the file on the disk, and reports a snapshot of it. No commit runs meanwhile, so the snapshot
+    /// includes exactly the commits that were reported.
+    ///
+    /// A store that can't be opened again stays closed, and refuses all writes. The node keeps running,
+    /// because its memory may be the only good copy, and the disk may have no room for a new store.
+    fn snapshot(&mut self) {
+        // An open database answers from its cache, and on Windows no other handle may read its file.
+        self.wait_for_readers();
+        self.store.db.close();
+        let verified =
+            verify(self.store.db.path()).map_err(|failure| disk::damaged(failure.because.join("; ")));
+        let reopened = self.reopen("the store was closed for a check");
+        let snapshot = verified.and(reopened).and_then(|()| {
+            let db = &self.store.db;
+            Snapshot::take(db, db.path(), self.readers.clone()).map_err(disk::other)
+        });
+        let _ = self.events.send(StorageEvent::Snapshot(snapshot));
+    }
+
+    /// Waits until all snapshots are dropped, because a snapshot keeps the file locked.
+    /// Reading one takes seconds at most.
+    fn wait_for_readers(&self) {
+        while Arc::strong_count(&self.readers) > 1 {
+            thread::sleep(POLL_INTERVAL);
+        }
+    }
+
+    /// Compacts the file. The inner error means that the compaction failed without losing data.
+    ///
+    /// # Errors
+    /// If the content of the disk is unknown.
+    fn compact(&mut self, cut: u64) -> Result<Result<Compacted, DiskError>, DiskError> {
+        if !self.store.db.is_open() {
+            return Ok(Err(disk::damaged(CLOSED)));
+        }
+        if Arc::strong_count(&self.readers) > 1 {
+            return Ok(Err(disk::other("a check is reading the store; try again in a moment")));
+        }
+        let before = self.file_len();
+        match self.try_compact(cut) {
+            Ok(()) => Ok(Ok(Compacted { before, after: self.file_len() })),
+            Err(error) => {
+                let why = disk::from_redb(error);
+                if why.kind() != DiskErrorKind::Full {
+                    return Err(why);
+                }
+                // Reopening is safe: a compaction only moves pages,
+                // so no data is lost whichever of its commits failed.
+                self.reopen(&why)?;
+                Ok(Err(why))
+            }
+        }
+    }
+
+    fn try_compact(&mut self, cut: u64) -> Result<(), redb::Error> {
+        let mut txn = self.store.db.begin_write()?;
+        txn.set_quick_repair(true);
+        tables::cut(&txn, cut)?;
+        txn.commit()?;
+        match self.store.db.compact() {
+            Ok(_) => Ok(()),
+            Err(CompactionError::Storage(error)) => Err(error.into()),
+            // Unreachable: only this thread writes, there are no savepoints,
+            // and `compact` has checked for readers.
+            Err(other) => Err(redb::StorageError::Corrupted(other.to_string()).into()),
+        }
+    }
+
+    fn file_len(&self) -> u64 {
+        std::fs::metadata(self.store.db.path()).map_or(0, |meta| meta.len())
+    }
+}
+
+fn write_checkpoint(db: &Database, checkpoint: &Checkpoint, cut: u64, id: u64) -> Result<(), redb::Error> {
+    let mut txn = db.begin_write()?;
+    txn.set_quick_repair(true);
+    tables::write(&txn, checkpoint, cut)?;
+    txn.open_table(META)?.insert(CHECKPOINT_ID, id)?;
+    Ok(txn.commit()?)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::faulty::{Faults, assert_abort_names};
+    use super::super::tests::{NOW, entries, faulty_store, logged, open, rows, start, temp_store};
+    use super::*;
+    use chinwag_base::ReplicaId;
+    use chinwag_crdt::Replica;
+    use chinwag_gossip::BatchId;
+    use std::sync::atomic::Ordering::SeqCst;
+
+    /// Commits one row, starts its checkpoint, and commits two more rows while the checkpoint hangs. Then
+    /// calls `fault`, and lets the checkpoint continue. Returns its event, and the position of the checkpoint
+    /// that a start finds.
+    fn commit_during_checkpoint(fault: impl FnOnce(&Faults)) -> (StorageEvent, u64) {
+        let (_dir, path) = temp_store();
+        let faults = Arc::new(Faults::default());
+        let (storage, thread, mut events) = start(faulty_store(&path, &faults));
+        let entries = entries(3);
+        let mut replica = Replica::new(ReplicaId::ZERO);
+        let hang = faults.checkpoint_hangs.lock().unwrap();
+        for (position, row) in (1..).zip(rows(&entries)) {
+            storage.commit(BatchId(position), position, vec![row.clone()], Vec::new());
+            assert!(matches!(events.blocking_recv(), Some(StorageEvent::Persisted(id)) if id.0 == position));
+            if position == 1 {
+                replica.replay(position, row);
+                storage.checkpoint(Box::new(replica.checkpoint()), 0);
+            }
+        }
+        fault(&faults);
+        drop(hang);
+        let event = events.blocking_recv().unwrap();
+        drop(storage);
+        thread.join().unwrap();
+        let opened = open(&path, NOW, 3).unwrap();
+        assert_eq!(logged(&opened), entries, "after {event:?}");
+        (event, opened.state.checkpoint.position)
+    }
+
+    #[test]
+    fn commits_do_not_wait_for_a_checkpoint() {
+        let result = commit_during_checkpoint(|_| {});
+        assert!(matches!(result, (StorageEvent::Checkpointed, 1)), "{result:?}");
+    }
+
+    #[test]
+    fn commits_survive_the_failure_of_a_concurrent_checkpoint() {
+        let result = commit_during_checkpoint(|faults| faults.is_full.store(true, SeqCst));
+        assert!(matches!(result, (StorageEvent::CheckpointFailed(_), 0)), "{result:?}");
+        let result = commit_during_checkpoint(|faults| faults.panics.store(true, SeqCst));
+        assert!(matches!(result, (StorageEvent::Fatal(_), 0)), "{result:?}");
+    }
+
+    #[tokio::test]
+    async fn an_abort_during_a_checkpoint_names_the_store() {
+        let abort = || commit_during_checkpoint(|faults| faults.aborts.store(true, SeqCst));
+        assert_abort_names("store.redb", async || drop(tokio::task::spawn_blocking(abort).await)).await;
+    }
+}

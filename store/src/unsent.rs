@@ -1,0 +1,141 @@
+//! The keys of an earlier membership, or of a damaged store, that the overlay lacks.
+//!
+//! A node that creates or joins an overlay starts with an empty store: its old entries are signed for another
+//! overlay, or may have been written with a stolen key. The old keys are saved to `unsent-DIGEST.jsonl`, for
+//! a person to review and import.
+//!
+//! Only the overlay's clock shows which writes it lacks. So all keys are saved before the join, and the file
+//! is reduced after it. An interrupted join leaves a file with more keys than necessary, never with fewer.
+//! The file's name depends only on the old store, so the next start or join finds the file, and reduces it.
+//!
+//! The keys of a damaged store may be on any member. So their file is `unsent-DIGEST.pending.jsonl` until
+//! each member has been in sync. It is then reduced a last time, and renamed to
+//! `unsent-DIGEST.salvaged.jsonl`.
+
+use crate::convert::{content, to_api_cell};
+use crate::{export, matching_paths};
+use chinwag_api::export::encode;
+use chinwag_api::{Cell, Failure, Kind, Unsent, UnsentOrigin};
+use chinwag_base::{Key, ReservedPrefix};
+use chinwag_crdt::{Clock, Replica};
+use chinwag_os::fs::{rename, sync_dir};
+use std::collections::{BTreeMap, BTreeSet};
+use std::fs::{self, File};
+use std::io::{self, BufRead as _, BufReader, Read as _, Seek as _};
+use std::path::{Path, PathBuf};
+
+const PREFIX: &str = "unsent-";
+const SUFFIX: &str = ".jsonl";
+/// The extension of a file that has been imported.
+const IMPORTED_EXTENSION: &str = "imported";
+
+fn suffix(origin: UnsentOrigin) -> &'static str {
+    match origin {
+        UnsentOrigin::Pending => ".pending.jsonl",
+        UnsentOrigin::Salvaged => ".salvaged.jsonl",
+        _ => SUFFIX,
+    }
+}
+
+/// The file in the data directory `dir` for the keys of `old`.
+fn path(dir: &Path, old: &Replica, origin: UnsentOrigin) -> PathBuf {
+    dir.join(format!("{PREFIX}{:.8}{}", old.clock_digest().to_string(), suffix(origin)))
+}
+
+/// Durably saves all keys of `old`.
+pub(super) fn save(dir: &Path, old: &Replica, origin: UnsentOrigin) -> Result<(), Failure> {
+    write(&path(dir, old, origin), &cells(old, &Clock::default()))
+}
+
+/// Removes the keys whose writes `overlay` covers from the file that [`save`] has written, unless a person
+/// has edited it. `is_final` says that no member has further writes, and ends the wait of a pending file.
+pub(super) fn reduce(dir: &Path, old: &Replica, overlay: &Clock, is_final: bool) -> Result<(), Failure> {
+    for origin in [UnsentOrigin::Join, UnsentOrigin::Salvaged, UnsentOrigin::Pending] {
+        let file = path(dir, old, origin);
+        let Ok(text) = fs::read_to_string(&file) else { continue };
+        let listed: BTreeSet<String> =
+            text.lines().flat_map(serde_json::from_str::<Cell>).map(|cell| cell.key).collect();
+        let listed_cells = |known: &Clock| {
+            Vec::from_iter(cells(old, known).into_iter().filter(|cell| listed.contains(&cell.key)))
+        };
+        if text != encode(&listed_cells(&Clock::default())) {
+            continue;
+        }
+        let unsent = listed_cells(overlay);
+        if origin == UnsentOrigin::Pending && is_final {
+            write(&path(dir, old, UnsentOrigin::Salvaged), &unsent)?;
+            write(&file, &[])?;
+        } else if unsent.len() < listed.len() {
+            write(&file, &unsent)?;
+        }
+    }
+    Ok(())
+}
+
+/// The keys of `old` that contain a write which `known` doesn't cover.
+fn cells(old: &Replica, known: &Clock) -> Vec<Cell> {
+    let is_unsent = |key: &Key| {
+        ReservedPrefix::of(key.as_str()).is_none() && old.writes_in(key).any(|dot| !known.covers(dot))
+    };
+    let cell = |key: Key| {
+        let content = content(&old.get(&key)?, false, &|dot| dot.replica.node.short());
+        Some(to_api_cell(&key, content, &old.expiries(&key)))
+    };
+    old.keys().filter(is_unsent).filter_map(cell).collect()
+}
+
+/// Replaces the file, or removes it if there are no cells.
+fn write(path: &Path, cells: &[Cell]) -> Result<(), Failure> {
+    let written = match cells {
+        [] if !path.exists() => Ok(()),
+        [] => fs::remove_file(path),
+        _ => export::replace(path, cells),
+    };
+    written.map_err(|error| {
+        Failure::new(Kind::Storage, format!("cannot save this machine's keys to {}", path.display()))
+            .because(error.to_string())
+    })
+}
+
+/// The files of unsent keys in the data directory `dir` that have not been imported.
+pub fn list(dir: &Path) -> Vec<Unsent> {
+    let count = |file| BufReader::new(file).split(b'\n').map_while(Result::ok).count() as u64;
+    let describe = |path: PathBuf| {
+        let file = path.display().to_string();
+        let origin = [UnsentOrigin::Pending, UnsentOrigin::Salvaged]
+            .into_iter()
+            .find(|it| file.ends_with(suffix(*it)));
+        Unsent { keys: File::open(&path).map_or(0, count), file, origin: origin.unwrap_or_default() }
+    };
+    matching_paths(dir, PREFIX, SUFFIX).into_iter().map(describe).collect()
+}
+
+/// Whether `imported` gives a key the content that it has in a pending file, as each excerpt of that file
+/// does.
+pub fn is_pending(dir: &Path, mut imported: &File) -> io::Result<bool> {
+    fn cells_in(file: impl io::Read) -> impl Iterator<Item = Cell> {
+        serde_json::Deserializer::from_reader(BufReader::new(file)).into_iter().map_while(Result::ok)
+    }
+    let files = matching_paths(dir, PREFIX, suffix(UnsentOrigin::Pending)).into_iter().flat_map(File::open);
+    let pending: BTreeMap<_, _> = files.flat_map(cells_in).map(|cell| (cell.key, cell.content)).collect();
+    imported.rewind()?;
+    let is_pending =
+        !pending.is_empty() && cells_in(imported).any(|cell| pending.get(&cell.key) == Some(&cell.content));
+    imported.rewind().map(|()| is_pending)
+}
+
+/// Renames the file of unsent keys that has the same bytes as `imported`, so that [`list`] omits it.
+/// An import has no path: a client sends the bytes.
+pub fn mark_imported(dir: &Path, mut imported: &File) -> io::Result<()> {
+    let bytes = |file| BufReader::new(file).bytes().map_while(Result::ok);
+    for path in matching_paths(dir, PREFIX, SUFFIX) {
+        imported.rewind()?;
+        if fs::metadata(&path)?.len() == imported.metadata()?.len()
+            && bytes(File::open(&path)?).eq(bytes(imported.try_clone()?))
+        {
+            rename(&path, path.with_extension(IMPORTED_EXTENSION))?;
+            sync_dir(dir)?;
+        }
+    }
+    Ok(())
+}
