@@ -18,7 +18,8 @@ pub(crate) mod log_filter;
 mod origin;
 mod server_address;
 
-pub use address::{Announce, GATEWAY_PORT, Listen, PORT, RendezvousDht};
+pub use crate::net::PORT;
+pub use address::{Announce, GATEWAY_PORT, Listen, RendezvousDht};
 pub use args::{DaemonArgs, InviteSource, Overrides, parse_invite};
 pub use change::{Change, SettingFlags, setting_names};
 pub use edit::{Edit, edit};

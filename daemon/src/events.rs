@@ -19,10 +19,12 @@ pub(crate) mod last_seen;
 pub mod log;
 mod log_event;
 pub(crate) mod names;
+mod notifications;
 pub(crate) mod reporter;
 pub(crate) mod shared;
 mod sink;
 
 pub(crate) use log_event::LogEvent;
+pub(crate) use notifications::notifier;
 pub(crate) use reporter::Reporter;
 pub(crate) use sink::EventSink;

@@ -10,7 +10,7 @@ const LAYERS: [(&str, &[&str]); 2] = [
     (
         "daemon",
         &[
-            "config", "events", "net", "engine", "ops", "doctor", "tasks", "dns", "http", "handle",
+            "net", "config", "events", "engine", "ops", "doctor", "tasks", "dns", "http", "handle",
             "library", "process", "fuzzing",
         ],
     ),

@@ -1,5 +1,6 @@
 //! Settings that are network addresses.
 
+use crate::net::PORT;
 use chinwag_base::address::Network;
 use chinwag_base::{Address, HostAddress};
 use serde::de::Error as _;
@@ -7,8 +8,6 @@ use serde::{Deserialize, Deserializer, Serialize};
 use std::net::{IpAddr, SocketAddr};
 use std::str::FromStr;
 
-/// The default port for connections between members.
-pub const PORT: u16 = 7171;
 /// The default port of the Kademlia gateway (`--open`).
 pub const GATEWAY_PORT: u16 = 7172;
 

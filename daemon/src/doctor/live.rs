@@ -106,7 +106,7 @@ async fn examine_node(state: &State) -> Result<Vec<Finding>, Failure> {
     let query = engine.query(|node, reporter, now| {
         let peers = other_members(node, reporter, now);
         let isolation = isolation_problem(node, reporter, now);
-        let nat = Report::new(external_addresses, node, reporter, now);
+        let nat = Report::new(external_addresses, node, |id| reporter.name(id), now);
         (peers, isolation, nat)
     });
     let (peers, isolation, nat) = query.await?;

@@ -3,6 +3,7 @@
 use super::authorizer::Authorizer;
 use super::{State, Supervisor};
 use crate::config::{Announce, Config, Listen, PORT};
+use crate::events::notifier;
 use crate::events::{EventSink, LogEvent, Reporter};
 use crate::net::kad::{self, BlobStore};
 use crate::net::nat::{ExternalAddresses, Mapper, track_announced_host};
@@ -38,14 +39,14 @@ pub(super) fn start_address_tasks(
     tasks: &Supervisor,
 ) -> Option<Mapper> {
     if let Some(host) = config.host() {
-        let task = track_announced_host(host.clone(), external_addresses.clone(), events.clone());
+        let task = track_announced_host(host.clone(), external_addresses.clone(), notifier(events));
         tasks.spawn("announced-host", task);
     }
     // The members of a lab run on one machine, and need no port on the router.
     if !config.port_mapping || config.lab {
         return None;
     }
-    let (mapper, task) = Mapper::new(external_addresses.clone(), events.clone());
+    let (mapper, task) = Mapper::new(external_addresses.clone(), notifier(events));
     tasks.spawn("port-mapper", task);
     Some(mapper)
 }
@@ -69,7 +70,7 @@ pub(super) async fn start_gateway(
     }
     let keypair = state.data_dir().gateway_keypair(clock::entropy)?;
     let listen: Vec<Address> = usable(state, "open")?.into_iter().flat_map(addresses_to_bind).collect();
-    let (gateway, task) = kad::KadGateway::open(&keypair, &listen, blobs, state.events().clone()).await?;
+    let (gateway, task) = kad::KadGateway::open(&keypair, &listen, blobs, notifier(state.events())).await?;
     tasks.spawn("kad-gateway", task);
     Ok(Some(gateway))
 }

@@ -32,6 +32,7 @@ pub(crate) use blob_store::BlobStore;
 pub(crate) use gateway::KadGateway;
 pub(crate) use lookups::{KadStats, Lookup, LookupRequest, Lookups};
 pub(crate) use no_dial::{KBucket, NoDialKad};
+pub(crate) use refusals::GatewayRefusal;
 pub(crate) use routing_table::{Contacts, RoutingTable};
 
 use chinwag_base::limits::KAD_MESSAGE_BYTES_MAX;

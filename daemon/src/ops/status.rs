@@ -49,8 +49,9 @@ pub(crate) async fn status(state: &State) -> Result<Status, Failure> {
     let gauges = engine.gauges();
     let stats = NodeStats::query(&engine).await?;
     let external_addresses = engine.external_addresses();
-    let nat =
-        engine.query(|node, reporter, now| Report::new(external_addresses, node, reporter, now)).await?;
+    let nat = engine
+        .query(|node, reporter, now| Report::new(external_addresses, node, |id| reporter.name(id), now))
+        .await?;
     let Health { ok: healthy, mut problems } = health(state).await;
     // The problems from here on are shown, but leave `healthy` as it is: a daemon that has them still serves
     // its clients.

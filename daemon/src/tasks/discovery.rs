@@ -4,6 +4,7 @@
 //! Otherwise it has no socket.
 
 use crate::engine::{Engine, State};
+use crate::events::notifier;
 use crate::net::mdns::{self, Discovery, PeerStatus};
 use chinwag_base::{Address, NodeId};
 use std::sync::Arc;
@@ -21,7 +22,8 @@ pub(crate) async fn run(state: Arc<State>) {
         if let Some((engine, overlay)) = engine.zip(overlay)
             && mdns::has_links(&addresses.borrow_and_update())
         {
-            let discovery = Discovery::new(overlay, engine.id(), state.mdns_status(), state.events().clone());
+            let discovery =
+                Discovery::new(overlay, engine.id(), state.mdns_status(), notifier(state.events()));
             tokio::select! {
                 () = discover(discovery, &engine, &mut addresses) => {}
                 _ = engine.stopped() => {}

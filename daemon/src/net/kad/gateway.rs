@@ -9,9 +9,8 @@ use super::connection_limits::ConnectionLimits;
 use super::no_dial::NoDialKad;
 use super::refusals::{GatewayRefusal, Refusals};
 use super::store::ReadOnlyStore;
-use crate::events::{EventSink, LogEvent};
 use crate::net::transport::{AGENT, Listening, libp2p_keypair, transport_with_stream_limit};
-use chinwag_api::event::Level;
+use crate::net::{Notification, Notifier};
 use chinwag_api::{Failure, KadGatewayStatus, Kind};
 use chinwag_base::limits::{ADDRESSES_MAX, GATEWAY_IDLE_MS_MAX, GATEWAY_STREAMS_MAX};
 use chinwag_base::{Address, Keypair};
@@ -67,9 +66,9 @@ impl KadGateway {
         keypair: &Keypair,
         listen: &[Address],
         blobs: Arc<dyn BlobStore>,
-        events: EventSink,
+        notify: Notifier,
     ) -> Result<(Self, impl Future<Output = ()> + use<>), Failure> {
-        let refusals = Refusals::new(events.clone());
+        let refusals = Refusals::new(notify.clone());
         let mut swarm = swarm(keypair, ReadOnlyStore::for_external_clients(blobs, refusals.clone()))
             .map_err(|why| {
                 Failure::new(Kind::Internal, "the Kademlia gateway cannot be set up").because(why)
@@ -84,12 +83,7 @@ impl KadGateway {
         let task = Task { swarm, refusals: refusals.clone(), shared: shared.clone() };
         let (added, to_add) = mpsc::channel(ADDRESSES_MAX);
         let gateway = KadGateway { me, refusals, shared, added, stop };
-        let addresses = gateway.status().addresses.join(" ");
-        events.emit(
-            LogEvent::new(Level::Info, "gateway.opened")
-                .with("peer", me.to_base58())
-                .with("addresses", addresses),
-        );
+        notify(Notification::GatewayOpened { peer: me.to_base58(), addresses: gateway.status().addresses });
         Ok((gateway, task.run(to_add, stopped)))
     }
 

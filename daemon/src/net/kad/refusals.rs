@@ -1,15 +1,14 @@
 //! The requests and connections that the Kademlia gateway refuses: counted by reason for the status,
 //! and logged.
 
-use crate::events::{EventSink, LogEvent};
-use chinwag_api::event::Level;
+use crate::net::{Notification, Notifier};
 use chinwag_os::lock;
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 
 /// Why a request or a connection was refused.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, thiserror::Error)]
-pub(super) enum GatewayRefusal {
+pub(crate) enum GatewayRefusal {
     #[error("the gateway is read-only: it stores no records and no providers")]
     ReadOnly,
     #[error("too many gets, or too many bytes sent, within a minute")]
@@ -26,7 +25,7 @@ pub(super) enum GatewayRefusal {
 
 impl GatewayRefusal {
     /// The reason's stable name, as used in events and in the status.
-    fn name(self) -> &'static str {
+    pub(crate) fn name(self) -> &'static str {
         match self {
             GatewayRefusal::ReadOnly => "read_only",
             GatewayRefusal::GetRate => "get_rate",
@@ -41,21 +40,20 @@ impl GatewayRefusal {
 /// Counts and logs the gateway's refusals. Clones share the counters.
 #[derive(Clone)]
 pub(super) struct Refusals {
-    events: EventSink,
+    notify: Notifier,
     counts: Arc<Mutex<BTreeMap<GatewayRefusal, u64>>>,
 }
 
 impl Refusals {
-    pub(super) fn new(events: EventSink) -> Self {
-        Refusals { events, counts: Arc::default() }
+    pub(super) fn new(notify: Notifier) -> Self {
+        Refusals { notify, counts: Arc::default() }
     }
 
     /// Counts and logs a refusal. `client` is a peer id, or an address if the handshake hasn't finished.
     pub(super) fn report(&self, client: impl ToString, reason: GatewayRefusal) {
         *lock(&self.counts).entry(reason).or_default() += 1;
         // The sink limits the rate of warnings, so a client can't flood the log.
-        let event = LogEvent::new(Level::Warn, "gateway.refused").with("peer", client.to_string());
-        self.events.emit(event.with("reason", reason.name()).with("why", reason.to_string()));
+        (self.notify)(Notification::GatewayRefused { client: client.to_string(), reason });
     }
 
     /// The number of refusals since the start, by the name of their reason.

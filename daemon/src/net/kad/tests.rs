@@ -3,8 +3,7 @@
 use super::PROTOCOL;
 use super::blob_store::BlobStore;
 use super::gateway::KadGateway;
-use crate::events::EventSink;
-use chinwag_api::event::Level;
+use crate::net::Notification;
 use chinwag_base::Keypair;
 use chinwag_base::limits::{BLOB_BYTES_MAX, GATEWAY_CONNECTIONS_PER_IP_MAX};
 use chinwag_dht::{BlobHash, Record as DhtRecord, RecordKey};
@@ -58,11 +57,11 @@ fn key(seed: u8) -> Keypair {
     Keypair::from_secret([seed; 32])
 }
 
-async fn open(blobs: Arc<MemoryBlobStore>) -> (KadGateway, EventSink) {
-    let events = EventSink::in_memory();
+async fn open(blobs: Arc<MemoryBlobStore>) -> (KadGateway, std::sync::mpsc::Receiver<Notification>) {
+    let (sender, events) = std::sync::mpsc::channel();
     let listen = ["/ip4/127.0.0.1/tcp/0", "/ip4/127.0.0.1/udp/0/quic-v1"];
     let listen = listen.map(|address| address.parse().unwrap());
-    let gateway = KadGateway::open(&key(1), &listen, blobs, events.clone()).await;
+    let gateway = KadGateway::open(&key(1), &listen, blobs, Arc::new(move |it| _ = sender.send(it))).await;
     let (gateway, task) = gateway.unwrap_or_else(|failure| panic!("{failure}"));
     tokio::spawn(task);
     (gateway, events)
@@ -188,7 +187,10 @@ async fn a_put_is_refused_and_the_connection_stays_usable() {
         assert!(!ada.put(Record::new(key, value.to_vec())).await);
     }
     assert_eq!(gateway.status().refused, [("read_only".to_owned(), 3)].into());
-    assert!(format!("{:?}", events.backlog(Level::Warn)).contains("read-only"));
+    assert!(events.try_iter().any(|it| matches!(
+        it,
+        Notification::GatewayRefused { reason: super::GatewayRefusal::ReadOnly, .. }
+    )));
     // libp2p-kad acknowledges its own records without asking the store.
     let publisher = gateway.status().peer.parse().ok();
     assert!(!ada.put(Record { publisher, ..Record::new(blob_key(b"new"), b"new".to_vec()) }).await);

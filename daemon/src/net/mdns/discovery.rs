@@ -4,8 +4,7 @@ use super::dial_backoff::{DialBackoff, PeerStatus};
 use super::link::{self, Link};
 use super::packet::{self, Announcement, Message, Service};
 use super::status::MdnsStatus;
-use crate::events::{EventSink, LogEvent};
-use chinwag_api::event::Level;
+use crate::net::{Notification, Notifier};
 use chinwag_base::limits::{LAN_PACKET_BYTES_MAX, LAN_PACKETS_PER_SECOND_MAX};
 use chinwag_base::{Address, NodeId, OverlayId};
 use chinwag_os::{clock, lock};
@@ -46,7 +45,7 @@ pub(crate) struct Discovery<'a> {
     backoff: DialBackoff,
     /// The status that `chinwag doctor` reads. Dropping the `Discovery` clears it.
     status: &'a Mutex<MdnsStatus>,
-    events: EventSink,
+    notify: Notifier,
 }
 
 impl<'a> Discovery<'a> {
@@ -55,7 +54,7 @@ impl<'a> Discovery<'a> {
         overlay: OverlayId,
         me: NodeId,
         status: &'a Mutex<MdnsStatus>,
-        events: EventSink,
+        notify: Notifier,
     ) -> Self {
         let now = Instant::now();
         Discovery {
@@ -72,7 +71,7 @@ impl<'a> Discovery<'a> {
             buffer: vec![0; LAN_PACKET_BYTES_MAX],
             backoff: DialBackoff::default(),
             status,
-            events,
+            notify,
         }
     }
 
@@ -124,12 +123,11 @@ impl<'a> Discovery<'a> {
             self.backoff.on_announcement(clock::now(), announced.peer, &announced.addresses, peer);
         lock(self.status).set_unreachable(self.backoff.unreachable());
         let addresses = addresses?;
-        self.events.emit(
-            LogEvent::new(Level::Debug, "lan.found")
-                .with("peer", announced.peer.to_string())
-                .with("address", addresses[0].to_string())
-                .with("known", peer == PeerStatus::Member),
-        );
+        (self.notify)(Notification::LanFound {
+            peer: announced.peer,
+            address: addresses[0],
+            is_member: peer == PeerStatus::Member,
+        });
         Some(addresses)
     }
 
@@ -145,8 +143,7 @@ impl<'a> Discovery<'a> {
                     lock(self.status).link(ip).fault = None;
                     self.next_query = now;
                     self.query_interval = QUERY_INTERVAL_MIN;
-                    let event = LogEvent::new(Level::Debug, "lan.opened").with("ip", ip.to_string());
-                    self.events.emit(event.with("service", self.service.name()));
+                    (self.notify)(Notification::LanOpened { ip, service: self.service.name().to_owned() });
                 }
                 Err(error) => self.report_fault(ip, &error),
             }
@@ -163,10 +160,7 @@ impl<'a> Discovery<'a> {
         let why = error.to_string();
         let previous = lock(self.status).link(ip).fault.replace(why.clone());
         if previous.as_ref() != Some(&why) {
-            // Logged at debug level only: an interface may not support multicast, or be going down.
-            self.events.emit(
-                LogEvent::new(Level::Debug, "lan.unusable").with("ip", ip.to_string()).with("why", why),
-            );
+            (self.notify)(Notification::LanUnusable { ip, why });
         }
     }
 

@@ -5,9 +5,8 @@
 //! Peers need the name only when that record is out of date.
 
 use super::ExternalAddresses;
-use crate::events::{EventSink, LogEvent};
 use crate::net::dns::{self, LOOKUP_TIMEOUT};
-use chinwag_api::event::Level;
+use crate::net::{Notification, Notifier};
 use chinwag_base::HostAddress;
 use chinwag_os::lock;
 use std::sync::{Arc, Mutex};
@@ -23,7 +22,7 @@ const RETRY_MIN: Duration = Duration::from_secs(1);
 pub(crate) async fn track_announced_host(
     host: HostAddress,
     external: Arc<Mutex<ExternalAddresses>>,
-    events: EventSink,
+    notify: Notifier,
 ) {
     let mut logged = None;
     let mut retry = RETRY_MIN;
@@ -34,21 +33,17 @@ pub(crate) async fn track_announced_host(
                 sockets.dedup();
                 lock(&external).set_resolved(addresses);
                 retry = RETRY_MIN;
-                let event = LogEvent::new(Level::Info, "host.resolved").with("addresses", sockets.join(","));
+                let event = Notification::HostResolved { host: host.clone(), sockets: sockets.clone() };
                 (sockets, event, INTERVAL)
             }
             Err(why) => {
                 let delay = retry;
                 retry = (2 * retry).min(INTERVAL);
-                (
-                    Vec::new(),
-                    LogEvent::new(Level::Warn, "host.unresolved").with("why", why.to_string()),
-                    delay,
-                )
+                (Vec::new(), Notification::HostUnresolved { host: host.clone(), why: why.to_string() }, delay)
             }
         };
         if logged.as_ref() != Some(&sockets) {
-            events.emit(event.with("host", host.to_string()));
+            notify(event);
             logged = Some(sockets);
         }
         tokio::time::sleep(delay).await;

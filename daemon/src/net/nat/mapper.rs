@@ -6,9 +6,8 @@
 
 use super::external_addresses::{ExternalAddresses, Mapping};
 use super::mapped_port::MappedPort;
-use crate::events::{EventSink, LogEvent};
 use crate::net::transport::source_for;
-use chinwag_api::event::Level;
+use crate::net::{Notification, Notifier};
 use chinwag_base::{Address, Moment};
 use chinwag_membership::{Membership, Route};
 use chinwag_os::lock;
@@ -43,13 +42,13 @@ impl Mapper {
     /// `external_addresses`.
     pub(crate) fn new(
         external_addresses: Arc<Mutex<ExternalAddresses>>,
-        events: EventSink,
+        notify: Notifier,
     ) -> (Self, impl Future<Output = ()>) {
         let (wanted, is_wanted) = watch::channel(false);
         let (stop, mut stopped) = watch::channel(());
         let moved = Arc::new(Notify::new());
         let mut task =
-            Task { external_addresses, events, is_wanted, moved: moved.clone(), ports: Vec::new() };
+            Task { external_addresses, notify, is_wanted, moved: moved.clone(), ports: Vec::new() };
         let task = async move {
             tokio::select! {
                 () = task.run() => {}
@@ -111,7 +110,7 @@ fn remote_member_lacks_direct_connection(
 
 struct Task {
     external_addresses: Arc<Mutex<ExternalAddresses>>,
-    events: EventSink,
+    notify: Notifier,
     is_wanted: watch::Receiver<bool>,
     moved: Arc<Notify>,
     ports: Vec<MappedPort>,
@@ -122,13 +121,10 @@ impl Task {
         let mut last_refusal = None;
         while self.is_wanted.wait_for(|is_wanted| *is_wanted).await.is_ok() {
             let refusal = self.request().await.err();
-            let is_new = refusal != last_refusal;
+            let is_repeated = refusal == last_refusal;
             last_refusal = refusal.clone();
             if let Some(why) = refusal {
-                // The request is repeated while a member lacks a direct connection, so a repeated refusal is
-                // logged at debug level.
-                let level = if is_new { Level::Info } else { Level::Debug };
-                self.events.emit(LogEvent::new(level, "port.refused").with("why", why));
+                (self.notify)(Notification::PortRefused { why, is_repeated });
                 lock(&self.external_addresses).set_mapping(Mapping::Refused);
                 let _elapsed = timeout(REQUEST_INTERVAL_MAX, self.moved.notified()).await;
             }
@@ -160,9 +156,10 @@ impl Task {
         for result in join_all(internal.map(|own| MappedPort::request(router, own))).await {
             match result {
                 Ok(port) => {
-                    let event = LogEvent::new(Level::Info, "port.mapped")
-                        .with("address", port.external().to_string());
-                    self.events.emit(event.with("by", port.protocol()));
+                    (self.notify)(Notification::PortMapped {
+                        address: port.external(),
+                        protocol: port.protocol(),
+                    });
                     self.ports.push(port);
                 }
                 Err(error) => why = error,

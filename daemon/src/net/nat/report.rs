@@ -1,10 +1,9 @@
 //! This machine's reachability as text: a line for `status`, and a finding for `doctor`.
 
 use super::external_addresses::{ExternalAddresses, Mapping};
-use crate::config::PORT;
-use crate::events::Reporter;
+use crate::net::PORT;
 use chinwag_api::{Finding, ReachKind, Reachability};
-use chinwag_base::{Address, MemberState, Moment};
+use chinwag_base::{Address, MemberState, Moment, NodeId};
 use chinwag_membership::Route;
 use chinwag_node::Node;
 use std::collections::BTreeMap;
@@ -29,7 +28,7 @@ impl Report {
     pub(crate) fn new(
         external_addresses: ExternalAddresses,
         node: &Node,
-        reporter: &Reporter,
+        name_of: impl Fn(&NodeId) -> String,
         now: Moment,
     ) -> Self {
         let mut report = Report {
@@ -41,13 +40,11 @@ impl Report {
         };
         let membership = node.membership();
         for member in membership.members(now).filter(|member| member.id != membership.me()) {
-            let name = reporter.name(&member.id);
+            let name = name_of(&member.id);
             report.has_open_member |=
                 member.state.is_online() && member.addresses.iter().any(Address::is_open);
             match membership.route(&member.id) {
-                Some(Route::Relay(relay)) => {
-                    report.relayed.entry(reporter.name(&relay)).or_default().push(name)
-                }
+                Some(Route::Relay(relay)) => report.relayed.entry(name_of(&relay)).or_default().push(name),
                 None if report.external_addresses.is_remote(&member.addresses) => match member.state {
                     MemberState::Alive if membership.should_dial(&member.id) => report.unreachable.push(name),
                     state => report.has_down_member |= state == MemberState::Down,
