@@ -18,10 +18,10 @@ pub(crate) mod log_filter;
 mod origin;
 mod server_address;
 
-pub use crate::net::PORT;
 pub use address::{Announce, GATEWAY_PORT, Listen, RendezvousDht};
 pub use args::{DaemonArgs, InviteSource, Overrides, parse_invite};
 pub use change::{Change, SettingFlags, setting_names};
+pub use chinwag_net::PORT;
 pub use edit::{Edit, edit};
 pub use origin::{Origin, file_path};
 pub use server_address::ServerAddress;

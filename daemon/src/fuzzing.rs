@@ -4,9 +4,9 @@
 //! that a target can check the round trip without private types. This is not a stable interface.
 
 use crate::dns::Transport;
-use crate::net::mdns::packet::{self, Announcement, Message, Service};
 use chinwag_api::{Catalog, Failure, Token};
 use chinwag_base::{Address, NodeId, OverlayId};
+use chinwag_net::mdns::packet::{self, Announcement, Message, Service};
 use chinwag_store::members;
 use chinwag_store::state::OpenInvite;
 use chinwag_store::state::rows::Checksummed as _;
@@ -14,8 +14,8 @@ use std::path::Path;
 
 pub use crate::dns::sample::{catalog as dns_catalog, query as dns_query};
 pub use crate::doctor::quic::is_version_negotiation as quic_answer;
-pub use crate::net::transport::exchange::reread as admission;
-pub use crate::net::transport::frame::frames as lane;
+pub use chinwag_net::transport::exchange::reread as admission;
+pub use chinwag_net::transport::frame::frames as lane;
 pub use chinwag_store::data_dir::Credentials;
 
 /// The DNS server's reply to a datagram; `None` if it sends none.

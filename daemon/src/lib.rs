@@ -6,13 +6,12 @@
 //! # Layers
 //!
 //! Each module imports only those that are listed before it. All calls to the operating system are in the
-//! crate `chinwag-os`, and the data directory is in `chinwag-store`.
+//! crate `chinwag-os`, the network in `chinwag-net`, and the data directory in `chinwag-store`.
 //!
 //! | module | contents |
 //! |---|---|
 //! | `config` | settings from flags, environment variables and `config.toml` |
 //! | `events` | the path of every event to the log and to subscribers; the members' history |
-//! | `net` | connections to peers, admission, NAT traversal, DNS, mDNS, Kademlia |
 //! | `engine` | the driver task that owns the node, and the `State` that outlives it |
 //! | `ops` | the operations, with their rules: membership, role and limits |
 //! | `doctor` | the checks of `chinwag doctor` and `chinwag doctor --store` |
@@ -27,9 +26,9 @@
 //!
 //! | feature | modules |
 //! |---|---|
-//! | admission | `net::transport::admission`, `engine::authorizer` |
-//! | joining, and its retries | `ops::join`, `net::transport::redeem`, `tasks::pending_join` |
-//! | discovery on a local network | `net::mdns::discovery`, `tasks::discovery` |
+//! | admission | `chinwag_net::transport::admission`, `engine::authorizer` |
+//! | joining, and its retries | `ops::join`, `chinwag_net::transport::redeem`, `tasks::pending_join` |
+//! | discovery on a local network | `chinwag_net::mdns::discovery`, `tasks::discovery` |
 //! | files | `ops::files`, `chinwag_store::dht::blob_files` |
 //! | services and the catalog | `tasks::services`, `ops::services`, `ops::catalog` |
 //! | health | `engine::health`, `tasks::health`, `doctor` |
@@ -46,7 +45,6 @@ pub mod fuzzing;
 mod handle;
 mod http;
 pub mod library;
-mod net;
 mod ops;
 mod process;
 mod tasks;

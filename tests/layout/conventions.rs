@@ -116,7 +116,9 @@ fn daemon_events_go_through_the_event_sink() {
     };
     assert!(bypasses("tracing::warn!(%error);") && bypasses(r#"tracing::debug!(event = "a.b");"#));
     assert!(!bypasses(r#"use tracing::Event; tracing::debug!(%peer, "no circuit");"#));
-    for path in ["store/src", "daemon/src"].iter().flat_map(|dir| tree::files(&repo_root().join(dir))) {
+    for path in
+        ["store/src", "net/src", "daemon/src"].iter().flat_map(|dir| tree::files(&repo_root().join(dir)))
+    {
         let is_exempt = path.ends_with("daemon/src/events/sink.rs") || path.ends_with("tests.rs");
         let text = std::fs::read_to_string(&path).unwrap();
         assert!(is_exempt || !bypasses(&text), "{}: use EventSink::emit", repo_relative_path(&path));

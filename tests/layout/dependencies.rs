@@ -6,7 +6,7 @@ use crate::{fixtures, repo_relative_path, tree};
 
 /// For each crate, the workspace crates that it may import, including dev-dependencies.
 /// `world` and `fake` are for tests only; a new crate needs a row.
-const ALLOWED_DEPENDENCIES: [(&str, &[&str]); 16] = [
+const ALLOWED_DEPENDENCIES: [(&str, &[&str]); 17] = [
     ("base", &[]),
     ("world", &["base"]),
     ("fake", &["os"]),
@@ -20,7 +20,11 @@ const ALLOWED_DEPENDENCIES: [(&str, &[&str]); 16] = [
     ("os", &["base"]),
     ("api", &["base", "os", "fake"]),
     ("store", &["base", "membership", "crdt", "gossip", "dht", "node", "os", "api", "world"]),
-    ("daemon", &["base", "membership", "crdt", "gossip", "dht", "node", "os", "api", "store", "world"]),
+    ("net", &["dht", "api", "base", "crdt", "membership", "node", "os", "world"]),
+    (
+        "daemon",
+        &["base", "membership", "crdt", "gossip", "dht", "node", "os", "api", "store", "net", "world"],
+    ),
     ("folder", &["base", "os", "api"]),
     ("cli", &["base", "os", "api", "daemon", "folder", "fake"]),
 ];

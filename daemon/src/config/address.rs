@@ -1,8 +1,8 @@
 //! Settings that are network addresses.
 
-use crate::net::PORT;
 use chinwag_base::address::Network;
 use chinwag_base::{Address, HostAddress};
+use chinwag_net::PORT;
 use serde::de::Error as _;
 use serde::{Deserialize, Deserializer, Serialize};
 use std::net::{IpAddr, SocketAddr};

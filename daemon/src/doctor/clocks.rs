@@ -3,9 +3,9 @@
 //! Members exchange their wall time when they connect. Two differing clocks don't show which one is right;
 //! with three or more, the majority decides.
 
-use crate::net::transport::ClockOffset;
 use chinwag_api::{CheckStatus, Finding, human};
 use chinwag_base::limits::CLOCK_AHEAD_MS_MAX;
+use chinwag_net::transport::ClockOffset;
 use chinwag_os::hints::SYNC_CLOCK;
 use std::time::Duration;
 

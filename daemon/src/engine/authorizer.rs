@@ -2,13 +2,13 @@
 
 use crate::events::EventSink;
 use crate::events::LogEvent;
-use crate::net::transport::admission::{Admission, Admitted, Issued, Proof, RefusalReason};
 use chinwag_api::event::Level;
 use chinwag_api::{Failure, Kind, human};
 use chinwag_base::{
     AccessChange, AccessList, Digest, Grant, GrantError, Keypair, NodeId, OverlayId, PROTOCOL_VERSION_MIN,
     Removal, Role, WallTime,
 };
+use chinwag_net::transport::admission::{Admission, Admitted, Issued, Proof, RefusalReason};
 use chinwag_os::clock;
 use chinwag_os::lock;
 use chinwag_store::data_dir::{Credentials, DataDir};

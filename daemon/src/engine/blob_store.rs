@@ -6,10 +6,10 @@
 //! cache for the next `get`.
 
 use crate::engine::Command;
-use crate::net::kad::BlobStore;
 use chinwag_base::limits::{KAD_FETCHED_BLOBS_MAX, KAD_FETCHES_MAX, KAD_READS_PER_SECOND_MAX};
 use chinwag_base::{DiskError, WallTime};
 use chinwag_dht::{BlobHash, Content, Id, Outcome, Record, RecordKey, RecordOp, ValidRecord};
+use chinwag_net::kad::BlobStore;
 use chinwag_node::Reply;
 use chinwag_os::clock;
 use chinwag_os::lock;

@@ -1,7 +1,7 @@
 //! Counters and current conditions that the driver records for the API.
 
-use crate::net::transport::Path;
 use chinwag_base::{DiskError, Moment, NodeId};
+use chinwag_net::transport::Path;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 

@@ -7,13 +7,13 @@
 use super::grants::{announced_grants, not_admin_failure};
 use super::member_name::{NamedNode, resolve_with_former};
 use crate::engine::{Command, Engine, State};
-use crate::net::transport::admission::Admission;
 use chinwag_api::{EvictRequest, Evicted, Failure, Kind, Renewed};
 use chinwag_base::{
     AccessChange, AccessList, Grant, MemberState, Name, NodeId, OverlayId, Removal, Role, RootCode,
     RootCodeError,
 };
 use chinwag_membership::{Input, Membership};
+use chinwag_net::transport::admission::Admission;
 use chinwag_os::clock;
 use chinwag_store::data_dir::Credentials;
 use std::sync::Arc;

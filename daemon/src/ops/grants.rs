@@ -3,10 +3,10 @@
 use super::member_name::{NamedNode, resolve_with_former};
 use crate::engine::{Command, Engine, State};
 use crate::events::Reporter;
-use crate::net::transport::admission::Admission;
 use chinwag_api::{Failure, GrantRequest, GrantRow, Grants, Kind, Problem};
 use chinwag_base::{AccessChange, Grant, GrantError, Moment, Name, NodeId, Role};
 use chinwag_membership::Input;
+use chinwag_net::transport::admission::Admission;
 use chinwag_node::Node;
 use chinwag_store::data_dir::Credentials;
 use std::sync::Arc;

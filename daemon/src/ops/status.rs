@@ -8,8 +8,6 @@ use crate::engine::authorizer::format_eviction;
 use crate::engine::health::ProblemKind;
 use crate::engine::{Engine, State, awaited};
 use crate::events::Reporter;
-use crate::net::nat::Report;
-use crate::net::transport::admission::Admission;
 use chinwag_api::status::CONFLICTS_COUNTED_MAX;
 use chinwag_api::{
     Counts, DhtStatus, Failure, Gossip, Health, OfflineMember, Phi, Problem, Receiving, StateTransfer,
@@ -18,6 +16,8 @@ use chinwag_api::{
 use chinwag_base::limits::STAGED_ENTRIES_MAX;
 use chinwag_base::{Digest, MemberState, Moment, PROTOCOL_VERSION, PROTOCOL_VERSION_MIN};
 use chinwag_dht::Reception;
+use chinwag_net::nat::Report;
+use chinwag_net::transport::admission::Admission;
 use chinwag_node::{Node, files};
 use std::cell::LazyCell;
 

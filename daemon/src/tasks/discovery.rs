@@ -5,8 +5,8 @@
 
 use crate::engine::{Engine, State};
 use crate::events::notifier;
-use crate::net::mdns::{self, Discovery, PeerStatus};
 use chinwag_base::{Address, NodeId};
+use chinwag_net::mdns::{self, Discovery, PeerStatus};
 use std::sync::Arc;
 use tokio::sync::watch;
 

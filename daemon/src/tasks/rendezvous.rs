@@ -1,18 +1,18 @@
 //! Rendezvous: members that have all moved exchange their addresses through the BitTorrent DHT.
 //! Off by default.
 //!
-//! For each missing member, this node publishes an [item](crate::net::nat::rendezvous) and looks up that
+//! For each missing member, this node publishes an [item](chinwag_net::nat::rendezvous) and looks up that
 //! member's item, at growing intervals. No third member can forward a hole-punch request, so both nodes dial
 //! when Unix time is a multiple of [`DIAL_INTERVAL_MS`].
 
 use crate::config::RendezvousDht;
 use crate::engine::{Command, Engine, State};
 use crate::events::{EventSink, LogEvent};
-use crate::net::nat::rendezvous::{DAY_MS, ItemKeys};
 use chinwag_api::event::Level;
 use chinwag_base::address::Transport;
 use chinwag_base::{Address, Moment, NodeId};
 use chinwag_membership::Input;
+use chinwag_net::nat::rendezvous::{DAY_MS, ItemKeys};
 use chinwag_os::clock;
 use futures::future::join_all;
 use mainline::Dht;

@@ -1,5 +1,5 @@
 //! Rendezvous through a private BitTorrent DHT. The encryption is tested in
-//! `daemon/src/net/nat/rendezvous.rs`.
+//! `net/src/nat/rendezvous.rs`.
 
 use super::testbed::Internet;
 use super::testbed::Site::{EasyNat, Server};

@@ -1,9 +1,9 @@
 //! Checks that the members' DNS names resolve on this machine.
 
-use crate::net::dns::{self, LookupError};
 use crate::ops::join::format_sockets;
 use chinwag_api::Finding;
 use chinwag_base::{Address, HostAddress};
+use chinwag_net::dns::{self, LookupError};
 use futures::future::join_all;
 use std::time::Duration;
 

@@ -1,8 +1,8 @@
 //! Checks discovery on the local network.
 
 use super::LISTED_PEERS_MAX;
-use crate::net::mdns::{LinkStatus, MdnsStatus};
 use chinwag_api::Finding;
+use chinwag_net::mdns::{LinkStatus, MdnsStatus};
 use chinwag_os::hints::enable_multicast;
 
 /// Returns one finding per interface, and one for members that announce themselves but can't be dialed.

@@ -5,15 +5,15 @@ use super::budgets::Budgets;
 use super::reroutes::{RerouteStep, Reroutes};
 use crate::engine::gauges::Gauges;
 use crate::events::{LogEvent, Reporter};
-use crate::net::dns::{self, LOOKUP_TIMEOUT};
-use crate::net::kad::Contacts;
-use crate::net::nat::{ExternalAddresses, Mapper};
-use crate::net::transport::admission::RefusalReason;
-use crate::net::transport::{DialFailure, DisconnectReason, Inbox, NetEvent, Network, Path, SendError};
 use chinwag_api::event::Level;
 use chinwag_base::limits::ADDRESSES_MAX;
 use chinwag_base::{AccessChange, Address, Lane, Moment, NodeId, Role};
 use chinwag_membership::{DisconnectCause, Input as Membership, Record, Route};
+use chinwag_net::dns::{self, LOOKUP_TIMEOUT};
+use chinwag_net::kad::Contacts;
+use chinwag_net::nat::{ExternalAddresses, Mapper};
+use chinwag_net::transport::admission::RefusalReason;
+use chinwag_net::transport::{DialFailure, DisconnectReason, Inbox, NetEvent, Network, Path, SendError};
 use chinwag_node::Input;
 use chinwag_os::{clock, lock};
 use std::sync::{Arc, Mutex};
@@ -169,7 +169,7 @@ impl Connections {
     }
 
     fn on_path(&mut self, peer: NodeId, path: Path) -> Input {
-        let source = path.address.and_then(|to| crate::net::transport::source_for(to.socket.ip()));
+        let source = path.address.and_then(|to| chinwag_net::transport::source_for(to.socket.ip()));
         lock(&self.gauges).connections.insert(peer, path);
         self.reroutes.on_path(peer, path);
         if path.route == Route::Internet && !path.dialled {

@@ -4,12 +4,12 @@
 //! It has a few attempts, because a new network takes a while to work, and then ends, so that two ends that
 //! disagree don't move their connection back and forth.
 
-use crate::net::transport::Path;
 use chinwag_base::address::Transport;
 use chinwag_base::limits::DIALS_MAX;
 use chinwag_base::rtt::NEAR_ROUND_TRIP_MAX;
 use chinwag_base::{Address, Moment, NodeId};
 use chinwag_membership::Membership;
+use chinwag_net::transport::Path;
 use std::collections::BTreeMap;
 use std::time::Duration;
 

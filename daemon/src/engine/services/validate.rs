@@ -1,6 +1,5 @@
 //! The rules for a registration, and for a service that a member has published.
 
-use crate::net::health_probe::HealthProbe;
 use chinwag_api::{CheckKind, Failure, Kind, Probe, Registration, Service};
 use chinwag_base::address::Network;
 use chinwag_base::key::{is_unprintable, printable};
@@ -8,6 +7,7 @@ use chinwag_base::limits::{
     CHECK_INTERVAL_MS_MIN, CHECK_TIMEOUT_MS_MAX, SERVICE_BYTES_MAX, SERVICE_CHECKS_MAX, SERVICE_ID_BYTES_MAX,
     SERVICE_NAME_BYTES_MAX, TTL_MS_MAX,
 };
+use chinwag_net::health_probe::HealthProbe;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 
 /// Fills in the default ids and names of the checks, raises short intervals, and checks the result.

@@ -3,8 +3,8 @@
 //! Only a TCP address counts. A member behind a NAT also announces a QUIC address of its router, where the
 //! ports of its services are closed.
 
-use crate::net::transport::Path;
 use chinwag_base::address::{self, Address, Network, Transport};
+use chinwag_net::transport::Path;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 
 /// A member's address, and whether it leads there.

@@ -13,7 +13,6 @@
 
 use crate::engine::{Engine, State, stopping};
 use crate::events::{LogEvent, Reporter};
-use crate::net::kad::Lookup;
 use chinwag_api::event::Level;
 use chinwag_api::{
     DhtBucket, DhtBucketMember, DhtBuckets, DhtLookup, DhtLookupStep, Failure, Kind, LookupCause,
@@ -21,6 +20,7 @@ use chinwag_api::{
 use chinwag_base::limits::MEMBER_WAIT_MS;
 use chinwag_base::{Moment, NodeId};
 use chinwag_dht::{OWNERS_DEFAULT, RecordKey};
+use chinwag_net::kad::Lookup;
 use chinwag_node::Node;
 use chinwag_os::clock;
 use std::collections::BTreeSet;

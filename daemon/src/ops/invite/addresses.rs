@@ -5,9 +5,9 @@
 //! bridge is left out, since no other machine reaches it. IPv6 addresses are 26 characters long in a token,
 //! so they are listed only if IPv4 has no default route.
 
-use crate::net::transport::Host;
 use chinwag_base::Address;
 use chinwag_base::address::Network;
+use chinwag_net::transport::Host;
 use std::net::IpAddr;
 
 /// Maximum number of IP addresses in one invite.

@@ -1,9 +1,9 @@
 //! Contacts the inviter to redeem an invite, and converts failures to errors with hints.
 
-use crate::net::transport::admission::RefusalReason;
-use crate::net::transport::{self, DialFailure, RedeemError, Redeemed};
 use chinwag_api::{Failure, Kind};
 use chinwag_base::{Address, HostAddress, Invite, Keypair, NodeId};
+use chinwag_net::transport::admission::RefusalReason;
+use chinwag_net::transport::{self, DialFailure, RedeemError, Redeemed};
 use chinwag_os::clock;
 use chinwag_store::data_dir::{Credentials, DataDir};
 use std::collections::BTreeSet;

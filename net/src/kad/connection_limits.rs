@@ -1,0 +1,169 @@
+//! Connection limits of the Kademlia gateway.
+//!
+//! A libp2p behaviour without protocols, which limits connections in total, during the handshake, per peer
+//! and per IP address, and denies all dials.
+
+use super::refusals::GatewayRefusal;
+use crate::transport::from_multiaddr;
+use chinwag_base::limits::{
+    GATEWAY_CONNECTIONS_MAX, GATEWAY_CONNECTIONS_PER_IP_MAX, GATEWAY_CONNECTIONS_PER_PEER_MAX,
+    GATEWAY_PENDING_MAX,
+};
+use libp2p::core::Endpoint;
+use libp2p::core::transport::PortUse;
+use libp2p::swarm::behaviour::FromSwarm;
+use libp2p::swarm::{
+    ConnectionDenied, ConnectionId, NetworkBehaviour, THandlerInEvent, THandlerOutEvent, ToSwarm, dummy,
+};
+use libp2p::{Multiaddr, PeerId};
+use std::collections::HashMap;
+use std::convert::Infallible;
+use std::net::IpAddr;
+use std::task::{Context, Poll};
+
+const NO_DIALS: &str = "the gateway never dials";
+
+/// All connections, each with its IP address, and with its peer once it is encrypted.
+#[derive(Default)]
+pub(super) struct ConnectionLimits(HashMap<ConnectionId, (Option<IpAddr>, Option<PeerId>)>);
+
+impl ConnectionLimits {
+    fn count(&self, is_counted: impl Fn(&(Option<IpAddr>, Option<PeerId>)) -> bool) -> usize {
+        self.0.values().filter(|connection| is_counted(connection)).count()
+    }
+
+    pub(super) fn established_count(&self) -> usize {
+        self.count(|(_, peer)| peer.is_some())
+    }
+
+    fn add_pending(&mut self, id: ConnectionId, ip: Option<IpAddr>) -> Result<(), GatewayRefusal> {
+        if self.0.len() >= GATEWAY_CONNECTIONS_MAX {
+            Err(GatewayRefusal::Connections)
+        } else if self.count(|(_, peer)| peer.is_none()) >= GATEWAY_PENDING_MAX {
+            Err(GatewayRefusal::Pending)
+        } else if ip.is_some() && self.count(|(known, _)| *known == ip) >= GATEWAY_CONNECTIONS_PER_IP_MAX {
+            Err(GatewayRefusal::IpConnections)
+        } else {
+            self.0.insert(id, (ip, None));
+            Ok(())
+        }
+    }
+
+    fn establish(&mut self, id: ConnectionId, peer: PeerId) -> Result<(), GatewayRefusal> {
+        let (ip, _) = self.0.remove(&id).unwrap_or_default();
+        if self.count(|(_, known)| *known == Some(peer)) >= GATEWAY_CONNECTIONS_PER_PEER_MAX {
+            return Err(GatewayRefusal::PeerConnections);
+        }
+        self.0.insert(id, (ip, Some(peer)));
+        Ok(())
+    }
+}
+
+impl NetworkBehaviour for ConnectionLimits {
+    type ConnectionHandler = dummy::ConnectionHandler;
+    type ToSwarm = Infallible;
+
+    fn handle_pending_inbound_connection(
+        &mut self,
+        id: ConnectionId,
+        _local: &Multiaddr,
+        from: &Multiaddr,
+    ) -> Result<(), ConnectionDenied> {
+        let ip = from_multiaddr(from).map(|address| address.socket.ip());
+        self.add_pending(id, ip).map_err(ConnectionDenied::new)
+    }
+
+    fn handle_established_inbound_connection(
+        &mut self,
+        id: ConnectionId,
+        peer: PeerId,
+        _local: &Multiaddr,
+        _from: &Multiaddr,
+    ) -> Result<dummy::ConnectionHandler, ConnectionDenied> {
+        self.establish(id, peer).map(|()| dummy::ConnectionHandler).map_err(ConnectionDenied::new)
+    }
+
+    fn handle_pending_outbound_connection(
+        &mut self,
+        _id: ConnectionId,
+        _peer: Option<PeerId>,
+        _addresses: &[Multiaddr],
+        _role: Endpoint,
+    ) -> Result<Vec<Multiaddr>, ConnectionDenied> {
+        Err(ConnectionDenied::new(NO_DIALS))
+    }
+
+    fn handle_established_outbound_connection(
+        &mut self,
+        _id: ConnectionId,
+        _peer: PeerId,
+        _to: &Multiaddr,
+        _role: Endpoint,
+        _port: PortUse,
+    ) -> Result<dummy::ConnectionHandler, ConnectionDenied> {
+        Err(ConnectionDenied::new(NO_DIALS))
+    }
+
+    fn on_swarm_event(&mut self, event: FromSwarm<'_>) {
+        match event {
+            FromSwarm::ListenFailure(failure) => self.0.remove(&failure.connection_id),
+            FromSwarm::ConnectionClosed(closed) => self.0.remove(&closed.connection_id),
+            _ => None,
+        };
+    }
+
+    fn on_connection_handler_event(&mut self, _: PeerId, _: ConnectionId, event: THandlerOutEvent<Self>) {
+        match event {}
+    }
+
+    fn poll(&mut self, _cx: &mut Context<'_>) -> Poll<ToSwarm<Infallible, THandlerInEvent<Self>>> {
+        Poll::Pending
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn id(n: usize) -> ConnectionId {
+        ConnectionId::new_unchecked(n)
+    }
+
+    fn ip(n: u8) -> Option<IpAddr> {
+        Some(IpAddr::from([10, 0, 0, n]))
+    }
+
+    #[test]
+    fn each_connection_limit_refuses_new_connections_until_one_closes() {
+        let mut limits = ConnectionLimits::default();
+        for n in 0..GATEWAY_PENDING_MAX {
+            assert_eq!(limits.add_pending(id(n), ip(n as u8)), Ok(()));
+        }
+        assert_eq!(limits.add_pending(id(99), ip(99)), Err(GatewayRefusal::Pending));
+        limits.0.remove(&id(0));
+        let one = PeerId::random();
+        let at = id(100);
+        assert_eq!(limits.add_pending(at, ip(100)), Ok(()));
+        assert_eq!(limits.establish(at, one), Ok(()));
+        limits.0.retain(|id, _| *id == at);
+
+        // Checks the limit per peer, then the limit per IP address, then the total limit.
+        let mut establish =
+            |n: usize, ip, peer| limits.add_pending(id(n), ip).and_then(|()| limits.establish(id(n), peer));
+        for n in 1..GATEWAY_CONNECTIONS_PER_PEER_MAX {
+            assert_eq!(establish(200 + n, ip(1), one), Ok(()));
+        }
+        assert_eq!(establish(300, ip(2), one), Err(GatewayRefusal::PeerConnections));
+        for n in 0..GATEWAY_CONNECTIONS_PER_IP_MAX {
+            assert_eq!(establish(400 + n, ip(3), PeerId::random()), Ok(()));
+        }
+        assert_eq!(establish(500, ip(3), PeerId::random()), Err(GatewayRefusal::IpConnections));
+        let established = GATEWAY_CONNECTIONS_PER_PEER_MAX + GATEWAY_CONNECTIONS_PER_IP_MAX;
+        for n in established..GATEWAY_CONNECTIONS_MAX {
+            assert_eq!(establish(600 + n, ip(n as u8 + 10), PeerId::random()), Ok(()));
+        }
+        assert_eq!(establish(700, ip(200), PeerId::random()), Err(GatewayRefusal::Connections));
+        limits.0.remove(&at);
+        assert_eq!(limits.add_pending(id(700), ip(200)), Ok(()));
+    }
+}

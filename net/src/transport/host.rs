@@ -1,0 +1,147 @@
+//! This machine's network interfaces, and the order in which its addresses are announced.
+//!
+//! The form of an address doesn't show whether other machines reach it: 10.89.1.1 may be an office's server
+//! or a bridge to containers. So the addresses of the default routes come first, and those of bridges last.
+
+use super::address::source_for;
+use chinwag_base::Address;
+use chinwag_base::address::{self, Network};
+use chinwag_os::net::{InterfaceAddress, interface_addresses};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
+
+/// Addresses that no machine has (RFC 5737, RFC 3849), so that looking up a route to them finds the default
+/// routes.
+const PROBE_TARGETS: [IpAddr; 2] =
+    [IpAddr::V4(Ipv4Addr::new(192, 0, 2, 1)), IpAddr::V6(Ipv6Addr::new(0x2001, 0xdb8, 0, 0, 0, 0, 0, 1))];
+
+/// This machine's network configuration at one moment.
+#[derive(Debug, Default)]
+pub struct Host {
+    /// The source addresses of the default routes.
+    defaults: Vec<IpAddr>,
+    interfaces: Vec<InterfaceAddress>,
+}
+
+impl Host {
+    /// Reads the configuration from the system. No packet is sent.
+    pub fn read() -> Self {
+        Host { defaults: default_sources(), interfaces: interface_addresses() }
+    }
+
+    /// Reads the default routes again, and the interfaces only if one of `listening` is unknown. At start-up
+    /// the listeners report each address of each interface separately, and a host of containers has hundreds.
+    pub(super) fn refresh(&mut self, listening: &[Address]) {
+        self.defaults = default_sources();
+        let is_unknown =
+            |at: &Address| at.is_usable() && !at.is_loopback() && self.find(at.socket.ip()).is_none();
+        if listening.iter().any(is_unknown) {
+            self.interfaces = interface_addresses();
+        }
+    }
+
+    /// A host whose default routes have these source addresses, and that has no known interfaces.
+    pub fn with_defaults(defaults: Vec<IpAddr>) -> Self {
+        Host { defaults, ..Host::default() }
+    }
+
+    /// Whether `ip` is the source address of a default route. IPv6 addresses are compared by their /64
+    /// prefix, because the route's source is often a temporary address.
+    pub fn is_default(&self, ip: IpAddr) -> bool {
+        self.defaults.iter().any(|default| match (default, ip) {
+            (IpAddr::V6(default), IpAddr::V6(ip)) => default.segments()[..4] == ip.segments()[..4],
+            _ => *default == ip,
+        })
+    }
+
+    /// Whether this machine's address `ip` is on its LAN: the network of a default route that is no VPN.
+    pub(super) fn is_lan(&self, ip: IpAddr) -> bool {
+        let is_tunnel = self.find(ip).is_some_and(|address| address.is_tunnel);
+        self.is_default(ip) && !is_tunnel && Network::of(ip) != Network::Shared
+    }
+
+    fn find(&self, ip: IpAddr) -> Option<&InterfaceAddress> {
+        self.interfaces.iter().find(|address| address.ip == ip)
+    }
+
+    fn is_bridge(&self, ip: IpAddr) -> bool {
+        ip.is_ipv4()
+            && (Network::of(ip) == Network::Bridge || self.find(ip).is_some_and(|address| address.is_bridge))
+    }
+
+    fn is_temporary(&self, ip: IpAddr) -> bool {
+        self.find(ip).is_some_and(|address| address.is_temporary)
+    }
+
+    /// The listening addresses to announce to other members: the most useful first, and both transports of an
+    /// IP address together, because lists are cut at their end. A temporary IPv6 address is left out if there
+    /// is a stable one: a laptop has up to eight, and each would change this node's record.
+    pub fn to_announce(&self, listening: &[Address]) -> Vec<Address> {
+        let is_temporary = |address: &Address| self.is_temporary(address.socket.ip());
+        let has_stable = listening.iter().any(|a| a.network() == Network::Public6 && !is_temporary(a));
+        let wanted = listening.iter().filter(|a| a.is_usable() && !(has_stable && is_temporary(a)));
+        let mut announced: Vec<Address> = wanted.copied().collect();
+        announced.sort_by_key(|address| (address.socket, address.transport));
+        address::sort(&mut announced, &[]);
+        announced.sort_by_key(|address| {
+            let ip = address.socket.ip();
+            (address.is_loopback(), !self.is_default(ip), self.is_bridge(ip) && !self.is_default(ip))
+        });
+        announced
+    }
+}
+
+fn default_sources() -> Vec<IpAddr> {
+    PROBE_TARGETS.into_iter().filter_map(source_for).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use chinwag_base::address::Transport;
+
+    fn interface(ip: &str) -> InterfaceAddress {
+        InterfaceAddress {
+            ip: ip.parse().unwrap(),
+            interface: 1,
+            is_temporary: false,
+            is_bridge: false,
+            is_tunnel: false,
+        }
+    }
+
+    fn announced_ips(host: &Host, ips: &[&str]) -> Vec<String> {
+        let both = |ip: &&str| {
+            let socket = (ip.parse::<IpAddr>().unwrap(), 7).into();
+            [Transport::Quic, Transport::Tcp].map(|transport| Address::new(transport, socket))
+        };
+        let announced = host.to_announce(&ips.iter().flat_map(both).collect::<Vec<_>>());
+        assert!(announced.chunks(2).all(|pair| pair[0].socket == pair[1].socket), "{announced:?}");
+        announced.iter().step_by(2).map(|address| address.socket.ip().to_string()).collect()
+    }
+
+    #[test]
+    fn temporary_addresses_are_announced_only_without_a_stable_one() {
+        let temporary = InterfaceAddress { is_temporary: true, ..interface("2001:db8::bad") };
+        let host = Host { interfaces: vec![temporary, interface("2001:db8::1")], ..Host::default() };
+        let ips = ["127.0.0.1", "172.17.0.1", "192.168.1.20", "fe80::1", "2001:db8::bad", "2001:db8::1"];
+        assert_eq!(announced_ips(&host, &ips), ["192.168.1.20", "2001:db8::1", "172.17.0.1", "127.0.0.1"]);
+        assert_eq!(
+            announced_ips(&host, &ips[..5]),
+            ["192.168.1.20", "2001:db8::bad", "172.17.0.1", "127.0.0.1"]
+        );
+    }
+
+    #[test]
+    fn addresses_are_announced_in_the_order_default_route_vpn_bridge_loopback() {
+        let bridge = |ip| InterfaceAddress { is_bridge: true, ..interface(ip) };
+        let host = Host {
+            defaults: ["192.168.122.1", "2001:db8:7::bad"].map(|ip| ip.parse().unwrap()).into(),
+            interfaces: vec![bridge("192.168.122.1"), bridge("10.89.1.1"), interface("10.99.0.1")],
+        };
+        let best_first =
+            ["2001:db8:7::1", "192.168.122.1", "10.99.0.1", "100.64.0.3", "10.89.1.1", "127.0.0.1"];
+        let mut ips = best_first;
+        ips.reverse();
+        assert_eq!(announced_ips(&host, &ips), best_first);
+    }
+}

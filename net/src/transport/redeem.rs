@@ -1,0 +1,259 @@
+//! The joiner's side of an invite: finds the inviter, proves that it has the invite, and gets a grant.
+//!
+//! Redeeming needs only one connection of the base transport and one admission exchange, and no swarm.
+
+use super::address::{to_multiaddr, to_node};
+use super::admission::{Issued, Proof, RefusalReason};
+use super::auth::connect;
+use super::base::base_transport;
+use super::dialling::{DialSlot, dial_order, most_informative_failure, remote_quic};
+use super::exchange::{self, Hello};
+use super::{DialFailure, NetworkError};
+use crate::backoff::Backoff;
+use crate::dns::{self, LOOKUP_TIMEOUT};
+use chinwag_base::limits::ADMISSION_LINGER_MS;
+use chinwag_base::{Address, Grant, GrantError, HostAddress, HostName, Invite, Keypair, NodeId, OverlayId};
+use futures::FutureExt;
+use futures::future::{BoxFuture, Either, select};
+use futures::stream::{FuturesUnordered, StreamExt};
+use libp2p::core::Endpoint;
+use libp2p::core::muxing::{StreamMuxerBox, StreamMuxerExt};
+use libp2p::core::transport::{DialOpts, PortUse};
+use std::future::poll_fn;
+use std::pin::pin;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+use tokio::time::{Instant, sleep, timeout};
+
+/// Delays before further lookups of the invite's DNS name.
+const RESOLVE_AGAIN_AFTER_MS: [u64; 3] = [250, 1_000, 2_000];
+/// The first and the longest delay before a busy inviter is tried again.
+const BUSY_DELAY_MIN: Duration = Duration::from_millis(200);
+const BUSY_DELAY_MAX: Duration = Duration::from_secs(2);
+/// Time for QUIC after TCP was refused. It delays the error if no daemon runs there.
+const QUIC_AFTER_REFUSAL_TIMEOUT: Duration = Duration::from_millis(1_500);
+
+/// Why redeeming an invite failed. The joiner can always try again: if the inviter's reply was lost, the same
+/// key gets its grant on the next attempt, as long as the invite hasn't expired.
+#[derive(Debug, thiserror::Error)]
+pub enum RedeemError {
+    /// No node answers at the invite's addresses, the inviter refused, or the node that answered doesn't know
+    /// the invite's secret.
+    #[error(transparent)]
+    Failed(#[from] DialFailure),
+    /// The inviter's answer contains no valid grant for this key, or its own grant is invalid.
+    #[error("the inviter's answer is not valid: {0}")]
+    Invalid(GrantError),
+    /// The invite's DNS name has no address, and its IP addresses have failed too.
+    #[error("{host} does not resolve: {why}")]
+    Unresolved {
+        host: HostName,
+        /// The resolver's error.
+        why: String,
+    },
+    /// Setting up the transport failed.
+    #[error(transparent)]
+    Network(#[from] NetworkError),
+}
+
+/// The result of redeeming an invite.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Redeemed {
+    /// The joiner's grant, which names the overlay.
+    pub grant: Grant,
+    pub inviter: NodeId,
+    /// The address at which the inviter answered.
+    pub address: Address,
+}
+
+/// Proves knowledge of the invite's secret to the inviter, and returns the grant that it issues to `keypair`.
+/// A busy inviter is tried again until `limit` has passed.
+///
+/// # Errors
+/// See [`RedeemError`].
+pub async fn redeem(keypair: &Keypair, invite: &Invite, limit: Duration) -> Result<Redeemed, RedeemError> {
+    at_addresses_or_host(invite, limit, |addresses, limit| redeem_at(keypair, invite, addresses, limit)).await
+}
+
+async fn redeem_at(
+    keypair: &Keypair,
+    invite: &Invite,
+    addresses: Vec<Address>,
+    limit: Duration,
+) -> Result<Redeemed, RedeemError> {
+    let request = |inviter, muxer| present_invite(keypair, invite, inviter, muxer).boxed();
+    let started = Instant::now();
+    let mut backoff = Backoff::new(BUSY_DELAY_MIN, BUSY_DELAY_MAX);
+    let remaining = || limit.saturating_sub(started.elapsed());
+    loop {
+        let delay = backoff.next_delay();
+        match first_answer(keypair, &addresses, remaining(), request).await {
+            Ok(((grant, inviter), address)) => return Ok(Redeemed { grant, inviter, address }),
+            Err(RedeemError::Failed(failure)) if may_be_busy(&failure) && delay < remaining() => {
+                sleep(delay).await
+            }
+            Err(error) => return Err(error),
+        }
+    }
+}
+
+/// Whether an overloaded inviter fails in this way. It resets connections while its admission queue is full,
+/// because an answer would need the handshake that the queue limits.
+fn may_be_busy(failure: &DialFailure) -> bool {
+    matches!(failure, DialFailure::Reset | DialFailure::Denied(RefusalReason::Busy | RefusalReason::TooSlow))
+}
+
+/// Runs `attempt` at the invite's IP addresses, and meanwhile at those of its DNS name, so that neither a
+/// slow resolver nor an old address delays the other. Returns the first answer of the inviter.
+async fn at_addresses_or_host<T, F: Future<Output = Result<T, RedeemError>>>(
+    invite: &Invite,
+    limit: Duration,
+    attempt: impl Fn(Vec<Address>, Duration) -> F,
+) -> Result<T, RedeemError> {
+    let deadline = Instant::now() + limit.min(Duration::from_secs(u32::MAX.into()));
+    let at_addresses = attempt(invite.addresses.clone(), limit);
+    let Some(host) = &invite.host else { return at_addresses.await };
+    let at_host = async {
+        let addresses = resolve_with_retries(host, deadline).await?;
+        attempt(addresses, deadline.saturating_duration_since(Instant::now())).await
+    };
+    let is_final = |answer: &Result<T, RedeemError>| match answer {
+        Ok(_) => true,
+        Err(error) => matches!(error, RedeemError::Failed(failure) if is_from_inviter(failure)),
+    };
+    let at_addresses = pin!(at_addresses);
+    let at_host = pin!(at_host);
+    let (at_addresses, at_host) = match select(at_addresses, at_host).await {
+        Either::Left((answer, _)) | Either::Right((answer, _)) if is_final(&answer) => return answer,
+        Either::Left((answer, at_host)) => (answer, at_host.await),
+        Either::Right((answer, at_addresses)) => (at_addresses.await, answer),
+    };
+    let is_denied = matches!(at_addresses, Err(RedeemError::Failed(DialFailure::Denied(_))));
+    let is_unresolved = matches!(at_host, Err(RedeemError::Unresolved { .. }));
+    if is_final(&at_addresses) || is_denied && is_unresolved { at_addresses } else { at_host }
+}
+
+async fn resolve_with_retries(host: &HostAddress, deadline: Instant) -> Result<Vec<Address>, RedeemError> {
+    let remaining = || deadline.saturating_duration_since(Instant::now());
+    let mut delays = RESOLVE_AGAIN_AFTER_MS.into_iter().map(Duration::from_millis);
+    loop {
+        match (dns::resolve(host, remaining().min(LOOKUP_TIMEOUT)).await, delays.next()) {
+            (Ok(addresses), _) => return Ok(addresses),
+            (Err(_), Some(delay)) if delay < remaining() => sleep(delay).await,
+            (Err(why), _) => {
+                return Err(RedeemError::Unresolved { host: host.name.clone(), why: why.to_string() });
+            }
+        }
+    }
+}
+
+async fn present_invite(
+    keypair: &Keypair,
+    invite: &Invite,
+    inviter: NodeId,
+    mut muxer: StreamMuxerBox,
+) -> Result<(Grant, NodeId), RedeemError> {
+    let key = invite.secret.key();
+    let joiner = keypair.id();
+    let proof = Proof::Invite(key.joiner_proof(&joiner, &inviter));
+    // A joiner learns the overlay's id only from the answer, so it sends zeros.
+    let hello = Hello::new(OverlayId::from_bytes([0; 16]), 0, proof);
+    let answer = exchange::send_hello(&mut muxer, &hello).await;
+    close(muxer).await;
+    let exchange::Welcome { grant: inviters, issued, .. } = answer?;
+    let Issued { grant, proof } = *issued.ok_or(DialFailure::Denied(RefusalReason::Malformed))?;
+    if proof != key.inviter_proof(&joiner, &inviter) {
+        return Err(DialFailure::WrongPeer(inviter).into());
+    }
+    inviters.verify(grant.overlay(), inviter).map_err(RedeemError::Invalid)?;
+    grant.verify(grant.overlay(), joiner).map_err(RedeemError::Invalid)?;
+    Ok((grant, inviter))
+}
+
+/// Returns the id of the node at the invite's addresses, and the address at which it answered.
+/// Only its key is verified, not its membership.
+///
+/// # Errors
+/// Any [`RedeemError`] but `Invalid`.
+pub async fn identify(
+    keypair: &Keypair,
+    invite: &Invite,
+    limit: Duration,
+) -> Result<(NodeId, Address), RedeemError> {
+    at_addresses_or_host(invite, limit, |addresses, limit| async move {
+        let request = |node, muxer| close(muxer).map(move |()| Ok(node)).boxed();
+        first_answer(keypair, &addresses, limit, request).await
+    })
+    .await
+}
+
+async fn close(mut muxer: StreamMuxerBox) {
+    let closing = poll_fn(|cx| muxer.poll_close_unpin(cx));
+    let _closed = timeout(Duration::from_millis(ADMISSION_LINGER_MS / 4), closing).await;
+}
+
+/// Like [`first_answer_from_addresses`], also through a firewall that refuses TCP and passes UDP.
+async fn first_answer<'a, T>(
+    keypair: &Keypair,
+    addresses: &[Address],
+    limit: Duration,
+    request: impl Fn(NodeId, StreamMuxerBox) -> BoxFuture<'a, Result<T, RedeemError>>,
+) -> Result<(T, Address), RedeemError> {
+    let answer = first_answer_from_addresses(keypair, addresses, limit, &request).await;
+    let quic = remote_quic(addresses, &[]);
+    if quic.is_empty() || !matches!(answer, Err(RedeemError::Failed(DialFailure::Refused))) {
+        return answer;
+    }
+    match first_answer_from_addresses(keypair, &quic, limit.min(QUIC_AFTER_REFUSAL_TIMEOUT), &request).await {
+        Err(RedeemError::Failed(DialFailure::TimedOut | DialFailure::Other(_))) => answer,
+        by_quic => by_quic,
+    }
+}
+
+/// Connects to the addresses, each a little later than the one before it, and returns the first answer to
+/// `request`. Another node may have taken over an address of the inviter. A refusal is known to come from the
+/// inviter only if it shows that the node knows the invite; after any other refusal the remaining addresses
+/// are still tried.
+async fn first_answer_from_addresses<'a, T>(
+    keypair: &Keypair,
+    addresses: &[Address],
+    limit: Duration,
+    request: impl Fn(NodeId, StreamMuxerBox) -> BoxFuture<'a, Result<T, RedeemError>>,
+) -> Result<(T, Address), RedeemError> {
+    let transport = Arc::new(Mutex::new(base_transport(keypair)?));
+    let mut tries = FuturesUnordered::new();
+    let order = dial_order(addresses, &[]);
+    for (&address, slot) in order.iter().zip(DialSlot::for_each(&order)) {
+        let opts = DialOpts { role: Endpoint::Dialer, port_use: PortUse::New };
+        let request = &request;
+        let transport = Arc::downgrade(&transport);
+        tries.push(async move {
+            let dial = async { Ok(connect(&transport, to_multiaddr(&address), opts)?.await?) };
+            let answer = async {
+                let (peer, muxer) = DialSlot::run(Some(slot), dial).await?;
+                let other_key = || DialFailure::Other("its key has an unsupported type".to_owned());
+                let node = to_node(&peer).ok_or_else(other_key)?;
+                request(node, muxer).await
+            };
+            (address, answer.await)
+        });
+    }
+    let first = async {
+        let mut failures: Vec<(Option<Address>, DialFailure)> = Vec::new();
+        while let Some((address, answer)) = tries.next().await {
+            let failure = match answer {
+                Ok(answer) => return Ok((answer, address)),
+                Err(RedeemError::Failed(failure)) if !is_from_inviter(&failure) => failure,
+                Err(error) => return Err(error),
+            };
+            failures.push((Some(address), failure));
+        }
+        Err(most_informative_failure(&failures, &[]).into())
+    };
+    timeout(limit, first).await.unwrap_or(Err(DialFailure::TimedOut.into()))
+}
+
+/// Whether the failure proves that the node that answered knows the invite, and so is the inviter.
+fn is_from_inviter(failure: &DialFailure) -> bool {
+    matches!(failure, DialFailure::Denied(RefusalReason::InviteUsed | RefusalReason::InviteExpired))
+}

@@ -1,0 +1,254 @@
+//! The task that owns the swarm.
+
+use super::address::{from_multiaddr, to_node};
+use super::auth::{AuthTransport, Shared};
+use super::base::{libp2p_keypair, transport_with_circuits};
+use super::connection_manager::ConnectionManager;
+use super::host::Host;
+use super::inbox::{EventSender, FrameSender};
+use super::listening::Listening;
+use super::{AGENT, CLOSE_MS_MAX, ConnectedPeers, NetEvent, NetworkConfig, NetworkError, STREAMS_MAX, relay};
+use crate::kad;
+use chinwag_base::address::Network;
+use chinwag_base::limits::{ADDRESSES_MAX, CIRCUITS_PER_QUIC_MAX, TASK_STUCK_MS};
+use chinwag_base::{Address, NodeId};
+use chinwag_membership::Route;
+use chinwag_os::clock::{self, Timer};
+use chinwag_os::{Progress, lock};
+use futures::StreamExt;
+use libp2p::swarm::{NetworkBehaviour, Swarm, SwarmEvent};
+use libp2p::{PeerId, Transport, identify, swarm};
+use std::collections::BTreeSet;
+use std::num::NonZeroU8;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+use tokio::sync::{mpsc, oneshot};
+use tokio::time::{Instant, sleep, sleep_until};
+
+/// Interval at which the task reports progress to the health check.
+const HEARTBEAT_INTERVAL: Duration = Duration::from_millis(TASK_STUCK_MS / 2);
+/// Delay between a change of addresses and new dials: an interface gets its routes a moment after its
+/// address.
+const ROUTE_DELAY: Duration = Duration::from_millis(200);
+
+/// A request from a `Network` handle to the swarm's task.
+pub(super) enum Command {
+    Dial(NodeId, Vec<Address>),
+    Redial(NodeId, Vec<Address>),
+    DialThrough(NodeId, Vec<NodeId>),
+    Reroute { peer: NodeId, addresses: Vec<Address>, is_far: bool },
+    Listen(Vec<Address>),
+    SetContacts(kad::Contacts),
+    Buckets(oneshot::Sender<Vec<kad::KBucket>>),
+    Lookup(kad::LookupRequest),
+    RefuseLookupDial(NodeId),
+    Shutdown(oneshot::Sender<()>),
+}
+
+#[derive(NetworkBehaviour)]
+struct Behaviour {
+    connections: ConnectionManager,
+    identify: identify::Behaviour,
+    kad: kad::NoDialKad,
+}
+
+/// The state of the task that owns and polls the swarm.
+pub(super) struct Task {
+    swarm: Swarm<Behaviour>,
+    connected_peers: ConnectedPeers,
+    events: EventSender,
+    listening: Listening,
+    host: Host,
+    routing_table: kad::RoutingTable,
+    lookups: kad::Lookups,
+    kad_stats: Arc<Mutex<kad::KadStats>>,
+    /// The end of start-up. Until then listeners report interface addresses one by one, which must not be
+    /// reported as `NetEvent::Moved`.
+    starting_until: Instant,
+    /// The time at which to send `NetEvent::Moved` for a recent change of addresses.
+    move_due: Option<Instant>,
+}
+
+impl Task {
+    /// Binds all listeners, or fails and binds none.
+    pub(super) async fn bind(
+        config: &NetworkConfig,
+        shared: Arc<Shared>,
+        connected_peers: ConnectedPeers,
+        events: EventSender,
+        frames: FrameSender,
+        kad_stats: Arc<Mutex<kad::KadStats>>,
+    ) -> Result<Self, NetworkError> {
+        let keypair = libp2p_keypair(&config.keypair)?;
+        let (relay, circuits) = relay::new(&connected_peers, config.relays);
+        let connections = ConnectionManager::new(
+            config.keypair.id(),
+            shared.clone(),
+            connected_peers.clone(),
+            frames,
+            relay,
+        );
+        let identify = identify::Config::new("/chinwag/1".to_owned(), keypair.public())
+            .with_agent_version(AGENT.to_owned())
+            .with_cache_size(0);
+        let me = keypair.public().to_peer_id();
+        let cuts = shared.clone();
+        let is_cut = move |peer: &PeerId| to_node(peer).is_some_and(|node| cuts.is_cut(&node));
+        let kad = kad::NoDialKad::for_members(me, config.bucket_size, is_cut);
+        let behaviour = Behaviour { connections, identify: identify::Behaviour::new(identify), kad };
+        let transport =
+            AuthTransport::new(transport_with_circuits(&config.keypair, circuits)?, shared).boxed();
+        let dials =
+            NonZeroU8::new(ADDRESSES_MAX as u8).expect("a peer has addresses, because the limit is above 0");
+        let swarm_config = swarm::Config::with_tokio_executor()
+            .with_dial_concurrency_factor(dials)
+            .with_max_negotiating_inbound_streams(STREAMS_MAX + CIRCUITS_PER_QUIC_MAX);
+        let mut swarm = Swarm::new(transport, behaviour, me, swarm_config);
+        let bound = Listening::bind(&mut swarm, &config.listen).await;
+        let listening = bound.map_err(|(address, source)| NetworkError::Listen { address, source })?;
+        let mut task = Task {
+            swarm,
+            connected_peers,
+            events,
+            listening,
+            host: Host::default(),
+            routing_table: kad::RoutingTable::new(config.bucket_size),
+            lookups: kad::Lookups::new(me, kad_stats.clone()),
+            kad_stats,
+            starting_until: Instant::now() + ROUTE_DELAY,
+            move_due: None,
+        };
+        task.report_listening();
+        Ok(task)
+    }
+
+    fn report_listening(&mut self) {
+        let all: Vec<Address> = self.listening.addresses().collect();
+        self.host.refresh(&all);
+        let announced = self.host.to_announce(&all);
+        let connections = &mut self.swarm.behaviour_mut().connections;
+        let after = routable_addresses(&all);
+        let before = routable_addresses(&connections.replace_own_addresses(all));
+        before.difference(&after).for_each(|lost| connections.on_address_lost(lost.socket.ip()));
+        if before != after && Instant::now() >= self.starting_until {
+            self.move_due = Some(Instant::now() + ROUTE_DELAY);
+        }
+        // `Listening` is emitted after the disconnects that the change of addresses has caused.
+        connections.emit((NetEvent::Listening(announced), None));
+    }
+
+    /// Runs until shutdown, or until all handles or the inbox are dropped.
+    pub(super) async fn run(mut self, mut commands: mpsc::Receiver<Command>, progress: Progress) {
+        let events = self.events.clone();
+        let mut heartbeat = Timer::new();
+        let mut next_heartbeat = clock::now();
+        let stopped = loop {
+            let step_deadline = self.lookups.next_deadline();
+            tokio::select! {
+                event = self.swarm.select_next_some() => self.on_event(event).await,
+                command = commands.recv() => match command {
+                    Some(Command::Dial(peer, addresses)) => self.swarm.behaviour_mut().connections.dial(peer, &addresses),
+                    Some(Command::Redial(peer, addresses)) => self.swarm.behaviour_mut().connections.redial(peer, &addresses),
+                    Some(Command::DialThrough(peer, relays)) => {
+                        self.swarm.behaviour_mut().connections.dial_through(peer, &relays)
+                    }
+                    Some(Command::Reroute { peer, addresses, is_far }) => {
+                        self.swarm.behaviour_mut().connections.reroute(peer, &addresses, is_far, &mut self.host)
+                    }
+                    Some(Command::Listen(addresses)) => Listening::add(&mut self.swarm, &addresses),
+                    Some(Command::SetContacts(contacts)) => {
+                        let members = self.routing_table.update(&mut self.swarm.behaviour_mut().kad, contacts);
+                        lock(&self.kad_stats).bucket_members = members;
+                    }
+                    Some(Command::Buckets(reply)) => drop(reply.send(self.swarm.behaviour_mut().kad.buckets())),
+                    Some(Command::Lookup(request)) => self.lookups.start(&mut self.swarm.behaviour_mut().kad, request),
+                    Some(Command::RefuseLookupDial(peer)) => {
+                        self.lookups.on_dial_failed(&mut self.swarm.behaviour_mut().kad, &peer);
+                    }
+                    Some(Command::Shutdown(stopped)) => break Some(stopped),
+                    None => break None,
+                },
+                () = sleep_until(self.move_due.unwrap_or(self.starting_until)), if self.move_due.is_some() => {
+                    self.move_due = None;
+                    self.swarm.behaviour_mut().connections.report_move();
+                }
+                () = sleep_until(step_deadline.unwrap_or(self.starting_until)), if step_deadline.is_some() => {
+                    self.lookups.on_deadline(&mut self.swarm.behaviour_mut().kad);
+                }
+                () = heartbeat.until(next_heartbeat) => {
+                    progress.begin(TASK_STUCK_MS);
+                    next_heartbeat = clock::next_tick(clock::now(), HEARTBEAT_INTERVAL);
+                }
+                () = events.closed() => break None,
+            }
+        };
+        self.close_all().await;
+        drop(self);
+        if let Some(stopped) = stopped {
+            let _closed = stopped.send(());
+        }
+    }
+
+    async fn on_event(&mut self, event: SwarmEvent<BehaviourEvent>) {
+        if let Some(why) = Listening::failure(&event) {
+            self.swarm.behaviour_mut().connections.emit((NetEvent::ListenerFailed(why), None));
+        }
+        if self.listening.on_swarm_event(&event) {
+            self.report_listening();
+        }
+        match event {
+            SwarmEvent::Behaviour(BehaviourEvent::Kad(event)) => {
+                if let Some((peer, addresses)) =
+                    self.lookups.on_event(&mut self.swarm.behaviour_mut().kad, event)
+                {
+                    let _closed = self.events.send((NetEvent::LookupDial { peer, addresses }, None)).await;
+                }
+            }
+            SwarmEvent::Behaviour(BehaviourEvent::Connections(queued)) => {
+                if let NetEvent::DialFailed { peer, .. } = &queued.0 {
+                    self.lookups.on_dial_failed(&mut self.swarm.behaviour_mut().kad, peer);
+                }
+                let _closed = self.events.send(queued).await;
+            }
+            SwarmEvent::Behaviour(BehaviourEvent::Identify(identify::Event::Received {
+                peer_id,
+                info,
+                connection_id,
+            })) => {
+                let observed = from_multiaddr(&info.observed_addr);
+                tracing::debug!(peer = %peer_id, agent = info.agent_version.escape_debug().to_string(), ?observed, "identified");
+                if let Some((by, at)) = to_node(&peer_id).zip(observed)
+                    && let Some(link) = self.swarm.behaviour().connections.link(&by, connection_id)
+                    && link.path().route == Route::Internet
+                {
+                    let _closed = self.events.send((NetEvent::AddressObserved { by, at }, None)).await;
+                }
+            }
+            _ => {}
+        }
+    }
+
+    /// Sends a goodbye on all connections and closes them.
+    async fn close_all(&mut self) {
+        lock(&self.connected_peers).values().for_each(|peer| peer.close());
+        let deadline = sleep(Duration::from_millis(2 * CLOSE_MS_MAX));
+        tokio::pin!(deadline);
+        while self.swarm.connected_peers().next().is_some() {
+            tokio::select! {
+                event = self.swarm.select_next_some() => {
+                    // The driver may have stopped reading the inbox, so this must not block.
+                    if let SwarmEvent::Behaviour(BehaviourEvent::Connections(queued)) = event {
+                        let _full = self.events.try_send(queued);
+                    }
+                }
+                () = &mut deadline => break,
+            }
+        }
+        lock(&self.connected_peers).clear();
+    }
+}
+
+/// Those of this node's `addresses` that other machines can reach, which excludes bridges and loopback.
+fn routable_addresses(addresses: &[Address]) -> BTreeSet<Address> {
+    addresses.iter().filter(|address| address.network() < Network::Bridge).copied().collect()
+}
