@@ -1,8 +1,10 @@
 //! The top-level state machine: passes each input to its component, and then runs follow-up work in
 //! [`Gossip::run_follow_up_work`].
 
+mod queries;
+
 use crate::acknowledged::AcknowledgedClocks;
-use crate::agreement::{Agreement, Convergence};
+use crate::agreement::Agreement;
 use crate::anti_entropy::AntiEntropy;
 use crate::broadcast::{Broadcast, acknowledge};
 use crate::catch_up::CatchUp;
@@ -17,14 +19,12 @@ use crate::queue::{Batch, Write};
 use crate::state::{Acceptance, State};
 use crate::stuck::StuckSyncDetector;
 use crate::trace::Traces;
-use crate::transfer::TransferProgress;
 use crate::{
-    BatchId, Config, Diff, Event, Input, Member, Message, Output, Path, PeerView, Recovered, Refusal,
-    WriteError, diff, expiry,
+    BatchId, Config, Event, Input, Member, Message, Output, Path, Recovered, Refusal, WriteError, expiry,
 };
 use chinwag_base::{Core, Digest, DiskError, Lane, MemberState, Moment, NodeId, ReplicaId, WallTime};
-use chinwag_crdt::{Bundle, Change, Clock, Dot, LeaseAges, Replica, Signer};
-use std::collections::{BTreeMap, BTreeSet};
+use chinwag_crdt::{Bundle, Change, Dot, LeaseAges, Replica, Signer};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -318,182 +318,6 @@ impl Gossip {
                 None => return,
             }
         }
-    }
-}
-
-/// Getters.
-impl Gossip {
-    /// The replica: reads, keys, digests, clock.
-    pub fn replica(&self) -> &Replica {
-        self.state.replica()
-    }
-
-    /// The connected peers, each with how far it is behind the local state.
-    pub fn peers(&self) -> impl Iterator<Item = PeerView> + '_ {
-        let lacked = self.missing_per_peer(self.replica().clock());
-        self.state.peers().iter().zip(lacked).map(|((id, peer), (_, behind))| PeerView {
-            peer: *id,
-            digest: peer.summary().map(|summary| summary.state),
-            behind,
-            in_sync: self.state.is_in_sync(peer),
-            last_exchange: self.anti_entropy.last_exchange(*id),
-        })
-    }
-
-    /// For each connected peer, the number of writes in `clock` that the peer isn't known to have; `None`
-    /// before the peer's first report.
-    pub fn missing_per_peer<'a>(
-        &'a self,
-        clock: &'a Clock,
-    ) -> impl Iterator<Item = (NodeId, Option<u64>)> + 'a {
-        self.state.peers().iter().map(move |(id, peer)| {
-            let lacked = if self.state.is_in_sync(peer) { 0 } else { clock.count_minus(peer.known_clock()) };
-            (*id, peer.has_reported().then_some(lacked))
-        })
-    }
-
-    /// The other members, online or not, in id order from the id `first`, each with whether it is known to
-    /// have the write `dot`.
-    pub fn holders(&self, dot: Dot, first: NodeId) -> impl Iterator<Item = (NodeId, bool)> + '_ {
-        self.state.members().others_from(first).map(move |id| (id, self.state.holds(id, dot)))
-    }
-
-    /// Number of writes that no other member has made or acknowledged, now or on an earlier connection.
-    /// If this node is the only member, every write counts.
-    pub fn writes_only_here(&self) -> u64 {
-        self.state.writes_only_here()
-    }
-
-    /// Whether `peer` has acknowledged all durable local writes on its current connection. False for an
-    /// unconnected peer, and for one with the same writes and another state, which may have damaged cells.
-    pub fn has_acknowledged_all(&self, peer: NodeId) -> bool {
-        self.state.peers().get(&peer).is_some_and(|peer| match peer.summary() {
-            Some(theirs) if theirs.clock == self.replica().clock_digest() => self.state.is_in_sync(peer),
-            _ => peer.has_reported() && peer.known_clock().contains_all(self.replica().clock()),
-        })
-    }
-
-    /// Each other member's last acknowledged clock. The driver stores these clocks periodically, for
-    /// [`Recovered::acknowledged`].
-    pub fn acknowledged(&self) -> BTreeMap<NodeId, Clock> {
-        self.state.acknowledged_clocks().collect()
-    }
-
-    /// The members that have been in sync with this process, or have acknowledged writes to an earlier one.
-    pub fn synced_members(&self) -> &BTreeSet<NodeId> {
-        self.state.synced_members()
-    }
-
-    /// The writes that another member has made or acknowledged. The driver saves this clock outside the
-    /// store, for [`Recovered::confirmed`], so that a member that loses its store knows what to wait for.
-    pub fn confirmed(&self) -> Clock {
-        self.state.confirmed()
-    }
-
-    /// The connected peers with which sync is stuck ([`Event::Stuck`]),
-    /// each with the time since sync last advanced.
-    pub fn stuck(&self) -> impl Iterator<Item = (NodeId, Duration)> + '_ {
-        self.differences.stuck_peers(&self.state)
-    }
-
-    /// The number of writes that an offline member hasn't confirmed; `None` if it was never connected.
-    pub fn unconfirmed_by(&self, member: NodeId) -> Option<u64> {
-        diff::unconfirmed(&self.state, member)
-    }
-
-    /// Computes the difference to a connected or an offline member. `None` if its clock is unknown.
-    pub fn diff(&self, peer: NodeId) -> Option<Diff> {
-        diff::diff(&self.state, peer)
-    }
-
-    /// The members that keep a write waiting.
-    pub fn awaited_members(&self) -> impl Iterator<Item = NodeId> + use<> {
-        self.commits.awaited_members().into_iter()
-    }
-
-    /// Entries waiting for the disk, including the batch being written.
-    pub fn queued_entries(&self) -> usize {
-        self.commits.queue().entries() + self.replica().staged().len()
-    }
-
-    /// Approximate bytes waiting for the disk, including the batch being written.
-    pub fn queued_bytes(&self) -> usize {
-        self.commits.queue().bytes() + self.replica().staged_bytes()
-    }
-
-    /// Number of clients whose write is durable locally and that still wait for other members.
-    pub fn open_waits(&self) -> usize {
-        self.commits.open_waits()
-    }
-
-    /// Which members are currently known to have the same state as this node.
-    pub fn convergence(&self) -> Convergence {
-        self.agreement.convergence(&self.state)
-    }
-
-    /// Like [`Gossip::convergence`], but an online member agrees only after an exchange that began after
-    /// `since`, because its last summary may predate a write or a partition. [`Input::CompareAll`] starts
-    /// these exchanges. In an overlay that is too large for connections to all members, the reports of peers
-    /// count for the unconnected ones.
-    pub fn convergence_since(&self, since: Moment) -> Convergence {
-        let members = self.state.members();
-        let known = self.convergence();
-        let is_exempt = |id: NodeId| !members.can_connect_to_all() && !self.state.peers().contains_key(&id);
-        let agrees = |id: NodeId| {
-            self.state.agrees(id) && (is_exempt(id) || self.anti_entropy.has_exchanged_since(id, since))
-        };
-        match members.online().filter(|id| !agrees(*id)).collect::<Vec<_>>() {
-            differing if differing.is_empty() => known,
-            differing => Convergence::Differing { differing, missing: members.offline().collect() },
-        }
-    }
-
-    /// Whether `member` is online and known to have this node's state.
-    /// In a partial mesh it needn't be connected.
-    pub fn agrees_with(&self, member: NodeId) -> bool {
-        self.state.agrees(member)
-    }
-
-    /// Whether `peer` has this node's state, and has had an exchange with this node that began after `since`.
-    pub fn agrees_since(&self, peer: NodeId, since: Moment) -> bool {
-        self.state.agrees(peer) && self.anti_entropy.has_exchanged_since(peer, since)
-    }
-
-    /// Whether all members, online or not, are known to have this node's state.
-    pub fn is_converged(&self) -> bool {
-        self.convergence() == Convergence::All
-    }
-
-    /// Whether no checkpoint is requested or in progress.
-    pub fn is_checkpoint_done(&self) -> bool {
-        self.checkpoints.are_done()
-    }
-
-    /// Members for which log entries are kept, because these members aren't known to have every logged entry.
-    pub fn log_waits_for(&self) -> Vec<NodeId> {
-        self.state.log_waits_for()
-    }
-
-    /// Whether cells, or many missed entries, are being fetched.
-    pub fn is_catching_up(&self) -> bool {
-        self.anti_entropy.is_catching_up()
-    }
-
-    /// The progress of the current state transfer, if any.
-    pub fn transfer_progress(&self) -> Option<TransferProgress> {
-        self.anti_entropy.transfer_progress()
-    }
-
-    /// The number of received messages that cost work and brought no new entry: requests for entries or
-    /// cells, and duplicate or refused bundles. A peer can repeat such messages for free, so the driver
-    /// limits the time spent on them.
-    pub fn unproductive_messages(&self) -> u64 {
-        self.anti_entropy.received_request_count() + self.broadcast.unproductive_message_count()
-    }
-
-    /// The wall-clock time at the last input.
-    pub fn wall(&self) -> WallTime {
-        self.cx.wall()
     }
 }
 
@@ -810,7 +634,7 @@ impl Gossip {
 /// Internal state, for tests.
 #[cfg(test)]
 impl Gossip {
-    pub(crate) fn known_clock(&self, peer: NodeId) -> &Clock {
+    pub(crate) fn known_clock(&self, peer: NodeId) -> &chinwag_crdt::Clock {
         self.state.peers()[&peer].known_clock()
     }
 

@@ -1,8 +1,9 @@
 //! The top-level [`Membership`]: routes inputs, timers and effects to the detector, the view,
 //! dissemination and the dialer.
 
+mod queries;
+
 use crate::config::{Config, Identity};
-use crate::connect::connections::Route;
 use crate::connect::dialer::Dialer;
 use crate::connect::mesh::Mesh;
 use crate::connect::nat::{self, NatTraversal};
@@ -10,29 +11,22 @@ use crate::connect::reach::ReachQueries;
 use crate::connect::recovery::Recovery;
 use crate::context::{Context, Effect};
 use crate::detector::Detector;
-use crate::detector::isolation::Isolation;
-use crate::detector::phi::SilenceSummary;
 use crate::detector::stall::Stall;
 use crate::dissemination::access_sync::AccessSync;
 use crate::dissemination::broadcast::BroadcastQueue;
 use crate::dissemination::leave::PendingLeaves;
 use crate::dissemination::view_sync::ViewSync;
-use crate::evidence::{Evidence, LoggedEvidence};
+use crate::evidence::Evidence;
 use crate::io::{DialFailure, DisconnectCause, Input, Output};
 use crate::message::{Ack, Hello, Message, PIGGYBACK_BYTES_MAX, Ping, Purpose, Update};
 use crate::timers::Timer;
 use crate::view::access::Access;
 use crate::view::entry::Entry;
 use crate::view::local::LocalMember;
-use crate::view::member::{Liveness, Member};
-use crate::view::record::Record;
 use crate::view::snapshots::{Snapshots, StoredMembers};
 use crate::view::version::{State, Version};
 use crate::view::{View, deadlines, merge};
-use chinwag_base::{
-    AccessChange, AccessList, Core, Digest, Grant, Lane, MemberState, Moment, NodeId, Removal, Role, WallTime,
-};
-use std::collections::BTreeSet;
+use chinwag_base::{AccessChange, Core, Lane, Moment, NodeId};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -638,231 +632,6 @@ impl Membership {
         if let Some(leave) = own.pop() {
             self.leaves.on_leave(&mut self.cx, &self.view, from, leave, self.snapshots.next_serial());
         }
-    }
-}
-
-/// Queries about members.
-impl Membership {
-    pub fn me(&self) -> NodeId {
-        self.cx.me()
-    }
-
-    /// This node's newest signed member record.
-    pub fn record(&self) -> &Arc<Record> {
-        self.view.own_record()
-    }
-
-    /// All members in id order, including this node.
-    pub fn members(&self, now: Moment) -> impl Iterator<Item = Member> + '_ {
-        self.view.iter().map(move |(_, entry)| self.detector.status(&self.cx, &self.view, now).member(entry))
-    }
-
-    /// The liveness of all members in id order, including this node. Cheaper than [`Membership::members`].
-    pub fn liveness(&self, now: Moment) -> impl Iterator<Item = Liveness> + '_ {
-        self.view
-            .iter()
-            .map(move |(_, entry)| self.detector.status(&self.cx, &self.view, now).liveness(entry))
-    }
-
-    pub fn member(&self, now: Moment, id: &NodeId) -> Option<Member> {
-        self.view.get(id).map(|entry| self.detector.status(&self.cx, &self.view, now).member(entry))
-    }
-
-    /// The newest record of a member.
-    pub fn record_of(&self, id: &NodeId) -> Option<&Arc<Record>> {
-        self.view.get(id).map(|entry| entry.record())
-    }
-
-    /// The newest records of all members.
-    pub fn records(&self) -> impl Iterator<Item = &Arc<Record>> {
-        self.view.records()
-    }
-
-    /// The last records of former members: those that no grant admits any more.
-    pub fn former_records(&self) -> impl Iterator<Item = &Arc<Record>> {
-        self.view.former_records()
-    }
-
-    /// Members that have joined, changed or been removed since the last call.
-    pub fn take_changed(&mut self) -> BTreeSet<NodeId> {
-        self.view.take_changed()
-    }
-
-    /// Other members that are alive or suspect.
-    pub fn alive_peers(&self) -> impl Iterator<Item = NodeId> + '_ {
-        self.view.online_peers()
-    }
-
-    /// Whether a node is a member, online or not.
-    pub fn is_member(&self, id: &NodeId) -> bool {
-        self.view.contains(id)
-    }
-
-    /// Whether a member is alive, and not suspected.
-    pub fn is_alive(&self, id: &NodeId) -> bool {
-        self.view.is_alive(id)
-    }
-
-    /// Whether a member, which may be this node, has announced that its network is metered.
-    pub fn is_metered(&self, id: &NodeId) -> bool {
-        self.view.is_metered(id)
-    }
-
-    pub fn state(&self, id: &NodeId) -> Option<MemberState> {
-        self.view.get(id).map(Entry::member_state)
-    }
-
-    /// Whether any member is [connecting](MemberState::Connecting).
-    pub fn is_connecting(&self) -> bool {
-        self.cx.is_timer_set(Timer::Connecting) && self.view.iter().any(|(_, entry)| entry.is_connecting())
-    }
-
-    /// Whether the view has all members, except for those that have joined since the last contact.
-    /// False for a newcomer until a peer has sent its whole view; a count of members is too low until then.
-    pub fn knows_all_members(&self) -> bool {
-        !self.view.is_partial()
-    }
-
-    /// Whether the view is complete and current: since this process started, a peer has sent its whole view
-    /// or has shown an equal one. A view from disk lacks the members that joined while this node was offline.
-    pub fn has_exchanged_views(&self) -> bool {
-        self.knows_all_members() && self.view_sync.has_finished_exchange()
-    }
-
-    /// The digest of the view: equal digests mean equal members, generations, incarnations and access lists.
-    pub fn digest(&self) -> Digest {
-        self.view.digest()
-    }
-
-    /// Whether the last snapshot of the view is durable. That snapshot has the whole access list, because
-    /// access changes are stored at once.
-    pub fn is_stored(&self) -> bool {
-        self.snapshots.is_durable()
-    }
-}
-
-/// Queries about connections and failure detection.
-impl Membership {
-    /// Peers with an open connection.
-    pub fn connected(&self) -> impl Iterator<Item = NodeId> + '_ {
-        self.cx.connections().peers()
-    }
-
-    pub fn is_connected(&self, peer: &NodeId) -> bool {
-        self.cx.is_connected(peer)
-    }
-
-    /// Whether this node connects to only some of the online members, and to others on
-    /// [`Input::ConnectionNeeded`].
-    pub fn has_partial_mesh(&self) -> bool {
-        self.view.has_partial_mesh()
-    }
-
-    pub fn is_dialling(&self, peer: &NodeId) -> bool {
-        self.dialer.is_running(peer)
-    }
-
-    /// Whether this node dials `peer` by itself, even if no other protocol needs the connection.
-    pub fn should_dial(&self, peer: &NodeId) -> bool {
-        self.view.should_dial(peer)
-    }
-
-    /// The route of the open connection to a peer.
-    pub fn route(&self, peer: &NodeId) -> Option<Route> {
-        self.cx.connections().route(peer)
-    }
-
-    /// The smoothed round-trip time to a peer, if one was measured.
-    pub fn round_trip(&self, peer: &NodeId) -> Option<Duration> {
-        self.detector.links().round_trip(peer)
-    }
-
-    /// The shortest round trip to a peer since it connected, or since this machine changed its network.
-    pub fn shortest_round_trip(&self, peer: &NodeId) -> Option<Duration> {
-        self.detector.links().shortest_round_trip(peer)
-    }
-
-    /// Measured probability that a ping to a live peer fails, counting both directions.
-    pub fn loss(&self) -> f64 {
-        self.detector.links().loss()
-    }
-
-    /// Recent evidence for and against a member, oldest first.
-    pub fn evidence(&self, id: &NodeId) -> impl Iterator<Item = &LoggedEvidence> {
-        self.cx.evidence().of_member(id)
-    }
-
-    /// `Some` if all members on other machines have been silent for longer than it takes to detect that one
-    /// is down.
-    pub fn isolation(&self, now: Moment) -> Option<Isolation> {
-        self.detector.isolation(&self.cx, &self.view, now)
-    }
-
-    /// The mean length of this process's stalls (pauses), which it advertises so that the members that ping
-    /// it wait longer.
-    pub fn stall_mean(&self) -> Duration {
-        self.local.stall_mean().max(self.cx.config().profile.stall_floor())
-    }
-
-    /// The recent silences of a member; for this node, the times at which it has lost all peers at once.
-    pub fn silences(&self, id: &NodeId) -> Option<SilenceSummary> {
-        self.detector.links().silences().summary(&self.cx, id)
-    }
-
-    /// The silence after which a member would be down, on a network without loss.
-    pub fn down_after(&self, id: &NodeId) -> Duration {
-        self.detector.links().silences().curve(&self.cx, &self.view, id).silence_at(self.phi_down())
-    }
-
-    /// Whether [`Event::LinkUnstable`](crate::Event::LinkUnstable) holds for a member or for this node.
-    pub fn is_link_unstable(&self, id: &NodeId) -> bool {
-        [id, &self.me()].into_iter().any(|id| self.detector.links().silences().is_unstable(id))
-    }
-
-    /// The phi at which a member is declared down.
-    pub fn phi_down(&self) -> f64 {
-        self.cx.config().phi_down
-    }
-}
-
-/// Queries about access and leaving.
-impl Membership {
-    /// The access list: evictions, leaves, and grants issued after a member joined.
-    pub fn access_list(&self) -> &AccessList {
-        self.view.access().list()
-    }
-
-    /// Whether the subject of a record still belongs to the overlay.
-    pub fn admits(&self, record: &Record) -> bool {
-        self.access_list().admits(record.grant())
-    }
-
-    /// The current role of the node that presented the verified grant `shown`;
-    /// `None` if the node isn't a member.
-    pub fn role(&self, shown: &Grant) -> Option<Role> {
-        self.view.access().role(shown)
-    }
-
-    /// Whether a connected peer has confirmed that its disk has this node as a member,
-    /// and our current access list.
-    pub fn has_receipt(&self, peer: &NodeId) -> bool {
-        self.access_sync.has_receipt(&self.view, peer)
-    }
-
-    /// The eviction or the leave of this node, if it is removed.
-    pub fn eviction(&self) -> Option<&Removal> {
-        self.view.access().own_removal()
-    }
-
-    /// Whether a peer is leaving too; `None` if it hasn't answered, or this node isn't leaving.
-    pub fn is_leaving_too(&self, peer: &NodeId) -> Option<bool> {
-        self.leaves.is_leaving_too(peer)
-    }
-
-    /// Signs this node's leave. The leave has no effect until it is passed to [`Input::Leave`], or to
-    /// [`Input::AccessChanges`] to leave without a peer's confirmation.
-    pub fn sign_leave(&self, at: WallTime) -> Arc<AccessChange> {
-        self.local.sign_leave(at)
     }
 }
 

@@ -9,7 +9,8 @@ struct Core {
     name: &'static str,
     /// Maximum number of fields that are visible to other files of the crate.
     visible_fields_max: usize,
-    /// Whether all methods of the struct, and all functions that borrow it mutably, must be in `file`.
+    /// Whether all methods of the struct, and all functions that borrow it mutably, must be in `file`
+    /// or in its submodules.
     has_one_impl_file: bool,
 }
 
@@ -40,7 +41,7 @@ fn outside_accesses<'a>(source: &'a str, name: &str) -> Vec<&'a str> {
 }
 
 #[test]
-fn core_structs_limit_their_visible_fields_and_keep_their_methods_in_one_file() {
+fn core_structs_limit_their_visible_fields_and_keep_their_methods_in_one_module() {
     for Core { file, name, visible_fields_max, has_one_impl_file } in CORES {
         let path = repo_root().join(file);
         let source = std::fs::read_to_string(&path).unwrap();
@@ -51,7 +52,7 @@ fn core_structs_limit_their_visible_fields_and_keep_their_methods_in_one_file() 
             let is_test = other.with_extension("").iter().any(|segment| segment == "tests");
             let found = outside_accesses(&text, name);
             assert!(
-                other == path || is_test || found.is_empty(),
+                other.with_extension("").starts_with(path.with_extension("")) || is_test || found.is_empty(),
                 "{}: {found:?}",
                 repo_relative_path(&other)
             );
