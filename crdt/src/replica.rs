@@ -8,8 +8,11 @@
 //! reuses their dots, which no peer has seen. A commit that may have reached the disk must not be aborted:
 //! the process has to end, and the next one is a new replica.
 //!
-//! Only this file changes a replica. Its components (cells, log, staging) receive what they need as
+//! Only this module changes a replica. Its components (cells, log, staging) receive what they need as
 //! arguments, and other files only read the replica.
+
+mod receive;
+mod recovery;
 
 use crate::audit::Audit;
 use crate::lease::{LeaseAges, cap_lease_expired_dots_including};
@@ -17,15 +20,14 @@ use crate::log::Log;
 use crate::op::Plan;
 use crate::preview::Preview;
 use crate::staging::Staging;
-use crate::store::{CellStore, CellStoreBuilder};
-use crate::transfer::{Extent, Session, Slice, TransferContext};
+use crate::store::CellStore;
+use crate::transfer::Session;
 use crate::{
-    Bundle, Change, ChangeKind, Checkpoint, Clock, Dot, Effect, Entry, Hlc, HlcClock, Integrity, KeyContent,
-    Loss, Op, OpError, Outcome, Part, Refusal, Replaced, Row, Sibling, Signer,
+    Bundle, Change, ChangeKind, Clock, Dot, Effect, Entry, Hlc, HlcClock, Integrity, KeyContent, Loss, Op,
+    OpError, Outcome, Refusal, Sibling, Signer,
 };
 use chinwag_base::limits::{
-    BATCH_OPS_MAX, CLOCK_GAPS_MAX, ENTRY_BYTES_MAX, GENERATIONS_MAX, STAGED_BYTES_MAX, STAGED_ENTRIES_MAX,
-    STATE_BYTES_MAX,
+    BATCH_OPS_MAX, ENTRY_BYTES_MAX, GENERATIONS_MAX, STAGED_BYTES_MAX, STAGED_ENTRIES_MAX, STATE_BYTES_MAX,
 };
 use chinwag_base::{Digest, Generation, Key, NodeId, PROTOCOL_VERSION, ReplicaId, Uptime, WallTime};
 use std::sync::{Arc, OnceLock};
@@ -362,299 +364,6 @@ impl Replica {
             let replaced = cell.unleased_siblings(|dot| entry.removed.contains(dot));
             (cell.apply(entry, is_removed, delta), replaced)
         })
-    }
-}
-
-/// Receiving a state transfer. (The module `transfer::join` explains it.)
-impl Replica {
-    /// Starts receiving a state transfer (a *session*), replacing any running one. The cells are sent by
-    /// replicas that cover the whole clock of the context; entries that it covers aren't accepted until the
-    /// session ends. Nothing may be staged. Returns the visible changes, which only an abandoned earlier
-    /// session can cause.
-    pub fn begin_transfer(&mut self, context: TransferContext) -> Vec<Change> {
-        let TransferContext { clock, pending_removals, baselines } = context;
-        self.session = Some(Session { clock, done: None });
-        self.integrity.on_transfer_begun();
-        self.apply_context_piece(&TransferContext { clock: Clock::new(), pending_removals, baselines })
-    }
-
-    /// Returns the pending removals of `context` that this replica still lacks,
-    /// as a transfer context with an empty clock.
-    pub fn missing_pending_removals(&self, context: TransferContext) -> TransferContext {
-        let mut pending_removals = context.pending_removals;
-        pending_removals.retain(|(dot, key)| {
-            !self.clock.covers(*dot) && !self.cells.pending_removals().contains(*dot, key)
-        });
-        TransferContext { pending_removals, ..TransferContext::default() }
-    }
-
-    /// Applies one piece of a transfer context that was split to fit frames and log rows: applies the piece's
-    /// pending removals and counter reset baselines, adds its clock to the open session's clock, and returns
-    /// the changes that readers see. Nothing may be staged. Pieces with removals or baselines precede
-    /// [`begin_transfer`](Replica::begin_transfer); pieces with a clock follow it, in the same commit.
-    pub fn apply_context_piece(&mut self, piece: &TransferContext) -> Vec<Change> {
-        self.log.advance();
-        if piece.has_removals_or_reset_baselines() {
-            self.integrity.on_cells_received();
-        }
-        if let Some(session) = &mut self.session {
-            session.clock.merge(&piece.clock);
-        }
-        self.cells.apply_context(piece, &self.clock)
-    }
-
-    /// Abandons the state transfer; merged cells stay, but the clock doesn't cover them.
-    /// The abort must be durable before entries that the session covered are accepted.
-    pub fn abort_transfer(&mut self) {
-        self.log.advance();
-        self.session = None;
-        self.integrity.on_transfer_ended();
-    }
-
-    /// Returns the log rows of an empty state transfer that makes this replica skip its own dots up to
-    /// `counter`. Needed when a malicious member has made peers remove or cover these unused dots, so that
-    /// peers would ignore writes with them.
-    pub fn skip_to(&self, counter: u64) -> [Row; 2] {
-        let clock = Clock::up_to(Dot::new(self.me, counter));
-        [Row::TransferBegun(TransferContext::of_clock(clock)), Row::TransferCompleted]
-    }
-
-    /// The running state transfer, if any.
-    pub fn session(&self) -> Option<&Session> {
-        self.session.as_ref()
-    }
-
-    /// Merges transferred cells into the local cells, using the session's clock and the local clock, and
-    /// returns the changes that readers see. A damaged cell is repaired by its last part.
-    /// Does nothing without a session; nothing may be staged.
-    pub fn join(&mut self, slice: &Slice) -> Vec<Change> {
-        let changes = self.merge_slice(slice);
-        if self.session.is_some() {
-            self.end_quarantine_of(|key| slice.has_end_of_cell(key));
-        }
-        changes
-    }
-
-    fn merge_slice(&mut self, slice: &Slice) -> Vec<Change> {
-        self.log.advance();
-        let Some(session) = &mut self.session else { return Vec::new() };
-        let parts = slice.cells.iter().flat_map(|(_, parts)| parts);
-        self.protocol_min = parts.map(|part| part.protocol()).fold(self.protocol_min, u16::max);
-        let changes = self.cells.join(slice, &self.clock, &session.clock);
-        changes.iter().filter_map(|change| change.hlc).for_each(|hlc| self.hlc.recover(hlc));
-        self.integrity.on_cells_received();
-        if let Extent::Range { until, .. } = &slice.extent {
-            session.done = until.clone();
-        }
-        changes
-    }
-
-    /// Completes the state transfer after all cells were compared: merges the session's clock into the local
-    /// clock, and returns the replicas whose covered dots changed.
-    /// Does nothing without a session; nothing may be staged.
-    pub fn complete_transfer(&mut self) -> Vec<ReplicaId> {
-        self.log.advance();
-        let Some(Session { clock, .. }) = self.session.take() else { return Vec::new() };
-        self.integrity.on_transfer_ended();
-        let mut changed = Vec::new();
-        let replicas: Vec<ReplicaId> = clock.replicas().collect();
-        self.clock.reserve(&replicas);
-        for replica in replicas {
-            if !self.can_add_generation(replica) {
-                continue;
-            }
-            let is_first = self.clock.last(replica) == 0;
-            let before = self.clock.term(replica);
-            self.clock.merge_replica(&clock, replica, CLOCK_GAPS_MAX);
-            self.generations += usize::from(is_first && self.clock.last(replica) > 0);
-            if replica == self.me {
-                self.next = self.next.max(self.clock.last(replica).saturating_add(1));
-            }
-            if self.clock.term(replica) != before {
-                changed.push(replica);
-            }
-        }
-        // A context isn't signed, so it may cover writes that its sender never had, even if no cell differed.
-        // A later mismatch with the author of those writes must cause another transfer instead of counting as
-        // corruption.
-        if changed.iter().any(|replica| *replica != self.me) {
-            self.integrity.on_cells_received();
-        }
-        self.clock.drop_empty();
-        self.clock_digest = OnceLock::new();
-        self.cells.drop_applied_removals(&self.clock);
-        changed
-    }
-
-    /// Returns the keys that would lose a value if `row` were applied to the committed state, each with its
-    /// current content. Values that are ephemeral or whose lease is over don't count.
-    ///
-    /// Overwritten values count as well: a cell doesn't show which values its writers had seen, so that a
-    /// peer can invent a later value, in any name, for each key.
-    pub fn replaced_by(&self, row: &Row) -> Vec<Replaced> {
-        self.cells.replaced_by(row, &self.clock, self.session.as_ref())
-    }
-
-    /// Stops waiting for the repair of damaged cells that no member can restore:
-    /// their remaining content becomes valid.
-    pub fn accept_damage(&mut self) {
-        self.log.advance();
-        self.end_quarantine_of(|_| true);
-    }
-
-    fn end_quarantine_of(&mut self, is_repaired: impl Fn(&Key) -> bool) {
-        self.cells.repair(is_repaired, &self.clock);
-        if self.cells.quarantined().is_empty() {
-            self.integrity.on_quarantine_ended();
-        }
-    }
-
-    /// Drops the counter reset baselines of replicas for which `is_over` returns true, and returns the number
-    /// dropped. `is_over` must ensure that the local *clock* covers everything that the replica ever wrote,
-    /// and that the replica can't continue a run of increments that was reset, because it has seen the resets
-    /// or is gone. Both conditions are necessary (`verify/model` finds a counterexample without either).
-    pub fn drop_reset_baselines(&mut self, is_over: impl Fn(ReplicaId) -> bool) -> usize {
-        self.cells.drop_reset_baselines(is_over)
-    }
-}
-
-/// Checkpoints: the state as of a log position, so that earlier rows needn't be replayed.
-/// Later rows are replayed on top of it in order, so a checkpoint may be of any age.
-impl Replica {
-    /// Number of cells changed since the last checkpoint.
-    pub fn changed_cells(&self) -> usize {
-        self.cells.changed()
-    }
-
-    /// The changes since the last checkpoint, as of the last commit.
-    pub fn checkpoint(&mut self) -> Checkpoint {
-        let cells = self.cells.take_changes();
-        self.checkpoint_with(cells)
-    }
-
-    /// A checkpoint with all cells, for a new store.
-    pub fn full_checkpoint(&self) -> Checkpoint {
-        let cells = self.cells.range(..).map(|(key, cell)| (key.clone(), cell.parts().collect()));
-        self.checkpoint_with(cells.collect())
-    }
-
-    fn checkpoint_with(&self, cells: Vec<(Key, Vec<Part>)>) -> Checkpoint {
-        Checkpoint {
-            position: self.log.last(),
-            clock: self.clock.clone(),
-            session: self.session.clone(),
-            unsettled: !self.integrity.is_settled(),
-            protocol_min: self.protocol_min,
-            digest: Some(self.digest()),
-            sketch: self.cells.checkpoint_symbols(),
-            pending_removals: self.cells.pending_removals().to_vec(),
-            quarantined: self.cells.quarantined().clone(),
-            loss: self.loss().clone(),
-            cells,
-        }
-    }
-
-    /// Marks the cells of a failed checkpoint as changed, so that the next one includes them.
-    pub fn checkpoint_failed(&mut self, keys: impl IntoIterator<Item = Key>) {
-        keys.into_iter().for_each(|key| self.cells.make_dirty(&key));
-    }
-
-    /// Recovers a replica from a complete checkpoint and the rows of the log, in order of position.
-    pub fn recovered(me: ReplicaId, checkpoint: Checkpoint<CellStoreBuilder>, rows: Vec<(u64, Row)>) -> Self {
-        let mut replica = Replica::new(me);
-        replica.recover_checkpoint(checkpoint);
-        for (position, row) in rows {
-            replica.replay(position, row);
-        }
-        replica.integrity.on_log_replayed(me.generation);
-        replica
-    }
-
-    /// Loads a complete checkpoint at start-up, before any log row. Invalid parts are ignored.
-    pub fn recover_checkpoint(&mut self, checkpoint: Checkpoint<impl Into<CellStoreBuilder>>) {
-        self.integrity = Integrity::recovered(&checkpoint);
-        self.recovered = checkpoint.position;
-        self.log.skip_to(checkpoint.position + 1);
-        self.log.cut(checkpoint.position);
-        self.next = self.next.max(checkpoint.clock.last(self.me).saturating_add(1));
-        self.generations = checkpoint.clock.len();
-        self.clock = checkpoint.clock;
-        self.clock_digest = OnceLock::new();
-        self.session = checkpoint.session;
-        self.protocol_min = checkpoint.protocol_min;
-        let newest =
-            self.cells.load(checkpoint.cells.into(), &checkpoint.pending_removals, checkpoint.quarantined);
-        self.hlc.recover(newest);
-    }
-
-    /// Replays a log row at start-up, after the checkpoint, in order of position.
-    /// Returns whether it changed anything.
-    ///
-    /// Rows up to the checkpoint are already included; their bundles are kept in the log for peers.
-    /// A missing position after it counts as [`Row::Lost`].
-    ///
-    /// No row ends the damage of a cell; only a checkpoint does. The row may be older than the damage, and a
-    /// slice from a peer that was behind lacks writes that the local clock covers.
-    pub fn replay(&mut self, position: u64, row: Row) -> bool {
-        if position == 0 {
-            return false;
-        }
-        self.log.begin_before(position);
-        if position > self.log.last() + 1 {
-            self.replay(self.log.last() + 1, Row::Lost);
-            self.log.skip_to(position);
-        }
-        match row {
-            Row::Bundle(bundle) => return self.replay_bundle(position, bundle),
-            _ if position <= self.recovered => return false,
-            Row::TransferBegun(context) => drop(self.begin_transfer(context)),
-            Row::ContextPiece(piece) => drop(self.apply_context_piece(&piece)),
-            Row::Slice(slice) => drop(self.merge_slice(&slice)),
-            // The transferred cells were those that differed, given all rows up to here. The effect of a lost
-            // row is missing, so completing the transfer would make the clock cover writes that the cells
-            // lack.
-            Row::TransferCompleted if self.integrity.has_found_lost_row(self.me.generation) => {
-                self.abort_transfer()
-            }
-            Row::TransferCompleted => drop(self.complete_transfer()),
-            Row::TransferAborted => self.abort_transfer(),
-            Row::DamageAccepted => self.log.advance(),
-            Row::Lost => {
-                // Cells transferred around the lost row may be incomplete, so neither this session nor later
-                // ones may extend the clock.
-                self.integrity.on_row_lost(self.me.generation);
-                self.abort_transfer();
-                // The next checkpoint must include this row, or each start would notice the loss again.
-                self.log.skip_to(position + 1);
-                return false;
-            }
-        }
-        true
-    }
-
-    fn replay_bundle(&mut self, position: u64, bundle: Arc<Bundle>) -> bool {
-        if position <= self.recovered {
-            let is_included = bundle.dots().all(|dot| self.clock.covers(dot));
-            if is_included {
-                bundle.entries().iter().for_each(|entry| self.restore_in_quarantine(entry));
-                self.log.insert(position, bundle);
-            }
-            return is_included;
-        }
-        let is_new = self.recover(bundle);
-        self.log.skip_to(position + 1);
-        is_new
-    }
-
-    /// Applies a logged entry again if its cell has lost its effect. So a repair needn't wait until a peer
-    /// has fetched the entry, which one that is behind the log's start never does.
-    fn restore_in_quarantine(&mut self, entry: &Entry) {
-        if !self.is_quarantined(&entry.key) {
-            return;
-        }
-        let is_removed = self.cells.pending_removals().contains(entry.dot, &entry.key);
-        self.apply_to_cell(entry, is_removed);
-        self.cells.settle();
     }
 }
 

@@ -1,0 +1,146 @@
+//! Checkpoints: the state as of a log position, so that earlier rows needn't be replayed.
+//! Later rows are replayed on top of it in order, so a checkpoint may be of any age.
+
+use super::Replica;
+use crate::store::CellStoreBuilder;
+use crate::{Bundle, Checkpoint, Entry, Integrity, Part, Row};
+use chinwag_base::{Key, ReplicaId};
+use std::sync::{Arc, OnceLock};
+
+impl Replica {
+    /// Number of cells changed since the last checkpoint.
+    pub fn changed_cells(&self) -> usize {
+        self.cells.changed()
+    }
+
+    /// The changes since the last checkpoint, as of the last commit.
+    pub fn checkpoint(&mut self) -> Checkpoint {
+        let cells = self.cells.take_changes();
+        self.checkpoint_with(cells)
+    }
+
+    /// A checkpoint with all cells, for a new store.
+    pub fn full_checkpoint(&self) -> Checkpoint {
+        let cells = self.cells.range(..).map(|(key, cell)| (key.clone(), cell.parts().collect()));
+        self.checkpoint_with(cells.collect())
+    }
+
+    fn checkpoint_with(&self, cells: Vec<(Key, Vec<Part>)>) -> Checkpoint {
+        Checkpoint {
+            position: self.log.last(),
+            clock: self.clock.clone(),
+            session: self.session.clone(),
+            unsettled: !self.integrity.is_settled(),
+            protocol_min: self.protocol_min,
+            digest: Some(self.digest()),
+            sketch: self.cells.checkpoint_symbols(),
+            pending_removals: self.cells.pending_removals().to_vec(),
+            quarantined: self.cells.quarantined().clone(),
+            loss: self.loss().clone(),
+            cells,
+        }
+    }
+
+    /// Marks the cells of a failed checkpoint as changed, so that the next one includes them.
+    pub fn checkpoint_failed(&mut self, keys: impl IntoIterator<Item = Key>) {
+        keys.into_iter().for_each(|key| self.cells.make_dirty(&key));
+    }
+
+    /// Recovers a replica from a complete checkpoint and the rows of the log, in order of position.
+    pub fn recovered(me: ReplicaId, checkpoint: Checkpoint<CellStoreBuilder>, rows: Vec<(u64, Row)>) -> Self {
+        let mut replica = Replica::new(me);
+        replica.recover_checkpoint(checkpoint);
+        for (position, row) in rows {
+            replica.replay(position, row);
+        }
+        replica.integrity.on_log_replayed(me.generation);
+        replica
+    }
+
+    /// Loads a complete checkpoint at start-up, before any log row. Invalid parts are ignored.
+    pub fn recover_checkpoint(&mut self, checkpoint: Checkpoint<impl Into<CellStoreBuilder>>) {
+        self.integrity = Integrity::recovered(&checkpoint);
+        self.recovered = checkpoint.position;
+        self.log.skip_to(checkpoint.position + 1);
+        self.log.cut(checkpoint.position);
+        self.next = self.next.max(checkpoint.clock.last(self.me).saturating_add(1));
+        self.generations = checkpoint.clock.len();
+        self.clock = checkpoint.clock;
+        self.clock_digest = OnceLock::new();
+        self.session = checkpoint.session;
+        self.protocol_min = checkpoint.protocol_min;
+        let newest =
+            self.cells.load(checkpoint.cells.into(), &checkpoint.pending_removals, checkpoint.quarantined);
+        self.hlc.recover(newest);
+    }
+
+    /// Replays a log row at start-up, after the checkpoint, in order of position.
+    /// Returns whether it changed anything.
+    ///
+    /// Rows up to the checkpoint are already included; their bundles are kept in the log for peers.
+    /// A missing position after it counts as [`Row::Lost`].
+    ///
+    /// No row ends the damage of a cell; only a checkpoint does. The row may be older than the damage, and a
+    /// slice from a peer that was behind lacks writes that the local clock covers.
+    pub fn replay(&mut self, position: u64, row: Row) -> bool {
+        if position == 0 {
+            return false;
+        }
+        self.log.begin_before(position);
+        if position > self.log.last() + 1 {
+            self.replay(self.log.last() + 1, Row::Lost);
+            self.log.skip_to(position);
+        }
+        match row {
+            Row::Bundle(bundle) => return self.replay_bundle(position, bundle),
+            _ if position <= self.recovered => return false,
+            Row::TransferBegun(context) => drop(self.begin_transfer(context)),
+            Row::ContextPiece(piece) => drop(self.apply_context_piece(&piece)),
+            Row::Slice(slice) => drop(self.merge_slice(&slice)),
+            // The transferred cells were those that differed, given all rows up to here. The effect of a lost
+            // row is missing, so completing the transfer would make the clock cover writes that the cells
+            // lack.
+            Row::TransferCompleted if self.integrity.has_found_lost_row(self.me.generation) => {
+                self.abort_transfer()
+            }
+            Row::TransferCompleted => drop(self.complete_transfer()),
+            Row::TransferAborted => self.abort_transfer(),
+            Row::DamageAccepted => self.log.advance(),
+            Row::Lost => {
+                // Cells transferred around the lost row may be incomplete, so neither this session nor later
+                // ones may extend the clock.
+                self.integrity.on_row_lost(self.me.generation);
+                self.abort_transfer();
+                // The next checkpoint must include this row, or each start would notice the loss again.
+                self.log.skip_to(position + 1);
+                return false;
+            }
+        }
+        true
+    }
+
+    fn replay_bundle(&mut self, position: u64, bundle: Arc<Bundle>) -> bool {
+        if position <= self.recovered {
+            let is_included = bundle.dots().all(|dot| self.clock.covers(dot));
+            if is_included {
+                bundle.entries().iter().for_each(|entry| self.restore_in_quarantine(entry));
+                self.log.insert(position, bundle);
+            }
+            return is_included;
+        }
+        let is_new = self.recover(bundle);
+        self.log.skip_to(position + 1);
+        is_new
+    }
+
+    /// Applies a logged entry again if its cell has lost its effect. So a repair needn't wait until a peer
+    /// has fetched the entry, which one that is behind the log's start never does.
+    fn restore_in_quarantine(&mut self, entry: &Entry) {
+        if !self.is_quarantined(&entry.key) {
+            return;
+        }
+        let is_removed = self.cells.pending_removals().contains(entry.dot, &entry.key);
+        self.apply_to_cell(entry, is_removed);
+        self.cells.settle();
+    }
+}
