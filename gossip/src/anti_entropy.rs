@@ -40,7 +40,6 @@ pub(crate) struct AntiEntropy {
     lacked_of_reader: Option<Dot>,
 }
 
-/// Construction and timers.
 impl AntiEntropy {
     pub(crate) fn new(cx: &mut Context, replica: &Replica) -> Self {
         let exchanges = Exchanges::new(cx);
@@ -55,7 +54,102 @@ impl AntiEntropy {
             lacked_of_reader: None,
         }
     }
+}
 
+/// Step 1: digests.
+impl AntiEntropy {
+    fn begin_exchange(&mut self, cx: &mut Context, state: &State, with: NodeId) {
+        let summary = self.summaries.next(state);
+        let clock = state.replica().clock().clone();
+        let version = state.versions().now();
+        self.exchanges.begin(with, summary.number, clock, version, cx.now());
+        let Summary { number, unsettled, .. } = summary;
+        cx.send(with, Message::Compare { number, both: summary.both(), unsettled });
+    }
+
+    fn on_compare(
+        &mut self,
+        cx: &mut Context,
+        state: &mut State,
+        from: NodeId,
+        number: u32,
+        both: Digest,
+        unsettled: bool,
+    ) {
+        let ours = Summary { number, unsettled, ..state.summary() };
+        if both != ours.both() {
+            return self.send_clock_report(cx, state, from, true);
+        }
+        self.on_summary(cx, state, from, ours);
+        let clock = state.replica().clock().clone();
+        let version = state.versions().now();
+        state.record_equal_clock(from, &clock, version);
+        cx.send(from, Message::Same { exchange: number, unsettled: !state.integrity().may_complete_peer() });
+    }
+}
+
+/// Step 2: clocks.
+impl AntiEntropy {
+    /// Sends the local clock to the peer `to`: the whole clock, or the changes since the last report.
+    fn send_clock_report(&mut self, cx: &mut Context, state: &mut State, to: NodeId, ask: bool) {
+        let summary = self.summaries.next(state);
+        let Some((since, parts)) = state.next_report(to) else { return };
+        let last = parts.len() - 1;
+        for (n, clock) in parts.into_iter().enumerate() {
+            let more = n < last;
+            cx.send(to, Message::Report(Report { summary, since, clock, more, ask: ask && !more }));
+        }
+    }
+
+    fn on_report(&mut self, cx: &mut Context, state: &mut State, from: NodeId, report: &Report) {
+        let fits = match state.record_clock_report(from, report) {
+            Ok(fits) => fits,
+            Err(why) => return cx.refuse(from, why),
+        };
+        self.exchanges.on_clock_report(from, fits && !report.more, cx.now());
+        if report.more {
+            return;
+        }
+        self.pull.on_clock_report(from);
+        self.on_summary(cx, state, from, report.summary);
+        if report.ask {
+            self.send_clock_report(cx, state, from, false);
+        }
+        if !fits {
+            cx.send(from, Message::WantClock);
+        } else if let Some(ops) = state.newly_behind(from) {
+            cx.event(Event::Behind { peer: from, ops });
+        }
+    }
+
+    /// Handles a peer's summary, which arrives either as a `Summary` message or within an exchange.
+    fn on_summary(&mut self, cx: &mut Context, state: &mut State, from: NodeId, theirs: Summary) {
+        match state.compare(from, theirs, cx.now(), cx.config().peer_backoff) {
+            Comparison::Outdated => return,
+            Comparison::OtherClock => {
+                // The peer may have entries that this node lacks,
+                // unless the peer's clock equals a recent local clock.
+                if !state.versions().had_recent_digest(theirs.clock) {
+                    self.exchanges.plan_for_difference(from, cx);
+                }
+                return;
+            }
+            Comparison::Same if !theirs.unsettled => state.integrity_mut().on_settled_peer_agrees(),
+            Comparison::Unsettled { is_lasting: true } => self.transfer.schedule_transfer_from(from),
+            Comparison::Corrupt { is_new: true } => {
+                let ours = state.replica().digest();
+                cx.event(Event::Corrupt { peer: from, ours, theirs: theirs.state });
+                self.pull.request_latest_to_detect_fork(cx, state, from);
+                self.transfer.schedule_pending_removals_fetch_from(from);
+            }
+            _ => {}
+        }
+        self.exchanges.cancel_planned(from);
+    }
+}
+
+/// Timers, and the requests of steps 2 and 3: entries, or else cells.
+impl AntiEntropy {
     pub(crate) fn next_deadline(&self, cx: &Context) -> Moment {
         let others =
             [self.summaries.next_deadline(), self.pull.next_deadline(cx), self.transfer.next_deadline(cx)];
@@ -138,6 +232,138 @@ impl AntiEntropy {
         exchanges.finish_completed(cx, |peer| {
             pull.has_open_request_to(peer) || pull.peer_has_missing_entries(peer, state)
         });
+    }
+}
+
+/// Handling of received messages.
+impl AntiEntropy {
+    /// Handles a message of an exchange or a transfer. Returns the fetched bundles.
+    pub(crate) fn on_message(
+        &mut self,
+        cx: &mut Context,
+        state: &mut State,
+        from: NodeId,
+        message: Message,
+    ) -> FetchedBundles {
+        let replica = state.replica();
+        match message {
+            Message::Summary { summary, ask } => {
+                self.on_summary(cx, state, from, summary);
+                if ask {
+                    // The answer doesn't ask in turn, or the two nodes would answer each other forever.
+                    self.summaries.send(cx, state, [from], false);
+                }
+            }
+            Message::Compare { number, both, unsettled } => {
+                self.on_compare(cx, state, from, number, both, unsettled);
+            }
+            Message::Same { exchange, unsettled } => {
+                // The peer has the state that this node had when it sent `Compare`.
+                // The local state may have advanced since.
+                if let Some((clock, version)) = self.exchanges.finish_as_equal(from, exchange, cx)
+                    && state.record_equal_clock(from, &clock, version)
+                {
+                    state.mark_peer_state_equal(from, unsettled);
+                    self.exchanges.cancel_planned(from);
+                }
+            }
+            Message::Report(report) => self.on_report(cx, state, from, &report),
+            Message::WantClock => {
+                // The request is tiny and the whole clock may be large, so the answers are spaced out.
+                if state.peer_mut(from).is_some_and(|peer| peer.requests_full_report(cx.now())) {
+                    self.send_clock_report(cx, state, from, false);
+                }
+            }
+            // Requests are counted, here and in the last arm, because the driver limits the time that a peer
+            // can make this node spend on them.
+            Message::Want { chunk, spans } => {
+                self.requests += 1;
+                self.exchanges.count_sent_entries(from, on_want(cx, state, from, chunk, &spans));
+            }
+            Message::Chunk { chunk, bundles, cut } => {
+                let received = bundles.iter().map(|bundle| bundle.entries().len()).sum();
+                match self.pull.on_chunk(cx, state, from, chunk, bundles, cut) {
+                    ChunkOutcome::Ignored => {}
+                    ChunkOutcome::Undelivered => {
+                        // The peer's clock covers entries that it doesn't send. With that clock, this node
+                        // would ask it again and again.
+                        self.abandon(cx, state, from, AbandonReason::Undelivered);
+                        if let Some(peer) = state.peer_mut(from) {
+                            peer.forget_clock();
+                        }
+                    }
+                    ChunkOutcome::Entries(fetched) => {
+                        self.exchanges.count_received_entries(from, received, cx.now());
+                        // The caller queues them for the disk, as it does with pushed bundles.
+                        return fetched;
+                    }
+                }
+            }
+            Message::Context { number, context, cells, symbols } => {
+                let context = (context, cells, symbols);
+                if let Err(why) = self.transfer.on_context(cx, state, from, number, context) {
+                    self.on_context_failed(cx, state, from, why);
+                }
+                // Entries that the transfer context covers aren't requested from logs any more.
+                self.pull.reconsider_all_peers();
+            }
+            Message::Piece { number, piece } => {
+                if let Err(why) = self.transfer.on_piece(cx, state, from, number, piece) {
+                    self.on_context_failed(cx, state, from, why);
+                }
+            }
+            Message::Symbols { number, symbols } => {
+                self.transfer.on_symbols(cx, replica, from, number, symbols);
+            }
+            Message::Slice { number, slice, left, stale } => {
+                if let Err(why) = self.transfer.on_slice(cx, replica, from, number, (slice, left, stale)) {
+                    self.abandon_transfer(cx, state, why);
+                }
+            }
+            // `Gossip::on_message` has taken the messages of the other components, so this is a request of a
+            // peer's state transfer.
+            request => {
+                self.requests += 1;
+                match self.server.answer(cx, replica, from, request) {
+                    Ok(answer) => cx.send(from, answer),
+                    Err(why) => cx.refuse(from, why),
+                }
+            }
+        }
+        FetchedBundles::default()
+    }
+
+    /// Abandons the state transfer because the peer can't send cells now, or this node refused the peer's
+    /// transfer context. Entries from the peer's log are still requested.
+    fn on_context_failed(&mut self, cx: &mut Context, state: &mut State, from: NodeId, why: AbandonReason) {
+        self.pull.retry_log_of(from);
+        self.abandon_transfer(cx, state, why);
+    }
+
+    /// Abandons the exchange with `peer` and all open requests for its entries.
+    fn abandon(&mut self, cx: &mut Context, state: &mut State, peer: NodeId, why: AbandonReason) {
+        if let Some(peer) = state.peer_mut(peer) {
+            peer.force_full_report();
+        }
+        if matches!(why, AbandonReason::LaneFull | AbandonReason::Undelivered) {
+            state.back_off(peer, cx.now() + cx.config().peer_backoff);
+        }
+        if self.exchanges.abandon(peer, why, cx.now()) | self.pull.abandon(peer) {
+            cx.event(Event::ExchangeAbandoned { peer, why });
+        }
+    }
+
+    /// Abandons the open request of the state transfer. Another peer may continue the transfer.
+    fn abandon_transfer(&mut self, cx: &mut Context, state: &mut State, why: AbandonReason) {
+        if let Some(counter) = self.transfer.take_claimed_counter() {
+            state.record_claimed_counter(counter);
+        }
+        if let Some(peer) = self.transfer.abandon() {
+            if why != AbandonReason::Disk {
+                state.back_off(peer, cx.now() + cx.config().peer_backoff);
+            }
+            cx.event(Event::ExchangeAbandoned { peer, why });
+        }
     }
 }
 
@@ -305,224 +531,6 @@ impl AntiEntropy {
     #[cfg(test)]
     pub(crate) fn is_pulling(&self) -> bool {
         self.pull.has_open_requests()
-    }
-}
-
-/// Handling of received messages.
-impl AntiEntropy {
-    /// Handles a message of an exchange or a transfer. Returns the fetched bundles.
-    pub(crate) fn on_message(
-        &mut self,
-        cx: &mut Context,
-        state: &mut State,
-        from: NodeId,
-        message: Message,
-    ) -> FetchedBundles {
-        let replica = state.replica();
-        match message {
-            Message::Summary { summary, ask } => {
-                self.on_summary(cx, state, from, summary);
-                if ask {
-                    // The answer doesn't ask in turn, or the two nodes would answer each other forever.
-                    self.summaries.send(cx, state, [from], false);
-                }
-            }
-            Message::Compare { number, both, unsettled } => {
-                self.on_compare(cx, state, from, number, both, unsettled);
-            }
-            Message::Same { exchange, unsettled } => {
-                // The peer has the state that this node had when it sent `Compare`.
-                // The local state may have advanced since.
-                if let Some((clock, version)) = self.exchanges.finish_as_equal(from, exchange, cx)
-                    && state.record_equal_clock(from, &clock, version)
-                {
-                    state.mark_peer_state_equal(from, unsettled);
-                    self.exchanges.cancel_planned(from);
-                }
-            }
-            Message::Report(report) => self.on_report(cx, state, from, &report),
-            Message::WantClock => {
-                // The request is tiny and the whole clock may be large, so the answers are spaced out.
-                if state.peer_mut(from).is_some_and(|peer| peer.requests_full_report(cx.now())) {
-                    self.send_clock_report(cx, state, from, false);
-                }
-            }
-            // Requests are counted, here and in the last arm, because the driver limits the time that a peer
-            // can make this node spend on them.
-            Message::Want { chunk, spans } => {
-                self.requests += 1;
-                self.exchanges.count_sent_entries(from, on_want(cx, state, from, chunk, &spans));
-            }
-            Message::Chunk { chunk, bundles, cut } => {
-                let received = bundles.iter().map(|bundle| bundle.entries().len()).sum();
-                match self.pull.on_chunk(cx, state, from, chunk, bundles, cut) {
-                    ChunkOutcome::Ignored => {}
-                    ChunkOutcome::Undelivered => {
-                        // The peer's clock covers entries that it doesn't send. With that clock, this node
-                        // would ask it again and again.
-                        self.abandon(cx, state, from, AbandonReason::Undelivered);
-                        if let Some(peer) = state.peer_mut(from) {
-                            peer.forget_clock();
-                        }
-                    }
-                    ChunkOutcome::Entries(fetched) => {
-                        self.exchanges.count_received_entries(from, received, cx.now());
-                        // The caller queues them for the disk, as it does with pushed bundles.
-                        return fetched;
-                    }
-                }
-            }
-            Message::Context { number, context, cells, symbols } => {
-                let context = (context, cells, symbols);
-                if let Err(why) = self.transfer.on_context(cx, state, from, number, context) {
-                    self.on_context_failed(cx, state, from, why);
-                }
-                // Entries that the transfer context covers aren't requested from logs any more.
-                self.pull.reconsider_all_peers();
-            }
-            Message::Piece { number, piece } => {
-                if let Err(why) = self.transfer.on_piece(cx, state, from, number, piece) {
-                    self.on_context_failed(cx, state, from, why);
-                }
-            }
-            Message::Symbols { number, symbols } => {
-                self.transfer.on_symbols(cx, replica, from, number, symbols);
-            }
-            Message::Slice { number, slice, left, stale } => {
-                if let Err(why) = self.transfer.on_slice(cx, replica, from, number, (slice, left, stale)) {
-                    self.abandon_transfer(cx, state, why);
-                }
-            }
-            // `Gossip::on_message` has taken the messages of the other components, so this is a request of a
-            // peer's state transfer.
-            request => {
-                self.requests += 1;
-                match self.server.answer(cx, replica, from, request) {
-                    Ok(answer) => cx.send(from, answer),
-                    Err(why) => cx.refuse(from, why),
-                }
-            }
-        }
-        FetchedBundles::default()
-    }
-
-    /// Abandons the state transfer because the peer can't send cells now, or this node refused the peer's
-    /// transfer context. Entries from the peer's log are still requested.
-    fn on_context_failed(&mut self, cx: &mut Context, state: &mut State, from: NodeId, why: AbandonReason) {
-        self.pull.retry_log_of(from);
-        self.abandon_transfer(cx, state, why);
-    }
-
-    fn on_compare(
-        &mut self,
-        cx: &mut Context,
-        state: &mut State,
-        from: NodeId,
-        number: u32,
-        both: Digest,
-        unsettled: bool,
-    ) {
-        let ours = Summary { number, unsettled, ..state.summary() };
-        if both != ours.both() {
-            return self.send_clock_report(cx, state, from, true);
-        }
-        self.on_summary(cx, state, from, ours);
-        let clock = state.replica().clock().clone();
-        let version = state.versions().now();
-        state.record_equal_clock(from, &clock, version);
-        cx.send(from, Message::Same { exchange: number, unsettled: !state.integrity().may_complete_peer() });
-    }
-
-    fn on_report(&mut self, cx: &mut Context, state: &mut State, from: NodeId, report: &Report) {
-        let fits = match state.record_clock_report(from, report) {
-            Ok(fits) => fits,
-            Err(why) => return cx.refuse(from, why),
-        };
-        self.exchanges.on_clock_report(from, fits && !report.more, cx.now());
-        if report.more {
-            return;
-        }
-        self.pull.on_clock_report(from);
-        self.on_summary(cx, state, from, report.summary);
-        if report.ask {
-            self.send_clock_report(cx, state, from, false);
-        }
-        if !fits {
-            cx.send(from, Message::WantClock);
-        } else if let Some(ops) = state.newly_behind(from) {
-            cx.event(Event::Behind { peer: from, ops });
-        }
-    }
-
-    /// Handles a peer's summary, which arrives either as a `Summary` message or within an exchange.
-    fn on_summary(&mut self, cx: &mut Context, state: &mut State, from: NodeId, theirs: Summary) {
-        match state.compare(from, theirs, cx.now(), cx.config().peer_backoff) {
-            Comparison::Outdated => return,
-            Comparison::OtherClock => {
-                // The peer may have entries that this node lacks,
-                // unless the peer's clock equals a recent local clock.
-                if !state.versions().had_recent_digest(theirs.clock) {
-                    self.exchanges.plan_for_difference(from, cx);
-                }
-                return;
-            }
-            Comparison::Same if !theirs.unsettled => state.integrity_mut().on_settled_peer_agrees(),
-            Comparison::Unsettled { is_lasting: true } => self.transfer.schedule_transfer_from(from),
-            Comparison::Corrupt { is_new: true } => {
-                let ours = state.replica().digest();
-                cx.event(Event::Corrupt { peer: from, ours, theirs: theirs.state });
-                self.pull.request_latest_to_detect_fork(cx, state, from);
-                self.transfer.schedule_pending_removals_fetch_from(from);
-            }
-            _ => {}
-        }
-        self.exchanges.cancel_planned(from);
-    }
-
-    fn begin_exchange(&mut self, cx: &mut Context, state: &State, with: NodeId) {
-        let summary = self.summaries.next(state);
-        let clock = state.replica().clock().clone();
-        let version = state.versions().now();
-        self.exchanges.begin(with, summary.number, clock, version, cx.now());
-        let Summary { number, unsettled, .. } = summary;
-        cx.send(with, Message::Compare { number, both: summary.both(), unsettled });
-    }
-
-    /// Sends the local clock to the peer `to`: the whole clock, or the changes since the last report.
-    fn send_clock_report(&mut self, cx: &mut Context, state: &mut State, to: NodeId, ask: bool) {
-        let summary = self.summaries.next(state);
-        let Some((since, parts)) = state.next_report(to) else { return };
-        let last = parts.len() - 1;
-        for (n, clock) in parts.into_iter().enumerate() {
-            let more = n < last;
-            cx.send(to, Message::Report(Report { summary, since, clock, more, ask: ask && !more }));
-        }
-    }
-
-    /// Abandons the exchange with `peer` and all open requests for its entries.
-    fn abandon(&mut self, cx: &mut Context, state: &mut State, peer: NodeId, why: AbandonReason) {
-        if let Some(peer) = state.peer_mut(peer) {
-            peer.force_full_report();
-        }
-        if matches!(why, AbandonReason::LaneFull | AbandonReason::Undelivered) {
-            state.back_off(peer, cx.now() + cx.config().peer_backoff);
-        }
-        if self.exchanges.abandon(peer, why, cx.now()) | self.pull.abandon(peer) {
-            cx.event(Event::ExchangeAbandoned { peer, why });
-        }
-    }
-
-    /// Abandons the open request of the state transfer. Another peer may continue the transfer.
-    fn abandon_transfer(&mut self, cx: &mut Context, state: &mut State, why: AbandonReason) {
-        if let Some(counter) = self.transfer.take_claimed_counter() {
-            state.record_claimed_counter(counter);
-        }
-        if let Some(peer) = self.transfer.abandon() {
-            if why != AbandonReason::Disk {
-                state.back_off(peer, cx.now() + cx.config().peer_backoff);
-            }
-            cx.event(Event::ExchangeAbandoned { peer, why });
-        }
     }
 }
 
