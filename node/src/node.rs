@@ -42,7 +42,7 @@ pub struct Node {
     verifier: Verifier,
     /// The peers that connected before [`Node::recover`]; `None` afterwards.
     /// Until then `gossip` is empty, and must not exchange state with any peer.
-    waiting: Option<BTreeMap<NodeId, WaitingPeer>>,
+    peers_before_recovery: Option<BTreeMap<NodeId, WaitingPeer>>,
 }
 
 /// A peer that connected before the replicated state was recovered.
@@ -92,7 +92,7 @@ impl Node {
             leave: None,
             overlay,
             verifier: config.verifier,
-            waiting: None,
+            peers_before_recovery: None,
         };
         node.pins.start(now, node.gossip.replica(), &node.dht);
         if let Some(leave) = own_leave {
@@ -118,7 +118,10 @@ impl Node {
         let settings = config.gossip.clone();
         let signer = Signer::new(me.keypair.clone(), me.grant.overlay());
         let ages = recovered.ages.leases.clone();
-        let node = Node { waiting: Some(BTreeMap::new()), ..Node::new(config, me, recovered, seed, now) };
+        let node = Node {
+            peers_before_recovery: Some(BTreeMap::new()),
+            ..Node::new(config, me, recovered, seed, now)
+        };
         let replica = node.gossip.replica().me();
         (node, move |state| {
             Gossip::new(settings, replica, signer, state, seed ^ GOSSIP_SEED_MASK, now).with_lease_ages(&ages)
@@ -127,7 +130,7 @@ impl Node {
 
     /// Starts replication in a node from [`Node::without_state`]. Drain the outputs afterwards.
     pub fn recover(&mut self, now: Moment, wall: WallTime, gossip: Gossip) {
-        let Some(waiting) = self.waiting.take() else { return };
+        let Some(waiting) = self.peers_before_recovery.take() else { return };
         self.gossip = gossip;
         self.pins.start(now, self.gossip.replica(), &self.dht);
         self.pass_members(now);
@@ -195,7 +198,7 @@ impl Core for Node {
                 self.dht.handle(now, chinwag_dht::Input::Wall(wall));
                 // Before the recovery the replica is empty, so it shows no pins. The review continues during
                 // the handoff of a leave, or this node would offer the chunks of a purged file.
-                if self.waiting.is_none() && !self.has_sent_leave() {
+                if self.peers_before_recovery.is_none() && !self.has_sent_leave() {
                     self.pins.run(now, &mut self.membership, &mut self.gossip, &mut self.dht);
                 }
             }
@@ -323,7 +326,7 @@ impl Node {
     }
 
     fn review_pins(&mut self, now: Moment) {
-        if self.waiting.is_none() && !self.has_sent_leave() {
+        if self.peers_before_recovery.is_none() && !self.has_sent_leave() {
             self.pins.update(now, &self.gossip, &mut self.dht);
         }
     }
@@ -429,12 +432,12 @@ impl Node {
     /// The ages to store for the next process, periodically and at shutdown; `None` until the replicated
     /// state is recovered. The cost is linear in the number of leases.
     pub fn ages(&self, now: Moment) -> Option<Ages> {
-        let is_recovered = self.waiting.is_none();
+        let is_recovered = self.peers_before_recovery.is_none();
         is_recovered.then(|| Ages { leases: self.gossip.replica().lease_ages(), records: self.dht.ages(now) })
     }
 
     fn peer_up(&mut self, now: Moment, peer: NodeId, role: Role) {
-        if let Some(waiting) = &mut self.waiting {
+        if let Some(waiting) = &mut self.peers_before_recovery {
             waiting.insert(peer, WaitingPeer { role, compare: None });
         } else {
             self.gossip.handle(now, chinwag_gossip::Input::PeerUp { peer, role });
@@ -447,7 +450,7 @@ impl Node {
     }
 
     fn peer_down(&mut self, now: Moment, peer: NodeId) {
-        if let Some(waiting) = &mut self.waiting {
+        if let Some(waiting) = &mut self.peers_before_recovery {
             waiting.remove(&peer);
         }
         self.gossip.handle(now, chinwag_gossip::Input::PeerDown { peer });
@@ -465,7 +468,9 @@ impl Node {
                 self.outputs.push_back(Output::Close { peer });
                 continue;
             };
-            if let Some(waiting) = self.waiting.as_mut().and_then(|waiting| waiting.get_mut(&peer)) {
+            if let Some(waiting) =
+                self.peers_before_recovery.as_mut().and_then(|waiting| waiting.get_mut(&peer))
+            {
                 waiting.role = role;
             }
             self.gossip.handle(now, chinwag_gossip::Input::PeerRole { peer, role });
@@ -492,7 +497,7 @@ impl Node {
             Ok(Frame::Gossip(_) | Frame::Dht(_) | Frame::Log(_)) if self.admitted.is_excluded(&from) => {}
             Ok(Frame::Gossip(message)) => {
                 self.membership.handle(now, chinwag_membership::Input::FrameReceived { peer: from });
-                match self.waiting.as_mut().and_then(|waiting| waiting.get_mut(&from)) {
+                match self.peers_before_recovery.as_mut().and_then(|waiting| waiting.get_mut(&from)) {
                     Some(peer) if matches!(message, Message::Compare { .. }) => peer.compare = Some(message),
                     Some(_) => {}
                     None => self.gossip.handle(now, chinwag_gossip::Input::Message { from, message }),

@@ -37,9 +37,9 @@ const EXPIRY_INTERVAL: Duration = Duration::from_secs(3_600);
 
 /// The earlier values of all keys, and their file. Clones share both.
 #[derive(Clone)]
-pub struct Past(Arc<Inner>);
+pub struct Past(Arc<SharedPast>);
 
-struct Inner {
+struct SharedPast {
     is_recording: bool,
     memory: Mutex<PastMemory>,
     /// `None` once it is closed. It has a lock of its own, because a write to the disk may hang.
@@ -77,7 +77,12 @@ impl Past {
             let _absent = fs::remove_file(file.path.with_file_name(OLD_PAST));
         }
         let file = Mutex::new(Some(file));
-        Past(Arc::new(Inner { is_recording, memory: Mutex::new(memory), file, has_unsaved: Notify::new() }))
+        Past(Arc::new(SharedPast {
+            is_recording,
+            memory: Mutex::new(memory),
+            file,
+            has_unsaved: Notify::new(),
+        }))
     }
 
     pub fn is_recording(&self) -> bool {

@@ -12,12 +12,12 @@ use std::path::PathBuf;
 use tokio::process::{Child, Command};
 
 /// A running command, with its output in a file.
-struct Follower {
+struct FollowedLog {
     _process: Child,
     output: PathBuf,
 }
 
-impl Follower {
+impl FollowedLog {
     fn start(env: &TestEnv, line: &str) -> Self {
         let output = env.path().join(line.replace(' ', ""));
         let mut command = Command::from(env.chinwag());
@@ -25,7 +25,7 @@ impl Follower {
             .args(line.split(' '))
             .stdout(File::create(&output).unwrap())
             .stderr(std::process::Stdio::null());
-        Follower { _process: command.kill_on_drop(true).spawn().unwrap(), output }
+        FollowedLog { _process: command.kill_on_drop(true).spawn().unwrap(), output }
     }
 
     fn text(&self) -> String {
@@ -84,7 +84,7 @@ async fn the_merged_log_is_filtered_and_names_a_member_that_is_offline() {
     let output = env.run("-n ada logs --all --unfold").await.exits(1);
     assert!(output.out.starts_with("— bob is offline —\nada"), "{output:?}");
 
-    let follower = Follower::start(&env, "-n ada logs --all -f");
+    let follower = FollowedLog::start(&env, "-n ada logs --all -f");
     follower.wait_for("—", "bob is offline").await;
     env.run("-n ada evict bob --yes").await.exits(0);
     follower.wait_for("—", "bob is no longer a member").await;
@@ -101,7 +101,7 @@ async fn a_member_shares_nothing_from_an_earlier_overlay() {
     bob.restart().await;
     env.run(&format!("-n bob join {}", ada.invite().await)).await.exits(0);
     bob.write_everywhere(vec![set("shared", "v")]).await;
-    Follower::start(&env, "-n ada logs --member bob -f").wait_for("bob", "shared").await;
+    FollowedLog::start(&env, "-n ada logs --member bob -f").wait_for("bob", "shared").await;
     assert!(env.run("-n bob logs").await.exits(0).out.contains("key=private"));
     assert!(!env.run("-n ada logs --all").await.exits(0).out.contains("private"));
 }
@@ -110,7 +110,7 @@ async fn a_member_shares_nothing_from_an_earlier_overlay() {
 async fn a_followed_log_has_each_line_once_through_restarts_of_both_daemons() {
     let env = TestEnv::new();
     let mut daemons = env.overlay(["ada", "bob"]).await;
-    let follower = Follower::start(&env, "-n ada logs --all --unfold -f --since 1h");
+    let follower = FollowedLog::start(&env, "-n ada logs --all --unfold -f --since 1h");
     for (key, restarted) in [("first", None), ("second", Some(1)), ("third", Some(0))] {
         if let Some(at) = restarted {
             stop(&mut daemons[at]).await;
@@ -147,9 +147,9 @@ async fn three_laptops_with_wrong_clocks_a_cut_a_sleep_and_a_restart_have_one_lo
     }
     let [ada, bob, cleo] = &mut daemons[..] else { unreachable!() };
     wait_converged(&[ada, bob, cleo]).await;
-    let text = Follower::start(&env, "-n ada logs --all --unfold -f");
-    let folded = Follower::start(&env, "-n ada logs --all -f");
-    let json = Follower::start(&env, "-n ada logs --all -f --since 1h --json");
+    let text = FollowedLog::start(&env, "-n ada logs --all --unfold -f");
+    let folded = FollowedLog::start(&env, "-n ada logs --all -f");
+    let json = FollowedLog::start(&env, "-n ada logs --all -f --since 1h --json");
     text.wait_for("cleo", "converged").await;
 
     let recorder = Recorder::default();

@@ -148,12 +148,12 @@ impl From<Problem> for chinwag_api::Problem {
 /// The current problems that background tasks have reported, at most one of each kind, and their panics.
 #[derive(Debug, Default)]
 pub(crate) struct Problems {
-    inner: Mutex<Inner>,
+    inner: Mutex<OpenProblems>,
     disk_probe: Progress,
 }
 
 #[derive(Debug, Default)]
-struct Inner {
+struct OpenProblems {
     reported: BTreeMap<ProblemKind, Problem>,
     /// The problems of panicked tasks, by task name. They are never cleared.
     panics: BTreeMap<&'static str, Problem>,

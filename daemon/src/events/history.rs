@@ -44,10 +44,10 @@ const WRITE_DELAY: Duration = Duration::from_secs(2);
 /// restart of the engine.
 #[derive(Clone)]
 pub(crate) struct History {
-    inner: Arc<Inner>,
+    inner: Arc<SharedHistory>,
 }
 
-struct Inner {
+struct SharedHistory {
     me: NodeId,
     path: PathBuf,
     events: EventSink,
@@ -76,7 +76,7 @@ impl History {
             }
             Err(why) => unreadable(why),
         }
-        let inner = Inner { me, path, events, ring: Mutex::new(ring), written: Mutex::default() };
+        let inner = SharedHistory { me, path, events, ring: Mutex::new(ring), written: Mutex::default() };
         let history = History { inner: Arc::new(inner) };
         history.save();
         history

@@ -28,13 +28,13 @@ const SAVE_SPACING: Duration = Duration::from_millis(100);
 #[derive(Debug, Clone)]
 pub(crate) struct EventSink {
     bus: EventBus,
-    inner: Arc<Mutex<Inner>>,
+    inner: Arc<Mutex<SinkState>>,
     /// The file of the backlog (past events). It has a lock of its own, because a write to the disk may hang.
     file: Option<Arc<Mutex<BacklogFile>>>,
 }
 
 #[derive(Debug, Default)]
-struct Inner {
+struct SinkState {
     /// Occurrences by name, including suppressed ones.
     counts: BTreeMap<&'static str, u64>,
     /// The rate limit of each event name, so that a peer can't fill the log.
@@ -56,7 +56,7 @@ impl EventSink {
     /// Loads the backlog from `path`. A missing or damaged file loses only past events.
     pub(crate) fn open(bus: EventBus, path: PathBuf) -> Self {
         let (file, backlog) = BacklogFile::open(path);
-        let inner = Arc::new(Mutex::new(Inner { backlog, ..Inner::default() }));
+        let inner = Arc::new(Mutex::new(SinkState { backlog, ..SinkState::default() }));
         EventSink { bus, inner, file: Some(Arc::new(Mutex::new(file))) }
     }
 
@@ -148,7 +148,7 @@ impl EventSink {
     }
 }
 
-impl Inner {
+impl SinkState {
     /// Drops warnings beyond [`WARNINGS_PER_SECOND`], and refusals that repeat within
     /// [`REFUSAL_INTERVAL_MS`].
     fn apply_rate_limit(&mut self, at: WallTime, event: LogEvent) -> Option<LogEvent> {

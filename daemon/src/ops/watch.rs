@@ -59,11 +59,11 @@ enum Phase {
     Reset(String),
     /// Returns all cells, page by page. Each page is followed by the changes up to the offset `changes_to` at
     /// which the page was read; deferring them until the last page would make the watcher fall behind.
-    Cells { page: Page, changes_to: u64 },
+    Cells { page: ScannedCells, changes_to: u64 },
 }
 
 #[derive(Default)]
-struct Page {
+struct ScannedCells {
     cells: VecDeque<(Cell, Option<Permit>)>,
     /// The last key that was scanned.
     cursor: Option<String>,
@@ -83,7 +83,7 @@ impl Watcher {
         let live = state.bus().changes();
         let now = live.offset();
         let (changes, phase) = match query.position.map(|at| state.bus().changes_after(&at)).transpose()? {
-            None if query.current => (live, Phase::Cells { page: Page::default(), changes_to: now }),
+            None if query.current => (live, Phase::Cells { page: ScannedCells::default(), changes_to: now }),
             None => (live, Phase::Changes { ready_at: Some(now) }),
             Some(Ok(resumed)) => (resumed, Phase::Changes { ready_at: Some(now) }),
             Some(Err(why)) => (live, Phase::Reset(why)),
@@ -131,7 +131,8 @@ impl Watcher {
             Phase::Reset(why) => {
                 let why = std::mem::take(why);
                 self.changes = self.state()?.bus().changes();
-                self.phase = Phase::Cells { page: Page::default(), changes_to: self.changes.offset() };
+                self.phase =
+                    Phase::Cells { page: ScannedCells::default(), changes_to: self.changes.offset() };
                 return Ok(Some(WatcherOutput::Reset(why)));
             }
             Phase::Cells { page, changes_to } => {
@@ -175,7 +176,7 @@ impl Watcher {
         let reserve = self.reserve.clone();
         let after = cursor.clone();
         let page = engine.query(move |node, reporter, _| {
-            let mut page = Page { cursor: after.clone(), ..Page::default() };
+            let mut page = ScannedCells { cursor: after.clone(), ..ScannedCells::default() };
             let mut bytes = 0;
             let mut values = 0;
             let replica = reader::read(node, reporter, Scope::Keys(&pattern))?;

@@ -9,15 +9,15 @@ pub const EXIT_TIMEOUT: Duration = Duration::from_secs(5);
 /// A child process with its descendants: a process group on Unix, a job object on Windows.
 /// Dropping it kills them all. On Unix they also end if this process is killed.
 #[derive(Debug)]
-pub struct ProcessGroup(Option<imp::Group>);
+pub struct ProcessGroup(Option<imp::GroupHandle>);
 
 impl ProcessGroup {
     /// Starts `command` in a new group, which Ctrl-C in the terminal doesn't reach.
     /// Panics outside a tokio runtime.
     pub fn spawn(command: &mut Command) -> io::Result<(Child, Self)> {
-        imp::Group::prepare(command.as_std_mut());
+        imp::GroupHandle::prepare(command.as_std_mut());
         let child = command.kill_on_drop(true).spawn()?;
-        let group = child.id().map(imp::Group::of).transpose()?;
+        let group = child.id().map(imp::GroupHandle::of).transpose()?;
         Ok((child, ProcessGroup(group)))
     }
 
@@ -31,7 +31,7 @@ impl ProcessGroup {
 
     /// Whether the system has stopped the group for using the terminal, which belongs to another group.
     pub fn waits_for_terminal(&self) -> bool {
-        self.0.as_ref().is_some_and(imp::Group::waits_for_terminal)
+        self.0.as_ref().is_some_and(imp::GroupHandle::waits_for_terminal)
     }
 
     /// Lets the group's remaining processes run on.

@@ -53,7 +53,7 @@ pub(super) fn new_group(command: &mut Command) {
 
 #[cfg(feature = "tokio")]
 #[derive(Debug)]
-pub(super) struct Group {
+pub(super) struct GroupHandle {
     leader: Pid,
     /// A shell in the group that ends it when its input is closed, which is when this process has died.
     /// `None` on a system without a shell.
@@ -61,7 +61,7 @@ pub(super) struct Group {
 }
 
 #[cfg(feature = "tokio")]
-impl Group {
+impl GroupHandle {
     pub(super) fn prepare(command: &mut Command) {
         new_group(command);
     }
@@ -74,7 +74,7 @@ impl Group {
         let mut guard = tokio::process::Command::from(shell(&script));
         guard.stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::null());
         guard.process_group(leader.as_raw_nonzero().get()).kill_on_drop(true);
-        Ok(Group { leader, guard: guard.spawn().ok() })
+        Ok(GroupHandle { leader, guard: guard.spawn().ok() })
     }
 
     /// Sends `SIGTERM`, and returns when the group is empty.

@@ -131,10 +131,10 @@ fn new_job(pid: u32, limit_flags: u32) -> io::Result<OwnedHandle> {
 /// A job object.
 #[cfg(feature = "tokio")]
 #[derive(Debug)]
-pub(super) struct Group(OwnedHandle);
+pub(super) struct GroupHandle(OwnedHandle);
 
 #[cfg(feature = "tokio")]
-impl Group {
+impl GroupHandle {
     /// The child starts suspended, so that it can't start a process before it is in the job.
     pub(super) fn prepare(command: &mut Command) {
         use windows_sys::Win32::System::Threading::CREATE_SUSPENDED;
@@ -146,7 +146,7 @@ impl Group {
     pub(super) fn of(leader: u32) -> io::Result<Self> {
         let job = new_job(leader, 0)?;
         send(leader, Signal::Resume);
-        Ok(Group(job))
+        Ok(GroupHandle(job))
     }
 
     pub(super) async fn terminate(&mut self, leader: &mut tokio::process::Child) {

@@ -17,9 +17,9 @@ pub(super) type Opener = Box<dyn Fn() -> Result<GuardedDatabase, DiskError> + Se
 
 /// A handle on the database. Cheap to clone.
 #[derive(Clone)]
-pub(super) struct SharedDatabase(Arc<Inner>);
+pub(super) struct SharedDatabase(Arc<ReopenableDatabase>);
 
-struct Inner {
+struct ReopenableDatabase {
     slot: RwLock<Slot>,
     opener: Opener,
 }
@@ -48,7 +48,7 @@ impl std::fmt::Debug for SharedDatabase {
 impl SharedDatabase {
     pub(super) fn new(db: GuardedDatabase, opener: Opener) -> Self {
         let slot = RwLock::new(Slot { db: Some(db), epoch: 1, is_closed: false });
-        SharedDatabase(Arc::new(Inner { slot, opener }))
+        SharedDatabase(Arc::new(ReopenableDatabase { slot, opener }))
     }
 
     /// Runs `work` on the database, which is not reopened meanwhile.

@@ -43,7 +43,7 @@ struct MemberLine<'a, T> {
 /// A line about a member's log, instead of from it.
 #[derive(Serialize)]
 #[serde(tag = "notice", rename_all = "snake_case")]
-enum Notice {
+enum LogInterruption {
     Absent { why: Absence },
     Back { since_unix_ms: u64 },
     Gap,
@@ -53,7 +53,7 @@ impl Schema for MemberLine<'_, NodeEvent> {
     const SCHEMA: &'static str = NodeEvent::SCHEMA;
 }
 
-impl Schema for MemberLine<'_, Notice> {
+impl Schema for MemberLine<'_, LogInterruption> {
     const SCHEMA: &'static str = "chinwag.log_notice/1";
 }
 
@@ -207,10 +207,10 @@ impl<'a> MergedLog<'a> {
         };
         let has_gap = page.gap;
         if let Some(since_unix_ms) = log.on_page(page, self.args.follow) {
-            print_notice(out, log, &Notice::Back { since_unix_ms })?;
+            print_notice(out, log, &LogInterruption::Back { since_unix_ms })?;
         }
         if has_gap {
-            print_notice(out, log, &Notice::Gap)?;
+            print_notice(out, log, &LogInterruption::Gap)?;
         }
         Ok(())
     }
@@ -278,23 +278,25 @@ impl<'a> MergedLog<'a> {
 }
 
 fn report_absence(out: &mut Output, log: &mut MemberLog, why: Absence) -> io::Result<()> {
-    if log.on_absence(why) { print_notice(out, log, &Notice::Absent { why }) } else { Ok(()) }
+    if log.on_absence(why) { print_notice(out, log, &LogInterruption::Absent { why }) } else { Ok(()) }
 }
 
-fn print_notice(out: &mut Output, log: &MemberLog, notice: &Notice) -> io::Result<()> {
+fn print_notice(out: &mut Output, log: &MemberLog, notice: &LogInterruption) -> io::Result<()> {
     if out.json(&MemberLine { member: log.name(), member_id: log.id(), content: notice })? {
         return Ok(());
     }
     let name = printable(log.name());
     let text = match notice {
-        Notice::Absent { why: Absence::Silent } => format!("{name} does not answer"),
-        Notice::Absent { why: Absence::Offline } => format!("{name} is offline"),
-        Notice::Absent { why: Absence::TooOld } => format!("{name} shares no log; upgrade chinwag on {name}"),
-        Notice::Absent { why: Absence::Removed } => format!("{name} is no longer a member"),
-        Notice::Back { since_unix_ms } => {
+        LogInterruption::Absent { why: Absence::Silent } => format!("{name} does not answer"),
+        LogInterruption::Absent { why: Absence::Offline } => format!("{name} is offline"),
+        LogInterruption::Absent { why: Absence::TooOld } => {
+            format!("{name} shares no log; upgrade chinwag on {name}")
+        }
+        LogInterruption::Absent { why: Absence::Removed } => format!("{name} is no longer a member"),
+        LogInterruption::Back { since_unix_ms } => {
             format!("{name} is back; its log since {}", timestamp(*since_unix_ms))
         }
-        Notice::Gap => format!("{name} no longer has all its events; some may be missing"),
+        LogInterruption::Gap => format!("{name} no longer has all its events; some may be missing"),
     };
     out.line(&out.paint(Tone::Warning, &format!("— {text} —")))
 }
