@@ -14,7 +14,8 @@
 //! - **Owners** (section 2.3: "the k closest nodes"). The Kademlia paper finds them by an iterative lookup,
 //!   because a node knows only O(log n) others in its k-buckets (section 2.2). Here membership provides the
 //!   complete view, so `Placement` answers from memory, and an operation takes one hop. Where the view may be
-//!   incomplete, the daemon runs a lookup first, which adds the nearest members to the view.
+//!   incomplete, the daemon runs a lookup first, which adds the nearest members to the view. Lookups need
+//!   connections, so they are in `net/src/kad/lookups.rs`.
 //! - **Expiry** (section 2.5). A record may expire. Records without an expiry are kept by their owners, which
 //!   hand them off when members join or leave; they needn't be republished.
 //!

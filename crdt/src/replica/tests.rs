@@ -1,6 +1,7 @@
 //! Replicas that are inconsistent or full.
 
 use super::*;
+use crate::Checkpoint;
 use crate::tests::world::*;
 use crate::{Dots, Fault};
 
