@@ -108,12 +108,21 @@ async fn no_member_is_declared_down_during_a_one_way_cut() {
         net.cut(&[from], &[to], &recorder);
         let mut around = History::default();
         let until = tokio::time::sleep(duration);
-        tokio::join!(until, exchange_writes(&daemons[from], &daemons[to], &mut around));
-        assert!(net.stats().cut > before, "the cut was real");
         // Run `reach` (every member pings its peers) on an uninvolved member, and on both ends of the cut.
-        for asked in [0, from, to] {
-            assert_reach_reports_cut(&daemons[asked], [NAMES[from], NAMES[to]]).await;
-        }
+        let reach = |asked: usize| assert_reach_reports_cut(&daemons[asked], [NAMES[from], NAMES[to]]);
+        tokio::join!(
+            until,
+            reach(0),
+            reach(from),
+            reach(to),
+            exchange_writes(&daemons[from], &daemons[to], &mut around)
+        );
+        assert!(net.stats().cut > before, "the cut was real");
+        eventually("a relay connects both ends", async || {
+            let end = daemons[from].member(NAMES[to]).await.ok_or("no such member")?;
+            ensure(end.relay.is_some(), || format!("{end:?}"))
+        })
+        .await;
         net.heal(&[from], &[to], &recorder);
         history.append(load.stop_and_take_history().await);
         history.append(around);
@@ -126,7 +135,7 @@ async fn no_member_is_declared_down_during_a_one_way_cut() {
 }
 
 /// Checks that `reach` gets answers from all members and reports only the two `ends` as unreachable.
-/// Both directions fail, because TCP and QUIC close a connection that gets no acknowledgements.
+/// Call it before a relay has taken over.
 async fn assert_reach_reports_cut(daemon: &Daemon, ends: [&str; 2]) {
     let reach = daemon.client.reach().await.unwrap();
     assert_eq!((reach.answers.len(), &reach.missing[..]), (NAMES.len(), &[][..]), "{reach:?}");
