@@ -1,6 +1,6 @@
 //! Configuration and initial state of the `Membership` state machine.
 
-use crate::detector::phi::Curve;
+use crate::detector::phi::PhiCurve;
 use crate::view::pool::RecordPool;
 use crate::view::rings::RINGS;
 use chinwag_base::{
@@ -106,8 +106,8 @@ impl Config {
     }
 
     /// The curve of phi for a member without stalls or a history of silences.
-    pub(crate) fn usual_curve(&self) -> Curve {
-        Curve::exponential(self.profile.stall_floor())
+    pub(crate) fn usual_curve(&self) -> PhiCurve {
+        PhiCurve::exponential(self.profile.stall_floor())
     }
 }
 

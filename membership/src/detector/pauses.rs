@@ -4,7 +4,7 @@
 //! advertises what it has measured itself. Release 0.1.0 takes any value for the mean of an exponential
 //! distribution, and clamps it. That leaves zero and the lowest bit free to name the cause.
 
-use crate::detector::phi::{Curve, MEMORY, STRETCH_MAX};
+use crate::detector::phi::{MEMORY, PhiCurve, STRETCH_MAX};
 use chinwag_base::Moment;
 use std::time::Duration;
 
@@ -48,10 +48,10 @@ impl Pauses {
         }
     }
 
-    pub(crate) fn curve(self, floor: Duration) -> Curve {
-        let curve = Curve::exponential(self.mean(floor));
+    pub(crate) fn curve(self, floor: Duration) -> PhiCurve {
+        let curve = PhiCurve::exponential(self.mean(floor));
         match self {
-            Pauses::Dropouts(_) => Curve::exponential(floor).stretched_to(curve.allowance()),
+            Pauses::Dropouts(_) => PhiCurve::exponential(floor).stretched_to(curve.allowance()),
             Pauses::Stalls(_) | Pauses::Sleep => curve,
         }
     }

@@ -12,7 +12,7 @@
 //! Without a [`History`], S is an exponential distribution with the profile's mean. The history has the
 //! member's recent silences, and as in the paper they are taken for normally distributed. It moves the point
 //! at which S falls to 10^-8, and leaves that of 10^-1 alone: a suspicion is cheap and ends the waits of
-//! clients, whereas a verdict moves records. The [`Curve`] joins the two points.
+//! clients, whereas a verdict moves records. The [`PhiCurve`] joins the two points.
 
 use chinwag_base::Moment;
 use std::collections::VecDeque;
@@ -34,13 +34,13 @@ const PHI_MAX: f64 = 99.9;
 
 /// Phi after `failures` failed probes, each with probability `loss`; the first was sent `silent` ago.
 /// `curve` is `None` if the member's host refuses connections, which no pause explains.
-pub(crate) fn phi(loss: f64, failures: u32, silent: Duration, curve: Option<Curve>) -> f64 {
+pub(crate) fn phi(loss: f64, failures: u32, silent: Duration, curve: Option<PhiCurve>) -> f64 {
     let pauses = curve.map_or(0.0, |curve| 10f64.powf(-curve.phi_at(silent)));
     (1.0 / (all_lost(loss, failures) + pauses)).log10().clamp(0.0, PHI_MAX)
 }
 
 /// The silence after which [`phi`] reaches `threshold`; `None` if that needs more failures.
-pub(crate) fn time_to_phi(loss: f64, failures: u32, threshold: f64, curve: Curve) -> Option<Duration> {
+pub(crate) fn time_to_phi(loss: f64, failures: u32, threshold: f64, curve: PhiCurve) -> Option<Duration> {
     let remaining = 10f64.powf(-threshold) - all_lost(loss, failures);
     (remaining > 0.0).then(|| curve.silence_at(-remaining.log10()))
 }
@@ -56,20 +56,20 @@ fn all_lost(loss: f64, failures: u32) -> f64 {
 
 /// `-log10 S(t)` of one member, which is phi on a network without loss: two straight lines that meet at 1.
 #[derive(Debug, Clone, Copy, PartialEq)]
-pub(crate) struct Curve {
+pub(crate) struct PhiCurve {
     at_1: Duration,
     at_8: Duration,
 }
 
-impl Curve {
+impl PhiCurve {
     /// The curve of pauses that are exponentially distributed with this mean.
     pub(crate) fn exponential(mean: Duration) -> Self {
-        Curve { at_1: mean.mul_f64(LN_10), at_8: mean.mul_f64(8.0 * LN_10) }
+        PhiCurve { at_1: mean.mul_f64(LN_10), at_8: mean.mul_f64(8.0 * LN_10) }
     }
 
     /// Postpones phi 8 to a silence of `allowance`, unless it is later already.
     pub(crate) fn stretched_to(self, allowance: Duration) -> Self {
-        Curve { at_8: self.at_8.max(allowance), ..self }
+        PhiCurve { at_8: self.at_8.max(allowance), ..self }
     }
 
     /// The silence at phi 8.
@@ -170,8 +170,8 @@ mod tests {
     use super::*;
     use crate::tests::network::{ms, s};
 
-    fn lan() -> Curve {
-        Curve::exponential(ms(300))
+    fn lan() -> PhiCurve {
+        PhiCurve::exponential(ms(300))
     }
 
     fn is_approximately(a: f64, b: f64) -> bool {

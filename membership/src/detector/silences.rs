@@ -6,7 +6,7 @@
 
 use crate::context::{Context, Effect};
 use crate::detector::pauses::Pauses;
-use crate::detector::phi::{Curve, History, STRETCH_MAX, SilenceSummary};
+use crate::detector::phi::{History, PhiCurve, STRETCH_MAX, SilenceSummary};
 use crate::event::Event;
 use crate::view::View;
 use crate::view::version::State;
@@ -114,14 +114,14 @@ impl Silences {
 /// Queries.
 impl Silences {
     /// A member's curve, by what it advertises, its history and this node's own.
-    pub(crate) fn curve(&self, cx: &Context, view: &View, id: &NodeId) -> Curve {
+    pub(crate) fn curve(&self, cx: &Context, view: &View, id: &NodeId) -> PhiCurve {
         let usual = cx.config().usual_curve();
         let floor = cx.config().profile.stall_floor();
         let advertised = view.get(id).map_or(usual, |entry| entry.pauses().curve(floor));
         let histories = self.peers.get(id).map(|(_, history)| history).into_iter().chain([&self.own]);
         histories
             .map(|history| history.allowance(cx.now(), usual.allowance()))
-            .fold(advertised, Curve::stretched_to)
+            .fold(advertised, PhiCurve::stretched_to)
     }
 
     /// The factor by which this node's own dropouts stretch its allowance.
