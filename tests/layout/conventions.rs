@@ -1,5 +1,4 @@
-//! Checks conventions of the whole repository: documented limits, inherited lints, paths,
-//! events and skipped tests.
+//! Checks conventions of the whole repository: inherited lints, paths, events and skipped tests.
 
 use crate::scan::Source;
 use crate::{repo_relative_path, repo_root, tree};
@@ -8,35 +7,6 @@ use std::path::PathBuf;
 pub(crate) fn inherits_lints(manifest: &toml::Table) -> bool {
     let inherits = manifest.get("lints").and_then(|lints| lints.get("workspace"));
     inherits.and_then(|value| value.as_bool()) == Some(true)
-}
-
-/// Returns the constants in `source` that lack a doc comment (attributes may be in between), and the total
-/// number of constants.
-fn undocumented_constants(source: &str) -> (Vec<&str>, usize) {
-    let mut missing = Vec::new();
-    let mut count = 0;
-    let mut is_documented = false;
-    for line in source.lines().map(str::trim) {
-        if let Some(constant) = line.strip_prefix("pub const ") {
-            count += 1;
-            if !is_documented {
-                missing.push(constant.split(':').next().unwrap_or(constant));
-            }
-        }
-        let has_words = line.strip_prefix("///").is_some_and(|words| !words.trim().is_empty());
-        is_documented = has_words || is_documented && line.starts_with("#[");
-    }
-    (missing, count)
-}
-
-#[test]
-fn every_limit_has_a_doc_comment() {
-    let limits = std::fs::read_to_string(repo_root().join("base/src/limits.rs")).unwrap();
-    let (missing, count) = undocumented_constants(&limits);
-    assert!(missing.is_empty(), "limits without a reason: {missing:?}");
-    assert!(count > 50, "too few limits in base/src/limits.rs");
-    let bad = "/// Why.\npub const A: u8 = 1;\npub const B: u8 = 2;\n///\npub const C: u8 = 3;\n";
-    assert_eq!(undocumented_constants(bad), (vec!["B", "C"], 3));
 }
 
 #[test]

@@ -231,11 +231,14 @@ fn dead_links_are_detected() {
 #[test]
 fn every_file_and_every_limit_that_the_book_names_exists() {
     let file =
-        Regex::new(r"`((?:api|base|cli|crdt|daemon|dht|examples|gossip|membership|node|tests)/[\w/.-]+)`")
+        Regex::new(r"`((?:api|base|cli|crdt|daemon|dht|examples|folder|gossip|membership|net|node|store|tests)/[\w/.-]+)`")
             .unwrap();
     let limit = Regex::new(r"`([A-Z][A-Z0-9]+(?:_[A-Z0-9]+)+)`").unwrap();
-    let sources = ["base/src/limits.rs", "base/src/version.rs", "node/src/wire.rs"];
-    let limits = sources.map(|path| std::fs::read_to_string(repository().join(path)).unwrap()).concat();
+    let topics =
+        std::fs::read_dir(repository().join("base/src/limits")).unwrap().map(|it| it.unwrap().path());
+    let sources =
+        topics.chain(["base/src/version.rs", "node/src/wire.rs"].map(|path| repository().join(path)));
+    let limits: String = sources.map(|path| std::fs::read_to_string(path).unwrap()).collect();
     let mut files = 0;
     let mut named = 0;
     for path in pages_with_guides() {

@@ -1,0 +1,47 @@
+//! Limits of pushes, anti-entropy and state transfers.
+
+use super::BULK_QUEUE_BYTES_MAX;
+
+/// Peers up to which a writer pushes its entries to all of them directly: those of the largest full mesh,
+/// which has 72 members. In a larger overlay entries travel along a broadcast tree.
+pub const PUSH_PEERS_MAX: usize = 71;
+/// Peers to which a node forwards an entry in the broadcast tree, however many of them send grafts.
+pub const EAGER_PEERS_MAX: usize = 32;
+/// Peers that start as eager (push) peers in the broadcast tree. Fewer make the tree deep; more cause more
+/// duplicates of the first entry.
+pub const INITIAL_EAGER_PEERS: usize = 12;
+/// Entries whose first sender in the broadcast tree is recorded, to recognise redundant links.
+pub const TREE_FIRST_SENDERS_MAX: usize = 4_096;
+/// Peers asked at the same time for an announced entry that didn't arrive.
+/// More than one, because a frame was already lost and a request may be lost too.
+pub const GRAFTS_AT_ONCE_MAX: usize = 3;
+/// Log entries in one chunk (one reply) of an anti-entropy exchange: a quarter of a group commit, so that
+/// chunks of several peers share an fsync.
+pub const CHUNK_ENTRIES_MAX: usize = 1_024;
+/// Bytes of entries in one chunk (a single entry may exceed it), so that a slow link transfers it in seconds.
+pub const CHUNK_BYTES_MAX: usize = 256 * 1024;
+/// Chunks requested from one peer and not yet durable here: one in flight while the other is being written.
+pub const CHUNKS_PER_PEER_MAX: usize = 2;
+/// Entries requested or waiting for the disk, beyond which no further chunk is requested.
+pub const PULL_ENTRIES_MAX: usize = 4_096;
+/// Cells in one slice (one reply) of a state transfer; as many as a chunk has entries.
+pub const SLICE_CELLS_MAX: usize = CHUNK_ENTRIES_MAX;
+/// Coded symbols in the set-reconciliation sketch of all cells, which can decode about 12,000 changed cells.
+/// They fit one frame.
+pub const CELL_SYMBOLS_MAX: usize = 32_768;
+/// Recently changed cells whose previous id is remembered: as many cells as may change during one exchange.
+pub const FORMER_CELL_IDS_MAX: usize = 4_096;
+/// Cells in one request of a state transfer.
+pub const REQUESTED_CELLS_MAX: usize = 512;
+/// Size of one part of a vector clock in bytes; a larger clock is sent in several parts.
+pub const CLOCK_PART_BYTES_MAX: usize = 256 * 1024;
+/// Parts of its vector clock that a node sends to a peer in one exchange: half of the bulk queue for a slow
+/// peer, and about 70,000 replicas. A larger clock is sent over several exchanges, one section in each.
+pub const REPORT_PARTS_MAX: usize = BULK_QUEUE_BYTES_MAX / CLOCK_PART_BYTES_MAX / 2;
+/// Size of the vector clock in one acknowledgement, in bytes.
+pub const ACK_BYTES_MAX: usize = 64 * 1024;
+/// Ranges of refused dots that are in back-off before they are requested again.
+pub const REFUSED_DOT_RANGES_MAX: usize = 4_096;
+/// Coded symbols in one set-reconciliation sketch: 1.5 MiB in memory, which can decode a difference of about
+/// 48,000. Up to this length the arithmetic of `crdt::sketch` fits 64 bits.
+pub const SKETCH_SYMBOLS_MAX: usize = 65_536;
