@@ -1,0 +1,217 @@
+//! Validates the peer's answers, and turns them into rows for the disk.
+//!
+//! An error ends the request; another peer may continue the session.
+
+use super::differing::DifferingCells;
+use super::{Request, Transfer, TransferMethod};
+use crate::context::Context;
+use crate::state::State;
+use crate::{AbandonReason, Event, Refusal};
+use chinwag_base::limits::TRANSFER_CLOCK_BYTES_MAX;
+use chinwag_base::{Key, NodeId, ReplicaId};
+use chinwag_crdt::{Extent, Replica, Row, Slice, Symbol, TransferContext};
+use std::collections::BTreeSet;
+
+impl Transfer {
+    /// Whether the message `number` from the peer `from` answers the open request.
+    /// Refuses a number that was never sent.
+    fn is_answer(&self, cx: &mut Context, from: NodeId, number: u32) -> bool {
+        if number >= self.next_number {
+            cx.refuse(from, Refusal::Unsolicited);
+        }
+        let is_open = |request: &Request| request.peer == from && request.number == number;
+        self.request.as_ref().is_some_and(is_open) && !self.waits_for_disk()
+    }
+
+    /// Handles one part (piece) of a large transfer context: stores its pending removals and reset baselines
+    /// at once, and keeps its clock in memory until the last part.
+    pub(crate) fn on_piece(
+        &mut self,
+        cx: &mut Context,
+        state: &State,
+        from: NodeId,
+        number: u32,
+        mut piece: TransferContext,
+    ) -> Result<(), AbandonReason> {
+        if !self.is_answer(cx, from, number) {
+            return Ok(());
+        }
+        self.check_context(cx, state, from, &piece)?;
+        let Some(
+            request @ Request {
+                method:
+                    TransferMethod::Opening { .. }
+                    | TransferMethod::BySketch { .. }
+                    | TransferMethod::PendingRemovals,
+                ..
+            },
+        ) = &mut self.request
+        else {
+            return Ok(());
+        };
+        request.pieces.get_or_insert_default().merge(&std::mem::take(&mut piece.clock));
+        if matches!(request.method, TransferMethod::PendingRemovals) {
+            piece = state.replica().missing_pending_removals(piece);
+        }
+        if piece.has_removals_or_reset_baselines() {
+            self.rows.push((from, Row::ContextPiece(piece)));
+        } else {
+            self.send_next_request(cx, state.replica());
+        }
+        Ok(())
+    }
+
+    /// Validates a transfer context or one part of it, by itself and against the parts received earlier.
+    fn check_context(
+        &mut self,
+        cx: &mut Context,
+        state: &State,
+        from: NodeId,
+        piece: &TransferContext,
+    ) -> Result<(), AbandonReason> {
+        if let Some(earlier) = self.request.as_ref().and_then(|request| request.pieces.as_ref()) {
+            let is_repeated = piece.clock.replicas().any(|replica| earlier.last(replica) > 0);
+            if is_repeated || earlier.weight() + piece.clock.weight() > TRANSFER_CLOCK_BYTES_MAX {
+                cx.refuse(from, Refusal::BogusClock);
+                return Err(AbandonReason::Undelivered);
+            }
+        }
+        let is_current = |replica: ReplicaId| {
+            state.members().get(replica.node).is_some_and(|member| member.generation == replica.generation)
+        };
+        state.replica().admit_context(piece, is_current).map_err(|why| self.refuse(cx, from, &why))
+    }
+
+    pub(crate) fn on_context(
+        &mut self,
+        cx: &mut Context,
+        state: &State,
+        from: NodeId,
+        number: u32,
+        (context, cells, symbols): (Option<TransferContext>, u64, Vec<Symbol>),
+    ) -> Result<(), AbandonReason> {
+        if !self.is_answer(cx, from, number) {
+            return Ok(());
+        }
+        let context = context.ok_or(AbandonReason::Undelivered)?;
+        self.check_context(cx, state, from, &context)?;
+        let Some(request) = &mut self.request else { return Ok(()) };
+        let by_sketch = |requested| match symbols.is_empty() {
+            true => TransferMethod::ByRange,
+            false => TransferMethod::BySketch { symbols, requested },
+        };
+        request.method = match &request.method {
+            TransferMethod::Opening { is_repair: true, .. } => {
+                let damaged = state.replica().quarantined().cloned().collect();
+                TransferMethod::ByKey {
+                    differing: DifferingCells::new(BTreeSet::new(), damaged),
+                    is_repair: true,
+                }
+            }
+            TransferMethod::Opening { symbols: requested, .. } => by_sketch(*requested),
+            // The peer's cells have changed before its first sketch could be decoded.
+            TransferMethod::BySketch { requested, .. } => by_sketch(*requested),
+            TransferMethod::PendingRemovals => {
+                let missing = state.replica().missing_pending_removals(context);
+                self.rows.extend(
+                    missing.has_removals_or_reset_baselines().then_some((from, Row::ContextPiece(missing))),
+                );
+                self.request = None;
+                return Ok(());
+            }
+            TransferMethod::ByKey { .. } | TransferMethod::ByRange => return Ok(()),
+        };
+        request.of = usize::try_from(cells).ok();
+        let earlier = request.pieces.take().filter(|clock| !clock.is_empty()).map(TransferContext::of_clock);
+        self.rows.push((from, Row::TransferBegun(context)));
+        self.rows.extend(
+            earlier
+                .into_iter()
+                .flat_map(TransferContext::into_pieces)
+                .map(|it| (from, Row::ContextPiece(it))),
+        );
+        Ok(())
+    }
+
+    pub(crate) fn on_symbols(
+        &mut self,
+        cx: &mut Context,
+        replica: &Replica,
+        from: NodeId,
+        number: u32,
+        more: Vec<Symbol>,
+    ) {
+        if self.is_answer(cx, from, number)
+            && let Some(Request { method: TransferMethod::BySketch { symbols, .. }, .. }) = &mut self.request
+        {
+            symbols.extend(more);
+            self.send_next_request(cx, replica);
+        }
+    }
+
+    pub(crate) fn on_slice(
+        &mut self,
+        cx: &mut Context,
+        replica: &Replica,
+        from: NodeId,
+        number: u32,
+        (slice, left, stale): (Slice, BTreeSet<Key>, bool),
+    ) -> Result<(), AbandonReason> {
+        if !self.is_answer(cx, from, number) {
+            return Ok(());
+        }
+        let (Some(session), Some(request)) = (replica.session(), &mut self.request) else { return Ok(()) };
+        let (is_next, end) = match (&slice.extent, &mut request.method) {
+            (Extent::Range { after, until }, TransferMethod::ByRange) => {
+                let continues = match (after, until) {
+                    (_, None) | (None, Some(_)) => true,
+                    (Some(after), Some(until)) => until.is_beyond(after),
+                };
+                (*after == session.done && continues, until.is_none().then_some(Row::TransferCompleted))
+            }
+            (Extent::Keys, TransferMethod::ByKey { differing, is_repair }) => {
+                let is_too_large = slice.cells.is_empty() && !left.is_empty();
+                if stale || is_too_large {
+                    // The local clock doesn't cover the received cells yet, so the transfer can safely fall
+                    // back to requesting all cells.
+                    self.request_by_range(cx, replica, from);
+                    return Ok(());
+                }
+                let is_within = differing.record_answer(slice.cells.iter().map(|(key, _)| key), left);
+                let end = if *is_repair { Row::TransferAborted } else { Row::TransferCompleted };
+                (is_within, differing.is_empty().then_some(end))
+            }
+            _ => (false, None),
+        };
+        if !is_next {
+            cx.refuse(from, Refusal::Unsolicited);
+            return Err(AbandonReason::Undelivered);
+        }
+        if let Err(why) = replica.admit_slice(&slice) {
+            return Err(self.refuse(cx, from, &why));
+        }
+        request.cells += slice.cells.len();
+        self.rows.push((from, Row::Slice(slice)));
+        self.rows.extend(end.map(|end| (from, end)));
+        Ok(())
+    }
+
+    fn refuse(&mut self, cx: &mut Context, from: NodeId, why: &chinwag_crdt::Refusal) -> AbandonReason {
+        if let chinwag_crdt::Refusal::FromOurFuture { counter } = why {
+            self.claimed = Some(*counter);
+        }
+        cx.event(Event::TransferRefused { from, why: why.to_string() });
+        AbandonReason::Undelivered
+    }
+
+    /// Takes the counter of this node that a refused answer covered,
+    /// although this node hasn't used the counter yet.
+    pub(crate) fn take_claimed_counter(&mut self) -> Option<u64> {
+        self.claimed.take()
+    }
+
+    /// Drops the open request, and returns the peer that it was sent to.
+    pub(crate) fn abandon(&mut self) -> Option<NodeId> {
+        Some(self.request.take()?.peer)
+    }
+}
