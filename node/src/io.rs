@@ -2,7 +2,7 @@
 
 use crate::event::Event;
 use crate::leave::{LeaveError, Left};
-use crate::logs::{LogError, Page, PageStart};
+use crate::logs::{EventPage, LogError, PageStart};
 use chinwag_base::{Address, Grant, Lane, Moment, NodeId, RequestId, WallTime};
 use chinwag_crdt::{Checkpoint, Dot, Replaced, Row, Verifier};
 use chinwag_gossip::BatchId;
@@ -111,7 +111,7 @@ pub enum Input {
     /// the client cancels the request.
     QueryLog { request: RequestId, member: NodeId, start: PageStart },
     /// The answer to [`Output::ReadLog`].
-    LogRead { peer: NodeId, number: u64, page: Page },
+    LogRead { peer: NodeId, number: u64, page: EventPage },
     /// Cancels the request of a client that disconnected, in whichever core has the request.
     Cancel { request: RequestId },
     /// An operator accepts that this node has lost keys or its list of members,
@@ -217,7 +217,7 @@ pub enum Reply {
     /// Whether this node has left.
     Left(Result<Left, LeaveError>),
     /// A page of another member's log.
-    Log(Result<Page, LogError>),
+    Log(Result<EventPage, LogError>),
     Membership(chinwag_membership::Reply),
     Gossip(chinwag_gossip::Reply),
     Dht(chinwag_dht::Reply),

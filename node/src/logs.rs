@@ -1,6 +1,6 @@
 //! Queries for the log of another member, for `chinwag logs --all`.
 //!
-//! A client's request becomes one [`Message::Query`], and the member answers with one [`Page`] of its events.
+//! A client's request becomes one [`Message::Query`], and the member answers with one [`EventPage`].
 //! It keeps no state for the asker, so nothing is sent while no client asks.
 //! The node has no log: its driver reads each page, at most one in [`LOG_PAGE_SPACING_MS`].
 
@@ -22,7 +22,7 @@ pub enum Message {
     /// The answer to the query with this number.
     Page {
         number: u64,
-        page: Page,
+        page: EventPage,
     },
 }
 
@@ -46,7 +46,7 @@ pub struct Cursor {
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
-pub struct Page {
+pub struct EventPage {
     /// One JSON object a line, oldest first, in at most [`LOG_PAGE_BYTES_MAX`]. The text is untrusted.
     pub events: String,
     /// Where the next page starts.

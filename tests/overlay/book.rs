@@ -4,7 +4,7 @@
 //! regenerates the command reference. Review the diff before you commit it.
 
 use crate::lan::Lan;
-use chinwag_harness::book::{Mode, Page, Runner, is_blessing, run_page};
+use chinwag_harness::book::{BookPage, Mode, Runner, is_blessing, run_page};
 use chinwag_harness::settings::has_programs;
 use chinwag_harness::{process, repository};
 use regex_lite::Regex;
@@ -154,7 +154,7 @@ fn every_console_block_of_the_book_is_run_or_counted_as_skipped() {
     let mut commands_run = 0;
     let readme = repository().join("README.md");
     for path in pages().iter().chain([&readme]) {
-        let page = Page::read(path);
+        let page = BookPage::read(path);
         let short = path.strip_prefix(repository()).unwrap().to_str().unwrap();
         let mut runs = false;
         for block in &page.blocks {

@@ -20,7 +20,7 @@ use chinwag_base::WallTime;
 use chinwag_base::limits::{
     BACKLOG_BYTES_MAX, BACKLOG_DEBUG_BYTES_MAX, BACKLOG_WARNING_BYTES_MAX, LOG_PAGE_BYTES_MAX,
 };
-use chinwag_node::logs::{Cursor, Page, PageStart};
+use chinwag_node::logs::{Cursor, EventPage, PageStart};
 use chinwag_os::fs::private_options;
 use order::{in_order, moved_to};
 use std::collections::VecDeque;
@@ -157,18 +157,18 @@ impl Backlog {
     }
 
     /// A page of the events that other members may read.
-    pub(super) fn page(&self, start: PageStart, now: WallTime) -> Page {
+    pub(super) fn page(&self, start: PageStart, now: WallTime) -> EventPage {
         // A follower asks twice a second, and mostly finds nothing.
         if let PageStart::After(cursor) = start
             && self.recent.events.back().is_some_and(|last| last.cursor == cursor)
         {
-            return Page { cursor, read_at: now, ..Page::default() };
+            return EventPage { cursor, read_at: now, ..EventPage::default() };
         }
         let events = self.persistent(0);
         let times = in_order(&Vec::from_iter(events.iter().map(|entry| entry.cursor.at)), now);
         let (first, has_gap) = self.find(&events, &times, start, now);
         let cursor = first.checked_sub(1).map(|last| events[last].cursor).unwrap_or_default();
-        let mut page = Page { cursor, has_gap, read_at: now, ..Page::default() };
+        let mut page = EventPage { cursor, has_gap, read_at: now, ..EventPage::default() };
         for (entry, at) in events.iter().zip(times).skip(first) {
             let event = self.is_shared(entry).then(|| shared::parse(entry.encoded.json())).flatten();
             let line = event

@@ -6,7 +6,7 @@ use crate::events::bus::{EncodedEvent, EventBus, Subscription};
 use chinwag_api::NodeEvent;
 use chinwag_api::event::Level;
 use chinwag_base::{NodeId, OverlayId, WallTime, codec};
-use chinwag_node::logs::{Page, PageStart};
+use chinwag_node::logs::{EventPage, PageStart};
 use chinwag_os::{clock, lock};
 use serde_json::json;
 use std::collections::BTreeMap;
@@ -124,7 +124,7 @@ impl EventSink {
     }
 
     /// A page of the events of the current membership that other members may read.
-    pub(crate) fn page(&self, start: PageStart) -> Page {
+    pub(crate) fn page(&self, start: PageStart) -> EventPage {
         lock(&self.inner).backlog.page(start, clock::wall())
     }
 
@@ -334,7 +334,7 @@ mod tests {
         sink.emit_at(at, LogEvent::new(Level::Info, "write.local").with("key", key));
     }
 
-    fn keys(page: &Page) -> Vec<String> {
+    fn keys(page: &EventPage) -> Vec<String> {
         let events = page.events.lines().map(|line| serde_json::from_str::<NodeEvent>(line).unwrap());
         events
             .map(|event| {

@@ -7,7 +7,7 @@ use crate::events::{Reporter, shared};
 use chinwag_api::{Failure, Kind, LogPage, LogQuery, NodeEvent, ReachMember};
 use chinwag_base::WallTime;
 use chinwag_base::limits::WAIT_DEFAULT_MS;
-use chinwag_node::logs::{Cursor, LogError, Page, PageStart};
+use chinwag_node::logs::{Cursor, EventPage, LogError, PageStart};
 use chinwag_node::{Input, Node, Reply};
 use chinwag_os::clock;
 use std::time::Duration;
@@ -57,7 +57,7 @@ fn start_of(query: &LogQuery, now: WallTime) -> Result<PageStart, Failure> {
     start.ok_or_else(|| Failure::new(Kind::BadRequest, "that is not the cursor of a log"))
 }
 
-async fn ask(engine: &Engine, member: &ReachMember, start: PageStart) -> Result<Page, Failure> {
+async fn ask(engine: &Engine, member: &ReachMember, start: PageStart) -> Result<EventPage, Failure> {
     let ReachMember { name, id, state, .. } = member.clone();
     if !state.is_online() {
         return Err(Failure::new(Kind::Inconclusive, format!("{name} is offline")));
@@ -76,7 +76,7 @@ async fn ask(engine: &Engine, member: &ReachMember, start: PageStart) -> Result<
 }
 
 /// Parses a page of a member whose clock is `ahead_ms` ahead, and converts its times to this clock.
-pub(crate) fn shift(page: Page, ahead_ms: i64, now: WallTime) -> LogPage {
+pub(crate) fn shift(page: EventPage, ahead_ms: i64, now: WallTime) -> LogPage {
     let shift = |event: NodeEvent| {
         // The member's clock may have been set back since the event.
         let at_unix_ms = event.at_unix_ms.saturating_add_signed(ahead_ms.saturating_neg()).min(now.unix_ms());
@@ -101,7 +101,7 @@ mod tests {
     const NOW: WallTime = WallTime::from_unix_ms(100_000);
 
     fn lines(events: String, ahead_ms: i64) -> Vec<String> {
-        let page = shift(Page { events, ..Page::default() }, ahead_ms, NOW);
+        let page = shift(EventPage { events, ..EventPage::default() }, ahead_ms, NOW);
         page.events.iter().map(|event| line(event, Style::default())).collect()
     }
 

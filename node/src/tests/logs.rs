@@ -1,7 +1,7 @@
 //! Queries for the log of another member.
 
 use super::*;
-use crate::logs::{Cursor, LogError, Message, Page, PageStart};
+use crate::logs::{Cursor, EventPage, LogError, Message, PageStart};
 use chinwag_base::PROTOCOL_0_1;
 use chinwag_base::limits::{LOG_PAGE_BYTES_MAX, LOG_PAGE_SPACING_MS, LOG_QUERIES_PER_PEER_MAX};
 
@@ -26,7 +26,7 @@ fn a_query_is_answered_once_and_causes_no_event() {
     let seen = world.events.len();
     ask(&mut world, a, b);
     world.run(10 * SECOND);
-    assert_eq!(world.replies[&(a, RequestId(1))], Reply::Log(Ok(Page::default())));
+    assert_eq!(world.replies[&(a, RequestId(1))], Reply::Log(Ok(EventPage::default())));
     assert_eq!(world.log_reads.len(), 1);
     assert_eq!(world.events[seen..].iter().find(is_about_logs), None);
 }
@@ -69,8 +69,10 @@ fn only_a_bounded_page_of_the_asked_member_is_accepted() {
     let silent = keypair(7).id();
     world.admit(a, silent, Role::Member);
     ask(&mut world, a, silent);
-    let page =
-        |bytes| Message::Page { number: 1, page: Page { events: "x".repeat(bytes), ..Page::default() } };
+    let page = |bytes| Message::Page {
+        number: 1,
+        page: EventPage { events: "x".repeat(bytes), ..EventPage::default() },
+    };
     deliver(&mut world, a, b, page(1));
     deliver(&mut world, a, silent, page(LOG_PAGE_BYTES_MAX + 1));
     assert!(world.replies.is_empty());

@@ -4,7 +4,7 @@ mod matching;
 mod page;
 mod runner;
 
-pub use page::{Mode, Page};
+pub use page::{BookPage, Mode};
 pub use runner::Runner;
 use std::path::Path;
 
@@ -15,7 +15,7 @@ pub fn is_blessing() -> bool {
 
 /// Runs all blocks of a page in order, with one runner.
 pub fn run_page(path: &Path, mut runner: Runner) {
-    let page = Page::read(path);
+    let page = BookPage::read(path);
     let mut mismatches = Vec::new();
     let mut failed = String::new();
     for block in page.blocks.iter().filter(|block| !matches!(block.mode, Mode::NotRun(_))) {

@@ -50,17 +50,17 @@ pub struct Block {
 
 /// A Markdown file and its console blocks.
 #[derive(Debug)]
-pub struct Page {
+pub struct BookPage {
     pub path: PathBuf,
     pub text: String,
     pub blocks: Vec<Block>,
 }
 
-impl Page {
+impl BookPage {
     pub fn read(path: &Path) -> Self {
         let text = std::fs::read_to_string(path).unwrap_or_else(|e| panic!("{}: {e}", path.display()));
         let blocks = blocks(&text).unwrap_or_else(|e| panic!("{}: {e}", path.display()));
-        Page { path: path.to_owned(), text, blocks }
+        BookPage { path: path.to_owned(), text, blocks }
     }
 }
 

@@ -17,7 +17,7 @@ pub(super) struct LastReads {
 }
 
 /// A read (`None` if the key is absent) and the hosts that show it.
-pub(super) type Group<'a> = (Option<&'a KeyContent>, Vec<Host>);
+pub(super) type ReadWithHosts<'a> = (Option<&'a KeyContent>, Vec<Host>);
 
 #[derive(Debug, Default)]
 struct KeyReads {
@@ -52,9 +52,9 @@ impl LastReads {
     }
 
     /// For each key: every distinct read, with the running hosts that show it.
-    pub(super) fn iter(&self) -> impl Iterator<Item = (&Key, Vec<Group<'_>>)> {
+    pub(super) fn iter(&self) -> impl Iterator<Item = (&Key, Vec<ReadWithHosts<'_>>)> {
         self.keys.iter().map(|(key, reads)| {
-            let mut groups: Vec<Group<'_>> =
+            let mut groups: Vec<ReadWithHosts<'_>> =
                 reads.distinct.iter().map(|read| (read.as_ref(), Vec::new())).collect();
             for (host, index) in reads.by_host.iter().enumerate() {
                 if let Some(index) = index.filter(|_| self.running.contains(host)) {
