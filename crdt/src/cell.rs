@@ -1,4 +1,10 @@
 //! A cell: the content of one key, with one dot store per kind.
+//!
+//! [`Cell::apply`] is the merge (Almeida, Shoker, Baquero, "Delta state replicated data types", 2018). A
+//! write names the dots of the values that its writer has seen, and removes only those. So of two concurrent
+//! values neither removes the other, and each replica ends with both, in whichever order they arrive.
+//!
+//! A state transfer merges whole cells by the same rule, in `transfer/join.rs`.
 
 use crate::counter::{Counter, Share};
 use crate::delta::CellDelta;
@@ -155,9 +161,9 @@ impl Cell {
         }
     }
 
-    /// Applies an entry: removes the dots that it names, then adds its content. If an earlier entry already
-    /// removed this entry's dot (`is_removed`), nothing is added, except to counters, which have per-replica
-    /// sums instead of dots.
+    /// Merges a write: removes the dots that its entry names, then adds its content. If an earlier entry
+    /// already removed this entry's dot (`is_removed`), nothing is added, except to counters, which have
+    /// per-replica sums instead of dots.
     pub(crate) fn apply(&mut self, entry: &Entry, is_removed: bool, delta: &mut CellDelta<'_>) -> ChangeKind {
         let removed = self.remove(&entry.removed, delta);
         if let Effect::Leased { content, lease } = &entry.effect {

@@ -67,6 +67,7 @@ impl AntiEntropy {
         cx.send(with, Message::Compare { number, both: summary.both(), unsettled });
     }
 
+    /// Compares `both`, the peer's digest of its clock and its state, with ours. A difference begins step 2.
     fn on_compare(
         &mut self,
         cx: &mut Context,

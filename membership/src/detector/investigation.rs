@@ -1,9 +1,9 @@
 //! Investigations: the probing of one subject, from the first timeout to a sign of life or a verdict.
 //!
 //! SWIM asks k members once to ping a silent one, then suspects it. Here rounds repeat, each with one probe
-//! of our own and three *new* indirect probers. Phi decides when the subject is suspect and down. The
-//! probers' NACKs decide only whether that is gossiped; without them it stays *unverified*, so a node that is
-//! itself cut off accuses no member at its return.
+//! of our own and three indirect probers, new ones if possible. Each failed probe raises phi, which decides
+//! when the subject is suspect and down. Only a verdict with the probers' NACKs is gossiped; without them it
+//! stays *unverified*, so a node that is itself cut off accuses no member at its return.
 //!
 //! A prober that stays silent too is investigated in turn, unless this node is overloaded.
 //! So a node finds many failures at once, not only those of its subjects.
@@ -358,7 +358,7 @@ impl Investigations {
     }
 
     /// Applies the phi thresholds for suspect and down to the evidence so far, and schedules the time at
-    /// which silence alone changes the result.
+    /// which silence alone changes the result. A peer's verdict needs no phi here, only failed probes.
     pub(super) fn evaluate(&self, cx: &mut Context, view: &View, links: &Links, subject: NodeId) {
         let now = cx.now();
         let Some(investigation) = self.open.get(&subject) else { return };

@@ -1,6 +1,7 @@
 //! Phi: how unlikely the current silence would be if the member were alive.
 //!
-//! After Hayashibara, Défago, Yared, Katayama, "The phi accrual failure detector" (2004), section 4:
+//! After Hayashibara, Défago, Yared, Katayama, "The phi accrual failure detector" (2004), section 4, which
+//! has only S(t):
 //!
 //! ```text
 //! phi(t) = -log10(p^n + S(t))
