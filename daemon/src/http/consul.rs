@@ -8,6 +8,7 @@
 //! [`request`] parses a request without any state, and [`execute`] calls the operations. A read returns an
 //! answer of [`kv`] or [`catalog`], once [`blocking`] finds that the client doesn't have it yet.
 
+mod answer;
 mod blocking;
 mod catalog;
 mod error;
@@ -16,18 +17,17 @@ mod parameters;
 mod registration;
 mod request;
 
+pub(super) use catalog::current_catalog;
 pub(super) use error::{ConsulError, RefusalLog};
 pub(super) use request::KV_PATH;
 
 use super::{Api, budget};
-use crate::engine::State;
-use crate::ops::{self, services};
+use crate::ops::services;
 use axum::extract::Request;
 use axum::http::{Method, Uri};
 use axum::response::{IntoResponse, Response};
-use chinwag_api::{Catalog, Kind, precondition};
+use chinwag_api::precondition;
 use request::{Call, ConsulRequest};
-use std::sync::Arc;
 
 /// Answers a request for any path that the server has no other route for.
 pub(super) async fn handle(
@@ -74,15 +74,6 @@ async fn execute(api: &Api, request: Request) -> Result<Response, ConsulError> {
         Call::ReportTtl { id, status, output } => services::report_ttl(state, &id, status, &output).await?,
     }
     Ok(().into_response())
-}
-
-/// The catalog, or 503 while this daemon lacks the overlay's state or is no longer a member.
-/// An empty or outdated answer would make a proxy drop its routes.
-pub(super) async fn current_catalog(state: &State) -> Result<Arc<Catalog>, ConsulError> {
-    ops::catalog::current(state).await.map_err(|mut failure| {
-        failure.kind = Kind::Busy;
-        failure.into()
-    })
 }
 
 /// Parses a request, for the fuzz target. Returns the text of the error response.

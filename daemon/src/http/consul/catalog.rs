@@ -2,8 +2,9 @@
 //!
 //! The overlay is the datacenter, a member is a node, and its tags are the node's `Meta`.
 
-use super::blocking::{Answer, first_index};
+use super::answer::{Answer, first_index};
 use super::error::ConsulError;
+use crate::engine::State;
 use crate::http::Api;
 use crate::ops::{self, services};
 use chinwag_api::{
@@ -13,6 +14,7 @@ use chinwag_base::hex;
 use serde_json::{Map, Value, json};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
+use std::sync::Arc;
 
 /// An endpoint, with the name or id in its path.
 #[derive(Debug, Clone, PartialEq)]
@@ -58,6 +60,15 @@ impl CatalogFilter {
             |wanted: &String| instance.service.tags.iter().any(|tag| tag.eq_ignore_ascii_case(wanted));
         self.tags.iter().all(has_tag) && (!self.is_passing || instance.status == HealthStatus::Passing)
     }
+}
+
+/// The catalog, or 503 while this daemon lacks the overlay's state or is no longer a member.
+/// An empty or outdated answer would make a proxy drop its routes.
+pub(in crate::http) async fn current_catalog(state: &State) -> Result<Arc<Catalog>, ConsulError> {
+    ops::catalog::current(state).await.map_err(|mut failure| {
+        failure.kind = Kind::Busy;
+        failure.into()
+    })
 }
 
 pub(super) async fn read(api: &Api, read: CatalogRead, filter: CatalogFilter) -> Result<Answer, ConsulError> {

@@ -3,7 +3,7 @@
 //! A register is its bytes. Counters, flags, sets and maps read as JSON.
 //! A list is read in pages, so it is no snapshot.
 
-use super::blocking::{Answer, first_index};
+use super::answer::{Answer, first_index};
 use super::error::ConsulError;
 use crate::engine::State;
 use crate::ops::write::Batch;

@@ -1,16 +1,17 @@
 //! Parses the method, path, query and body of a request.
 
-use super::blocking::Block;
 use super::catalog::{CatalogFilter, CatalogRead};
 use super::error::{self, ConsulError};
 use super::kv::KvRead;
-use super::parameters::Parameters;
+use super::parameters::{Parameters, parse_duration};
 use super::registration;
 use crate::http::extract::invalid_path;
 use axum::http::{Method, Uri};
 use chinwag_api::{HealthStatus, Registration};
 use chinwag_base::ReservedPrefix;
+use chinwag_base::limits::{CONSUL_WAIT_MS_DEFAULT, CONSUL_WAIT_MS_MAX};
 use percent_encoding::percent_decode_str;
+use std::time::Duration;
 
 /// The beginning of every path that reads or writes keys, before percent-decoding.
 pub(in crate::http) const KV_PATH: &str = "/v1/kv";
@@ -55,6 +56,24 @@ pub(super) enum Call {
 pub(super) enum Read {
     Kv(KvRead),
     Catalog(CatalogRead, CatalogFilter),
+}
+
+/// The parameters of a blocking query.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) struct Block {
+    pub(super) index: u64,
+    pub(super) wait: Duration,
+}
+
+impl Block {
+    /// Parses `index` and `wait`. Without an index, or with 0, a request doesn't block.
+    fn parse(index: Option<&str>, wait: Option<&str>) -> Result<Option<Self>, ConsulError> {
+        let index = index.map_or(Ok(0), str::parse::<u64>);
+        let index = index.map_err(|_| ConsulError::invalid("`index` must be the value of X-Consul-Index"))?;
+        let wait = wait.map(|text| parse_duration("wait", text)).transpose()?.filter(|wait| !wait.is_zero());
+        let wait = wait.unwrap_or(Duration::from_millis(CONSUL_WAIT_MS_DEFAULT));
+        Ok((index != 0).then_some(Block { index, wait: wait.min(Duration::from_millis(CONSUL_WAIT_MS_MAX)) }))
+    }
 }
 
 impl ConsulRequest {
@@ -277,5 +296,14 @@ mod tests {
             parse("GET health/service/web?passing=True&tag=a&tag=b&near=_agent&filter=").unwrap(),
             health
         );
+    }
+
+    #[test]
+    fn the_wait_has_a_default_and_a_limit() {
+        let wait = |text| Block::parse(Some("7"), text).unwrap().unwrap().wait.as_millis() as u64;
+        assert_eq!([wait(Some("1m30.5s")), wait(Some("300001ms"))], [90_500, 300_001]);
+        assert_eq!([wait(None), wait(Some("0s"))], [CONSUL_WAIT_MS_DEFAULT; 2]);
+        assert_eq!(wait(Some("9h0m0s")), CONSUL_WAIT_MS_MAX);
+        assert_eq!(Block::parse(Some("0"), Some("1s")).unwrap(), None);
     }
 }
