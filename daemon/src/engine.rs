@@ -18,6 +18,7 @@ mod registration;
 mod repair;
 pub(crate) mod services;
 mod slots;
+mod start;
 mod state;
 mod supervisor;
 
@@ -28,38 +29,27 @@ pub(crate) use slots::Slots;
 pub(crate) use state::State;
 pub(crate) use supervisor::Supervisor;
 
-use crate::config::{Config, Listen};
-use crate::events::history::Recorder;
-use crate::events::join_time::JoinTime;
-use crate::events::last_seen::LastSeen;
-use crate::events::{EventSink, LogEvent, Reporter};
+use crate::config::Listen;
+use crate::events::{EventSink, Reporter};
 use authorizer::Authorizer;
-use blob_store::OverlayBlobStore;
-use chinwag_api::event::Level;
 use chinwag_api::{Failure, Kind};
 use chinwag_base::DiskError;
 use chinwag_base::auth::invite::Secret;
-use chinwag_base::limits::API_QUEUE_MAX;
 use chinwag_base::{Address, Generation, Keypair, Moment, NodeId, RequestId, Role, WallTime};
-use chinwag_crdt::{Dot, Verifier};
-use chinwag_gossip::Gossip;
-use chinwag_membership::{Membership, StoredMembers};
-use chinwag_net::kad::{self, BlobStore};
+use chinwag_crdt::Dot;
+use chinwag_membership::Membership;
+use chinwag_net::kad;
 use chinwag_net::nat::ExternalAddresses;
 use chinwag_net::transport::{Network, PeerClocks};
 use chinwag_node::{Input, Node, Reply};
 use chinwag_os::{Progress, clock, lock};
-use chinwag_store::ages::AgesFile;
 use chinwag_store::data_dir::Credentials;
 use chinwag_store::dht::RecordStorage;
 use chinwag_store::disk;
-use chinwag_store::members::MembersWriter;
 use chinwag_store::past::Past;
-use chinwag_store::state::{self as storage, OpenInvite, Opened, PendingWriter, Storage, Store};
-use driver::{Connections, Disks, DriverResources};
+use chinwag_store::state::{OpenInvite, Storage};
 pub(crate) use gauges::Gauges;
 use health::{Problem, ProblemKind, RESTART_HINT, check_disk_hint};
-use recovery::{quarantine_events, thread_start_failure};
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex};
@@ -114,190 +104,6 @@ struct Shutdown {
 }
 
 impl Engine {
-    /// Opens the stores, binds the sockets and starts the driver, from which point the node takes part in
-    /// membership. Returns once the replicated state is loaded, so that no client sees an empty state.
-    async fn start(
-        state: &State,
-        config: &Config,
-        seed: Option<Seed>,
-        addresses: watch::Sender<Vec<Address>>,
-    ) -> Result<Self, Failure> {
-        let data_dir = state.data_dir();
-        let events = state.events();
-        let tasks = state.new_supervisor();
-
-        let keypair = data_dir.keypair(clock::entropy)?;
-        let credentials = data_dir.credentials()?;
-        let grant = recovery::own_grant(credentials.as_ref(), &keypair)?;
-
-        events.set_membership(credentials.as_ref().map(|credentials| (credentials.overlay(), keypair.id())));
-
-        // Opening a store creates its missing files, so they are listed first.
-        let missing = chinwag_store::missing::lost_files_at_start(data_dir, credentials.is_some());
-        // A link that leads nowhere may be to a disk that isn't mounted, and fails below.
-        let store_path = data_dir.store_path();
-        if credentials.is_some() && missing.iter().any(|(path, _)| *path == store_path && !path.is_symlink())
-        {
-            repair::salvage_store(state, None).await?;
-        }
-        let Opened { store, generation } = storage::open(&store_path, clock::wall(), rand::random())?;
-        let record_store = repair::open_records(state)?;
-        let mut reporter =
-            Reporter::new(keypair.id(), state.name().clone(), events.clone(), config.log_private);
-        *reporter.last_seen_mut() = LastSeen::open(data_dir.last_seen_path());
-        reporter.set_join_time(JoinTime::new(data_dir.joined_at(), seed.is_some()));
-        let members = match &credentials {
-            Some(credentials) => recovery::stored_members(data_dir, credentials, &reporter)?,
-            None => StoredMembers::default(),
-        };
-        recovery::log_losses(data_dir, missing, &record_store, &reporter);
-
-        // The state's writer thread starts only after the load, which needs the store. Its jobs wait.
-        let (state_sender, state_results) = mpsc::unbounded_channel();
-        let (storage, jobs) = Storage::new(state_sender);
-        let (record_sender, record_results) = mpsc::unbounded_channel();
-        let (records, record_threads) = RecordStorage::start(record_store.store, keypair.id(), record_sender)
-            .map_err(thread_start_failure)?;
-
-        let (commands, queue) = mpsc::channel(API_QUEUE_MAX);
-        // Blobs without an index entry may be the only copy of a file's chunks, so a task adopts them later.
-        let adopted_pins = (!record_store.unindexed.is_empty()).then(tokio::sync::Mutex::default);
-        let unindexed = chinwag_dht::Input::Unindexed(record_store.unindexed);
-        // The queue is new, so this can't fail, and the DHT counts these blobs before any client's request.
-        let _ = commands.try_send(Command::Input(unindexed.into()));
-
-        let blobs: Arc<dyn BlobStore> = Arc::new(OverlayBlobStore::new(records.reader(), &commands));
-        let kad_gateway = match &credentials {
-            Some(_) => listen::start_gateway(state, blobs, &tasks).await?,
-            None => {
-                listen::log_deferred_gateway(config, &reporter);
-                None
-            }
-        };
-        // Its clones share a cache, so the node needn't repeat the signature checks of the transport.
-        let verifier = Verifier::default();
-        // The stored evictions must apply from the first connection on, before the node has any output.
-        let authorizer = Authorizer::new(
-            keypair.clone(),
-            grant.clone(),
-            &members.access_changes,
-            storage.clone(),
-            events.clone(),
-        );
-        let (transport, udp_fault) = match &credentials {
-            Some(_) => {
-                let started = listen::start_transport(state, &keypair, &authorizer, &verifier).await?;
-                (Some(started.network), started.udp_fault)
-            }
-            // Without an overlay there are no members that could connect.
-            None => (None, None),
-        };
-        if let Some(why) = &udp_fault {
-            events.emit(LogEvent::new(Level::Warn, "listen.no_udp").with("why", why.as_str()));
-        }
-
-        let (ages_file, ages) = AgesFile::open(data_dir.ages_path(), clock::now());
-        if let Some(progress) = ages_file.scrub() {
-            let _ = commands.try_send(Command::Input(chinwag_dht::Input::ResumeScrub(progress).into()));
-        }
-        // The node begins without its keys, so that it answers pings while a large state is read.
-        let recovered = chinwag_node::Recovered {
-            state: chinwag_gossip::Recovered::default(),
-            members,
-            records: record_store.records,
-            ages,
-        };
-        let (node, build) =
-            recovery::build_node(config, &keypair, grant, state.name(), generation, recovered, verifier);
-        reporter.start(clock::now(), node.membership());
-
-        let external_addresses = Arc::new(Mutex::new(listen::announced_addresses(config)));
-        let network = transport.as_ref().map(|(network, _)| network.clone());
-        let mapper = match network {
-            Some(_) => listen::start_address_tasks(config, &external_addresses, events, &tasks),
-            None => None,
-        };
-        let clocks = network.as_ref().map(Network::clocks).unwrap_or_default();
-
-        // The engine shares these two with the driver, so it can report a stuck driver without asking it.
-        let gauges = Arc::new(Mutex::new(Gauges::default()));
-        let driver_progress = Progress::default();
-        let connections =
-            Connections::new(transport, mapper, addresses, external_addresses.clone(), gauges.clone());
-        let disks = Disks::new(
-            (storage.clone(), state_results),
-            (records.clone(), record_results),
-            ages_file,
-            gauges.clone(),
-        );
-        let members_writer = credentials
-            .as_ref()
-            .map(|credentials| MembersWriter::start(data_dir.members_path(), credentials.overlay()));
-        let past = Past::open(data_dir.past_path(), config.past);
-        tasks.spawn("past", past.clone().persist());
-        let parts = DriverResources {
-            node,
-            connections,
-            disks,
-            members: members_writer,
-            authorizer: authorizer.clone(),
-            commands: queue,
-            reporter,
-            recorder: Recorder::new(state.history().clone(), clock::now()),
-            past: past.clone(),
-            events: events.clone(),
-            gauges: gauges.clone(),
-            services: state.services().clone(),
-            progress: driver_progress.clone(),
-        };
-        let (report_stop, stopped) = watch::channel(None);
-        let (return_node, node) = oneshot::channel();
-        tasks.spawn("driver", async move {
-            let (reason, node) = driver::run(parts).await;
-            if let Some(node) = node {
-                let _ = return_node.send(Box::new(node));
-            }
-            let _ = report_stop.send(Some(reason));
-        });
-
-        let dir = data_dir.path().to_owned();
-        let shutdown = Shutdown { node, dir, events: events.clone(), has_rewritten: false };
-        let engine = Engine {
-            keypair,
-            // Only a member has the members file.
-            has_lost_credentials: credentials.is_none() && data_dir.members_path().exists(),
-            credentials,
-            authorizer,
-            generation,
-            gauges,
-            external_addresses,
-            driver_progress,
-            network,
-            udp_fault,
-            clocks,
-            storage,
-            records,
-            past,
-            adopted_pins,
-            commands,
-            stopped,
-            tasks,
-            threads: Mutex::new(record_threads.into_iter().collect()),
-            kad_gateway,
-            shutdown: shutdown.into(),
-        };
-        // The seed is dialled before the load, so that both proceed at the same time.
-        if let Some((peer, addresses)) = seed {
-            engine.seed(peer, addresses);
-        }
-        if let Err(failure) = engine.recover(store, jobs, build).await {
-            // Dropping the engine would stop the driver too, but would not wait until the stores are closed.
-            engine.stop(StopMode::Stop).await;
-            return Err(failure);
-        }
-        Ok(engine)
-    }
-
     /// Binds a deferred address of `listen` or `open`.
     pub(crate) fn listen(&self, setting: &str, listen: Listen) -> std::io::Result<()> {
         listen.check_free(setting)?;
@@ -312,26 +118,6 @@ impl Engine {
     /// Why this node listens by TCP alone on an address, if it does.
     pub(crate) fn udp_fault(&self) -> Option<&str> {
         self.udp_fault.as_deref()
-    }
-
-    /// Reads the replicated state, passes it to the running node, and starts the writer thread.
-    async fn recover(
-        &self,
-        mut store: Store,
-        jobs: PendingWriter,
-        build: impl FnOnce(chinwag_gossip::Recovered) -> Gossip + Send + 'static,
-    ) -> Result<(), Failure> {
-        let load = move || store.load().map(|(state, bad_rows)| (store, Box::new(build(state)), bad_rows));
-        let (store, gossip, bad_rows) = tokio::task::spawn_blocking(load).await.map_err(|e| {
-            Failure::new(Kind::Internal, "the recovery of the state panicked").because(e.to_string())
-        })??;
-        lock(&self.threads).push(jobs.start(store).map_err(thread_start_failure)?);
-        lock(&self.gauges).loss =
-            health::loss_problem(gossip.replica().loss(), || health::ACCEPT_LOSS_HINT.to_owned());
-        let damage = quarantine_events(&bad_rows).collect();
-        // If the driver has stopped meanwhile, `stopped` reports the reason, so the send error is ignored.
-        let _ = self.commands.send(Command::Recover(gossip, damage)).await;
-        Ok(())
     }
 
     pub(crate) fn id(&self) -> NodeId {
