@@ -63,7 +63,7 @@ pub struct Trace {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum TraceError {
     /// No record of a write to that key.
-    #[error("no write to it is remembered: the last {TRACED_WRITES_MAX} are, since this daemon started")]
+    #[error("a daemon traces only the last {TRACED_WRITES_MAX} writes since its start")]
     Unknown,
     /// Too many open traces.
     #[error("{TRACES_OPEN_MAX} traces are running already")]

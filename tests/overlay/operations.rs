@@ -35,7 +35,7 @@ async fn the_check_compact_trace_and_diff_commands_match_their_transcript() {
         {"schema":"chinwag.trace/1","key":"greeting","dot":"12D3[..]:1","writer":"alpha","writer_id":"12D3KooW[..]","written_unix_ms":[..],"members":[{"name":"alpha","id":"12D3KooW[..]","path":"local","from":null,"from_id":null,"arrived_unix_ms":[..],"durable_unix_ms":[..]}]}
         $ chinwag trace nothing
         ! error: there is no trace of nothing
-        !   no write to it is remembered: the last 4096 are, since this daemon started
+        !   a daemon traces only the last 4096 writes since its start
         !   try: chinwag logs --all --key nothing
         ? 1
         $ chinwag set ada --field city london

@@ -26,7 +26,7 @@ pub(crate) struct ExplainArgs {
     /// The member's name or id, or a unique part of it
     #[arg(value_name = "MEMBER", add = complete::members(), value_parser = NonEmptyStringValueParser::new())]
     member: String,
-    /// Include the evidence of earlier incidents
+    /// Include earlier incidents since this daemon's start
     #[arg(long)]
     all: bool,
 }
@@ -66,14 +66,18 @@ impl ExplainArgs {
         let all = &explanation.evidence[..];
         let evidence = if self.all { all } else { latest_incident(all) };
         if evidence.is_empty() {
-            return out.note("There are no recent incidents.");
+            return out.note(
+                "There are no recent incidents since this daemon's start; `chinwag logs` has older ones.",
+            );
         }
         let rows: Vec<Vec<String>> = evidence
             .iter()
             .map(|entry| vec![format_entry_age(entry), describe_entry(&explanation.member, entry)])
             .collect();
         out.table(&[("AGO", Align::Right), ("WHAT", Align::Left)], &rows, |row| tone(&evidence[row]))?;
-        if evidence.len() < all.len() {
+        if self.all {
+            out.note("`chinwag logs` has the incidents before this daemon's start.")?;
+        } else if evidence.len() < all.len() {
             out.note("--all includes earlier incidents.")?;
         }
         Ok(())
