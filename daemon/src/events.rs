@@ -20,6 +20,7 @@ pub mod log;
 mod log_event;
 pub(crate) mod names;
 mod notifications;
+pub(crate) mod open_warnings;
 pub(crate) mod reporter;
 pub(crate) mod shared;
 mod sink;

@@ -379,6 +379,7 @@ async fn an_eviction_that_ends_with_its_admin_is_reported_until_it_is_repeated()
     env.run("-n ada evict thief --yes").await.exits(0);
     wait_for_unsettled(&ada, &[]).await;
     assert_eq!(ada.member("thief").await, None);
+    assert_eq!(ada.wait_for_events("eviction.settled", 1).await[0].field("name"), "thief");
 }
 
 #[tokio::test]

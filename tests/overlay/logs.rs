@@ -111,7 +111,15 @@ async fn concurrent_records_and_files_are_logged_as_conflicts_and_a_replaced_fil
     wait_for_lines(&ada, &conflicts).await;
     wait_for_lines(&bob, &conflicts).await;
 
+    assert!(!bob.log().contains(".resolved"), "{}", bob.log());
+    ada.terminate();
+    ada.wait_exit().await;
+    ada.restart().await;
+    env.run("-n ada wait").await.exits(0);
     put("ada", "end").await;
+    for daemon in [&ada, &bob] {
+        wait_for_lines(daemon, &["record.resolved key=motto", "file.resolved name=plan"]).await;
+    }
     wait_for_lines(&bob, &["file.received name=plan size=3B"]).await;
     assert!(!bob.log().contains("removed") && bob.log().matches(".conflict").count() == 2, "{}", bob.log());
 }

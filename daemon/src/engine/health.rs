@@ -8,6 +8,7 @@
 
 use super::State;
 use super::gauges::Gauges;
+use crate::events::open_warnings::Warning;
 use crate::events::{EventSink, LogEvent};
 use chinwag_api::event::Level;
 use chinwag_api::{Finding, human, on_member};
@@ -207,6 +208,11 @@ impl Problems {
         }
     }
 
+    /// Takes over the open warning of an earlier process, so that [`Problems::log_change`] can end it.
+    pub(crate) fn adopt_warning(&self, events: &EventSink) {
+        lock(&self.inner).is_logged_unhealthy |= events.open_warnings().contains(&Warning::Unhealthy);
+    }
+
     /// The progress of the periodic query for free disk space. A stuck query is a problem.
     pub(crate) fn disk_probe(&self) -> &Progress {
         &self.disk_probe
@@ -354,5 +360,17 @@ mod tests {
         let problem = sync_stuck_problem(&peers).unwrap();
         assert!(problem.message.starts_with("the sync with cleo and 1 more has made no progress for "));
         assert_eq!(health_tag(&[problem]), Some("sync_stuck"));
+    }
+
+    #[test]
+    fn a_healthy_start_ends_the_warning_of_the_previous_process_once() {
+        let events = EventSink::in_memory();
+        Problems::default().log_change(&[Problem::new(Space, "the disk is full", RESTART_HINT)], &events);
+        for _ in 0..2 {
+            let problems = Problems::default();
+            problems.adopt_warning(&events);
+            problems.log_change(&[], &events);
+        }
+        assert_eq!(events.counts()["daemon.healthy"], 1);
     }
 }

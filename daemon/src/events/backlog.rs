@@ -13,6 +13,7 @@
 mod order;
 
 use crate::events::bus::EncodedEvent;
+use crate::events::open_warnings::{OpenWarnings, Warning};
 use crate::events::{LogEvent, shared};
 use chinwag_api::NodeEvent;
 use chinwag_api::event::{LOG_TRUNCATED, Level};
@@ -43,6 +44,7 @@ pub(super) struct Backlog {
     /// The warnings and errors that `recent` has no room for, and the ends of their states.
     older_warnings: Queue,
     debug: Queue,
+    open_warnings: OpenWarnings,
     /// The serial number of the next event.
     next: u64,
     /// The membership of the next event; `None` outside an overlay.
@@ -116,6 +118,7 @@ impl Backlog {
             encoded,
         };
         self.next += 1;
+        self.open_warnings.on_event(event, self.membership);
         match event.level {
             Level::Trace => {}
             Level::Debug => self.debug.push_and_truncate(entry, BACKLOG_DEBUG_BYTES_MAX),
@@ -150,6 +153,10 @@ impl Backlog {
             all.filter(|entry| entry.level >= level && entry.cursor.at >= since).collect();
         found.sort_by_key(|entry| entry.serial);
         found.into_iter().map(|entry| entry.encoded.clone()).collect()
+    }
+
+    pub(super) fn open_warnings(&self) -> Vec<Warning> {
+        self.open_warnings.of(self.membership)
     }
 
     pub(super) fn set_membership(&mut self, membership: Option<u32>) {

@@ -21,6 +21,7 @@ use absences::Absences;
 use changes::ChangeFeed;
 use chinwag_api::Writes;
 use chinwag_api::event::Level;
+use chinwag_base::limits::LOG_LINES_PER_SECOND_MAX;
 use chinwag_base::{Moment, Name, NodeId, ReservedPrefix, WallTime};
 use chinwag_gossip::{Event as Gossip, Gossip as Replication};
 use chinwag_membership::Event as Membership;
@@ -30,7 +31,7 @@ use describe::{Describer, WRITE_APPLIED};
 use latest::LatestWrites;
 use records::RecordLog;
 use std::time::Duration;
-use warnings::OpenWarnings;
+use warnings::WarningEnds;
 use writes::{WriteLog, author, service_line};
 
 /// Converts the node's events to log events and changes, and publishes them.
@@ -42,7 +43,7 @@ pub(crate) struct Reporter {
     latest: LatestWrites,
     changes: ChangeFeed,
     absences: Absences,
-    warnings: OpenWarnings,
+    warnings: WarningEnds,
     last_seen: LastSeen,
     writes: WriteLog,
     records: RecordLog,
@@ -63,7 +64,7 @@ impl Reporter {
             latest: LatestWrites::default(),
             changes: ChangeFeed::default(),
             absences: Absences::default(),
-            warnings: OpenWarnings::default(),
+            warnings: WarningEnds::default(),
             last_seen: LastSeen::default(),
             writes,
             records: RecordLog::default(),
@@ -75,6 +76,10 @@ impl Reporter {
     /// Records the members that a starting node has stored, so that they aren't logged as new.
     pub(crate) fn start(&mut self, now: Moment, membership: &chinwag_membership::Membership) {
         self.absences = Absences::new(now, membership);
+    }
+
+    pub(crate) fn on_state_loaded(&mut self) {
+        self.warnings.on_state_loaded();
     }
 
     pub(crate) fn set_join_time(&mut self, join_time: JoinTime) {
@@ -125,9 +130,7 @@ impl Reporter {
 
     /// Logs and publishes an event of the node.
     pub(crate) fn on_event(&mut self, now: Moment, at: WallTime, event: &Event, node: &Node) {
-        if let Some(line) = self.warnings.on_event(at, event, &self.names) {
-            self.events.emit_at(at, line);
-        }
+        self.warnings.on_event(at, event);
         let replica = node.gossip().replica();
         match event {
             Event::Gossip(Gossip::Applied { change, path, age_ms }) => {
@@ -216,13 +219,12 @@ impl Reporter {
         }
     }
 
-    /// Logs the received files, the conflicts of records and files, and the ends of warnings.
+    /// Logs the conflicts of records and files, and the ends of warnings.
     pub(crate) fn on_second(&mut self, now: Moment, at: WallTime, node: &Node) {
         self.last_seen.sample(now, at, node.membership());
-        self.warnings
-            .take_ended(node, &self.names)
-            .into_iter()
-            .for_each(|line| self.events.emit_at(at, line));
+        let open = self.events.open_warnings().into_iter();
+        let ends = open.filter_map(|warning| self.warnings.line(at, warning, node, &self.names));
+        ends.take(LOG_LINES_PER_SECOND_MAX).for_each(|line| self.events.emit_at(at, line));
         let lines = self.records.flush((Some(now), at), node, &self.names);
         lines.into_iter().for_each(|line| self.writes.log((now, at), line));
     }

@@ -3,6 +3,7 @@
 use crate::events::LogEvent;
 use crate::events::backlog::{Backlog, BacklogFile};
 use crate::events::bus::{EncodedEvent, EventBus, Subscription};
+use crate::events::open_warnings::Warning;
 use chinwag_api::NodeEvent;
 use chinwag_api::event::Level;
 use chinwag_base::{NodeId, OverlayId, WallTime, codec};
@@ -121,6 +122,11 @@ impl EventSink {
     pub(crate) fn set_membership(&self, membership: Option<(OverlayId, NodeId)>) {
         let number = membership.map(|membership| crc32fast::hash(&codec::encode(&membership)));
         lock(&self.inner).backlog.set_membership(number);
+    }
+
+    /// The states that the log has warned of, also before this start, without their end.
+    pub(crate) fn open_warnings(&self) -> Vec<Warning> {
+        lock(&self.inner).backlog.open_warnings()
     }
 
     /// A page of the events of the current membership that other members may read.
@@ -500,5 +506,21 @@ mod tests {
             ["new"]
         );
         assert_eq!(sink.page(WHOLE_LOG).events.matches("guessed").count(), 1);
+    }
+
+    #[test]
+    fn a_warning_stays_open_across_restarts_and_only_in_its_overlay() {
+        let dir = tempfile::tempdir().unwrap();
+        let log = |level, name| {
+            let sink = open_member(&dir, 1);
+            sink.emit(LogEvent::new(level, name).with("key", "user").with("field", vec!["city"]));
+            sink.save();
+        };
+        log(Level::Warn, "conflict");
+        let key = "user".parse::<chinwag_base::Key>().unwrap().field("city").unwrap();
+        assert_eq!(open_member(&dir, 1).open_warnings(), [Warning::Conflict(key)]);
+        assert_eq!(open_member(&dir, 2).open_warnings(), []);
+        log(Level::Info, "conflict.resolved");
+        assert_eq!(open_member(&dir, 1).open_warnings(), []);
     }
 }

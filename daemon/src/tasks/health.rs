@@ -5,7 +5,7 @@ use crate::engine::State;
 use crate::engine::health::{Problem, ProblemKind, health_tag};
 use chinwag_api::human;
 use chinwag_base::DiskErrorKind;
-use chinwag_base::limits::{DISK_QUERY_STUCK_MS, FREE_BYTES_MIN};
+use chinwag_base::limits::{DISK_QUERY_STUCK_MS, FREE_BYTES_MIN, SYNC_STUCK_MS};
 use chinwag_os::clock;
 use chinwag_store::{disk, missing};
 use std::path::PathBuf;
@@ -14,6 +14,8 @@ use std::time::Duration;
 use tokio::sync::oneshot;
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(5);
+/// The time after a start within which an earlier problem shows again. A stuck sync takes the longest.
+const RECURRENCE_TIME: Duration = Duration::from_millis(2 * SYNC_STUCK_MS);
 
 /// Checks the disk and the data directory, and logs when the daemon becomes unhealthy or healthy.
 pub(super) async fn check(state: Arc<State>) {
@@ -22,6 +24,9 @@ pub(super) async fn check(state: Arc<State>) {
         check_free_space(&state, &disk).await;
         if let Ok(engine) = state.engine().await {
             check_files(&state, engine.credentials().is_some());
+        }
+        if state.uptime() > RECURRENCE_TIME {
+            state.reported_problems().adopt_warning(state.events());
         }
         state.reported_problems().log_change(&state.problems().await, state.events());
         next_check().await;

@@ -137,10 +137,11 @@ impl<'a> Describer<'a> {
             Membership::Evicted { name, by, .. } => LogEvent::new(Level::Warn, "member.evicted")
                 .with("name", name.to_string())
                 .with("by", self.name(by)),
-            Membership::EvictionUnsettled { name, by, .. } => {
+            Membership::EvictionUnsettled { id, name, by } => {
                 LogEvent::new(Level::Warn, "eviction.unsettled")
                     .with("name", name.as_str())
                     .with("by", self.name(by))
+                    .with("id", id.to_string())
             }
             Membership::Left { name, .. } => {
                 LogEvent::new(Level::Info, "member.left").with("name", name.as_str())
@@ -230,7 +231,8 @@ impl<'a> Describer<'a> {
                 .with("peer", self.name(peer))
                 .with("they_lack", *they_lack)
                 .with("we_lack", *we_lack)
-                .with("lasted_ms", millis(after)),
+                .with("lasted_ms", millis(after))
+                .with("id", peer.to_string()),
             Gossip::CatchUpBegan => LogEvent::new(Level::Debug, "sync.began"),
             Gossip::CaughtUp { peers, received, sent, by_cells, after } => {
                 // Every new connection leads to a catch-up. It is news only if writes were missing.
@@ -259,9 +261,10 @@ impl<'a> Describer<'a> {
                 .with("peer", self.name(peer))
                 .with("ours", short_digest(ours))
                 .with("theirs", short_digest(theirs)),
-            Gossip::ClockAhead { peer, ms } => {
-                LogEvent::new(Level::Warn, "clock.ahead").with("peer", self.name(peer)).with("ahead_ms", *ms)
-            }
+            Gossip::ClockAhead { peer, ms } => LogEvent::new(Level::Warn, "clock.ahead")
+                .with("peer", self.name(peer))
+                .with("ahead_ms", *ms)
+                .with("id", peer.to_string()),
             Gossip::EntryRefused { from, dot, why } => LogEvent::new(Level::Warn, "entry.refused")
                 .with("peer", self.name(from))
                 .with("dot", dot_text(dot))

@@ -75,9 +75,7 @@ impl RecordLog {
         let mut lines: Vec<_> = settled.into_iter().filter_map(line).collect();
         self.has_changed = !self.records.is_empty();
         for name in &std::mem::take(&mut self.files) {
-            if let [shown, others @ ..] = &files::versions(node.gossip().replica(), name)[..]
-                && others.iter().any(|other| other.hash != shown.hash)
-            {
+            if let [shown, others @ ..] = &conflicting_versions(name, node)[..] {
                 let line =
                     file_line(Level::Warn, "file.conflict", name).with("shown", names.label(&shown.by));
                 lines.push(line.with_names("also", others.iter().map(|other| &other.by), names));
@@ -87,8 +85,20 @@ impl RecordLog {
     }
 }
 
-fn file_line(level: Level, event: &'static str, name: &FileName) -> LogEvent {
+pub(super) fn file_line(level: Level, event: &'static str, name: &FileName) -> LogEvent {
     LogEvent::new(level, event).with("name", name.as_str())
+}
+
+/// The versions of a file, the shown one first; none unless their contents differ.
+pub(super) fn conflicting_versions(name: &FileName, node: &Node) -> Vec<files::FileVersion> {
+    let versions = files::versions(node.gossip().replica(), name);
+    if versions.windows(2).any(|pair| pair[0].hash != pair[1].hash) { versions } else { Vec::new() }
+}
+
+/// Whether this node has the record without a conflict. After a handoff, only the new owners know.
+pub(super) fn is_record_resolved(key: &Key, at: WallTime, node: &Node) -> bool {
+    node.dht().store().get(&RecordKey::Cell(key.clone()).id(), at).is_some()
+        && conflict(key, at, node).is_none()
 }
 
 /// The conflict in this node's copy of a record.

@@ -3,7 +3,6 @@
 use super::*;
 use crate::events::log::{Style, line};
 use chinwag_api::NodeEvent;
-use chinwag_base::limits::LOG_LINES_PER_SECOND_MAX;
 use chinwag_base::{Generation, Grant, Keypair, Lane, OverlayId, RequestId, Role};
 use chinwag_crdt::Op;
 use chinwag_gossip::{BatchId, Wait};
@@ -75,6 +74,7 @@ impl World {
             let node = Node::new(config, me, Default::default(), host as u64, world.hosts.now());
             let mut reporter = Reporter::new(id, name, EventSink::in_memory(), false);
             reporter.start(world.hosts.now(), node.membership());
+            reporter.on_state_loaded();
             world.reporters.push(reporter);
             world.hosts.add(id);
             world.start(host, node);
@@ -120,9 +120,12 @@ impl World {
     }
 
     fn set(&mut self, host: usize, key: &str, value: &str) {
+        let value = value.as_bytes().to_vec().try_into().unwrap();
+        self.write(host, vec![Op::Set { key: key.parse().unwrap(), value }]);
+    }
+
+    fn write(&mut self, host: usize, ops: Vec<Op>) {
         self.requests += 1;
-        let ops =
-            vec![Op::Set { key: key.parse().unwrap(), value: value.as_bytes().to_vec().try_into().unwrap() }];
         let request = RequestId(self.requests);
         self.handle(
             host,
@@ -224,6 +227,7 @@ impl chinwag_world::World for World {
             }
             ScheduledEvent::Second => {
                 self.handle(host, Input::Wall(wall));
+                self.reporters[host].on_second(now, wall, self.hosts.core(host).unwrap());
                 self.hosts.put(now + SECOND, host, ScheduledEvent::Second);
             }
             ScheduledEvent::Flush => self.flush(host),
@@ -394,4 +398,56 @@ fn an_idle_overlay_logs_nothing_for_a_minute() {
 #[ignore = "slow"]
 fn an_idle_overlay_logs_nothing_for_an_hour() {
     assert_idle_overlay_logs_nothing(3_600 * SECOND);
+}
+
+#[test]
+fn conflicts_of_values_and_of_types_end_once_also_after_a_restart() {
+    let mut world = World::new();
+    let since = world.wall();
+    world.is_cut = true;
+    world.set(0, "note", "a");
+    world.set(CLEO, "note", "c");
+    world.set(0, "visits", "many");
+    world.write(CLEO, vec![Op::Increment { key: "visits".parse().unwrap(), by: 1 }]);
+    world.run(SECOND);
+    world.is_cut = false;
+    world.run(30 * SECOND);
+    let events = world.reporters[1].events.clone();
+    world.reporters[1] = Reporter::new(world.hosts.id(1), "bob".parse().unwrap(), events, false);
+    let ends = |world: &World| {
+        [0, 1, 2].map(|host| world.lines(host, since).concat().matches("conflict.resolved").count())
+    };
+    assert_eq!(ends(&world), [0; 3]);
+
+    world.set(0, "note", "both");
+    world.write(
+        0,
+        vec![Op::Delete { key: "visits".parse().unwrap(), kind: Some(chinwag_crdt::Kind::Register) }],
+    );
+    world.run(5 * SECOND);
+    assert_eq!(ends(&world), [2, 0, 2], "bob's state is still loading");
+    world.reporters[1].on_state_loaded();
+    world.run(5 * SECOND);
+    assert_eq!(ends(&world), [2; 3]);
+}
+
+#[test]
+fn warnings_about_a_peer_end_only_on_evidence() {
+    let mut world = World::new();
+    let since = world.wall();
+    world.is_cut = true;
+    world.set(0, "k", "v");
+    world.run(SECOND);
+    for name in ["clock.ahead", "sync.stuck"] {
+        let warning = LogEvent::new(Level::Warn, name).with("id", world.hosts.id(CLEO).to_string());
+        world.reporters[0].events.emit_at(since, warning);
+    }
+    world.run(30 * SECOND);
+    assert_eq!(world.reporters[0].events.open_warnings().len(), 2);
+    world.is_cut = false;
+    world.run(60 * SECOND);
+    world.set(CLEO, "k", "w");
+    world.run(2 * SECOND);
+    world.assert_logs(0, since, &["sync.resumed peer=cleo", "write.received", "clock.corrected peer=cleo"]);
+    assert_eq!(world.reporters[0].events.open_warnings(), []);
 }

@@ -1,61 +1,89 @@
-//! Logs the end of the states that the node only warns of.
+//! Finds the end of the states that the node only warns of.
 
+use super::records::{conflicting_versions, file_line, is_record_resolved};
+use super::writes::with_key;
 use crate::events::LogEvent;
 use crate::events::names::Names;
+use crate::events::open_warnings::Warning;
 use chinwag_api::event::Level;
 use chinwag_base::limits::CLOCK_AHEAD_MS_MAX;
 use chinwag_base::{NodeId, WallTime};
 use chinwag_gossip::{Event as Gossip, Path};
-use chinwag_membership::Event as Membership;
 use chinwag_node::{Event, Node};
 use std::collections::BTreeSet;
 
 #[derive(Debug, Default)]
-pub(super) struct OpenWarnings {
-    clocks_ahead: BTreeSet<NodeId>,
-    stuck_syncs: BTreeSet<NodeId>,
-    equal_names: BTreeSet<[NodeId; 2]>,
+pub(super) struct WarningEnds {
+    is_state_loaded: bool,
+    /// The peers that have sent a write with the right time since their last warning.
+    right_clocks: BTreeSet<NodeId>,
 }
 
-impl OpenWarnings {
-    /// Records a warning. Returns a line if the event ends one.
-    pub(super) fn on_event(&mut self, at: WallTime, event: &Event, names: &Names) -> Option<LogEvent> {
+impl WarningEnds {
+    pub(super) fn on_state_loaded(&mut self) {
+        self.is_state_loaded = true;
+    }
+
+    pub(super) fn on_event(&mut self, at: WallTime, event: &Event) {
+        let is_right = |unix_ms: u64| unix_ms.abs_diff(at.unix_ms()) < CLOCK_AHEAD_MS_MAX / 2;
         match event {
-            Event::Gossip(Gossip::ClockAhead { peer, .. }) => _ = self.clocks_ahead.insert(*peer),
-            Event::Gossip(Gossip::Stuck { peer, .. }) => _ = self.stuck_syncs.insert(*peer),
-            Event::Membership(Membership::NameConflict { first, second, .. }) => {
-                _ = self.equal_names.insert([*first, *second])
-            }
+            Event::Gossip(Gossip::ClockAhead { peer, .. }) => _ = self.right_clocks.remove(peer),
             // Only a pushed write is new enough to show its writer's clock.
-            Event::Gossip(Gossip::Applied { change, path: Path::Pushed { by }, .. }) => {
-                let is_right = change.hlc?.millis().abs_diff(at.unix_ms()) < CLOCK_AHEAD_MS_MAX / 2;
-                if is_right && self.clocks_ahead.remove(by) {
-                    return Some(LogEvent::new(Level::Info, "clock.corrected").with("peer", names.label(by)));
-                }
+            Event::Gossip(Gossip::Applied { change, path: Path::Pushed { by }, .. })
+                if change.hlc.is_some_and(|hlc| is_right(hlc.millis())) =>
+            {
+                self.right_clocks.insert(*by);
             }
             _ => {}
         }
-        None
     }
 
-    /// Returns a line for each state that has ended without an event.
-    pub(super) fn take_ended(&mut self, node: &Node, names: &Names) -> Vec<LogEvent> {
-        let mut lines = Vec::new();
-        for peer in std::mem::take(&mut self.stuck_syncs) {
-            if node.membership().is_connected(&peer) && node.gossip().stuck().all(|(id, _)| id != peer) {
-                lines.push(LogEvent::new(Level::Info, "sync.resumed").with("peer", names.label(&peer)));
-            } else if node.membership().is_member(&peer) {
-                self.stuck_syncs.insert(peer);
-            }
+    /// The line that ends `warning`, if its state has ended.
+    pub(super) fn line(
+        &self,
+        at: WallTime,
+        warning: Warning,
+        node: &Node,
+        names: &Names,
+    ) -> Option<LogEvent> {
+        let membership = node.membership();
+        // Without all keys and members, a conflict would only seem to have ended.
+        if !self.is_state_loaded
+            || !node.gossip().replica().integrity().may_read_all()
+            || !membership.knows_all_members()
+        {
+            return None;
         }
-        for pair in std::mem::take(&mut self.equal_names) {
-            match pair.map(|id| node.membership().record_of(&id).map(|record| &record.statement().name)) {
-                [Some(first), Some(second)] if first == second => _ = self.equal_names.insert(pair),
-                _ => {
-                    lines.push(LogEvent::new(Level::Info, "names.distinct").with_names("peer", &pair, names))
-                }
+        let end = |name| LogEvent::new(Level::Info, name);
+        let of_peer = |name, id: NodeId| end(name).with("peer", names.label(&id)).with("id", id.to_string());
+        match warning {
+            Warning::Conflict(key) => node
+                .gossip()
+                .replica()
+                .conflict(&key)
+                .is_none()
+                .then(|| with_key(end("conflict.resolved"), &key)),
+            Warning::RecordConflict(key) => {
+                is_record_resolved(&key, at, node).then(|| with_key(end("record.resolved"), &key))
             }
+            Warning::FileConflict(name) => conflicting_versions(&name, node)
+                .is_empty()
+                .then(|| file_line(Level::Info, "file.resolved", &name)),
+            Warning::NameConflict { name } => {
+                let members = membership.records().filter(|record| record.statement().name.as_str() == name);
+                (members.count() < 2).then(|| end("names.distinct").with("name", name))
+            }
+            Warning::ClockAhead(id) => {
+                self.right_clocks.contains(&id).then(|| of_peer("clock.corrected", id))
+            }
+            Warning::StuckSync(id) => node.gossip().agrees_with(id).then(|| of_peer("sync.resumed", id)),
+            Warning::UnsettledEviction(id) => {
+                let grant = membership.record_of(&id).map(|record| record.grant());
+                let eviction = grant.and_then(|grant| membership.access_list().unsettled_eviction(grant));
+                eviction.is_none().then(|| LogEvent::about(Level::Info, "eviction.settled", &id, names))
+            }
+            // The health check logs this end.
+            Warning::Unhealthy => None,
         }
-        lines
     }
 }

@@ -14,7 +14,7 @@ use chinwag_base::limits::LOG_PENDING_MAX;
 use chinwag_base::{Key, Moment, NodeId, WallTime};
 use chinwag_crdt::{Change, ChangeKind, Conflict, Replica};
 use chinwag_gossip::{Event, Path};
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 /// A divergence that lasts this long is not just a write in flight, so the convergence that ends it is logged
@@ -35,9 +35,6 @@ pub(super) struct WriteLog {
     /// The number of new conflicts that didn't fit into `conflicts`,
     /// which has at most [`LOG_PENDING_MAX`] keys.
     more_conflicts: u64,
-    /// At most [`LOG_PENDING_MAX`] logged conflicts by their top-level key. A write shows by itself that it
-    /// ends a conflict of values, but not one of types.
-    logged: BTreeMap<String, Key>,
 }
 
 impl WriteLog {
@@ -48,7 +45,6 @@ impl WriteLog {
             is_catching_up: false,
             conflicts: BTreeSet::new(),
             more_conflicts: 0,
-            logged: BTreeMap::new(),
         }
     }
 
@@ -85,17 +81,6 @@ impl WriteLog {
         self.events.count(name);
         if let Some(line) = self.throttle.write(now, change.key.root_str(), author, line) {
             self.events.publish(at, line);
-        }
-        // A conflict that is still pending was never logged.
-        let had_conflict = change.replaced.windows(2).any(|pair| pair[0].value != pair[1].value);
-        let logged = self.logged.get(change.key.root_str());
-        let key =
-            if had_conflict && !self.conflicts.contains(&change.key) { Some(&change.key) } else { logged };
-        if let Some(key) = key.filter(|key| replica.conflict(key).is_none()).cloned() {
-            if logged == Some(&key) {
-                self.logged.remove(key.root_str());
-            }
-            self.log((now, at), with_key(LogEvent::new(Level::Info, "conflict.resolved"), &key));
         }
     }
 
@@ -179,9 +164,6 @@ impl WriteLog {
             if let Some((key, conflict)) = replica.conflict(&key) {
                 let line = conflict_line(&key, &conflict, false, names);
                 self.log(now, line.with_suppressed(std::mem::take(&mut more)));
-                if self.logged.len() < LOG_PENDING_MAX {
-                    self.logged.insert(key.root_str().to_owned(), key);
-                }
             }
         }
     }
@@ -208,7 +190,7 @@ pub(super) fn service_line(change: &Change) -> Option<LogEvent> {
     Some(line.with("status", status))
 }
 
-fn with_key(line: LogEvent, key: &Key) -> LogEvent {
+pub(super) fn with_key(line: LogEvent, key: &Key) -> LogEvent {
     let fields: Vec<&str> = key.fields().collect();
     line.with("key", key.root_str()).with_some("field", Some(fields).filter(|fields| !fields.is_empty()))
 }
