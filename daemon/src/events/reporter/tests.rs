@@ -34,6 +34,8 @@ struct World {
     links: BTreeSet<(usize, usize)>,
     /// Whether cleo is partitioned from ada and bob.
     is_cut: bool,
+    /// The time for which all hosts have slept. Only their wall clocks count it.
+    slept_ms: u64,
     requests: u64,
 }
 
@@ -46,6 +48,7 @@ impl World {
             flushes: [None; 3],
             links: BTreeSet::new(),
             is_cut: false,
+            slept_ms: 0,
             requests: 0,
         };
         let [root, ada] = [99, 1].map(|n| Keypair::from_secret([n; 32]));
@@ -88,7 +91,7 @@ impl World {
     }
 
     fn wall(&self) -> WallTime {
-        WallTime::from_unix_ms(1_800_000_000_000 + self.hosts.now().as_millis())
+        WallTime::from_unix_ms(1_800_000_000_000 + self.slept_ms + self.hosts.now().as_millis())
     }
 
     fn is_reachable(&self, one: usize, other: usize) -> bool {
@@ -450,4 +453,22 @@ fn warnings_about_a_peer_end_only_on_evidence() {
     world.run(2 * SECOND);
     world.assert_logs(0, since, &["sync.resumed peer=cleo", "write.received", "clock.corrected peer=cleo"]);
     assert_eq!(world.reporters[0].events.open_warnings(), []);
+}
+
+#[test]
+fn a_member_that_went_during_a_sleep_is_not_dated_to_the_morning() {
+    for slept_ms in [0, 8 * 3_600_000] {
+        let mut world = World::new();
+        let evening = world.wall();
+        world.is_cut = true;
+        world.run(2 * SECOND);
+        world.slept_ms = slept_ms;
+        world.run(30 * SECOND);
+        for (host, other) in [(0, CLEO), (CLEO, 0)] {
+            let seen = world.reporters[host].last_seen().unix_ms(&world.hosts.id(other)).unwrap();
+            assert!(seen.abs_diff(evening.unix_ms()) < 3_000, "{seen} after {evening:?}");
+            let down = world.lines(host, evening).into_iter().find(|line| line.starts_with("member.down"));
+            assert_eq!(down.unwrap().contains("time=earlier"), slept_ms > 0);
+        }
+    }
 }
