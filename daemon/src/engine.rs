@@ -47,7 +47,7 @@ use chinwag_store::data_dir::Credentials;
 use chinwag_store::dht::RecordStorage;
 use chinwag_store::disk;
 use chinwag_store::past::Past;
-use chinwag_store::state::{OpenInvite, Storage};
+use chinwag_store::state::{OpenInvite, StateStorage};
 pub(crate) use gauges::Gauges;
 use health::{Problem, ProblemKind, RESTART_HINT, check_disk_hint};
 use std::collections::{BTreeMap, BTreeSet};
@@ -79,7 +79,7 @@ pub(crate) struct Engine {
     network: Option<Network>,
     udp_fault: Option<String>,
     clocks: PeerClocks,
-    storage: Storage,
+    storage: StateStorage,
     records: RecordStorage,
     past: Past,
     adopted_pins: Option<tokio::sync::Mutex<BTreeSet<Dot>>>,
@@ -165,7 +165,7 @@ impl Engine {
         &self.clocks
     }
 
-    pub(crate) fn storage(&self) -> &Storage {
+    pub(crate) fn storage(&self) -> &StateStorage {
         &self.storage
     }
 

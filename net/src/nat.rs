@@ -29,4 +29,4 @@ mod report;
 pub use announced_host::track_announced_host;
 pub use external_addresses::ExternalAddresses;
 pub use mapper::Mapper;
-pub use report::Report;
+pub use report::NatReport;

@@ -12,7 +12,7 @@
 //!
 //! # Writes
 //!
-//! The protocol crates decide what to store, and emit it in batches. [`state::Storage`] and
+//! The protocol crates decide what to store, and emit it in batches. [`state::StateStorage`] and
 //! [`dht::RecordStorage`] each commit them on a thread of their own, and report the result as an event.
 //! So a large file doesn't delay a small write, and no disk delays the membership.
 //!

@@ -15,7 +15,7 @@ use chinwag_api::status::CONFLICTS_COUNTED_MAX;
 use chinwag_api::{Failure, Finding};
 use chinwag_base::{Address, MemberState, Moment, NodeId, tag};
 use chinwag_net::mdns::MdnsStatus;
-use chinwag_net::nat::Report;
+use chinwag_net::nat::NatReport;
 use chinwag_node::Node;
 use chinwag_os::{clock, lock};
 use std::collections::BTreeMap;
@@ -106,7 +106,7 @@ async fn examine_node(state: &State) -> Result<Vec<Finding>, Failure> {
     let query = engine.query(|node, reporter, now| {
         let peers = other_members(node, reporter, now);
         let isolation = isolation_problem(node, reporter, now);
-        let nat = Report::new(external_addresses, node, |id| reporter.name(id), now);
+        let nat = NatReport::new(external_addresses, node, |id| reporter.name(id), now);
         (peers, isolation, nat)
     });
     let (peers, isolation, nat) = query.await?;

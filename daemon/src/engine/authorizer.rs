@@ -8,12 +8,12 @@ use chinwag_base::{
     AccessChange, AccessList, Digest, Grant, GrantError, Keypair, NodeId, OverlayId, PROTOCOL_VERSION_MIN,
     Removal, Role, WallTime,
 };
-use chinwag_net::transport::admission::{Admission, Admitted, Issued, Proof, RefusalReason};
+use chinwag_net::transport::admission::{Admission, AdmissionProof, Admitted, Issued, RefusalReason};
 use chinwag_os::clock;
 use chinwag_os::lock;
 use chinwag_store::data_dir::{Credentials, DataDir};
 use chinwag_store::members;
-use chinwag_store::state::{JoinerProof, RedeemOutcome, Storage};
+use chinwag_store::state::{JoinerProof, RedeemOutcome, StateStorage};
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use std::sync::{Arc, Mutex};
@@ -29,7 +29,7 @@ pub(crate) struct Authorizer {
     grant: Grant,
     access_list: Arc<Mutex<AccessList>>,
     protocol_min: Arc<Mutex<u16>>,
-    storage: Storage,
+    storage: StateStorage,
     events: EventSink,
 }
 
@@ -38,7 +38,7 @@ impl Authorizer {
         keypair: Keypair,
         grant: Grant,
         access_changes: &[Arc<AccessChange>],
-        storage: Storage,
+        storage: StateStorage,
         events: EventSink,
     ) -> Self {
         let access_list = Arc::new(Mutex::new(AccessList::recovered(grant.overlay(), access_changes)));
@@ -143,9 +143,13 @@ impl Admission for Authorizer {
         lock(&self.access_list).grant(presented).err().cloned().map(Box::new)
     }
 
-    fn admit(&self, peer: NodeId, proof: Proof) -> BoxFuture<'static, Result<Admitted, RefusalReason>> {
+    fn admit(
+        &self,
+        peer: NodeId,
+        proof: AdmissionProof,
+    ) -> BoxFuture<'static, Result<Admitted, RefusalReason>> {
         let proof = match proof {
-            Proof::Grant(grant) => {
+            AdmissionProof::Grant(grant) => {
                 let admitted = grant.verify(self.overlay(), peer).map_err(RefusalReason::from);
                 let admitted = admitted.and_then(|_| match lock(&self.access_list).admits(&grant) {
                     true => Ok(Admitted::Member(Box::new(grant))),
@@ -153,7 +157,7 @@ impl Admission for Authorizer {
                 });
                 return std::future::ready(admitted).boxed();
             }
-            Proof::Invite(proof) => proof,
+            AdmissionProof::Invite(proof) => proof,
         };
         let authorizer = self.clone();
         let presented =

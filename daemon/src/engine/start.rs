@@ -28,7 +28,7 @@ use chinwag_store::data_dir::Credentials;
 use chinwag_store::dht::{self, RecordStorage};
 use chinwag_store::members::MembersWriter;
 use chinwag_store::past::Past;
-use chinwag_store::state::{self as storage, PendingWriter, Storage, Store};
+use chinwag_store::state::{self as storage, PendingWriter, StateStorage, StateStore};
 use std::sync::{Arc, Mutex};
 use std::thread::JoinHandle;
 use tokio::sync::{mpsc, oneshot, watch};
@@ -72,7 +72,7 @@ impl Engine {
     /// Reads the replicated state, passes it to the running node, and starts the writer thread.
     async fn recover(
         &self,
-        mut store: Store,
+        mut store: StateStore,
         jobs: PendingWriter,
         build: impl FnOnce(chinwag_gossip::Recovered) -> Gossip + Send + 'static,
     ) -> Result<(), Failure> {
@@ -107,7 +107,7 @@ struct Startup<'a> {
 }
 
 struct Writers {
-    storage: Storage,
+    storage: StateStorage,
     records: RecordStorage,
     disks: Disks,
     threads: Vec<JoinHandle<()>>,
@@ -181,7 +181,7 @@ impl<'a> Startup<'a> {
         members: StoredMembers,
     ) -> Result<(Writers, PendingWriter, Recovered), Failure> {
         let (state_sender, state_results) = mpsc::unbounded_channel();
-        let (storage, jobs) = Storage::new(state_sender);
+        let (storage, jobs) = StateStorage::new(state_sender);
         let (record_sender, record_results) = mpsc::unbounded_channel();
         let (records, threads) = RecordStorage::start(opened.store, self.keypair.id(), record_sender)
             .map_err(thread_start_failure)?;

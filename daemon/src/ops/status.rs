@@ -16,7 +16,7 @@ use chinwag_api::{
 use chinwag_base::limits::STAGED_ENTRIES_MAX;
 use chinwag_base::{Digest, MemberState, Moment, PROTOCOL_VERSION, PROTOCOL_VERSION_MIN};
 use chinwag_dht::Reception;
-use chinwag_net::nat::Report;
+use chinwag_net::nat::NatReport;
 use chinwag_net::transport::admission::Admission;
 use chinwag_node::{Node, files};
 use std::cell::LazyCell;
@@ -50,7 +50,7 @@ pub(crate) async fn status(state: &State) -> Result<Status, Failure> {
     let stats = NodeStats::query(&engine).await?;
     let external_addresses = engine.external_addresses();
     let nat = engine
-        .query(|node, reporter, now| Report::new(external_addresses, node, |id| reporter.name(id), now))
+        .query(|node, reporter, now| NatReport::new(external_addresses, node, |id| reporter.name(id), now))
         .await?;
     let Health { ok: healthy, mut problems } = health(state).await;
     // The problems from here on are shown, but leave `healthy` as it is: a daemon that has them still serves

@@ -12,7 +12,7 @@ use std::collections::BTreeMap;
 const LISTED_NAMES_MAX: usize = 3;
 
 /// This machine's external addresses, and the members without a direct connection.
-pub struct Report {
+pub struct NatReport {
     external_addresses: ExternalAddresses,
     /// The names of relayed members, by the name of their relay.
     relayed: BTreeMap<String, Vec<String>>,
@@ -24,14 +24,14 @@ pub struct Report {
     has_open_member: bool,
 }
 
-impl Report {
+impl NatReport {
     pub fn new(
         external_addresses: ExternalAddresses,
         node: &Node,
         name_of: impl Fn(&NodeId) -> String,
         now: Moment,
     ) -> Self {
-        let mut report = Report {
+        let mut report = NatReport {
             external_addresses,
             relayed: BTreeMap::new(),
             unreachable: Vec::new(),

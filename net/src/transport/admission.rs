@@ -21,7 +21,7 @@ use serde::{Deserialize, Serialize};
 
 /// The dialler's credential.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Proof {
+pub enum AdmissionProof {
     Grant(Grant),
     /// A joiner's proof that it knows an invite's secret, to be exchanged for a grant.
     Invite(InviteProof),
@@ -110,5 +110,9 @@ pub trait Admission: Send + Sync + 'static {
     /// Checks the credential of `peer`, whose key the transport has proved. Listeners check diallers, and
     /// diallers check listeners, which always show a grant.
     /// An invite is durably redeemed before this resolves.
-    fn admit(&self, peer: NodeId, proof: Proof) -> BoxFuture<'static, Result<Admitted, RefusalReason>>;
+    fn admit(
+        &self,
+        peer: NodeId,
+        proof: AdmissionProof,
+    ) -> BoxFuture<'static, Result<Admitted, RefusalReason>>;
 }

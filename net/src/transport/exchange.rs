@@ -7,7 +7,7 @@
 //! These messages never change, so that any two releases can tell each other their versions.
 
 use super::DialFailure;
-use super::admission::{Admission, Admitted, Issued, Proof, RefusalReason};
+use super::admission::{Admission, AdmissionProof, Admitted, Issued, RefusalReason};
 use super::clocks::ClockReading;
 use chinwag_base::codec;
 use chinwag_base::limits::ADMISSION_BYTES_MAX;
@@ -33,13 +33,13 @@ pub(super) struct Hello {
     /// a restart or a move. The receiver then closes the connections with the old number,
     /// which may be half-open.
     pub(super) instance: u64,
-    pub(super) proof: Proof,
+    pub(super) proof: AdmissionProof,
     /// The dialler's clock, which `chinwag doctor` compares on the listener's side; `None` from a joiner.
     pub(super) wall: Option<WallTime>,
 }
 
 impl Hello {
-    pub(super) fn new(overlay: OverlayId, instance: u64, proof: Proof) -> Self {
+    pub(super) fn new(overlay: OverlayId, instance: u64, proof: AdmissionProof) -> Self {
         let version_min = PROTOCOL_VERSION_MIN;
         let version_max = PROTOCOL_VERSION;
         Hello { version_min, version_max, overlay, instance, proof, wall: None }
@@ -209,14 +209,14 @@ pub(super) async fn dial(
     admission: &dyn Admission,
     instance: u64,
 ) -> Result<Handshake, DialFailure> {
-    let mut hello = Hello::new(admission.overlay(), instance, Proof::Grant(admission.grant()));
+    let mut hello = Hello::new(admission.overlay(), instance, AdmissionProof::Grant(admission.grant()));
     let sent = admission.now();
     hello.version_min = admission.protocol_min();
     hello.wall = Some(sent);
     let own_instance = instance;
     let Welcome { version, instance, grant, wall, .. } = send_hello(muxer, &hello).await?;
     let clock = Some(ClockReading::round_trip(sent, wall, admission.now()));
-    let admit = admission.admit(peer, Proof::Grant(*grant));
+    let admit = admission.admit(peer, AdmissionProof::Grant(*grant));
     match run_with_muxer(muxer, async { Ok(admit.await) }).await?.map_err(DialFailure::Denied)? {
         Admitted::Member(grant) => Ok(Handshake { grant, version, instance, own_instance, clock }),
         Admitted::Joiner(_) => Err(DialFailure::Denied(RefusalReason::Malformed)),
@@ -247,7 +247,9 @@ pub(super) async fn listen(
         match decide_admission(&hello, peer, admission, (version, instance), full).await {
             Err(why) => {
                 let eviction = match &hello.proof {
-                    Proof::Grant(shown) if why == RefusalReason::Revoked => admission.eviction(shown),
+                    AdmissionProof::Grant(shown) if why == RefusalReason::Revoked => {
+                        admission.eviction(shown)
+                    }
                     _ => None,
                 };
                 let Some(eviction) = eviction else { return refuse(&mut stream, why, why).await };
@@ -287,7 +289,7 @@ async fn decide_admission(
     full: bool,
 ) -> Result<(Outcome, Option<Box<Issued>>), RefusalReason> {
     // A joiner cannot name the overlay yet.
-    if matches!(hello.proof, Proof::Grant(_)) && hello.overlay != admission.overlay() {
+    if matches!(hello.proof, AdmissionProof::Grant(_)) && hello.overlay != admission.overlay() {
         return Err(RefusalReason::Foreign);
     }
     if full {
@@ -335,7 +337,7 @@ mod tests {
     fn hello() -> Hello {
         let key = Keypair::from_secret([1; 32]);
         let grant = Grant::by_root(&key, key.id(), chinwag_base::Role::Admin);
-        Hello::new(OverlayId::of_root(&key.id()), 7, Proof::Grant(grant))
+        Hello::new(OverlayId::of_root(&key.id()), 7, AdmissionProof::Grant(grant))
     }
 
     #[test]

@@ -3,7 +3,7 @@
 //! Redeeming needs only one connection of the base transport and one admission exchange, and no swarm.
 
 use super::address::{to_multiaddr, to_node};
-use super::admission::{Issued, Proof, RefusalReason};
+use super::admission::{AdmissionProof, Issued, RefusalReason};
 use super::auth::connect;
 use super::base::base_transport;
 use super::dialling::{DialSlot, dial_order, most_informative_failure, remote_quic};
@@ -155,7 +155,7 @@ async fn present_invite(
 ) -> Result<(Grant, NodeId), RedeemError> {
     let key = invite.secret.key();
     let joiner = keypair.id();
-    let proof = Proof::Invite(key.joiner_proof(&joiner, &inviter));
+    let proof = AdmissionProof::Invite(key.joiner_proof(&joiner, &inviter));
     // A joiner learns the overlay's id only from the answer, so it sends zeros.
     let hello = Hello::new(OverlayId::from_bytes([0; 16]), 0, proof);
     let answer = exchange::send_hello(&mut muxer, &hello).await;

@@ -4,7 +4,7 @@
 //! makes that count too high, so they are stored lazily and a damaged row is skipped.
 
 use super::rows::{Checksummed as _, to_row};
-use super::{ACKNOWLEDGED, Storage};
+use super::{ACKNOWLEDGED, StateStorage};
 use chinwag_base::limits::ACKNOWLEDGED_CLOCKS_SAVE_INTERVAL_MS;
 use chinwag_base::{Moment, NodeId};
 use chinwag_crdt::Clock;
@@ -64,7 +64,7 @@ impl AcknowledgedClocks {
     }
 
     /// Stores the clocks if that is due and they have changed. Call it once a second.
-    pub fn store_if_due(&mut self, gossip: &Gossip, storage: &Storage, now: Moment) {
+    pub fn store_if_due(&mut self, gossip: &Gossip, storage: &StateStorage, now: Moment) {
         let own_writes = gossip.replica().clock().base(gossip.replica().me());
         if self.schedule.is_due(now, own_writes, || gossip.writes_only_here() == 0) {
             self.store(gossip, storage);
@@ -72,7 +72,7 @@ impl AcknowledgedClocks {
     }
 
     /// Stores the clocks if they have changed.
-    pub fn store(&mut self, gossip: &Gossip, storage: &Storage) {
+    pub fn store(&mut self, gossip: &Gossip, storage: &StateStorage) {
         storage.store_confirmed(gossip.confirmed());
         let clocks = gossip.acknowledged();
         if clocks != self.stored {

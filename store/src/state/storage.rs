@@ -3,7 +3,7 @@
 use super::acknowledged::Clocks;
 use super::invites::{JoinerProof, OpenInvite, RedeemOutcome};
 use super::writer::Writer;
-use super::{CommitMetrics, Snapshot, Store};
+use super::{CommitMetrics, Snapshot, StateStore};
 use crate::disk;
 use chinwag_base::DiskError;
 use chinwag_base::WallTime;
@@ -31,7 +31,7 @@ pub enum StorageEvent {
     CheckpointFailed(DiskError),
     /// A snapshot that includes exactly the commits reported before this event.
     Snapshot(Result<Snapshot, DiskError>),
-    /// The result of the test write with which `Storage::probe` checks the disk.
+    /// The result of the test write with which `StateStorage::probe` checks the disk.
     Probed(Result<(), DiskError>),
     /// The content of the disk is unknown. The process must exit.
     Fatal(DiskError),
@@ -42,7 +42,7 @@ pub enum StorageEvent {
 /// The channel needs no bound of its own: the node has one batch in flight, and invite jobs are bounded by
 /// the API's queue and the limit on concurrent admissions.
 #[derive(Debug, Clone)]
-pub struct Storage {
+pub struct StateStorage {
     jobs: Sender<Job>,
     metrics: CommitMetrics,
     progress: Progress,
@@ -94,11 +94,11 @@ impl Job {
     }
 }
 
-/// The queue of a [`Storage`] whose writer thread has not started, because the store is still loading.
+/// The queue of a [`StateStorage`] whose writer thread has not started, because the store is still loading.
 pub struct PendingWriter {
     queue: Receiver<Job>,
     events: mpsc::UnboundedSender<StorageEvent>,
-    storage: Storage,
+    storage: StateStorage,
 }
 
 impl PendingWriter {
@@ -106,19 +106,19 @@ impl PendingWriter {
     ///
     /// # Errors
     /// If the thread can't be spawned.
-    pub fn start(self, store: Store) -> std::io::Result<JoinHandle<()>> {
-        let PendingWriter { queue, events, storage: Storage { metrics, progress, .. } } = self;
+    pub fn start(self, store: StateStore) -> std::io::Result<JoinHandle<()>> {
+        let PendingWriter { queue, events, storage: StateStorage { metrics, progress, .. } } = self;
         let writer = Writer::new(store, events, metrics, progress);
         std::thread::Builder::new().name("storage".into()).spawn(move || writer.run(&queue))
     }
 }
 
-impl Storage {
+impl StateStorage {
     /// Creates a handle that queues jobs until [`PendingWriter::start`]. The thread will report to `events`.
     pub fn new(events: mpsc::UnboundedSender<StorageEvent>) -> (Self, PendingWriter) {
         let (jobs, queue) = channel();
         let (metrics, progress) = Default::default();
-        let storage = Storage { jobs, metrics, progress };
+        let storage = StateStorage { jobs, metrics, progress };
         (storage.clone(), PendingWriter { queue, events, storage })
     }
 

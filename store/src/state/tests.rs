@@ -28,17 +28,17 @@ pub(super) fn temp_store() -> (tempfile::TempDir, PathBuf) {
 }
 
 pub(super) fn start(
-    store: Store,
-) -> (Storage, std::thread::JoinHandle<()>, mpsc::UnboundedReceiver<StorageEvent>) {
+    store: StateStore,
+) -> (StateStorage, std::thread::JoinHandle<()>, mpsc::UnboundedReceiver<StorageEvent>) {
     let (report, stored) = mpsc::unbounded_channel();
-    let (storage, jobs) = Storage::new(report);
+    let (storage, jobs) = StateStorage::new(report);
     (storage, jobs.start(store).unwrap(), stored)
 }
 
 /// A store that has been opened and loaded, with the recovered state.
 #[derive(Debug)]
 pub(super) struct Loaded {
-    pub(super) store: Store,
+    pub(super) store: StateStore,
     generation: Generation,
     pub(super) state: Recovered,
     pub(super) bad_rows: Vec<QuarantinedRow>,
@@ -51,11 +51,11 @@ pub(super) fn open(path: &Path, now: WallTime, entropy: u32) -> Result<Loaded, F
 }
 
 /// A store on a disk that fails on demand.
-pub(super) fn faulty_store(path: &Path, faults: &Arc<Faults>) -> Store {
+pub(super) fn faulty_store(path: &Path, faults: &Arc<Faults>) -> StateStore {
     let mut store = open(path, NOW, 2).unwrap().store;
     store.db.close();
     store.db = faults.open(path).unwrap();
-    Store { journal: store.journal.with_faults(faults), ..store }
+    StateStore { journal: store.journal.with_faults(faults), ..store }
 }
 
 fn node(n: u8) -> NodeId {
@@ -88,11 +88,11 @@ pub(super) fn logged(opened: &Loaded) -> Vec<Arc<Entry>> {
     opened.state.rows.iter().flat_map(entries).collect()
 }
 
-pub(super) async fn commit(store: Store, batches: Vec<Vec<Arc<Entry>>>) {
+pub(super) async fn commit(store: StateStore, batches: Vec<Vec<Arc<Entry>>>) {
     commit_from(1, store, batches).await;
 }
 
-async fn commit_from(mut first: u64, store: Store, batches: Vec<Vec<Arc<Entry>>>) {
+async fn commit_from(mut first: u64, store: StateStore, batches: Vec<Vec<Arc<Entry>>>) {
     let (storage, thread, mut stored) = start(store);
     for (i, batch) in batches.into_iter().enumerate() {
         storage.commit(BatchId(i as u64), first, rows(&batch), Vec::new());
@@ -273,7 +273,7 @@ pub(super) fn complex_replica() -> Replica {
 }
 
 /// Writes a checkpoint, and returns the writer's event.
-async fn write_checkpoint(store: Store, checkpoint: Checkpoint, cut: u64) -> StorageEvent {
+async fn write_checkpoint(store: StateStore, checkpoint: Checkpoint, cut: u64) -> StorageEvent {
     let (storage, thread, mut stored) = start(store);
     storage.checkpoint(Box::new(checkpoint), cut);
     let answer = stored.recv().await.unwrap();
@@ -365,7 +365,7 @@ async fn a_checkpoint_on_a_full_disk_changes_nothing() {
     assert_eq!(logged(&open(&path, NOW, 3).unwrap()).len(), 3);
 }
 
-async fn snapshot(store: Store) -> (Snapshot, std::thread::JoinHandle<()>) {
+async fn snapshot(store: StateStore) -> (Snapshot, std::thread::JoinHandle<()>) {
     let (storage, thread, mut stored) = start(store);
     storage.snapshot();
     match stored.recv().await {
@@ -422,7 +422,7 @@ async fn compaction_shrinks_the_file_and_loses_nothing() {
 async fn start_writer_on_faulty_disk(
     path: &Path,
     faults: &Arc<Faults>,
-) -> (Storage, std::thread::JoinHandle<()>, mpsc::UnboundedReceiver<StorageEvent>) {
+) -> (StateStorage, std::thread::JoinHandle<()>, mpsc::UnboundedReceiver<StorageEvent>) {
     write_checkpoint(open(path, NOW, 1).unwrap().store, complex_replica().checkpoint(), 0).await;
     start(faulty_store(path, faults))
 }

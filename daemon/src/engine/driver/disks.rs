@@ -10,7 +10,7 @@ use chinwag_node::{Input, Node};
 use chinwag_os::{clock, lock};
 use chinwag_store::ages::AgesFile;
 use chinwag_store::dht::{RecordStorage, RecordStorageEvent};
-use chinwag_store::state::{AcknowledgedClocks, Compacted, Snapshot, Storage, StorageEvent};
+use chinwag_store::state::{AcknowledgedClocks, Compacted, Snapshot, StateStorage, StorageEvent};
 use std::collections::VecDeque;
 use std::sync::{Arc, Mutex};
 use tokio::sync::mpsc::UnboundedReceiver;
@@ -19,7 +19,7 @@ use tokio::sync::oneshot;
 type ReplySender<T> = oneshot::Sender<Result<T, DiskError>>;
 
 pub(in crate::engine) struct Disks {
-    state: Storage,
+    state: StateStorage,
     state_results: UnboundedReceiver<StorageEvent>,
     records: RecordStorage,
     record_results: UnboundedReceiver<RecordStorageEvent>,
@@ -41,7 +41,7 @@ pub(super) enum DiskEvent {
 
 impl Disks {
     pub(in crate::engine) fn new(
-        (state, state_results): (Storage, UnboundedReceiver<StorageEvent>),
+        (state, state_results): (StateStorage, UnboundedReceiver<StorageEvent>),
         (records, record_results): (RecordStorage, UnboundedReceiver<RecordStorageEvent>),
         ages: AgesFile,
         gauges: Arc<Mutex<Gauges>>,
@@ -59,7 +59,7 @@ impl Disks {
         }
     }
 
-    pub(super) fn state(&self) -> &Storage {
+    pub(super) fn state(&self) -> &StateStorage {
         &self.state
     }
 

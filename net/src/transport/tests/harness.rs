@@ -2,7 +2,7 @@
 
 use crate::kad;
 use crate::transport::address::to_multiaddr;
-use crate::transport::admission::{Admission, Admitted, Issued, Proof, RefusalReason};
+use crate::transport::admission::{Admission, AdmissionProof, Admitted, Issued, RefusalReason};
 use crate::transport::base::base_transport;
 use crate::transport::exchange::{self, Hello};
 use crate::transport::handler::Substream;
@@ -88,7 +88,11 @@ impl Admission for FakeAdmission {
         Some(Box::new(Removal::by_root(&root(), shown.node(), "gone".parse().unwrap(), NOW)))
     }
 
-    fn admit(&self, peer: NodeId, proof: Proof) -> BoxFuture<'static, Result<Admitted, RefusalReason>> {
+    fn admit(
+        &self,
+        peer: NodeId,
+        proof: AdmissionProof,
+    ) -> BoxFuture<'static, Result<Admitted, RefusalReason>> {
         if self.evicted.lock().unwrap().contains(&peer) {
             return async { Err(RefusalReason::Revoked) }.boxed();
         }
@@ -102,11 +106,11 @@ impl Admission for FakeAdmission {
         }
         async move {
             match proof {
-                Proof::Grant(grant) => {
+                AdmissionProof::Grant(grant) => {
                     grant.verify(overlay, peer)?;
                     Ok(Admitted::Member(Box::new(grant)))
                 }
-                Proof::Invite(shown) => {
+                AdmissionProof::Invite(shown) => {
                     // Simulates the write to disk.
                     tokio::time::sleep(Duration::from_millis(5)).await;
                     let mut invites = invites.lock().unwrap();
@@ -297,7 +301,7 @@ impl RawPeer {
     pub(super) async fn connect_and_authenticate(seed: u8, address: Address) -> RawPeer {
         let mut raw = RawPeer::connect(seed, address).await;
         let grant = grant_for(key(seed).id());
-        let hello = Hello::new(grant.overlay(), u64::from(seed), Proof::Grant(grant));
+        let hello = Hello::new(grant.overlay(), u64::from(seed), AdmissionProof::Grant(grant));
         exchange::send_hello(&mut raw.muxer, &hello).await.expect("admitted");
         raw
     }

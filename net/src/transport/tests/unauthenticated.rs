@@ -2,7 +2,7 @@
 
 use super::harness::*;
 use crate::transport::address::to_multiaddr;
-use crate::transport::admission::{Proof, RefusalReason};
+use crate::transport::admission::{AdmissionProof, RefusalReason};
 use crate::transport::base::libp2p_keypair;
 use crate::transport::exchange::{self, Hello};
 use crate::transport::{DialFailure, NetEvent};
@@ -104,7 +104,7 @@ async fn a_version_mismatch_is_reported_on_both_sides() {
     let mut node = Node::start(1, &[TCP]).await;
     let mut raw = RawPeer::connect(2, node.addresses[0]).await;
     let grant = grant_for(key(2).id());
-    let mut hello = Hello::new(grant.overlay(), 1, Proof::Grant(grant));
+    let mut hello = Hello::new(grant.overlay(), 1, AdmissionProof::Grant(grant));
     hello.version_min = 40;
     hello.version_max = 42;
     let reported = exchange::send_hello(&mut raw.muxer, &hello).await;
