@@ -65,7 +65,7 @@ pub fn invite_row(row: &[u8]) -> Option<Vec<u8>> {
 
 /// Decodes a row of the file `past`, and encodes it again.
 pub fn past_row(row: &[u8]) -> Option<Vec<u8>> {
-    chinwag_store::state::rows::row_at::<chinwag_store::past::PastValue>(row).map(|(value, _)| value.to_row())
+    chinwag_store::state::rows::row_at::<chinwag_store::PastValue>(row).map(|(value, _)| value.to_row())
 }
 
 /// Decodes a row of the DHT's index that is stored under `id`, and encodes it again.

@@ -1,14 +1,14 @@
 //! A daemon's network. Begin with [`transport::Network`], which owns libp2p's swarm.
 //!
-//! | module | contents |
+//! | export | contents |
 //! |---|---|
 //! | [`transport`] | connections between members by QUIC, TCP or a relay; their admission and their lanes |
 //! | [`kad`] | Kademlia's lookups among the members, and the read-only gateway for other programs |
 //! | [`mdns`] | the discovery of members on a local network |
 //! | [`nat`] | this machine's external addresses, port mapping, and rendezvous |
 //! | [`dns`] | the resolution of host names |
-//! | [`health_probe`] | the checks of services |
-//! | [`backoff`] | the delays between retries |
+//! | [`HealthProbe`] | the checks of services |
+//! | [`Backoff`] | the delays between retries |
 //!
 //! # Events
 //!
@@ -17,15 +17,17 @@
 //!
 //! The background tasks pass a [`Notification`] to their caller, which logs it.
 
-pub mod backoff;
+mod backoff;
 pub mod dns;
-pub mod health_probe;
+mod health_probe;
 pub mod kad;
 pub mod mdns;
 pub mod nat;
 mod notification;
 pub mod transport;
 
+pub use backoff::Backoff;
+pub use health_probe::HealthProbe;
 pub use notification::{Notification, Notifier};
 
 /// The default port of a member, for TCP and UDP.

@@ -13,7 +13,7 @@
 //! | when | step | module |
 //! |---|---|---|
 //! | a peer across the internet connects | it reports our observed address, which enters our record | `external_addresses` |
-//! | a member with a DNS name is dialled | the name is resolved beside the dial, and new addresses join it | `net::dns` |
+//! | a member with a DNS name is dialled | the name is resolved beside the dial, and new addresses join it | `crate::dns` |
 //! | a dial has run for 500 ms | a hole-punch request makes the peer dial too; a circuit is dialled | `transport::relay` |
 //! | a better connection opens | it takes over the peer's queues | `transport::links` |
 //! | no direct connection for 3 s | the router is asked for a port | `mapper` |

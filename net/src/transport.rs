@@ -53,7 +53,8 @@ pub use event::{DialFailure, DisconnectReason, NetEvent, Path};
 pub use inbox::Inbox;
 pub use redeem::{RedeemError, Redeemed, identify, redeem};
 
-pub use address::{from_multiaddr, source_for, to_multiaddr, to_node, to_peer};
+pub use address::source_for;
+pub(crate) use address::{from_multiaddr, to_multiaddr, to_node, to_peer};
 pub(crate) use base::{libp2p_keypair, transport_with_stream_limit};
 pub use host::Host;
 pub(crate) use listening::Listening;

@@ -27,7 +27,8 @@ mod shared;
 mod space;
 mod threads;
 
-pub use examine::{ExaminedRecords, examine, read_entries};
+pub(crate) use examine::read_entries;
+pub use examine::{ExaminedRecords, examine};
 pub use space::default_storage_max;
 pub use threads::{RecordStorage, RecordStorageEvent};
 

@@ -1,14 +1,14 @@
 //! A daemon's data directory, and the files in it. Begin with [`data_dir::DataDir`], which locks it.
 //!
-//! | module | stores |
+//! | export | stores |
 //! |---|---|
 //! | [`data_dir`] | the node's key, its credentials and its HTTP tokens |
 //! | [`members`] | the members' signed records, and the access list |
 //! | [`state`] | the replicated state: a journal, and a redb database with its checkpoints |
 //! | [`dht`] | the DHT's records in a second database, and a file for each blob |
-//! | [`ages`] | the uptime for which each expiring value has been stored |
-//! | [`past`] | the values that were replaced or deleted |
-//! | [`export`], [`undo`], [`unsent`] | keys as JSON lines, for a later import |
+//! | [`AgesFile`] | the uptime for which each expiring value has been stored |
+//! | [`Past`] | the values that were replaced or deleted |
+//! | [`ExportFile`], [`undo`], [`unsent`] | keys as JSON lines, for a later import |
 //!
 //! # Writes
 //!
@@ -21,20 +21,24 @@
 //! [`mod@format`] migrates the directory of an earlier release. [`missing`] finds lost files, and [`repair`]
 //! replaces a damaged database without deleting it. [`disk`] gives each error its kind and its hint.
 
-pub mod ages;
+mod ages;
 pub mod convert;
 pub mod data_dir;
 pub mod dht;
 pub mod disk;
-pub mod export;
+mod export;
 pub mod format;
 pub mod members;
 pub mod missing;
-pub mod past;
+mod past;
 pub mod repair;
 pub mod state;
 pub mod undo;
 pub mod unsent;
+
+pub use ages::AgesFile;
+pub use export::ExportFile;
+pub use past::{Past, PastValue};
 
 use std::path::{Path, PathBuf};
 

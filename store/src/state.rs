@@ -13,7 +13,7 @@
 //! A row is a CRC-32 and the encoded value. A commit appends all queued entries to the log with one fsync,
 //! and only then are they acknowledged. A checkpoint later writes the changed cells in bulk and truncates the
 //! log, so a start reads the cells and a short log. A lost entry leaves a gap in the clock, and a lost cell
-//! is recorded by its key; peers repair both. After other damage the store is replaced: see `store::repair`.
+//! is recorded by its key; peers repair both. After other damage the store is replaced: see `crate::repair`.
 //! [`MemoryStore`](chinwag_gossip::MemoryStore) is the reference implementation.
 //!
 //! The latest rows of the log are in a file beside the database, and move into `rows` in bulk: see `journal`.

@@ -15,7 +15,7 @@ use chinwag_api::event::Level;
 use chinwag_api::{CheckDefinition, Failure, HealthStatus, Instance, Kind, Registration, Service, on_member};
 use chinwag_base::Role;
 use chinwag_base::limits::CATALOG_INSTANCES_MAX;
-use chinwag_net::health_probe::HealthProbe;
+use chinwag_net::HealthProbe;
 use futures::future::join_all;
 use std::net::{Ipv4Addr, SocketAddr};
 use tokio::time::Instant;

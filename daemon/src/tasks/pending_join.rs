@@ -10,7 +10,7 @@ use crate::events::LogEvent;
 use crate::ops::join::join;
 use chinwag_api::event::Level;
 use chinwag_api::{Failure, JoinRequest, Kind, text_file};
-use chinwag_net::backoff::Backoff;
+use chinwag_net::Backoff;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::sleep;

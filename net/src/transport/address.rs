@@ -7,7 +7,7 @@ use libp2p::multiaddr::Protocol;
 use libp2p::{Multiaddr, PeerId};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
 
-pub fn to_multiaddr(address: &Address) -> Multiaddr {
+pub(crate) fn to_multiaddr(address: &Address) -> Multiaddr {
     let ip = match address.socket.ip() {
         IpAddr::V4(ip) => Protocol::Ip4(ip),
         IpAddr::V6(ip) => Protocol::Ip6(ip),
@@ -21,7 +21,7 @@ pub fn to_multiaddr(address: &Address) -> Multiaddr {
 }
 
 /// The address in a multiaddr, without a trailing `/p2p/…`. `None` if it is neither TCP nor QUIC.
-pub fn from_multiaddr(multiaddr: &Multiaddr) -> Option<Address> {
+pub(crate) fn from_multiaddr(multiaddr: &Multiaddr) -> Option<Address> {
     let mut parts = multiaddr.iter();
     let ip = match parts.next()? {
         Protocol::Ip4(ip) => IpAddr::V4(ip),
@@ -79,14 +79,14 @@ pub(super) fn without_peer(multiaddr: &Multiaddr) -> Multiaddr {
 }
 
 /// The node of a peer id. `None` if its key is not an Ed25519 key.
-pub fn to_node(peer: &PeerId) -> Option<NodeId> {
+pub(crate) fn to_node(peer: &PeerId) -> Option<NodeId> {
     let multihash = peer.as_ref();
     let key = PublicKey::try_decode_protobuf(multihash.digest()).ok()?;
     Some(NodeId::from_bytes(key.try_into_ed25519().ok()?.to_bytes()))
 }
 
 /// The peer id of a node. `None` if the node's bytes are not a public key.
-pub fn to_peer(node: &NodeId) -> Option<PeerId> {
+pub(crate) fn to_peer(node: &NodeId) -> Option<PeerId> {
     let key = ed25519::PublicKey::try_from_bytes(node.as_bytes()).ok()?;
     Some(PublicKey::from(key).to_peer_id())
 }

@@ -41,7 +41,7 @@ pub fn examine(path: &Path, blobs: bool) -> Result<Option<ExaminedRecords>, Fail
 }
 
 /// The intact rows of the database at `path`, which no daemon may have open.
-pub fn read_entries(path: &Path) -> Result<Vec<IndexEntry>, Failure> {
+pub(crate) fn read_entries(path: &Path) -> Result<Vec<IndexEntry>, Failure> {
     let (db, _) = open_database(path, CACHE_BYTES, FORMAT)?;
     read_guarded(path, || {
         let Some(index) = table(&db.begin_read()?, INDEX)? else { return Ok(Vec::new()) };

@@ -8,7 +8,7 @@ use chinwag_dht::{BlobDisk, Input as Dht};
 use chinwag_gossip::Input as Gossip;
 use chinwag_node::{Input, Node};
 use chinwag_os::{clock, lock};
-use chinwag_store::ages::AgesFile;
+use chinwag_store::AgesFile;
 use chinwag_store::dht::{RecordStorage, RecordStorageEvent};
 use chinwag_store::state::{AcknowledgedClocks, Compacted, Snapshot, StateStorage, StorageEvent};
 use std::collections::VecDeque;

@@ -7,7 +7,7 @@ use chinwag_base::limits::{
     CHECK_INTERVAL_MS_MIN, CHECK_TIMEOUT_MS_MAX, SERVICE_BYTES_MAX, SERVICE_CHECKS_MAX, SERVICE_ID_BYTES_MAX,
     SERVICE_NAME_BYTES_MAX, TTL_MS_MAX,
 };
-use chinwag_net::health_probe::HealthProbe;
+use chinwag_net::HealthProbe;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 
 /// Fills in the default ids and names of the checks, raises short intervals, and checks the result.
