@@ -133,3 +133,17 @@ fn each_file_of_saved_cases_has_its_properties() {
         assert!(text.contains("proptest!"), "{path} is never read; move it like its source");
     }
 }
+
+/// Only a core's own module connects its parts. With private fields, the compiler enforces that.
+#[test]
+fn the_fields_of_the_cores_are_private() {
+    for (folder, name) in
+        [("membership", "Membership"), ("gossip", "Gossip"), ("dht", "Dht"), ("crdt", "Replica")]
+    {
+        let path = repo_root().join(format!("{folder}/src/{}.rs", name.to_lowercase()));
+        let text = std::fs::read_to_string(path).unwrap();
+        let (_, rest) = text.split_once(&format!("pub struct {name} {{")).unwrap();
+        let (fields, _) = rest.split_once("\n}").unwrap();
+        assert!(!fields.contains("\n    pub"), "{name} has a visible field");
+    }
+}

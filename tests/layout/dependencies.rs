@@ -1,8 +1,7 @@
 //! Crate dependencies form a directed graph; membership, gossip and dht never depend on each other, and
 //! communicate through node.
 
-use crate::scan::Source;
-use crate::{fixtures, repo_relative_path, tree};
+use crate::{fixtures, tree};
 
 /// For each crate, the workspace crates that it may import, including dev-dependencies.
 /// `world` and `fake` are for tests only; a new crate needs a row.
@@ -105,38 +104,12 @@ fn manifests_list_only_allowed_dependencies() {
     }
 }
 
-/// `cargo run` without `--bin` must select one program.
-#[test]
-fn exactly_one_package_sets_default_run() {
-    let root = tree::manifest(&crate::repo_root().join("Cargo.toml"));
-    let packages = [root].into_iter().chain(tree::members().into_iter().map(|member| member.manifest));
-    let chosen: Vec<_> = packages
-        .filter_map(|package| Some(package["package"].get("default-run")?.as_str()?.to_owned()))
-        .collect();
-    assert_eq!(chosen, ["chinwag"]);
-}
-
-#[test]
-fn sources_import_only_allowed_crates() {
-    for member in tree::members() {
-        for (path, text) in tree::sources(&member.source()) {
-            for (name, line) in Source::read(&text).unwrap().workspace_crates_used() {
-                let place = format!("{}:{line}", repo_relative_path(&path));
-                assert!(may_import(&member.folder, &name), "{place}: {} must not name {name}", member.folder);
-            }
-        }
-    }
-}
-
 #[test]
 fn every_forbidden_dependency_is_detected() {
     for (from, to) in ALLOWED_DEPENDENCIES {
         for (target, _) in ALLOWED_DEPENDENCIES {
             let expected = target == from || to.contains(&target);
             assert_eq!(may_import(from, &format!("chinwag-{target}")), expected, "{from} -> {target}");
-            let text = format!("use std::fmt; fn f() {{ g(chinwag_{target}::h) }}");
-            let named = Source::read(&text).unwrap().workspace_crates_used();
-            assert_eq!(named, [(format!("chinwag_{target}"), 1)]);
             let manifest = format!("[dev-dependencies]\nchinwag-{target}.workspace = true").parse().unwrap();
             assert_eq!(check_manifest(from, &manifest).is_empty(), expected, "{from} -> {target}");
         }

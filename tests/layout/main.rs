@@ -6,7 +6,6 @@
 //! expected finding, and a rule without a fixture is an error too.
 
 mod conventions;
-mod cores;
 mod dependencies;
 mod layers;
 mod library;

@@ -119,17 +119,6 @@ impl Source {
         Ok(source)
     }
 
-    /// The workspace crates that the file uses, each with the line of its first use.
-    pub(crate) fn workspace_crates_used(&self) -> Vec<(String, usize)> {
-        let mut lines = BTreeMap::new();
-        for usage in &self.usages {
-            if usage.path[0].starts_with("chinwag_") {
-                lines.entry(usage.path[0].clone()).or_insert(usage.line);
-            }
-        }
-        lines.into_iter().collect()
-    }
-
     /// The files of modules that the file at `path` declares under `#[cfg(test)]`, without extension.
     pub(crate) fn test_modules_beside(&self, path: &Path) -> Vec<PathBuf> {
         let stem = path.file_stem().unwrap_or_default().to_string_lossy().into_owned();

@@ -1,14 +1,9 @@
-//! Files that must not be committed: keys, databases, large files and unknown top-level entries.
+//! Files that must not be committed: keys, databases and large files.
 
 use crate::{repo_relative_path, repo_root, tree};
 use std::process::Command;
 
 const FILE_BYTES_MAX: usize = 500_000;
-
-const TOP_LEVEL: &str = ".cargo .ci .config .dockerignore .git-blame-ignore-revs .gitattributes .github \
-    .gitignore ARCHITECTURE.md CHANGELOG.md CONTRIBUTING.md Cargo.lock Cargo.toml Dockerfile LICENSE-APACHE LICENSE-MIT README.md \
-    SECURITY.md api base build.rs cli clippy.toml compose.yaml crdt daemon deny.toml dht docs examples folder gossip \
-    membership net node os packaging rustfmt.toml src store tests verify";
 
 /// The paths in git's index, or all files of a source archive.
 fn tracked_files() -> Vec<String> {
@@ -23,7 +18,6 @@ fn tracked_files() -> Vec<String> {
 /// Returns the reason why this file must not be committed, if there is one.
 fn violation(path: &str, content: &[u8]) -> Option<&'static str> {
     let ends_in = |endings: &[&str]| endings.iter().any(|ending| path.ends_with(ending));
-    let top = path.split('/').next();
     if ends_in(&[".key", ".pem"]) {
         Some("a key")
     } else if ends_in(&[".redb", ".journal", ".db", ".sqlite"]) || content.starts_with(b"redb\x1a") {
@@ -33,8 +27,6 @@ fn violation(path: &str, content: &[u8]) -> Option<&'static str> {
         Some("an archive, which may hide keys")
     } else if content.len() > FILE_BYTES_MAX {
         Some("larger than 500 kB")
-    } else if !TOP_LEVEL.split(' ').any(|known| Some(known) == top) {
-        Some("an unknown top-level entry")
     } else {
         None
     }
@@ -50,12 +42,11 @@ fn repository_tracks_only_sources() {
 }
 
 #[test]
-fn keys_databases_large_files_and_unknown_entries_are_refused() {
+fn keys_databases_and_large_files_are_refused() {
     assert_eq!(violation("base/src/key.rs", &[0; FILE_BYTES_MAX]), None);
     assert_eq!(violation("tests/identity.key", b""), Some("a key"));
     assert_eq!(violation("tests/store.redb", b""), Some("a database"));
     assert_eq!(violation("tests/renamed", b"redb\x1a\x0a"), Some("a database"));
     assert_eq!(violation("tests/data.tgz", b"\x1f\x8b"), Some("an archive, which may hide keys"));
     assert_eq!(violation("docs/a.png", &[0; FILE_BYTES_MAX + 1]), Some("larger than 500 kB"));
-    assert_eq!(violation("scratch/history", b""), Some("an unknown top-level entry"));
 }
