@@ -1,4 +1,4 @@
-//! The versions of this program and of its wire protocol. CONTRIBUTING.md has the steps for changing them.
+//! The versions of this program and of its wire protocol. To change them, see `docs/src/releases.md`.
 
 use serde::{Deserialize, Serialize};
 

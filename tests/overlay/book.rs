@@ -108,7 +108,10 @@ fn pages() -> Vec<PathBuf> {
 /// The book's pages, the README, and the pages for contributors.
 fn pages_with_guides() -> Vec<PathBuf> {
     let mut all = pages();
-    all.extend(["README.md", "ARCHITECTURE.md", "CONTRIBUTING.md"].map(|name| repository().join(name)));
+    all.extend(
+        ["README.md", "ARCHITECTURE.md", "CONTRIBUTING.md", "verify/README.md"]
+            .map(|name| repository().join(name)),
+    );
     all
 }
 
