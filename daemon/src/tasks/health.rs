@@ -1,8 +1,8 @@
 //! Periodic health checks, and the tag `health` that shows their result to other members.
 
 use crate::doctor::clocks;
-use crate::engine::State;
 use crate::engine::health::{Problem, ProblemKind, health_tag};
+use crate::engine::{Engine, State};
 use chinwag_api::human;
 use chinwag_base::DiskErrorKind;
 use chinwag_base::limits::{DISK_QUERY_STUCK_MS, FREE_BYTES_MIN, SYNC_STUCK_MS};
@@ -28,9 +28,22 @@ pub(super) async fn check(state: Arc<State>) {
         if state.uptime() > RECURRENCE_TIME {
             state.reported_problems().adopt_warning(state.events());
         }
-        state.reported_problems().log_change(&state.problems().await, state.events());
+        let problems = state.problems().await;
+        if !is_leaving(&state, &problems) {
+            state.reported_problems().log_change(&problems, state.events());
+        }
         next_check().await;
     }
+}
+
+/// Whether the daemon is stopping, or has left its overlay. Both were requested, and deserve no warning.
+fn is_leaving(state: &State, problems: &[Problem]) -> bool {
+    let has_left = |engine: Arc<Engine>| engine.authorizer().access_list().leave(&engine.id()).is_some();
+    problems.iter().any(|problem| match problem.kind() {
+        ProblemKind::Leaving => true,
+        ProblemKind::Evicted => state.try_engine().is_none_or(has_left),
+        _ => false,
+    })
 }
 
 /// Keeps the tag `health` up to date. It is a separate task, because a hung disk blocks [`check`].
