@@ -16,7 +16,9 @@ fn words(command: &str) -> Vec<&str> {
 /// Runs `del` with these arguments, then the undo command that it prints,
 /// and checks that all keys are as before.
 async fn assert_undoes(env: &TestEnv, args: &[&str]) {
-    let keys = async || env.run("keys -l").await.exits(0).out;
+    // An undo is a new write, with a new time. The width of that column changes at midnight.
+    let time_or_padding = regex_lite::Regex::new(r" +((today|yesterday) \d\d:\d\d +)?").unwrap();
+    let keys = async || time_or_padding.replace_all(&env.run("keys -l").await.exits(0).out, " ").into_owned();
     let before = keys().await;
     let deleted = env.cli([&["del", "--json"], args].concat()).await.exits(0).json();
     assert_ne!(keys().await, before);
