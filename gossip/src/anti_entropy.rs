@@ -146,6 +146,7 @@ impl AntiEntropy {
             _ => {}
         }
         self.exchanges.cancel_planned(from);
+        self.plan_confirmation(cx, state, from);
     }
 }
 
@@ -380,6 +381,13 @@ impl AntiEntropy {
         // After a partition, half of the overlay reconnects at once, mostly with equal state.
         self.exchanges.plan(peer, cx.now() + cx.config().difference_timeout);
         self.summaries.send(cx, state, [peer], true);
+    }
+
+    /// Plans an exchange with a member that only seems to agree after an outage.
+    pub(crate) fn plan_confirmation(&mut self, cx: &Context, state: &State, member: NodeId) {
+        if state.needs_confirmation(member) {
+            self.exchanges.plan(member, cx.now());
+        }
     }
 
     pub(crate) fn on_peer_disconnected(&mut self, cx: &mut Context, state: &mut State, peer: NodeId) {

@@ -12,7 +12,7 @@
 
 use crate::context::Context;
 use crate::state::State;
-use crate::{Event, Path};
+use crate::{Event, Member, Path};
 use chinwag_base::{MemberState, Moment, NodeId};
 use chinwag_crdt::{Clock, Dot};
 use std::collections::{BTreeMap, BTreeSet};
@@ -27,6 +27,8 @@ pub(crate) struct CatchUp {
     /// Members that were online, but missed the last catch-up and have sent nothing since.
     /// Other members have forwarded the local writes to them, so their last acknowledged clock is outdated.
     indirect: BTreeSet<NodeId>,
+    /// Peers that have kept their connection in an outage, and have sent nothing since.
+    interrupted: BTreeSet<NodeId>,
     open: Option<ActiveCatchUp>,
 }
 
@@ -42,7 +44,8 @@ struct ActiveCatchUp {
     done_at: Moment,
     /// The peers that have delivered writes.
     sources: BTreeSet<NodeId>,
-    sent: u64,
+    /// The number of local writes that each returning peer lacked. It outlasts the peer's connection.
+    lacked: BTreeMap<NodeId, u64>,
     by_cells: bool,
     open_until: Moment,
     /// When progress is checked next. `progress` has the counts of received and unsent writes at the last
@@ -53,10 +56,10 @@ struct ActiveCatchUp {
 
 #[derive(Debug)]
 struct ReturningPeer {
-    /// The local clock when the peer connected.
+    /// The local clock when the peer returned.
     ours: Clock,
-    /// Number of writes in `ours` that the peer lacked.
-    lacked: u64,
+    /// From when the peer's reports are current. An old connection first delivers its delayed frames.
+    current_from: Moment,
     has_reported: bool,
 }
 
@@ -68,25 +71,51 @@ fn count_lacked_writes(ours: &Clock, theirs: &Clock, peer: NodeId) -> u64 {
 
 impl CatchUp {
     pub(crate) fn on_peer_disconnected(&mut self, id: NodeId) {
+        self.interrupted.remove(&id);
         if let Some(open) = &mut self.open {
             open.waiting.remove(&id);
         }
     }
 
     /// Begins a catch-up if the offline member `id` is reported alive, or a write by that member arrives.
-    /// Such a member is about to connect, and its writes may arrive first.
+    /// Such a member is about to return, and its writes may arrive first.
     pub(crate) fn expect_return(&mut self, cx: &mut Context, state: &State, id: NodeId) {
-        if !state.is_alive(id) && state.last_clock(id).is_some() && !state.peers().contains_key(&id) {
+        let is_disconnected = state.last_clock(id).is_some() && !state.peers().contains_key(&id);
+        if !state.is_alive(id) && (is_disconnected || self.interrupted.contains(&id)) {
             self.begin(cx, state);
         }
     }
 
+    /// Call this before `state` has the member's new state.
+    pub(crate) fn on_member(&mut self, cx: &mut Context, state: &State, member: &Member) {
+        if state.begins_outage(member) {
+            self.interrupted.insert(member.node);
+        }
+        if member.state.is_online() {
+            self.expect_return(cx, state, member.node);
+        }
+    }
+
     pub(crate) fn on_peer_connected(&mut self, cx: &mut Context, state: &State, id: NodeId) {
+        self.interrupted.remove(&id);
+        self.add_returning(cx, state, id, state.last_clock(id), cx.now());
+    }
+
+    fn add_returning(
+        &mut self,
+        cx: &mut Context,
+        state: &State,
+        id: NodeId,
+        last: Option<&Clock>,
+        current_from: Moment,
+    ) {
         let was_indirect = self.indirect.remove(&id);
-        let last = state.last_clock(id).filter(|_| !was_indirect);
         let open = self.begin(cx, state);
-        let lacked = last.map_or(0, |theirs| count_lacked_writes(&open.baseline, theirs, id));
-        open.waiting.insert(id, ReturningPeer { ours: open.baseline.clone(), lacked, has_reported: false });
+        let ours = open.baseline.clone();
+        if let Some(theirs) = last.filter(|_| !was_indirect) {
+            open.record_lacked(id, count_lacked_writes(&ours, theirs, id));
+        }
+        open.waiting.insert(id, ReturningPeer { ours, current_from, has_reported: false });
     }
 
     fn begin(&mut self, cx: &mut Context, state: &State) -> &mut ActiveCatchUp {
@@ -100,7 +129,7 @@ impl CatchUp {
                 done: BTreeSet::new(),
                 done_at: now,
                 sources: BTreeSet::new(),
-                sent: 0,
+                lacked: BTreeMap::new(),
                 by_cells: false,
                 open_until: now,
                 check_at: now + cx.config().exchange_timeout,
@@ -113,18 +142,24 @@ impl CatchUp {
     }
 
     /// Records that the member `id` has sent a message, so its acknowledged clock is current again.
-    pub(crate) fn on_message(&mut self, id: NodeId) {
+    pub(crate) fn on_message(&mut self, cx: &mut Context, state: &State, id: NodeId) {
+        let has_returned = self.interrupted.remove(&id);
+        if has_returned {
+            let last = state.acknowledged_clock(id);
+            self.add_returning(cx, state, id, Some(&last), cx.now() + RETURNING_PEERS_WINDOW);
+        }
         self.indirect.remove(&id);
     }
 
     /// Counts the writes that a returning peer lacks, once its first complete clock arrives.
     /// The peer may lack more than its stored clock suggests, because it may be new or have lost its disk.
-    pub(crate) fn on_known_clock_advanced(&mut self, state: &State, id: NodeId) {
-        let returning = self.open.as_mut().and_then(|open| open.waiting.get_mut(&id));
-        let Some((returning, peer)) = returning.zip(state.peers().get(&id)) else { return };
-        if !returning.has_reported && (peer.has_reported_all() || state.is_in_sync(peer)) {
+    pub(crate) fn on_known_clock_advanced(&mut self, cx: &Context, state: &State, id: NodeId) {
+        let Some(open) = &mut self.open else { return };
+        let Some((returning, peer)) = open.waiting.get_mut(&id).zip(state.peers().get(&id)) else { return };
+        if !returning.has_reported && returning.current_from <= cx.now() && peer.has_reported_all() {
             returning.has_reported = true;
-            returning.lacked = returning.lacked.max(returning.ours.count_minus(peer.known_clock()));
+            let lacked = returning.ours.count_minus(peer.known_clock());
+            open.record_lacked(id, lacked);
         }
     }
 
@@ -150,6 +185,7 @@ impl CatchUp {
     pub(crate) fn finish_if_over(&mut self, cx: &mut Context, state: &State) {
         let Some(mut open) = self.open.take_if(|open| open.is_over(cx, state)) else { return };
         self.indirect = state.members().online().filter(|id| !open.has_synced(state, *id)).collect();
+        let sent = open.done.iter().filter_map(|id| open.lacked.get(id).copied()).max().unwrap_or(0);
         if open.done.is_empty() {
             open.done = open.sources;
             open.done_at = cx.now();
@@ -157,7 +193,7 @@ impl CatchUp {
         cx.event(Event::CaughtUp {
             peers: open.done.into_iter().collect(),
             received: state.replica().clock().count_minus(&open.baseline),
-            sent: open.sent,
+            sent,
             by_cells: open.by_cells,
             after: open.done_at.since(open.began),
         });
@@ -171,8 +207,8 @@ impl ActiveCatchUp {
         while let Some(first) = self.waiting.first_entry()
             && first.get().has_caught_up(state, *first.key())
         {
-            let (id, returning) = first.remove_entry();
-            self.mark_caught_up(id, &returning, cx.now());
+            let (id, _) = first.remove_entry();
+            self.mark_caught_up(id, cx.now());
         }
         if self.waiting.is_empty() {
             let mut expected = state.members().others().filter(|member| member.state != MemberState::Stopped);
@@ -183,7 +219,7 @@ impl ActiveCatchUp {
         }
         for (id, returning) in std::mem::take(&mut self.waiting) {
             if returning.has_caught_up(state, id) {
-                self.mark_caught_up(id, &returning, cx.now());
+                self.mark_caught_up(id, cx.now());
             }
         }
         true
@@ -193,10 +229,14 @@ impl ActiveCatchUp {
         self.done.contains(&id) || state.agrees(id)
     }
 
-    fn mark_caught_up(&mut self, id: NodeId, returning: &ReturningPeer, now: Moment) {
+    fn mark_caught_up(&mut self, id: NodeId, now: Moment) {
         self.done.insert(id);
         self.done_at = now;
-        self.sent = self.sent.max(returning.lacked);
+    }
+
+    fn record_lacked(&mut self, id: NodeId, writes: u64) {
+        let most = self.lacked.entry(id).or_default();
+        *most = writes.max(*most);
     }
 
     /// Whether no write was received from or delivered to a returning peer between the last two progress
@@ -221,9 +261,10 @@ impl ReturningPeer {
     /// Whether the peer has all writes that this node had at the reconnect, and this node has all writes that
     /// the peer reported.
     fn has_caught_up(&self, state: &State, id: NodeId) -> bool {
-        let Some(peer) = state.peers().get(&id).filter(|_| self.has_reported) else { return false };
-        state.is_in_sync(peer)
-            || peer.known_clock().contains_all(&self.ours)
+        let Some(peer) = state.peers().get(&id) else { return false };
+        state.is_in_sync(peer) && !state.needs_confirmation(id)
+            || self.has_reported
+                && peer.known_clock().contains_all(&self.ours)
                 && state.replica().clock().contains_all(peer.known_clock())
     }
 }

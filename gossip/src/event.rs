@@ -38,10 +38,10 @@ pub enum Event {
         /// Duration of the exchange.
         after: Duration,
     },
-    /// A peer has connected, or an offline member is about to. [`Event::CaughtUp`] follows, and counts all
+    /// A peer has connected or returned, or is about to. [`Event::CaughtUp`] follows, and counts all
     /// entries that arrive by [`Path::Synced`] or [`Path::Transferred`] until then.
     CatchUpBegan,
-    /// This node and the peers that have connected since [`Event::CatchUpBegan`] have each other's writes, or
+    /// This node and the peers that have returned since [`Event::CatchUpBegan`] have each other's writes, or
     /// have stopped making progress.
     CaughtUp {
         /// The peers that have caught up; if none has, the peers that delivered the writes.

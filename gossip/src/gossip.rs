@@ -294,7 +294,7 @@ impl Gossip {
         let updated = self.state.take_updated();
         for peer in &updated {
             self.anti_entropy.on_known_clock_advanced(*peer);
-            self.catch_up.on_known_clock_advanced(&self.state, *peer);
+            self.catch_up.on_known_clock_advanced(&self.cx, &self.state, *peer);
             self.commits.on_known_clock_advanced(&mut self.cx, &self.state, *peer);
         }
         if self.agreement.compare_peers(&mut self.state, updated) {
@@ -355,14 +355,16 @@ impl Gossip {
     }
 
     fn on_members(&mut self, members: Vec<Member>, gone: Vec<NodeId>) {
-        for member in members.iter().filter(|member| member.state.is_online()) {
-            self.catch_up.expect_return(&mut self.cx, &self.state, member.node);
-            let before = self.state.members().get(member.node).map(|before| before.state);
-            if before != Some(member.state) && before != Some(MemberState::Alive) {
+        for member in members {
+            let Member { node, state: after, .. } = member;
+            let before = self.state.members().get(node).map(|before| before.state);
+            self.catch_up.on_member(&mut self.cx, &self.state, &member);
+            self.state.set_member(member);
+            if after.is_online() && before != Some(after) && before != Some(MemberState::Alive) {
                 self.agreement.on_member_reachable(self.cx.now());
+                self.anti_entropy.plan_confirmation(&self.cx, &self.state, node);
             }
         }
-        members.into_iter().for_each(|member| self.state.set_member(member));
         let count = self.state.members().count();
         gone.into_iter().for_each(|node| self.state.remove_member(node));
         if self.state.members().count() < count {
@@ -388,7 +390,7 @@ impl Gossip {
             // The frame arrived after its connection closed, and the peer's state was already dropped.
             return;
         }
-        self.catch_up.on_message(from);
+        self.catch_up.on_message(cx, state, from);
         match message {
             Message::Push { bundles } => self.on_bundles(from, bundles, Path::Pushed { by: from }),
             Message::Relay { bundles } => self.on_bundles(from, bundles, Path::Relayed { by: from }),

@@ -37,6 +37,9 @@ pub(crate) struct Peer {
     full_report_requested: Option<Moment>,
     /// The peer's latest summary.
     summary: Option<Summary>,
+    /// The local clock digest at the start of an outage that this connection has outlasted. `None` once the
+    /// peer has confirmed the local state in an exchange.
+    clock_at_outage: Option<Digest>,
     /// The peer's newest generation among the entries that it has pushed.
     generation: Option<Generation>,
     /// Whether `Event::Behind` was emitted for the peer, and the peer hasn't been in sync since.
@@ -271,6 +274,19 @@ impl Peer {
     pub(crate) fn record_equal_state(&mut self, ours: Summary, unsettled: bool) {
         let number = self.summary.map_or(0, |newest| newest.number);
         self.summary = Some(Summary { number, unsettled, ..ours });
+        self.clock_at_outage = None;
+    }
+
+    /// Records that the peer is down, or that this node has slept. `ours` is the local clock digest.
+    pub(crate) fn record_outage(&mut self, ours: Digest) {
+        self.clock_at_outage = Some(ours);
+    }
+
+    /// Whether a summary with the local clock digest `ours` may be older than an outage, in which the peer
+    /// may have written. That includes one that has just arrived, because it may have waited in the
+    /// connection.
+    pub(crate) fn may_predate_outage(&self, ours: Digest) -> bool {
+        self.clock_at_outage == Some(ours)
     }
 }
 

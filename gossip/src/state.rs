@@ -191,12 +191,25 @@ impl State {
         &mut self.members
     }
 
+    /// Whether the new state of `member` means that it is down, or that this node has slept, while their
+    /// connection is still open.
+    pub(crate) fn begins_outage(&self, member: &Member) -> bool {
+        matches!(member.state, MemberState::Down | MemberState::Connecting)
+            && self.members.get(member.node).is_some_and(|old| old.state != member.state)
+            && self.peers.contains_key(&member.node)
+    }
+
     pub(crate) fn set_member(&mut self, member: Member) {
         self.updated.insert(member.node);
         if !member.state.is_online()
             || self.members.get(member.node).is_none_or(|old| old.generation != member.generation)
         {
             self.indirectly_agreeing.remove(&member.node);
+        }
+        if self.begins_outage(&member)
+            && let Some(peer) = self.peers.get_mut(&member.node)
+        {
+            peer.record_outage(self.replica.clock_digest());
         }
         // A sleep of this node neither shows nor hides a member's ephemeral values.
         if member.state != MemberState::Connecting || self.members.get(member.node).is_none() {
@@ -340,9 +353,16 @@ impl State {
     /// reports of other peers.
     pub(crate) fn agrees(&self, id: NodeId) -> bool {
         match self.peers.get(&id).filter(|peer| peer.summary().is_some()) {
-            Some(peer) => self.is_alive(id) && self.is_in_sync(peer),
+            Some(peer) => self.is_alive(id) && self.is_in_sync(peer) && !self.needs_confirmation(id),
             None => self.indirectly_agreeing.contains(&id),
         }
+    }
+
+    /// Whether the peer `id` is in sync only by a summary that may be older than an outage.
+    pub(crate) fn needs_confirmation(&self, id: NodeId) -> bool {
+        self.peers
+            .get(&id)
+            .is_some_and(|peer| self.is_in_sync(peer) && peer.may_predate_outage(self.replica.clock_digest()))
     }
 
     /// Records that the online member `id` has had the local state.
@@ -478,10 +498,13 @@ impl State {
         self.acknowledged.clock_at_disconnect(member)
     }
 
+    pub(crate) fn acknowledged_clock(&self, member: NodeId) -> Clock {
+        self.acknowledged.clock(member, self.peers.get(&member), self.replica.clock())
+    }
+
     /// The last acknowledged clock of each other member.
     pub(crate) fn acknowledged_clocks(&self) -> impl Iterator<Item = (NodeId, Clock)> {
-        let clock = |id| (id, self.acknowledged.clock(id, self.peers.get(&id), self.replica.clock()));
-        self.members.others().map(move |member| clock(member.node))
+        self.members.others().map(|member| (member.node, self.acknowledged_clock(member.node)))
     }
 
     /// See [`Gossip::confirmed`](crate::Gossip::confirmed).

@@ -1,7 +1,8 @@
 //! Tests of the counts of writes received and sent when members reconnect.
 
 use super::world::*;
-use crate::{Convergence, Event, Input};
+use crate::{Convergence, Event, Input, Message, Summary};
+use chinwag_base::MemberState;
 use std::time::Duration;
 
 const SECOND: Duration = Duration::from_secs(1);
@@ -51,6 +52,100 @@ fn a_catch_up_counts_writes_as_sent_even_if_a_third_member_delivered_them() {
     world.connect(1, 2);
     world.run(5 * SECOND);
     assert_eq!([1, 2].map(|node| catch_ups(&world, node)), [[(1, 5, 4)], [(2, 4, 5)]]);
+}
+
+/// Tells node 0 that all others have the first state, and the others that node 0 has the second.
+fn set_states(world: &mut World, states: [MemberState; 2]) {
+    for node in 0..world.nodes.len() {
+        let mut members = world.members();
+        match node {
+            0 => members[1..].iter_mut().for_each(|member| member.state = states[0]),
+            _ => members[0].state = states[1],
+        }
+        world.handle(node, Input::Members { members });
+    }
+}
+
+/// A member is declared down some seconds before its connection times out.
+#[test]
+fn a_return_over_the_old_connection_is_a_catch_up_and_converges_once() {
+    // After its own sleep, a node has the other as `Connecting`.
+    let states = [MemberState::Down, MemberState::Connecting];
+    let cases = states.into_iter().flat_map(|state| [[0, 0], [0, 3], [2, 3]].map(|writes| (state, writes)));
+    for (seed, (state, writes)) in (0..60).zip(cases.cycle()) {
+        let mut world = World::new(2, seed);
+        world.write(0, vec![set("before", "v")]);
+        world.run(5 * SECOND);
+        world.events.clear();
+        let replica = world.gossip(1).replica();
+        let summary =
+            Summary { number: 0, clock: replica.clock_digest(), state: replica.digest(), unsettled: false };
+        // The connection holds its frames back during the cut.
+        let latency_us = std::mem::replace(&mut world.conditions.latency_us, 1_000_000..=1_000_000);
+        world.run(SECOND / 2);
+        set_states(&mut world, [state, MemberState::Down]);
+        for (node, count) in writes.into_iter().enumerate() {
+            for n in 0..count {
+                world.write(node, vec![set(&format!("k{node}-{n}"), "v")]);
+            }
+        }
+        world.run(SECOND / 10);
+        world.conditions.latency_us = latency_us;
+
+        // The connection delivers its old frames first. The news that the member is alive may come later.
+        world.handle(0, Input::Message { from: id(1), message: Message::Summary { summary, ask: false } });
+        if seed >= 30 {
+            world.run(3 * SECOND);
+        }
+        set_states(&mut world, [MemberState::Alive; 2]);
+        world.run(3 * SECOND);
+
+        for node in 0..2 {
+            let expected = (writes != [0, 0]).then_some((1, writes[1 - node], writes[node]));
+            assert_eq!(catch_ups(&world, node), Vec::from_iter(expected), "seed {seed}");
+        }
+        assert_eq!(world.count(|event| matches!(event, Event::Converged { .. })), 2, "seed {seed}");
+    }
+}
+
+#[test]
+fn a_catch_up_over_old_and_new_connections_ends_before_the_convergence() {
+    for seed in 0..60 {
+        let mut world = World::new(3, seed);
+        world.run(5 * SECOND);
+        let latency_us = std::mem::replace(&mut world.conditions.latency_us, 1_000_000..=1_000_000);
+        world.run(SECOND / 10);
+        set_states(&mut world, [MemberState::Down; 2]);
+        world.events.clear();
+        for (n, node) in [0, 0, 0, 1, 2].into_iter().enumerate() {
+            world.write(node, vec![set(&format!("k{n}"), "v")]);
+        }
+        world.run(SECOND / 2);
+        world.conditions.latency_us = latency_us;
+        set_states(&mut world, [MemberState::Alive; 2]);
+        // One connection times out at some point of the catch-up.
+        world.run(SECOND / 50 * seed as u32);
+        world.cut(0, 2);
+        world.connect(0, 2);
+        world.run_until(5 * SECOND, "node 0 converges", |world| world.gossip(0).is_converged());
+        assert_eq!(catch_ups(&world, 0), [(2, 2, 3)], "seed {seed}");
+    }
+}
+
+#[test]
+fn a_write_just_before_an_outage_does_not_delay_the_convergence() {
+    let mut world = World::new(8, 1);
+    world.run(5 * SECOND);
+    let latency_us = std::mem::replace(&mut world.conditions.latency_us, 1_000_000..=1_000_000);
+    world.write(0, vec![set("k", "v")]);
+    world.run(SECOND / 10);
+    set_states(&mut world, [MemberState::Down; 2]);
+    world.conditions.latency_us = latency_us;
+    // The first exchanges end before the peers have stored the write.
+    world.conditions.fsync_us = 1_000_000..=1_000_000;
+    set_states(&mut world, [MemberState::Alive; 2]);
+    // Regular rounds would need a second for each peer.
+    world.run_until(3 * SECOND, "node 0 converges", |world| world.gossip(0).is_converged());
 }
 
 #[test]
