@@ -64,7 +64,7 @@ const CACHE_BYTES: usize = 4 * 1024 * 1024;
 #[derive(Debug)]
 pub struct Opened {
     /// The database, to be handed to [`RecordStorage::start`].
-    pub store: RecordStore,
+    pub store: RecordFiles,
     /// The index.
     pub records: Vec<IndexEntry>,
     /// Damaged index rows, now in the quarantine.
@@ -80,7 +80,7 @@ type Witness = Arc<Mutex<Option<Id>>>;
 
 /// The database, its commit counter, and the files of its blobs.
 #[derive(Debug)]
-pub struct RecordStore {
+pub struct RecordFiles {
     db: SharedDatabase,
     path: PathBuf,
     commits: u64,
@@ -112,7 +112,7 @@ fn open_with(path: &Path, is_disk_given_up: bool) -> Result<Opened, Failure> {
         if is_present { files.recover(without_row, is_new).map_err(unusable)? } else { BTreeMap::new() };
     let db = SharedDatabase::new(db, opener(path));
     let store =
-        RecordStore { db, path: path.to_owned(), commits, files, witness: Arc::new(Mutex::new(witness)) };
+        RecordFiles { db, path: path.to_owned(), commits, files, witness: Arc::new(Mutex::new(witness)) };
     Ok(Opened { store, records, bad_rows, lost_blobs, unindexed })
 }
 
@@ -279,7 +279,7 @@ pub struct RecordReader {
     witness: Witness,
 }
 
-impl RecordStore {
+impl RecordFiles {
     fn reader(&self) -> RecordReader {
         RecordReader { db: self.db.clone(), files: self.files.clone(), witness: self.witness.clone() }
     }

@@ -80,11 +80,11 @@ const GENERATION_SUM: &str = "generation sum";
 /// that a checkpoint changes.
 const CACHE_BYTES: usize = 8 * 1024 * 1024;
 
-/// An open store. [`StateStore::load`] reads its replicated state.
+/// An open store. [`StateFiles::load`] reads its replicated state.
 #[derive(Debug)]
 pub struct Opened {
     /// The database, to be handed to [`PendingWriter::start`].
-    pub store: StateStore,
+    pub store: StateFiles,
     /// This process's generation, already durable.
     pub generation: Generation,
 }
@@ -100,7 +100,7 @@ pub struct QuarantinedRow {
 
 /// The database and its journal.
 #[derive(Debug)]
-pub struct StateStore {
+pub struct StateFiles {
     db: GuardedDatabase,
     journal: Journal,
 }
@@ -115,7 +115,7 @@ pub fn open(path: &Path, now: WallTime, entropy: u32) -> Result<Opened, Failure>
     let ids = read_guarded(path, || Ok(journal::ids(&db.begin_read()?)?))?;
     let journal = Journal::open(path, &ids)
         .map_err(|e| unusable_database_failure(&journal_path(path), &e.to_string()))?;
-    let mut opened = Opened { store: StateStore { db, journal }, generation: Generation::default() };
+    let mut opened = Opened { store: StateFiles { db, journal }, generation: Generation::default() };
     read_guarded(path, || opened.begin(now, entropy))?;
     Ok(opened)
 }
@@ -193,7 +193,7 @@ fn generation_checksum(generation: Generation) -> u64 {
     crc32fast::hash(&generation.get().to_le_bytes()).into()
 }
 
-impl StateStore {
+impl StateFiles {
     /// Reads the replicated state, and moves damaged rows to the quarantine.
     /// Call this before the first commit.
     ///

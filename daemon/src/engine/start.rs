@@ -28,7 +28,7 @@ use chinwag_store::Past;
 use chinwag_store::data_dir::Credentials;
 use chinwag_store::dht::{self, RecordStorage};
 use chinwag_store::members::MembersWriter;
-use chinwag_store::state::{self as storage, PendingWriter, StateStorage, StateStore};
+use chinwag_store::state::{self as storage, PendingWriter, StateFiles, StateStorage};
 use std::sync::{Arc, Mutex};
 use std::thread::JoinHandle;
 use tokio::sync::{mpsc, oneshot, watch};
@@ -72,7 +72,7 @@ impl Engine {
     /// Reads the replicated state, passes it to the running node, and starts the writer thread.
     async fn recover(
         &self,
-        mut store: StateStore,
+        mut store: StateFiles,
         jobs: PendingWriter,
         build: impl FnOnce(chinwag_gossip::Recovered) -> Gossip + Send + 'static,
     ) -> Result<(), Failure> {

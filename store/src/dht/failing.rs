@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::SeqCst;
 
 /// A store with these records, on a faulty file without a cache.
-async fn faulty_store(dir: &Path, records: Vec<(Id, Change)>) -> (RecordStore, Arc<Faults>) {
+async fn faulty_store(dir: &Path, records: Vec<(Id, Change)>) -> (RecordFiles, Arc<Faults>) {
     let path = dir.join("records.redb");
     let mut harness = Harness::start(open(&path).unwrap().store);
     assert!(matches!(harness.commit(records).await, RecordStorageEvent::Persisted(_)));
@@ -20,7 +20,7 @@ async fn faulty_store(dir: &Path, records: Vec<(Id, Change)>) -> (RecordStore, A
     let files = BlobFiles::beside(&path);
     let reopened = path.clone();
     let db = SharedDatabase::new(db, Box::new(move || again.open(&reopened).map_err(crate::disk::other)));
-    (RecordStore { db, path, commits: 1, files, witness: Default::default() }, faults)
+    (RecordFiles { db, path, commits: 1, files, witness: Default::default() }, faults)
 }
 
 #[tokio::test]
@@ -117,7 +117,7 @@ async fn a_commit_on_a_full_disk_fails_cleanly_and_the_next_one_succeeds() {
     let faults = Arc::new(Faults::default());
     drop(open(&path).unwrap());
     // The reopened database has no faults.
-    let mut harness = Harness::start(RecordStore {
+    let mut harness = Harness::start(RecordFiles {
         db: SharedDatabase::new(faults.open(&path).unwrap(), opener(&path)),
         path: path.clone(),
         witness: Default::default(),

@@ -36,7 +36,7 @@ pub(super) struct Harness {
 }
 
 impl Harness {
-    pub(super) fn start(store: RecordStore) -> Self {
+    pub(super) fn start(store: RecordFiles) -> Self {
         let (report, stored) = mpsc::unbounded_channel();
         let (storage, threads) =
             RecordStorage::start(store, chinwag_base::NodeId::from_bytes([0; 32]), report).unwrap();

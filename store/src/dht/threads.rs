@@ -2,7 +2,7 @@
 
 use super::blob_files::CONCURRENT_SYNCS_MAX;
 use super::shared::Attempt;
-use super::{INDEX, META, RecordReader, RecordStore, space};
+use super::{INDEX, META, RecordFiles, RecordReader, space};
 use crate::disk;
 use crate::state::database::catch_damage;
 use crate::state::rows::Checksummed as _;
@@ -73,7 +73,7 @@ impl RecordStorage {
     /// # Errors
     /// If a thread can't be spawned.
     pub fn start(
-        store: RecordStore,
+        store: RecordFiles,
         me: NodeId,
         events: mpsc::UnboundedSender<RecordStorageEvent>,
     ) -> std::io::Result<(Self, [JoinHandle<()>; 2])> {
@@ -142,7 +142,7 @@ impl RecordStorage {
 }
 
 struct Writer {
-    store: RecordStore,
+    store: RecordFiles,
     me: NodeId,
     events: mpsc::UnboundedSender<RecordStorageEvent>,
     progress: Progress,

@@ -3,7 +3,7 @@
 use super::acknowledged::Clocks;
 use super::invites::{JoinerProof, OpenInvite, RedeemOutcome};
 use super::writer::Writer;
-use super::{CommitMetrics, Snapshot, StateStore};
+use super::{CommitMetrics, Snapshot, StateFiles};
 use crate::disk;
 use chinwag_base::DiskError;
 use chinwag_base::WallTime;
@@ -106,7 +106,7 @@ impl PendingWriter {
     ///
     /// # Errors
     /// If the thread can't be spawned.
-    pub fn start(self, store: StateStore) -> std::io::Result<JoinHandle<()>> {
+    pub fn start(self, store: StateFiles) -> std::io::Result<JoinHandle<()>> {
         let PendingWriter { queue, events, storage: StateStorage { metrics, progress, .. } } = self;
         let writer = Writer::new(store, events, metrics, progress);
         std::thread::Builder::new().name("storage".into()).spawn(move || writer.run(&queue))

@@ -28,7 +28,7 @@ pub(super) fn temp_store() -> (tempfile::TempDir, PathBuf) {
 }
 
 pub(super) fn start(
-    store: StateStore,
+    store: StateFiles,
 ) -> (StateStorage, std::thread::JoinHandle<()>, mpsc::UnboundedReceiver<StorageEvent>) {
     let (report, stored) = mpsc::unbounded_channel();
     let (storage, jobs) = StateStorage::new(report);
@@ -38,7 +38,7 @@ pub(super) fn start(
 /// A store that has been opened and loaded, with the recovered state.
 #[derive(Debug)]
 pub(super) struct Loaded {
-    pub(super) store: StateStore,
+    pub(super) store: StateFiles,
     generation: Generation,
     pub(super) state: Recovered,
     pub(super) bad_rows: Vec<QuarantinedRow>,
@@ -51,11 +51,11 @@ pub(super) fn open(path: &Path, now: WallTime, entropy: u32) -> Result<Loaded, F
 }
 
 /// A store on a disk that fails on demand.
-pub(super) fn faulty_store(path: &Path, faults: &Arc<Faults>) -> StateStore {
+pub(super) fn faulty_store(path: &Path, faults: &Arc<Faults>) -> StateFiles {
     let mut store = open(path, NOW, 2).unwrap().store;
     store.db.close();
     store.db = faults.open(path).unwrap();
-    StateStore { journal: store.journal.with_faults(faults), ..store }
+    StateFiles { journal: store.journal.with_faults(faults), ..store }
 }
 
 fn node(n: u8) -> NodeId {
@@ -88,11 +88,11 @@ pub(super) fn logged(opened: &Loaded) -> Vec<Arc<Entry>> {
     opened.state.rows.iter().flat_map(entries).collect()
 }
 
-pub(super) async fn commit(store: StateStore, batches: Vec<Vec<Arc<Entry>>>) {
+pub(super) async fn commit(store: StateFiles, batches: Vec<Vec<Arc<Entry>>>) {
     commit_from(1, store, batches).await;
 }
 
-async fn commit_from(mut first: u64, store: StateStore, batches: Vec<Vec<Arc<Entry>>>) {
+async fn commit_from(mut first: u64, store: StateFiles, batches: Vec<Vec<Arc<Entry>>>) {
     let (storage, thread, mut stored) = start(store);
     for (i, batch) in batches.into_iter().enumerate() {
         storage.commit(BatchId(i as u64), first, rows(&batch), Vec::new());
@@ -273,7 +273,7 @@ pub(super) fn complex_replica() -> Replica {
 }
 
 /// Writes a checkpoint, and returns the writer's event.
-async fn write_checkpoint(store: StateStore, checkpoint: Checkpoint, cut: u64) -> StorageEvent {
+async fn write_checkpoint(store: StateFiles, checkpoint: Checkpoint, cut: u64) -> StorageEvent {
     let (storage, thread, mut stored) = start(store);
     storage.checkpoint(Box::new(checkpoint), cut);
     let answer = stored.recv().await.unwrap();
@@ -365,7 +365,7 @@ async fn a_checkpoint_on_a_full_disk_changes_nothing() {
     assert_eq!(logged(&open(&path, NOW, 3).unwrap()).len(), 3);
 }
 
-async fn snapshot(store: StateStore) -> (Snapshot, std::thread::JoinHandle<()>) {
+async fn snapshot(store: StateFiles) -> (Snapshot, std::thread::JoinHandle<()>) {
     let (storage, thread, mut stored) = start(store);
     storage.snapshot();
     match stored.recv().await {

@@ -7,7 +7,7 @@ use super::database::{META, catch_damage, open_database, verify};
 use super::invites::{self, JoinerProof, RedeemOutcome};
 use super::storage::{Job, StorageEvent};
 use super::{
-    CACHE_BYTES, CommitMetrics, Compacted, FORMAT, Snapshot, StateStore, acknowledged, confirmed, journal,
+    CACHE_BYTES, CommitMetrics, Compacted, FORMAT, Snapshot, StateFiles, acknowledged, confirmed, journal,
     replaced, tables,
 };
 use crate::disk;
@@ -33,7 +33,7 @@ const CHECKPOINT_ID: &str = "checkpoint";
 const CLOSED: &str = "the store is damaged; `chinwag doctor --store` writes it anew";
 
 pub(super) struct Writer {
-    store: StateStore,
+    store: StateFiles,
     events: mpsc::UnboundedSender<StorageEvent>,
     /// A job that has arrived during a checkpoint, and must wait for its end.
     deferred: Option<Job>,
@@ -45,7 +45,7 @@ pub(super) struct Writer {
 
 impl Writer {
     pub(super) fn new(
-        store: StateStore,
+        store: StateFiles,
         events: mpsc::UnboundedSender<StorageEvent>,
         metrics: CommitMetrics,
         progress: Progress,
@@ -242,7 +242,7 @@ impl Writer {
         cut: u64,
         queue: &Receiver<Job>,
     ) -> Result<Result<(), DiskError>, DiskError> {
-        let Writer { store: StateStore { db, journal, .. }, events, deferred, metrics, .. } = self;
+        let Writer { store: StateFiles { db, journal, .. }, events, deferred, metrics, .. } = self;
         let db = &*db;
         let id = rand::random();
         let started = Instant::now();
@@ -289,7 +289,7 @@ impl Writer {
     fn recover_from(
         &mut self,
         error: redb::Error,
-        is_unchanged: impl FnOnce(&StateStore) -> Result<bool, redb::Error>,
+        is_unchanged: impl FnOnce(&StateFiles) -> Result<bool, redb::Error>,
     ) -> Result<Result<(), DiskError>, DiskError> {
         let why = disk::from_redb(error);
         if why.kind() != DiskErrorKind::Full {

@@ -1,5 +1,5 @@
 //! The journal after crashes, torn writes, damage and full disks.
-//! Dropping a `StateStore` leaves its files as `kill -9` does.
+//! Dropping a `StateFiles` leaves its files as `kill -9` does.
 
 use super::*;
 use crate::state::faulty::{Faults, alter};

@@ -118,7 +118,7 @@ async fn after_an_abort_a_start_keeps_an_intact_store_and_replaces_a_damaged_one
 }
 
 /// A store whose next write to the database aborts the process.
-fn aborting_store(path: &Path) -> StateStore {
+fn aborting_store(path: &Path) -> StateFiles {
     let faults = Arc::new(Faults::default());
     let store = faulty_store(path, &faults);
     faults.aborts.store(true, std::sync::atomic::Ordering::SeqCst);
