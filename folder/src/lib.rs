@@ -2,7 +2,7 @@
 //!
 //! | command | begin with |
 //! |---|---|
-//! | `file put` | [`pack()`] for a folder, [`source::Source`] for each file |
+//! | `file put` | [`pack()`] for a folder, [`source::SourceFile`] for each file |
 //! | `file get` | [`unpack()`], and then [`remember`] |
 //! | `file get --update` | [`Update`] |
 //!

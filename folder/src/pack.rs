@@ -1,6 +1,6 @@
 use super::exclusion::{is_excluded, is_own_name};
 use super::{Content, Entry, UNSUPPORTED_TYPE, check_depth, check_link};
-use crate::source::{self, Source, at};
+use crate::source::{self, SourceFile, at};
 use chinwag_api::Pattern;
 
 use std::fs::{self, File};
@@ -83,7 +83,11 @@ pub(super) fn headers(name: &str, entry: &Entry) -> io::Result<Vec<u8>> {
 }
 
 /// Describes an entry as it is now, and opens it if it is a file. `None` if it is left out.
-fn open(root: &Path, inner: &Path, omitted: &Sender<String>) -> io::Result<Option<(Entry, Option<Source>)>> {
+fn open(
+    root: &Path,
+    inner: &Path,
+    omitted: &Sender<String>,
+) -> io::Result<Option<(Entry, Option<SourceFile>)>> {
     // For the folder itself, the final separator follows a link to it.
     let path = root.join(inner);
     let why = match describe(&path, inner) {
@@ -101,7 +105,7 @@ fn open(root: &Path, inner: &Path, omitted: &Sender<String>) -> io::Result<Optio
 
 /// # Errors
 /// `Unsupported` for an entry that an archive can't have.
-fn describe(path: &Path, inner: &Path) -> io::Result<(Entry, Option<Source>)> {
+fn describe(path: &Path, inner: &Path) -> io::Result<(Entry, Option<SourceFile>)> {
     check_depth(inner)?;
     if is_own_name(inner) {
         return Err(io::Error::new(ErrorKind::Unsupported, "chinwag keeps its own files under that name"));
@@ -122,7 +126,7 @@ fn describe(path: &Path, inner: &Path) -> io::Result<(Entry, Option<Source>)> {
     } else if about.is_file() {
         let file = File::open(path)?;
         about = file.metadata()?;
-        source = Some(Source::new(path, file, about.clone()));
+        source = Some(SourceFile::new(path, file, about.clone()));
         Content::File { len: about.len() }
     } else {
         return Err(io::Error::new(ErrorKind::Unsupported, UNSUPPORTED_TYPE));

@@ -9,7 +9,7 @@ use std::time::UNIX_EPOCH;
 
 /// Reads the bytes that a file had at the start. If the file has changed since, and not only grown, the read
 /// of the last bytes fails. So the daemon never receives a whole mixture of two versions.
-pub struct Source {
+pub struct SourceFile {
     path: PathBuf,
     file: io::Take<File>,
     before: Metadata,
@@ -17,10 +17,15 @@ pub struct Source {
     sum: crc32fast::Hasher,
 }
 
-impl Source {
+impl SourceFile {
     /// `before` is the metadata of `file`.
     pub fn new(path: &Path, file: File, before: Metadata) -> Self {
-        Source { path: path.to_owned(), file: file.take(before.len()), before, sum: crc32fast::Hasher::new() }
+        SourceFile {
+            path: path.to_owned(),
+            file: file.take(before.len()),
+            before,
+            sum: crc32fast::Hasher::new(),
+        }
     }
 
     fn is_intact(&self) -> io::Result<bool> {
@@ -41,7 +46,7 @@ impl Source {
     }
 }
 
-impl Read for Source {
+impl Read for SourceFile {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         if buffer.is_empty() || self.file.limit() == 0 {
             return Ok(0);
@@ -79,7 +84,7 @@ mod tests {
         let file = File::options().read(true).write(true).open(&path).unwrap();
         file.set_modified(UNIX_EPOCH + std::time::Duration::from_secs(1_000_000_000)).unwrap();
         let before = file.metadata().unwrap();
-        let mut source = Source::new(&path, file, before);
+        let mut source = SourceFile::new(&path, file, before);
         let mut text = String::new();
         source.by_ref().take(2).read_to_string(&mut text).unwrap();
         fs::write(&path, later).unwrap();

@@ -2,7 +2,7 @@
 //!
 //! 1. The [`Index`] supplies the entries in unchanged chunks. The others are read from the [`Archive`].
 //! 2. A [`Comparison`] finds the local entries that differ.
-//! 3. [`Staging`] creates their replacements, and renames each after the old one has a name in the
+//! 3. [`StagedEntries`] creates their replacements, and renames each after the old one has a name in the
 //!    [`HiddenFolder`].
 //!
 //! Each step begins with what is on the disk, so the same update finishes an interrupted one.
@@ -29,7 +29,7 @@ use futures::{Stream, StreamExt as _};
 use hidden::HiddenFolder;
 use index::{Index, Tail};
 use plan::{Comparison, Plan};
-use staging::Staging;
+use staging::StagedEntries;
 use std::io::{self, ErrorKind};
 use std::iter::once;
 use std::ops::Range;
@@ -243,7 +243,7 @@ impl<'a, F: Fn(Vec<Child>) -> S, S: Stream<Item = io::Result<Blob>> + Unpin> Upd
             .await?;
         plan.touched_dirs(deleted).iter().try_for_each(|dir| self.target.make_writable(dir))?;
         plan.leftovers.iter().try_for_each(|path| self.target.remove(path))?;
-        let mut staging = Staging::new(&self.target);
+        let mut staging = StagedEntries::new(&self.target);
         self.make_room(
             RESERVE_BYTES + changed().map(|entry| entry.len() + FILE_OVERHEAD_BYTES).sum::<u64>(),
         )?;

@@ -15,7 +15,7 @@ use std::io::{self, ErrorKind};
 use std::path::Path;
 
 /// Dropping it removes the entries that still have their temporary names.
-pub(super) struct Staging<'a> {
+pub(super) struct StagedEntries<'a> {
     target: &'a Target,
     staged: Vec<&'a Entry>,
 }
@@ -36,11 +36,11 @@ pub(super) fn is_leftover(target: &Target, path: &Path) -> bool {
         && name.starts_with(temporary_name(target, 0).trim_end_matches("00000000.new"))
 }
 
-impl<'a> Staging<'a> {
+impl<'a> StagedEntries<'a> {
     pub(super) fn new(target: &'a Target) -> Self {
         let _absent =
             target.sibling(Path::new(""), &temporary_name(target, 0)).and_then(|it| it.remove(Path::new("")));
-        Staging { target, staged: Vec::new() }
+        StagedEntries { target, staged: Vec::new() }
     }
 
     /// Creates an entry with those below it. A file that replaces one gets its access, and then `mode`.
@@ -103,7 +103,7 @@ impl<'a> Staging<'a> {
     }
 }
 
-impl Drop for Staging<'_> {
+impl Drop for StagedEntries<'_> {
     fn drop(&mut self) {
         for number in 0..self.staged.len() {
             // The next update removes what stays.

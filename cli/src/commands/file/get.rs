@@ -19,7 +19,7 @@ use indicatif::ProgressBar;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
-use update::{Source, UpdateArgs};
+use update::{RequestedFile, UpdateArgs};
 
 /// Fetch files and folders by their names or hashes
 ///
@@ -96,7 +96,7 @@ impl GetArgs {
                 return Ok((bytes, resumed_bytes, None));
             }
             let name = file.as_ref().map_or(name, |file| &file.name);
-            let source = Source {
+            let source = RequestedFile {
                 name,
                 hash,
                 attributes,

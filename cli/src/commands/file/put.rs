@@ -10,7 +10,7 @@ use chinwag_api::{Exit, Failure, FilePutQuery, Kind, Pattern};
 use chinwag_base::key::printable;
 use chinwag_base::{FileAttributes, FileName};
 use chinwag_folder as folder;
-use chinwag_folder::source::{self, Source};
+use chinwag_folder::source::{self, SourceFile};
 use std::collections::BTreeSet;
 use std::fs::File;
 use std::io::{self, Read};
@@ -148,5 +148,9 @@ fn open(
     }
     // Files that the kernel generates report a length of zero, so zero counts as unknown.
     query.expected_bytes = Some(about.len()).filter(|len| about.is_file() && *len > 0);
-    Ok(if query.expected_bytes.is_some() { Box::new(Source::new(path, file, about)) } else { Box::new(file) })
+    Ok(if query.expected_bytes.is_some() {
+        Box::new(SourceFile::new(path, file, about))
+    } else {
+        Box::new(file)
+    })
 }

@@ -13,13 +13,13 @@ use chinwag_node::{Event, Node};
 use std::collections::BTreeSet;
 
 #[derive(Debug, Default)]
-pub(super) struct WarningEnds {
+pub(super) struct ResolutionDetector {
     is_state_loaded: bool,
     /// The peers that have sent a write with the right time since their last warning.
     right_clocks: BTreeSet<NodeId>,
 }
 
-impl WarningEnds {
+impl ResolutionDetector {
     pub(super) fn on_state_loaded(&mut self) {
         self.is_state_loaded = true;
     }

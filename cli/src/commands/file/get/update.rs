@@ -35,7 +35,7 @@ pub(super) struct UpdateArgs {
 }
 
 /// The stored file of an update.
-pub(super) struct Source<'a> {
+pub(super) struct RequestedFile<'a> {
     pub(super) name: &'a str,
     pub(super) hash: BlobHash,
     pub(super) attributes: FileAttributes,
@@ -52,11 +52,11 @@ impl UpdateArgs {
     pub(super) async fn run(
         self,
         client: &Client,
-        source: Source<'_>,
+        source: RequestedFile<'_>,
         path: &Path,
         bar: &ProgressBar,
     ) -> Result<(u64, FileUpdate), Failure> {
-        let Source { name, hash, attributes, timeout_ms, excluded } = source;
+        let RequestedFile { name, hash, attributes, timeout_ms, excluded } = source;
         let timeout_ms = timeout_ms.or(Some(CHUNK_TIMEOUT_MS));
         let failed = |error: io::Error| error.downcast().unwrap_or_else(|error| write_failure(path, &error));
         let unavailable = |mut failure: Failure| {
