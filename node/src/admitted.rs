@@ -27,6 +27,10 @@ impl AdmittedPeers {
         self.0.get(peer).map(|peer| peer.version)
     }
 
+    pub(crate) fn role(&self, peer: &NodeId) -> Option<Role> {
+        self.0.get(peer)?.role
+    }
+
     pub(crate) fn remove(&mut self, peer: &NodeId) {
         self.0.remove(peer);
     }

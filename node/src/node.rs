@@ -42,15 +42,9 @@ pub struct Node {
     verifier: Verifier,
     /// The peers that connected before [`Node::recover`]; `None` afterwards.
     /// Until then `gossip` is empty, and must not exchange state with any peer.
-    peers_before_recovery: Option<BTreeMap<NodeId, WaitingPeer>>,
-}
-
-/// A peer that connected before the replicated state was recovered.
-struct WaitingPeer {
-    role: Role,
-    /// The peer's latest `Compare` message, replayed after recovery. Its other gossip messages are dropped,
+    /// Each has its latest `Compare` message, which is replayed. Its other gossip messages are dropped,
     /// because anti-entropy later fetches what they contained.
-    compare: Option<Message>,
+    peers_before_recovery: Option<BTreeMap<NodeId, Option<Message>>>,
 }
 
 /// Time after which a member that keeps a write waiting is probed.
@@ -135,7 +129,8 @@ impl Node {
         self.pins.start(now, self.gossip.replica(), &self.dht);
         self.pass_members(now);
         self.gossip.handle(now, chinwag_gossip::Input::Wall(wall));
-        for (peer, WaitingPeer { role, compare }) in waiting {
+        for (peer, compare) in waiting {
+            let Some(role) = self.admitted.role(&peer) else { continue };
             self.gossip.handle(now, chinwag_gossip::Input::PeerUp { peer, role });
             if let Some(message) = compare {
                 self.gossip.handle(now, chinwag_gossip::Input::Message { from: peer, message });
@@ -438,7 +433,7 @@ impl Node {
 
     fn peer_up(&mut self, now: Moment, peer: NodeId, role: Role) {
         if let Some(waiting) = &mut self.peers_before_recovery {
-            waiting.insert(peer, WaitingPeer { role, compare: None });
+            waiting.insert(peer, None);
         } else {
             self.gossip.handle(now, chinwag_gossip::Input::PeerUp { peer, role });
         }
@@ -468,11 +463,6 @@ impl Node {
                 self.outputs.push_back(Output::Close { peer });
                 continue;
             };
-            if let Some(waiting) =
-                self.peers_before_recovery.as_mut().and_then(|waiting| waiting.get_mut(&peer))
-            {
-                waiting.role = role;
-            }
             self.gossip.handle(now, chinwag_gossip::Input::PeerRole { peer, role });
             self.dht.handle(now, chinwag_dht::Input::PeerRole { peer, role });
         }
@@ -498,7 +488,7 @@ impl Node {
             Ok(Frame::Gossip(message)) => {
                 self.membership.handle(now, chinwag_membership::Input::FrameReceived { peer: from });
                 match self.peers_before_recovery.as_mut().and_then(|waiting| waiting.get_mut(&from)) {
-                    Some(peer) if matches!(message, Message::Compare { .. }) => peer.compare = Some(message),
+                    Some(compare) if matches!(message, Message::Compare { .. }) => *compare = Some(message),
                     Some(_) => {}
                     None => self.gossip.handle(now, chinwag_gossip::Input::Message { from, message }),
                 }
