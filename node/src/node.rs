@@ -122,6 +122,11 @@ impl Node {
         })
     }
 
+    /// Whether the node has its replicated state. See [`Node::without_state`].
+    pub fn is_recovered(&self) -> bool {
+        self.peers_before_recovery.is_none()
+    }
+
     /// Starts replication in a node from [`Node::without_state`]. Drain the outputs afterwards.
     pub fn recover(&mut self, now: Moment, wall: WallTime, gossip: Gossip) {
         let Some(waiting) = self.peers_before_recovery.take() else { return };
@@ -193,7 +198,7 @@ impl Core for Node {
                 self.dht.handle(now, chinwag_dht::Input::Wall(wall));
                 // Before the recovery the replica is empty, so it shows no pins. The review continues during
                 // the handoff of a leave, or this node would offer the chunks of a purged file.
-                if self.peers_before_recovery.is_none() && !self.has_sent_leave() {
+                if self.is_recovered() && !self.has_sent_leave() {
                     self.pins.run(now, &mut self.membership, &mut self.gossip, &mut self.dht);
                 }
             }
@@ -321,7 +326,7 @@ impl Node {
     }
 
     fn review_pins(&mut self, now: Moment) {
-        if self.peers_before_recovery.is_none() && !self.has_sent_leave() {
+        if self.is_recovered() && !self.has_sent_leave() {
             self.pins.update(now, &self.gossip, &mut self.dht);
         }
     }
@@ -427,8 +432,8 @@ impl Node {
     /// The ages to store for the next process, periodically and at shutdown; `None` until the replicated
     /// state is recovered. The cost is linear in the number of leases.
     pub fn ages(&self, now: Moment) -> Option<Ages> {
-        let is_recovered = self.peers_before_recovery.is_none();
-        is_recovered.then(|| Ages { leases: self.gossip.replica().lease_ages(), records: self.dht.ages(now) })
+        self.is_recovered()
+            .then(|| Ages { leases: self.gossip.replica().lease_ages(), records: self.dht.ages(now) })
     }
 
     fn peer_up(&mut self, now: Moment, peer: NodeId, role: Role) {

@@ -414,7 +414,6 @@ impl Driver {
             Command::Recover(gossip, damage) => {
                 damage.into_iter().for_each(|event| self.reporter.emit(event));
                 self.node.recover(now, clock::wall(), *gossip);
-                self.reporter.on_state_loaded();
                 self.disks.on_recovered(now, &self.node);
                 self.services.invalidate_keys();
                 self.drain_outputs();

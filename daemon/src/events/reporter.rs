@@ -78,10 +78,6 @@ impl Reporter {
         self.absences = Absences::new(now, membership);
     }
 
-    pub(crate) fn on_state_loaded(&mut self) {
-        self.warnings.on_state_loaded();
-    }
-
     pub(crate) fn set_join_time(&mut self, join_time: JoinTime) {
         self.join_time = join_time;
     }

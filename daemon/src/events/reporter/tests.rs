@@ -2,12 +2,13 @@
 
 use super::*;
 use crate::events::log::{Style, line};
+use crate::events::open_warnings::Warning;
 use chinwag_api::NodeEvent;
 use chinwag_base::{Generation, Grant, Keypair, Lane, OverlayId, RequestId, Role};
 use chinwag_crdt::Op;
 use chinwag_gossip::{BatchId, Wait};
 use chinwag_membership::DisconnectCause;
-use chinwag_node::{Input, Output};
+use chinwag_node::{Input, Output, Recovered};
 use chinwag_world::{Hosts, World as _};
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -39,6 +40,31 @@ struct World {
     requests: u64,
 }
 
+fn settings(host: usize) -> (chinwag_node::Config, chinwag_node::Identity) {
+    let [root, ada] = [99, 1].map(|n| Keypair::from_secret([n; 32]));
+    let admin = Grant::by_root(&root, ada.id(), Role::Admin);
+    let keypair = Keypair::from_secret([host as u8 + 1; 32]);
+    let id = keypair.id();
+    let invited = Grant::by_admin(&ada, &admin, id, Role::Member).unwrap();
+    let me = chinwag_node::Identity {
+        keypair,
+        grant: if host == 0 { admin.clone() } else { invited },
+        name: NAMES[host].parse().unwrap(),
+        generation: Generation::new(1),
+        addresses: vec![format!("/ip4/127.0.0.1/tcp/100{host}").parse().unwrap()],
+        host: None,
+        tags: Default::default(),
+    };
+    let config = chinwag_node::Config {
+        membership: chinwag_membership::Config::new(OverlayId::of_root(&root.id())),
+        gossip: Default::default(),
+        dht: Default::default(),
+        verifier: Default::default(),
+        decode_manifest: |_| None,
+    };
+    (config, me)
+}
+
 impl World {
     /// Creates a converged overlay that ada has founded, and that bob and cleo have joined.
     fn new() -> Self {
@@ -51,33 +77,13 @@ impl World {
             slept_ms: 0,
             requests: 0,
         };
-        let [root, ada] = [99, 1].map(|n| Keypair::from_secret([n; 32]));
-        let admin = Grant::by_root(&root, ada.id(), Role::Admin);
-        for (host, name) in NAMES.into_iter().enumerate() {
-            let keypair = Keypair::from_secret([host as u8 + 1; 32]);
-            let id = keypair.id();
-            let name: Name = name.parse().unwrap();
-            let invited = Grant::by_admin(&ada, &admin, id, Role::Member).unwrap();
-            let me = chinwag_node::Identity {
-                keypair,
-                grant: if host == 0 { admin.clone() } else { invited },
-                name: name.clone(),
-                generation: Generation::new(1),
-                addresses: vec![format!("/ip4/127.0.0.1/tcp/100{host}").parse().unwrap()],
-                host: None,
-                tags: Default::default(),
-            };
-            let config = chinwag_node::Config {
-                membership: chinwag_membership::Config::new(OverlayId::of_root(&root.id())),
-                gossip: Default::default(),
-                dht: Default::default(),
-                verifier: Default::default(),
-                decode_manifest: |_| None,
-            };
+        for host in 0..NAMES.len() {
+            let (config, me) = settings(host);
+            let id = me.keypair.id();
+            let name = me.name.clone();
             let node = Node::new(config, me, Default::default(), host as u64, world.hosts.now());
             let mut reporter = Reporter::new(id, name, EventSink::in_memory(), false);
             reporter.start(world.hosts.now(), node.membership());
-            reporter.on_state_loaded();
             world.reporters.push(reporter);
             world.hosts.add(id);
             world.start(host, node);
@@ -428,9 +434,6 @@ fn conflicts_of_values_and_of_types_end_once_also_after_a_restart() {
         vec![Op::Delete { key: "visits".parse().unwrap(), kind: Some(chinwag_crdt::Kind::Register) }],
     );
     world.run(5 * SECOND);
-    assert_eq!(ends(&world), [2, 0, 2], "bob's state is still loading");
-    world.reporters[1].on_state_loaded();
-    world.run(5 * SECOND);
     assert_eq!(ends(&world), [2; 3]);
 }
 
@@ -470,5 +473,28 @@ fn a_member_that_went_during_a_sleep_is_not_dated_to_the_morning() {
             let down = world.lines(host, evening).into_iter().find(|line| line.starts_with("member.down"));
             assert_eq!(down.unwrap().contains("time=earlier"), slept_ms > 0);
         }
+    }
+}
+
+#[test]
+fn no_warning_ends_while_keys_or_members_may_be_missing() {
+    let now = Moment::default();
+    let ends_conflict = |node: &Node| {
+        let conflict = Warning::Conflict("note".parse().unwrap());
+        ResolutionDetector::default().line(WallTime::default(), conflict, node, &Names::default()).is_some()
+    };
+    let (config, me) = settings(0);
+    let (mut node, build) = Node::without_state(config, me, Recovered::default(), 0, now);
+    assert!(!ends_conflict(&node), "the state is still loading");
+    node.recover(now, WallTime::default(), build(Default::default()));
+    assert!(ends_conflict(&node));
+
+    let mut without_key = Recovered::default();
+    without_key.state.checkpoint.loss.add_key("note".parse().unwrap());
+    let mut without_members = Recovered::default();
+    without_members.members.is_partial = true;
+    for recovered in [without_key, without_members] {
+        let (config, me) = settings(1);
+        assert!(!ends_conflict(&Node::new(config, me, recovered, 0, now)));
     }
 }

@@ -14,16 +14,11 @@ use std::collections::BTreeSet;
 
 #[derive(Debug, Default)]
 pub(super) struct ResolutionDetector {
-    is_state_loaded: bool,
     /// The peers that have sent a write with the right time since their last warning.
     right_clocks: BTreeSet<NodeId>,
 }
 
 impl ResolutionDetector {
-    pub(super) fn on_state_loaded(&mut self) {
-        self.is_state_loaded = true;
-    }
-
     pub(super) fn on_event(&mut self, at: WallTime, event: &Event) {
         let is_right = |unix_ms: u64| unix_ms.abs_diff(at.unix_ms()) < CLOCK_AHEAD_MS_MAX / 2;
         match event {
@@ -48,7 +43,7 @@ impl ResolutionDetector {
     ) -> Option<LogEvent> {
         let membership = node.membership();
         // Without all keys and members, a conflict would only seem to have ended.
-        if !self.is_state_loaded
+        if !node.is_recovered()
             || !node.gossip().replica().integrity().may_read_all()
             || !membership.knows_all_members()
         {
