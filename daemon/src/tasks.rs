@@ -5,7 +5,7 @@ mod discovery;
 mod engine_exit;
 mod health;
 mod hook;
-mod memory;
+pub(crate) mod memory;
 mod pending_join;
 mod reception;
 mod rendezvous;

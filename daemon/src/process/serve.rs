@@ -8,6 +8,7 @@ use crate::config::{Config, DaemonArgs, InviteSource};
 use crate::engine::StopMode;
 use crate::events::{LogEvent, log};
 use crate::handle::Handle;
+use crate::tasks::memory;
 use chinwag_api::event::Level;
 use chinwag_api::{Failure, Kind};
 use chinwag_os::service::{Notification, notify};
@@ -30,7 +31,7 @@ pub(super) async fn serve(
     let is_on_terminal = io::stdin().is_terminal();
     notify(Notification::Starting(&startup_status(&config)));
     let daemon = tokio::select! {
-        daemon = Handle::start(config) => daemon?,
+        daemon = memory::release_at_once_during(Handle::start(config)) => daemon?,
         // A signal must be able to interrupt the start, because the wait for an invite file has no timeout.
         _ = stop.recv() => return Ok(StopMode::Stop),
         () = hangup.recv(), if is_on_terminal => return Ok(StopMode::Stop),
