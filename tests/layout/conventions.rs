@@ -17,6 +17,30 @@ fn every_crate_inherits_the_workspace_lints() {
     }
 }
 
+/// rustdoc takes up to two seconds to find that a crate has no doctest, so such crates turn them off.
+#[test]
+fn a_crate_with_an_example_in_its_docs_runs_doctests() {
+    let has_example = |text: &str| {
+        let docs = text
+            .lines()
+            .map(str::trim)
+            .filter_map(|line| line.strip_prefix("///").or(line.strip_prefix("//!")));
+        docs.filter_map(|line| line.trim().strip_prefix("```")).step_by(2).any(|language| language != "text")
+    };
+    assert!(has_example("/// ```\n/// f();\n/// ```"));
+    for member in tree::members() {
+        if member.manifest.get("lib").and_then(|lib| lib.get("doctest")) == Some(&false.into()) {
+            for (path, text) in tree::sources(&member.source()) {
+                assert!(
+                    !has_example(&text),
+                    "{}: remove `doctest = false` from its crate",
+                    repo_relative_path(&path)
+                );
+            }
+        }
+    }
+}
+
 /// Cargo can't override one inherited lint, so `os` has a copy of the list.
 #[test]
 fn the_lints_of_os_differ_only_for_unsafe_code() {
