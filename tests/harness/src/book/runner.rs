@@ -126,10 +126,10 @@ impl Runner {
 
     /// Stops the background commands, and reports those marked `watches` whose output doesn't match the page.
     pub fn finish(&mut self) -> Vec<String> {
-        let running = std::mem::take(&mut self.running);
+        let mut running = std::mem::take(&mut self.running);
         // The first command may be the daemon, which a watcher that polls still needs.
         let started = Instant::now();
-        while !running.iter().all(Process::has_expected_output) && started.elapsed() < WATCHER_CATCH_UP {
+        while running.iter_mut().any(Process::is_awaited) && started.elapsed() < WATCHER_CATCH_UP {
             std::thread::sleep(RETRY_INTERVAL);
         }
         let mut failures = Vec::new();
@@ -137,10 +137,7 @@ impl Runner {
             // A filter after a watcher may buffer its output until its input closes, shortly after the daemon
             // exits. An immediate interrupt would lose that output.
             let started = Instant::now();
-            while !command.has_expected_output() && started.elapsed() < RETRY_TIMEOUT / 3 {
-                if command.child.try_wait().unwrap().is_some() {
-                    break;
-                }
+            while command.is_awaited() && started.elapsed() < RETRY_TIMEOUT / 3 {
                 std::thread::sleep(RETRY_INTERVAL);
             }
             command.interrupt();
@@ -338,8 +335,10 @@ impl Machine {
 }
 
 impl Process {
-    fn has_expected_output(&self) -> bool {
-        matches_prefix(&self.expected, &self.output.lock().unwrap())
+    /// Whether the command lacks its expected output, and may still print it.
+    fn is_awaited(&mut self) -> bool {
+        !matches_prefix(&self.expected, &self.output.lock().unwrap())
+            && self.child.try_wait().unwrap().is_none()
     }
 
     /// Waits until the command exits, and returns its output.
@@ -454,7 +453,10 @@ mod tests {
             assert_eq!(count_mismatches(&format!("```console\n{wrong}\n```")), (1, 0), "{wrong}");
         }
         assert_eq!(count_mismatches("<!-- runs on -->\n```console\n$ echo a\nb\n```"), (1, 0));
-        assert_eq!(count_mismatches("<!-- watches -->\n```console\n$ echo a; exec sleep 5\nb\n```"), (0, 1));
+        assert_eq!(
+            count_mismatches("<!-- watches -->\n```console\n$ echo a; exec sleep 0.5\nb\n```"),
+            (0, 1)
+        );
     }
 
     #[test]
