@@ -26,8 +26,9 @@ const RETURN_GRACE_PERIOD: Duration = Duration::from_secs(31);
 /// The time skipped before the final reads are repeated: longer than every ttl and than a tombstone's usual
 /// retention. Together with the run's other skips, it stays below a tombstone's longest retention.
 const YEAR: Duration = Duration::from_secs(365 * 24 * 3_600);
-/// How long the run continues after the skipped year, so that nodes can delete expired values.
-const SETTLE_A_YEAR_LATER: Duration = Duration::from_secs(4);
+/// How long the run continues after the skipped year, so that nodes can delete expired values. After a
+/// sleep, an absent writer counts as connecting for 3 s. The next round, a second with jitter, takes over.
+const SETTLE_A_YEAR_LATER: Duration = Duration::from_secs(5);
 /// Number of hosts through which each record is read at the end.
 const FINAL_READ_HOSTS: usize = 3;
 
