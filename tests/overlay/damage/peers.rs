@@ -36,6 +36,10 @@ async fn follow_hints(env: &TestEnv, restores: bool) {
     while let Some(line) = lines.pop() {
         let output = env.run(&format!("-n victim {line}")).await;
         assert!(output.code == 0 || !seen.contains(&line), "the hint `{line}` fails: {output:?}");
+        // The list of snapshots suggests a restore only once the loss is accepted.
+        if line == "data accept-loss" {
+            seen.remove("data snapshots");
+        }
         for hint in hints.find_iter(&(output.out + &output.err)) {
             let hint = hint.as_str().replace("NAME PATTERN", "latest *");
             if (restores || !hint.starts_with("data restore")) && seen.insert(hint.clone()) {
@@ -208,6 +212,8 @@ async fn hints_are_safe_beside_a_damaged_peer() {
 #[tokio::test]
 async fn hints_are_safe_without_a_peer() {
     trials(Peer::None).await;
+    // After this cut, only the snapshot has the keys.
+    trial(Peer::None, Fault::Random(Damage::Cut, 71_200_002)).await;
 }
 
 #[tokio::test]
