@@ -544,3 +544,30 @@ fn after_an_accepted_loss_each_member_is_awaited_until_it_has_been_in_sync() {
         assert_eq!(awaited(&world), expected);
     }
 }
+
+#[test]
+fn the_only_writer_ends_its_quarantine_unless_a_reader_has_more() {
+    for is_in_log in [true, false] {
+        let mut world = with_short_log(2, 23, 2_000);
+        world.make_reader(1, &[]);
+        settle(&mut world);
+        // The log keeps the writes that a member lacks.
+        if is_in_log {
+            world.cut(0, 1);
+        }
+        world.write(0, vec![set("aaa", "precious")]);
+        world.run(5_000 * MS);
+        world.handle(0, Input::RequestCheckpoint);
+        world.run(1_000 * MS);
+        world.crash(0);
+        damage_cell(&mut world, 0, 0);
+        world.start(0);
+        assert_eq!(damaged_keys(&world, 0), ["aaa"]);
+
+        world.connect_all();
+        world.run(60_000 * MS);
+        assert!(world.read(1, "aaa").is_some());
+        assert_eq!(damaged_keys(&world, 0).is_empty(), is_in_log);
+        assert_eq!(is_incomplete(&world, 0), !is_in_log);
+    }
+}

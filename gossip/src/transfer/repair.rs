@@ -45,10 +45,13 @@ impl Repair {
             .map(|(id, _)| id)
     }
 
-    /// Whether every other member has been asked for the damaged cells without success.
+    /// Whether every other member has been asked for the damaged cells without success. A reader can't be
+    /// asked, but one with the local state has nothing to add.
     pub(super) fn have_all_members_failed(&self, cx: &Context, state: &State) -> bool {
+        let has_failed =
+            |id: NodeId| self.tried.contains(&id) || !state.may_send_cells(id) && state.agrees(id);
         state.members().are_known()
-            && state.members().others().all(|member| self.tried.contains(&member.node))
+            && state.members().others().all(|member| has_failed(member.node))
             && self.began + SESSION_TIMEOUT <= cx.now()
     }
 
