@@ -12,7 +12,7 @@ use crate::delta::CellDelta;
 use crate::dirty::DirtyKeys;
 use crate::index::CellIndex;
 use crate::lease::LeaseIndex;
-use crate::pending_removals::PendingRemovals;
+use crate::pending_removals::{self, PendingRemovals};
 use crate::{Cell, Clock, Dot, Hlc, IncrementRun, Part, Sketch};
 use chinwag_base::{Digest, Key, ReplicaId};
 use std::borrow::Cow;
@@ -155,6 +155,12 @@ impl CellStore {
     /// The digest of all cells and pending removals.
     pub(crate) fn digest(&self) -> Digest {
         self.derived.digest + self.pending_removals.digest()
+    }
+
+    /// The digest without the pending removals that the local clock `ours` covers.
+    pub(crate) fn digest_after_quarantine(&self, ours: &Clock) -> Digest {
+        let remaining = self.pending_removals.iter().filter(|(dot, _)| !ours.covers(*dot));
+        remaining.fold(self.derived.digest, |sum, (dot, key)| sum + pending_removals::term(key, dot))
     }
 
     /// Estimated memory of all cells and pending removals.

@@ -4,7 +4,7 @@ use super::Replica;
 use crate::transfer::{Extent, Session, Slice, TransferContext};
 use crate::{Change, Clock, Dot, Replaced, Row};
 use chinwag_base::limits::CLOCK_GAPS_MAX;
-use chinwag_base::{Key, ReplicaId};
+use chinwag_base::{Digest, Key, ReplicaId};
 use std::sync::OnceLock;
 
 impl Replica {
@@ -141,6 +141,12 @@ impl Replica {
     pub fn accept_damage(&mut self) {
         self.log.advance();
         self.end_quarantine_of(|_| true);
+    }
+
+    /// The digest that the state would have after [`Replica::accept_damage`]. Until then each removal from a
+    /// damaged cell stays pending, so that a repair can't bring the value back.
+    pub fn digest_after_quarantine(&self) -> Digest {
+        self.cells.digest_after_quarantine(&self.clock)
     }
 
     fn end_quarantine_of(&mut self, is_repaired: impl Fn(&Key) -> bool) {

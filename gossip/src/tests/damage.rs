@@ -4,7 +4,7 @@ use super::transfer::{settle, with_short_log, world_with_empty_newcomer};
 use super::world::*;
 use crate::{Event, Input, Message, Summary};
 use chinwag_base::Digest;
-use chinwag_crdt::Dot;
+use chinwag_crdt::{Dot, Op};
 use std::time::Duration;
 
 const MS: Duration = Duration::from_millis(1);
@@ -432,12 +432,7 @@ fn world_far_ahead_with_a_damaged_cell(nodes: usize, last_value: Option<&str>) -
     }
     world.write(0, vec![last_value.map_or(set("last", "x"), |value| set("aaa", value))]);
     world.run(100 * MS);
-    world.handle(0, Input::RequestCheckpoint);
-    world.run(100 * MS);
-    world.crash(0);
-    damage_cell(&mut world, 0, 0);
-    world.start(0);
-    assert_eq!(damaged_keys(&world, 0), ["aaa"]);
+    restart_with_a_damaged_cell(&mut world, 0);
     world
 }
 
@@ -467,11 +462,7 @@ fn the_writes_of_members_with_the_same_damage_are_given_up_only_after_a_timeout(
     // Only node 1 restores the value from its log, which overflows afterwards.
     for node in [1, 0] {
         world.run(100 * MS);
-        world.handle(node, Input::RequestCheckpoint);
-        world.run(100 * MS);
-        world.crash(node);
-        damage_cell(&mut world, node, 0);
-        world.start(node);
+        restart_with_a_damaged_cell(&mut world, node);
         for n in 0..50 {
             world.write(0, vec![set(&format!("k{n}"), "x")]);
             world.write(1, vec![set(&format!("l{n}"), "x")]);
@@ -545,29 +536,79 @@ fn after_an_accepted_loss_each_member_is_awaited_until_it_has_been_in_sync() {
     }
 }
 
-#[test]
-fn the_only_writer_ends_its_quarantine_unless_a_reader_has_more() {
-    for is_in_log in [true, false] {
-        let mut world = with_short_log(2, 23, 2_000);
-        world.make_reader(1, &[]);
-        settle(&mut world);
-        // The log keeps the writes that a member lacks.
-        if is_in_log {
-            world.cut(0, 1);
-        }
-        world.write(0, vec![set("aaa", "precious")]);
-        world.run(5_000 * MS);
-        world.handle(0, Input::RequestCheckpoint);
+/// Restarts a node, without connections, on a new checkpoint in which the cell `aaa` is damaged.
+fn restart_with_a_damaged_cell(world: &mut World, node: usize) {
+    world.handle(node, Input::RequestCheckpoint);
+    world.run(100 * MS);
+    world.crash(node);
+    damage_cell(world, node, 0);
+    world.start(node);
+    assert_eq!(damaged_keys(world, node), ["aaa"]);
+}
+
+/// The last node is a reader.
+fn world_with_a_reader(nodes: usize) -> World {
+    let mut world = with_short_log(nodes, 23, 2_000);
+    world.make_reader(nodes - 1, &[]);
+    settle(&mut world);
+    world
+}
+
+fn write_each(world: &mut World, node: usize, ops: impl IntoIterator<Item = Op>) {
+    for op in ops {
+        world.write(node, vec![op]);
         world.run(1_000 * MS);
-        world.crash(0);
-        damage_cell(&mut world, 0, 0);
-        world.start(0);
-        assert_eq!(damaged_keys(&world, 0), ["aaa"]);
+    }
+}
+
+#[test]
+fn the_only_writer_ends_its_quarantine_if_its_log_restores_the_cell() {
+    for (shared, logged, later) in [
+        (vec![], vec![set("aaa", "new")], vec![]),
+        (vec![set("aaa", "old")], vec![set("aaa", "new")], vec![]),
+        (vec![], vec![set("aaa", "old"), set("aaa", "new")], vec![]),
+        (vec![], vec![set("aaa", "old")], vec![set("aaa", "new")]),
+        (vec![], vec![set("aaa", "old")], vec![delete("aaa")]),
+        (vec![add("aaa", "a")], vec![add("aaa", "b"), remove("aaa", "a")], vec![]),
+        (vec![increment("aaa", 1)], vec![increment("aaa", 2)], vec![increment("aaa", 4)]),
+        (vec![increment("aaa", 1)], vec![delete("aaa"), increment("aaa", 2)], vec![]),
+        (vec![increment("aaa", 1)], vec![delete("aaa"), set("aaa", "new")], vec![]),
+    ] {
+        let case = format!("{shared:?} {logged:?} {later:?}");
+        let is_deleted = later == [delete("aaa")];
+        let mut world = world_with_a_reader(2);
+        write_each(&mut world, 0, shared);
+        // The log keeps the writes that a member lacks.
+        world.cut(0, 1);
+        write_each(&mut world, 0, logged);
+        restart_with_a_damaged_cell(&mut world, 0);
+        write_each(&mut world, 0, later);
 
         world.connect_all();
         world.run(60_000 * MS);
-        assert!(world.read(1, "aaa").is_some());
-        assert_eq!(damaged_keys(&world, 0).is_empty(), is_in_log);
-        assert_eq!(is_incomplete(&world, 0), !is_in_log);
+        assert!(damaged_keys(&world, 0).is_empty() && !is_incomplete(&world, 0), "{case}");
+        assert_eq!(world.digests().len(), 1, "{case}");
+        assert_eq!(world.read(0, "aaa").is_none(), is_deleted, "{case}");
+    }
+}
+
+#[test]
+fn the_only_writer_awaits_the_promotion_of_a_reader_that_has_the_value() {
+    for missed_writes in [0, 100] {
+        let mut world = world_with_a_reader(2);
+        world.write(0, vec![set("aaa", "precious")]);
+        world.run(5_000 * MS);
+        world.cut(0, 1);
+        write_each(&mut world, 0, (0..missed_writes).map(|n| set(&format!("k{n}"), "x")));
+        restart_with_a_damaged_cell(&mut world, 0);
+
+        world.connect_all();
+        world.run(60_000 * MS);
+        assert!(damaged_keys(&world, 0) == ["aaa"] && is_incomplete(&world, 0));
+
+        world.promote_readers();
+        world.run(60_000 * MS);
+        assert!(!is_incomplete(&world, 0) && world.read(0, "aaa").is_some());
+        assert_eq!(world.digests().len(), 1);
     }
 }

@@ -306,6 +306,11 @@ impl World {
         }
     }
 
+    pub(super) fn promote_readers(&mut self) {
+        self.readers.clear();
+        self.send_members();
+    }
+
     pub(super) fn members(&self) -> Vec<Member> {
         let member = |n: usize| {
             let generation = Generation::new(self.nodes[n].generation);

@@ -1,6 +1,7 @@
 //! Chooses the peer from which cells that were damaged on our disk are restored.
 
 use super::SESSION_TIMEOUT;
+use crate::Summary;
 use crate::context::Context;
 use crate::peer::Peer;
 use crate::state::State;
@@ -46,10 +47,11 @@ impl Repair {
     }
 
     /// Whether every other member has been asked for the damaged cells without success. A reader can't be
-    /// asked, but one with the local state has nothing to add.
+    /// asked, so its state is compared.
     pub(super) fn have_all_members_failed(&self, cx: &Context, state: &State) -> bool {
-        let has_failed =
-            |id: NodeId| self.tried.contains(&id) || !state.may_send_cells(id) && state.agrees(id);
+        let has_failed = |id: NodeId| {
+            self.tried.contains(&id) || !state.may_send_cells(id) && has_nothing_to_add(state, id)
+        };
         state.members().are_known()
             && state.members().others().all(|member| has_failed(member.node))
             && self.began + SESSION_TIMEOUT <= cx.now()
@@ -91,4 +93,17 @@ impl Repair {
         }
         self.have_peers_exchanged(cx, state).then_some(writes)
     }
+}
+
+/// Whether `member` has the state that this replica would have after giving up its damaged cells.
+fn has_nothing_to_add(state: &State, member: NodeId) -> bool {
+    let replica = state.replica();
+    let is_equal = |theirs: Summary| {
+        theirs.clock == replica.clock_digest() && theirs.state == replica.digest_after_quarantine()
+    };
+    state.agrees(member) || summary_of(state, member).is_some_and(is_equal)
+}
+
+fn summary_of(state: &State, peer: NodeId) -> Option<Summary> {
+    state.peers().get(&peer)?.summary()
 }
