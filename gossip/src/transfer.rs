@@ -439,7 +439,7 @@ impl Transfer {
                     // This peer could not repair all cells, so another is tried. A row from this node itself
                     // is an abort of its own, which says nothing about a peer.
                     if !replica.integrity().may_serve_cells() && from != cx.me().node {
-                        self.repair.mark_peer_failed(from);
+                        self.repair.mark_peer_failed(state, from);
                     }
                     Vec::new()
                 }

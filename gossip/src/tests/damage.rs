@@ -612,3 +612,25 @@ fn the_only_writer_awaits_the_promotion_of_a_reader_that_has_the_value() {
         assert_eq!(world.digests().len(), 1);
     }
 }
+
+#[test]
+fn a_writer_with_the_same_damage_is_asked_again_after_its_recovery() {
+    let mut world = world_with_a_reader(3);
+    world.partition(&[2]);
+    write_each(&mut world, 0, [set("aaa", "precious")]);
+    // Only this checkpoint keeps the write in the log, because the reader still lacks it.
+    world.handle(0, Input::RequestCheckpoint);
+    world.run(100 * MS);
+    world.connect_all();
+    world.run(5_000 * MS);
+    restart_with_a_damaged_cell(&mut world, 1);
+    world.crash(0);
+    damage_cell(&mut world, 0, 0);
+    world.start(0);
+    assert_eq!([0, 1, 2].map(|n| world.read(n, "aaa").is_some()), [true, false, true]);
+
+    world.connect_all();
+    world.run(120_000 * MS);
+    assert_eq!([0, 1, 2].map(|n| world.read(n, "aaa").is_some()), [true; 3]);
+    assert!(!is_incomplete(&world, 0) && !is_incomplete(&world, 1));
+}

@@ -8,12 +8,12 @@ use crate::state::State;
 use chinwag_base::{Digest, Moment, NodeId};
 use chinwag_crdt::Clock;
 use chinwag_crdt::loss::can_repair;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 #[derive(Debug)]
 pub(super) struct Repair {
-    /// Peers that couldn't supply all damaged cells.
-    tried: BTreeSet<NodeId>,
+    /// Peers that couldn't supply all damaged cells, and whether each was settled then.
+    tried: BTreeMap<NodeId, bool>,
     /// When this process started.
     began: Moment,
     /// When a peer last connected.
@@ -22,7 +22,7 @@ pub(super) struct Repair {
 
 impl Repair {
     pub(super) fn new(now: Moment) -> Self {
-        Repair { tried: BTreeSet::new(), began: now, connected_at: now }
+        Repair { tried: BTreeMap::new(), began: now, connected_at: now }
     }
 
     /// Allows asking `peer` for a repair again, after it has reconnected.
@@ -32,13 +32,19 @@ impl Repair {
     }
 
     /// Records that cells are still damaged after a repair from `peer`.
-    pub(super) fn mark_peer_failed(&mut self, peer: NodeId) {
-        self.tried.insert(peer);
+    pub(super) fn mark_peer_failed(&mut self, state: &State, peer: NodeId) {
+        self.tried.insert(peer, is_settled(state, peer));
+    }
+
+    /// Whether asking `peer` again is useless. A peer that has settled since may have recovered from the same
+    /// damage.
+    fn has_failed(&self, state: &State, peer: NodeId) -> bool {
+        self.tried.get(&peer).is_some_and(|was_settled| *was_settled || !is_settled(state, peer))
     }
 
     /// The next peer to ask for the damaged cells, if any.
     pub(super) fn next_source_peer(&self, cx: &Context, state: &State) -> Option<NodeId> {
-        let mut untried = state.transfer_sources().into_iter().filter(|(id, _)| !self.tried.contains(id));
+        let mut untried = state.transfer_sources().into_iter().filter(|(id, _)| !self.has_failed(state, *id));
         let ours = state.replica().clock();
         let elsewhere = self.writes_elsewhere(cx, state);
         untried
@@ -50,7 +56,7 @@ impl Repair {
     /// asked, so its state is compared.
     pub(super) fn have_all_members_failed(&self, cx: &Context, state: &State) -> bool {
         let has_failed = |id: NodeId| {
-            self.tried.contains(&id) || !state.may_send_cells(id) && has_nothing_to_add(state, id)
+            self.has_failed(state, id) || !state.may_send_cells(id) && has_nothing_to_add(state, id)
         };
         state.members().are_known()
             && state.members().others().all(|member| has_failed(member.node))
@@ -81,7 +87,7 @@ impl Repair {
         }
         let replica = state.replica();
         let mut writes = Clock::new();
-        for (_, peer) in state.peers().iter().filter(|(id, _)| !self.tried.contains(id)) {
+        for (_, peer) in state.peers().iter().filter(|(id, _)| !self.has_failed(state, **id)) {
             // If the local clock has caught up since this summary, the peer covers more than it has reported.
             if peer.summary().is_some_and(|summary| summary.clock == replica.clock_digest()) {
                 writes.merge(replica.clock());
@@ -102,6 +108,10 @@ fn has_nothing_to_add(state: &State, member: NodeId) -> bool {
         theirs.clock == replica.clock_digest() && theirs.state == replica.digest_after_quarantine()
     };
     state.agrees(member) || summary_of(state, member).is_some_and(is_equal)
+}
+
+fn is_settled(state: &State, peer: NodeId) -> bool {
+    summary_of(state, peer).is_some_and(|summary| !summary.unsettled)
 }
 
 fn summary_of(state: &State, peer: NodeId) -> Option<Summary> {
