@@ -39,8 +39,11 @@ pub(crate) fn hint(node: &Node, reporter: &Reporter) -> String {
         membership.record_of(id).and_then(|it| membership.role(it.grant())) == Some(Role::Reader)
     };
     let (readers, writers): (Vec<_>, Vec<_>) = node.gossip().peers().partition(|it| is_reader(&it.peer));
-    let has_own_state =
-        |reader: &&PeerView| !reader.in_sync && writers.iter().all(|it| it.digest != reader.digest);
+    // A writer that is behind can't repair a cell, even if the reader is in sync with this member.
+    let has_own_state = |reader: &&PeerView| match writers.is_empty() {
+        true => !reader.in_sync,
+        false => writers.iter().all(|it| it.digest != reader.digest),
+    };
     let last_resort = match node.gossip().replica().integrity().may_read_all() {
         true => on_member("an admin", "chinwag evict NAME"),
         false => "chinwag data accept-loss".to_owned(),
