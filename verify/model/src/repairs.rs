@@ -3,7 +3,7 @@
 //! The decisions are the daemon's: [`Integrity`] and [`can_repair`]. The state is abstract, a bit for each
 //! write, because [`cells`](crate::cells) checks the merge itself. Any two members may meet at any time while
 //! the third is absent, and any member may cut its log, after which its peers need a state transfer. The last
-//! member may be a reader, which sends entries but no cells. The confirmed clock is saved at once, and
+//! members may be readers, which send entries but no cells. The confirmed clock is saved at once, and
 //! connected members exchange what they can within a repair's timeout.
 
 use chinwag_base::{Generation, Key, ReplicaId};
@@ -30,6 +30,9 @@ pub enum Rules {
     RepairAwaitsDamagedCopies,
     /// A repair gives writes up before the other members have exchanged what they have.
     RepairOvertakesExchanges,
+    /// A cell is never given up while a member is a reader.
+    GivingUpAwaitsReaders,
+    GivingUpComparesOnlyClocks,
     QuarantineServesCells,
     /// A start misses an outdated cell beside a damaged one, and only a peer with an equal clock reveals it.
     VerifiesAtEqualClocks,
@@ -43,7 +46,8 @@ pub struct Repairs {
     pub rules: Rules,
     pub writes: usize,
     pub faults: u8,
-    pub has_reader: bool,
+    /// The number of readers, at most two.
+    pub readers: usize,
 }
 
 /// A set of writes or of members, by their numbers.
@@ -55,7 +59,7 @@ pub struct State {
     /// The key of each write, and the values that it has replaced.
     writes: Vec<(usize, Bits)>,
     faults: u8,
-    is_reader_promoted: bool,
+    are_readers_promoted: bool,
 }
 
 #[derive(Debug, Clone, Default, PartialEq, Eq, Hash)]
@@ -103,7 +107,7 @@ pub enum Step {
     },
     LoseStore,
     AcceptLoss,
-    PromoteReader,
+    PromoteReaders,
     Fetch {
         peer: usize,
     },
@@ -114,6 +118,8 @@ pub enum Step {
         peer: usize,
         are_all_connected: bool,
     },
+    /// The only writer ends its quarantine.
+    GiveUp,
     Compare {
         peer: usize,
     },
@@ -210,7 +216,7 @@ impl Member {
 
 impl Repairs {
     fn is_writer(&self, state: &State, member: usize) -> bool {
-        !self.has_reader || state.is_reader_promoted || member != MEMBERS - 1
+        state.are_readers_promoted || member < MEMBERS - self.readers
     }
 
     /// The steps that connected members take by themselves.
@@ -225,17 +231,28 @@ impl Repairs {
                     Step::Repair { peer, are_all_connected: true },
                 ]
             };
-            others(me).flat_map(with).chain([Step::CompareAll]).map(move |step| (me, step))
+            others(me).flat_map(with).chain([Step::GiveUp, Step::CompareAll]).map(move |step| (me, step))
         })
     }
 
-    /// Whether the members agree, or can take a step. A wait for a reader ends with its promotion.
+    /// Whether the members agree, can take a step, or tell the operator which one to take.
     fn converges(&self, state: &State) -> bool {
         let is_done =
             |member: &Member| member.agrees_with(&state.members[0]) && member.integrity.may_settle_peer();
         state.members.iter().all(is_done)
-            || !self.is_writer(state, MEMBERS - 1) && state.faults > 0
+            || (0..MEMBERS).any(|me| self.suggests_promotion(state, me))
             || Self::protocol_steps().any(|step| self.next_state(state, step).is_some())
+    }
+
+    /// Whether the hint of `me` names a reader, because no other writer can send that reader's state.
+    fn suggests_promotion(&self, state: &State, me: usize) -> bool {
+        let agree = |a: usize, b: usize| state.members[a].agrees_with(&state.members[b]);
+        let (writers, readers): (Vec<_>, Vec<_>) = others(me).partition(|it| self.is_writer(state, *it));
+        let has_own_state = |reader| match writers.is_empty() {
+            true => !agree(me, reader),
+            false => writers.iter().all(|writer| !agree(*writer, reader)),
+        };
+        state.members[me].integrity.awaits(ReplicaId::ZERO.node) && readers.into_iter().any(has_own_state)
     }
 
     fn transfer(&self, state: &State, member: &mut Member, peer: usize) -> Option<()> {
@@ -294,11 +311,20 @@ impl Repairs {
             member.values &= !(cell & source.clock & !source.values);
             member.values |= cell & source.values & !state.replaced_by(member.log);
             member.integrity.on_cells_received();
-        } else if !has_third_failed {
+        } else if !has_third_failed && !self.is_reader_in_sync(state, me, third) {
             return None;
         }
         member.end_quarantine();
         Some(member)
+    }
+
+    fn is_reader_in_sync(&self, state: &State, me: usize, peer: usize) -> bool {
+        match self.rules {
+            _ if self.is_writer(state, peer) => false,
+            Rules::GivingUpAwaitsReaders => false,
+            Rules::GivingUpComparesOnlyClocks => state.members[me].clock == state.members[peer].clock,
+            _ => state.members[me].agrees_with(&state.members[peer]),
+        }
     }
 
     fn compare(&self, state: &State, member: &mut Member, peer: usize) {
@@ -331,7 +357,7 @@ impl Model for Repairs {
 
     fn actions(&self, state: &State, actions: &mut Vec<Self::Action>) {
         actions.extend(Self::protocol_steps());
-        actions.extend((self.has_reader && state.faults > 0).then_some((0, Step::PromoteReader)));
+        actions.extend((self.readers > 0 && state.faults > 0).then_some((0, Step::PromoteReaders)));
         for (me, member) in state.members.iter().enumerate() {
             let mut steps = vec![Step::CutLog];
             steps.extend((!member.integrity.may_read_all()).then_some(Step::AcceptLoss));
@@ -376,7 +402,7 @@ impl Model for Repairs {
                     member.history = History::LossAccepted;
                 }
             }
-            Step::PromoteReader => return Some(State { is_reader_promoted: true, ..state.clone() }),
+            Step::PromoteReaders => return Some(State { are_readers_promoted: true, ..state.clone() }),
             Step::Fetch { peer } => {
                 let new = state.members[peer].log & !member.clock;
                 member.clock |= new;
@@ -388,12 +414,15 @@ impl Model for Repairs {
             Step::Repair { peer, are_all_connected } => {
                 member = self.repair(state, me, peer, are_all_connected)?
             }
+            Step::GiveUp if others(me).all(|peer| self.is_reader_in_sync(state, me, peer)) => {
+                member.end_quarantine()
+            }
             Step::Compare { peer } => self.compare(state, &mut member, peer),
             Step::CompareAll if state.members.iter().all(|other| other.agrees_with(&member)) => {
                 member.integrity.on_settled_peer_agrees();
                 member.end_loss_if(CaughtUp::WithAll, self.rules);
             }
-            Step::CompareAll => {}
+            Step::GiveUp | Step::CompareAll => {}
         }
         if member == state.members[me] {
             return None;
