@@ -150,7 +150,7 @@ pub enum Event {
         /// Whether an operator has accepted the loss. Otherwise the replica has caught up with its peers.
         is_accepted: bool,
     },
-    /// Cells damaged on disk can't be restored from any member: their content is lost.
+    /// Cells damaged on disk can't be restored from any member: only the writes in the log remain.
     CellsLost {
         /// The keys of the lost cells.
         keys: Vec<Key>,
