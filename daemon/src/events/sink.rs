@@ -495,6 +495,16 @@ mod tests {
     }
 
     #[test]
+    fn a_name_conflict_is_shared_with_its_members() {
+        let dir = tempfile::tempdir().unwrap();
+        let sink = open_member(&dir, 1);
+        let conflict = LogEvent::new(Level::Warn, "member.name_conflict").with("name", "pi");
+        sink.emit(conflict.with("first", "q7Vf").with("second", "8Gyt"));
+        let received = crate::events::shared::parse(sink.page(WHOLE_LOG).events.trim_end()).unwrap();
+        assert_eq!(json!(received.fields), json!({"name": "pi", "first": "q7Vf", "second": "8Gyt"}));
+    }
+
+    #[test]
     fn an_event_from_the_future_makes_no_later_one_recent() {
         let dir = tempfile::tempdir().unwrap();
         let sink = open_member(&dir, 1);
