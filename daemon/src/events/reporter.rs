@@ -31,7 +31,7 @@ use describe::{Describer, WRITE_APPLIED};
 use latest::LatestWrites;
 use records::RecordLog;
 use std::time::Duration;
-use warnings::ResolutionDetector;
+use warnings::WarningResolver;
 use writes::{WriteLog, author, service_line};
 
 /// Converts the node's events to log events and changes, and publishes them.
@@ -43,7 +43,7 @@ pub(crate) struct Reporter {
     latest: LatestWrites,
     changes: ChangeFeed,
     absences: Absences,
-    warnings: ResolutionDetector,
+    warnings: WarningResolver,
     last_seen: LastSeen,
     writes: WriteLog,
     records: RecordLog,
@@ -64,7 +64,7 @@ impl Reporter {
             latest: LatestWrites::default(),
             changes: ChangeFeed::default(),
             absences: Absences::default(),
-            warnings: ResolutionDetector::default(),
+            warnings: WarningResolver::default(),
             last_seen: LastSeen::default(),
             writes,
             records: RecordLog::default(),

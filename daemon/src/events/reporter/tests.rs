@@ -481,7 +481,7 @@ fn no_warning_ends_while_keys_or_members_may_be_missing() {
     let now = Moment::default();
     let ends_conflict = |node: &Node| {
         let conflict = Warning::Conflict("note".parse().unwrap());
-        ResolutionDetector::default().line(WallTime::default(), conflict, node, &Names::default()).is_some()
+        WarningResolver::default().line(WallTime::default(), conflict, node, &Names::default()).is_some()
     };
     let (config, me) = settings(0);
     let (mut node, build) = Node::without_state(config, me, Recovered::default(), 0, now);

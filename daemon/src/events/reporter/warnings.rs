@@ -13,12 +13,12 @@ use chinwag_node::{Event, Node};
 use std::collections::BTreeSet;
 
 #[derive(Debug, Default)]
-pub(super) struct ResolutionDetector {
+pub(super) struct WarningResolver {
     /// The peers that have sent a write with the right time since their last warning.
     right_clocks: BTreeSet<NodeId>,
 }
 
-impl ResolutionDetector {
+impl WarningResolver {
     pub(super) fn on_event(&mut self, at: WallTime, event: &Event) {
         let is_right = |unix_ms: u64| unix_ms.abs_diff(at.unix_ms()) < CLOCK_AHEAD_MS_MAX / 2;
         match event {

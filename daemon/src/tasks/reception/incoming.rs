@@ -25,11 +25,11 @@ struct IncomingFile {
     last_chunk: Moment,
     /// `None` until the file has a name.
     version: Option<FileVersion>,
-    stage: CountState,
+    progress: ReceptionProgress,
 }
 
 #[derive(Default)]
-enum CountState {
+enum ReceptionProgress {
     #[default]
     Uncounted,
     /// The count that was made `at` this time, with the bytes that have arrived since.
@@ -45,13 +45,13 @@ impl IncomingFiles {
         for (pin, bytes) in arrived {
             let file = self.0.entry(pin).or_default();
             file.last_chunk = now;
-            if let CountState::Counted { reception, .. } = &mut file.stage {
+            if let ReceptionProgress::Counted { reception, .. } = &mut file.progress {
                 reception.bytes += bytes;
             }
         }
         // The chunks of an abandoned upload never get a name.
         if self.0.len() > LOG_PENDING_MAX {
-            self.0.retain(|_, file| !matches!(file.stage, CountState::Complete));
+            self.0.retain(|_, file| !matches!(file.progress, ReceptionProgress::Complete));
         }
         while self.0.len() > LOG_PENDING_MAX {
             self.0.pop_first();
@@ -69,12 +69,12 @@ impl IncomingFiles {
     }
 
     pub(super) fn due_for_count(&self) -> Vec<FileVersion> {
-        let due = self.0.values().filter(|file| match file.stage {
-            CountState::Uncounted => true,
-            CountState::Counted { reception, at } => {
+        let due = self.0.values().filter(|file| match file.progress {
+            ReceptionProgress::Uncounted => true,
+            ReceptionProgress::Counted { reception, at } => {
                 reception.bytes >= reception.of_bytes || file.last_chunk > at + RECOUNT_INTERVAL
             }
-            CountState::Complete => false,
+            ReceptionProgress::Complete => false,
         });
         due.filter_map(|file| file.version.clone()).collect()
     }
@@ -90,10 +90,10 @@ impl IncomingFiles {
         let reception =
             count.unwrap_or(Reception { pin: version.pin, bytes: 0, of_bytes: version.size.max(1) });
         if reception.bytes != reception.of_bytes {
-            file.stage = CountState::Counted { reception, at: now };
+            file.progress = ReceptionProgress::Counted { reception, at: now };
             return None;
         }
-        file.stage = CountState::Complete;
+        file.progress = ReceptionProgress::Complete;
         // A member that has only stood in for an owner has nothing to report. The count includes the
         // manifests, which the file's size doesn't.
         (reception.bytes > 0).then_some(reception.bytes.min(version.size))
@@ -101,9 +101,9 @@ impl IncomingFiles {
 
     /// The progress of the file that lacks the most.
     pub(super) fn to_announce(&self) -> Option<Reception> {
-        let receptions = self.0.values().filter_map(|file| match file.stage {
-            CountState::Counted { reception, .. } => Some(reception),
-            CountState::Uncounted | CountState::Complete => None,
+        let receptions = self.0.values().filter_map(|file| match file.progress {
+            ReceptionProgress::Counted { reception, .. } => Some(reception),
+            ReceptionProgress::Uncounted | ReceptionProgress::Complete => None,
         });
         receptions.max_by_key(|reception| reception.of_bytes.saturating_sub(reception.bytes))
     }
