@@ -4,8 +4,12 @@
 use super::Damage;
 use crate::faults::rng::Rng;
 use crate::healing::{flip, run_all, shut_down, zero_header};
-use chinwag_harness::{Daemon, TestEnv, ensure, eventually_with_timeout, set, settings, wait_converged};
+use chinwag_harness::{
+    Daemon, TestEnv, ensure, eventually, eventually_with_timeout, set, settings, wait_converged,
+};
+use redb::ReadableDatabase as _;
 use std::collections::BTreeSet;
+use std::path::Path;
 use std::time::Duration;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -231,4 +235,46 @@ async fn undos_are_safe_while_the_peer_is_off() {
     peer.restart().await;
     wait_converged(&[&victim, &peer]).await;
     assert_eq!(values(&env, "peer", "stock password db/host").await, "105 new the-real-host");
+}
+
+/// Damages the cell of `key`, but not its writes in the log.
+fn damage_cell(store: &Path, key: &str) {
+    let cells = redb::TableDefinition::<(&str, u32), &[u8]>::new("cells");
+    let db = redb::Database::open(store).unwrap();
+    let row =
+        db.begin_read().unwrap().open_table(cells).unwrap().get((key, 0)).unwrap().unwrap().value().to_vec();
+    drop(db);
+    flip(store, &row, row.len() - 1);
+}
+
+#[tokio::test]
+async fn the_hint_names_a_reader_that_is_ahead_of_the_other_writer() {
+    let env = TestEnv::new();
+    let (mut victim, Some(mut peer)) = overlay(&env, Peer::FarBehind).await else { unreachable!() };
+    victim.restart().await;
+    run_all(&env, "victim", &["set last logged", "data compact"]).await;
+    let invite = env.run("-n victim invite --role reader --json").await.exits(0).json();
+    let join = ["--join", invite["token"].as_str().unwrap()];
+    let reader = env.start_with("reader", &["--listen", "127.0.0.1:0"], &join).await;
+    wait_converged(&[&victim, &reader]).await;
+    shut_down(&mut victim).await;
+    damage_cell(&victim.data.join("store.redb"), "last");
+    victim.restart().await;
+    peer.restart().await;
+    eventually("the reader is in sync, with the writes of the peer", async || {
+        let password = values(&env, "reader", "password").await;
+        let in_sync = victim.status().await.in_sync.members;
+        ensure(password == "new" && in_sync == 2, || format!("{password}, {in_sync} in sync"))
+    })
+    .await;
+
+    let promotion = "grant reader --role member";
+    eventually("the hint names the reader", async || {
+        let hint = env.run("-n victim get last").await.exits(7).err;
+        ensure(hint.contains(promotion), || hint)
+    })
+    .await;
+    run_all(&env, "victim", &[promotion]).await;
+    wait_converged(&[&victim, &reader, &peer]).await;
+    assert_eq!(values(&env, "peer", "last").await, "logged");
 }
