@@ -107,7 +107,7 @@ fn has_nothing_to_add(state: &State, member: NodeId) -> bool {
     let is_equal = |theirs: Summary| {
         theirs.clock == replica.clock_digest() && theirs.state == replica.digest_after_quarantine()
     };
-    state.agrees(member) || summary_of(state, member).is_some_and(is_equal)
+    state.agrees(member) || state.is_alive(member) && summary_of(state, member).is_some_and(is_equal)
 }
 
 fn is_settled(state: &State, peer: NodeId) -> bool {
