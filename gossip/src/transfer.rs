@@ -234,6 +234,7 @@ impl Transfer {
     /// because its missing values would look deleted.
     fn repair(&mut self, cx: &mut Context, state: &State) {
         if let Some(peer) = self.repair.next_source_peer(cx, state) {
+            self.repair.on_request(state, peer);
             self.open(cx, peer, true, 0);
         } else if self.repair.have_all_members_failed(cx, state) {
             self.rows.push((cx.me().node, Row::DamageAccepted));
@@ -439,7 +440,7 @@ impl Transfer {
                     // This peer could not repair all cells, so another is tried. A row from this node itself
                     // is an abort of its own, which says nothing about a peer.
                     if !replica.integrity().may_serve_cells() && from != cx.me().node {
-                        self.repair.mark_peer_failed(state, from);
+                        self.repair.mark_peer_failed(from);
                     }
                     Vec::new()
                 }

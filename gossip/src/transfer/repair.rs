@@ -12,8 +12,10 @@ use std::collections::{BTreeMap, BTreeSet};
 
 #[derive(Debug)]
 pub(super) struct Repair {
-    /// Peers that couldn't supply all damaged cells, and whether each was settled then.
+    /// Peers that couldn't supply all damaged cells, and whether each was settled when it was asked.
     tried: BTreeMap<NodeId, bool>,
+    /// Whether the peer of the last request was settled then.
+    was_source_settled: bool,
     /// When this process started.
     began: Moment,
     /// When a peer last connected.
@@ -22,7 +24,7 @@ pub(super) struct Repair {
 
 impl Repair {
     pub(super) fn new(now: Moment) -> Self {
-        Repair { tried: BTreeMap::new(), began: now, connected_at: now }
+        Repair { tried: BTreeMap::new(), was_source_settled: false, began: now, connected_at: now }
     }
 
     /// Allows asking `peer` for a repair again, after it has reconnected.
@@ -31,9 +33,13 @@ impl Repair {
         self.tried.remove(&peer);
     }
 
+    pub(super) fn on_request(&mut self, state: &State, peer: NodeId) {
+        self.was_source_settled = is_settled(state, peer);
+    }
+
     /// Records that cells are still damaged after a repair from `peer`.
-    pub(super) fn mark_peer_failed(&mut self, state: &State, peer: NodeId) {
-        self.tried.insert(peer, is_settled(state, peer));
+    pub(super) fn mark_peer_failed(&mut self, peer: NodeId) {
+        self.tried.insert(peer, self.was_source_settled);
     }
 
     /// Whether asking `peer` again is useless. A peer that has settled since may have recovered from the same
