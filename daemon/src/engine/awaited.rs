@@ -39,12 +39,13 @@ pub(crate) fn hint(node: &Node, reporter: &Reporter) -> String {
         membership.record_of(id).and_then(|it| membership.role(it.grant())) == Some(Role::Reader)
     };
     let (readers, writers): (Vec<_>, Vec<_>) = node.gossip().peers().partition(|it| is_reader(&it.peer));
+    let integrity = node.gossip().replica().integrity();
     // A writer that is behind can't repair a cell, even if the reader is in sync with this member.
-    let has_own_state = |reader: &&PeerView| match writers.is_empty() {
-        true => !reader.in_sync,
-        false => writers.iter().all(|it| it.digest != reader.digest),
+    let awaits_repair = !integrity.may_serve_cells() && !writers.is_empty();
+    let has_own_state = |reader: &&PeerView| {
+        (awaits_repair || !reader.in_sync) && writers.iter().all(|it| it.digest != reader.digest)
     };
-    let last_resort = match node.gossip().replica().integrity().may_read_all() {
+    let last_resort = match integrity.may_read_all() {
         true => on_member("an admin", "chinwag evict NAME"),
         false => "chinwag data accept-loss".to_owned(),
     };

@@ -248,10 +248,9 @@ impl Repairs {
     fn suggests_promotion(&self, state: &State, me: usize) -> bool {
         let agree = |a: usize, b: usize| state.members[a].agrees_with(&state.members[b]);
         let (writers, readers): (Vec<_>, Vec<_>) = others(me).partition(|it| self.is_writer(state, *it));
-        let has_own_state = |reader| match writers.is_empty() {
-            true => !agree(me, reader),
-            false => writers.iter().all(|writer| !agree(*writer, reader)),
-        };
+        let awaits_repair = state.members[me].quarantined.is_some() && !writers.is_empty();
+        let has_own_state =
+            |reader| (awaits_repair || !agree(me, reader)) && writers.iter().all(|it| !agree(*it, reader));
         state.members[me].integrity.awaits(ReplicaId::ZERO.node) && readers.into_iter().any(has_own_state)
     }
 
