@@ -8,7 +8,6 @@ mod files;
 pub use files::{FileOp, FilePlan};
 
 use crate::observation::{Damage, Host};
-use chinwag_base::{PROTOCOL_0_1, PROTOCOL_VERSION};
 use chinwag_membership::Profile;
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
@@ -40,9 +39,6 @@ pub struct Plan {
     /// Hosts that advertise a newer protocol version in addition to the current version.
     #[serde(default)]
     pub newer_protocol: Vec<Host>,
-    /// Hosts that begin with the protocol of release 0.1.0.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub older_hosts: Vec<OlderHost>,
     /// Hosts that aren't restarted when the faults end.
     #[serde(default)]
     pub never_restarted: Vec<Host>,
@@ -59,16 +55,6 @@ pub struct Plan {
     /// Client operations and faults, in time order.
     #[serde(default)]
     pub steps: Vec<Step>,
-}
-
-/// A host that announces the protocol of release 0.1.0, and whose connections have only its messages.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub struct OlderHost {
-    pub host: Host,
-    /// When the new program is installed, in virtual milliseconds. It runs from the host's next start.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub upgrade_ms: Option<u64>,
 }
 
 /// Late joins, readers and slow starts: the laptop behaviour that a `Step` can't express.
@@ -448,13 +434,6 @@ impl Plan {
     /// Time from the start of the run until all faults end.
     pub fn heal(&self) -> Duration {
         Duration::from_millis(self.heal_ms)
-    }
-
-    /// The newest protocol version of a process that starts on `host` at `at_ms`.
-    pub fn protocol(&self, host: Host, at_ms: u64) -> u16 {
-        let older = self.older_hosts.iter().find(|older| older.host == host);
-        let is_older = older.is_some_and(|older| older.upgrade_ms.is_none_or(|upgrade| at_ms < upgrade));
-        if is_older { PROTOCOL_0_1 } else { PROTOCOL_VERSION }
     }
 
     /// Whether the network is a fast LAN without loss, and all members and disks are ordinary.

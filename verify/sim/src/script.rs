@@ -207,7 +207,6 @@ impl Player {
             disk: crate::plan::DiskPlan { fsync_us: (1_000, 2_000) },
             state: crate::plan::StatePlan::default(),
             newer_protocol: Vec::new(),
-            older_hosts: Vec::new(),
             never_restarted: Vec::new(),
             hostile: Vec::new(),
             laptops: LaptopPlan::default(),

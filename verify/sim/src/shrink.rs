@@ -52,7 +52,6 @@ fn smallest_failing_plan(plan: &Plan, fails: &mut dyn FnMut(&Plan) -> bool) -> P
         candidate.hosts -= 1;
         let last = candidate.hosts;
         candidate.newer_protocol.retain(|host| host.0 < last);
-        candidate.older_hosts.retain(|older| older.host.0 < last);
         candidate.never_restarted.retain(|host| host.0 < last);
         candidate.hostile.retain(|hostile| hostile.host.0 < last);
         candidate.laptops.retain_hosts_below(last);
@@ -60,11 +59,10 @@ fn smallest_failing_plan(plan: &Plan, fails: &mut dyn FnMut(&Plan) -> bool) -> P
             break;
         }
     }
-    let ordinary: [fn(&mut Plan); 7] = [
+    let ordinary: [fn(&mut Plan); 6] = [
         |plan| plan.network = NetworkPlan { transport: plan.network.transport, ..NetworkPlan::default() },
         |plan| plan.disk = DiskPlan::default(),
         |plan| plan.newer_protocol.clear(),
-        |plan| plan.older_hosts.clear(),
         |plan| plan.never_restarted.clear(),
         |plan| plan.laptops.readers.clear(),
         |plan| plan.laptops.read_ms = 0,

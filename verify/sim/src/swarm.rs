@@ -11,8 +11,8 @@ mod laptops;
 
 use crate::observation::{Damage, Host};
 use crate::plan::{
-    Action, Attack, DiskPlan, Hostile, HostileRole, LaptopPlan, NetworkPlan, OlderHost, Plan, PlannedOp,
-    StatePlan, Step, Transport, WaitFor,
+    Action, Attack, DiskPlan, Hostile, HostileRole, LaptopPlan, NetworkPlan, Plan, PlannedOp, StatePlan,
+    Step, Transport, WaitFor,
 };
 use chinwag_membership::Profile;
 use rand::seq::{IndexedRandom, SliceRandom};
@@ -41,8 +41,6 @@ pub struct Overrides {
     /// Whether the clients put and remove files.
     /// Such plans are drawn differently, and ignore `partition_ms` and `laptops`.
     pub files: bool,
-    /// Whether no host is upgraded. A seed that failed before upgrades existed then keeps its plan.
-    pub no_upgrades: bool,
 }
 
 /// The kinds of fault that a seed may draw.
@@ -126,7 +124,6 @@ pub fn draw(seed: u64, overrides: &Overrides) -> Plan {
         } else {
             Vec::new()
         },
-        older_hosts: Vec::new(),
         never_restarted: Vec::new(),
         hostile: Vec::new(),
         laptops: LaptopPlan::default(),
@@ -149,9 +146,6 @@ pub fn draw(seed: u64, overrides: &Overrides) -> Plan {
     }
     let is_experiment = overrides.quiet || overrides.partition_ms.is_some() || overrides.hosts.is_some();
     laptops::draw(&mut plan, overrides.laptops.or(is_experiment.then_some(false)));
-    if !is_experiment && !has_single_crash && !overrides.no_upgrades {
-        draw_upgrades(&mut plan);
-    }
     keep_an_inviter(&mut plan);
     if plan
         .has(|it| matches!(it, Action::Kill { host } | Action::PowerCut { host } if plan.never_restarted.contains(host)))
@@ -236,32 +230,6 @@ fn draw_hostile(plan: &mut Plan) {
     }
 }
 
-/// In two of five plans, half of the hosts begin with release 0.1.0. Most of them are upgraded and restarted
-/// during the faults. Uses its own random stream, so that other draws stay the same.
-fn draw_upgrades(plan: &mut Plan) {
-    let mut rng = ChaCha8Rng::seed_from_u64(plan.seed);
-    rng.set_stream(9);
-    if !rng.random_bool(0.4) {
-        return;
-    }
-    let hosts: Vec<Host> = (0..plan.hosts).map(Host).filter(|_| rng.random_bool(0.5)).collect();
-    let mut builder = PlanBuilder { rng: &mut rng, plan, begin_ms: BEGIN_MS };
-    for host in hosts {
-        let upgrade_ms = builder.rng.random_bool(0.7).then(|| builder.any_time());
-        builder.plan.older_hosts.push(OlderHost { host, upgrade_ms });
-        let plan = &builder.plan;
-        let may_restart = !plan.never_restarted.contains(&host)
-            && !plan.is_hostile(host)
-            && !plan.laptops.is_newcomer(host);
-        if let Some(at) = upgrade_ms.filter(|_| may_restart) {
-            builder.push(at, Action::Stop { host });
-            builder.push(at + UPGRADE_MS, Action::Start { host, damage: None });
-        }
-    }
-}
-
-/// The time from the stop of an old program to the start of the new one, in milliseconds.
-const UPGRADE_MS: u64 = 2_500;
 /// When faults and client operations begin, in milliseconds.
 const BEGIN_MS: u64 = 5_000;
 /// Time until all members know a member's advertised stall time; the `wan` profile takes twice as long.

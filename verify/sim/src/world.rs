@@ -419,11 +419,6 @@ impl World {
         machine.process == process && machine.is_up()
     }
 
-    /// Whether the host runs release 0.1.0.
-    pub(crate) fn is_older(&self, host: Host) -> bool {
-        self.machines[host.index()].protocol < chinwag_base::PROTOCOL_VERSION
-    }
-
     fn tick(&mut self, host: Host, process: ProcessId) {
         let now = self.now;
         let machine = &mut self.machines[host.index()];
@@ -668,8 +663,6 @@ impl World {
         match output {
             Output::Send { to, lane, slot, bytes } => self.send(host, to, lane, slot, bytes, node),
             Output::Dial { peer, .. } => self.dial(host, peer),
-            // Release 0.1.0 does neither on a LAN.
-            Output::Redial { .. } | Output::DialThrough { .. } if self.is_older(host) => {}
             Output::Redial { peer, .. } => self.redial(host, peer),
             Output::DialThrough { peer, relays } => self.dial_through(host, peer, &relays),
             Output::Close { peer } => self.close(host, peer),

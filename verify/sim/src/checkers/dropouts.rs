@@ -2,7 +2,7 @@
 //!
 //! A *dropout* cuts one host off from all others. After [`LESSONS`] of them, a further one below
 //! [`DROPOUT_MAX`] that lasts at most 8/5 of the shortest causes no verdict, by that host or about
-//! it. Verdicts of release 0.1.0 are exempt.
+//! it.
 
 use super::Checker;
 use super::lan::Lan;
@@ -56,15 +56,11 @@ impl Checker for Dropouts {
             Fact::Restored { from, .. } => {
                 if let Some((_, end @ None)) = self.dropouts.get_mut(&from).and_then(|all| all.last_mut()) {
                     *end = Some(now);
-                    let has_observer = self.lan.hosts().any(|host| !self.lan.is_older(host));
-                    self.checked +=
-                        u64::from(has_observer && self.lan.all_run() && self.is_learned(from, now));
+                    self.checked += u64::from(self.lan.all_run() && self.is_learned(from, now));
                 }
             }
             Fact::MemberChanged { host, about, state: State::Down, .. }
-                if self.lan.all_run()
-                    && !self.lan.is_older(host)
-                    && (self.is_learned(about, now) || self.is_learned(host, now)) =>
+                if self.lan.all_run() && (self.is_learned(about, now) || self.is_learned(host, now)) =>
             {
                 violations.push(format!("{host} declared {about} down in a dropout like the four before it"));
             }

@@ -7,7 +7,6 @@ use std::collections::BTreeSet;
 #[derive(Debug, Clone, Default)]
 pub(super) struct Lan {
     hosts: u32,
-    older: BTreeSet<Host>,
     running: BTreeSet<Host>,
     cuts: BTreeSet<(Host, Host)>,
 }
@@ -22,12 +21,8 @@ impl Lan {
             Action::Kill { .. } | Action::PowerCut { .. } | Action::Start { damage: None, .. } => false,
             action => !action.is_client_op(),
         });
-        let older = plan.older_hosts.iter().map(|older| older.host).collect();
-        (plan.is_plain_lan() && plan.hosts <= 64 && !has_other_faults).then(|| Lan {
-            hosts: plan.hosts,
-            older,
-            ..Lan::default()
-        })
+        (plan.is_plain_lan() && plan.hosts <= 64 && !has_other_faults)
+            .then(|| Lan { hosts: plan.hosts, ..Lan::default() })
     }
 
     pub(super) fn observe(&mut self, observation: &Observation) {
@@ -46,11 +41,6 @@ impl Lan {
 
     pub(super) fn all_run(&self) -> bool {
         self.running.len() == self.hosts as usize
-    }
-
-    /// Whether the host has begun with release 0.1.0.
-    pub(super) fn is_older(&self, host: Host) -> bool {
-        self.older.contains(&host)
     }
 
     pub(super) fn are_linked(&self, one: Host, other: Host) -> bool {

@@ -1,7 +1,7 @@
 //! In a full mesh, members with a common neighbour confirm each other's writes.
 //!
 //! From [`SETTLE_TIME`] after the last cut or start, a write that waits for all members succeeds if each of
-//! them is reachable, directly or through one relay. The two ends of a relayed path must be newer than 0.1.0.
+//! them is reachable, directly or through one relay.
 
 use super::Checker;
 use super::lan::Lan;
@@ -31,10 +31,7 @@ impl Neighbours {
         let lan = &self.lan;
         let mut cut_off = lan.hosts().filter(|peer| !lan.are_linked(host, *peer)).peekable();
         let has_relay = |peer| lan.hosts().any(|it| lan.are_linked(host, it) && lan.are_linked(it, peer));
-        lan.all_run()
-            && !lan.is_older(host)
-            && cut_off.peek().is_some()
-            && cut_off.all(|peer| !lan.is_older(peer) && has_relay(peer))
+        lan.all_run() && cut_off.peek().is_some() && cut_off.all(has_relay)
     }
 }
 

@@ -3,7 +3,7 @@
 use super::laptops::{DAY_MS, HOUR_MS};
 use super::{BEGIN_MS, FaultKind, NOT_EMPTY, Overrides, PlanBuilder, draw_network, draw_state};
 use crate::observation::{Damage, Host};
-use crate::plan::{Action, DiskPlan, FileOp, FilePlan, LaptopPlan, OlderHost, Plan, PlannedOp, WaitFor};
+use crate::plan::{Action, DiskPlan, FileOp, FilePlan, LaptopPlan, Plan, PlannedOp, WaitFor};
 use chinwag_membership::Profile;
 use rand::seq::IndexedRandom;
 use rand::{RngExt, SeedableRng};
@@ -36,9 +36,6 @@ pub(super) fn draw(seed: u64, overrides: &Overrides) -> Plan {
         disk: DiskPlan::default(),
         state: draw_state(seed),
         newer_protocol: Vec::new(),
-        older_hosts: Vec::from_iter(
-            seed.is_multiple_of(4).then_some(OlderHost { host: Host(1), upgrade_ms: None }),
-        ),
         never_restarted: Vec::new(),
         hostile: Vec::new(),
         laptops: LaptopPlan::default(),
@@ -76,9 +73,6 @@ pub(super) fn draw(seed: u64, overrides: &Overrides) -> Plan {
         let at = builder.any_time();
         builder.push(at, Action::ReadOnlyDisk { host });
         builder.push(at + 10_000, Action::GoodDisk { host });
-    }
-    if !overrides.quiet && !overrides.no_upgrades && plan.older_hosts.is_empty() {
-        super::draw_upgrades(&mut plan);
     }
     super::keep_an_inviter(&mut plan);
     plan.steps.sort_by_key(|step| step.at_ms);

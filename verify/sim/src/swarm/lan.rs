@@ -4,7 +4,7 @@
 use super::{BEGIN_MS, PlanBuilder, STALL_SPREAD_MS};
 use crate::observation::Host;
 use crate::plan::{
-    Action, DiskPlan, LaptopPlan, NetworkPlan, OlderHost, Plan, PlannedOp, StatePlan, Transport, WaitFor,
+    Action, DiskPlan, LaptopPlan, NetworkPlan, Plan, PlannedOp, StatePlan, Transport, WaitFor,
 };
 use chinwag_membership::Profile;
 use rand::{RngExt, SeedableRng};
@@ -36,8 +36,6 @@ pub(super) fn draw(seed: u64, fault: LanFault) -> Plan {
     let hosts_max = if rng.random_bool(0.7) { 5 } else { 14 };
     let hosts = rng.random_range(hosts_min..=hosts_max);
     let transport = if rng.random_bool(0.7) { Transport::Tcp } else { Transport::Quic };
-    let older_share = if rng.random_bool(0.4) { 0.3 } else { 0.0 };
-    let older = (0..hosts).map(Host).filter(|_| rng.random_bool(older_share));
     let mut plan = Plan {
         seed,
         hosts,
@@ -48,7 +46,6 @@ pub(super) fn draw(seed: u64, fault: LanFault) -> Plan {
         disk: DiskPlan::default(),
         state: StatePlan::default(),
         newer_protocol: Vec::new(),
-        older_hosts: older.map(|host| OlderHost { host, upgrade_ms: None }).collect(),
         never_restarted: Vec::new(),
         hostile: Vec::new(),
         laptops: LaptopPlan::default(),

@@ -92,8 +92,7 @@ fn collecting_because_a_name_is_absent_is_detected() {
     assert_mutant_detected("chunks", &[plan], CollectsAbsentNames::default);
 }
 
-/// A mutant that doesn't attach a new pin to chunks that exist. Its owners trust the pins alone, like those
-/// of release 0.1.0.
+/// A mutant that doesn't attach a new pin to chunks that exist. Its owners trust the pins alone.
 #[derive(Default)]
 struct ReusesFirstPin(Option<Dot>);
 
@@ -402,7 +401,7 @@ fn the_regression_seeds_with_files_pass() {
         (57_000_149, "an owner that was fetching a chunk for a pin requested it from a second member"),
         (57_001_101, "a handoff sent a chunk that its receiver was still fetching for the put"),
     ] {
-        let outcome = run(&draw(seed, &Overrides { files: true, no_upgrades: true, ..Overrides::default() }));
+        let outcome = run(&draw(seed, &Overrides { files: true, ..Overrides::default() }));
         assert!(outcome.failed.is_empty(), "seed {seed} ({fault}): {:#?}", outcome.failed);
     }
 }

@@ -56,7 +56,6 @@ fn busy_plan(seed: u64) -> Plan {
         disk: DiskPlan::default(),
         state: StatePlan::default(),
         newer_protocol: Vec::new(),
-        older_hosts: Vec::new(),
         never_restarted: Vec::new(),
         hostile: Vec::new(),
         laptops: LaptopPlan::default(),

@@ -123,8 +123,7 @@ fn the_first_seeds_and_all_regression_seeds_pass() {
     let regressions = regressions.chain(LAPTOP_REGRESSIONS.iter().map(|(seed, _)| (*seed, Some(true))));
     let mut meaningful = 0;
     for (seed, laptops) in (0..12).map(|seed| (seed, None)).chain(regressions) {
-        let outcome =
-            run(&draw(seed, &Overrides { laptops, no_upgrades: laptops.is_some(), ..Overrides::default() }));
+        let outcome = run(&draw(seed, &Overrides { laptops, ..Overrides::default() }));
         assert!(outcome.failed.is_empty(), "seed {seed}: {:#?}", outcome.failed);
         meaningful += usize::from(outcome.is_meaningful());
     }
@@ -144,29 +143,16 @@ fn seeds_reach_evictions_that_end() {
     assert!(ended > 0);
 }
 
-#[test]
-#[ignore = "slow"]
-fn seeds_upgrade_hosts_that_have_had_older_connections() {
-    for files in [false, true] {
-        let plans = (0..).map(|seed| draw(seed, &Overrides { files, ..Overrides::default() }));
-        let has_upgrade = |plan: &Plan| plan.older_hosts.iter().any(|older| older.upgrade_ms.is_some());
-        let mut mixed_runs = 0;
-        for plan in plans.filter(|plan| plan.hosts <= 4 && has_upgrade(plan)).take(3) {
-            let outcome = run(&plan);
-            assert!(outcome.failed.is_empty(), "seed {}: {:#?}", plan.seed, outcome.failed);
-            let has_had = |what| outcome.exercised.contains_key(what);
-            mixed_runs += usize::from(has_had("older_connections") && has_had("upgrades"));
-        }
-        assert!(mixed_runs > 0);
-    }
-}
-
 /// A hostile transfer erases values on all online members. The founder is off meanwhile, and returns with the
-/// same clock. The seed needs its upgrades, which the other regressions run without.
+/// same clock.
 #[test]
 #[ignore = "slow"]
 fn members_converge_after_one_has_missed_a_hostile_erasure() {
-    let outcome = run(&draw(73103130, &Overrides::default()));
+    let mut plan = draw(73103130, &Overrides::default());
+    plan.steps.push(Step { at_ms: 41_254, action: Action::Stop { host: Host(0) } });
+    plan.steps.push(Step { at_ms: 43_754, action: Action::Start { host: Host(0), damage: None } });
+    plan.steps.sort_by_key(|step| step.at_ms);
+    let outcome = run(&plan);
     assert!(outcome.failed.is_empty(), "{:#?}", outcome.failed);
     assert!(outcome.exercised.contains_key("saved_values"));
 }

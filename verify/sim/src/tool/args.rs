@@ -97,7 +97,6 @@ impl Args {
             quiet: self.quiet,
             laptops: self.laptops,
             files: self.files,
-            no_upgrades: false,
         }
     }
 

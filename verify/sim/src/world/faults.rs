@@ -88,10 +88,6 @@ impl World {
         if let Some(how) = damage {
             self.damage(host, how);
         }
-        let protocol = self.plan.protocol(host, self.now.as_millis());
-        if std::mem::replace(&mut self.machines[host.index()].protocol, protocol) < protocol {
-            self.count("upgrades");
-        }
         let process = self.next_process_id();
         let entropy = self.rng.random();
         let machine = &mut self.machines[host.index()];
@@ -163,9 +159,8 @@ impl World {
         let mut membership = chinwag_membership::Config::new(overlay());
         membership.profile = self.plan.profile;
         membership.pool = self.pool.clone();
-        let protocol = self.machines[host.index()].protocol;
-        let is_newer = protocol == PROTOCOL_VERSION && self.plan.newer_protocol.contains(&host);
-        membership.protocols = (PROTOCOL_VERSION_MIN, protocol + u16::from(is_newer));
+        let is_newer = self.plan.newer_protocol.contains(&host);
+        membership.protocols = (PROTOCOL_VERSION_MIN, PROTOCOL_VERSION + u16::from(is_newer));
         let StatePlan { log_bytes, slice_bytes, checkpoint_rows, push_peers } = self.plan.state;
         let gossip = chinwag_gossip::Config {
             log_bytes_max: log_bytes,

@@ -187,10 +187,6 @@ impl World {
         self.count("connections");
         let connection = self.network.open([from, to], [processes.0, processes.1], relay);
         let route = relay.map_or(Route::Local, |relay| Route::Relay(self.id_of(relay)));
-        let version = self.machines[from.index()].protocol.min(self.machines[to.index()].protocol);
-        if version < chinwag_base::PROTOCOL_VERSION {
-            self.count("older_connections");
-        }
         let mut inputs = Vec::new();
         for (end, host, peer, peer_process) in [(0, from, to, processes.1), (1, to, from, processes.0)] {
             let link = Link { connection, end, peer_process };
@@ -201,7 +197,7 @@ impl World {
                 inputs.push((host, Input::Disconnected { peer, reason: DisconnectCause::Local }));
                 self.forget_connection(before.connection);
             }
-            inputs.push((host, Input::Connected { peer, grant, version }));
+            inputs.push((host, Input::Connected { peer, grant, version: chinwag_base::PROTOCOL_VERSION }));
             inputs.push((host, chinwag_membership::Input::Route { peer, route }.into()));
         }
         for (host, input) in inputs {

@@ -68,8 +68,6 @@ pub(crate) struct Machine {
     /// the closure returns the recovered replicated state.
     pub(crate) pending_recovery: Option<Box<dyn FnOnce() -> Gossip>>,
     pub(crate) process: ProcessId,
-    /// The newest protocol version of the current or the last process.
-    pub(crate) protocol: u16,
     /// The hosts that the current process has ever listed as members.
     pub(crate) shown: BTreeSet<Host>,
     /// Set once the node has left the overlay. When the process then ends, the key and the disk are erased.
@@ -161,7 +159,6 @@ impl Machine {
             pending_recovery: None,
             process: 0,
             shown: BTreeSet::new(),
-            protocol: chinwag_base::PROTOCOL_VERSION,
             left: None,
             restarted: None,
             disk: Disk::default(),
