@@ -367,7 +367,7 @@ impl Coordinator {
         let is_local = node == cx.me();
         let is_find = operation.round_kind().is_find();
         // A pin needs no room.
-        let is_pin = operation.round_kind().begins_with_pin() && members.accepts_pins(&node);
+        let is_pin = operation.round_kind().begins_with_pin() && members.is_connected(&node);
         let lacks_room =
             operation.round_kind().put_blob_len().is_some_and(|len| !members.has_room(&node, len));
         if lacks_room && !is_local && !is_pin {
@@ -422,9 +422,7 @@ impl Coordinator {
 
     /// Repeats the request to a member that was unreachable, if it is connected now.
     fn retry(&mut self, cx: &mut Context, members: &Members, attempt: AttemptId) {
-        let node =
-            self.open.get(&attempt.operation).map(|operation| operation.attempts().node(attempt.index));
-        self.resend(cx, members, attempt, node.is_some_and(|node| members.accepts_pins(&node)));
+        self.resend(cx, members, attempt, true);
     }
 
     fn resend(&mut self, cx: &mut Context, members: &Members, attempt: AttemptId, may_pin: bool) {

@@ -191,8 +191,8 @@ impl Core for Dht {
                     handoff.on_partial_frame(cx, members, from);
                 }
             }
-            Input::PeerUp { peer, role, protocol } => {
-                members.add_peer(peer, role, protocol);
+            Input::PeerUp { peer, role } => {
+                members.add_peer(peer, role);
                 // The owners of a blob depend on which members have room, and the peer has missed the earlier
                 // announcements.
                 send_space(cx, members, [peer]);
@@ -549,7 +549,7 @@ impl Dht {
 
     fn announce_space(&mut self) {
         let Some(mut space) = self.owner.store().space() else { return };
-        // To its peers a metered member is a full one, which older releases understand too.
+        // To its peers a metered member is a full one, so they send it no blobs.
         if self.members.is_metered(&self.cx.me()) {
             space.free_bytes = 0;
         }

@@ -83,8 +83,6 @@ pub enum Input {
         peer: NodeId,
         /// The peer's role. Used until membership reports the peer as a member.
         role: Role,
-        /// The protocol version of the connection.
-        protocol: u16,
     },
     /// The role of a connected peer has changed.
     PeerRole {

@@ -11,7 +11,7 @@ use crate::placement::Placement;
 use crate::record::{Content, Record};
 use crate::space::Space;
 use absences::Absences;
-use chinwag_base::{MemberState, Moment, NodeId, PROTOCOL_0_2, Role};
+use chinwag_base::{MemberState, Moment, NodeId, Role};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
@@ -21,7 +21,6 @@ struct Peer {
     role: Role,
     /// Whether the peer has announced on this connection that it is leaving.
     is_leaving: bool,
-    protocol: u16,
     /// See [`Input::RoundTrip`](crate::Input::RoundTrip).
     shortest_rtt: Option<Duration>,
 }
@@ -118,10 +117,8 @@ impl Members {
         self.writers = writers;
     }
 
-    pub(crate) fn add_peer(&mut self, peer: NodeId, role: Role, protocol: u16) {
-        let peer = self.peers.entry(peer).or_default();
-        peer.role = role;
-        peer.protocol = protocol;
+    pub(crate) fn add_peer(&mut self, peer: NodeId, role: Role) {
+        self.peers.entry(peer).or_default().role = role;
     }
 
     pub(crate) fn remove_peer(&mut self, peer: NodeId) {
@@ -185,11 +182,6 @@ impl Members {
 
     pub(crate) fn is_connected(&self, node: &NodeId) -> bool {
         self.peers.contains_key(node)
-    }
-
-    /// Whether the node is a connected peer that knows [`Message::Pin`](crate::Message::Pin).
-    pub(crate) fn accepts_pins(&self, node: &NodeId) -> bool {
-        self.peers.get(node).is_some_and(|peer| peer.protocol >= PROTOCOL_0_2)
     }
 
     pub(crate) fn is_leaving(&self) -> bool {

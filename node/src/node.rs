@@ -442,8 +442,7 @@ impl Node {
         } else {
             self.gossip.handle(now, chinwag_gossip::Input::PeerUp { peer, role });
         }
-        let protocol = self.admitted.version(&peer).unwrap_or(PROTOCOL_VERSION);
-        self.dht.handle(now, chinwag_dht::Input::PeerUp { peer, role, protocol });
+        self.dht.handle(now, chinwag_dht::Input::PeerUp { peer, role });
         for (request, start) in self.log_queries.requests_to(peer) {
             self.send_log_query(request, peer, start);
         }

@@ -16,8 +16,7 @@ use chinwag_base::{Digest, Moment, NodeId};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// The time without progress after which a sender has failed. It is below the timeout of a session of release
-/// 0.1.0, which knows no [`Message::OfferDeferred`].
+/// The time without progress after which a sender has failed.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 /// The time without bytes after which the transfer from a far peer has ended.
 const QUIET_TIME: Duration = Duration::from_secs(2);

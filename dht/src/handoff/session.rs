@@ -239,7 +239,7 @@ impl Session {
         {
             let Some((entry, digest)) = store.shown(&id) else { continue };
             match PinnedBlob::of_entry(entry, cx.uptime()) {
-                Some(blob) if members.accepts_pins(&self.peer) && self.fits(members, &id, entry) => {
+                Some(blob) if self.fits(members, &id, entry) => {
                     let holder = self.holder(members, &id);
                     // The peer would ask for bytes that are about to reach it or the holder.
                     if cx.is_in_transfer(id) || holder.is_some_and(|holder| receivers.contains(&holder)) {
@@ -260,7 +260,7 @@ impl Session {
     /// The member at which the peer should fetch a blob; `None` if it gets the bytes from this node.
     fn holder(&self, members: &Members, id: &Id) -> Option<NodeId> {
         let holder = members.first_holder(&members.owners(id, RecordKind::Blob))?;
-        (holder != self.peer && members.accepts_pins(&self.peer)).then_some(holder)
+        (holder != self.peer).then_some(holder)
     }
 
     /// Returns false if this session didn't send `rpc`.

@@ -51,8 +51,7 @@ impl Members {
         }
         measured().min_by_key(|owner| {
             let is_unfit = self.is_full(owner) || self.has_state(owner, MemberState::Suspect);
-            // An owner that knows no pins needs the bytes anyway.
-            (is_unfit, self.accepts_pins(owner), self.distance_class(owner), *owner)
+            (is_unfit, self.distance_class(owner), *owner)
         })
     }
 }

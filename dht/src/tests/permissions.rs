@@ -28,8 +28,8 @@ fn owner() -> Dht {
     for input in [
         Input::Wall(NOW),
         Input::Members { members: (1..=3).map(member).collect() },
-        Input::PeerUp { peer: node(2), role: Role::Member, protocol: chinwag_base::PROTOCOL_VERSION },
-        Input::PeerUp { peer: node(3), role: Role::Reader, protocol: chinwag_base::PROTOCOL_VERSION },
+        Input::PeerUp { peer: node(2), role: Role::Member },
+        Input::PeerUp { peer: node(3), role: Role::Reader },
     ] {
         outputs(&mut dht, input);
     }

@@ -263,27 +263,19 @@ fn a_full_owner_takes_a_pin_and_is_sent_no_bytes() {
 }
 
 #[test]
-fn a_handoff_sends_bytes_only_for_new_chunks_or_to_an_older_release() {
-    for (protocol, blobs_sent) in [(chinwag_base::PROTOCOL_0_2, 1), (chinwag_base::PROTOCOL_0_1, 2)] {
-        let mut world = World::with_nodes(2);
-        assert!(put_chunk(&mut world, "shared", 1));
-        world.stop(2);
-        assert!(put_chunk(&mut world, "shared", 2) && put_chunk(&mut world, "new", 2));
-        world.protocol = protocol;
-        world.sent.clear();
-        world.restart(2);
-        world.blob_routes.clear();
-        world.run(ms(5_000));
-        assert_eq!(stored_pins(&mut world, 2, "shared"), Some(vec![1, 2]));
-        assert_eq!(stored_pins(&mut world, 2, "new"), Some(vec![2]));
-        // An older owner also hands its version of the shared chunk back.
-        assert!(
-            (blobs_sent..2 * blobs_sent).contains(&world.blob_routes.len()),
-            "{}",
-            world.blob_routes.len()
-        );
-        assert_eq!(world.sent.contains_key("pin"), blobs_sent == 1);
-    }
+fn a_handoff_sends_bytes_only_for_new_chunks() {
+    let mut world = World::with_nodes(2);
+    assert!(put_chunk(&mut world, "shared", 1));
+    world.stop(2);
+    assert!(put_chunk(&mut world, "shared", 2) && put_chunk(&mut world, "new", 2));
+    world.sent.clear();
+    world.restart(2);
+    world.blob_routes.clear();
+    world.run(ms(5_000));
+    assert_eq!(stored_pins(&mut world, 2, "shared"), Some(vec![1, 2]));
+    assert_eq!(stored_pins(&mut world, 2, "new"), Some(vec![2]));
+    assert_eq!(world.blob_routes.len(), 1);
+    assert!(world.sent.contains_key("pin"));
 }
 
 #[test]

@@ -50,11 +50,7 @@ fn dht(peer_may_write: bool) -> Dht {
     dht.handle(Moment::ZERO, Input::Wall(NOW));
     dht.handle(
         Moment::ZERO,
-        Input::PeerUp {
-            peer: node(2),
-            role: if peer_may_write { Role::Member } else { Role::Reader },
-            protocol: chinwag_base::PROTOCOL_VERSION,
-        },
+        Input::PeerUp { peer: node(2), role: if peer_may_write { Role::Member } else { Role::Reader } },
     );
     dht
 }
@@ -295,12 +291,7 @@ fn a_non_owner_deletes_a_record_only_when_all_owners_have_its_latest_version() {
         is_metered: false,
     };
     owners.feed(Moment::ZERO, Input::Members { members: (1..=9).map(member).collect() });
-    (3..=9).for_each(|n| {
-        owners.feed(
-            Moment::ZERO,
-            Input::PeerUp { peer: node(n), role: Role::Member, protocol: chinwag_base::PROTOCOL_VERSION },
-        )
-    });
+    (3..=9).for_each(|n| owners.feed(Moment::ZERO, Input::PeerUp { peer: node(n), role: Role::Member }));
     let mut at = Moment::ZERO + ms(1_000);
     let mut tick = |owners: &mut StrayHarness, times, every| {
         for _ in 0..times {

@@ -4,7 +4,7 @@ use super::world::*;
 use crate::message::{OfferedRecords, RpcId};
 use crate::testing::{node, replica};
 use crate::{AttemptStatus, Blob, Input, Message, RecordKey, RecordOp, Refusal};
-use chinwag_base::{Digest, PROTOCOL_0_1, PROTOCOL_0_2};
+use chinwag_base::Digest;
 use chinwag_crdt::Dot;
 
 const HOME: [u8; 3] = [1, 2, 3];
@@ -54,11 +54,10 @@ fn has_file(world: &World, n: u8) -> bool {
 }
 
 /// The laptop returns, and lacks a file.
-fn returning_laptop(protocol: u16) -> World {
+fn returning_laptop() -> World {
     let mut world = overlay();
     world.stop(LAPTOP);
     put_file(&mut world, 1, 1);
-    world.protocol = protocol;
     world.restart(LAPTOP);
     measure(&mut world);
     world
@@ -159,18 +158,16 @@ fn a_file_that_was_put_offline_leaves_the_laptop_once() {
 }
 
 #[test]
-fn a_returning_member_gets_each_chunk_once_also_from_an_older_release() {
-    for protocol in [PROTOCOL_0_2, PROTOCOL_0_1] {
-        let mut world = returning_laptop(protocol);
-        world.run(ms(4_000));
-        assert!(has_file(&world, LAPTOP));
-        assert_eq!(crossings(&world), [0, CHUNKS.into()]);
-    }
+fn a_returning_member_gets_each_chunk_once() {
+    let mut world = returning_laptop();
+    world.run(ms(4_000));
+    assert!(has_file(&world, LAPTOP));
+    assert_eq!(crossings(&world), [0, CHUNKS.into()]);
 }
 
 /// The laptop has asked a far member for a file, and the two other owners turn out to be near.
 fn laptop_with_a_far_sender() -> (World, u8) {
-    let mut world = returning_laptop(PROTOCOL_0_2);
+    let mut world = returning_laptop();
     world.run_until(ms(4_000), "a first chunk", |world| crossings(world)[1] > 0);
     let (first, _) = *world.blob_routes.last().unwrap();
     HOME.into_iter().filter(|n| *n != first).for_each(|n| world.set_round_trip(n, LAPTOP, ms(9)));
@@ -202,7 +199,7 @@ fn a_near_owner_overtakes_a_far_sender_that_is_slow() {
 
 #[test]
 fn the_nearest_other_owner_continues_for_a_sender_that_stalls() {
-    let mut world = returning_laptop(PROTOCOL_0_2);
+    let mut world = returning_laptop();
     world.run_until(ms(4_000), "a first chunk", |world| crossings(world)[1] > 0);
     let (first, _) = *world.blob_routes.last().unwrap();
     world.hang(first);
@@ -214,7 +211,7 @@ fn the_nearest_other_owner_continues_for_a_sender_that_stalls() {
 
 #[test]
 fn a_deferred_offer_outlasts_the_timeout_of_its_session() {
-    let mut world = returning_laptop(PROTOCOL_0_2);
+    let mut world = returning_laptop();
     world.run_until(ms(4_000), "a first chunk", |world| crossings(world)[1] > 0);
     let (first, _) = *world.blob_routes.last().unwrap();
     world.hang(first);

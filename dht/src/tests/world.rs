@@ -56,8 +56,6 @@ pub(super) struct World {
     /// Share of lost messages.
     pub(super) loss: f64,
     pub(super) disk_latency: Duration,
-    /// The protocol version of the connections that open from now on.
-    pub(super) protocol: u16,
     /// The sender and the receiver of each message that had the bytes of a blob.
     pub(super) blob_routes: Vec<(u8, u8)>,
     /// The members whose network is metered.
@@ -78,7 +76,6 @@ impl World {
             sent: BTreeMap::new(),
             loss: 0.0,
             disk_latency: DISK_LATENCY,
-            protocol: chinwag_base::PROTOCOL_VERSION,
             blob_routes: Vec::new(),
             metered: BTreeSet::new(),
         };
@@ -169,11 +166,8 @@ impl World {
     pub(super) fn link(&mut self, a: u8, b: u8, up: bool) {
         for (at, peer) in [(a, b), (b, a)] {
             let peer = node(peer);
-            let input = if up {
-                Input::PeerUp { peer, role: Role::Member, protocol: self.protocol }
-            } else {
-                Input::PeerDown { peer }
-            };
+            let input =
+                if up { Input::PeerUp { peer, role: Role::Member } } else { Input::PeerDown { peer } };
             self.handle(host(at), input);
         }
     }
