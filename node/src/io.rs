@@ -2,7 +2,7 @@
 
 use crate::event::Event;
 use crate::leave::{LeaveError, Left};
-use crate::logs::{EventPage, LogError, PageStart};
+use crate::logs::{EventPage, PageStart, TooManyQueries};
 use chinwag_base::{Address, Grant, Lane, Moment, NodeId, RequestId, WallTime};
 use chinwag_crdt::{Checkpoint, Dot, Replaced, Row, Verifier};
 use chinwag_gossip::BatchId;
@@ -217,7 +217,7 @@ pub enum Reply {
     /// Whether this node has left.
     Left(Result<Left, LeaveError>),
     /// A page of another member's log.
-    Log(Result<EventPage, LogError>),
+    Log(Result<EventPage, TooManyQueries>),
     Membership(chinwag_membership::Reply),
     Gossip(chinwag_gossip::Reply),
     Dht(chinwag_dht::Reply),

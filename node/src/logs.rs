@@ -59,14 +59,9 @@ pub struct EventPage {
     pub read_at: WallTime,
 }
 
-/// The reason why a member is not asked.
+/// A member is not asked, because too many requests are open.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum LogError {
-    /// The member's protocol version has no such query.
-    TooOld,
-    /// Too many requests are open.
-    Busy,
-}
+pub struct TooManyQueries;
 
 /// The requests of this node's clients, and the queries of its peers.
 #[derive(Debug, Default)]

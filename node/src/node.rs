@@ -5,14 +5,14 @@ use crate::event::{Event, FrameError};
 use crate::files::{self, FileVersion, Manifests, PinReview};
 use crate::io::{Ages, Config, Identity, Input, Output, Recovered, Reply};
 use crate::leave::{Leave, LeaveError, Left, SoleCopies, Step};
-use crate::logs::{self, LogError, LogQueries};
+use crate::logs::{self, LogQueries, TooManyQueries};
 use crate::member_feed::{MemberFeed, pass_writers};
 use crate::pending_reads::PendingReads;
 use crate::wire::{self, DHT_SLOT, Frame, LOG_SLOT};
 use chinwag_base::limits::BAD_FRAMES_MAX;
 use chinwag_base::{
-    Core, Grant, Lane, Moment, NodeId, OverlayId, PROTOCOL_0_2, PROTOCOL_VERSION, PROTOCOL_VERSION_MIN,
-    ReplicaId, RequestId, Role, Tags, WallTime, tag,
+    Core, Grant, Lane, Moment, NodeId, OverlayId, PROTOCOL_VERSION, PROTOCOL_VERSION_MIN, ReplicaId,
+    RequestId, Role, Tags, WallTime, tag,
 };
 use chinwag_crdt::{Signer, Verifier};
 use chinwag_dht::Dht;
@@ -353,7 +353,7 @@ impl Node {
 
     fn on_log_request(&mut self, now: Moment, request: RequestId, member: NodeId, start: logs::PageStart) {
         if !self.log_queries.add_request(request, member, start) {
-            return self.outputs.push_back(Output::Reply { request, reply: Reply::Log(Err(LogError::Busy)) });
+            return self.outputs.push_back(Output::Reply { request, reply: Reply::Log(Err(TooManyQueries)) });
         }
         // A partial mesh connects the member, and stays connected while the client polls.
         self.membership.handle(now, chinwag_membership::Input::ConnectionNeeded { peer: member });
@@ -362,17 +362,8 @@ impl Node {
 
     /// Does nothing until the member is connected.
     fn send_log_query(&mut self, request: RequestId, member: NodeId, start: logs::PageStart) {
-        match self.admitted.version(&member) {
-            Some(version) if version < PROTOCOL_0_2 => {
-                self.log_queries.cancel(request);
-                self.outputs.push_back(Output::Reply { request, reply: Reply::Log(Err(LogError::TooOld)) });
-            }
-            Some(_) => self.send(
-                [member],
-                Lane::Bulk,
-                &Frame::Log(logs::Message::Query { number: request.0, start }),
-            ),
-            None => {}
+        if self.admitted.version(&member).is_some() {
+            self.send([member], Lane::Bulk, &Frame::Log(logs::Message::Query { number: request.0, start }));
         }
     }
 

@@ -141,8 +141,7 @@ impl Client {
     /// Reads a page of the log of a member, given by name or id.
     ///
     /// # Errors
-    /// `no_such_member`, `inconclusive` if the member is offline or doesn't answer, `incompatible` if it is
-    /// too old, or a transport error.
+    /// `no_such_member`, `inconclusive` if the member is offline or doesn't answer, or a transport error.
     pub async fn log(&self, member: &str, query: &LogQuery) -> Result<LogPage, Failure> {
         let path = format!("{}/{}{}", paths::LOGS, paths::escape(member), paths::query(query));
         self.get(&path, self.timeout_for(Some(chinwag_base::limits::WAIT_DEFAULT_MS))).await

@@ -27,8 +27,8 @@ const FOLLOW_PAST_EVENTS: usize = 20;
 /// If no daemon is running, this shows the log that is saved in the data directory.
 ///
 /// With --all, each member gives its warnings and its events about members, keys, files and services. A fact
-/// that several members report has one short line, by this machine's clock. A member that is offline or too
-/// old is named, and without --follow the exit code is then 1.
+/// that several members report has one short line, by this machine's clock. A member that is offline is
+/// named, and without --follow the exit code is then 1.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Examples:
   chinwag logs -f

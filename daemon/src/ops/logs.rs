@@ -7,7 +7,7 @@ use crate::events::{Reporter, shared};
 use chinwag_api::{Failure, Kind, LogPage, LogQuery, NodeEvent, ReachMember};
 use chinwag_base::WallTime;
 use chinwag_base::limits::WAIT_DEFAULT_MS;
-use chinwag_node::logs::{Cursor, EventPage, LogError, PageStart};
+use chinwag_node::logs::{Cursor, EventPage, PageStart, TooManyQueries};
 use chinwag_node::{Input, Node, Reply};
 use chinwag_os::clock;
 use std::time::Duration;
@@ -15,7 +15,7 @@ use std::time::Duration;
 /// Returns the shared events of the member `name`, which may be this one, since this member joined.
 ///
 /// # Errors
-/// `inconclusive` if the member is offline or doesn't answer, `incompatible` if it is too old.
+/// `inconclusive` if the member is offline or doesn't answer.
 pub(crate) async fn page(state: &State, name: String, query: LogQuery) -> Result<LogPage, Failure> {
     let engine = state.member_engine().await?;
     let find = move |node: &Node, reporter: &Reporter, now| {
@@ -66,11 +66,7 @@ async fn ask(engine: &Engine, member: &ReachMember, start: PageStart) -> Result<
     let reply = tokio::time::timeout(Duration::from_millis(WAIT_DEFAULT_MS), asked).await;
     match reply.map_err(|_| Failure::new(Kind::Inconclusive, format!("{name} does not answer")))?? {
         Reply::Log(Ok(page)) => Ok(page),
-        Reply::Log(Err(LogError::TooOld)) => {
-            Err(Failure::new(Kind::Incompatible, format!("{name} is too old to share its log"))
-                .hint(format!("upgrade chinwag on {name}")))
-        }
-        Reply::Log(Err(LogError::Busy)) => Err(Failure::new(Kind::Busy, "too many logs are being read")),
+        Reply::Log(Err(TooManyQueries)) => Err(Failure::new(Kind::Busy, "too many logs are being read")),
         _ => unreachable!("`QueryLog` is answered by `Log`"),
     }
 }

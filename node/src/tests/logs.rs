@@ -1,8 +1,7 @@
 //! Queries for the log of another member.
 
 use super::*;
-use crate::logs::{Cursor, EventPage, LogError, Message, PageStart};
-use chinwag_base::PROTOCOL_0_1;
+use crate::logs::{Cursor, EventPage, Message, PageStart};
 use chinwag_base::limits::{LOG_PAGE_BYTES_MAX, LOG_PAGE_SPACING_MS, LOG_QUERIES_PER_PEER_MAX};
 
 const START: PageStart = PageStart::After(Cursor { at: WALL, rank: 0 });
@@ -42,24 +41,6 @@ fn a_query_is_sent_again_on_a_new_connection_unless_it_was_cancelled() {
         }
         world.run(5 * SECOND);
         assert_eq!(world.replies.contains_key(&(a, RequestId(1))), !is_cancelled);
-    }
-}
-
-#[test]
-fn a_member_of_the_first_release_is_not_asked() {
-    for is_connected_first in [true, false] {
-        let (mut world, a, _) = pair();
-        let peer = keypair(7).id();
-        let grant = Box::new(Grant::by_root(&world.root, peer, Role::Member));
-        let connected = Input::Connected { peer, grant, version: PROTOCOL_0_1 };
-        if is_connected_first {
-            world.input(a, connected);
-            ask(&mut world, a, peer);
-        } else {
-            ask(&mut world, a, peer);
-            world.input(a, connected);
-        }
-        assert_eq!(world.replies[&(a, RequestId(1))], Reply::Log(Err(LogError::TooOld)));
     }
 }
 

@@ -199,7 +199,6 @@ impl<'a> MergedLog<'a> {
                 let absence = match failure.kind {
                     Kind::Inconclusive | Kind::Busy => Absence::Silent,
                     Kind::NoSuchMember => Absence::Removed,
-                    Kind::Incompatible => Absence::TooOld,
                     _ => return Err(failure.into()),
                 };
                 return Ok(report_absence(out, log, absence)?);
@@ -289,9 +288,6 @@ fn print_notice(out: &mut Output, log: &MemberLog, notice: &LogInterruption) -> 
     let text = match notice {
         LogInterruption::Absent { why: Absence::Silent } => format!("{name} does not answer"),
         LogInterruption::Absent { why: Absence::Offline } => format!("{name} is offline"),
-        LogInterruption::Absent { why: Absence::TooOld } => {
-            format!("{name} shares no log; upgrade chinwag on {name}")
-        }
         LogInterruption::Absent { why: Absence::Removed } => format!("{name} is no longer a member"),
         LogInterruption::Back { since_unix_ms } => {
             format!("{name} is back; its log since {}", timestamp(*since_unix_ms))

@@ -21,7 +21,6 @@ const PAGES_MAX: usize = 2 * BACKLOG_BYTES_MAX / LOG_PAGE_BYTES_MAX;
 pub(super) enum Absence {
     Silent,
     Offline,
-    TooOld,
     /// It has left, or was evicted.
     Removed,
 }
@@ -193,7 +192,7 @@ mod tests {
         assert_eq!(released(&mut logs, 100), [0; 0]);
         assert_eq!(released(&mut logs, 101), [10, 20]);
         logs[1].on_failure();
-        let absences = [Absence::Offline, Absence::Offline, Absence::Silent, Absence::TooOld];
+        let absences = [Absence::Offline, Absence::Offline, Absence::Silent, Absence::Removed];
         assert_eq!(absences.map(|absence| logs[1].on_absence(absence)), [true, false, false, true]);
         answer(&mut logs[0], 200, &[150], false);
         assert_eq!(released(&mut logs, 0), [150]);
