@@ -6,8 +6,8 @@
 //! IPFS and BitTorrent v2. The hash of the root manifest identifies the file, and verifies every byte
 //! regardless of its sender. [`manifest`] defines the encoding, and [`tree`] builds and searches the tree.
 //!
-//! Each file has exactly one tree for its kind of cuts: the same bytes have the same hash wherever they are
-//! put, and chunks that two files share are stored once.
+//! The cuts depend only on the bytes, and on whether they are a folder. So a file has the same hash wherever
+//! it is put, and chunks that two files share are stored once.
 //! A file's name is in the replicated state, and refers to that hash.
 
 pub mod cut;

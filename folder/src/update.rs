@@ -19,7 +19,6 @@ use super::target::Target;
 use super::unpack::read_entries;
 use super::{Content, Entry, below, file_hash, pack};
 use archive::Archive;
-use chinwag_api::file::cut::Cuts;
 use chinwag_api::file::manifest::Child;
 use chinwag_api::{FileUpdate, Pattern};
 use chinwag_base::{Blob, FileAttributes};
@@ -50,7 +49,6 @@ pub fn remember(path: &Path, entries: Vec<Entry>) -> io::Result<()> {
 pub struct StoredFile<'a> {
     pub name: &'a str,
     pub attributes: FileAttributes,
-    pub cuts: Cuts,
     pub chunks: Vec<Child>,
 }
 
@@ -138,7 +136,7 @@ impl<'a, F: Fn(Vec<Child>) -> S, S: Stream<Item = io::Result<Blob>> + Unpin> Upd
 
     /// Finds the chunks that the target has: by the index, or else by cutting it as a put would.
     fn open_archive(&self) -> io::Result<Archive> {
-        let StoredFile { name, attributes, cuts, chunks } = &self.file;
+        let StoredFile { name, attributes, chunks } = &self.file;
         let mut archive = Archive::new(chunks, Target::open(self.target.path())?, self.hidden.work_dir());
         archive.remove_stale_chunks();
         match self.target.metadata(Path::new(""))? {
@@ -150,12 +148,12 @@ impl<'a, F: Fn(Vec<Child>) -> S, S: Stream<Item = io::Result<Blob>> + Unpin> Upd
             // The index has the sender's modes and times, and omits local additions. Both keep the chunks
             // equal.
             Some(_) if self.index.entries().next().is_some() => {
-                archive.cut_folder(name, self.index.entries(), *cuts)
+                archive.cut_folder(name, self.index.entries())
             }
             Some(_) => {
                 let entries =
                     pack::scan(self.target.path(), self.options.excluded, &std::sync::mpsc::channel().0);
-                archive.cut_folder(name, entries.unwrap_or_default().iter(), *cuts);
+                archive.cut_folder(name, entries.unwrap_or_default().iter());
             }
         }
         Ok(archive)

@@ -4,7 +4,6 @@
 use super::request::{JSON, connection_lost, parse, read_body, with_timeout};
 use super::{Client, REPLY_BYTES_MAX};
 use crate::failure::{Failure, Kind};
-use crate::file::cut::Cuts;
 use crate::file::manifest::{Child, ManifestError};
 use crate::file::tree::{Seek, TreeCursor};
 use crate::file::{
@@ -118,15 +117,11 @@ impl Client {
         Ok(FileStream { client: self.clone(), hash, timeout_ms, body, opened_at: offset, offset, len })
     }
 
-    /// Lists the chunks of the file with this hash, and how it is cut.
+    /// Lists the chunks of the file with this hash.
     ///
     /// # Errors
     /// As for [`get_file`](Self::get_file).
-    pub async fn file_chunks(
-        &self,
-        hash: BlobHash,
-        timeout_ms: Option<u64>,
-    ) -> Result<(Cuts, Vec<Child>), Failure> {
+    pub async fn file_chunks(&self, hash: BlobHash, timeout_ms: Option<u64>) -> Result<Vec<Child>, Failure> {
         let invalid = |error: ManifestError| {
             Failure::new(Kind::Incompatible, format!("{hash} is not a valid file: {error}"))
         };
@@ -135,7 +130,7 @@ impl Client {
         let mut chunks = Vec::new();
         loop {
             match cursor.seek(offset) {
-                Seek::End => return Ok((cursor.cuts(), chunks)),
+                Seek::End => return Ok(chunks),
                 Seek::Manifest(below) => {
                     cursor.descend(offset, &self.dht_blob(below, timeout_ms).await?).map_err(invalid)?;
                 }
@@ -166,7 +161,7 @@ impl Client {
     ) -> Result<u64, Failure> {
         let mut offset = 0;
         let mut bytes = Vec::new();
-        for chunk in self.file_chunks(hash, timeout_ms).await?.1 {
+        for chunk in self.file_chunks(hash, timeout_ms).await? {
             bytes.clear();
             partial.by_ref().take(chunk.len).read_to_end(&mut bytes).map_err(|e| read_failure(&e))?;
             if BlobHash::of(&bytes) != chunk.hash {

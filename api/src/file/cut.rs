@@ -25,10 +25,9 @@ const ANCHOR_DISTANCE_BYTES: u64 = 2 << 20;
 const ANCHOR_SCORE: u64 = (1 << u32::BITS) / (ANCHOR_DISTANCE_BYTES / BLOCK_BYTES as u64);
 
 /// Where a file is cut.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Cuts {
-    /// Every [`CHUNK_BYTES`]. Release 0.1.0 reads only such files.
-    #[default]
+    /// Every [`CHUNK_BYTES`].
     Fixed,
     /// Before some entries of a tar archive, and at most [`CHUNK_BYTES`]
     /// apart. Any bytes are accepted.

@@ -9,29 +9,21 @@
 //! | `len` | `u64` | file bytes below it |
 //! | `children` | list of (32 bytes, `u64`) | of each child the hash of its blob, and the bytes below it |
 //!
-//! The encoding is canonical. All children but the last are full: [`CHUNK_BYTES`] for a chunk, and
-//! [`CHILDREN_MAX`] times as much with each height above. The last child has at least one byte, and `len` is
-//! the sum of all children. Only an empty file has a manifest without children. Of the several encodings of
-//! an integer, only the shortest is accepted.
-//! So each file has exactly one tree, whose depth is bounded by [`HEIGHT_MAX`].
-//!
-//! # The second form
-//! A file with [`Cuts::AtEntries`] has manifests that begin with [`MAGIC_2`], and whose children may be
-//! short. Release 0.1.0 takes a root that it can't read for a file of one chunk, and would write the manifest
-//! as the content. So the root of such a file is a *guard*: a manifest of the first form and of the greatest
-//! height, whose only child is the top manifest. That release refuses the child.
+//! Each child has at least one byte, and at most [`CHUNK_BYTES`] for a chunk, or [`CHILDREN_MAX`] times as
+//! much with each height above. `len` is the sum of all children. Only an empty file has a manifest without
+//! children, and the height is at most [`HEIGHT_MAX`].
+//! The encoding is canonical: of the several encodings of an integer, only the shortest is accepted.
 
 use super::CHUNK_BYTES;
-use super::cut::Cuts;
 use chinwag_base::BlobHash;
 use chinwag_base::codec;
 use chinwag_base::limits::BLOB_BYTES_MAX;
 use serde::{Deserialize, Serialize};
 
-/// The first line of a manifest for [`Cuts::Fixed`].
+/// The first line of a manifest.
 pub const MAGIC: &[u8] = b"chinwag file 1\n";
-/// The first line of a manifest for [`Cuts::AtEntries`].
-pub const MAGIC_2: &[u8] = b"chinwag file 2\n";
+/// The start of that line, which a later release keeps if it adds another form of manifest.
+pub(super) const MAGIC_OF_ANY_FORM: &[u8] = b"chinwag file ";
 /// The maximum number of children of a manifest. At up to 41 bytes per child, a manifest fits one blob and
 /// covers 2 GiB of chunks.
 pub const CHILDREN_MAX: usize = 4_096;
@@ -51,8 +43,6 @@ pub struct Child {
 /// define.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Manifest {
-    #[serde(skip)]
-    cuts: Cuts,
     height: u8,
     len: u64,
     children: Vec<Child>,
@@ -61,7 +51,7 @@ pub struct Manifest {
 /// The reason why a blob is not a manifest.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum ManifestError {
-    /// The blob begins with neither [`MAGIC`] nor [`MAGIC_2`].
+    /// The blob doesn't begin with [`MAGIC`].
     #[error("it does not begin with the line of a manifest, or is from a newer chinwag")]
     Magic,
     /// The body doesn't decode.
@@ -82,35 +72,27 @@ impl Manifest {
     ///
     /// # Errors
     /// [`ManifestError::Shape`] if the children violate the canonical form.
-    pub fn new(cuts: Cuts, height: u8, children: Vec<Child>) -> Result<Self, ManifestError> {
+    pub fn new(height: u8, children: Vec<Child>) -> Result<Self, ManifestError> {
         let len = children.iter().try_fold(0u64, |sum, child| sum.checked_add(child.len));
         let len = len.ok_or(ManifestError::Shape("it is longer than any file"))?;
-        let full = full_child_bytes(height);
-        let Some((last, rest)) = children.split_last() else {
-            return match height {
-                0 => Ok(Manifest { cuts, height, len: 0, children }),
-                _ => Err(ManifestError::Shape("it has no children")),
-            };
-        };
+        if children.is_empty() && height > 0 {
+            return Err(ManifestError::Shape("it has no children"));
+        }
         if height > HEIGHT_MAX {
             return Err(ManifestError::Shape("it is too high"));
         }
         if children.len() > CHILDREN_MAX {
             return Err(ManifestError::Shape("it has too many children"));
         }
-        let fits = |child: &Child| (1..=full).contains(&child.len);
-        if !fits(last)
-            || !rest.iter().all(|child| child.len == full || cuts == Cuts::AtEntries && fits(child))
-        {
+        if !children.iter().all(|child| (1..=full_child_bytes(height)).contains(&child.len)) {
             return Err(ManifestError::Shape("a child has the wrong length"));
         }
-        Ok(Manifest { cuts, height, len, children })
+        Ok(Manifest { height, len, children })
     }
 
     /// Encodes the manifest as a blob.
     pub fn to_blob(&self) -> Vec<u8> {
-        let magic = if self.cuts == Cuts::Fixed { MAGIC } else { MAGIC_2 };
-        [magic, &codec::encode(self)].concat()
+        [MAGIC, &codec::encode(self)].concat()
     }
 
     /// Decodes a manifest from a blob.
@@ -118,13 +100,9 @@ impl Manifest {
     /// # Errors
     /// [`ManifestError`] if the blob is not a canonical manifest.
     pub fn from_blob(blob: &[u8]) -> Result<Self, ManifestError> {
-        let (cuts, body) = match blob.split_at_checked(MAGIC.len()) {
-            Some((MAGIC, body)) => (Cuts::Fixed, body),
-            Some((MAGIC_2, body)) => (Cuts::AtEntries, body),
-            _ => return Err(ManifestError::Magic),
-        };
-        let Manifest { height, len, children, .. } = codec::decode::<BLOB_BYTES_MAX, _>(body)?;
-        let manifest = Manifest::new(cuts, height, children)?;
+        let body = blob.strip_prefix(MAGIC).ok_or(ManifestError::Magic)?;
+        let Manifest { height, len, children } = codec::decode::<BLOB_BYTES_MAX, _>(body)?;
+        let manifest = Manifest::new(height, children)?;
         if manifest.len != len {
             return Err(ManifestError::Shape("its length is not the sum of its children's"));
         }
@@ -134,16 +112,6 @@ impl Manifest {
             return Err(ManifestError::Shape("it is not written in the shortest form"));
         }
         Ok(manifest)
-    }
-
-    /// How the file is cut. For a guard, that is how the manifests below it say.
-    pub fn cuts(&self) -> Cuts {
-        if self.is_guard() { Cuts::AtEntries } else { self.cuts }
-    }
-
-    /// Whether this is the root of a file of the second form. No other root has a single manifest below it.
-    pub fn is_guard(&self) -> bool {
-        self.height == HEIGHT_MAX && self.children.len() == 1
     }
 
     /// The number of levels of manifests below this one.
@@ -180,8 +148,7 @@ mod tests {
     fn a_manifest_with_the_maximum_number_of_children_fits_a_blob() {
         for height in 0..HEIGHT_MAX {
             let manifest =
-                Manifest::new(Cuts::Fixed, height, vec![child(7, full_child_bytes(height)); CHILDREN_MAX])
-                    .unwrap();
+                Manifest::new(height, vec![child(7, full_child_bytes(height)); CHILDREN_MAX]).unwrap();
             let blob = manifest.to_blob();
             assert!(blob.len() <= BLOB_BYTES_MAX, "{} bytes", blob.len());
             assert_eq!(Manifest::from_blob(&blob), Ok(manifest));
@@ -190,55 +157,48 @@ mod tests {
 
     /// The hash of a manifest names its file, on every member and in every release.
     #[test]
-    fn the_released_forms_never_change() {
+    fn the_released_form_never_changes() {
         let chunks = [CHUNK_BYTES, 1].map(|len| Child { hash: BlobHash::of(&vec![0; len]), len: len as u64 });
-        let first = Manifest::new(Cuts::Fixed, 0, chunks.into()).unwrap().to_blob();
+        let full = Manifest::new(0, chunks.into()).unwrap().to_blob();
         assert_eq!(
-            BlobHash::of(&first).to_string(),
+            BlobHash::of(&full).to_string(),
             "2582a2519fdb067171307f7b43b7713cc8f049161eb2de8b201ccffd77b2db01"
         );
 
-        let second = Manifest::new(Cuts::AtEntries, 0, vec![child(1, 512), child(2, 5)]).unwrap();
+        let short = Manifest::new(0, vec![child(1, 512), child(2, 5)]).unwrap();
         let expected: [&[u8]; 6] =
-            [b"chinwag file 2\n", &[0, 251, 5, 2, 2], &[1; 32], &[251, 0, 2], &[2; 32], &[5]];
-        assert_eq!(second.to_blob(), expected.concat());
-
-        let guard: [&[u8]; 4] = [b"chinwag file 1\n", &[3, 5, 1], &[1; 32], &[5]];
-        assert_eq!(Manifest::from_blob(&guard.concat()).unwrap().cuts(), Cuts::AtEntries);
+            [b"chinwag file 1\n", &[0, 251, 5, 2, 2], &[1; 32], &[251, 0, 2], &[2; 32], &[5]];
+        assert_eq!(short.to_blob(), expected.concat());
     }
 
     #[test]
     fn non_canonical_manifests_are_refused() {
         let whole = CHUNK_BYTES as u64;
-        assert!(Manifest::new(Cuts::Fixed, 0, vec![]).unwrap().is_empty());
-        assert_eq!(
-            Manifest::new(Cuts::Fixed, 0, vec![child(1, whole), child(2, 1)]).unwrap().len(),
-            whole + 1
-        );
+        assert!(Manifest::new(0, vec![]).unwrap().is_empty());
+        assert_eq!(Manifest::new(0, vec![child(1, whole), child(2, 1)]).unwrap().len(), whole + 1);
         for (height, children) in [
             (1, vec![]),
             (0, vec![child(1, 0)]),
-            (0, vec![child(1, 5), child(2, whole)]),
+            (0, vec![child(1, 0), child(2, whole)]),
             (0, vec![child(1, whole + 1)]),
             (0, vec![child(1, whole); CHILDREN_MAX + 1]),
             (HEIGHT_MAX + 1, vec![child(1, 1)]),
             (HEIGHT_MAX, vec![child(1, full_child_bytes(HEIGHT_MAX)); CHILDREN_MAX]),
         ] {
-            let refused = Manifest::new(Cuts::Fixed, height, children);
+            let refused = Manifest::new(height, children);
             assert!(matches!(refused, Err(ManifestError::Shape(_))), "{refused:?}");
         }
-        let blob = Manifest::new(Cuts::Fixed, 0, vec![child(1, 5)]).unwrap().to_blob();
-        let lying =
-            codec::encode(&Manifest { cuts: Cuts::Fixed, height: 0, len: 6, children: vec![child(1, 5)] });
+        let blob = Manifest::new(0, vec![child(1, 5)]).unwrap().to_blob();
+        let lying = codec::encode(&Manifest { height: 0, len: 6, children: vec![child(1, 5)] });
         assert!(Manifest::from_blob(&[MAGIC, &lying].concat()).is_err());
-        assert_eq!(Manifest::from_blob(b"chinwag file 3\n"), Err(ManifestError::Magic));
+        assert_eq!(Manifest::from_blob(b"chinwag file 2\n"), Err(ManifestError::Magic));
         assert!(Manifest::from_blob(&[&blob[..], b"x"].concat()).is_err(), "nothing follows it");
         assert!(Manifest::from_blob(MAGIC).is_err());
     }
 
     #[test]
     fn an_integer_not_in_its_shortest_encoding_is_refused() {
-        let shortest = Manifest::new(Cuts::Fixed, 0, vec![child(1, 5)]).unwrap().to_blob();
+        let shortest = Manifest::new(0, vec![child(1, 5)]).unwrap().to_blob();
         let at = MAGIC.len() + 1;
         assert_eq!(shortest[at], 5, "the length of the file");
         let longer = [&shortest[..at], &[251, 5, 0], &shortest[at + 1..]].concat();

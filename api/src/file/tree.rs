@@ -1,28 +1,21 @@
 //! Builds a file's hash tree from its chunks, and finds the chunk at an offset.
 //! Both keep one manifest of each height in memory.
 
-use super::cut::Cuts;
-use super::manifest::{CHILDREN_MAX, Child, HEIGHT_MAX, Manifest, ManifestError};
+use super::manifest::{CHILDREN_MAX, Child, MAGIC_OF_ANY_FORM, Manifest, ManifestError};
 use chinwag_base::{Blob, BlobHash};
 
 /// Builds the manifests of a file.
 #[derive(Debug, Default)]
 pub struct TreeBuilder {
-    cuts: Cuts,
     /// For each height, the children that no manifest lists yet.
     levels: Vec<Vec<Child>>,
 }
 
 impl TreeBuilder {
-    /// A builder for the chunks of a file that is cut in this way.
-    pub fn new(cuts: Cuts) -> Self {
-        TreeBuilder { cuts, levels: Vec::new() }
-    }
-
     /// Appends the file's next chunk, and returns the manifests that are complete now.
     ///
     /// # Errors
-    /// If a chunk has a length that these cuts can't give.
+    /// If a chunk is empty or too long.
     pub fn push(&mut self, chunk: Child) -> Result<Vec<Blob>, ManifestError> {
         let mut manifests = Vec::new();
         self.append(0, chunk, &mut manifests)?;
@@ -39,19 +32,10 @@ impl TreeBuilder {
         loop {
             let closed = self.close(height, &mut manifests)?;
             height += 1;
-            if usize::from(height) < self.levels.len() {
-                self.append(height, closed, &mut manifests)?;
-            } else if self.cuts == Cuts::Fixed {
+            if usize::from(height) >= self.levels.len() {
                 return Ok((manifests, closed));
-            } else {
-                // A child can't be empty, and an empty file needs no cuts.
-                let guard = match closed.len {
-                    0 => Manifest::new(Cuts::Fixed, 0, Vec::new())?,
-                    _ => Manifest::new(Cuts::Fixed, HEIGHT_MAX, vec![closed])?,
-                };
-                let root = add_blob(&guard, &mut manifests);
-                return Ok((manifests, root));
             }
+            self.append(height, closed, &mut manifests)?;
         }
     }
 
@@ -67,8 +51,11 @@ impl TreeBuilder {
     }
 
     fn close(&mut self, height: u8, manifests: &mut Vec<Blob>) -> Result<Child, ManifestError> {
-        let manifest = Manifest::new(self.cuts, height, std::mem::take(self.level(height)))?;
-        Ok(add_blob(&manifest, manifests))
+        let manifest = Manifest::new(height, std::mem::take(self.level(height)))?;
+        let blob = Blob::new(manifest.to_blob());
+        let child = Child { hash: blob.hash(), len: manifest.len() };
+        manifests.push(blob);
+        Ok(child)
     }
 
     fn level(&mut self, height: u8) -> &mut Vec<Child> {
@@ -77,14 +64,6 @@ impl TreeBuilder {
         }
         &mut self.levels[usize::from(height)]
     }
-}
-
-/// Appends the blob of `manifest` to `manifests`, and returns the reference to it.
-fn add_blob(manifest: &Manifest, manifests: &mut Vec<Blob>) -> Child {
-    let blob = Blob::new(manifest.to_blob());
-    let child = Child { hash: blob.hash(), len: manifest.len() };
-    manifests.push(blob);
-    child
 }
 
 /// A position in a file's hash tree.
@@ -111,22 +90,21 @@ impl TreeCursor {
     /// file of one chunk.
     ///
     /// # Errors
-    /// If `blob` is longer than a chunk.
+    /// If `blob` is longer than a chunk, or is a manifest that this release can't read.
     pub fn new(hash: BlobHash, blob: &[u8]) -> Result<Self, ManifestError> {
-        let itself = (!blob.is_empty()).then_some(Child { hash, len: blob.len() as u64 });
-        let root = Manifest::from_blob(blob)
-            .or_else(|_| Manifest::new(Cuts::Fixed, 0, itself.into_iter().collect()))?;
+        // A later release's manifest must be refused, or it would be returned as the file's content.
+        let root = if blob.starts_with(MAGIC_OF_ANY_FORM) {
+            Manifest::from_blob(blob)?
+        } else {
+            let itself = (!blob.is_empty()).then_some(Child { hash, len: blob.len() as u64 });
+            Manifest::new(0, itself.into_iter().collect())?
+        };
         Ok(TreeCursor { root, path: Vec::new() })
     }
 
     /// The length of the file.
     pub fn file_bytes(&self) -> u64 {
         self.root.len()
-    }
-
-    /// How the file is cut.
-    pub fn cuts(&self) -> Cuts {
-        self.root.cuts()
     }
 
     /// Finds the chunk that contains the byte at `offset`.
@@ -145,13 +123,9 @@ impl TreeCursor {
     /// If the blob is not the manifest that its parent describes.
     pub fn descend(&mut self, offset: u64, blob: &[u8]) -> Result<(), ManifestError> {
         let manifest = Manifest::from_blob(blob)?;
-        // The height of a guard says nothing about the tree below it.
-        let fits = |height: u8| {
-            height == manifest.height() + 1 || height == HEIGHT_MAX && manifest.height() < height
-        };
         match self.child_at(offset) {
             Some((height, start, child))
-                if fits(height) && manifest.cuts() == self.cuts() && child.len == manifest.len() =>
+                if height == manifest.height() + 1 && child.len == manifest.len() =>
             {
                 self.path.push((start, manifest));
                 Ok(())
@@ -223,15 +197,14 @@ mod tests {
     }
 
     #[test]
-    fn short_chunks_are_found_below_a_guard_of_the_first_form() {
+    fn a_cursor_finds_short_chunks() {
         for count in [1, 3, CHILDREN_MAX as u64 + 1] {
-            let mut builder = TreeBuilder::new(Cuts::AtEntries);
+            let mut builder = TreeBuilder::default();
             let mut manifests: Vec<Blob> =
                 (0..count).flat_map(|index| builder.push(chunk(index, 7)).unwrap()).collect();
             let (late, root) = builder.finish().unwrap();
             manifests.extend(late);
             let blob = |hash| manifests.iter().find(|blob| blob.hash() == hash).unwrap();
-            assert!(blob(root.hash).starts_with(b"chinwag file 1\n\x03"), "release 0.1.0 must read the root");
             let mut cursor = TreeCursor::new(root.hash, blob(root.hash)).unwrap();
             for index in [count - 1, 0, count / 2] {
                 while let Seek::Manifest(hash) = cursor.seek(7 * index + 6) {
@@ -239,31 +212,31 @@ mod tests {
                 }
                 assert_eq!(cursor.seek(7 * index + 6), Seek::Chunk(7 * index, chunk(index, 7)));
             }
-            assert_eq!((cursor.cuts(), cursor.seek(7 * count)), (Cuts::AtEntries, Seek::End));
+            assert_eq!(cursor.seek(7 * count), Seek::End);
         }
     }
 
     /// A file's hash is its name on all members, so no release may compute another one.
     #[test]
-    fn the_roots_of_both_forms_never_change() {
-        let root = |cuts| {
-            let mut builder = TreeBuilder::new(cuts);
-            chunks(FULL + 1).into_iter().for_each(|chunk| drop(builder.push(chunk)));
-            builder.finish().unwrap().1.hash.to_string()
-        };
-        assert_eq!(root(Cuts::Fixed), "8024283f73081758e70816a6e2b7df2b679d6cb8cb5bc5fe29c9684b2e7fd56f");
-        assert_eq!(root(Cuts::AtEntries), "ddf8515e1b042b6af348bc374a18939610ccb316bd19cdea1273265d49bea028");
+    fn the_root_of_a_file_never_changes() {
+        let (_, root) = build(FULL + 1);
+        assert_eq!(root.hash.to_string(), "8024283f73081758e70816a6e2b7df2b679d6cb8cb5bc5fe29c9684b2e7fd56f");
     }
 
     #[test]
     fn a_manifest_that_contradicts_its_parent_is_refused() {
-        let below = Manifest::new(Cuts::Fixed, 0, vec![chunk(0, 5)]).unwrap().to_blob();
+        let below = Manifest::new(0, vec![chunk(0, 5)]).unwrap().to_blob();
         for (height, len) in [(1, 6), (2, 5)] {
-            let root = Manifest::new(Cuts::Fixed, height, vec![Child { hash: BlobHash::of(&below), len }])
-                .unwrap()
-                .to_blob();
+            let root =
+                Manifest::new(height, vec![Child { hash: BlobHash::of(&below), len }]).unwrap().to_blob();
             assert!(TreeCursor::new(BlobHash::of(&root), &root).unwrap().descend(0, &below).is_err());
         }
+    }
+
+    #[test]
+    fn a_manifest_of_a_later_release_is_not_taken_for_content() {
+        let blob = b"chinwag file 2\nanother form";
+        assert_eq!(TreeCursor::new(BlobHash::of(blob), blob).err(), Some(ManifestError::Magic));
     }
 
     #[test]

@@ -170,8 +170,8 @@ pub(crate) async fn restore(
     let from_start = FileGetQuery { offset: None, timeout_ms: query.timeout_ms };
     let mut download =
         Download::begin(state, file.hash, FileLabel::LookUp, from_start).await.map_err(explain_reclaimed)?;
-    // The same cuts give the same hash.
-    let mut put = Put::with_cuts(state, file.name.as_str(), query, download.cuts()).await?;
+    // The same chunks give the same hash.
+    let mut put = Put::begin(state, file.name.as_str(), query).await?;
     while let Some(chunk) = download.next_chunk().await.map_err(explain_reclaimed)? {
         put.add_chunk(chunk).await?;
     }

@@ -75,14 +75,9 @@ impl Archive {
     }
 
     /// Finds the chunks of the archive that the folder `name` would have with these entries.
-    pub(super) fn cut_folder<'a>(
-        &mut self,
-        name: &str,
-        entries: impl Iterator<Item = &'a Entry>,
-        cuts: Cuts,
-    ) {
+    pub(super) fn cut_folder<'a>(&mut self, name: &str, entries: impl Iterator<Item = &'a Entry>) {
         let len = entries.fold(0, |start, entry| self.local.add(start, name, entry)) + END_BYTES;
-        let mut cutter = Cutter::new(cuts);
+        let mut cutter = Cutter::new(Cuts::AtEntries);
         let mut offset = 0;
         let mut add = |chunk: Blob| {
             self.local_chunks.insert(chunk.hash(), offset);

@@ -496,7 +496,7 @@ fn write_text_seeds() {
         ("chunks", 0, vec![child(1, full_child_bytes(0)), child(2, full_child_bytes(0)), child(3, 77)]),
         ("tall", 2, vec![child(1, full_child_bytes(2)), child(2, 1)]),
     ] {
-        let blob = Manifest::new(Default::default(), height, children).expect("a manifest").to_blob();
+        let blob = Manifest::new(height, children).expect("a manifest").to_blob();
         write("manifest", name, &blob[MAGIC.len()..]);
     }
 }

@@ -1,4 +1,4 @@
-//! File manifests. Each file has exactly one manifest: an accepted one is encoded as the same bytes, and the
+//! File manifests. The encoding is canonical: an accepted one is encoded as the same bytes, and the
 //! lengths of its children add up.
 #![no_main]
 

@@ -6,7 +6,6 @@ use crate::ops::dht::request::{OwnerReplies, ask_owners};
 use crate::ops::loss;
 use crate::ops::reader;
 use chinwag_api::file::CHUNK_TIMEOUT_MS;
-use chinwag_api::file::cut::Cuts;
 use chinwag_api::file::manifest::{Child, ManifestError};
 use chinwag_api::file::tree::{Seek, TreeCursor};
 use chinwag_api::{BlobHash, Failure, FilePutQuery, Kind};
@@ -263,10 +262,6 @@ impl Tree {
 
     pub(super) fn file_bytes(&self) -> u64 {
         self.cursor.file_bytes()
-    }
-
-    pub(super) fn cuts(&self) -> Cuts {
-        self.cursor.cuts()
     }
 
     /// The chunk that contains the byte at `offset`, after the offset of its first byte; `None` behind the

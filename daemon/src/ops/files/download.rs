@@ -4,7 +4,6 @@ use super::blobs::{FileLabel, FileSource, Tree};
 use super::pipeline::Pipeline;
 use crate::engine::State;
 use bytes::Bytes;
-use chinwag_api::file::cut::Cuts;
 use chinwag_api::{BlobHash, Failure, FileGetQuery, Kind};
 use chinwag_base::Blob;
 use std::sync::Arc;
@@ -52,10 +51,6 @@ impl Download {
     /// The number of bytes from the download's offset to the end of the file.
     pub(crate) fn total_bytes(&self) -> u64 {
         self.len
-    }
-
-    pub(super) fn cuts(&self) -> Cuts {
-        self.tree.cuts()
     }
 
     /// The next bytes; `None` at the end of the file.

@@ -13,11 +13,10 @@ use chinwag_api::file::manifest::{Child, ManifestError};
 use chinwag_api::file::tree::TreeBuilder;
 use chinwag_api::{BlobHash, Failure, FilePutQuery, FileStored, Kind, Room};
 use chinwag_base::limits::TTL_MS_MAX;
-use chinwag_base::{Blob, FileAttributes, FileName, PROTOCOL_0_2};
+use chinwag_base::{Blob, FileAttributes, FileName};
 use chinwag_crdt::Op;
 use chinwag_dht::RecordKey;
 use chinwag_gossip::Wait;
-use chinwag_node::Node;
 use chinwag_node::files::{self, Upload};
 use chinwag_os::clock;
 use std::collections::BTreeSet;
@@ -54,18 +53,6 @@ impl Put {
     /// If the name or the query is invalid, or this node may not write.
     pub(crate) async fn begin(state: &Arc<State>, name: &str, query: FilePutQuery) -> Result<Self, Failure> {
         let engine = state.overlay_engine().await?;
-        let has_short_chunks =
-            query.folder && engine.query(|node, _, _| can_all_read_short_chunks(node)).await?;
-        Put::with_cuts(state, name, query, if has_short_chunks { Cuts::AtEntries } else { Cuts::Fixed }).await
-    }
-
-    pub(super) async fn with_cuts(
-        state: &Arc<State>,
-        name: &str,
-        query: FilePutQuery,
-        cuts: Cuts,
-    ) -> Result<Self, Failure> {
-        let engine = state.overlay_engine().await?;
         let name = parse_name(name)?;
         if name.as_str().parse::<BlobHash>().is_ok() {
             return Err(Failure::new(Kind::BadRequest, format!("invalid file name: {name}"))
@@ -90,8 +77,8 @@ impl Put {
             query,
             pin,
             is_repeat,
-            cutter: Cutter::new(cuts),
-            tree: TreeBuilder::new(cuts),
+            cutter: Cutter::new(if query.folder { Cuts::AtEntries } else { Cuts::Fixed }),
+            tree: TreeBuilder::default(),
             stores,
             len: 0,
             sent_bytes: 0,
@@ -255,15 +242,6 @@ impl Put {
             expires_unix_ms: expires,
         })
     }
-}
-
-/// Whether all members have announced that they read the second form of manifests. An older one that this
-/// node doesn't know yet refuses such a folder, and nothing worse happens. So no peer has to confirm the
-/// list: a laptop that is alone would otherwise cut a folder in another way, and store all of it again.
-fn can_all_read_short_chunks(node: &Node) -> bool {
-    let membership = node.membership();
-    membership.knows_all_members()
-        && membership.records().all(|record| record.statement().protocols.1 >= PROTOCOL_0_2)
 }
 
 fn invalid_tree(why: ManifestError) -> Failure {

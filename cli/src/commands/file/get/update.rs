@@ -63,7 +63,7 @@ impl UpdateArgs {
             failure.message = format!("{name} is unavailable: {}", failure.message);
             failure
         };
-        let (cuts, chunks) = client.file_chunks(hash, timeout_ms).await.map_err(unavailable)?;
+        let chunks = client.file_chunks(hash, timeout_ms).await.map_err(unavailable)?;
         let len = chunks.iter().map(|chunk| chunk.len).sum();
         let fetch_one = async |chunk: Child| {
             let bytes = client
@@ -79,8 +79,8 @@ impl UpdateArgs {
             stream::iter(missing).map(&fetch_one).buffer_unordered(CONCURRENT_CHUNKS)
         };
         let options = UpdateOptions { deletes: self.delete, is_dry_run: self.dry_run, excluded };
-        let update = Update::begin(path, StoredFile { name, attributes, cuts, chunks }, options, fetch)
-            .map_err(failed)?;
+        let update =
+            Update::begin(path, StoredFile { name, attributes, chunks }, options, fetch).map_err(failed)?;
         Ok((len, update.run().await.map_err(failed)?))
     }
 
