@@ -152,7 +152,6 @@ pub struct FileUpdate {
     /// The files and links that `--delete` has removed.
     pub removed: Vec<String>,
     /// The files and directories that have got another mode.
-    #[serde(default)]
     pub mode_changed: Vec<String>,
     /// The files and links that the folder doesn't have, and that stay without `--delete`.
     pub extra: Vec<String>,

@@ -124,7 +124,6 @@ pub struct Unsent {
     /// The path of the file in which these keys were saved, for `chinwag data import`.
     pub file: String,
     /// Why the keys were saved.
-    #[serde(default)]
     pub origin: UnsentOrigin,
 }
 

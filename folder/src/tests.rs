@@ -125,7 +125,7 @@ async fn an_unpacked_folder_packs_to_the_same_bytes() {
 /// With other bytes, the first put after an upgrade would send each folder again.
 #[test]
 #[cfg(unix)]
-fn a_folder_packs_to_the_bytes_of_release_0_1_0() {
+fn a_folder_packs_to_the_bytes_of_the_first_release() {
     let dir = tempfile::tempdir().unwrap();
     let file = dir.path().join("dir").join("n".repeat(120));
     fs::create_dir(dir.path().join("dir")).unwrap();

@@ -31,7 +31,7 @@ use std::path::{Path, PathBuf};
 
 /// The size at which the file is rewritten from the events in memory.
 const FILE_BYTES_MAX: usize = BACKLOG_BYTES_MAX + BACKLOG_WARNING_BYTES_MAX + BACKLOG_BYTES_MAX / 8;
-/// The size up to which release 0.1.0 lets the file grow.
+/// The size up to which the file is read. It has a margin, because the file grows until it is rewritten.
 const READ_BYTES_MAX: usize = 2 * BACKLOG_BYTES_MAX;
 /// The start of a line in the file whose event has a membership.
 const MEMBERSHIP_PREFIX: &str = "{\"membership\":";

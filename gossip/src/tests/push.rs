@@ -314,7 +314,7 @@ fn with_too_many_peers_for_direct_pushes_a_write_travels_along_a_tree() {
     assert!((0..NODES).all(|n| world.gossip(n).is_converged()));
 }
 
-/// Release 0.1.0 pushes to at most 32 peers, so its writes travel along the tree where ours don't.
+/// Each member chooses by its own number of peers, so some may use the tree while others push.
 #[test]
 fn members_that_push_also_forward_the_writes_of_members_that_use_the_tree() {
     const NODES: usize = 16;

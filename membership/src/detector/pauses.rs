@@ -1,8 +1,8 @@
 //! What a member advertises about its own pauses, in `stall_mean_ms` of its record.
 //!
 //! The observer with the shortest allowance decides, and a new observer has no history. So each member
-//! advertises what it has measured itself. Release 0.1.0 takes any value for the mean of an exponential
-//! distribution, and clamps it. That leaves zero and the lowest bit free to name the cause.
+//! advertises what it has measured itself. The value is the mean of an exponential distribution, which the
+//! observer clamps. That leaves zero and the lowest bit free to name the cause.
 
 use crate::detector::phi::{MEMORY, PhiCurve, STRETCH_MAX};
 use chinwag_base::Moment;

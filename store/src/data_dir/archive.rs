@@ -91,7 +91,7 @@ impl DataDir {
         self.save_credentials(credentials)
     }
 
-    /// When the membership began, by this machine's clock. It is 1970 if release 0.1.0 has joined.
+    /// When the membership began, by this machine's clock. It is 1970 if the file is lost.
     pub fn joined_at(&self) -> WallTime {
         let unix_ms = fs::read_to_string(self.path().join(JOINED)).ok().and_then(|text| text.parse().ok());
         // A clock that was ahead at the join would hide all events until then.
@@ -163,12 +163,7 @@ impl DataDir {
         results.extend(old_keys.map(|file| self.remove(&file)));
         results.push(self.erase_identity());
         results.into_iter().collect::<Result<(), Failure>>()?;
-        let mut archive = unfinished.with_extension("");
-        // Release 0.1.0 may have been interrupted, and its archive has the real data then.
-        while archive.exists() {
-            archive.push("again");
-        }
-        self.rename(unfinished, &archive)
+        self.rename(unfinished, &unfinished.with_extension(""))
     }
 
     /// Completes a [`DataDir::archive`] that a crash has interrupted.
@@ -176,15 +171,12 @@ impl DataDir {
         for unfinished in matching_paths(self.path(), ARCHIVE_PREFIX, &format!(".{UNFINISHED}")) {
             self.fill_archive(&unfinished)?;
         }
-        // Release 0.1.0 left the key beside an archive that had its final name.
-        let has_left = self.identity().ok().flatten().is_some_and(|key| self.archive_path(key.id()).exists());
-        if has_left && !self.path().join("overlay.toml").exists() { self.erase_identity() } else { Ok(()) }
+        Ok(())
     }
 
     fn erase_identity(&self) -> Result<(), Failure> {
         let exists = |file: &&str| self.path().join(file).exists();
-        // The key is removed last: a grant without its key can't start,
-        // and the key shows that the work is unfinished.
+        // The key is removed last: a grant without its key can't start.
         let identity = ["port", "last-seen", JOINED, "overlay.toml", "members", "name", "identity.key"];
         let mut first_failure = None;
         for file in identity.into_iter().filter(exists) {

@@ -30,7 +30,7 @@ fn key_and_credentials_survive_reopening_and_are_private() {
 }
 
 #[test]
-fn the_root_key_and_the_gateway_key_of_release_0_1_0_are_read() {
+fn the_root_key_and_the_gateway_key_of_the_first_release_are_read() {
     let dir = tempfile::tempdir().unwrap();
     let data_dir = DataDir::open(dir.path()).unwrap();
     for file in ["root.key", "gateway.key"] {

@@ -134,7 +134,7 @@ fn a_damaged_file_loses_only_later_values_and_is_written_anew() {
     }
 }
 
-/// The file of release 0.2.0. Don't change it.
+/// The file of the first release. Don't change it.
 #[test]
 fn the_released_file_is_read_and_written_alike() {
     let dir = tempfile::tempdir().unwrap();

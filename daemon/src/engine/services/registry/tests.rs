@@ -215,7 +215,7 @@ fn the_largest_registration_with_the_longest_outputs_fits_its_key() {
 #[test]
 fn the_registry_of_the_first_release_resumes_with_each_kind_of_check() {
     let now = Clocks { wall: WallTime::from_unix_ms(1_800_000_000_000), ..Clocks::now() };
-    let stored: Registry = serde_json::from_str(include_str!("services-0.1.0.json")).unwrap();
+    let stored: Registry = serde_json::from_str(include_str!("services-0.3.0.json")).unwrap();
     let web = &stored.resume(now).unwrap().0["web"];
     let results: Vec<_> = web.results.iter().map(|result| (result.status, result.output.as_str())).collect();
     assert_eq!(results, [(Warning, "429"), (Critical, "refused"), (Passing, "done")]);
