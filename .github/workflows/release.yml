@@ -1,4 +1,4 @@
-# A tag such as v0.1.0 publishes a release, once the tests have passed and each archive has run on its own system.
+# A tag such as v0.3.0 publishes a release, once the tests have passed and each archive has run on its own system.
 name: Release
 on:
   push:

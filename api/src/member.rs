@@ -93,7 +93,7 @@ pub struct Member {
     /// `state` is then the last one that is known.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub incompatible: bool,
-    /// The release of chinwag that the member ran when it was last heard, such as `0.1.0`.
+    /// The release of chinwag that the member ran when it was last heard, such as `0.3.0`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub release: Option<String>,
     /// The time that the member has been down or stopped while this daemon ran, summed over restarts; absent

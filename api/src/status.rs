@@ -11,7 +11,7 @@ use std::path::PathBuf;
 /// The reply to `GET /v1/version`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Version {
-    /// The release, such as `0.1.0`.
+    /// The release, such as `0.3.0`.
     pub release: String,
     /// The wire protocol that the daemon speaks.
     pub protocol: u16,
@@ -45,7 +45,7 @@ pub struct Status {
     pub role: Option<Role>,
     /// The daemon's process id.
     pub pid: u32,
-    /// The release of chinwag that the daemon runs, such as `0.1.0`.
+    /// The release of chinwag that the daemon runs, such as `0.3.0`.
     pub release: String,
     /// The version of the wire protocol that the daemon speaks.
     pub protocol: u16,

@@ -2,15 +2,12 @@
 
 use serde::{Deserialize, Serialize};
 
-/// The protocol version of release 0.1.0.
-pub const PROTOCOL_0_1: u16 = 8;
-/// The protocol version of release 0.2.0. It sends pins without their chunks, reads the second manifest, and
-/// shares its log.
-pub const PROTOCOL_0_2: u16 = 9;
+/// The protocol version of release 0.3.0, the first one. Lower versions belong to unpublished builds.
+pub const PROTOCOL_0_3: u16 = 10;
 /// The newest protocol version that this build supports.
-pub const PROTOCOL_VERSION: u16 = PROTOCOL_0_2;
+pub const PROTOCOL_VERSION: u16 = PROTOCOL_0_3;
 /// The oldest protocol version that this build supports: that of the previous release, or an older one.
-pub const PROTOCOL_VERSION_MIN: u16 = PROTOCOL_0_1;
+pub const PROTOCOL_VERSION_MIN: u16 = PROTOCOL_0_3;
 
 /// A release's major, minor and patch number. It is only shown to people: the protocol versions decide what
 /// two members can do.

@@ -9,7 +9,7 @@ pub(crate) use chinwag_daemon::data_dir::{HttpTokens, TokenScope, check_utf8, de
 pub(crate) use chinwag_daemon::doctor::check_data_dir;
 pub(crate) use chinwag_daemon::log::{Style, line, line_parts, stored_events};
 pub(crate) use chinwag_daemon::{
-    Background, DaemonArgs, failure_in_log, last_failure, log_file, program, run,
+    Background, DaemonArgs, check_released, failure_in_log, last_failure, log_file, program, run,
 };
 pub(crate) use chinwag_daemon::{snapshots, undo};
 

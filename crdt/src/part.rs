@@ -2,7 +2,7 @@
 
 use crate::{Dot, Hlc, IncrementRun, Lease, Refusal, Sibling};
 use chinwag_base::limits::ELEMENT_BYTES_MAX;
-use chinwag_base::{PROTOCOL_0_1, ReplicaId, Value};
+use chinwag_base::{PROTOCOL_0_3, ReplicaId, Value};
 use serde::{Deserialize, Serialize};
 
 /// One live item in a cell.
@@ -70,8 +70,8 @@ impl Part {
     /// The protocol version that brought this kind of part.
     pub(crate) fn protocol(&self) -> u16 {
         match self {
-            Part::Sibling { .. } | Part::Element { .. } | Part::Share { .. } => PROTOCOL_0_1,
-            Part::Flag { .. } | Part::Lease { .. } => PROTOCOL_0_1,
+            Part::Sibling { .. } | Part::Element { .. } | Part::Share { .. } => PROTOCOL_0_3,
+            Part::Flag { .. } | Part::Lease { .. } => PROTOCOL_0_3,
         }
     }
 

@@ -50,6 +50,7 @@ mod process;
 mod tasks;
 
 // For the commands of `chinwag` that start a daemon or read its data directory.
+pub use chinwag_store::format::check_released;
 pub use chinwag_store::{data_dir, undo};
 pub use config::{Config, DaemonArgs};
 pub use events::log;

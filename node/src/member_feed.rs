@@ -115,12 +115,16 @@ fn convert(membership: &Membership, member: Member) -> (chinwag_gossip::Member, 
 fn pass_common_protocol(now: Moment, membership: &Membership, gossip: &mut Gossip) {
     let in_use = gossip.replica().protocol_min().max(PROTOCOL_VERSION_MIN);
     if in_use < PROTOCOL_VERSION {
-        let common = membership.records().map(|record| record.statement().protocols.1).min();
-        // A list from the disk lacks the members that have joined since, and these may be older.
-        let is_alone = membership.knows_all_members() && membership.records().count() == 1;
-        let common = common.filter(|_| is_alone || membership.has_exchanged_views()).unwrap_or(0);
-        gossip.handle(now, chinwag_gossip::Input::CommonProtocol(common.max(in_use)));
+        gossip.handle(now, chinwag_gossip::Input::CommonProtocol(common_protocol(membership).max(in_use)));
     }
+}
+
+/// The newest protocol version that all members have announced; 0 while there may be unknown members.
+pub(crate) fn common_protocol(membership: &Membership) -> u16 {
+    let common = membership.records().map(|record| record.statement().protocols.1).min();
+    // A list from the disk lacks the members that have joined since, and these may be older.
+    let is_alone = membership.knows_all_members() && membership.records().count() == 1;
+    common.filter(|_| is_alone || membership.has_exchanged_views()).unwrap_or(0)
 }
 
 /// Passes on the nodes to which the access list gives, or gave, write access.

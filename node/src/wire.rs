@@ -8,9 +8,7 @@
 //! one is appended to its enum, and [`MESSAGE_COUNTS`] keeps it from peers that don't know it.
 
 use chinwag_base::codec::{self, DecodeError};
-use chinwag_base::{
-    Blob, Lane, OverlayId, PROTOCOL_0_1, PROTOCOL_0_2, PROTOCOL_VERSION, PROTOCOL_VERSION_MIN,
-};
+use chinwag_base::{Blob, Lane, OverlayId, PROTOCOL_0_3, PROTOCOL_VERSION, PROTOCOL_VERSION_MIN};
 use chinwag_crdt::Verifier;
 use serde::{Deserialize, Serialize};
 
@@ -45,8 +43,7 @@ pub(crate) const DHT_SLOT: u8 = 1;
 pub(crate) const LOG_SLOT: u8 = u8::MAX;
 
 /// For each protocol version, oldest first, how many messages membership, gossip, the DHT and the log have.
-pub const MESSAGE_COUNTS: &[(u16, [u8; 4])] =
-    &[(PROTOCOL_0_1, [19, 24, 10, 0]), (PROTOCOL_0_2, [19, 24, 15, 2])];
+pub const MESSAGE_COUNTS: &[(u16, [u8; 4])] = &[(PROTOCOL_0_3, [19, 24, 15, 2])];
 
 const VERSION: u8 = PROTOCOL_VERSION as u8;
 
@@ -63,8 +60,12 @@ pub fn encode(frame: &Frame) -> Vec<u8> {
 
 /// Converts an encoded frame for a connection with this protocol version;
 /// `None` if the version lacks its message.
-pub(crate) fn for_version(mut bytes: Vec<u8>, version: u16) -> Option<Vec<u8>> {
-    let (_, counts) = MESSAGE_COUNTS.iter().rfind(|(since, _)| *since <= version)?;
+pub(crate) fn for_version(bytes: Vec<u8>, version: u16) -> Option<Vec<u8>> {
+    for_version_by(bytes, version, MESSAGE_COUNTS)
+}
+
+fn for_version_by(mut bytes: Vec<u8>, version: u16, message_counts: &[(u16, [u8; 4])]) -> Option<Vec<u8>> {
+    let (_, counts) = message_counts.iter().rfind(|(since, _)| *since <= version)?;
     let [first, core, message, ..] = bytes.as_mut_slice() else { return None };
     *first = version as u8;
     (*message < *counts.get(usize::from(*core))?).then_some(bytes)
@@ -146,6 +147,26 @@ impl Frame {
             Frame::Membership(_) => lane != Lane::Probe,
             Frame::Gossip(message) => lane == message.lane(),
             Frame::Dht(_) | Frame::Log(_) => lane == Lane::Bulk,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_message_of_the_next_version_is_kept_from_a_peer_with_this_one() {
+        let next = PROTOCOL_VERSION + 1;
+        // The pretended next version has a third message of the DHT, and the first one of the log.
+        let counts = [(PROTOCOL_VERSION, [1, 1, 2, 0]), (next, [1, 1, 3, 1])];
+        let convert = |[core, message]: [u8; 2], version| {
+            for_version_by(vec![next as u8, core, message, 99], version, &counts)
+        };
+        assert_eq!(convert([2, 1], PROTOCOL_VERSION), Some(vec![VERSION, 2, 1, 99]));
+        for [core, message] in [[2, 2], [3, 0]] {
+            assert_eq!(convert([core, message], PROTOCOL_VERSION), None);
+            assert_eq!(convert([core, message], next), Some(vec![next as u8, core, message, 99]));
         }
     }
 }

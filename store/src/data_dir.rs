@@ -98,7 +98,7 @@ impl DataDir {
     ///
     /// # Errors
     /// If another process holds the lock (the message contains its pid), the directory can't be created or
-    /// written, its path is not UTF-8, or one of its files is newer or can't be converted.
+    /// written, its path is not UTF-8, or one of its files is newer, too old, or can't be converted.
     pub fn open(dir: &Path) -> Result<Self, Failure> {
         DataDir::open_after(dir, format::migrate)
     }
@@ -116,6 +116,7 @@ impl DataDir {
                 .hint("use another directory: --data DIR")
         };
         check_utf8(dir)?;
+        format::check_released(dir)?;
         create_private_dir_all(dir).map_err(|e| failed("create", e))?;
         let dir = real_path(dir).map_err(|e| failed("open", e))?;
         let mut lock = open_private(&dir.join("lock")).map_err(|e| failed("write to", e))?;

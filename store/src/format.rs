@@ -24,8 +24,8 @@ use std::path::{Path, PathBuf};
 /// those whose layout stays. The journal of a database is beside it.
 type MigrationStep = fn(&Path) -> Result<(), Failure>;
 
-/// The format of release 0.1.0.
-pub(super) const FIRST_FORMAT: u64 = 10;
+/// The format of release 0.3.0, the first one. Lower formats belong to unpublished builds, and are refused.
+pub(super) const FIRST_FORMAT: u64 = 11;
 /// The steps from [`FIRST_FORMAT`] on. A released step never changes.
 const STEPS: &[MigrationStep] = &[];
 /// The format that this build writes.
@@ -38,11 +38,32 @@ const MARKERS: [(&str, &str); 3] =
 const JOURNAL_EXTENSIONS: [&str; 2] = ["journal", "end"];
 const UNCOMMITTED_DIR: &str = "migration.new";
 const COMMITTED_DIR: &str = "migration";
+/// How a person moves the data out of a directory from before the first release, which no step converts.
+const HINTS_FOR_UNRELEASED: [&str; 4] = [
+    "1. start the old program, and save the keys: `chinwag data export > keys.jsonl`",
+    "2. save each file that `chinwag file ls` lists: `chinwag file get NAME`",
+    "3. stop the old program, and rename its data directory",
+    "4. with this program: `chinwag init NAME`, `chinwag data import keys.jsonl`, `chinwag file put PATH`",
+];
 
 /// Checks, without writing, that this build can open the data directory `dir` and has the space to convert
 /// it. A database that a daemon is using counts as having the format of the other files.
 pub fn check(dir: &Path) -> Result<(), Failure> {
+    check_released(dir)?;
     outdated_files(dir, FORMAT).map(drop)
+}
+
+/// Refuses the data directory `dir` if it is from before the first release. Call it before anything is
+/// written there, because the program that wrote the directory must still export its data.
+/// It opens no database, so it is quick and needs no lock.
+pub fn check_released(dir: &Path) -> Result<(), Failure> {
+    for (name, _) in MARKERS {
+        let file = dir.join(name);
+        if let Some(found) = stated_format(&file).filter(|found| *found < FIRST_FORMAT) {
+            return Err(mismatch_failure(&file, found, FORMAT));
+        }
+    }
+    Ok(())
 }
 
 /// As [`check`], after it has ended an interrupted migration of `dir`, which this process has locked.
@@ -207,21 +228,17 @@ pub(super) fn stated_format(file: &Path) -> Option<u64> {
 
 /// The error for a file whose format is `found`, where this build needs `ours`.
 pub(super) fn mismatch_failure(file: &Path, found: u64, ours: u64) -> Failure {
-    let (writer, hint) = match found {
+    let (writer, hints): (&str, &[&str]) = match found {
         _ if found > ours => {
-            ("a newer chinwag", "run the newer chinwag again, or another data directory: --data DIR")
+            ("a newer chinwag", &["run the newer chinwag again, or another data directory: --data DIR"])
         }
-        FIRST_FORMAT.. => ("an older chinwag", "chinwag up    converts it"),
-        _ => (
-            "an older chinwag, from before the first release",
-            "with that program run `chinwag data export > FILE`; then start this one with a new directory \
-             (--data DIR), create or join an overlay, and run `chinwag data import FILE`",
-        ),
+        FIRST_FORMAT.. => ("an older chinwag", &["chinwag up    converts it"]),
+        _ => ("an older chinwag, 0.2.0 or earlier", &HINTS_FOR_UNRELEASED),
     };
-    Failure::new(Kind::Storage, format!("{} was written by {writer}", file.display()))
+    let failure = Failure::new(Kind::Storage, format!("{} was written by {writer}", file.display()))
         .because(format!("its format is {found}, this build has {ours}"))
-        .because("it was not changed")
-        .hint(hint)
+        .because("it was not changed");
+    hints.iter().fold(failure, |failure, hint| failure.hint(*hint))
 }
 
 fn disk_failure(path: &Path) -> impl Fn(io::Error) -> Failure {

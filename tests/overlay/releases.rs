@@ -1,11 +1,35 @@
-//! The data directories of all releases, from `tests/releases/`,
+//! The data directories of all releases and of two unpublished versions, from `tests/releases/`,
 //! and a restart into a program that would not start.
 
-use chinwag_harness::{TestEnv, eventually};
+use chinwag_harness::{TestEnv, eventually, repository};
 use serde_json::Value;
+use std::collections::BTreeMap;
 use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
-use std::path::Path;
+use std::path::{Path, PathBuf};
+
+/// The versions from before the first release, whose data directories are refused.
+const UNPUBLISHED: [&str; 2] = ["0.1.0", "0.2.0"];
+
+/// An environment with the contents of a version's archive.
+fn unpack(version: &str) -> TestEnv {
+    let env = TestEnv::new();
+    let archive = repository().join(format!("tests/releases/{version}.tar.gz"));
+    assert!(env.command("tar").arg("-xzf").arg(archive).status().unwrap().success());
+    env
+}
+
+/// Each path below `dir`, with its bytes if it is a file.
+fn contents(dir: &Path) -> BTreeMap<PathBuf, Option<Vec<u8>>> {
+    let mut all = BTreeMap::new();
+    for path in fs::read_dir(dir).unwrap().map(|entry| entry.unwrap().path()) {
+        if path.is_dir() {
+            all.extend(contents(&path));
+        }
+        all.insert(path.clone(), fs::read(path).ok());
+    }
+    all
+}
 
 /// The lines of an export without what depends on the time or on the other lines.
 fn cells(export: &str) -> Vec<Value> {
@@ -20,19 +44,19 @@ fn cells(export: &str) -> Vec<Value> {
 
 #[tokio::test]
 async fn the_data_directory_of_each_release_opens_with_all_that_it_had() {
-    let releases = fs::read_dir(Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/releases")).unwrap();
-    let archives: Vec<_> =
-        releases.map(|entry| entry.unwrap().path()).filter(|path| path.extension().is_some()).collect();
-    assert!(!archives.is_empty());
-    for archive in archives {
-        let env = TestEnv::new();
-        assert!(env.command("tar").arg("-xzf").arg(&archive).status().unwrap().success());
+    let files = fs::read_dir(repository().join("tests/releases")).unwrap();
+    let names: Vec<_> = files.map(|entry| entry.unwrap().file_name().into_string().unwrap()).collect();
+    let versions = names.iter().filter_map(|name| name.strip_suffix(".tar.gz"));
+    let releases: Vec<_> = versions.filter(|version| !UNPUBLISHED.contains(version)).collect();
+    assert!(releases.contains(&"0.3.0"), "tests/releases/make makes the archive of the first release");
+    for release in releases {
+        let env = unpack(release);
         fs::rename(env.path().join("data"), env.data_dir("a")).unwrap();
         let read = |path: &str| fs::read(env.path().join(path)).unwrap();
         let a = env.start("a").await;
 
         let expected = cells(str::from_utf8(&read("keys.jsonl")).unwrap());
-        assert_eq!(cells(&env.run("data export").await.exits(0).out), expected, "{archive:?}");
+        assert_eq!(cells(&env.run("data export").await.exits(0).out), expected, "{release}");
         assert_eq!(env.run("get journal").await.out, "not in the database");
         assert_eq!(env.run("dht get record").await.out, "value");
         env.run("file get film -o film.copy").await.exits(0);
@@ -51,11 +75,9 @@ async fn the_data_directory_of_each_release_opens_with_all_that_it_had() {
         assert_eq!([&members["former"][0]["name"], &members["former"][0]["removal"]], ["c", "evicted"]);
         assert_eq!(env.run("config token").await.out.as_bytes(), read("http-token"));
         assert!(str::from_utf8(&read("invite")).unwrap().trim().parse::<chinwag_base::Invite>().is_ok());
-        if !archive.ends_with("0.1.0.tar.gz") {
-            assert_eq!(env.run("get register --back 1").await.out, "earlier");
-            env.run("config root-code").await.exits(0);
-            env.run("file get notes -o copy --update").await.exits(0);
-        }
+        assert_eq!(env.run("get register --back 1").await.out, "earlier");
+        env.run("config root-code").await.exits(0);
+        env.run("file get notes -o copy --update").await.exits(0);
         env.run("data import keys.jsonl --existing overwrite").await.exits(0);
         env.run("data restore latest *").await.exits(0);
         env.run("doctor --store --blobs").await.exits(0);
@@ -63,6 +85,64 @@ async fn the_data_directory_of_each_release_opens_with_all_that_it_had() {
         for event in ["store.row_quarantined", "store.missing", "members.missing"] {
             assert!(a.events(event).is_empty(), "{}", a.log());
         }
+    }
+}
+
+#[tokio::test]
+async fn the_data_directory_of_an_unpublished_version_is_refused_and_unchanged() {
+    for version in UNPUBLISHED {
+        let env = unpack(version);
+        let data = env.path().join("data");
+        let before = contents(&data);
+        let invite = fs::read_to_string(env.path().join("invite")).unwrap();
+        let join = format!("join {} --tags a=b", invite.trim());
+        let starts = ["daemon", "daemon --init home", "up --tags a=b", "init home --tags a=b", &join];
+        let others = ["doctor --store", "config set tags.a b", "config token", "config root-code"];
+        for command in starts.into_iter().chain(others) {
+            let output = env.run(&format!("{command} --data data")).await.exits(4);
+            assert!(!output.err.contains("damaged"), "{output:?}");
+            for text in ["0.2.0 or earlier", "data export", "file get", "init", "data import", "file put"] {
+                assert!(output.err.contains(text), "{command} doesn't say {text}: {output:?}");
+            }
+        }
+        let doctor = env.run("doctor --data data").await.exits(1);
+        assert!(doctor.out.contains("0.2.0 or earlier") && !doctor.out.contains("damaged"), "{doctor:?}");
+        assert!(contents(&data) == before, "a file of {version} has changed");
+    }
+}
+
+#[tokio::test]
+async fn an_unpublished_version_in_the_default_directory_is_named_and_unchanged() {
+    let env = unpack("0.2.0");
+    let default = env.path().join(".local/share/chinwag");
+    fs::create_dir_all(default.parent().unwrap()).unwrap();
+    fs::rename(env.path().join("data"), &default).unwrap();
+    let before = contents(&default);
+    env.run("data export").await.exits(3).assert_stderr("0.2.0 or earlier").assert_stderr("the old program");
+    // The default directory usually gets a list of the others.
+    env.run("init home --data new --listen 127.0.0.1:0").await.exits(0);
+    env.run("down").await.exits(0);
+    assert!(contents(&default) == before);
+}
+
+#[tokio::test]
+async fn the_export_of_an_unpublished_version_is_imported() {
+    for version in UNPUBLISHED {
+        let env = unpack(version);
+        let _a = env.start_founder("a").await;
+        env.run("data import keys.jsonl").await.exits(0);
+        // The import writes the values anew, so their authors, times and versions differ.
+        let values = |export: &str| {
+            let mut cells = cells(export);
+            for cell in &mut cells {
+                let fields = cell.as_object_mut().unwrap();
+                fields.retain(|name, _| !["version", "siblings"].contains(&name.as_str()));
+            }
+            cells
+        };
+        let expected = values(&fs::read_to_string(env.path().join("keys.jsonl")).unwrap());
+        assert_eq!(values(&env.run("data export").await.exits(0).out), expected, "{version}");
+        assert_eq!(env.run("get leased").await.exits(0).out, "for ten years");
     }
 }
 
@@ -87,7 +167,7 @@ async fn restart_keeps_the_daemon_if_the_installed_program_would_not_start() {
 
     let credentials = alpha.data.join("overlay.toml");
     let text = fs::read_to_string(&credentials).unwrap();
-    for (format, why) in [("1000", "written by a newer chinwag"), ("1", "before the first release")] {
+    for (format, why) in [("1000", "written by a newer chinwag"), ("1", "0.2.0 or earlier")] {
         fs::write(&credentials, format!("format = {format}\n{}", text.split_once('\n').unwrap().1)).unwrap();
         assert_kept(why).await;
     }

@@ -147,11 +147,11 @@ fn a_replica_at_its_memory_limit_still_accepts_deletes() {
 
 #[test]
 fn a_kind_is_written_once_all_members_know_it_or_this_replica_has_stored_it() {
-    use chinwag_base::PROTOCOL_0_1;
+    use chinwag_base::PROTOCOL_0_3;
     let mut world = World::new(4);
-    world.replicas.iter_mut().for_each(|replica| replica.set_common_protocol(PROTOCOL_0_1 - 1));
+    world.replicas.iter_mut().for_each(|replica| replica.set_common_protocol(PROTOCOL_0_3 - 1));
     assert_eq!(world.write(0, set("k", "v")), Err(OpError::NeedsUpgrade));
-    world.replicas[0].set_common_protocol(PROTOCOL_0_1);
+    world.replicas[0].set_common_protocol(PROTOCOL_0_3);
     let entry = world.write(0, set("k", "v")).unwrap();
 
     // The kind arrives as an entry, in a state transfer, and from the disk.
@@ -164,7 +164,7 @@ fn a_kind_is_written_once_all_members_know_it_or_this_replica_has_stored_it() {
     transferred.complete_transfer();
     restarted.recover_checkpoint(Checkpoint { cells: Vec::new(), ..writer.checkpoint() });
     for at in 0..4 {
-        assert_eq!(world.replicas[at].protocol_min(), PROTOCOL_0_1);
+        assert_eq!(world.replicas[at].protocol_min(), PROTOCOL_0_3);
         world.write(at, set("next", "v")).unwrap();
     }
 }

@@ -56,6 +56,23 @@ fn a_node_joins_membership_at_once_and_replicates_once_its_state_is_loaded() {
 }
 
 #[test]
+fn the_next_version_is_common_once_all_members_have_announced_it() {
+    let next = PROTOCOL_VERSION + 1;
+    for version_of_b in [PROTOCOL_VERSION, next] {
+        let mut world = World::new();
+        let [a, b] = [(1, next), (2, version_of_b)].map(|(n, version)| {
+            world.join_with(n, Role::Member, |mut config, me, now| {
+                config.membership.protocols.1 = version;
+                Node::new(config, me, Recovered::default(), n.into(), now)
+            })
+        });
+        world.connect(a, b);
+        world.run(Duration::from_secs(1));
+        assert_eq!(crate::member_feed::common_protocol(world.node(a).membership()), version_of_b);
+    }
+}
+
+#[test]
 fn a_node_that_has_stored_a_newer_kind_closes_older_connections() {
     let mut world = World::new();
     let a = world.join(1);

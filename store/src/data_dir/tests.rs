@@ -96,7 +96,7 @@ fn damaged_files_are_reported_and_not_overwritten() {
         "",
         "name = \"home\"",
         "nonsense",
-        "format = 10\nname = \"home\"\nid = \"00\"\nrole = \"admin\"\ngrant = \"0\"\n",
+        "format = 11\nname = \"home\"\nid = \"00\"\nrole = \"admin\"\ngrant = \"0\"\n",
     ] {
         fs::write(&credentials, text).unwrap();
         let error = data_dir.credentials().unwrap_err();

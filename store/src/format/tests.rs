@@ -1,4 +1,5 @@
 use super::*;
+use crate::data_dir::DataDir;
 #[cfg(unix)]
 use crate::state::database::open_database;
 use std::collections::BTreeMap;
@@ -53,7 +54,7 @@ fn each_file_passes_through_the_steps_after_its_format() {
     assert_eq!(formats(dir.path()), [2; 6]);
     assert_eq!(
         [read("members"), read("store.journal"), read("blobs/1")],
-        ["chinwag members 12\nab", "rowsab", "chunk"]
+        ["chinwag members 13\nab", "rowsab", "chunk"]
     );
     assert_eq!(contents(dir.path()).len(), FILES.len() + 2);
 }
@@ -139,6 +140,24 @@ fn a_link_is_refused_only_if_its_file_needs_a_conversion() {
     migrate_by(dir.path(), &[]).unwrap();
     assert!(migrate_by(dir.path(), &[append::<'a'>]).unwrap_err().message.contains("it is a link"));
     assert_eq!(formats(dir.path()), [0; 6]);
+}
+
+#[test]
+fn a_directory_from_before_the_first_release_is_refused_before_any_write() {
+    for (name, marker) in MARKERS {
+        let dir = first_release();
+        fs::write(dir.path().join(name), format!("{marker}{}\n", FIRST_FORMAT - 1)).unwrap();
+        // Neither an interrupted migration nor an unreadable database may make a start change it.
+        fs::create_dir(dir.path().join(UNCOMMITTED_DIR)).unwrap();
+        fs::write(dir.path().join("store.redb"), "no database").unwrap();
+        let before = contents(dir.path());
+        for open in [DataDir::open, DataDir::open_unconverted] {
+            let failure = open(dir.path()).unwrap_err();
+            assert!(failure.message.contains(&format!("{name} was written by an older")), "{failure}");
+            assert_eq!(failure.tries, HINTS_FOR_UNRELEASED);
+        }
+        assert!(contents(dir.path()) == before, "{name}");
+    }
 }
 
 #[test]
