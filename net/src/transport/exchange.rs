@@ -90,8 +90,8 @@ pub(super) enum Outcome {
 }
 
 /// The highest protocol version that both a peer with these versions and this node support.
-fn common_version((min, max): (u16, u16), own_min: u16) -> Option<u16> {
-    let version = max.min(PROTOCOL_VERSION);
+fn common_version((min, max): (u16, u16), (own_min, own_max): (u16, u16)) -> Option<u16> {
+    let version = max.min(own_max);
     (version >= min.max(own_min)).then_some(version)
 }
 
@@ -108,6 +108,12 @@ fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Option<T> {
     codec::decode::<ADMISSION_BYTES_MAX, T>(bytes.strip_prefix(MAGIC)?).ok()
 }
 
+/// The oldest and the newest version in an encoded [`Hello`]. They are read before the rest, because a build
+/// from before the first release may encode that in another way, and must still be refused for its version.
+fn versions_in_hello(bytes: &[u8]) -> Option<(u16, u16)> {
+    codec::decode_prefix(bytes.strip_prefix(MAGIC)?).map(|(versions, _)| versions)
+}
+
 async fn write<T: Serialize>(stream: &mut (impl AsyncWrite + Unpin), message: &T) -> io::Result<()> {
     stream.write_all(&encode(message)?).await?;
     stream.flush().await
@@ -115,6 +121,11 @@ async fn write<T: Serialize>(stream: &mut (impl AsyncWrite + Unpin), message: &T
 
 /// Reads a message; `None` if it is damaged, or belongs to another protocol.
 async fn read<T: DeserializeOwned>(stream: &mut (impl AsyncRead + Unpin)) -> io::Result<Option<T>> {
+    Ok(read_bytes(stream).await?.and_then(|bytes| decode(&bytes)))
+}
+
+/// Reads the bytes of a message, after its length; `None` if it is too long.
+async fn read_bytes(stream: &mut (impl AsyncRead + Unpin)) -> io::Result<Option<Vec<u8>>> {
     let mut head = [0; 4];
     stream.read_exact(&mut head).await?;
     let len = u32::from_be_bytes(head) as usize;
@@ -123,7 +134,7 @@ async fn read<T: DeserializeOwned>(stream: &mut (impl AsyncRead + Unpin)) -> io:
     }
     let mut bytes = vec![0; len];
     stream.read_exact(&mut bytes).await?;
-    Ok(decode(&bytes))
+    Ok(Some(bytes))
 }
 
 /// Decodes a stream's first bytes as a dialler's message and as a listener's answer, and encodes them again.
@@ -234,15 +245,17 @@ pub(super) async fn listen(
 ) -> io::Result<(Outcome, SubstreamBox)> {
     let mut stream = stream(muxer, |muxer, cx| muxer.poll_inbound_unpin(cx)).await?;
     let outcome = run_with_muxer(muxer, async {
-        let Some(hello) = read::<Hello>(&mut stream).await? else {
+        let bytes = read_bytes(&mut stream).await?.unwrap_or_default();
+        let Some((min, max)) = versions_in_hello(&bytes) else {
             return Ok(Outcome::InvalidHello(RefusalReason::Malformed));
         };
-        let min = hello.version_min;
-        let max = hello.version_max;
         let own_min = admission.protocol_min();
-        let Some(version) = common_version((min, max), own_min) else {
+        let Some(version) = common_version((min, max), (own_min, PROTOCOL_VERSION)) else {
             let ours = RefusalReason::Version { min: own_min, max: PROTOCOL_VERSION };
             return refuse(&mut stream, ours, RefusalReason::Version { min, max }).await;
+        };
+        let Some(hello) = decode::<Hello>(&bytes) else {
+            return Ok(Outcome::InvalidHello(RefusalReason::Malformed));
         };
         match decide_admission(&hello, peer, admission, (version, instance), full).await {
             Err(why) => {
@@ -364,13 +377,15 @@ mod tests {
 
     #[test]
     fn the_highest_common_protocol_version_is_chosen() {
-        let min = PROTOCOL_VERSION_MIN;
-        let max = PROTOCOL_VERSION;
-        assert_eq!(common_version((1, 99), min), Some(max));
-        assert_eq!(common_version((1, min), min), Some(min));
-        assert_eq!(common_version((max + 1, 99), min), None);
-        assert_eq!(common_version((1, min - 1), min), None);
-        assert_eq!(common_version((1, min), min + 1), None, "this node has stored a newer kind");
+        let first = PROTOCOL_VERSION;
+        let next = first + 1;
+        assert_eq!(common_version((first, next), (first, first)), Some(first));
+        assert_eq!(common_version((first, first), (first, next)), Some(first));
+        assert_eq!(common_version((first, next), (first, next)), Some(next));
+        assert_eq!(common_version((1, 99), (first, next)), Some(next));
+        assert_eq!(common_version((next, 99), (first, first)), None);
+        assert_eq!(common_version((1, first - 1), (first, next)), None);
+        assert_eq!(common_version((1, first), (next, next)), None, "this node has stored a newer kind");
     }
 
     #[test]
