@@ -92,8 +92,7 @@ pub enum Fact {
     /// A log entry that another member has written became durable on a host, in a run with hostile members.
     EntryStored {
         host: Host,
-        /// Whether the entry's author has write access and, unless the author is hostile,
-        /// really wrote the entry.
+        /// Whether the entry's author is hostile, or really wrote the entry.
         is_authentic: bool,
     },
     /// In a run with hostile members, a commit dropped values although no entry in the commit removes them.
@@ -193,7 +192,6 @@ pub enum Fact {
         /// The members that the client waited for.
         wait: WaitFor,
         /// Number of hosts whose disks have stored the write.
-        /// A majority counts no readers, here and in `members`.
         holders: usize,
         /// Number of members that the node must count, running or not.
         members: usize,

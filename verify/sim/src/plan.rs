@@ -57,13 +57,10 @@ pub struct Plan {
     pub steps: Vec<Step>,
 }
 
-/// Late joins, readers and slow starts: the laptop behaviour that a `Step` can't express.
+/// Late joins and slow starts: the laptop behaviour that a `Step` can't express.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct LaptopPlan {
-    /// Hosts that join with a read-only grant. When the faults end, they become members, because a reader
-    /// can't serve a state transfer, so writes that only a reader has stored might never spread.
-    pub readers: Vec<Host>,
     /// Maximum time in milliseconds that a restarted process needs to load its replicated state, while
     /// membership already runs. With 0, the process starts in one step.
     pub read_ms: u64,
@@ -89,7 +86,6 @@ impl LaptopPlan {
 
     /// Removes all entries for hosts numbered `hosts` or higher.
     pub fn retain_hosts_below(&mut self, hosts: u32) {
-        self.readers.retain(|host| host.0 < hosts);
         self.newcomers.retain(|newcomer| newcomer.host.0 < hosts);
     }
 }
@@ -100,19 +96,8 @@ impl LaptopPlan {
 pub struct Hostile {
     /// The hostile member's host. No client writes through this host.
     pub host: Host,
-    /// Whether the hostile member has write access.
-    pub role: HostileRole,
     /// The attacks that the hostile member performs.
     pub attacks: Vec<Attack>,
-}
-
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "lowercase")]
-pub enum HostileRole {
-    /// The hostile member has read-only access.
-    Reader,
-    /// The hostile member has write access.
-    Member,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -277,11 +262,7 @@ pub enum Action {
         /// The skipped time in milliseconds.
         ms: u64,
     },
-    /// The founder (host 0) grants a host the member role.
-    Grant {
-        host: Host,
-    },
-    /// The founder evicts a host.
+    /// The founder (host 0) evicts a host.
     Evict {
         host: Host,
     },
@@ -452,11 +433,6 @@ impl Plan {
         self.hostile.iter().any(|hostile| hostile.host == host)
     }
 
-    /// Whether any hostile member has write access.
-    pub fn has_hostile_writer(&self) -> bool {
-        self.hostile.iter().any(|hostile| hostile.role == HostileRole::Member)
-    }
-
     /// Whether the action of any step satisfies `is_wanted`.
     pub fn has(&self, is_wanted: impl Fn(&Action) -> bool) -> bool {
         self.steps.iter().any(|step| is_wanted(&step.action))
@@ -522,7 +498,6 @@ impl Action {
             | Action::Kill { host }
             | Action::PowerCut { host }
             | Action::DeleteRecord { host, .. }
-            | Action::Grant { host }
             | Action::Evict { host }
             | Action::EvictByDeputy { host }
             | Action::Promote { host }

@@ -157,7 +157,7 @@ pub fn time_limits(plan: &Plan) -> TimeLimits {
         sessions * slices * (round_trip + 2 * Duration::from_micros(plan.disk.fsync_us.1))
             + 2 * retries
             + rest
-    } else if plan.has_hostile_writer() {
+    } else if !plan.hostile.is_empty() {
         // A hostile member's false clocks in state transfers can leave replicas with equal clocks but
         // different values; they compare their values only after this back-off.
         chinwag_gossip::Config::default().peer_backoff

@@ -59,12 +59,11 @@ fn smallest_failing_plan(plan: &Plan, fails: &mut dyn FnMut(&Plan) -> bool) -> P
             break;
         }
     }
-    let ordinary: [fn(&mut Plan); 6] = [
+    let ordinary: [fn(&mut Plan); 5] = [
         |plan| plan.network = NetworkPlan { transport: plan.network.transport, ..NetworkPlan::default() },
         |plan| plan.disk = DiskPlan::default(),
         |plan| plan.newer_protocol.clear(),
         |plan| plan.never_restarted.clear(),
-        |plan| plan.laptops.readers.clear(),
         |plan| plan.laptops.read_ms = 0,
     ];
     for change in ordinary {

@@ -11,8 +11,8 @@ mod laptops;
 
 use crate::observation::{Damage, Host};
 use crate::plan::{
-    Action, Attack, DiskPlan, Hostile, HostileRole, LaptopPlan, NetworkPlan, Plan, PlannedOp, StatePlan,
-    Step, Transport, WaitFor,
+    Action, Attack, DiskPlan, Hostile, LaptopPlan, NetworkPlan, Plan, PlannedOp, StatePlan, Step, Transport,
+    WaitFor,
 };
 use chinwag_membership::Profile;
 use rand::seq::{IndexedRandom, SliceRandom};
@@ -222,10 +222,13 @@ fn draw_hostile(plan: &mut Plan) {
         (1..plan.hosts).map(Host).filter(|host| !plan.never_restarted.contains(host)).collect();
     others.shuffle(&mut rng);
     for host in others.into_iter().take((plan.hosts as usize / 5).max(1)) {
-        let role = [HostileRole::Reader, HostileRole::Member];
-        let role = *role.choose(&mut rng).expect(NOT_EMPTY);
-        let attacks = ATTACKS.into_iter().filter(|_| rng.random_bool(0.5)).collect();
-        plan.hostile.push(Hostile { host, role, attacks });
+        // Half of them change no values, because each value that they remove excuses a loss.
+        let spares_values = *[true, false].choose(&mut rng).expect(NOT_EMPTY);
+        let mut attacks: Vec<Attack> = ATTACKS.into_iter().filter(|_| rng.random_bool(0.5)).collect();
+        if spares_values {
+            attacks.retain(|attack| !matches!(attack, Attack::Erase | Attack::Write | Attack::Invent));
+        }
+        plan.hostile.push(Hostile { host, attacks });
         plan.steps.retain(|step| !step.action.is_client_op() || !step.action.hosts().contains(&host));
     }
 }

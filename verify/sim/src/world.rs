@@ -73,8 +73,6 @@ pub struct World {
     pub(crate) removed_in_advance: BTreeSet<Dot>,
     /// Hosts whose eviction is signed, or that have begun to leave.
     removed: BTreeSet<Host>,
-    /// Hosts for which the founder has signed the member role.
-    promoted_readers: BTreeSet<Host>,
     /// Number of disks that were damaged or abandoned.
     disks_lost: u64,
     /// For each host, the values of which its latest commit saves a copy before a state transfer replaces
@@ -134,7 +132,6 @@ impl World {
             archive: BTreeMap::new(),
             removed_in_advance: BTreeSet::new(),
             removed: BTreeSet::new(),
-            promoted_readers: BTreeSet::new(),
             disks_lost: 0,
             saved: BTreeMap::new(),
             written: BTreeMap::new(),

@@ -1,8 +1,7 @@
-//! Members store a log entry (a replicated write) only if its author has written it and may write.
+//! Members store a log entry (a replicated write) only if its author has written it.
 //!
 //! A hostile member can sign entries with its own key only. So no entry in the name of a correct member
-//! differs from what that member has written, and no entry by a read-only member reaches another member's
-//! disk.
+//! differs from what that member has written.
 
 use super::Checker;
 use crate::observation::{Fact, Observation};
@@ -22,9 +21,7 @@ impl Checker for Authorship {
         if let Fact::EntryStored { host, is_authentic } = &observation.fact {
             self.stored += 1;
             if !is_authentic {
-                violations.push(format!(
-                    "{host} has stored an entry that its author has not written, or may not write"
-                ));
+                violations.push(format!("{host} has stored an entry that its author has not written"));
             }
         }
     }

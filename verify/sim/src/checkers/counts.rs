@@ -1,7 +1,7 @@
 //! A node's claims about how many members have a write must count all members, running or not.
 //!
 //! - A wait for all members is met only if every member's disk has stored the write, and a wait for a
-//!   majority only if more than half of those that may write have.
+//!   majority only if more than half of them have.
 //! - A node reports `converged` only if every member's disk has stored all writes of that node's state.
 //! - A wait for handoffs ends only if the online owners' disks have the records that online members held at
 //!   its start.

@@ -91,7 +91,7 @@ impl PlanBuilder<'_> {
             (0.5, |builder| builder.add_wrong_clocks()),
             (0.25, |builder| builder.add_backup_restore()),
             (0.25, |builder| builder.add_backup_during_put()),
-            (0.3, |builder| builder.add_reader_promotion()),
+            (0.3, |builder| builder.add_promotion()),
             (0.3, |builder| builder.add_slow_starts()),
         ];
         for (probability, draw) in kinds {

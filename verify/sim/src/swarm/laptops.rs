@@ -38,7 +38,7 @@ pub(super) fn draw(plan: &mut Plan, wanted: Option<bool>) {
         (0.5, |builder| builder.add_ttl_writes()),
         (0.3, |builder| builder.add_backup_restore()),
         (0.5, |builder| builder.add_deleted_records()),
-        (0.3, |builder| builder.add_reader_promotion()),
+        (0.3, |builder| builder.add_promotion()),
         (0.5, |builder| builder.add_slow_starts()),
         (0.05, |builder| builder.add_lasting_full_disk()),
         (0.25, |builder| builder.add_overruled_eviction()),
@@ -125,13 +125,12 @@ impl PlanBuilder<'_> {
         }
     }
 
-    /// Adds steps in which a read-only member gets write access.
-    pub(super) fn add_reader_promotion(&mut self) {
+    /// Adds steps in which a member becomes an admin.
+    pub(super) fn add_promotion(&mut self) {
         let has_admin = !self.plan.never_restarted.contains(&Host(0));
         let Some(host) = self.ordinary_member().filter(|_| has_admin) else { return };
-        self.plan.laptops.readers.push(host);
         let at = self.any_time();
-        self.push(at, Action::Grant { host });
+        self.push(at, Action::Promote { host });
     }
 
     /// Adds steps in which a member leaves or is evicted, and its machine joins again with a new key.
@@ -206,12 +205,11 @@ impl PlanBuilder<'_> {
         self.shuffled_laptops().pop().unwrap_or(Host(0))
     }
 
-    /// Picks a host other than the founder that has been a plain member from the start.
+    /// Picks a host other than the founder that is a member from the start, and that no step makes an admin.
     fn ordinary_member(&mut self) -> Option<Host> {
         let hosts = self.shuffled_laptops();
-        let laptops = &self.plan.laptops;
-        hosts
-            .into_iter()
-            .find(|host| host.0 > 0 && !laptops.readers.contains(host) && !laptops.is_newcomer(*host))
+        let plan = &*self.plan;
+        let is_promoted = |host: Host| plan.has(|action| *action == Action::Promote { host });
+        hosts.into_iter().find(|host| host.0 > 0 && !is_promoted(*host) && !plan.laptops.is_newcomer(*host))
     }
 }

@@ -213,11 +213,12 @@ impl Interceptor for EndsUploadsAtStart {
     }
 }
 
-/// Ada's backup has all chunks and lacks the name. Bob, a reader, has the name and no chunks, and is away for
-/// longer than Ada waits for a connected member.
+/// Ada's backup has all chunks and lacks the name. Bob has the name, but his disk has taken no chunks.
+/// He is away for longer than Ada waits for a connected member.
 #[test]
 fn a_restored_writer_that_ends_its_finished_upload_is_detected() {
-    let mut plan = two_host_plan([
+    let plan = two_host_plan([
+        (2_000, Action::ReadOnlyDisk { host: BOB }),
         (3_000, put(0, 1_000)),
         (7_500, Action::Snapshot { host: ADA }),
         (10_000, Action::Stop { host: BOB }),
@@ -225,7 +226,6 @@ fn a_restored_writer_that_ends_its_finished_upload_is_detected() {
         (12_000, Action::Start { host: ADA, damage: Some(Damage::RolledBack) }),
         (30_000, Action::Start { host: BOB, damage: None }),
     ]);
-    plan.laptops.readers.push(BOB);
     assert_mutant_detected("chunks", &[plan], EndsUploadsAtStart::default);
 }
 

@@ -153,20 +153,6 @@ fn a_write_wait_that_ignores_stopped_members_is_detected() {
     assert_mutant_detected("counts", &plan_with_ada_alone(WaitFor::All), || WaitsOnlyForOnlineMembers);
 }
 
-/// Bob writes while only Cleo runs, and is then lost and evicted.
-#[test]
-fn a_majority_that_includes_a_reader_is_detected() {
-    let mut plan = three_host_plan([
-        (6_000, Action::Stop { host: ADA }),
-        (8_000, write(BOB, PlannedOp::Add(0), WaitFor::Majority)),
-        (10_000, Action::PowerCut { host: BOB }),
-        (11_000, Action::Start { host: ADA, damage: None }),
-        (12_000, Action::Evict { host: BOB }),
-    ]);
-    plan.laptops.readers.push(CLEO);
-    assert_mutant_detected("counts", &[plan], || WaitsOnlyForOnlineMembers);
-}
-
 #[test]
 fn a_majority_write_that_is_lost_with_one_of_three_writers_is_detected() {
     let plan = three_host_plan([

@@ -3,8 +3,8 @@
 use crate::interceptor::Interceptor;
 use crate::observation::Host;
 use crate::plan::{
-    Action, Attack, DiskPlan, Hostile, HostileRole, LaptopPlan, NetworkPlan, Plan, PlannedOp, StatePlan,
-    Step, Transport, WaitFor,
+    Action, Attack, DiskPlan, Hostile, LaptopPlan, NetworkPlan, Plan, PlannedOp, StatePlan, Step, Transport,
+    WaitFor,
 };
 use crate::run::{run, run_in};
 use crate::world::World;
@@ -593,7 +593,7 @@ fn an_oversized_frame_is_detected() {
 }
 
 /// Plans with short logs and a hostile member that is evicted while it runs. Then a correct member restarts.
-fn plans_with_attack(role: HostileRole, attack: Attack) -> [Plan; 2] {
+fn plans_with_attack(attack: Attack) -> [Plan; 2] {
     [1, 3].map(|seed| {
         let host = Host(1);
         let mut plan = busy_plan_with(
@@ -602,7 +602,7 @@ fn plans_with_attack(role: HostileRole, attack: Attack) -> [Plan; 2] {
         );
         plan.state.log_bytes = 500;
         plan.heal_ms = 48_000;
-        plan.hostile = vec![Hostile { host: Host(5), role, attacks: vec![attack] }];
+        plan.hostile = vec![Hostile { host: Host(5), attacks: vec![attack] }];
         plan.steps.retain(|step| !step.action.hosts().contains(&Host(5)));
         plan
     })
@@ -629,9 +629,7 @@ impl Interceptor for AcceptsAnySignature {
 #[test]
 #[ignore = "slow"]
 fn a_node_that_accepts_forged_entries_is_detected() {
-    assert_mutant_detected("authorship", &plans_with_attack(HostileRole::Reader, Attack::Forge), || {
-        AcceptsAnySignature
-    });
+    assert_mutant_detected("authorship", &plans_with_attack(Attack::Forge), || AcceptsAnySignature);
 }
 
 /// A mutant that doesn't save the values that a state transfer replaces.
@@ -649,9 +647,7 @@ impl Interceptor for DiscardsReplacedValues {
 #[test]
 #[ignore = "slow"]
 fn a_state_transfer_that_drops_values_without_saving_them_is_detected() {
-    assert_mutant_detected("erasure", &plans_with_attack(HostileRole::Member, Attack::Erase), || {
-        DiscardsReplacedValues
-    });
+    assert_mutant_detected("erasure", &plans_with_attack(Attack::Erase), || DiscardsReplacedValues);
 }
 
 /// A mutant that loses its access list at a restart, and ignores peers' access changes from then on.
@@ -676,9 +672,5 @@ impl Interceptor for ForgetsEvictions {
 #[test]
 #[ignore = "slow"]
 fn a_node_that_forgets_an_eviction_after_a_restart_is_detected() {
-    assert_mutant_detected(
-        "eviction",
-        &plans_with_attack(HostileRole::Member, Attack::Write),
-        ForgetsEvictions::default,
-    );
+    assert_mutant_detected("eviction", &plans_with_attack(Attack::Write), ForgetsEvictions::default);
 }

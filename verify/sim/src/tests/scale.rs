@@ -41,21 +41,20 @@ fn a_write_reaches_all_of_300_members_and_each_reports_convergence() {
 #[test]
 fn members_meet_soon_while_most_are_off_and_one_is_evicted() {
     const HOSTS: u32 = 14;
-    const READER: Host = Host(12);
+    const WITNESS: Host = Host(12);
     const EVICTED: Host = Host(11);
     const WRITER: Host = Host(13);
     let start = |host| Action::Start { host, damage: None };
     let write = |wait| Action::Write { host: WRITER, ops: vec![PlannedOp::Set(0)], wait };
     let mut steps: Vec<_> = (1..HOSTS).map(|n| (4_000, Action::Stop { host: Host(n) })).collect();
     steps.push((5_000, Action::Evict { host: EVICTED }));
-    steps.extend([EVICTED, READER, WRITER].map(|host| (6_000, start(host))));
+    steps.extend([EVICTED, WITNESS, WRITER].map(|host| (6_000, start(host))));
     steps.push((8_000, write(WaitFor::Online)));
     steps.extend((1..EVICTED.0).map(|n| (9_000, start(Host(n)))));
     steps.push((11_000, write(WaitFor::All)));
     let steps = steps.into_iter().map(|(at_ms, action)| Step { at_ms, action }).collect();
-    let mut plan =
+    let plan =
         Plan { hosts: HOSTS, profile: Profile::Lan, heal_ms: 13_000, steps, ..fault_free_plan(1, 0.0) };
-    plan.laptops.readers.push(READER);
     let mut answers = Vec::new();
     let outcome = run_observed(World::new(plan), &mut |_, seen| {
         for seen in seen {

@@ -72,7 +72,7 @@ const LAPTOP_REGRESSIONS: [(u64, &str); 16] = [
         14001440,
         "all owners of a record were late, and former owners answered a read with their outdated copies",
     ),
-    (38100352, "a hostile transfer covered dots of a reader, which no other member ever requested"),
+    (38100352, "a hostile transfer covered dots that no other member ever requested"),
     (58100474, "the plan took away the only member that two newcomers knew, and left none to invite them"),
     (71200427, "the run ended before the round that deletes the expired value of an absent writer"),
 ];

@@ -29,7 +29,6 @@ impl World {
             Action::Leave { host, force } => self.leave(host, force),
             Action::DeleteRecord { host, record } => self.delete_record(host, record),
             Action::Skip { ms } => self.skip(std::time::Duration::from_millis(ms)),
-            Action::Grant { host } => self.grant(host),
             Action::Evict { host } => self.evict(host),
             Action::EvictByDeputy { host } => self.evict_by_deputy(host),
             Action::EvictDeputy => self.evict_deputy(),
@@ -350,7 +349,7 @@ impl World {
     pub(crate) fn writes_only_on_disk(&self, before: &Disk) -> Vec<LostWrite> {
         // A hostile member's transfer can make a clock cover writes that it didn't deliver, so only entries
         // are certain then.
-        let trusts_transfers = !self.plan.has_hostile_writer();
+        let trusts_transfers = self.plan.hostile.is_empty();
         let is_gone = |entry: &&Arc<Entry>| {
             let has_copy = |disk: &Disk| {
                 disk.holds(entry.dot, &entry.key) && (trusts_transfers || disk.has_logged(entry.dot))

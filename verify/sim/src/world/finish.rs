@@ -227,11 +227,11 @@ impl World {
     }
 
     /// Whether the node stores any content under `key`, even content that reads hide. In a run with a hostile
-    /// writer only a lease counts, because that writer can send a cell with a value but without its lease.
+    /// member only a lease counts, because that member can send a cell with a value but without its lease.
     fn stores(&self, host: Host, key: &Key) -> bool {
         let cells =
             self.node(host).map(|node| node.gossip().replica().slice_for_keys([key], usize::MAX).0.cells);
-        let counts = |part: &Part| matches!(part, Part::Lease { .. }) || !self.plan.has_hostile_writer();
+        let counts = |part: &Part| matches!(part, Part::Lease { .. }) || self.plan.hostile.is_empty();
         cells.into_iter().flatten().any(|(_, parts)| parts.iter().any(counts))
     }
 

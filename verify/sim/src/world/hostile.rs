@@ -5,12 +5,12 @@
 //! member's signature.
 
 use super::World;
-use super::machine::{FOUNDER, Machine, keypair, overlay};
+use super::machine::{Machine, keypair, overlay};
 use crate::checkers::ttl;
 use crate::interceptor::Interceptor;
 use crate::observation::{Fact, Host, LostWrite, Request};
-use crate::plan::{Attack, Hostile as Plan, HostileRole};
-use chinwag_base::{Generation, Key, Keypair, Lane, NodeId, ReplicaId, Role, Value};
+use crate::plan::{Attack, Hostile as Plan};
+use chinwag_base::{Generation, Key, Keypair, Lane, NodeId, ReplicaId, Value};
 use chinwag_crdt::{
     Bundle, Clock, Dot, Dots, Effect, Entry, Hlc, KeyContent, Op, PartId, Replaced, Row, Signer,
     TransferContext,
@@ -235,15 +235,6 @@ fn entries(rows: &[Row]) -> impl Iterator<Item = &Arc<Entry>> {
     rows.iter().flat_map(|row| if let Row::Bundle(bundle) = row { bundle.entries() } else { &[] })
 }
 
-pub(super) fn role(plan: &crate::plan::Plan, host: Host) -> Role {
-    let hostile = plan.hostile.iter().find(|hostile| hostile.host == host);
-    match hostile.map(|hostile| hostile.role) {
-        _ if host == FOUNDER => Role::Admin,
-        None | Some(HostileRole::Member) => Role::Member,
-        Some(HostileRole::Reader) => Role::Reader,
-    }
-}
-
 /// Tracks the writes and removals of hostile members, for the checkers.
 impl World {
     /// The machines of correct members.
@@ -296,14 +287,9 @@ impl World {
             }
             return;
         }
-        // An entry by an unknown author is accepted from a member that has write access itself.
-        let mut hostile = self.plan.hostile.iter().map(|hostile| hostile.host);
-        let may_write = match author {
-            Some(author) => role(&self.plan, author).may_write(),
-            None => hostile.any(|host| role(&self.plan, host).may_write()),
-        };
-        self.observe(Fact::EntryStored { host, is_authentic: may_write });
-        if known.is_none() && may_write {
+        // A hostile member may write in its own name, and under keys that it invents.
+        self.observe(Fact::EntryStored { host, is_authentic: true });
+        if known.is_none() {
             self.count("hostile_writes");
             self.account_for_hostile_write(host, entry);
         }
@@ -331,7 +317,7 @@ impl World {
     }
 
     /// Records the values that a state transfer is about to remove on `host`, and that the host saves first.
-    /// The checkers excuse their loss only if a hostile member has write access.
+    /// The checkers excuse their loss only in a run with a hostile member.
     pub(crate) fn track_replaced(&mut self, host: Host, replaced: &[Replaced]) {
         if self.plan.hostile.is_empty() {
             return;
@@ -348,7 +334,7 @@ impl World {
             lost.extend(values.into_iter().map(|value| LostWrite { key: key.clone(), value, request: None }));
         }
         self.saved.insert(host, lost.clone());
-        if !lost.is_empty() && self.plan.has_hostile_writer() {
+        if !lost.is_empty() {
             self.count("saved_values");
             self.observe(Fact::Damaged { host, how: None, lost });
         }
@@ -398,7 +384,7 @@ mod tests {
     #[test]
     fn a_write_stored_only_by_a_hostile_member_is_reported_to_the_checkers() {
         let mut plan = draw(1, &Overrides { hosts: Some(4), quiet: true, ..Overrides::default() });
-        let hostile = |n| Plan { host: Host(n), role: HostileRole::Member, attacks: Vec::new() };
+        let hostile = |n| Plan { host: Host(n), attacks: Vec::new() };
         plan.hostile = vec![hostile(1), hostile(2)];
         let mut world = World::new(plan);
         let mut requests_after_write_of = |author: Host| {

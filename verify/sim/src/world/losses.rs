@@ -50,14 +50,11 @@ impl World {
             && members.any(|host| self.node(host).is_none())
     }
 
-    /// Reports the hosts that are incomplete at the end, although a complete writer runs.
+    /// Reports the hosts that are incomplete at the end, although a complete member runs.
     pub(super) fn report_incomplete_hosts(&mut self) {
         let is_incomplete = |node: &Node| !node.gossip().replica().integrity().may_read_all();
         let running = self.running_hosts();
-        let is_source = |host: &Host| {
-            !self.plan.laptops.readers.contains(host)
-                && self.node(*host).is_some_and(|node| !is_incomplete(node))
-        };
+        let is_source = |host: &Host| self.node(*host).is_some_and(|node| !is_incomplete(node));
         if self.plan.hostile.is_empty() && running.iter().any(is_source) {
             for host in running {
                 if self.node(host).is_some_and(|node| is_incomplete(node) && !self.awaits_absent_member(node))

@@ -124,13 +124,11 @@ pub(crate) fn overlay() -> OverlayId {
 const BEGIN_MS: u64 = 1_790_000_000_000;
 
 /// The grant with which a host joins.
-fn first_grant(plan: &Plan, host: Host) -> Grant {
-    let is_reader = plan.laptops.readers.contains(&host);
-    let role = if is_reader { Role::Reader } else { super::hostile::role(plan, host) };
+fn first_grant(host: Host) -> Grant {
     if host == FOUNDER {
-        Grant::by_root(&root(), keypair(host).id(), role)
+        Grant::by_root(&root(), keypair(host).id(), Role::Admin)
     } else {
-        grant_by_founder(host, role)
+        grant_by_founder(host, Role::Member)
     }
 }
 
@@ -143,7 +141,7 @@ pub(crate) fn grant_by_founder(host: Host, role: Role) -> Grant {
 impl Machine {
     pub(crate) fn new(host: Host, plan: &Plan, booted: Duration) -> Self {
         let keypair = keypair(host);
-        let grant = first_grant(plan, host);
+        let grant = first_grant(host);
         let newcomer = plan.laptops.newcomers.iter().find(|newcomer| newcomer.host == host);
         let named = newcomer.and_then(|newcomer| newcomer.name_of).unwrap_or(host);
         let octets = (host.0 + 1).to_be_bytes();

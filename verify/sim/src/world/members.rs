@@ -89,19 +89,15 @@ impl World {
         self.plan.is_hostile(host) || self.removed.contains(&host)
     }
 
-    /// Does the admin's work when the faults end: makes read-only members writers, and invites
-    /// hosts that got no member list from their inviter. Evicts the hosts that `must_stop_at_healing`, and in
-    /// every second run also the hosts that are permanently gone.
+    /// Does the admin's work when the faults end: invites hosts that got no member list from their inviter.
+    /// Evicts the hosts that `must_stop_at_healing`, and in every second run also the hosts that are
+    /// permanently gone.
     pub(super) fn run_admin_tasks(&mut self) {
         for host in self.hosts() {
             let machine = &self.machines[host.index()];
-            let laptops = &self.plan.laptops;
             let is_gone = self.plan.never_restarted.contains(&host) && self.plan.seed % 2 == 1;
             if machine.is_up() {
                 let is_alone = machine.disk.members.members.is_empty() || !self.knows_all_members(host);
-                if laptops.readers.contains(&host) {
-                    self.grant(host);
-                }
                 if is_alone {
                     self.give_seed_address(host);
                 }
@@ -225,13 +221,6 @@ impl World {
 
     fn change_access(&mut self, change: AccessChange) {
         self.feed(FOUNDER, chinwag_membership::Input::AccessChanges(vec![Arc::new(change)]));
-    }
-
-    /// Lets the founder grant `host` the member role. Does nothing if the founder has no process.
-    pub(super) fn grant(&mut self, host: Host) {
-        self.count("grants_signed");
-        self.promoted_readers.insert(host);
-        self.change_access(AccessChange::Grant(grant_by_founder(host, Role::Member)));
     }
 
     /// Whether the access list of the process on `host` has a removal of `peer`.

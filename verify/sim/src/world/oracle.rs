@@ -28,14 +28,8 @@ impl World {
     pub(super) fn on_wait_met(&mut self, host: Host, request: Request, wait: WaitFor, token: &[Dot]) {
         let mut writes = Clock::new();
         token.iter().for_each(|dot| _ = writes.insert(*dot));
-        // The node may not know yet that a reader has become a writer. Counting it only if it has the write
-        // is true either way.
-        let counts = |host: &Host| {
-            let is_promoted = self.promoted_readers.contains(host) && self.has_stored(*host, &writes);
-            wait != WaitFor::Majority || !self.plan.laptops.readers.contains(host) || is_promoted
-        };
-        let holders = self.hosts().filter(|host| counts(host) && self.has_stored(*host, &writes)).count();
-        let members = self.members_counted_by(host).filter(counts).count();
+        let holders = self.hosts().filter(|host| self.has_stored(*host, &writes)).count();
+        let members = self.members_counted_by(host).count();
         let lacking =
             self.members_counted_by(host).filter(|member| !self.has_stored(*member, &writes)).collect();
         self.observe(Fact::WaitMet { request, wait, holders, members, lacking });
