@@ -102,8 +102,6 @@ pub enum Kind {
     NotAdmin,
     /// This daemon is no longer a member of its overlay.
     NotMember,
-    /// This daemon has the read-only role `reader`, and only a member or an admin may write.
-    ReadOnly,
     /// The invite has expired.
     InviteExpired,
     /// The invite has no uses left.
@@ -166,7 +164,6 @@ impl Kind {
         (Kind::HasOverlay, Exit::Refused, 409),
         (Kind::NotAdmin, Exit::Refused, 403),
         (Kind::NotMember, Exit::Refused, 403),
-        (Kind::ReadOnly, Exit::Refused, 403),
         (Kind::InviteExpired, Exit::Refused, 410),
         (Kind::InviteUsed, Exit::Refused, 410),
         (Kind::InviteUnknown, Exit::Refused, 410),

@@ -57,7 +57,7 @@ pub struct EvictRequest {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub renew: Option<Vec<NodeId>>,
     /// Nodes that the evicted admin had itself evicted, and that should become members again.
-    /// They get a pardon, and a new grant if necessary.
+    /// They get a pardon, and a new grant if necessary. See also [`Evicted::unknown`].
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub readmit: Vec<NodeId>,
     /// Only report what the eviction would do, and change nothing.
@@ -72,7 +72,7 @@ pub struct Renewed {
     pub name: String,
     /// The node's id.
     pub id: NodeId,
-    /// Whether the re-signed item is an eviction. Otherwise it is a grant of the member or reader role.
+    /// Whether the re-signed item is an eviction. Otherwise it is a grant of the member role.
     pub evicted: bool,
 }
 
@@ -86,6 +86,10 @@ pub struct Evicted {
     /// The grants and evictions that this daemon has re-signed, because the evicted admin, or admins that it
     /// appointed, had signed them.
     pub renewed: Vec<Renewed>,
+    /// The nodes in `readmit` whose role this daemon doesn't know, because they were evicted before it
+    /// joined. They get no grant, so one that the evicted admin had invited needs a new invite.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub unknown: Vec<String>,
     /// If the evicted node is an admin: the members that are not alive. They may know of its grants and
     /// evictions that this daemon lacks, and so could not re-sign.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]

@@ -435,8 +435,7 @@ pub struct WriteReply {
     pub token: Token,
     /// The number of members known to store the write durably.
     pub holders: u64,
-    /// The number of members that `wait` counts, online or not: without readers for a number or a majority,
-    /// otherwise all.
+    /// The number of members, online or not.
     pub of: u64,
     /// Whether as many members confirmed the write as `wait` required; true if the request had no `wait`.
     pub met: bool,

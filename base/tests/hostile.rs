@@ -63,7 +63,7 @@ proptest! {
     fn a_damaged_grant_is_refused(at in 0_usize..300, to: u8) {
         let [root, ada, bob] = [1, 2, 3].map(|n| Keypair::from_secret([n; 32]));
         let admin = Grant::by_root(&root, ada.id(), Role::Admin);
-        let grant = Grant::by_admin(&ada, &admin, bob.id(), Role::Reader).unwrap();
+        let grant = Grant::by_admin(&ada, &admin, bob.id(), Role::Member).unwrap();
         let mut bytes = codec::encode(&grant);
         let at = at % bytes.len();
         prop_assume!(bytes[at] != to);

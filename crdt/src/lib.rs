@@ -66,8 +66,7 @@
 //! | `Session` | the clock and the position of a running state transfer | `transfer.rs` |
 //!
 //! Local and received entries take the same steps: `stage_local` or `stage_remote`, then `commit` when they
-//! are durable, or `abort`. Forged entries are refused before that, in the crate `node`,
-//! and those of readers in `gossip`.
+//! are durable, or `abort`. Forged entries are refused before that, in the crate `node`.
 //!
 //! # Reading order
 //!

@@ -116,11 +116,10 @@ impl Coordinator {
         store: &Store,
         pin: PinRequest,
     ) -> bool {
-        let would_store = !members.is_full(&cx.me()) && !members.is_reader(&pin.from);
         let fetches = || self.open.values().filter(|operation| operation.is_for_pin()).count();
         // A farther holder is another laptop, whose link the blob would cross a second time.
         let is_fit = |holder: NodeId| !members.is_farther(&holder, &pin.from) && !members.is_metered(&holder);
-        if !pin.holder.is_some_and(is_fit) || !would_store || fetches() >= PIN_FETCHES_MAX {
+        if !pin.holder.is_some_and(is_fit) || members.is_full(&cx.me()) || fetches() >= PIN_FETCHES_MAX {
             return false;
         }
         let get = RecordOp::Get { key: pin.blob.key(), quorum: None };
@@ -138,9 +137,9 @@ impl Coordinator {
         until: Moment,
     ) -> Result<(), DhtError> {
         if matches!(op, RecordOp::Put { .. } | RecordOp::PutBlob { .. } | RecordOp::PutChunk { .. })
-            && members.is_reader(&cx.me())
+            && !members.has_own_role()
         {
-            return Err(DhtError::Reader);
+            return Err(DhtError::NoRole);
         }
         let request = if let Origin::Client(request) = origin { Some(request) } else { None };
         let (work, quorum) = self.writer.plan(cx, store, op)?;
@@ -192,31 +191,11 @@ impl Coordinator {
 
 /// Answers of members.
 impl Coordinator {
-    pub(crate) fn on_put_reply(
-        &mut self,
-        cx: &Context,
-        members: &Members,
-        from: NodeId,
-        rpc: RpcId,
-        mut result: PutResult,
-    ) {
-        if let PutResult::Merged(record) = result {
-            result = members.strip_unauthorized(record, &from).map_or(PutResult::Durable, PutResult::Merged);
-        }
+    pub(crate) fn on_put_reply(&mut self, cx: &Context, from: NodeId, rpc: RpcId, result: PutResult) {
         self.on_reply(cx, from, rpc, Answer::Put(result));
     }
 
-    pub(crate) fn on_get_reply(
-        &mut self,
-        cx: &Context,
-        members: &Members,
-        from: NodeId,
-        rpc: RpcId,
-        mut result: GetResult,
-    ) {
-        if let GetResult::Record(record) = result {
-            result = members.strip_unauthorized(record, &from).map_or(GetResult::Absent, GetResult::Record);
-        }
+    pub(crate) fn on_get_reply(&mut self, cx: &Context, from: NodeId, rpc: RpcId, result: GetResult) {
         self.on_reply(cx, from, rpc, Answer::Get(result));
     }
 

@@ -191,16 +191,14 @@ impl Core for Dht {
                     handoff.on_partial_frame(cx, members, from);
                 }
             }
-            Input::PeerUp { peer, role } => {
-                members.add_peer(peer, role);
+            Input::PeerUp { peer } => {
+                members.add_peer(peer);
                 // The owners of a blob depend on which members have room, and the peer has missed the earlier
                 // announcements.
                 send_space(cx, members, [peer]);
                 handoff.on_peer_up(cx, members, peer);
                 coordinator.on_peer_up(cx, members, peer);
             }
-            Input::PeerRole { peer, role } => members.set_peer_role(peer, role),
-            Input::Writers(writers) => members.set_writers(writers),
             Input::PeerDown { peer } => {
                 // That a peer is leaving is stored with its connection. It is cleared first, so that the
                 // owners are updated.
@@ -414,7 +412,7 @@ impl Dht {
             Message::GetReply { rpc, result } if handoff.is_verifying(from, rpc) => {
                 handoff.on_verified(cx, members, owner.store(), from, rpc, result);
             }
-            Message::GetReply { rpc, result } => coordinator.on_get_reply(cx, members, from, rpc, result),
+            Message::GetReply { rpc, result } => coordinator.on_get_reply(cx, from, rpc, result),
             Message::Compare { records, digest, urgent, answer, strays, .. } => {
                 let comparison = Comparison { sum: (records, digest), has_strays: strays, urgent, answer };
                 if handoff.on_compare(cx, members, from, comparison) {
@@ -445,8 +443,7 @@ impl Dht {
         let is_present = !cx.take_outdated(load) && len.is_some() && len == owner.store().pinnable_len(&id);
         match purpose {
             LoadPurpose::PeerPin(pin @ PinRequest { from, rpc, forwarded, .. }) => {
-                let is_allowed =
-                    |entry: &IndexEntry| !members.is_reader(&from) && (forwarded || entry.publisher == from);
+                let is_allowed = |entry: &IndexEntry| forwarded || entry.publisher == from;
                 match len.filter(|_| is_present).and_then(|len| pin.blob.to_entry(len)).filter(is_allowed) {
                     Some(entry) => {
                         _ = owner.put_entry(
@@ -508,7 +505,7 @@ impl Dht {
     fn on_put_reply(&mut self, from: NodeId, rpc: RpcId, result: PutResult) {
         let Dht { cx, members, coordinator, owner, handoff, .. } = self;
         if !handoff.on_put_reply(cx, members, owner.store(), from, rpc, &result) {
-            coordinator.on_put_reply(cx, members, from, rpc, result);
+            coordinator.on_put_reply(cx, from, rpc, result);
         }
     }
 

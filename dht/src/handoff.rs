@@ -219,7 +219,7 @@ impl Handoff {
 
     /// Announces that this node starts or cancels its departure.
     pub(crate) fn on_leaving_changed(&mut self, cx: &mut Context, members: &Members) {
-        // Also needed for a reader, whose placement doesn't change:
+        // Also needed for a node without a role, whose placement doesn't change:
         // confirmations from before the departure must not count.
         self.on_placement_changed(cx, members);
         self.backoff_until.clear();

@@ -199,14 +199,13 @@ impl HandoffCheck {
     }
 }
 
-/// A digest of the online members that may write. It includes leaving members, because only their peers know
-/// that they leave.
+/// A digest of the online members. It includes leaving members, because only their peers know that they
+/// leave.
 fn view_digest(members: &Members) -> Digest {
-    let writers: Vec<NodeId> = online(members).filter(|id| !members.is_reader(id)).collect();
-    Digest::of("chinwag dht members", &codec::encode(&writers))
+    let online: Vec<NodeId> = online(members).collect();
+    Digest::of("chinwag dht members", &codec::encode(&online))
 }
 
-/// Includes readers, which may still hold records from an earlier role.
 fn online(members: &Members) -> impl Iterator<Item = NodeId> + '_ {
     members
         .ids()
@@ -227,16 +226,11 @@ mod tests {
             node: id(n),
             state,
             is_silent: false,
-            role,
+            role: Some(role),
             rtt: None,
             is_metered: false,
         };
-        let all = [
-            (1, Alive, Role::Admin),
-            (2, Alive, Role::Member),
-            (3, Alive, Role::Reader),
-            (4, Down, Role::Member),
-        ];
+        let all = [(1, Alive, Role::Admin), (2, Alive, Role::Member), (4, Down, Role::Member)];
         let mut members = Members::new(id(2), 5);
         members.update(all.map(member).into(), &[]);
         assert_eq!(view_digest(&members).to_string(), "1d4af868f783fffee27071e04351b4ba");

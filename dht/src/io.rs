@@ -10,7 +10,7 @@ use crate::receptions::Reception;
 use crate::record::{Record, RecordError, RecordKey};
 use chinwag_base::{Blob, BlobHash, DiskError, Key, MemberState, Moment, NodeId, Role, WallTime};
 use chinwag_crdt::Dot;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 pub use chinwag_base::RequestId;
@@ -57,8 +57,9 @@ pub struct Member {
     pub state: MemberState,
     /// Whether the member is suspect, and has been silent for so long that a request no longer waits for it.
     pub is_silent: bool,
-    /// The member's role. A reader's records are refused, whichever peer sends them.
-    pub role: Role,
+    /// The member's role. Only this node can be without one: after its removal, or if it has no overlay.
+    /// It then neither puts nor owns records.
+    pub role: Option<Role>,
     /// The member's round-trip time as measured by the failure detector.
     pub rtt: Option<Duration>,
     /// Whether the member's network is metered. It then announces no room, and starts no handoff.
@@ -81,18 +82,7 @@ pub enum Input {
     /// A peer is connected and admitted.
     PeerUp {
         peer: NodeId,
-        /// The peer's role. Used until membership reports the peer as a member.
-        role: Role,
     },
-    /// The role of a connected peer has changed.
-    PeerRole {
-        peer: NodeId,
-        /// The peer's new role.
-        role: Role,
-    },
-    /// The nodes that have or once had a grant to write. If such a node is a reader now, its earlier writes
-    /// are still accepted from peers that may write.
-    Writers(BTreeSet<NodeId>),
     /// The last connection to a peer closed; open requests to it stay unanswered.
     PeerDown {
         peer: NodeId,
@@ -358,9 +348,9 @@ pub enum DhtError {
     /// Too many open requests. Nothing was done.
     #[error("{open} requests are open, and no more are taken")]
     Busy { open: usize },
-    /// The node's role is reader, which can't write. Nothing was done.
-    #[error("a reader may not put records")]
-    Reader,
+    /// This node has been removed, or has no overlay. Nothing was done.
+    #[error("this node is not a member of an overlay, so it cannot put records")]
+    NoRole,
     /// The requested quorum exceeds the number of owners. Nothing was done.
     #[error("{asked} owners were asked for, and there are {owners}")]
     Quorum {

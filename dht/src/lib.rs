@@ -57,7 +57,7 @@
 //!
 //! | component | owns | returns | file |
 //! |---|---|---|---|
-//! | `Members` | members, connected peers, roles, the `Placement`, the members that are full or recently offline | whether the placement changed | `members.rs`, `placement.rs` |
+//! | `Members` | members, connected peers, the `Placement`, the members that are full or recently offline | whether the placement changed | `members.rs`, `placement.rs` |
 //! | `Coordinator` | the open puts, gets and finds of this node | requests to this node's own store | `coordinator.rs` |
 //! | · `Operation` | ranking, quorum, the answers so far | the next action | `coordinator/operation.rs` |
 //! | · `CellWriter` | hybrid clock, dot counters, recently seen cells | signed changes of cells | `coordinator/writer.rs` |
@@ -79,8 +79,8 @@
 //! # Invariants
 //! - A [`Store`] accepts only a [`ValidRecord`], which only [`Record::validate`] creates.
 //! - A store never exceeds its [`StoreLimits`], whatever its peers send.
-//! - A cell contains only what members have signed that may write it: the node refuses messages with invalid
-//!   signatures, and `members.rs` decides about the authors.
+//! - A cell contains only what its authors have signed, and what a member has sent: the node refuses messages
+//!   with invalid signatures, and drops those of a peer that is no longer a member.
 //! - An owner acknowledges a record only once it is durable.
 //! - A node deletes a record that it doesn't own only after every owner has confirmed that it holds the
 //!   record.

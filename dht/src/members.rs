@@ -1,4 +1,4 @@
-//! The members and connected peers, their roles, and the resulting placement of records on owners.
+//! The members and connected peers, and the resulting placement of records on owners.
 //! The other components of the DHT only read this state.
 
 mod absences;
@@ -8,17 +8,14 @@ mod owners;
 use crate::context::Context;
 use crate::io::{Member, Output};
 use crate::placement::Placement;
-use crate::record::{Content, Record};
 use crate::space::Space;
 use absences::Absences;
 use chinwag_base::{MemberState, Moment, NodeId, Role};
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 #[derive(Debug, Clone, Default)]
 struct Peer {
-    /// The peer's role, from the grant that was verified at admission.
-    role: Role,
     /// Whether the peer has announced on this connection that it is leaving.
     is_leaving: bool,
     /// See [`Input::RoundTrip`](crate::Input::RoundTrip).
@@ -32,8 +29,6 @@ pub(crate) struct Members {
     owners_per_record: usize,
     members: BTreeMap<NodeId, Member>,
     peers: BTreeMap<NodeId, Peer>,
-    /// See [`Input::Writers`](crate::Input::Writers).
-    writers: BTreeSet<NodeId>,
     /// The members that can own records.
     placement: Placement,
     absences: Absences,
@@ -49,7 +44,7 @@ impl Members {
             node: me,
             state: MemberState::Alive,
             is_silent: false,
-            role: Role::Member,
+            role: Some(Role::Member),
             rtt: None,
             is_metered: false,
         };
@@ -59,7 +54,6 @@ impl Members {
             owners_per_record,
             members: [(me, alone)].into(),
             peers: BTreeMap::new(),
-            writers: BTreeSet::new(),
             placement: [me].into_iter().collect(),
             absences: Absences::default(),
             spaces: BTreeMap::new(),
@@ -95,12 +89,11 @@ impl Members {
         let mut has_changed = false;
         // This node's own sleep doesn't restart a grace period.
         for member in members.iter().filter(|member| member.state != MemberState::Connecting) {
-            has_changed |=
-                if member.state.is_online() || member.role == Role::Reader || member.node == self.me {
-                    self.absences.remove(&member.node)
-                } else {
-                    self.absences.insert(member.node, grace_ends)
-                };
+            has_changed |= if member.state.is_online() || member.node == self.me {
+                self.absences.remove(&member.node)
+            } else {
+                self.absences.insert(member.node, grace_ends)
+            };
         }
         for node in removed {
             has_changed |= self.absences.remove(node);
@@ -113,24 +106,14 @@ impl Members {
         self.absences.expire(now)
     }
 
-    pub(crate) fn set_writers(&mut self, writers: BTreeSet<NodeId>) {
-        self.writers = writers;
-    }
-
-    pub(crate) fn add_peer(&mut self, peer: NodeId, role: Role) {
-        self.peers.entry(peer).or_default().role = role;
+    pub(crate) fn add_peer(&mut self, peer: NodeId) {
+        self.peers.entry(peer).or_default();
     }
 
     pub(crate) fn remove_peer(&mut self, peer: NodeId) {
         self.peers.remove(&peer);
         if !self.members.contains_key(&peer) {
             self.spaces.remove(&peer);
-        }
-    }
-
-    pub(crate) fn set_peer_role(&mut self, peer: NodeId, role: Role) {
-        if let Some(peer) = self.peers.get_mut(&peer) {
-            peer.role = role;
         }
     }
 
@@ -192,16 +175,18 @@ impl Members {
         &self.placement
     }
 
-    /// Whether a member can own records: it is online, may write, and isn't leaving.
-    /// This node is always online.
+    /// Whether this node may put and own records. See [`Member::role`].
+    pub(crate) fn has_own_role(&self) -> bool {
+        self.get(&self.me).is_none_or(|me| me.role.is_some())
+    }
+
+    /// Whether a member can own records: it is online, and isn't leaving. This node is always online.
     pub(crate) fn can_own(&self, node: &NodeId) -> bool {
-        let is_available = if *node == self.me {
-            !self.is_leaving
-        } else {
-            self.members.get(node).is_some_and(|member| member.state.is_online())
-                && !self.peers.get(node).is_some_and(|peer| peer.is_leaving)
-        };
-        is_available && !self.is_reader(node)
+        if *node == self.me {
+            return !self.is_leaving && self.has_own_role();
+        }
+        self.members.get(node).is_some_and(|member| member.state.is_online())
+            && !self.peers.get(node).is_some_and(|peer| peer.is_leaving)
     }
 
     /// Whether a quorum waits for this member.
@@ -219,7 +204,7 @@ impl Members {
 
     /// See [`Dht::unavailable_members`](crate::Dht::unavailable_members).
     pub(crate) fn unavailable_members(&self) -> impl Iterator<Item = NodeId> + '_ {
-        self.ids().filter(|node| !self.is_reader(node) && !self.can_own(node))
+        self.members.values().filter(|it| it.role.is_some() && !self.can_own(&it.node)).map(|it| it.node)
     }
 
     /// Requests a connection to a member that can own records, unless it is connected.
@@ -227,44 +212,5 @@ impl Members {
         if !self.is_connected(&peer) && self.can_own(&peer) {
             cx.output(Output::Connect { peer });
         }
-    }
-}
-
-/// Write permissions. They apply to the author of each item and removal, whichever peer sends the record.
-impl Members {
-    pub(crate) fn is_reader(&self, node: &NodeId) -> bool {
-        self.role_of(node) == Some(Role::Reader)
-    }
-
-    /// A connected peer that is not known as a member yet has the role that admission verified.
-    fn role_of(&self, node: &NodeId) -> Option<Role> {
-        let member = self.members.get(node).map(|member| member.role);
-        member.or_else(|| self.peers.get(node).map(|peer| peer.role))
-    }
-
-    /// Whether an item or removal that `author` has signed is accepted from `peer`.
-    /// All decisions about an author's rights are made here.
-    ///
-    /// Most unknown authors are former members, whose values stay valid, or new ones, whose member record
-    /// hasn't arrived. Their values are accepted from peers that may write themselves, and so are those of a
-    /// reader that once could write.
-    fn may_write(&self, author: &NodeId, peer: &NodeId) -> bool {
-        match self.role_of(author) {
-            Some(role) if role.may_write() => true,
-            Some(_) if !self.writers.contains(author) => false,
-            _ => self.role_of(peer).is_some_and(Role::may_write),
-        }
-    }
-
-    /// Removes the items and removals whose authors may not write from a peer's record; `None` if nothing is
-    /// left. Blobs pass unchanged.
-    pub(crate) fn strip_unauthorized(&self, mut record: Record, from: &NodeId) -> Option<Record> {
-        if let Content::Cell(cell) = &mut record.content {
-            cell.retain(|author| self.may_write(author, from));
-            if cell.is_empty() {
-                return None;
-            }
-        }
-        Some(record)
     }
 }

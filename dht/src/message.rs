@@ -141,9 +141,6 @@ pub enum Refusal {
     Busy,
     #[error("its disk refused: {0}")]
     Disk(Text),
-    /// The sender's role is reader.
-    #[error("a reader may not put records")]
-    Reader,
     /// The record names another publisher than its sender.
     #[error("a record is put by its publisher")]
     Publisher,

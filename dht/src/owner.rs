@@ -127,18 +127,14 @@ impl Owner {
         forwarded: bool,
     ) {
         let key = record.key.clone();
-        // A reader owns no records, so it hands off no blobs either.
-        let is_readers_blob = record.content.cell().is_none() && members.is_reader(&from);
-        let authorized = if is_readers_blob { None } else { members.strip_unauthorized(record, &from) };
-        let refusal = match authorized.map(|record| record.validate(cx.wall())) {
-            None => Refusal::Reader,
-            Some(Ok(record)) if record.publisher != from && !forwarded => Refusal::Publisher,
-            Some(Ok(record)) => {
+        let refusal = match record.validate(cx.wall()) {
+            Ok(record) if record.publisher != from && !forwarded => Refusal::Publisher,
+            Ok(record) => {
                 self.put(cx, members, record, PutSource::Peer { from, rpc, forwarded });
                 return;
             }
-            Some(Err(RecordError::Expired { .. })) => Refusal::Expired,
-            Some(Err(why)) => Refusal::Record(Text::new(why.to_string())),
+            Err(RecordError::Expired { .. }) => Refusal::Expired,
+            Err(why) => Refusal::Record(Text::new(why.to_string())),
         };
         cx.event(Event::Refused { from, key, why: refusal.to_string() });
         cx.send(from, Message::PutReply { rpc, result: PutResult::Refused(refusal) });

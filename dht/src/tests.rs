@@ -5,7 +5,6 @@ mod expiry;
 mod handoff;
 mod handoff_check;
 mod operations;
-mod permissions;
 mod pins;
 mod random_faults;
 mod regressions;

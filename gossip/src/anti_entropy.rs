@@ -19,7 +19,7 @@ use crate::context::Context;
 use crate::exchange::Exchanges;
 use crate::peer::Comparison;
 use crate::pull::{ChunkOutcome, FetchedBundles, Pull, on_want};
-use crate::state::{Acceptance, State};
+use crate::state::State;
 use crate::summaries::Summaries;
 use crate::transfer::{CellServer, Transfer, TransferProgress, TransferRows};
 use crate::{AbandonReason, Event, Message, Output, Report, Spans, Summary};
@@ -36,8 +36,6 @@ pub(crate) struct AntiEntropy {
     server: CellServer,
     /// Number of requests for entries or cells received from peers so far.
     requests: u64,
-    /// The first entry that a connected reader had and this node lacked, in the last round.
-    lacked_of_reader: Option<Dot>,
 }
 
 impl AntiEntropy {
@@ -51,7 +49,6 @@ impl AntiEntropy {
             transfer,
             server: CellServer::default(),
             requests: 0,
-            lacked_of_reader: None,
         }
     }
 }
@@ -174,7 +171,6 @@ impl AntiEntropy {
         let is_round = self.exchanges.is_round_due(cx);
         if is_round {
             self.pull.reconsider_all_peers();
-            self.dial_writer_if_behind_reader(cx, state);
             let differing = state.peers().iter().filter(|(_, peer)| !state.is_in_sync(peer));
             // While writes go on, each peer sends its summary in its own round.
             let ask = self.summaries.next_deadline().is_none();
@@ -186,28 +182,6 @@ impl AntiEntropy {
             self.begin_exchange(cx, state, peer);
         }
         is_round
-    }
-
-    /// Asks for a connection to a random writer if a reader's entry has been missing for a whole round. A
-    /// reader can pass on neither a state transfer nor the entries of former members, and in a partial mesh
-    /// all peers may be readers.
-    fn dial_writer_if_behind_reader(&mut self, cx: &mut Context, state: &State) {
-        let readers = state.peers().iter().filter(|(id, _)| !state.may_send_cells(**id));
-        let lacked = readers.filter(|_| self.transfer.peer().is_none()).find_map(|(id, peer)| {
-            let mut missing = peer.known_clock().minus(state.replica().clock());
-            let first = missing.find(|(writer, _)| state.accepts(writer.node, *id) != Acceptance::ByReader);
-            first.map(|(writer, counters)| Dot::new(writer, *counters.start()))
-        });
-        if lacked.is_some() && lacked == self.lacked_of_reader {
-            let is_candidate =
-                |id: &NodeId| state.members().may_write(*id) && !state.peers().contains_key(id);
-            let writers: Vec<NodeId> = state.members().online().filter(is_candidate).collect();
-            if !writers.is_empty() {
-                let peer = writers[cx.random(writers.len())];
-                cx.output(Output::Connect { peer });
-            }
-        }
-        self.lacked_of_reader = lacked;
     }
 
     /// Requests missing entries, or a state transfer if no log has them, and completes exchanges. `pending`
@@ -472,14 +446,8 @@ impl AntiEntropy {
 
     /// Whether `announced` covers entries that are neither applied nor queued for the disk.
     /// Always false during a state transfer, when many entries are missing anyway.
-    pub(crate) fn lacks_announced_entries(
-        &self,
-        state: &State,
-        from: NodeId,
-        announced: &Clock,
-        pending: &Spans,
-    ) -> bool {
-        state.replica().session().is_none() && self.pull.lacks_entries_of(from, announced, state, pending)
+    pub(crate) fn lacks_announced_entries(&self, state: &State, announced: &Clock, pending: &Spans) -> bool {
+        state.replica().session().is_none() && self.pull.lacks_entries_of(announced, state, pending)
     }
 
     /// Fetches the entries that a peer has announced.

@@ -10,7 +10,7 @@ use crate::{BatchId, Event, Output, Path, RequestId, Spans, Wait, WriteError};
 use chinwag_base::limits::{
     BATCH_OPS_MAX, CHUNK_ENTRIES_MAX, COMMIT_BYTES_MAX, COMMIT_ENTRIES_MAX, UNTHROTTLED_GENERATIONS_MAX,
 };
-use chinwag_base::{Key, Moment, NodeId, Role};
+use chinwag_base::{Key, Moment, NodeId};
 use chinwag_crdt::{Bundle, Dot, Refusal, Replica, Row, Staged};
 use std::sync::Arc;
 use std::time::Duration;
@@ -91,8 +91,8 @@ impl Commits {
     pub(crate) fn write(&mut self, cx: &Context, state: &State, write: Write) -> Result<(), WriteError> {
         let ops = write.ops.len();
         let waiting = self.waits.len();
-        if state.role_of(cx.me().node) == Some(Role::Reader) {
-            return Err(WriteError::ReadOnly);
+        if !state.members().has_own_role() {
+            return Err(WriteError::NoRole);
         }
         if cx.now() < self.writes_from {
             return Err(WriteError::RestartedTooOften);

@@ -1,6 +1,6 @@
 //! Decides when a replica that has lost state is complete again (`chinwag_crdt::loss`).
 //!
-//! No cell may be in quarantine, and the replica must have caught up with a writer that isn't incomplete, or
+//! No cell may be in quarantine, and the replica must have caught up with a member that isn't incomplete, or
 //! with each other member. An incomplete replica calls itself unsettled in its summaries. That flag travels
 //! with the digests that it qualifies, while a tag in the member's record could arrive after them.
 //!
@@ -52,7 +52,7 @@ impl Completion {
                 Some(target) if replica.clock().contains_all(&target.clock) => target.is_settled,
                 _ => continue,
             };
-            if was_settled && state.members().may_write(id) && may_end(CaughtUp::WithWriter) {
+            if was_settled && state.members().get(id).is_some() && may_end(CaughtUp::WithWriter) {
                 return true;
             }
             // The peer may become complete first, and its next report is the next target.

@@ -4,7 +4,7 @@
 use crate::state::State;
 use crate::{Config, Event, Message, Output, Refusal, Reply, RequestId, WriteError, Written};
 use chinwag_base::{BulkActivity, Moment, NodeId, ReplicaId, Uptime, UptimeClock, WallTime};
-use chinwag_crdt::{Bundle, Dot, Signer};
+use chinwag_crdt::{Bundle, Signer};
 use rand::{RngExt, SeedableRng};
 use rand_chacha::ChaCha8Rng;
 use std::collections::VecDeque;
@@ -149,12 +149,5 @@ impl Context {
         if let Some(dot) = state.forked_dot(bundle) {
             self.event(Event::Forked { dot });
         }
-    }
-
-    /// Emits `EntryRefused` for a bundle whose author is a reader.
-    /// Call it once per message, for the first such bundle.
-    pub(crate) fn refuse_readers_entry(&mut self, from: NodeId, dot: Dot) {
-        let why = "its author is a reader".to_owned();
-        self.event(Event::EntryRefused { from, dot, why });
     }
 }

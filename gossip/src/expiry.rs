@@ -2,9 +2,9 @@
 //!
 //! An expired lease hides its value from all readers at once, each by its own clock
 //! ([`chinwag_crdt::lease`]). Once the ttl has elapsed in monotonic time, the value's writer deletes the
-//! value. If the writer is down or may no longer write, the live writing member with the lowest id does. If
+//! value. If the writer is down or is no longer a member, the live member with the lowest id does. If
 //! membership views differ, two members may delete the value at the same time, which is harmless:
-//! both remove the same dots.
+//! both remove the same dots. A node without a role deletes nothing, because a deletion is a write.
 //!
 //! An ephemeral value is deleted once its writer's generation has ended: the process has shut down, or its
 //! node has restarted or is no longer a member. While the node is merely down, the value is hidden, and is
@@ -36,14 +36,12 @@ pub(crate) fn next_deadline(cx: &Context, state: &State) -> Option<Moment> {
 pub(crate) fn values_to_delete(cx: &Context, state: &State, began: Moment) -> Vec<(Key, Dot)> {
     let me = cx.me();
     let members = state.members();
-    // A writer that is down, or may no longer write, can't delete its own values.
-    let can_delete = |writer| {
-        members.get(writer).is_some_and(|member| member.state.is_online() && member.role.may_write())
-    };
-    let is_ours = |writer: NodeId| {
-        members.get(me.node).is_none_or(|member| member.role.may_write())
-            && (writer == me.node || !can_delete(writer) && members.is_lowest_writer())
-    };
+    if !members.has_own_role() {
+        return Vec::new();
+    }
+    // A writer that is down, or is no longer a member, can't delete its own values.
+    let is_ours =
+        |writer: NodeId| writer == me.node || !members.is_alive(writer) && members.is_lowest_online();
     let is_due = |(_, dot, since): &(&Key, Dot, Duration)| {
         let writer = dot.replica.node;
         (writer == me.node || *since >= TAKEOVER_DELAY) && is_ours(writer)

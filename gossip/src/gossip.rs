@@ -16,7 +16,7 @@ use crate::indirect_agreement::IndirectAgreement;
 use crate::peer::Peer;
 use crate::pull::FetchedBundles;
 use crate::queue::{Batch, Write};
-use crate::state::{Acceptance, State};
+use crate::state::State;
 use crate::stuck::StuckSyncDetector;
 use crate::trace::Traces;
 use crate::{
@@ -122,11 +122,11 @@ impl Core for Gossip {
         match input {
             Input::Tick => self.on_tick(),
             Input::Message { from, message } => self.on_message(from, message),
-            Input::PeerUp { peer, role } => {
+            Input::PeerUp { peer } => {
                 if peer != cx.me().node {
                     // Nothing is kept from an earlier connection, because the peer may have returned with
                     // another disk.
-                    state.connect(peer, Peer::new(role));
+                    state.connect(peer, Peer::default());
                     self.indirect_agreement.on_peer_disconnected(peer);
                     self.completion.on_peer_disconnected(peer);
                     self.agreement.on_member_reachable(cx.now());
@@ -134,18 +134,6 @@ impl Core for Gossip {
                     self.broadcast.on_peer_connected(cx, state, peer);
                     self.anti_entropy.on_peer_connected(cx, state, peer);
                 }
-            }
-            // Roles decide which entries are accepted from which peer, so after this input and the next, a
-            // peer may have become worth asking.
-            Input::PeerRole { peer, role } => {
-                if let Some(peer) = state.peer_mut(peer) {
-                    peer.set_role(role);
-                }
-                self.anti_entropy.members_changed();
-            }
-            Input::Writers(writers) => {
-                state.members_mut().set_writers(writers);
-                self.anti_entropy.members_changed();
             }
             Input::BulkProgress { peer } => {
                 if state.peers().contains_key(&peer) {
@@ -404,7 +392,6 @@ impl Gossip {
                 Ok(())
                     if self.anti_entropy.lacks_announced_entries(
                         state,
-                        from,
                         &clock,
                         self.commits.pending_dots(),
                     ) =>
@@ -445,7 +432,6 @@ impl Gossip {
         let mut duplicates = Vec::new();
         let mut to_forward = Vec::new();
         let mut dropped = 0;
-        let mut forbidden = None;
         let mut has_new = false;
         for bundle in bundles {
             let first = bundle.first();
@@ -471,16 +457,6 @@ impl Gossip {
                 // The running transfer brings the entry's effect, or the entry is in its back-off.
                 continue;
             } else {
-                // A valid signature shows the author, but not its right to write.
-                match self.state.accepts(bundle.author(), from) {
-                    Acceptance::Accepted => {}
-                    Acceptance::NotFromThisPeer => continue,
-                    Acceptance::ByReader => {
-                        // Only the first is reported, so that one message causes one event.
-                        forbidden.get_or_insert(first);
-                        continue;
-                    }
-                }
                 has_new = true;
                 // Don't forward an entry that will be refused: it never enters the clock, so it could
                 // circulate forever.
@@ -498,9 +474,6 @@ impl Gossip {
         if !has_new {
             // A peer can repeat known bundles for free, so the driver limits the time for such messages.
             broadcast.count_unproductive();
-        }
-        if let Some(dot) = forbidden {
-            cx.refuse_readers_entry(from, dot);
         }
         self.anti_entropy.on_queue_overflow(cx, from, dropped);
         if !to_acknowledge.is_empty() {

@@ -186,7 +186,13 @@ mod tests {
         let replica = Replica::new(ReplicaId { node: id(3), generation });
         let mut ours = State::new(replica, AcknowledgedClocks::new(BTreeMap::new(), Default::default()));
         for (n, state) in [(1, Alive), (2, Down), (3, Alive)] {
-            ours.set_member(Member { node: id(n), state, is_silent: false, generation, role: Role::Member });
+            ours.set_member(Member {
+                node: id(n),
+                state,
+                is_silent: false,
+                generation,
+                role: Some(Role::Member),
+            });
         }
         let bitmap = IndirectAgreement::default().merge_into(&mut ours, id(3));
         assert_eq!(bitmap.bits, [0b10]);

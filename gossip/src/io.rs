@@ -4,7 +4,6 @@ use crate::{Event, Message, Trace, TraceError};
 use chinwag_base::limits::UNTHROTTLED_GENERATIONS_MAX;
 use chinwag_base::{DiskError, Generation, Key, Lane, MemberState, Moment, NodeId, Role, WallTime};
 use chinwag_crdt::{Checkpoint, Dot, Op, OpError, Outcome, Replaced, Row};
-use std::collections::BTreeSet;
 use std::time::Duration;
 
 pub use chinwag_base::RequestId;
@@ -29,18 +28,7 @@ pub enum Input {
     /// A peer is connected and admitted. Its messages are accepted from now on.
     PeerUp {
         peer: NodeId,
-        /// The peer's role, which applies until membership reports the peer as a member.
-        role: Role,
     },
-    /// The role of a connected peer has changed.
-    PeerRole {
-        peer: NodeId,
-        /// The peer's new role.
-        role: Role,
-    },
-    /// The nodes that have or once had a grant to write. If such a node is a reader now, its earlier writes
-    /// are still accepted from peers that may write.
-    Writers(BTreeSet<NodeId>),
     /// The last connection to a peer closed. The peer's clock no longer counts for waits, because the peer
     /// may return with another disk.
     PeerDown {
@@ -137,8 +125,9 @@ pub struct Member {
     pub is_silent: bool,
     /// The member's newest known generation.
     pub generation: Generation,
-    /// The member's role. A reader's entries are refused, whichever peer sends them.
-    pub role: Role,
+    /// The member's role. Only this node can be without one: after its removal, or if it has no overlay.
+    /// It then neither writes nor deletes expired values.
+    pub role: Option<Role>,
 }
 
 /// The members that must store a write durably before the client is answered.
@@ -148,9 +137,9 @@ pub enum Wait {
     /// This node only.
     #[default]
     Local,
-    /// This number of the members that may write.
+    /// This number of members.
     Count(usize),
-    /// More than half of the members that may write, online or not.
+    /// More than half of the members, online or not.
     Majority,
     /// All members, online or not.
     All,
@@ -213,13 +202,11 @@ pub struct Written {
     pub token: Vec<Dot>,
     /// The outcome of each operation, as of the commit: concurrent increments get different sums.
     pub outcomes: Vec<Outcome>,
-    /// Number of the counted members that are known to store the write durably, including this node.
+    /// Number of members that are known to store the write durably, including this node.
     pub holders: usize,
-    /// Number of the holders that may write, and so can pass the write on.
-    pub writers: usize,
     /// Number of members that the wait required.
     pub needed: usize,
-    /// Number of the members that the [`Wait`] counts, online or not.
+    /// Number of members, online or not.
     pub of: usize,
     /// Whether enough members confirmed the write. If not, the write is still applied and keeps replicating.
     pub met: bool,
@@ -257,9 +244,9 @@ pub enum WriteError {
     /// The request has no operations.
     #[error("a write needs at least one operation")]
     NoOps,
-    /// This node is a reader: other members would refuse its writes.
-    #[error("this member is a reader, so it cannot write")]
-    ReadOnly,
+    /// This node has been removed, or has no overlay.
+    #[error("this node is not a member of an overlay, so it cannot write")]
+    NoRole,
     /// This node has written in more than [`UNTHROTTLED_GENERATIONS_MAX`] generations,
     /// and hasn't run for a minute yet.
     #[error(

@@ -67,10 +67,9 @@
 //! machine alone ([`Gossip::writes_only_here`]).
 //!
 //! Entries travel in bundles, which their authors have signed ([`chinwag_crdt::bundle`]). `node` checks the
-//! signatures before a message arrives here. Every receiver checks the role of the *author*: writes of a
-//! reader are refused, whichever peer sends them, and are never requested. Roles are known for members only.
-//! Entries of other authors, which are mostly former members, are accepted from peers that may write
-//! themselves, and so are those of a reader that once could write.
+//! signatures before a message arrives here. It passes on the messages of members only, and every member may
+//! write. So a peer's entries are accepted whatever their author: an unknown author is mostly a former
+//! member, whose entries stay valid, or a new member, whose record hasn't arrived.
 //!
 //! # Components
 //!

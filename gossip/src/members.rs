@@ -2,8 +2,8 @@
 
 use crate::Member;
 use chinwag_base::limits::CONNECTIONS_ON_DEMAND_MAX;
-use chinwag_base::{Moment, NodeId};
-use std::collections::{BTreeMap, BTreeSet};
+use chinwag_base::{Moment, NodeId, Role};
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 /// Minimum time between two `ClockAhead` events about the same writer's wall clock.
@@ -21,10 +21,6 @@ pub(crate) struct Members {
     has_partial_mesh: bool,
     /// Number of other live members.
     alive_others: usize,
-    /// Number of other members that may not write.
-    other_readers: usize,
-    /// See [`Input::Writers`](crate::Input::Writers).
-    writers: BTreeSet<NodeId>,
     /// When `ClockAhead` was last emitted for each writer.
     clock_reported: BTreeMap<NodeId, Moment>,
 }
@@ -37,8 +33,6 @@ impl Members {
             are_known: true,
             has_partial_mesh: false,
             alive_others: 0,
-            other_readers: 0,
-            writers: BTreeSet::new(),
             clock_reported: BTreeMap::new(),
         }
     }
@@ -46,19 +40,13 @@ impl Members {
     pub(crate) fn insert(&mut self, member: Member) {
         self.remove(member.node);
         self.alive_others += self.count_if_alive_other(&member);
-        self.other_readers += usize::from(self.is_other_reader(&member));
         self.all.insert(member.node, member);
     }
 
     pub(crate) fn remove(&mut self, node: NodeId) {
         if let Some(before) = self.all.remove(&node) {
             self.alive_others -= self.count_if_alive_other(&before);
-            self.other_readers -= usize::from(self.is_other_reader(&before));
         }
-    }
-
-    fn is_other_reader(&self, member: &Member) -> bool {
-        !member.role.may_write() && member.node != self.me
     }
 
     fn count_if_alive_other(&self, member: &Member) -> usize {
@@ -87,13 +75,13 @@ impl Members {
         self.all.len() + usize::from(!self.all.contains_key(&self.me))
     }
 
-    /// Number of members that may write, including this node.
-    pub(crate) fn writer_count(&self) -> usize {
-        self.count() - self.other_readers
+    /// Whether this node may write. See [`Member::role`].
+    pub(crate) fn has_own_role(&self) -> bool {
+        self.get(self.me).is_none_or(|me| me.role.is_some())
     }
 
-    pub(crate) fn may_write(&self, node: NodeId) -> bool {
-        self.get(node).is_some_and(|member| member.role.may_write())
+    pub(crate) fn is_admin(&self, node: NodeId) -> bool {
+        self.get(node).is_some_and(|member| member.role == Some(Role::Admin))
     }
 
     /// The other members that are online, in id order.
@@ -140,19 +128,9 @@ impl Members {
         self.alive_others
     }
 
-    pub(crate) fn set_writers(&mut self, writers: BTreeSet<NodeId>) {
-        self.writers = writers;
-    }
-
-    /// Whether a node is known to have had a grant to write.
-    pub(crate) fn was_writer(&self, node: NodeId) -> bool {
-        self.writers.contains(&node)
-    }
-
-    /// Whether this node has the lowest id of the live members that may write.
-    pub(crate) fn is_lowest_writer(&self) -> bool {
-        let mut writers = self.iter().filter(|member| member.state.is_online() && member.role.may_write());
-        writers.next().is_none_or(|lowest| lowest.node >= self.me)
+    /// Whether this node has the lowest id of the online members.
+    pub(crate) fn is_lowest_online(&self) -> bool {
+        self.online().next().is_none_or(|lowest| lowest > self.me)
     }
 
     /// Whether to report this writer's clock skew now, within the rate limit.

@@ -6,7 +6,7 @@ use crate::message::parts;
 use crate::peer_clock::merge_bounded;
 use crate::versions::{Version, Versions};
 use chinwag_base::limits::{CLOCK_PART_BYTES_MAX, REPORT_PARTS_MAX};
-use chinwag_base::{Digest, Generation, Moment, NodeId, ReplicaId, Role};
+use chinwag_base::{Digest, Generation, Moment, NodeId, ReplicaId};
 use chinwag_crdt::{Clock, Dot, Replica};
 use std::time::Duration;
 
@@ -16,8 +16,6 @@ const FULL_REPORT_SPACING: Duration = Duration::from_millis(100);
 
 #[derive(Debug, Default)]
 pub(crate) struct Peer {
-    /// The peer's role, from the grant that admission has verified.
-    role: Role,
     /// A lower bound of the peer's durable clock, often slightly behind the real clock.
     known: Clock,
     /// The number of the last local commit at which the peer was known to cover the whole local clock.
@@ -83,18 +81,6 @@ pub(crate) enum Comparison {
 }
 
 impl Peer {
-    pub(crate) fn new(role: Role) -> Self {
-        Peer { role, ..Peer::default() }
-    }
-
-    pub(crate) fn set_role(&mut self, role: Role) {
-        self.role = role;
-    }
-
-    pub(crate) fn role(&self) -> Role {
-        self.role
-    }
-
     pub(crate) fn summary(&self) -> Option<Summary> {
         self.summary
     }

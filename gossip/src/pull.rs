@@ -9,7 +9,7 @@ use crate::backoff::Backoff;
 use crate::context::Context;
 use crate::message::frames;
 use crate::peer::Peer;
-use crate::state::{Acceptance, State};
+use crate::state::State;
 use crate::{Message, Refusal, Spans};
 use chinwag_base::limits::{CHUNK_ENTRIES_MAX, CHUNKS_PER_PEER_MAX, GRAFTS_AT_ONCE_MAX, PULL_ENTRIES_MAX};
 use chinwag_base::{Lane, Moment, NodeId};
@@ -22,8 +22,8 @@ use std::time::Duration;
 const CONSECUTIVE_TRANSFER_TIME: Duration = Duration::from_secs(30);
 /// Back-off before a refused dot is requested again.
 const REFUSED_BACKOFF: Duration = Duration::from_secs(60);
-/// The shorter back-off for an entry that arrived too early: it depends on missing entries, on counters that
-/// this node must skip first, or on its author's promotion from reader.
+/// The shorter back-off for an entry that arrived too early: it depends on missing entries, or on counters
+/// that this node must skip first.
 const EARLY_ENTRY_BACKOFF: Duration = Duration::from_secs(1);
 /// Delay after a failed commit before entries are requested again. A full disk stays full for a while.
 const RETRY_DELAY: Duration = Duration::from_secs(1);
@@ -365,14 +365,14 @@ impl Pull {
         let chunks = self.open.get(&id).into_iter().flat_map(BTreeMap::values);
         let owed = chunks.filter(|chunk| chunk.state != ChunkState::Arrived).map(|chunk| &chunk.spans);
         let excluded = excluded.iter().copied().chain([self.refused.dots(), self.early.dots()]).chain(owed);
-        state.missing_dots(id, peer.known_clock(), &excluded.collect::<Vec<_>>(), max)
+        state.missing_dots(peer.known_clock(), &excluded.collect::<Vec<_>>(), max)
     }
 
     /// Whether the peer `id` has any entry that isn't durable locally, ignoring refused entries.
     pub(crate) fn peer_has_missing_entries(&mut self, id: NodeId, state: &State) -> bool {
         let Some(peer) = state.peers().get(&id).filter(|_| self.ahead.contains(&id)) else { return false };
         let refused = [self.refused.dots(), self.early.dots()];
-        let lacks = !state.missing_dots(id, peer.known_clock(), &refused, 1).is_empty();
+        let lacks = !state.missing_dots(peer.known_clock(), &refused, 1).is_empty();
         if !lacks {
             self.ahead.remove(&id);
             // Other peers have delivered the entries that this peer's log lacked.
@@ -381,15 +381,14 @@ impl Pull {
         lacks
     }
 
-    /// Whether `clock`, which `peer` covers, has an entry that is neither applied nor queued for the disk.
+    /// Whether `clock` has an entry that is neither applied nor queued for the disk.
     pub(crate) fn lacks_entries_of(
         &self,
-        peer: NodeId,
         clock: &chinwag_crdt::Clock,
         state: &State,
         pending: &Spans,
     ) -> bool {
-        !state.missing_dots(peer, clock, &[pending, self.refused.dots(), self.early.dots()], 1).is_empty()
+        !state.missing_dots(clock, &[pending, self.refused.dots(), self.early.dots()], 1).is_empty()
     }
 
     /// Picks a peer for a state transfer, if missing entries are in no log any more. Logs are cheaper and are
@@ -418,7 +417,7 @@ impl Pull {
         }
         let is_first = self.transferred_at.is_none_or(|at| cx.now().since(at) >= CONSECUTIVE_TRANSFER_TIME);
         let mut useful = sources.into_iter().map(|(id, _)| id).filter(|id| {
-            let lacks = |peer: &Peer| self.lacks_entries_of(*id, peer.known_clock(), state, pending);
+            let lacks = |peer: &Peer| self.lacks_entries_of(peer.known_clock(), state, pending);
             let is_left = state.peers().get(id).is_some_and(lacks);
             self.peer_has_missing_entries(*id, state) && is_left
         });
@@ -453,7 +452,6 @@ impl Pull {
         self.is_due = true;
         let is_graft = chunk.is_graft;
         let mut given = Spans::default();
-        let mut forbidden = None;
         let mut taken = Vec::new();
         for bundle in bundles {
             // A bundle may include unrequested entries, but must have at least one requested entry.
@@ -467,19 +465,7 @@ impl Pull {
                 cx.report_fork(state, &bundle);
                 continue;
             }
-            match state.accepts(bundle.author(), from) {
-                Acceptance::Accepted => taken.push(bundle),
-                // Another peer can deliver these entries.
-                Acceptance::NotFromThisPeer => {}
-                Acceptance::ByReader => {
-                    forbidden.get_or_insert(bundle.first());
-                    // The author's promotion may still be on its way, so the back-off is short.
-                    bundle.dots().for_each(|dot| self.early.insert(dot, cx.now(), EARLY_ENTRY_BACKOFF));
-                }
-            }
-        }
-        if let Some(dot) = forbidden {
-            cx.refuse_readers_entry(from, dot);
+            taken.push(bundle);
         }
         let omitted: Vec<Dot> = dots(&chunk.spans).filter(|dot| !given.contains(*dot)).collect();
         if !given.is_empty() {

@@ -8,7 +8,7 @@ use crate::peer::{Comparison, Peer};
 use crate::versions::{Version, Versions};
 use crate::{Member, Refusal, Report, Summary};
 use chinwag_base::limits::COUNTER_AHEAD_MAX;
-use chinwag_base::{Digest, MemberState, Moment, NodeId, ReplicaId, Role};
+use chinwag_base::{Digest, MemberState, Moment, NodeId, ReplicaId};
 use chinwag_crdt::{Bundle, Change, Clock, Dot, Entry, Integrity, Replica};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -120,17 +120,9 @@ impl State {
         self.replica.session().is_some_and(|session| session.clock.covers(dot))
     }
 
-    /// Up to `max` dots that `theirs`, the clock of `peer`, covers and the local clock lacks. Dots in
-    /// `excluded` and dots that would be refused are left out. A writer's clock counts in full, even a
-    /// reader's dots that a malicious state transfer has put there: only another state transfer makes the
-    /// clocks equal again.
-    pub(crate) fn missing_dots(
-        &self,
-        peer: NodeId,
-        theirs: &Clock,
-        excluded: &[&Spans],
-        max: usize,
-    ) -> Spans {
+    /// Up to `max` dots that `theirs`, the clock of a peer, covers and the local clock lacks. Dots in
+    /// `excluded` and dots that would be refused are left out.
+    pub(crate) fn missing_dots(&self, theirs: &Clock, excluded: &[&Spans], max: usize) -> Spans {
         let mut spans = Spans::default();
         let mut remaining = max as u64;
         // Entries covered by a running state transfer aren't requested.
@@ -140,11 +132,8 @@ impl State {
             clock
         });
         let ours = with_transfer.as_ref().unwrap_or(self.replica.clock());
-        let may_write = |node: NodeId| self.role_of(node).is_some_and(Role::may_write);
         for (replica, range) in theirs.minus(ours) {
-            if !may_write(replica.node) && !may_write(peer)
-                || !self.replica.can_accept(Dot::new(replica, *range.start()))
-            {
+            if !self.replica.can_accept(Dot::new(replica, *range.start())) {
                 continue;
             }
             let mut next = Some(*range.start());
@@ -168,17 +157,6 @@ impl State {
         }
         spans
     }
-}
-
-/// Whether an author's entries are accepted from a peer.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Acceptance {
-    Accepted,
-    /// The author is unknown or a former writer, and the peer may not write.
-    /// Another peer can deliver the entries.
-    NotFromThisPeer,
-    /// The author is a reader, and never could write.
-    ByReader,
 }
 
 /// Members and peers.
@@ -233,34 +211,6 @@ impl State {
         self.members.is_alive(node)
     }
 
-    /// Whether an author's entries are accepted from this peer.
-    /// All decisions about an author's rights are made here.
-    ///
-    /// Most unknown authors are former members, whose entries stay valid, or new members, whose record hasn't
-    /// arrived. Their entries are accepted only from peers that may write, so a reader can't write under an
-    /// invented key. The same rule applies to an author that is a reader now but once could write.
-    pub(crate) fn accepts(&self, author: NodeId, peer: NodeId) -> Acceptance {
-        match self.role_of(author) {
-            Some(role) if role.may_write() => Acceptance::Accepted,
-            Some(_) if !self.members.was_writer(author) => Acceptance::ByReader,
-            _ if self.role_of(peer).is_some_and(Role::may_write) => Acceptance::Accepted,
-            _ => Acceptance::NotFromThisPeer,
-        }
-    }
-
-    /// A node's role, if it is known. A connected peer whose member record hasn't arrived has the role that
-    /// admission verified.
-    pub(crate) fn role_of(&self, node: NodeId) -> Option<Role> {
-        let member = self.members.get(node).map(|member| member.role);
-        member.or_else(|| self.peers.get(&node).map(Peer::role))
-    }
-
-    /// Whether a state transfer is accepted from `peer`. A transfer has the same effect as writes, so it
-    /// needs the right to write.
-    pub(crate) fn may_send_cells(&self, peer: NodeId) -> bool {
-        self.role_of(peer).is_none_or(Role::may_write)
-    }
-
     /// The connected peers, in id order.
     pub(crate) fn peers(&self) -> &BTreeMap<NodeId, Peer> {
         &self.peers
@@ -312,7 +262,7 @@ impl State {
 
     /// Whether a state transfer may be requested from a peer now.
     pub(crate) fn can_serve_cells(&self, id: NodeId) -> bool {
-        self.peers.contains_key(&id) && !self.is_backed_off(id) && self.may_send_cells(id)
+        self.peers.contains_key(&id) && !self.is_backed_off(id)
     }
 
     /// Peers from which a state transfer may be requested, most trusted first: admins, then peers whose state
@@ -322,7 +272,7 @@ impl State {
         let mut states: BTreeMap<Option<Digest>, usize> = BTreeMap::new();
         self.peers.values().for_each(|peer| *states.entry(state(peer)).or_default() += 1);
         let distrust = |(id, peer): &(NodeId, &Peer)| match state(peer) {
-            _ if self.role_of(*id) == Some(Role::Admin) => 0,
+            _ if self.members.is_admin(*id) => 0,
             Some(both) if states[&Some(both)] > 1 => 1,
             _ => 2,
         };
@@ -396,7 +346,7 @@ impl State {
     /// # Errors
     /// If the clock covers writes that this node never made.
     pub(crate) fn record_acknowledgement(&mut self, from: NodeId, clock: &Clock) -> Result<(), Refusal> {
-        self.check_clock(from, clock)?;
+        self.check_clock(clock)?;
         if let Some(peer) = self.peers.get_mut(&from) {
             self.updated.insert(from);
             peer.merge_acknowledged_clock(clock, self.replica.clock());
@@ -404,7 +354,7 @@ impl State {
         Ok(())
     }
 
-    fn check_clock(&mut self, from: NodeId, clock: &Clock) -> Result<(), Refusal> {
+    fn check_clock(&mut self, clock: &Clock) -> Result<(), Refusal> {
         // No peer can have a write of this node that isn't durable locally,
         // because writes are sent only once durable.
         let me = self.replica.me();
@@ -414,9 +364,7 @@ impl State {
         }
         // A malicious member may have misled the peer, which would then ignore future writes with these
         // counters. So skip the counters.
-        if self.may_send_cells(from) {
-            self.record_claimed_counter(claimed);
-        }
+        self.record_claimed_counter(claimed);
         Err(Refusal::BogusClock)
     }
 
@@ -426,7 +374,7 @@ impl State {
     /// # Errors
     /// If the reported clock covers writes that this node never made.
     pub(crate) fn record_clock_report(&mut self, from: NodeId, report: &Report) -> Result<bool, Refusal> {
-        self.check_clock(from, &report.clock)?;
+        self.check_clock(&report.clock)?;
         let Some(peer) = self.peers.get_mut(&from) else { return Ok(false) };
         self.updated.insert(from);
         peer.merge_reported_clock(&report.clock, self.replica.clock());
@@ -536,15 +484,13 @@ impl State {
         }
     }
 
-    /// Number of writes that no other writer has made or acknowledged. A reader's copy can't be passed on.
+    /// Number of writes that no other member has made or acknowledged.
     pub(crate) fn writes_only_here(&self) -> u64 {
         let mut elsewhere = Clock::new();
-        let is_other_writer = |node| node != self.replica.me().node && self.members.may_write(node);
-        self.acknowledged_clocks()
-            .filter(|(id, _)| is_other_writer(*id))
-            .for_each(|(_, it)| elsewhere.merge(&it));
+        self.acknowledged_clocks().for_each(|(_, clock)| elsewhere.merge(&clock));
+        let is_other_member = |node| node != self.replica.me().node && self.members.get(node).is_some();
         let unacknowledged = self.replica.clock().minus(&elsewhere);
-        let only_here = unacknowledged.filter(|(writer, _)| !is_other_writer(writer.node));
+        let only_here = unacknowledged.filter(|(writer, _)| !is_other_member(writer.node));
         only_here.fold(0, |sum: u64, (_, range)| sum.saturating_add(range.end() - range.start() + 1))
     }
 

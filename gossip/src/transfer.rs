@@ -251,9 +251,8 @@ impl Transfer {
         }
         let covers = |peer: &Peer| peer.known_clock().contains_all(&session.clock);
         let sources = state.transfer_sources().into_iter().find(|(_, peer)| covers(peer)).map(|(id, _)| id);
-        let mut writers = state.peers().iter().filter(|(id, _)| state.may_send_cells(**id)).peekable();
-        let is_without_peer =
-            writers.peek().is_some() && writers.all(|(_, peer)| peer.has_reported_all() && !covers(peer));
+        let cannot_continue = |peer: &Peer| peer.has_reported_all() && !covers(peer);
+        let is_without_peer = !state.peers().is_empty() && state.peers().values().all(cannot_continue);
         let waits_since = *self.waits_since.get_or_insert(cx.now());
         self.without_peer_since = is_without_peer.then(|| self.without_peer_since.unwrap_or(cx.now()));
         let timeout = cx.config().round * ROUNDS_WITHOUT_PEER_MAX;

@@ -5,9 +5,6 @@
 //! confirmed, so that the answer names exactly the offline members. [`Wait::Online`] is met without a member
 //! that goes offline or falls silent, and names it.
 //!
-//! A number and a majority count only members that may write. Once the writer is gone, no member accepts its
-//! entries from a reader, so a reader's copy can't be passed on.
-//!
 //! A write that changed nothing, such as a repeated delete, has no dots. It waits for all writes that this
 //! node has, because one of them made it unnecessary.
 //!
@@ -42,9 +39,7 @@ struct OpenWait {
     wait: Wait,
     /// The other members that have confirmed the write.
     confirmed: BTreeSet<NodeId>,
-    /// Number of the counted members that have the write, including this node.
-    holder_count: usize,
-    /// The counted members that are online and haven't confirmed the write yet.
+    /// The members that are online and haven't confirmed the write yet.
     expected: BTreeSet<NodeId>,
     /// For [`Wait::Online`]: the members that were online at the start, are still awaited, and haven't
     /// confirmed. `None` before the member list is known.
@@ -94,7 +89,6 @@ impl Waits {
             outcomes,
             wait: write.wait,
             confirmed: BTreeSet::new(),
-            holder_count: 1,
             expected: BTreeSet::new(),
             required: None,
             skipped: BTreeSet::new(),
@@ -117,7 +111,7 @@ impl Waits {
     ) {
         let mut over = Vec::new();
         for (request, wait) in &mut self.open {
-            if wait.confirm(members, member, known) && wait.is_over(members, cx.now()) {
+            if wait.confirm(member, known) && wait.is_over(members, cx.now()) {
                 over.push(*request);
             }
         }
@@ -211,11 +205,10 @@ impl OpenWait {
             return;
         }
         self.confirmed.retain(|id| members.get(*id).is_some());
-        self.holder_count = 1 + self.confirmed.iter().filter(|id| self.counts(members, **id)).count();
         if !members.are_known() {
             return;
         }
-        self.expected = members.online().filter(|id| self.is_lacking(members, *id)).collect();
+        self.expected = members.online().filter(|id| !self.confirmed.contains(id)).collect();
         if self.wait == Wait::Online {
             let mut members_at_start = self.required.take().unwrap_or_else(|| self.expected.clone());
             members_at_start.append(&mut self.skipped);
@@ -224,7 +217,7 @@ impl OpenWait {
             self.required = Some(required);
             self.skipped = skipped;
         }
-        let is_reachable = self.holder_count + self.expected.len() >= self.needed_holder_count(members);
+        let is_reachable = self.holder_count() + self.expected.len() >= self.needed_holder_count(members);
         self.ends_early = !is_reachable && !self.has_timeout;
         if self.ends_early {
             self.until = self.until.min(now + Duration::from_millis(WAIT_UNREACHABLE_MS));
@@ -233,7 +226,7 @@ impl OpenWait {
 
     /// Counts `member` as a holder if its clock `known` covers the write.
     /// Returns whether the member is a new holder.
-    fn confirm(&mut self, members: &Members, member: NodeId, known: &Clock) -> bool {
+    fn confirm(&mut self, member: NodeId, known: &Clock) -> bool {
         if self.confirmed.contains(&member) || !self.is_covered_by(known) {
             return false;
         }
@@ -241,7 +234,6 @@ impl OpenWait {
         if let Some(required) = &mut self.required {
             required.remove(&member);
         }
-        self.holder_count += usize::from(self.counts(members, member));
         self.confirmed.insert(member)
     }
 
@@ -251,7 +243,7 @@ impl OpenWait {
         let candidates = self.required.as_ref().unwrap_or(&self.expected);
         let connected = state.peers().keys().filter(|id| candidates.contains(id)).count();
         let shortfall =
-            self.needed_holder_count(state.members()).saturating_sub(self.holder_count + connected);
+            self.needed_holder_count(state.members()).saturating_sub(self.holder_count() + connected);
         let count = shortfall.saturating_mul(1 + now.since(self.asked).as_secs() as usize);
         candidates.iter().copied().filter(|id| !state.peers().contains_key(id)).take(count)
     }
@@ -266,31 +258,24 @@ impl OpenWait {
         by_base || self.token.iter().all(|dot| known.covers(*dot))
     }
 
-    fn counts_readers(&self) -> bool {
-        !matches!(self.wait, Wait::Count(_) | Wait::Majority)
-    }
-
-    fn counts(&self, members: &Members, id: NodeId) -> bool {
-        self.counts_readers() || members.may_write(id)
-    }
-
-    fn is_lacking(&self, members: &Members, id: NodeId) -> bool {
-        self.counts(members, id) && !self.confirmed.contains(&id)
+    /// Number of members that have the write, including this node.
+    fn holder_count(&self) -> usize {
+        1 + self.confirmed.len()
     }
 
     fn needed_holder_count(&self, members: &Members) -> usize {
         match self.wait {
             Wait::Local => 1,
             Wait::Count(n) => n,
-            Wait::Majority => members.writer_count() / 2 + 1,
+            Wait::Majority => members.count() / 2 + 1,
             Wait::All => members.count(),
-            Wait::Online => self.holder_count + self.required.as_ref().map_or(0, BTreeSet::len),
+            Wait::Online => self.holder_count() + self.required.as_ref().map_or(0, BTreeSet::len),
         }
     }
 
     fn is_met(&self, members: &Members) -> bool {
         self.wait == Wait::Local
-            || members.are_known() && self.holder_count >= self.needed_holder_count(members)
+            || members.are_known() && self.holder_count() >= self.needed_holder_count(members)
     }
 
     fn is_over(&self, members: &Members, now: Moment) -> bool {
@@ -301,17 +286,14 @@ impl OpenWait {
         let met = self.is_met(members);
         let lacking = match met {
             true => Vec::from_iter(self.skipped.difference(&self.confirmed).copied()),
-            false => members
-                .others()
-                .map(|member| member.node)
-                .filter(|id| self.is_lacking(members, *id))
-                .collect(),
+            false => {
+                members.others().map(|member| member.node).filter(|id| !self.confirmed.contains(id)).collect()
+            }
         };
         Written {
-            holders: self.holder_count,
-            writers: 1 + self.confirmed.iter().filter(|id| members.may_write(**id)).count(),
+            holders: self.holder_count(),
             needed: self.needed_holder_count(members),
-            of: if self.counts_readers() { members.count() } else { members.writer_count() },
+            of: members.count(),
             met,
             lacking,
             after: now.since(self.asked),

@@ -65,6 +65,9 @@ impl Profile {
 pub struct Config {
     /// The overlay's id. Member records of other overlays are refused.
     pub overlay: OverlayId,
+    /// False if the node belongs to no overlay, and has signed its grant itself in order to run.
+    /// That grant gives it no role.
+    pub has_overlay: bool,
     /// The timings of the failure detector.
     pub profile: Profile,
     /// Suspicion threshold for phi: 1 means one false suspicion in ten.
@@ -93,6 +96,7 @@ impl Config {
     pub fn new(overlay: OverlayId) -> Self {
         Config {
             overlay,
+            has_overlay: true,
             profile: Profile::default(),
             phi_suspect: 1.0,
             phi_down: 8.0,

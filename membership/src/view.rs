@@ -76,7 +76,7 @@ impl View {
     fn insert(&mut self, record: Arc<Record>, offline_for: Option<Duration>, now: Moment) {
         let id = record.id();
         self.former.remove(&id);
-        let role = self.entries.get(&id).map_or(Role::Reader, Entry::role);
+        let role = self.entries.get(&id).and_then(Entry::role);
         self.change_entry(&id, |entries| entries.insert(id, Entry::new(record, role, offline_for, now)));
     }
 
@@ -90,7 +90,7 @@ impl View {
     }
 
     /// Sets a member's role. Returns whether it changed.
-    fn set_role(&mut self, id: &NodeId, role: Role) -> bool {
+    fn set_role(&mut self, id: &NodeId, role: Option<Role>) -> bool {
         let Some(entry) = self.entries.get_mut(id).filter(|entry| entry.role() != role) else { return false };
         entry.set_role(role);
         self.changed.insert(*id);

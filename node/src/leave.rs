@@ -1,13 +1,13 @@
 //! Leaving the overlay permanently, without losing data of which this node has the only copy.
 //!
-//! The node first hands over: a connected writer that isn't leaving must acknowledge all entries of the
+//! The node first hands over: a connected member that isn't leaving must acknowledge all entries of the
 //! replica, and the next owners must confirm all DHT records, and verify their copies of all chunks. Only
 //! then does it send its signed leave (`chinwag_membership`, `dissemination/leave.rs`). From that moment it
 //! sends no acknowledgement, so no peer counts on a copy that is about to be deleted. It stores the leave
 //! first: peers that have the leave confirm no handoff any more, so a restarted node couldn't repeat it.
 
 use chinwag_base::limits::{HANDOFF_RECORDS_MAX, SLOW_REQUEST_MS_MAX};
-use chinwag_base::{Moment, NodeId, RequestId, Role};
+use chinwag_base::{Moment, NodeId, RequestId};
 use chinwag_dht::{Dht, Refusal};
 use chinwag_gossip::Gossip;
 use chinwag_membership::Membership;
@@ -56,7 +56,7 @@ pub struct Left {
 /// The reason why a node has not left.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum LeaveError {
-    /// No online member can take over the data. A successor must be a writer that isn't leaving too.
+    /// No online member can take over the data. A successor must not be leaving too.
     NoSuccessor(SoleCopies),
     /// All online owners have answered, and none holds some of the records. See [`Dht::leave_refusal`].
     Refused { lost: SoleCopies, by: NodeId, why: Refusal },
@@ -263,12 +263,12 @@ fn is_confirmed(membership: &Membership) -> bool {
     membership.access_list().leave(&membership.me()).is_some()
 }
 
-/// Whether a writer that stays has acknowledged all entries of the replica.
+/// Whether a member that stays has acknowledged all entries of the replica.
 fn are_keys_handed_over(membership: &Membership, gossip: &Gossip) -> bool {
     let has_all = |peer: NodeId| {
         // A peer that hasn't answered yet may be handing its own data over to this node.
         let stays = membership.is_leaving_too(&peer) == Some(false);
-        stays && gossip.has_acknowledged_all(peer) && is_writer(membership, &peer)
+        stays && gossip.has_acknowledged_all(peer) && membership.is_member(&peer)
     };
     // Acknowledgements are compared with the durable entries, which don't include the queued ones.
     gossip.queued_entries() == 0 && membership.connected().any(has_all)
@@ -279,13 +279,7 @@ fn has_no_successor(membership: &Membership) -> bool {
     if membership.eviction().is_some() {
         return true;
     }
-    let may_take_over =
-        |peer: NodeId| membership.is_leaving_too(&peer) != Some(true) && is_writer(membership, &peer);
+    let may_take_over = |peer: NodeId| membership.is_leaving_too(&peer) != Some(true);
     // After a start or a wake-up, the first dials may still find a successor.
     !membership.is_connecting() && !membership.alive_peers().any(may_take_over)
-}
-
-fn is_writer(membership: &Membership, peer: &NodeId) -> bool {
-    let role = membership.record_of(peer).and_then(|record| membership.role(record.grant()));
-    role.is_some_and(Role::may_write)
 }

@@ -1,10 +1,9 @@
 //! Passes the member list to gossip and the DHT, which don't depend on the membership crate.
 
-use chinwag_base::{Core, Moment, NodeId, PROTOCOL_VERSION, PROTOCOL_VERSION_MIN};
+use chinwag_base::{Core, Moment, PROTOCOL_VERSION, PROTOCOL_VERSION_MIN};
 use chinwag_dht::Dht;
 use chinwag_gossip::Gossip;
 use chinwag_membership::{Member, Membership};
-use std::collections::BTreeSet;
 
 #[derive(Debug)]
 pub(crate) struct MemberFeed {
@@ -44,7 +43,6 @@ impl MemberFeed {
         dht.handle(now, chinwag_dht::Input::MembersKnown(false));
         dht.handle(now, chinwag_dht::Input::Members { members: owners });
         dht.handle(now, chinwag_dht::Input::MembersKnown(self.knows_all_members));
-        pass_writers(now, membership, gossip, dht);
         pass_common_protocol(now, membership, gossip);
     }
 
@@ -125,11 +123,4 @@ pub(crate) fn common_protocol(membership: &Membership) -> u16 {
     // A list from the disk lacks the members that have joined since, and these may be older.
     let is_alone = membership.knows_all_members() && membership.records().count() == 1;
     common.filter(|_| is_alone || membership.has_exchanged_views()).unwrap_or(0)
-}
-
-/// Passes on the nodes to which the access list gives, or gave, write access.
-pub(crate) fn pass_writers(now: Moment, membership: &Membership, gossip: &mut Gossip, dht: &mut Dht) {
-    let writers: BTreeSet<NodeId> = membership.access_list().writers().collect();
-    gossip.handle(now, chinwag_gossip::Input::Writers(writers.clone()));
-    dht.handle(now, chinwag_dht::Input::Writers(writers));
 }

@@ -6,13 +6,13 @@ use crate::files::{self, FileVersion, Manifests, PinReview};
 use crate::io::{Ages, Config, Identity, Input, Output, Recovered, Reply};
 use crate::leave::{Leave, LeaveError, Left, SoleCopies, Step};
 use crate::logs::{self, LogQueries, TooManyQueries};
-use crate::member_feed::{MemberFeed, pass_writers};
+use crate::member_feed::MemberFeed;
 use crate::pending_reads::PendingReads;
 use crate::wire::{self, DHT_SLOT, Frame, LOG_SLOT};
 use chinwag_base::limits::BAD_FRAMES_MAX;
 use chinwag_base::{
     Core, Grant, Lane, Moment, NodeId, OverlayId, PROTOCOL_VERSION, PROTOCOL_VERSION_MIN, ReplicaId,
-    RequestId, Role, Tags, WallTime, tag,
+    RequestId, Tags, WallTime, tag,
 };
 use chinwag_crdt::{Signer, Verifier};
 use chinwag_dht::Dht;
@@ -135,8 +135,10 @@ impl Node {
         self.pass_members(now);
         self.gossip.handle(now, chinwag_gossip::Input::Wall(wall));
         for (peer, compare) in waiting {
-            let Some(role) = self.admitted.role(&peer) else { continue };
-            self.gossip.handle(now, chinwag_gossip::Input::PeerUp { peer, role });
+            if !self.admitted.contains(&peer) {
+                continue;
+            }
+            self.gossip.handle(now, chinwag_gossip::Input::PeerUp { peer });
             if let Some(message) = compare {
                 self.gossip.handle(now, chinwag_gossip::Input::Message { from: peer, message });
             }
@@ -169,13 +171,14 @@ impl Core for Node {
             Input::Connected { peer, grant, version } => {
                 self.bad_frames.remove(&peer);
                 // Membership learns of every connection. Gossip and the DHT get only peers that have a role.
-                let role = self.membership.role(&grant).filter(|_| version >= self.protocol_min);
-                self.admitted.insert(peer, grant, version, role);
+                let is_admitted = self.membership.role(&grant).is_some() && version >= self.protocol_min;
+                self.admitted.insert(peer, grant, version, is_admitted);
                 self.membership.handle(now, chinwag_membership::Input::Connected { peer });
-                match role {
-                    Some(role) => self.peer_up(now, peer, role),
+                if is_admitted {
+                    self.peer_up(now, peer);
+                } else {
                     // The peer was removed, or has become too old, after its admission.
-                    None => self.outputs.push_back(Output::Close { peer }),
+                    self.outputs.push_back(Output::Close { peer });
                 }
             }
             Input::Disconnected { peer, reason } => {
@@ -427,13 +430,13 @@ impl Node {
             .then(|| Ages { leases: self.gossip.replica().lease_ages(), records: self.dht.ages(now) })
     }
 
-    fn peer_up(&mut self, now: Moment, peer: NodeId, role: Role) {
+    fn peer_up(&mut self, now: Moment, peer: NodeId) {
         if let Some(waiting) = &mut self.peers_before_recovery {
             waiting.insert(peer, None);
         } else {
-            self.gossip.handle(now, chinwag_gossip::Input::PeerUp { peer, role });
+            self.gossip.handle(now, chinwag_gossip::Input::PeerUp { peer });
         }
-        self.dht.handle(now, chinwag_dht::Input::PeerUp { peer, role });
+        self.dht.handle(now, chinwag_dht::Input::PeerUp { peer });
         for (request, start) in self.log_queries.requests_to(peer) {
             self.send_log_query(request, peer, start);
         }
@@ -450,16 +453,11 @@ impl Node {
 
     /// Applies a change of the access list, or of the oldest protocol version, to the open connections.
     fn review_peers(&mut self, now: Moment) {
-        let role_of =
-            |grant: &Grant, version| self.membership.role(grant).filter(|_| version >= self.protocol_min);
-        for (peer, role) in self.admitted.update_roles(role_of) {
-            let Some(role) = role else {
-                self.peer_down(now, peer);
-                self.outputs.push_back(Output::Close { peer });
-                continue;
-            };
-            self.gossip.handle(now, chinwag_gossip::Input::PeerRole { peer, role });
-            self.dht.handle(now, chinwag_dht::Input::PeerRole { peer, role });
+        let admits =
+            |grant: &Grant, version| self.membership.role(grant).is_some() && version >= self.protocol_min;
+        for peer in self.admitted.review(admits) {
+            self.peer_down(now, peer);
+            self.outputs.push_back(Output::Close { peer });
         }
     }
 
@@ -479,7 +477,9 @@ impl Node {
                     self.dht.handle(now, chinwag_dht::Input::RoundTrip { peer: from, shortest });
                 }
             }
-            Ok(Frame::Gossip(_) | Frame::Dht(_) | Frame::Log(_)) if self.admitted.is_excluded(&from) => {}
+            // Gossip and the DHT accept any author's writes from a peer, so this check alone keeps out a
+            // removed member. Its frames may still arrive after its connection has closed.
+            Ok(Frame::Gossip(_) | Frame::Dht(_) | Frame::Log(_)) if !self.admitted.contains(&from) => {}
             Ok(Frame::Gossip(message)) => {
                 self.membership.handle(now, chinwag_membership::Input::FrameReceived { peer: from });
                 match self.peers_before_recovery.as_mut().and_then(|waiting| waiting.get_mut(&from)) {
@@ -512,7 +512,7 @@ impl Node {
     }
 
     fn on_partial_frame(&mut self, now: Moment, from: NodeId, lane: Lane) {
-        if self.admitted.is_excluded(&from) {
+        if !self.admitted.contains(&from) {
             return;
         }
         self.membership.handle(now, chinwag_membership::Input::FrameReceived { peer: from });
@@ -532,7 +532,6 @@ impl Node {
                 let has_access_changed = matches!(output, chinwag_membership::Output::AccessChanged);
                 self.membership_output(output);
                 if has_access_changed {
-                    pass_writers(now, &self.membership, &mut self.gossip, &mut self.dht);
                     self.review_peers(now);
                 }
             }

@@ -383,46 +383,15 @@ fn entry_by(node: NodeId) -> chinwag_crdt::Entry {
     }
 }
 
-/// A hostile reader can withhold its member record, which contains its role.
 #[test]
-fn a_readers_write_is_refused_before_its_member_record_arrives() {
-    let mut world = World::new();
-    let a = world.join(1);
-    let b = world.join(2);
-    world.connect(a, b);
+fn writes_are_accepted_without_the_member_record_of_their_author() {
+    let (mut world, a, b) = pair();
     let silent = |n: u8| Keypair::from_secret([n; 32]).id();
-    let reader = silent(7);
     let member = silent(8);
     let former = silent(9);
-    for (peer, role) in [(reader, Role::Reader), (member, Role::Member)] {
-        world.admit(a, peer, role);
-    }
-    assert!(!world.accepts(a, reader, entry_by(reader)), "its first frame");
-    world.run(Duration::from_secs(60));
-    assert!(!world.accepts(a, reader, entry_by(reader)), "and any later one");
-    assert!(!world.accepts(a, b, entry_by(reader)), "and if a member passes it on");
+    world.admit(a, member, Role::Member);
     assert!(world.accepts(a, member, entry_by(member)), "a member's is taken at once");
     assert!(world.accepts(a, b, entry_by(former)), "and so is that of a member that left before we came");
-}
-
-/// Without this rule, a reader could write under an invented key that no member knows.
-#[test]
-fn an_unknown_nodes_write_is_accepted_only_from_a_peer_that_may_write() {
-    let mut world = World::new();
-    let a = world.join(1);
-    let b = world.join_as(2, Role::Reader, Recovered::default());
-    let member = Keypair::from_secret([3; 32]).id();
-    world.connect(a, b);
-    world.admit(a, member, Role::Member);
-    world.run(Duration::from_secs(1));
-    let unknown = entry_by(Keypair::from_secret([9; 32]).id());
-    let holds = |world: &World| world.node(a).gossip().replica().clock().covers(unknown.dot);
-    world.events.clear();
-    world.send(a, b, world.signed(unknown.dot.replica.node, unknown.clone()));
-    assert!(!holds(&world));
-    assert_eq!(world.events, [], "it isn't the reader's fault: the record may still be on its way");
-    world.send(a, member, world.signed(unknown.dot.replica.node, unknown.clone()));
-    assert!(holds(&world));
 }
 
 #[test]
@@ -455,26 +424,6 @@ fn forged_bundles_are_refused_and_close_the_senders_connection() {
         world.input(a, Input::Frame { from: b, lane: Lane::Gossip, bytes: changed.clone() });
     }
     assert_eq!(world.closed, [(a, b)]);
-}
-
-#[test]
-fn a_readers_writes_are_refused() {
-    let mut world = World::new();
-    let a = world.join(1);
-    let b = world.join_as(2, Role::Reader, Recovered::default());
-    world.connect(a, b);
-    world.run(Duration::from_secs(1));
-    world.write(b, 1, set("k", "v"), Wait::Local);
-    let refused = Reply::Gossip(Written(Err(chinwag_gossip::WriteError::ReadOnly)));
-    assert_eq!(world.replies[&(b, RequestId(1))], refused);
-    // If a reader skips its own role check, other members still refuse its entries.
-    assert!(!world.accepts(a, b, entry_by(b)));
-    // A reader stores the writes of other members.
-    world.write(a, 2, set("k", "v"), Wait::All);
-    world.run(Duration::from_secs(1));
-    assert!(
-        matches!(&world.replies[&(a, RequestId(2))], Reply::Gossip(Written(Ok(w))) if w.met && w.holders == 2)
-    );
 }
 
 /// The version byte and the frame's tag must fit besides the longest ping and ack.
@@ -607,10 +556,10 @@ fn after_a_start_stored_members_count_as_online_until_they_could_have_answered()
 }
 
 #[test]
-fn a_dht_record_is_readable_on_every_node_and_a_reader_cannot_write_records() {
+fn a_dht_record_is_readable_on_every_node_and_an_evicted_node_cannot_write_records() {
     use chinwag_dht::{DhtError, Edit, Outcome, RecordKey, RecordOp};
     let mut world = World::new();
-    let ids = [world.join(1), world.join(2), world.join_as(3, Role::Reader, Recovered::default())];
+    let ids = [world.join(1), world.join(2), world.join(3)];
     for (n, a) in ids.iter().enumerate() {
         ids[..n].iter().for_each(|b| world.connect(*a, *b));
     }
@@ -620,10 +569,10 @@ fn a_dht_record_is_readable_on_every_node_and_a_reader_cannot_write_records() {
         key: "k".parse().unwrap(),
         edit: Edit::Set(value.clone()),
         expires: None,
-        quorum: Some(2),
+        quorum: Some(3),
     };
     let reply = world.request_record_op(ids[0], put.clone());
-    assert!(matches!(reply.result, Ok(Outcome::Stored { holders: 2, owners: 2, .. })), "{reply:?}");
+    assert!(matches!(reply.result, Ok(Outcome::Stored { holders: 3, owners: 3, .. })), "{reply:?}");
     let get = RecordOp::Get { key: RecordKey::Cell("k".parse().unwrap()), quorum: None };
     for id in ids {
         let reply = world.request_record_op(id, get.clone());
@@ -631,8 +580,10 @@ fn a_dht_record_is_readable_on_every_node_and_a_reader_cannot_write_records() {
         let chinwag_dht::Content::Cell(cell) = &record.content else { panic!("{record:?}") };
         assert!(matches!(cell.read(), Some(KeyContent::Register { value: stored, .. }) if stored == value));
     }
-    assert_eq!(world.request_record_op(ids[2], put).result, Err(DhtError::Reader));
-    // Neither a reader nor a stopped member owns records.
+    [ids[2], ids[0]].into_iter().for_each(|at| world.evict(at, ids[2]));
+    assert_eq!(world.request_record_op(ids[2], put).result, Err(DhtError::NoRole));
+    assert!(!world.node(ids[2]).dht().owns(&RecordKey::Cell("k".parse().unwrap())));
+    // Neither an evicted nor a stopped member owns records.
     assert_eq!(world.node(ids[0]).dht().members(), 2);
     world.input(ids[1], Membership::Stop);
     world.run(Duration::from_secs(1));

@@ -2,8 +2,8 @@
 
 use chinwag_api::runtime::Entry;
 use chinwag_api::{InviteRequest, JoinRequest, Kind, Problem};
+use chinwag_base::Invite;
 use chinwag_base::auth::invite::OverlayHint;
-use chinwag_base::{Invite, Role};
 use chinwag_harness::{KillOnDrop, TestEnv, ensure, eventually, register, set, wait_converged};
 use std::os::unix::fs::PermissionsExt;
 use std::os::unix::net::UnixListener;
@@ -127,23 +127,14 @@ async fn invite_for_another_overlay_is_refused() {
 }
 
 #[tokio::test]
-async fn only_admins_invite_and_readers_cannot_write() {
+async fn only_admins_invite() {
     let env = TestEnv::new();
-    let [alpha, beta] = env.overlay(["alpha", "beta"]).await;
+    let _daemons = env.overlay(["alpha", "beta"]).await;
     let output = env.run("-n beta invite").await.exits(4);
     output
         .assert_stderr("error: this member's role in home is member")
         .assert_stderr("only an admin")
         .assert_stderr("try: `chinwag invite`    on an admin");
-
-    let request = InviteRequest { role: Some(Role::Reader), ..InviteRequest::default() };
-    let token = alpha.client.invite(&request).await.unwrap().token;
-    let reader = env.start_with("reader", &["--listen", "127.0.0.1:0"], &["--join", &token]).await;
-    wait_converged(&[&alpha, &beta, &reader]).await;
-    alpha.write_everywhere(vec![set("k", "v")]).await;
-    assert_eq!(reader.get("k").await, Ok(register("v")));
-    let output = env.run("-n reader set k w").await.exits(4);
-    output.assert_stderr("this member is a reader, so it cannot write");
 
     let solo = env.start("solo").await;
     env.run("-n solo invite")

@@ -232,18 +232,17 @@ async fn former_member_reports_its_removal_with_and_without_a_daemon() {
 async fn the_grant_command_raises_a_role_and_never_lowers_it() {
     let env = TestEnv::new();
     let [alpha] = env.overlay(["alpha"]).await;
-    let invite = env.run("-n alpha invite --role reader --json").await.exits(0).json();
-    let beta = env.start_with("beta", &[], &["--join", invite["token"].as_str().unwrap()]).await;
+    let _beta = env.start_with("beta", &[], &["--join", &alpha.invite().await]).await;
     wait_for_grant(&alpha, "beta", false).await;
     env.run("-n alpha grant beta").await.exits(2);
-    assert_eq!(env.run("-n alpha grant beta --role member --json").await.exits(0).json()["role"], "member");
-    eventually("beta may write", async || {
-        beta.write(vec![set("k", "v")]).await.map_err(|error| error.to_string())
+    env.run("-n beta invite").await.exits(4);
+    assert_eq!(env.run("-n alpha grant beta --role admin --json").await.exits(0).json()["role"], "admin");
+    eventually("beta may invite", async || {
+        let invited = env.run("-n beta invite").await;
+        ensure(invited.code == 0, || invited.err)
     })
     .await;
-    wait_converged(&[&alpha, &beta]).await;
-    assert_eq!(alpha.get("k").await.unwrap(), register("v"));
-    env.run("-n alpha grant beta --role reader").await.exits(4).assert_stderr("never lowers a role");
+    env.run("-n alpha grant beta --role member").await.exits(4).assert_stderr("never lowers a role");
 }
 
 #[tokio::test]
@@ -282,7 +281,7 @@ async fn a_rejoining_machine_takes_the_overlays_state_and_saves_its_unsent_write
     alpha.client.evict(&evict_request("beta")).await.unwrap();
     beta.restart().await;
 
-    let invite = env.run("-n alpha invite --role reader --json").await.exits(0).json();
+    let invite = env.run("-n alpha invite --json").await.exits(0).json();
     let joined = env.cli(["-n", "beta", "--json", "join", invite["token"].as_str().unwrap()]).await;
     let unsent = joined.exits(0).json()["unsent"][0].clone();
     wait_converged(&[&alpha, &beta]).await;
@@ -315,12 +314,12 @@ async fn an_evicted_embedded_daemon_refuses_reads_and_writes() {
 }
 
 #[tokio::test]
-async fn members_evicted_by_a_stolen_admin_are_readmitted_with_their_roles() {
+async fn members_evicted_by_a_stolen_admin_are_readmitted() {
     let env = TestEnv::new();
     let code = env.run("init home --no-start --data alpha --json").await.exits(0).json()["root"].clone();
     let mut alpha = env.start("alpha").await;
     let beta = env.start_with("beta", &[], &["--join", &alpha.invite().await]).await;
-    let invite = env.run("-n alpha invite --role reader --json").await.exits(0).json();
+    let invite = env.run("-n alpha invite --json").await.exits(0).json();
     let gamma = env.start_with("gamma", &[], &["--join", invite["token"].as_str().unwrap()]).await;
     wait_converged(&[&alpha, &beta, &gamma]).await;
     let readmit = vec![gamma.status().await.id];
@@ -343,8 +342,39 @@ async fn members_evicted_by_a_stolen_admin_are_readmitted_with_their_roles() {
         ensure(read == Ok(register("v")), || format!("{read:?}"))
     })
     .await;
-    assert_eq!(gamma.write(vec![set("k", "w")]).await.unwrap_err().kind, Kind::ReadOnly);
+    gamma.write_everywhere(vec![set("k", "w")]).await;
     wait_for_unsettled(&beta, &[]).await;
+}
+
+#[tokio::test]
+async fn a_readmitted_node_of_unknown_role_needs_a_new_invite() {
+    let env = TestEnv::new();
+    let [mut ada] = env.overlay(["ada"]).await;
+    let bob = start_admin(&env, "ada", "bob").await;
+    wait_converged(&[&ada, &bob]).await;
+    // Cleo joins and is evicted while ada is off, so ada never sees her grant.
+    shut_down(&mut ada).await;
+    let mut cleo = env.start_with("cleo", &[], &["--join", &bob.invite().await]).await;
+    wait_for_grant(&bob, "cleo", false).await;
+    shut_down(&mut cleo).await;
+    bob.client.evict(&evict_request("cleo")).await.unwrap();
+    ada.restart().await;
+    wait_for_grant(&ada, "cleo", true).await;
+
+    let warning = "If bob had invited it, cleo needs a new invite";
+    let plan = env.run("-n ada evict bob --drop cleo --dry-run").await.exits(0).out;
+    assert!(plan.contains(warning), "{plan}");
+    env.run("-n ada evict bob --drop cleo --yes").await.exits(0).assert_stderr(warning);
+    cleo.restart().await;
+    eventually("cleo refuses writes", async || {
+        let written = cleo.write(vec![set("k", "v")]).await;
+        ensure(written.as_ref().is_err_and(|e| e.kind == Kind::NotMember), || format!("{written:?}"))
+    })
+    .await;
+    assert_eq!(ada.get("k").await.unwrap_err().kind, Kind::NoSuchKey);
+
+    env.cli(["-n", "cleo", "join", &ada.invite().await]).await.exits(0);
+    cleo.write_everywhere(vec![set("k", "w")]).await;
 }
 
 #[tokio::test]

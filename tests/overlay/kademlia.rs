@@ -1,11 +1,8 @@
 //! Kademlia's iterative lookups between real daemons.
 
 use crate::requests::{get, send_request};
-use chinwag_api::{
-    DhtBucketMember, DhtCellQuery, DhtOp, DhtTimeQuery, DhtWrite, InviteRequest, Kind, LookupCause,
-    MemberState,
-};
-use chinwag_base::{NodeId, Role};
+use chinwag_api::{DhtBucketMember, DhtCellQuery, DhtOp, DhtTimeQuery, DhtWrite, Kind, LookupCause};
+use chinwag_base::NodeId;
 use chinwag_dht::{Id, OWNERS_DEFAULT, RecordKey};
 use chinwag_harness::{Daemon, TestEnv, ensure, eventually, eventually_with_timeout, register};
 use std::collections::{BTreeMap, BTreeSet};
@@ -42,11 +39,6 @@ fn lookups(daemon: &Daemon, cause: LookupCause) -> u64 {
 async fn a_lookup_runs_on_request_before_a_doubtful_miss_and_with_an_incomplete_list() {
     let env = TestEnv::new();
     let [ada, mut bob, mut cleo] = env.overlay(["ada", "bob", "cleo"]).await;
-    let invite =
-        ada.client.invite(&InviteRequest { role: Some(Role::Reader), ..Default::default() }).await.unwrap();
-    let reader = env.start_with("reader", &["--listen", "127.0.0.1:0"], &["--join", &invite.token]).await;
-    wait_for_buckets(&reader, &["ada", "bob", "cleo"]).await;
-    ada.wait_for_state("reader", MemberState::Alive).await;
     ada.wait_connected().await;
     wait_for_buckets(&ada, &["bob", "cleo"]).await;
     let buckets = env.run("-n ada dht buckets").await.exits(0).out;
@@ -61,15 +53,13 @@ async fn a_lookup_runs_on_request_before_a_doubtful_miss_and_with_an_incomplete_
     assert_ne!(env.run("-n ada dht get nothing --timeout 30s").await.code, 0);
     assert_eq!(LookupCause::ALL.map(|cause| lookups(&ada, cause)), [0, 0, 0]);
 
-    for asker in ["ada", "reader"] {
-        eventually("a lookup finds the three owners", async || {
-            let found = env.run(&format!("-n {asker} dht find motto --lookup")).await;
-            let is_found = found.out.starts_with("ASKED  DISTANCE")
-                && found.out.contains("the same as by the member list");
-            ensure(is_found && !found.out.contains("reader"), || format!("{found:?}"))
-        })
-        .await;
-    }
+    eventually("a lookup finds the three owners", async || {
+        let found = env.run("-n ada dht find motto --lookup").await;
+        let is_found =
+            found.out.starts_with("ASKED  DISTANCE") && found.out.contains("the same as by the member list");
+        ensure(is_found, || format!("{found:?}"))
+    })
+    .await;
     let read =
         env.run("-n ada dht get motto --lookup --timeout 30s").await.exits(0).assert_stderr("owners: ");
     assert_eq!(read.out, "hello");

@@ -21,7 +21,7 @@ impl Client {
     /// The reply has the first results of its checks.
     ///
     /// # Errors
-    /// `bad_request`, `too_large`, `read_only`, `storage`, or a transport error.
+    /// `bad_request`, `too_large`, `not_member`, `storage`, or a transport error.
     pub async fn register_service(&self, id: &str, registration: &Registration) -> Result<Instance, Failure> {
         let body = serde_json::to_vec(registration).expect("JSON, because its maps have text for keys");
         self.call(Method::PUT, &service_path(id), body.into(), JSON, self.timeout).await

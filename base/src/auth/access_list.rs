@@ -385,15 +385,6 @@ impl AccessList {
         })
     }
 
-    /// The nodes to which a grant in the access list gives, or gave, write access.
-    /// Their writes stay valid when that grant is voided.
-    pub fn writers(&self) -> impl Iterator<Item = NodeId> + '_ {
-        self.by_node
-            .keys()
-            .copied()
-            .filter(|node| self.listed_grants(*node).any(|grant| grant.role().may_write()))
-    }
-
     /// Returns the leave or eviction that made the grant `void` invalid.
     fn removal_that_voids(&self, void: &Grant) -> &Removal {
         let eviction = || void.admins().chain([void.node()]).find_map(|node| self.eviction(&node));
@@ -474,11 +465,11 @@ mod tests {
     #[test]
     fn a_leave_removes_only_its_signer_and_no_later_grant_undoes_it() {
         let beta = grant(1, &founder(), 2, Role::Admin);
-        let gamma = grant(2, &beta, 3, Role::Reader);
+        let gamma = grant(2, &beta, 3, Role::Member);
         let later = Arc::new(AccessChange::Grant(Grant::by_root(&key(0), key(2).id(), Role::Admin)));
         let after = list(&[&evict(2, &beta, 4), &leave(2, &beta, NOW), &later]);
         assert!(!after.admits(&beta) && after.admits(&gamma) && after.eviction(&key(4).id()).is_some());
-        assert!(!list(&[&leave(3, &gamma, NOW)]).admits(&gamma), "a reader may leave too");
+        assert!(!list(&[&leave(3, &gamma, NOW)]).admits(&gamma), "a plain member may leave too");
     }
 
     #[test]
@@ -621,10 +612,10 @@ mod tests {
 
     #[test]
     fn the_grant_with_the_highest_role_and_then_the_highest_signer_applies() {
-        let [reader, member] = [Role::Reader, Role::Member].map(|role| grant(1, &founder(), 2, role));
-        let by_lower = grant(3, &grant(1, &founder(), 3, Role::Admin), 2, Role::Member);
+        let [member, admin] = [Role::Member, Role::Admin].map(|role| grant(1, &founder(), 2, role));
+        let by_lower = grant(3, &grant(1, &founder(), 3, Role::Admin), 2, Role::Admin);
         let listing = |grant: &Grant| list(&[&Arc::new(AccessChange::Grant(grant.clone()))]);
-        for (worse, better) in [(&reader, &by_lower), (&by_lower, &member)] {
+        for (worse, better) in [(&member, &by_lower), (&by_lower, &admin)] {
             assert_eq!(listing(worse).grant(better), Ok(better));
             assert_eq!(listing(better).grant(worse), Ok(better));
         }

@@ -44,7 +44,7 @@ pub const LISTED_CHUNKS_MAX: usize = 4 * 1024 * 1024;
 pub const BLOB_PINS_MAX: usize = 1_024;
 
 /// Blobs of named files that an owner remembers although it doesn't store them. They take about 30 bytes
-/// each, and any writer can put manifests that list more.
+/// each, and any member can put manifests that list more.
 pub const LISTED_BLOBS_MAX: usize = 1_000_000;
 /// Records on one owner, whose index is in memory. Blobs may take seven eighths of this and of the next
 /// limit, which is enough for more than 300 GiB of files.

@@ -221,6 +221,8 @@ mod tests {
             ("chinwag set k v --flga", "'--flag'"),
             ("chinwag autostart upload", "unrecognized subcommand"),
             ("chinwag remove ada", "or: chinwag evict MEMBER"),
+            ("chinwag invite --role reader", "[possible values: member, admin]"),
+            ("chinwag grant bob --role reader", "[possible values: member, admin]"),
             ("chinwag stauts", "'status'"),
             ("chinwag data exprot", "'export'"),
         ] {

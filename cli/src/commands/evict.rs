@@ -92,6 +92,9 @@ impl EvictArgs {
             // Renew only the grants and evictions that were displayed:
             // a stolen admin key may sign more meanwhile.
             request.renew = Some(plan.renewed.iter().map(|one| one.id).collect());
+            if !request.readmit.is_empty() {
+                plan.unknown = client.evict(&request).await?.unknown;
+            }
             if self.dry_run {
                 if !context.out.json(&plan)? {
                     context.out.line(&describe_eviction(&plan, &context.out))?;
@@ -108,7 +111,9 @@ impl EvictArgs {
             return Ok(Exit::Yes);
         }
         // With --yes, no question has shown the side effects.
-        if self.yes && !(evicted.renewed.is_empty() && evicted.offline.is_empty()) {
+        if self.yes
+            && !(evicted.renewed.is_empty() && evicted.unknown.is_empty() && evicted.offline.is_empty())
+        {
             context.out.note(&describe_eviction(&evicted, &context.out))?;
         }
         let Evicted { name, informed, connected, after_ms, .. } = &evicted;
@@ -144,10 +149,19 @@ fn describe_eviction(plan: &Evicted, out: &Output) -> String {
             text += &format!("\n{name} {what}: {}", text::names(&names));
         }
     }
-    if let Some(warning) = offline_warning(plan) {
+    for warning in plan.unknown.iter().map(|node| unknown_warning(plan, node)).chain(offline_warning(plan)) {
         text += &format!("\n{}", out.localize_hint(&warning));
     }
     text
+}
+
+fn unknown_warning(plan: &Evicted, node: &str) -> String {
+    let name = printable(&plan.name);
+    let node = printable(node);
+    format!(
+        "! {node} gets no new grant, because this machine never knew it as a member.\n  \
+         If {name} had invited it, {node} needs a new invite: chinwag invite"
+    )
 }
 
 fn offline_warning(plan: &Evicted) -> Option<String> {

@@ -18,7 +18,7 @@ use std::time::Duration;
 #[command(after_help = "Examples:
   chinwag invite
   chinwag invite --uses 5 --expires 2h
-  chinwag invite --role reader")]
+  chinwag invite --role admin")]
 pub(crate) struct InviteArgs {
     /// How many machines can join with it
     #[arg(long, value_name = "N", default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..=INVITE_USES_MAX as i64))]
@@ -37,8 +37,6 @@ pub(crate) struct InviteArgs {
 /// A member's role, as a flag's value.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
 pub(super) enum RoleArg {
-    /// Can read
-    Reader,
     /// Can read and write
     Member,
     /// Can also invite and evict
@@ -48,7 +46,6 @@ pub(super) enum RoleArg {
 impl From<RoleArg> for Role {
     fn from(role: RoleArg) -> Role {
         match role {
-            RoleArg::Reader => Role::Reader,
             RoleArg::Member => Role::Member,
             RoleArg::Admin => Role::Admin,
         }

@@ -17,8 +17,8 @@ const POLL_INTERVAL: Duration = Duration::from_millis(250);
 /// Leave the overlay permanently, and stop the daemon
 ///
 /// The daemon first hands over the writes and DHT records that only this machine has, which needs another
-/// member online that is not a reader. It then erases its identity, and moves its data to a directory named
-/// left-* in the data directory. Autostart is turned off.
+/// member online. It then erases its identity, and moves its data to a directory named left-* in
+/// the data directory. Autostart is turned off.
 ///
 /// Members that this machine invited stay in the overlay. Joining again needs a new invite.
 /// To go offline and stay a member, use `chinwag down`.

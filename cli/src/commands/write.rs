@@ -24,8 +24,8 @@ const LOOKUP_TIMEOUT: Duration = Duration::from_secs(3);
 pub(crate) struct WaitArgs {
     /// Wait until this many members have stored the write
     ///
-    /// A number and `majority` don't count readers. `all` and `majority` count offline members too; `online`
-    /// does not, and waits three seconds at most for a member that has fallen silent.
+    /// `all` and `majority` count offline members too; `online` does not, and waits three seconds at most for
+    /// a member that has fallen silent.
     /// If the wait is not met, the write still stands and the exit code is 1.
     #[arg(long, value_name = "N|all|majority|online")]
     pub(crate) wait: Option<Wait>,

@@ -4,8 +4,7 @@ use super::health::ACCEPT_LOSS_HINT;
 use crate::events::Reporter;
 use chinwag_api::status::AWAITED_PROBLEM;
 use chinwag_api::{Problem, on_member};
-use chinwag_base::{Moment, NodeId, Role};
-use chinwag_gossip::PeerView;
+use chinwag_base::{Moment, NodeId};
 use chinwag_node::Node;
 
 fn members(node: &Node) -> impl Iterator<Item = NodeId> {
@@ -35,16 +34,7 @@ pub(crate) fn is_over(node: &Node) -> bool {
 /// The step that ends the wait.
 pub(crate) fn hint(node: &Node, reporter: &Reporter) -> String {
     let membership = node.membership();
-    let is_reader = |id: &NodeId| {
-        membership.record_of(id).and_then(|it| membership.role(it.grant())) == Some(Role::Reader)
-    };
-    let (readers, writers): (Vec<_>, Vec<_>) = node.gossip().peers().partition(|it| is_reader(&it.peer));
     let integrity = node.gossip().replica().integrity();
-    // A writer that is behind can't repair a cell, even if the reader is in sync with this member.
-    let awaits_repair = !integrity.may_serve_cells() && !writers.is_empty();
-    let has_own_state = |reader: &&PeerView| {
-        (awaits_repair || !reader.in_sync) && writers.iter().all(|it| it.digest != reader.digest)
-    };
     let last_resort = match integrity.may_read_all() {
         true => on_member("an admin", "chinwag evict NAME"),
         false => "chinwag data accept-loss".to_owned(),
@@ -53,12 +43,6 @@ pub(crate) fn hint(node: &Node, reporter: &Reporter) -> String {
         ACCEPT_LOSS_HINT.to_owned()
     } else if let Some(offline) = names(reporter, members(node).filter(|id| !membership.is_alive(id))) {
         format!("start {offline}; if a member is gone for good: {last_resort}")
-    } else if let Some(reader) = readers.iter().find(has_own_state) {
-        let grant = format!("chinwag grant {} --role member", reporter.name(&reader.peer));
-        format!(
-            "a reader can't send what is lost; if this lasts: {}; or else: {last_resort}",
-            on_member("an admin", &grant)
-        )
     } else if members(node).next().is_some() {
         format!("chinwag wait    and if this lasts: {last_resort}")
     } else {

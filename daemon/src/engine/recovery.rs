@@ -102,10 +102,8 @@ pub(super) fn quarantine_events(bad_rows: &[QuarantinedRow]) -> impl Iterator<It
 /// The grant with which the node runs.
 pub(super) fn own_grant(credentials: Option<&Credentials>, keypair: &Keypair) -> Result<Grant, Failure> {
     let Some(credentials) = credentials else {
-        // Without an overlay, a node is its own root and the only member. It is a reader, so that it doesn't
-        // even delete expired values: if its credentials are restored, the members would refuse entries that
-        // are signed for no overlay.
-        return Ok(Grant::by_root(keypair, keypair.id(), Role::Reader));
+        // Without an overlay, a node is its own root and the only member. `build_node` gives it no role.
+        return Ok(Grant::by_root(keypair, keypair.id(), Role::Member));
     };
     check_grant(credentials, keypair.id())?;
     Ok(credentials.grant.clone())
@@ -124,13 +122,16 @@ pub(crate) fn check_grant(credentials: &Credentials, id: NodeId) -> Result<(), F
 pub(super) fn build_node(
     config: &Config,
     keypair: &Keypair,
-    grant: Grant,
+    (grant, has_overlay): (Grant, bool),
     name: &Name,
     generation: Generation,
     recovered: chinwag_node::Recovered,
     verifier: Verifier,
 ) -> (Node, impl FnOnce(chinwag_gossip::Recovered) -> Gossip + use<>) {
     let mut membership = chinwag_membership::Config::new(grant.overlay());
+    // A node without a role doesn't even delete expired values. If its credentials are restored, the members
+    // would refuse entries that are signed for no overlay.
+    membership.has_overlay = has_overlay;
     membership.profile = match config.profile {
         ProfileName::Fast => chinwag_membership::Profile::Fast,
         ProfileName::Lan => chinwag_membership::Profile::Lan,

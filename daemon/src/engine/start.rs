@@ -50,7 +50,7 @@ impl Engine {
         let (node, build) = recovery::build_node(
             config,
             &startup.keypair,
-            startup.grant.clone(),
+            (startup.grant.clone(), startup.credentials.is_some()),
             state.name(),
             opened.generation,
             recovered,

@@ -37,10 +37,10 @@ async fn start(dir: &TempDir, name: &str, invite: Option<String>) -> Node {
     Node::new(Handle::start(config).await.unwrap())
 }
 
-/// Starts the admin `ada`, and `bob` with `role`. Returns once `ada` knows `bob`.
-async fn start_pair(dir: &TempDir, role: Role) -> (Node, Node) {
+/// Starts the admin `ada`, and the member `bob`. Returns once `ada` knows `bob`.
+async fn start_pair(dir: &TempDir) -> (Node, Node) {
     let ada = start(dir, "ada", None).await;
-    let bob = start(dir, "bob", Some(ada.invite().role(role).await.unwrap())).await;
+    let bob = start(dir, "bob", Some(ada.invite().await.unwrap())).await;
     wait_until(async || ada.members().await.unwrap().len() == 2).await;
     (ada, bob)
 }
@@ -245,19 +245,21 @@ async fn the_library_and_http_enforce_the_same_limits() {
 }
 
 #[tokio::test]
-async fn the_library_and_http_refuse_the_writes_and_invites_of_a_reader() {
+async fn the_library_and_http_refuse_the_invites_of_a_plain_member() {
     let dir = tempfile::tempdir().unwrap();
-    let (ada, bob) = start_pair(&dir, Role::Reader).await;
-    let read_only = ErrorKind::ReadOnly;
-    assert_same_error(&bob, bob.set("k", "v").await, read_only, paths::WRITE, SET_BODY).await;
-    assert_same_error(&bob, bob.dht().set("k", "v").await, read_only, paths::DHT_WRITE, DHT_SET_BODY).await;
-    let put = bob.files().put("note", &b"text"[..]).await.unwrap_err();
-    assert_eq!(
-        (put.kind, Some(put.clone())),
-        (read_only, http_error(&bob, "PUT", "/v1/files/note", "text").await)
-    );
+    let (ada, bob) = start_pair(&dir).await;
     assert_same_error(&bob, bob.invite().await, ErrorKind::NotAdmin, paths::INVITE, "{}").await;
     tokio::join!(ada.stop(), bob.stop());
+}
+
+#[tokio::test]
+async fn an_invite_for_an_unknown_role_is_refused_with_the_known_roles() {
+    let dir = tempfile::tempdir().unwrap();
+    let ada = start(&dir, "ada", None).await;
+    let refused = http_error(&ada, "POST", paths::INVITE, r#"{"role":"reader"}"#).await.unwrap();
+    assert_eq!(refused.kind, ErrorKind::BadRequest);
+    assert!(format!("{refused:?}").contains("the role `member` or `admin`"), "{refused:?}");
+    ada.stop().await;
 }
 
 #[tokio::test]
@@ -351,7 +353,7 @@ const OPEN_TO_FORMER_MEMBERS: [(&str, &str); 24] = [
 #[tokio::test]
 async fn the_library_and_http_refuse_an_evicted_node() {
     let dir = tempfile::tempdir().unwrap();
-    let (ada, bob) = start_pair(&dir, Role::Member).await;
+    let (ada, bob) = start_pair(&dir).await;
     assert_eq!(http_error(&ada, "POST", paths::EVICT, r#"{"member":"bob"}"#).await, None);
     wait_until(async || bob.members().await.is_err()).await;
 

@@ -17,7 +17,7 @@ use std::time::Duration;
 /// stopped during the write, which may be applied.
 ///
 /// After any other error nothing is written: `wrong_kind` if the key has another type, `condition_failed`,
-/// `read_only` on a node with the role `reader`, `too_large`, or `storage`.
+/// `not_member`, `too_large`, or `storage`.
 #[must_use = "a write does nothing until it is awaited"]
 pub struct Write<'a> {
     state: &'a State,

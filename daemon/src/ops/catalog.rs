@@ -15,7 +15,7 @@ use chinwag_api::{
     Service,
 };
 use chinwag_base::limits::{CATALOG_INSTANCES_MAX, MEMBER_SERVICES_MAX};
-use chinwag_base::{Key, Moment, Role, Value, tag};
+use chinwag_base::{Key, Moment, Value, tag};
 use chinwag_gossip::Convergence;
 use chinwag_node::Node;
 use std::net::IpAddr;
@@ -147,12 +147,7 @@ fn publishers(node: &Node, reporter: &Reporter, now: Moment, gauges: &Gauges) ->
             MemberAddress::of_peer(&member.addresses, own, gauges.connections.get(&id))
         };
         member.tags.remove(tag::HEALTH);
-        // A member that has become a reader can't update the status of its checks.
-        let values = if member.role == Role::Reader {
-            Vec::new()
-        } else {
-            keys::published_by(reader::unchecked(node), id)
-        };
+        let values = keys::published_by(reader::unchecked(node), id);
         let health = member_check(&name, state, member.offline_for.is_none());
         let socket = address.socket();
         let member = CatalogMember {

@@ -39,7 +39,7 @@ pub(crate) async fn evict(state: &State, request: EvictRequest) -> Result<Evicte
     }
     let members = announced_grants(&engine).await?;
     let is_renewed = |id: &NodeId| renew.as_ref().is_none_or(|ids| ids.contains(id));
-    let (changes, renewed) =
+    let SignedEviction { changes, renewed, unknown } =
         sign_changes(&engine, overlay, &members, (id, &name), root.as_ref(), is_renewed, &readmit)?;
     let role = unevicted_grant(&engine.authorizer().access_list(), &members, id).map(Grant::role);
     let offline = if role == Some(Role::Admin) { offline_members(&engine, id).await? } else { Vec::new() };
@@ -59,7 +59,7 @@ pub(crate) async fn evict(state: &State, request: EvictRequest) -> Result<Evicte
         // can't write.
         let _ = super::services::keys::replace(state, id, Vec::new()).await;
     }
-    Ok(Evicted { name, id, renewed, offline, informed, connected, after_ms })
+    Ok(Evicted { name, id, renewed, unknown, offline, informed, connected, after_ms })
 }
 
 /// The names of the members other than `evicted` that are not alive.
@@ -89,9 +89,17 @@ fn parse_root_code(code: &str, overlay: &Credentials) -> Result<RootCode, Failur
     Ok(code)
 }
 
+/// An eviction with the changes that accompany it.
+struct SignedEviction {
+    changes: Vec<Arc<AccessChange>>,
+    renewed: Vec<Renewed>,
+    /// See [`Evicted::unknown`].
+    unknown: Vec<String>,
+}
+
 /// Signs the eviction, and signs again the voided grants and evictions that `is_renewed` selects.
 ///
-/// A stolen key may have appointed admins, so a renewed grant has the role `member` at most.
+/// A stolen key may have appointed admins, so a renewed grant has the role `member`.
 /// The nodes in `readmit`, which the evicted admin had evicted, become members again, and are pardoned.
 fn sign_changes(
     engine: &Engine,
@@ -101,7 +109,7 @@ fn sign_changes(
     root: Option<&RootCode>,
     is_renewed: impl Fn(&NodeId) -> bool,
     readmit: &[NodeId],
-) -> Result<(Vec<Arc<AccessChange>>, Vec<Renewed>), Failure> {
+) -> Result<SignedEviction, Failure> {
     let me = engine.keypair();
     let own = engine.authorizer().grant();
     let before = engine.authorizer().access_list();
@@ -121,32 +129,34 @@ fn sign_changes(
         }
         (None, _) => own,
     };
-    let grant = |node, role: Role| {
-        let grant = Grant::by_admin(me, &own, node, role.min(Role::Member));
+    let grant = |node| {
+        let grant = Grant::by_admin(me, &own, node, Role::Member);
         grant.map(AccessChange::Grant).map_err(|why| not_admin_failure(engine, overlay, why))
     };
     let mut renewed = Vec::new();
     for (name, announced) in members.iter().filter(|(_, grant)| grant.node() != id && grant.node() != me.id())
     {
         // Only a member that loses its grant by this eviction, and is not evicted itself, gets a new one.
-        if let Ok(old) = before.grant(announced)
+        if before.admits(announced)
             && !after.admits(announced)
             && after.eviction(&announced.node()).is_none()
             && is_renewed(&announced.node())
         {
-            changes.push(grant(announced.node(), old.role())?);
+            changes.push(grant(announced.node())?);
             renewed.push(Renewed { name: name.to_string(), id: announced.node(), evicted: false });
         }
     }
     // The evictions of the nodes in `readmit` are void now.
     // So are their grants, if the evicted admin had invited them.
+    let mut unknown = Vec::new();
     let is_voided = |node: &&NodeId| before.eviction(node).is_some() && after.removal(node).is_none();
     for node in readmit.iter().filter(is_voided).filter(|node| **node != me.id()) {
         match members.iter().map(|(_, announced)| announced).find(|announced| announced.node() == *node) {
             Some(announced) if after.admits(announced) => {}
-            Some(announced) => changes.push(grant(*node, announced.role())?),
-            // The readmitted node was evicted before this node joined, so its role is unknown.
-            None => changes.push(grant(*node, Role::Reader)?),
+            Some(_) => changes.push(grant(*node)?),
+            // The readmitted node was evicted before this node joined. Without its grant, nothing shows that
+            // it ever was a member: a stolen admin may have evicted a key of its own. So it gets no grant.
+            None => unknown.extend(before.eviction(node).map(|eviction| eviction.name().to_string())),
         }
         // Without a pardon, each admin would be warned that an evicted node is a member.
         changes.extend(after.sign_pardon(me, own.clone(), *node));
@@ -170,7 +180,7 @@ fn sign_changes(
     let mut changes: Vec<Arc<AccessChange>> = changes.into_iter().map(Arc::new).collect();
     // The eviction comes last, so that a member has the renewals before the originals become void.
     changes.push(eviction);
-    Ok((changes, renewed))
+    Ok(SignedEviction { changes, renewed, unknown })
 }
 
 /// Signs the eviction of `id` and applies it to `access_list`. Fails if this node doesn't outrank `id`.

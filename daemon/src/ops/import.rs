@@ -48,7 +48,7 @@ pub(crate) async fn import(
     let started = clock::now();
     state.overlay_engine().await?;
     if !query.dry_run {
-        // A reader, or a wait for more members than there are, is refused before the body is read.
+        // A wait for more members than there are is refused before the body is read.
         write_nothing(state, &query, Some(0)).await.map_err(|mut failure| {
             if failure.kind == Kind::Inconclusive {
                 failure.message =

@@ -29,7 +29,8 @@ pub(crate) async fn invite(state: &State, request: InviteRequest) -> Result<Invi
     let invite = create(state, uses, ttl, role).await?;
     let engine = state.engine().await?;
     let reachable_admins = |node: &Node, reporter: &Reporter, now| {
-        let admins = node.membership().members(now).filter(|m| m.state.is_online() && m.role == Role::Admin);
+        let admins =
+            node.membership().members(now).filter(|m| m.state.is_online() && m.role == Some(Role::Admin));
         admins.filter(|m| m.addresses.iter().any(Address::is_open)).map(|m| reporter.name(&m.id)).collect()
     };
     let open_admins = engine.query(reachable_admins).await?;

@@ -61,7 +61,7 @@ pub(crate) async fn pending_handoff(state: &State) -> Result<PendingHandoff, Fai
     let count = |node: &Node, _: &_, now| {
         let membership = node.membership();
         let admins: Vec<_> =
-            membership.members(now).filter(|m| m.role == Role::Admin).map(|m| m.id).collect();
+            membership.members(now).filter(|m| m.role == Some(Role::Admin)).map(|m| m.id).collect();
         let is_last_admin = admins == [membership.me()] && membership.records().count() > 1;
         let SoleCopies { writes, records } = node.sole_copies();
         PendingHandoff { writes, records, is_last_admin }
@@ -90,7 +90,7 @@ async fn leave_failure(state: &State, engine: &Engine, error: LeaveError, overla
     match error {
         LeaveError::NoSuccessor(sole_copies) => refused(
             Kind::Refused,
-            "no other member is online that can take over: it must be a writer, and not leaving",
+            "no other member is online that can take over: it must not be leaving too",
             sole_copies,
         ),
         LeaveError::Refused { lost, by, why } => {

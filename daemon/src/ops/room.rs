@@ -26,16 +26,10 @@ pub(crate) fn rooms_of(
     NoRoom(members.into_iter().map(|id| (reporter.name(&id), room_of(node, &id))).collect())
 }
 
-/// The online writers that take no chunks, and this member if it takes none.
+/// The online members that take no chunks, and this member if it takes none.
 pub(crate) fn no_room(node: &Node, reporter: &Reporter, _: Moment) -> NoRoom {
     let membership = node.membership();
-    let may_write = |id: &NodeId| {
-        membership
-            .record_of(id)
-            .and_then(|it| membership.role(it.grant()))
-            .is_some_and(|role| role.may_write())
-    };
-    let online = membership.alive_peers().filter(may_write).chain([membership.me()]);
+    let online = membership.alive_peers().chain([membership.me()]);
     rooms_of(node, reporter, online.filter(|id| room_of(node, id) != Room::Available))
 }
 

@@ -12,8 +12,7 @@ use crate::engine::services::{
 };
 use crate::events::LogEvent;
 use chinwag_api::event::Level;
-use chinwag_api::{CheckDefinition, Failure, HealthStatus, Instance, Kind, Registration, Service, on_member};
-use chinwag_base::Role;
+use chinwag_api::{CheckDefinition, Failure, HealthStatus, Instance, Kind, Registration, Service};
 use chinwag_base::limits::CATALOG_INSTANCES_MAX;
 use chinwag_net::HealthProbe;
 use futures::future::join_all;
@@ -26,7 +25,7 @@ pub(crate) type CheckResult = (CheckDefinition, HealthStatus, String);
 /// Registers a service, or replaces the one with this id. A new check is critical until its first result.
 ///
 /// # Errors
-/// `bad_request`, `too_large`, `read_only`, `not_member` or `storage`.
+/// `bad_request`, `too_large`, `not_member` or `storage`.
 pub(crate) async fn register(state: &State, id: String, registration: Registration) -> Result<(), Failure> {
     let registration = admit(state, &id, registration).await?;
     store_registration(state, &id, registration, Vec::new()).await
@@ -66,16 +65,9 @@ pub(crate) async fn probe_and_register(
 
 /// Checks that this member may register the service, and returns the registration with its defaults.
 async fn admit(state: &State, id: &str, registration: Registration) -> Result<Registration, Failure> {
-    let engine = state.overlay_engine().await?;
+    state.overlay_engine().await?;
     let registration = complete_registration(id, registration)?;
     let refused = |kind, why: String| Failure::new(kind, format!("cannot register {id}")).because(why);
-    let me = engine.id();
-    let role = engine.query(move |node, _, now| node.membership().member(now, &me).map(|member| member.role));
-    if role.await? == Some(Role::Reader) {
-        return Err(refused(Kind::ReadOnly, "this daemon has the role reader, and can't write".into()).hint(
-            on_member("an admin's machine", &format!("chinwag grant {} --role member", state.name())),
-        ));
-    }
     if state.services().is_withdrawn() {
         return Err(refused(Kind::Leaving, "this daemon is leaving its overlay".into()));
     }

@@ -74,7 +74,7 @@ pub(crate) async fn status(state: &State) -> Result<Status, Failure> {
         id: engine.id(),
         generation: engine.generation(),
         overlay: engine.credentials().map(overlay::describe),
-        // Without an overlay, the node runs with a reader's grant from itself, which is no role to show.
+        // Without an overlay, the node runs with a grant from itself, which gives it no role.
         role: engine.credentials().map(|_| engine.authorizer().grant().role()),
         pid: std::process::id(),
         release: env!("CARGO_PKG_VERSION").to_owned(),

@@ -170,24 +170,20 @@ fn has_valid_ttl(op: &Op) -> bool {
     }
 }
 
-/// Refuses a wait for more members than may write, which could only time out.
+/// Refuses a wait for more members than there are, which could only time out.
 async fn check_enough_members(engine: &Engine, wanted: usize) -> Result<(), Failure> {
     let count = engine.query(|node, _, _| {
         let membership = node.membership();
-        let roles = membership.records().filter_map(|record| membership.role(record.grant()));
-        (roles.filter(|role| role.may_write()).count(), membership.knows_all_members())
+        (membership.records().count(), membership.knows_all_members())
     });
     let (members, is_complete) = count.await?;
     if wanted <= members || !is_complete {
         return Ok(());
     }
     let have = if members == 1 { "1 member".into() } else { format!("{members} members") };
-    Err(Failure::new(
-        Kind::BadRequest,
-        format!("cannot wait for {wanted} members: the overlay has {have} that may write"),
-    )
-    .because("nothing was written")
-    .hint("--wait all, or --wait majority"))
+    Err(Failure::new(Kind::BadRequest, format!("cannot wait for {wanted} members: the overlay has {have}"))
+        .because("nothing was written")
+        .hint("--wait all, or --wait majority"))
 }
 
 /// Returns the members' names and states, sorted by name.

@@ -65,7 +65,7 @@ impl Repairs {
                 state.events().emit(LogEvent::new(Level::Info, "service.republished").with("keys", keys));
             }
             // A new grant wakes the task.
-            Err(failure) if matches!(failure.kind, Kind::NoOverlay | Kind::NotMember | Kind::ReadOnly) => {}
+            Err(failure) if matches!(failure.kind, Kind::NoOverlay | Kind::NotMember) => {}
             Err(failure) => {
                 self.not_before = Instant::now() + RETRY_DELAY;
                 self.due = Some(self.not_before);

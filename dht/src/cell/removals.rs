@@ -63,10 +63,6 @@ impl Removals {
         self.0.iter_mut()
     }
 
-    pub(super) fn retain(&mut self, keeps: impl Fn(&NodeId) -> bool) {
-        self.0.retain(|_, proof| keeps(&proof.signer));
-    }
-
     pub(super) fn len(&self) -> usize {
         self.0.len()
     }

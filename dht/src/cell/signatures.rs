@@ -41,12 +41,6 @@ impl Cell {
         })
     }
 
-    /// Drops the items and removals whose signers may not write.
-    pub(crate) fn retain(&mut self, may_write: impl Fn(&NodeId) -> bool) {
-        self.items.retain(|dot, _| may_write(&dot.replica.node));
-        self.removals.retain(may_write);
-    }
-
     /// The member whose quota the cell uses: the greatest id that signed a live item, or a removal if no item
     /// is live. All zeros for an empty cell, which no owner accepts.
     pub fn publisher(&self) -> NodeId {

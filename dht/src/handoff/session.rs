@@ -359,8 +359,6 @@ impl Session {
                 self.is_peer_full = true;
                 PutOutcome::RecordRefused
             }
-            // This node has become a reader, whose cells are still accepted.
-            PutResult::Refused(Refusal::Reader) => PutOutcome::RecordRefused,
             PutResult::Refused(_) => PutOutcome::OwnerUnavailable,
             PutResult::Durable | PutResult::Merged(_) => {
                 self.refusals = 0;

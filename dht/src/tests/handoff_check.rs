@@ -117,7 +117,7 @@ fn a_wait_lasts_until_the_holder_sees_the_returning_member() {
             node: node(2),
             state,
             is_silent: false,
-            role: Role::Member,
+            role: Some(Role::Member),
             rtt: None,
             is_metered: false,
         };
@@ -231,27 +231,16 @@ fn a_wait_names_a_member_with_a_wrong_clock_and_ignores_expired_records() {
 }
 
 #[test]
-fn a_wait_ends_despite_a_reader_a_leaving_member_and_a_member_without_storage() {
+fn a_wait_ends_despite_a_leaving_member_and_a_member_without_storage() {
     let mut world = new_world(4, 5);
     world.config.limits = StoreLimits { blob_bytes_max: 0, ..StoreLimits::default() };
     world.join();
     world.measure_disk(5, ROOM);
     world.run(ms(2_000));
     let [cell, blob] = put_unnoticed(&mut world);
-    let reader = Member {
-        node: node(4),
-        state: chinwag_base::MemberState::Alive,
-        is_silent: false,
-        role: Role::Reader,
-        rtt: None,
-        is_metered: false,
-    };
-    for host in 0..5 {
-        world.handle(host, Input::MembersChanged { members: vec![reader.clone()], removed: Vec::new() });
-    }
     world.set_leaving(1, true);
     (1..=5).rev().for_each(|waiter| wait(&mut world, waiter, &[5]));
-    assert_eq!((world.holders(&cell), world.holders(&blob)), ([1, 2, 3, 5].into(), [1, 2, 3].into()));
+    assert_eq!((world.holders(&cell), world.holders(&blob)), ([1, 2, 3, 4, 5].into(), [1, 2, 3, 4].into()));
 }
 
 #[test]

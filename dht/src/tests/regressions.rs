@@ -44,14 +44,11 @@ fn an_expired_value_does_not_resurrect_the_value_it_replaced() {
 }
 
 /// Creates node 1's DHT, which knows no other member and is connected to node 2.
-fn dht(peer_may_write: bool) -> Dht {
+fn dht() -> Dht {
     let identity = replica(1);
     let mut dht = Dht::new(Config::default(), identity, signer(1).clone(), Vec::new(), 1, Moment::ZERO);
     dht.handle(Moment::ZERO, Input::Wall(NOW));
-    dht.handle(
-        Moment::ZERO,
-        Input::PeerUp { peer: node(2), role: if peer_may_write { Role::Member } else { Role::Reader } },
-    );
+    dht.handle(Moment::ZERO, Input::PeerUp { peer: node(2) });
     dht
 }
 
@@ -74,7 +71,7 @@ fn put_by(from: NodeId, rpc: u64, record: Record, forwarded: bool) -> Input {
 
 #[test]
 fn puts_of_one_key_are_refused_once_too_many_wait_for_a_slow_disk() {
-    let mut dht = dht(true);
+    let mut dht = dht();
     let big = chinwag_base::Value::new(vec![7; 60_000].as_slice()).unwrap();
     let is_refused = |output: &Output| {
         matches!(
@@ -94,17 +91,8 @@ fn puts_of_one_key_are_refused_once_too_many_wait_for_a_slow_disk() {
 }
 
 #[test]
-fn a_handoff_from_a_reader_is_refused() {
-    // The reader's member record hasn't arrived, so its role is known only from admission.
-    let mut dht = dht(false);
-    let record = Record::cell("k".parse().unwrap(), testing::put(2, 1, "by a reader"), NOW);
-    outputs(&mut dht, put_by(node(2), 1, record, true));
-    assert_eq!(dht.store().usage().records, 0);
-}
-
-#[test]
 fn a_disk_read_error_does_not_remove_the_blob_from_the_store() {
-    let mut dht = dht(true);
+    let mut dht = dht();
     let until = Moment::ZERO + ms(5_000);
     let put = RecordOp::PutBlob { bytes: (*b"hello").into(), expires: None, quorum: None };
     outputs(&mut dht, Input::Request { request: RequestId(1), op: put, until });
@@ -125,7 +113,7 @@ fn a_disk_read_error_does_not_remove_the_blob_from_the_store() {
 #[test]
 fn a_read_that_races_with_the_deletion_of_its_blob_reports_no_damage() {
     for is_stored_again in [false, true] {
-        let mut dht = dht(true);
+        let mut dht = dht();
         let later = Moment::ZERO + ms(5_000);
         let put = |expires| Record::blob(*b"hello", node(2), NOW).until(expires, NOW);
         let key = put(None).key;
@@ -276,7 +264,7 @@ fn a_non_owner_deletes_a_record_only_when_all_owners_have_its_latest_version() {
     let record = |cell: &Cell| Record::cell(name.parse().unwrap(), cell.clone(), NOW);
     let digest = |cell| IndexEntry::of(record(cell).validate(NOW).unwrap()).0.digest();
     let mut owners = StrayHarness {
-        dht: dht(true),
+        dht: dht(),
         digests: [digest(&before), digest(&after)],
         changed: owners(&name).into_iter().map(|owner| (owner, false)).collect(),
         delayed: Some(Vec::new()),
@@ -286,12 +274,12 @@ fn a_non_owner_deletes_a_record_only_when_all_owners_have_its_latest_version() {
         node: node(n),
         state: MemberState::Alive,
         is_silent: false,
-        role: Role::Member,
+        role: Some(Role::Member),
         rtt: None,
         is_metered: false,
     };
     owners.feed(Moment::ZERO, Input::Members { members: (1..=9).map(member).collect() });
-    (3..=9).for_each(|n| owners.feed(Moment::ZERO, Input::PeerUp { peer: node(n), role: Role::Member }));
+    (3..=9).for_each(|n| owners.feed(Moment::ZERO, Input::PeerUp { peer: node(n) }));
     let mut at = Moment::ZERO + ms(1_000);
     let mut tick = |owners: &mut StrayHarness, times, every| {
         for _ in 0..times {

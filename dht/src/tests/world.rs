@@ -166,8 +166,7 @@ impl World {
     pub(super) fn link(&mut self, a: u8, b: u8, up: bool) {
         for (at, peer) in [(a, b), (b, a)] {
             let peer = node(peer);
-            let input =
-                if up { Input::PeerUp { peer, role: Role::Member } } else { Input::PeerDown { peer } };
+            let input = if up { Input::PeerUp { peer } } else { Input::PeerDown { peer } };
             self.handle(host(at), input);
         }
     }
@@ -178,7 +177,7 @@ impl World {
             node: node(of),
             state,
             is_silent,
-            role: Role::Member,
+            role: Some(Role::Member),
             rtt: None,
             is_metered: false,
         }];
@@ -204,7 +203,7 @@ impl World {
             node: node(*n),
             state: if self.stopped.contains(n) { MemberState::Stopped } else { MemberState::Alive },
             is_silent: false,
-            role: Role::Member,
+            role: Some(Role::Member),
             rtt,
             is_metered: self.metered.contains(n),
         };

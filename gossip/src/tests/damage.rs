@@ -193,11 +193,11 @@ fn a_newcomer_syncs_with_a_single_member_with_a_damaged_cell() {
 }
 
 #[test]
-fn earlier_writes_of_a_member_survive_its_demotion_to_reader() {
+fn earlier_writes_of_a_member_survive_its_eviction() {
     let mut world = with_short_log(3, 9, 2_000);
     world.write(2, vec![set("by-two", "x")]);
     settle(&mut world);
-    world.make_reader(2, &[]);
+    world.evict(2);
     world.partition(&[1]);
     for i in 0..1_200 {
         world.write(0, vec![set(&format!("k{i:04}"), "x")]);
@@ -353,16 +353,13 @@ fn after_lost_rows_only_the_registers_set_since_are_conclusive() {
 }
 
 #[test]
-fn an_incomplete_peer_or_a_reader_completes_a_replica_only_as_one_of_all_members() {
-    let mut world = World::new(4, 1);
+fn an_incomplete_peer_completes_a_replica_only_as_one_of_all_members() {
+    let mut world = World::new(3, 1);
     world.write(0, vec![set("k", "x")]);
     settle(&mut world);
-    world.make_reader(3, &[]);
     replace_store(&mut world, 1);
     replace_store(&mut world, 2);
     world.connect(1, 2);
-    world.connect(1, 3);
-    world.connect(2, 3);
     world.run(60_000 * MS);
     assert!(is_incomplete(&world, 1) && is_incomplete(&world, 2));
 
@@ -546,10 +543,8 @@ fn restart_with_a_damaged_cell(world: &mut World, node: usize) {
     assert_eq!(damaged_keys(world, node), ["aaa"]);
 }
 
-/// The last node is a reader.
-fn world_with_a_reader(nodes: usize) -> World {
+fn settled_world(nodes: usize) -> World {
     let mut world = with_short_log(nodes, 23, 2_000);
-    world.make_reader(nodes - 1, &[]);
     settle(&mut world);
     world
 }
@@ -562,7 +557,7 @@ fn write_each(world: &mut World, node: usize, ops: impl IntoIterator<Item = Op>)
 }
 
 #[test]
-fn the_only_writer_ends_its_quarantine_if_its_log_restores_the_cell() {
+fn a_member_ends_its_quarantine_if_its_log_restores_the_cell() {
     for (shared, logged, later) in [
         (vec![], vec![set("aaa", "new")], vec![]),
         (vec![set("aaa", "old")], vec![set("aaa", "new")], vec![]),
@@ -576,7 +571,7 @@ fn the_only_writer_ends_its_quarantine_if_its_log_restores_the_cell() {
     ] {
         let case = format!("{shared:?} {logged:?} {later:?}");
         let is_deleted = later == [delete("aaa")];
-        let mut world = world_with_a_reader(2);
+        let mut world = settled_world(2);
         write_each(&mut world, 0, shared);
         // The log keeps the writes that a member lacks.
         world.cut(0, 1);
@@ -593,32 +588,11 @@ fn the_only_writer_ends_its_quarantine_if_its_log_restores_the_cell() {
 }
 
 #[test]
-fn the_only_writer_awaits_the_promotion_of_a_reader_that_has_the_value() {
-    for missed_writes in [0, 100] {
-        let mut world = world_with_a_reader(2);
-        world.write(0, vec![set("aaa", "precious")]);
-        world.run(5_000 * MS);
-        world.cut(0, 1);
-        write_each(&mut world, 0, (0..missed_writes).map(|n| set(&format!("k{n}"), "x")));
-        restart_with_a_damaged_cell(&mut world, 0);
-
-        world.connect_all();
-        world.run(60_000 * MS);
-        assert!(damaged_keys(&world, 0) == ["aaa"] && is_incomplete(&world, 0));
-
-        world.promote_readers();
-        world.run(60_000 * MS);
-        assert!(!is_incomplete(&world, 0) && world.read(0, "aaa").is_some());
-        assert_eq!(world.digests().len(), 1);
-    }
-}
-
-#[test]
 fn a_writer_with_the_same_damage_is_asked_again_after_its_recovery() {
-    let mut world = world_with_a_reader(3);
+    let mut world = settled_world(3);
     world.partition(&[2]);
     write_each(&mut world, 0, [set("aaa", "precious")]);
-    // Only this checkpoint keeps the write in the log, because the reader still lacks it.
+    // Only this checkpoint keeps the write in the log, because node 2 still lacks it.
     world.handle(0, Input::RequestCheckpoint);
     world.run(100 * MS);
     world.connect_all();

@@ -38,7 +38,6 @@ fn the_writer_deletes_an_expired_value() {
 #[test]
 fn another_member_deletes_an_expired_value_if_the_writer_is_down() {
     let mut world = World::new(4, 62);
-    world.make_reader(0, &[]);
     world.write(3, with_lease(LeaseDuration::Ms(3_000), set("k", "for a while")));
     world.run(S);
     world.crash(3);
@@ -48,10 +47,8 @@ fn another_member_deletes_an_expired_value_if_the_writer_is_down() {
         (3, false),
         "hidden, but its writer may be about to"
     );
-    world.run_until(10 * S, "the lowest that may write, which a reader may not", |w| {
-        count_nodes_storing_values(w) == 0
-    });
-    assert_eq!(world.gossip(2).replica().clock().last(dot(1, 1, 1).replica), 1);
+    world.run_until(10 * S, "the member with the lowest id", |w| count_nodes_storing_values(w) == 0);
+    assert_eq!(world.gossip(2).replica().clock().last(dot(0, 1, 1).replica), 1);
 }
 
 /// A machine whose clock is 200 days ahead takes a lock for three seconds, and never returns.
@@ -205,14 +202,29 @@ fn a_shutdown_ends_only_the_ephemeral_values_of_its_generation() {
 }
 
 #[test]
-fn another_member_deletes_the_expired_values_of_a_writer_demoted_to_reader() {
+fn another_member_deletes_the_expired_values_of_an_evicted_writer() {
     let mut world = World::new(3, 65);
     world.write(2, with_lease(LeaseDuration::Ms(3_000), set("k", "for a while")));
     world.write(2, with_lease(LeaseDuration::Ephemeral, set("here", "as long")));
     world.run(S);
-    world.crash(2);
-    world.make_reader(2, &[]);
-    world.start(2);
-    world.connect_all();
-    world.run_until(20 * S, "it may not, so another does", |w| count_nodes_storing_values(w) == 0);
+    world.evict(2);
+    world.run_until(80 * S, "only the evicted node keeps them", |w| count_nodes_storing_values(w) == 1);
+    assert_eq!(world.gossip(2).replica().len(), 2);
+}
+
+#[test]
+fn a_node_without_a_role_neither_writes_nor_deletes_expired_values() {
+    let mut world = World::new(2, 65);
+    world.write(0, with_lease(LeaseDuration::Ms(3_000), set("its own", "for a while")));
+    world.write(1, with_lease(LeaseDuration::Ms(3_000), set("another's", "for a while")));
+    world.run(S);
+    world.crash(1);
+    world.evict(0);
+    let before = world.gossip(0).replica().clock().clone();
+
+    let write = world.write(0, vec![set("k", "v")]);
+    world.run(20 * S);
+    assert_eq!(world.reply(write), Some(&Err(crate::WriteError::NoRole)));
+    assert_eq!(world.gossip(0).replica().expired().count(), 2);
+    assert_eq!(*world.gossip(0).replica().clock(), before);
 }

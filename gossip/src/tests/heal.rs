@@ -2,8 +2,8 @@
 
 use super::world::*;
 use crate::{Event, Wait};
+use chinwag_base::Lane;
 use chinwag_base::limits::*;
-use chinwag_base::{Lane, Role};
 use chinwag_crdt::KeyContent;
 use std::time::Duration;
 
@@ -173,7 +173,7 @@ fn a_reconnect_discards_the_known_clock_of_a_peer() {
     // Only one side notices that the connection was renewed.
     world.run(3_000 * MS);
     assert_eq!(world.gossip(0).peers().next().unwrap().behind, Some(0));
-    world.handle(0, crate::Input::PeerUp { peer: id(1), role: Role::Member });
+    world.handle(0, crate::Input::PeerUp { peer: id(1) });
     assert_eq!(world.gossip(0).peers().next().unwrap().behind, None, "whatever was remembered is forgotten");
     world.run(100 * MS);
     world.conditions.loss = 1.0;
@@ -191,11 +191,11 @@ fn a_clock_report_with_an_unknown_base_triggers_a_request_for_the_whole_clock() 
     world.run(3_000 * MS);
     // Node 1 drops what it knows of node 0, which doesn't notice.
     world.handle(1, crate::Input::PeerDown { peer: id(0) });
-    world.handle(1, crate::Input::PeerUp { peer: id(0), role: Role::Member });
+    world.handle(1, crate::Input::PeerUp { peer: id(0) });
     // Reset the peer again, to discard what node 1 learned from the exchange that the first reconnect
     // started.
     world.handle(1, crate::Input::PeerDown { peer: id(0) });
-    world.handle(1, crate::Input::PeerUp { peer: id(0), role: Role::Member });
+    world.handle(1, crate::Input::PeerUp { peer: id(0) });
     world.conditions.loss = 1.0;
     world.write(0, vec![set("b", "1")]);
     world.write(1, vec![set("c", "1")]);

@@ -6,7 +6,7 @@ use crate::{
     Wait, WriteError,
 };
 use chinwag_base::limits::*;
-use chinwag_base::{Core, Digest, Generation, Moment, NodeId, ReplicaId, Role};
+use chinwag_base::{Core, Digest, Generation, Moment, NodeId, ReplicaId};
 use chinwag_crdt::{Clock, Dot, Dots, Effect, Entry, Hlc, Row, TransferContext};
 use std::sync::Arc;
 use std::time::Duration;
@@ -228,7 +228,7 @@ fn a_clock_too_large_for_one_report_is_sent_over_successive_reports() {
     let recovered = Recovered { rows, ..Recovered::default() };
     let me = dot(0, 1, 1).replica;
     let mut gossip = Gossip::new(Config::default(), me, signer(), recovered, 1, Moment::from_millis(1));
-    gossip.handle(Moment::from_millis(1), Input::PeerUp { peer: id(1), role: Role::Member });
+    gossip.handle(Moment::from_millis(1), Input::PeerUp { peer: id(1) });
     while gossip.poll_output().is_some() {}
     let mut received = Clock::new();
     for turn in 0..2 {
@@ -294,48 +294,9 @@ fn a_push_of_an_earlier_generation_is_refused() {
 }
 
 #[test]
-fn a_readers_writes_are_refused_from_any_peer() {
-    let mut world = World::new(3, 70);
-    world.run(1_000 * MS);
-    // Only node 0 knows that node 1 is a reader.
-    world.make_reader(1, &[2]);
-    let write = world.write_and_wait(1, vec![set("forbidden", "v")], Wait::All, None);
-    world.run(5_000 * MS);
-    assert!(world.read(2, "forbidden").is_some() && world.read(0, "forbidden").is_none());
-    assert_eq!(world.reply(write), None, "it was not acknowledged by all");
-    let refused = |w: &World| w.count(|e| matches!(e, Event::EntryRefused { from, .. } if *from == id(1)));
-    assert_eq!(refused(&world), 1);
-    assert!(world.traffic.by_name["want"] <= 5, "node 2 is asked for it once a second at most");
-    // Entries requested before the role was known are refused on arrival.
-    world.handle(
-        0,
-        Input::Members { members: world.members().into_iter().filter(|m| m.node != id(1)).collect() },
-    );
-    receive(&mut world, report(900, clock_up_to(dot(1, 1, 2))));
-    let want = world.gossip(0).last_request_numbers().0;
-    world.make_reader(1, &[2]);
-    receive(
-        &mut world,
-        Message::Chunk { chunk: want, bundles: vec![signed(entry(dot(1, 1, 2)))], cut: false },
-    );
-    world.run(1_000 * MS);
-    assert_eq!(refused(&world), 2);
-    assert!(world.read(0, "forged").is_none());
-    world.write(0, vec![set("allowed", "v")]);
-    world.write(2, vec![set("allowed too", "v")]);
-    world.run(2_000 * MS);
-    assert!((0..3).all(|n| world.read(n, "allowed").is_some() && world.read(n, "allowed too").is_some()));
-    // Once node 1 knows that it is a reader, it refuses its own clients' writes.
-    world.make_reader(1, &[]);
-    world.handle(1, Input::Members { members: world.members() });
-    let write = world.write(1, vec![set("k", "v")]);
-    assert_eq!(world.reply(write), Some(&Err(WriteError::ReadOnly)));
-}
-
-#[test]
-fn clocks_converge_after_a_state_transfer_has_covered_a_readers_dots() {
+fn clocks_converge_after_a_state_transfer_has_covered_a_former_members_dots() {
     let mut world = World::new(3, 72);
-    world.make_reader(1, &[]);
+    world.evict(1);
     world.run(1_000 * MS);
     world.crash(2);
     let context = TransferContext::of_clock(clock_up_to(dot(1, 1, 2)));

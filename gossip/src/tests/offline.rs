@@ -1,6 +1,7 @@
 //! Tests of how waits, convergence and acknowledged clocks count offline members,
 //! and of the detection of stuck sync.
 
+use super::hostile::deletion;
 use super::world::*;
 use crate::{Convergence, Event, Input, Path, RequestId, TraceStatus, Wait};
 use chinwag_base::MemberState;
@@ -341,13 +342,18 @@ fn sync_without_progress_is_reported_as_stuck_once_after_a_minute() {
 #[test]
 fn sync_is_reported_stuck_on_one_write_even_while_other_writes_replicate() {
     let mut world = converged_world(2, 17);
-    world.make_reader(1, &[]);
-    world.write(1, vec![set("refused", "v")]);
+    // Node 0 never accepts this entry, because it removes a write that is implausibly far in its future.
+    let mut refused = deletion(dot(1, 1, 1));
+    refused.removed.insert(dot(0, 1, 1 << 40));
+    world.crash(1);
+    world.nodes[1].plant(refused);
+    world.start(1);
+    world.connect_all();
     for _ in 0..700 {
         write(&mut world, Wait::Local, None);
         world.run(100 * MS);
     }
-    assert!(world.read(0, "refused").is_none() && world.read(1, "n").is_some());
+    assert!(!world.gossip(0).replica().clock().covers(dot(1, 1, 1)) && world.read(1, "n").is_some());
     assert_eq!((stuck_peers(&world, 0), stuck_peers(&world, 1)), (vec![id(1)], vec![id(0)]));
 }
 
@@ -374,34 +380,6 @@ fn time_while_suspended_does_not_count_towards_stuck_sync() {
     world.resume(0);
     world.run(5 * S);
     assert_eq!(stuck_peers(&world, 0), []);
-}
-
-#[test]
-fn only_waits_for_all_and_for_the_online_members_count_readers() {
-    let mut world = World::new(4, 1);
-    [2, 3].into_iter().for_each(|reader| world.make_reader(reader, &[]));
-    let outcomes = |world: &mut World| {
-        let waits = [Wait::Count(2), Wait::Majority, Wait::All, Wait::Online];
-        let requests = waits.map(|wait| write(world, wait, None));
-        world.run(2 * S);
-        requests.map(|request| {
-            let written = world.written(request);
-            (written.met, written.holders, written.of, written.lacking.clone())
-        })
-    };
-    let of_writers = (true, 2, 2, vec![]);
-    let of_all = (true, 4, 4, vec![]);
-    assert_eq!(outcomes(&mut world), [of_writers.clone(), of_writers, of_all.clone(), of_all]);
-    world.crash(1);
-    let unmet = (false, 1, 2, vec![id(1)]);
-    assert_eq!(
-        outcomes(&mut world),
-        [unmet.clone(), unmet, (false, 3, 4, vec![id(1)]), (true, 3, 4, vec![])]
-    );
-    assert_eq!(world.gossip(0).writes_only_here(), 4);
-    let request = write(&mut world, Wait::Online, None);
-    world.run(S);
-    assert_eq!((world.written(request).holders, world.written(request).writers), (3, 1));
 }
 
 #[test]

@@ -271,26 +271,6 @@ fn a_transfer_that_no_peer_can_continue_is_abandoned_soon() {
     assert_eq!(world.gossip(2).replica().len(), 2_500);
 }
 
-/// A reader may cover the whole context, but isn't asked for cells,
-/// because unsigned cells would let the reader write.
-#[test]
-fn a_transfer_is_not_continued_with_a_reader() {
-    let mut world = world_with_one_node_far_behind();
-    world.make_reader(1, &[]);
-    world.connect(0, 2);
-    world.run_until(5_000 * MS, "the session has begun", |w| w.gossip(2).replica().len() > 200);
-    world.crash(0);
-    world.run(100 * MS);
-    let had = world.gossip(2).replica().len();
-    world.connect(1, 2);
-    world.run(10_000 * MS);
-    let replica = world.gossip(2).replica();
-    assert_eq!((replica.len(), replica.session().is_some()), (had, true));
-    world.start(0);
-    world.connect(0, 2);
-    world.run_until(60_000 * MS, "its maker goes on", |w| w.gossip(2).replica().len() == 2_500);
-}
-
 /// The receiving node is killed during the transfer, and continues it after its restart.
 #[test]
 fn a_transfer_survives_a_restart() {

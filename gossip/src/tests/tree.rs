@@ -211,22 +211,6 @@ fn entries_that_no_disk_accepts_do_not_circulate() {
     world.run_until(10_000 * MS, "all have it", |w| w.is_settled());
 }
 
-#[test]
-fn a_readers_writes_are_not_forwarded() {
-    let mut world = World::unconnected(4, 7);
-    for node in 1..4 {
-        world.connect(node - 1, node);
-    }
-    world.run(2_000 * MS);
-    world.make_reader(0, &[]);
-    world.traffic = Traffic::default();
-    world.write(0, vec![set("k", "v")]);
-    world.run(3_000 * MS);
-    assert_eq!(messages_sent(&world, "relay"), 1, "to its neighbour, which refuses it");
-    assert!(world.count(|e| matches!(e, Event::EntryRefused { .. })) >= 1);
-    assert!((1..4).all(|n| world.read(n, "k").is_none()));
-}
-
 /// A refused entry never enters the clock, so duplicate detection wouldn't stop it from circulating.
 #[test]
 fn entries_that_will_be_refused_are_not_forwarded() {

@@ -120,8 +120,8 @@ pub(super) struct World {
     pub(super) requested_connections: BTreeSet<(usize, usize)>,
     asked: BTreeMap<RequestId, (usize, u64)>,
     pub(super) admin: Option<usize>,
-    /// Nodes whose role is reader.
-    readers: BTreeSet<usize>,
+    /// Nodes that are no longer members.
+    evicted: BTreeSet<usize>,
     /// Counter from which connection ids and request ids are drawn.
     number: u64,
     /// The id of the current connection of each pair of nodes; absent while the pair is disconnected.
@@ -168,7 +168,7 @@ impl World {
             requested_connections: BTreeSet::new(),
             asked: BTreeMap::new(),
             admin: None,
-            readers: BTreeSet::new(),
+            evicted: BTreeSet::new(),
             number: 0,
             connections: BTreeMap::new(),
             bulk_arrives: BTreeMap::new(),
@@ -291,31 +291,24 @@ impl World {
     pub(super) fn send_members(&mut self) {
         let members = self.members();
         for node in self.hosts.up() {
-            self.handle(node, Input::Members { members: members.clone() });
+            // An evicted node stays only in its own list.
+            let known = members.iter().filter(|member| member.role.is_some() || member.node == id(node));
+            self.handle(node, Input::Members { members: known.cloned().collect() });
         }
     }
 
-    /// Makes a node a reader, and informs all nodes except the reader itself and the nodes in `unaware`.
-    pub(super) fn make_reader(&mut self, reader: usize, unaware: &[usize]) {
-        self.readers.insert(reader);
-        let members = self.members();
-        for node in self.hosts.up() {
-            if node != reader && !unaware.contains(&node) {
-                self.handle(node, Input::Members { members: members.clone() });
-            }
-        }
-    }
-
-    pub(super) fn promote_readers(&mut self) {
-        self.readers.clear();
+    /// Ends a node's membership and its connections, and informs all nodes.
+    pub(super) fn evict(&mut self, node: usize) {
+        self.evicted.insert(node);
+        self.partition(&[node]);
         self.send_members();
     }
 
     pub(super) fn members(&self) -> Vec<Member> {
         let member = |n: usize| {
             let generation = Generation::new(self.nodes[n].generation);
-            let role = if self.readers.contains(&n) { Role::Reader } else { Role::Member };
-            let role = if self.admin == Some(n) { Role::Admin } else { role };
+            let role = if self.admin == Some(n) { Role::Admin } else { Role::Member };
+            let role = (!self.evicted.contains(&n)).then_some(role);
             Member {
                 node: id(n),
                 state: if self.is_up(n) { MemberState::Alive } else { MemberState::Down },
@@ -333,10 +326,13 @@ impl World {
         if a == b || !self.is_up(a) || !self.is_up(b) || self.connections.contains_key(&ordered_pair(a, b)) {
             return;
         }
+        if self.evicted.contains(&a) || self.evicted.contains(&b) {
+            return;
+        }
         self.number += 1;
         self.connections.insert(ordered_pair(a, b), self.number);
-        self.handle(a, Input::PeerUp { peer: id(b), role: Role::Member });
-        self.handle(b, Input::PeerUp { peer: id(a), role: Role::Member });
+        self.handle(a, Input::PeerUp { peer: id(b) });
+        self.handle(b, Input::PeerUp { peer: id(a) });
     }
 
     /// Connects `node` to the crashed node `impostor`. Messages to the impostor are dropped, and the test
@@ -345,7 +341,7 @@ impl World {
         assert!(!self.is_up(impostor));
         self.number += 1;
         self.connections.insert(ordered_pair(node, impostor), self.number);
-        self.handle(node, Input::PeerUp { peer: id(impostor), role: Role::Member });
+        self.handle(node, Input::PeerUp { peer: id(impostor) });
     }
 
     pub(super) fn connect_all(&mut self) {

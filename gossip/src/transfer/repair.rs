@@ -5,7 +5,7 @@ use crate::Summary;
 use crate::context::Context;
 use crate::peer::Peer;
 use crate::state::State;
-use chinwag_base::{Digest, Moment, NodeId};
+use chinwag_base::{Moment, NodeId};
 use chinwag_crdt::Clock;
 use chinwag_crdt::loss::can_repair;
 use std::collections::{BTreeMap, BTreeSet};
@@ -58,28 +58,19 @@ impl Repair {
             .map(|(id, _)| id)
     }
 
-    /// Whether every other member has been asked for the damaged cells without success. A reader can't be
-    /// asked, so its state is compared.
+    /// Whether every other member has been asked for the damaged cells without success.
     pub(super) fn have_all_members_failed(&self, cx: &Context, state: &State) -> bool {
-        let has_failed = |id: NodeId| {
-            self.has_failed(state, id) || !state.may_send_cells(id) && has_nothing_to_add(state, id)
-        };
         state.members().are_known()
-            && state.members().others().all(|member| has_failed(member.node))
+            && state.members().others().all(|member| self.has_failed(state, member.node))
             && self.began + SESSION_TIMEOUT <= cx.now()
     }
 
     /// Whether each peer's clock covers its values. An unsettled peer may have one beyond its clock, and a
-    /// peer with the same damage one in its log. So peers that differ get time to exchange these. A reader
-    /// sends no cells, so time does not help it.
+    /// peer with the same damage one in its log. So peers that differ get time to exchange these.
     fn have_peers_exchanged(&self, cx: &Context, state: &State) -> bool {
         let summaries = || state.peers().values().filter_map(Peer::summary);
-        let writers = state.peers().iter().filter(|(id, _)| state.may_send_cells(**id));
-        let on_writers: BTreeSet<Digest> =
-            writers.filter_map(|(_, peer)| Some(peer.summary()?.state)).collect();
         let are_equal = summaries().map(|it| it.both()).collect::<BTreeSet<_>>().len() == 1;
-        summaries().all(|it| !it.unsettled || on_writers.contains(&it.state))
-            && (are_equal || self.connected_at + SESSION_TIMEOUT <= cx.now())
+        are_equal || self.connected_at + SESSION_TIMEOUT <= cx.now()
     }
 
     /// The writes of all members that may have the damaged cells; `None` until all have reported their
@@ -105,15 +96,6 @@ impl Repair {
         }
         self.have_peers_exchanged(cx, state).then_some(writes)
     }
-}
-
-/// Whether `member` has the state that this replica would have after giving up its damaged cells.
-fn has_nothing_to_add(state: &State, member: NodeId) -> bool {
-    let replica = state.replica();
-    let is_equal = |theirs: Summary| {
-        theirs.clock == replica.clock_digest() && theirs.state == replica.digest_after_quarantine()
-    };
-    state.agrees(member) || state.is_alive(member) && summary_of(state, member).is_some_and(is_equal)
 }
 
 fn is_settled(state: &State, peer: NodeId) -> bool {

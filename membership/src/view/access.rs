@@ -83,10 +83,10 @@ pub(super) fn update_role(cx: &mut Context, view: &mut View, id: NodeId, emit_ev
     let Some(record) = view.get(&id).map(|entry| entry.record().clone()) else { return };
     let access = view.access();
     let presented = if id == cx.me() { &access.issued } else { record.grant() };
-    let role = access.role(presented);
+    let role = access.role(presented).filter(|_| cx.config().has_overlay);
     let evictor = access.list.unsettled_eviction(presented).map(Removal::signer);
-    // Only this node stays in the view without rights. As a reader it refuses its own clients' writes.
-    if view.set_role(&id, role.unwrap_or(Role::Reader))
+    // Only this node stays in the view without a role. It then refuses its own clients' writes.
+    if view.set_role(&id, role)
         && let Some(role) = role.filter(|_| emit_event)
     {
         cx.event(Event::Granted { id, name: record.statement().name.clone(), role });

@@ -22,8 +22,8 @@ pub(crate) enum Unverified {
 #[derive(Debug)]
 pub(crate) struct Entry {
     record: Arc<Record>,
-    /// Derived from the access list.
-    role: Role,
+    /// Derived from the access list; `None` until then. See [`Member::role`](crate::Member::role).
+    role: Option<Role>,
     /// The member's generation, incarnation and state, as this node gossips them.
     version: Version,
     unverified: Option<Unverified>,
@@ -44,7 +44,12 @@ pub(crate) struct Entry {
 /// Changes of the entry. Only the view has mutable access to an entry, and updates its derived state.
 impl Entry {
     /// An entry for a verified record. `offline_for` is `None` if the record is a sign of life.
-    pub(super) fn new(record: Arc<Record>, role: Role, offline_for: Option<Duration>, now: Moment) -> Self {
+    pub(super) fn new(
+        record: Arc<Record>,
+        role: Option<Role>,
+        offline_for: Option<Duration>,
+        now: Moment,
+    ) -> Self {
         let version = record.version();
         let mut bytes = [0; 48];
         bytes[..32].copy_from_slice(record.id().as_bytes());
@@ -65,7 +70,7 @@ impl Entry {
         }
     }
 
-    pub(super) fn set_role(&mut self, role: Role) {
+    pub(super) fn set_role(&mut self, role: Option<Role>) {
         self.role = role;
     }
 
@@ -118,7 +123,7 @@ impl Entry {
         &self.record.statement().addresses
     }
 
-    pub(crate) fn role(&self) -> Role {
+    pub(crate) fn role(&self) -> Option<Role> {
         self.role
     }
 

@@ -52,8 +52,8 @@ pub struct Member {
     pub rto: Duration,
     pub tags: Tags,
     /// The member's current role: see [`AccessList::grant`](chinwag_base::AccessList::grant).
-    /// A removed node sees itself as a reader.
-    pub role: Role,
+    /// Only this node can be without a role: after its removal, or if it has no overlay.
+    pub role: Option<Role>,
     /// The accusers of the member: this node, or the author of an accepted claim.
     pub suspected_by: Vec<NodeId>,
     /// Estimated time until the member is declared down, if it stays silent.

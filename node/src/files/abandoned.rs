@@ -1,7 +1,7 @@
 //! Ends the uploads whose process is gone, so that an interrupted put doesn't keep its blobs for good.
 //!
 //! A node ends the uploads of its own earlier processes. Those of a removed member are ended by the online
-//! writer with the lowest id. No timeout ends an upload: its writer may be slow, or behind a partition.
+//! member with the lowest id. No timeout ends an upload: its writer may be slow, or behind a partition.
 //!
 //! An upload that is unfinished here may have finished: this node may be restored from a backup, or the
 //! removed member's last write may have reached only a member that is offline now. So the upload is ended
@@ -60,7 +60,7 @@ impl AbandonedUploads {
             writer => {
                 !membership.is_member(&writer)
                     && membership.access_list().removal(&writer).is_some()
-                    && lowest_online_writer(now, membership) == Some(me.node)
+                    && lowest_online_member(now, membership) == Some(me.node)
             }
         };
         let may_be_finished = |pin: &Dot| gossip.replica().loss().follows(*pin);
@@ -120,8 +120,7 @@ impl AbandonedUploads {
     }
 }
 
-fn lowest_online_writer(now: Moment, membership: &Membership) -> Option<NodeId> {
-    let writers =
-        membership.members(now).filter(|member| member.state.is_online() && member.role.may_write());
-    writers.map(|member| member.id).min()
+fn lowest_online_member(now: Moment, membership: &Membership) -> Option<NodeId> {
+    let online = membership.members(now).filter(|member| member.state.is_online() && member.role.is_some());
+    online.map(|member| member.id).min()
 }

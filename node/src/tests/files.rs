@@ -99,17 +99,13 @@ fn a_leave_just_after_a_purge_is_not_refused() {
 }
 
 #[test]
-fn a_leave_just_after_a_purge_is_not_refused_beside_a_reader_or_an_evicted_member() {
-    for role in [Role::Reader, Role::Member] {
-        let (mut world, a, b) = pair();
-        let third = world.join_as(3, role, Recovered::default());
-        [a, b].into_iter().for_each(|id| world.connect(id, third));
-        world.run(Duration::from_secs(1));
-        if role == Role::Member {
-            [a, b].into_iter().for_each(|id| world.evict(id, third));
-        }
-        assert_leaves_after_a_purge(world, a, b);
-    }
+fn a_leave_just_after_a_purge_is_not_refused_beside_an_evicted_member() {
+    let (mut world, a, b) = pair();
+    let third = world.join(3);
+    [a, b].into_iter().for_each(|id| world.connect(id, third));
+    world.run(Duration::from_secs(1));
+    [a, b].into_iter().for_each(|id| world.evict(id, third));
+    assert_leaves_after_a_purge(world, a, b);
 }
 
 /// `a` purges a file, and `b` leaves before it has deleted the file's chunk.

@@ -69,17 +69,6 @@ fn a_leave_is_refused_while_all_peers_are_offline_unless_forced() {
 }
 
 #[test]
-fn a_leave_is_refused_if_only_a_reader_remains() {
-    let mut world = World::new();
-    let writer = world.join(1);
-    let reader = world.join_as(2, Role::Reader, Recovered::default());
-    world.connect(writer, reader);
-    world.run(S);
-    world.leave(writer, false);
-    assert!(matches!(world.take_leave_result(writer), Err(LeaveError::NoSuccessor(_))));
-}
-
-#[test]
 fn a_node_whose_leave_is_unconfirmed_refuses_writes_until_it_is_confirmed() {
     let (mut world, a, b) = pair();
     world.stores_members = false;

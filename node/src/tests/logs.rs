@@ -66,9 +66,9 @@ fn only_a_bounded_page_of_the_asked_member_is_accepted() {
 #[test]
 fn a_flood_of_queries_is_answered_slowly_and_starves_no_other_peer() {
     let (mut world, a, b) = pair();
-    let reader = keypair(7).id();
-    world.admit(a, reader, Role::Reader);
-    (0..1_000).for_each(|number| deliver(&mut world, a, reader, Message::Query { number, start: START }));
+    let flooder = keypair(7).id();
+    world.admit(a, flooder, Role::Member);
+    (0..1_000).for_each(|number| deliver(&mut world, a, flooder, Message::Query { number, start: START }));
     ask(&mut world, b, a);
     world.run(SECOND);
     assert!(world.replies.contains_key(&(b, RequestId(1))));

@@ -118,9 +118,18 @@ impl World {
     }
 }
 
-fn erases_by_state_transfer(role: Role) -> bool {
+/// Connects the hostile peer to `at`. If it `is_evicted`, `at` knows that, but the connection is still open.
+fn admit_hostile_peer(world: &mut World, at: NodeId, is_evicted: bool) {
+    world.admit(at, hostile_peer(), Role::Member);
+    if is_evicted {
+        let eviction = Removal::by_root(&world.root, hostile_peer(), "x".parse().unwrap(), WALL);
+        world.change_access(at, AccessChange::Removal(eviction));
+    }
+}
+
+fn erases_by_state_transfer(is_evicted: bool) -> bool {
     let (mut world, a, b) = overlay();
-    world.admit(a, hostile_peer(), role);
+    admit_hostile_peer(&mut world, a, is_evicted);
     let mut clock = world.node(a).gossip().replica().clock().clone();
     clock.insert(dot(b, 77, 1));
     world.send_false_state(a, hostile_peer(), clock, Vec::new());
@@ -129,21 +138,21 @@ fn erases_by_state_transfer(role: Role) -> bool {
 }
 
 #[test]
-fn a_member_can_erase_keys_by_state_transfer_and_a_reader_cannot() {
-    assert_eq!([Role::Member, Role::Reader].map(erases_by_state_transfer), [true, false]);
+fn a_member_can_erase_keys_by_state_transfer_and_an_evicted_one_cannot() {
+    assert_eq!([false, true].map(erases_by_state_transfer), [true, false]);
 }
 
 #[test]
-fn a_reader_cannot_delete_values_under_its_own_or_an_invented_identity() {
-    for role in [Role::Reader, Role::Member] {
+fn an_evicted_member_cannot_delete_values_under_its_own_or_an_invented_identity() {
+    for is_evicted in [true, false] {
         for author in [hostile_peer(), keypair(10).id()] {
             let (mut world, a, b) = overlay();
-            world.admit(a, hostile_peer(), role);
+            admit_hostile_peer(&mut world, a, is_evicted);
             world.relay_entry(a, hostile_peer(), entry(dot(author, 1, 1), "other", None, [dot(a, 2, 1)]));
             assert!(world.read_key(a, "cfg").is_some(), "a removal counts under its own key only");
             world.relay_entry(a, hostile_peer(), entry(dot(author, 1, 2), "cfg", None, [dot(a, 2, 1)]));
             world.run(5 * S);
-            assert_eq!([a, b].map(|at| world.read_key(at, "cfg").is_none()), [role == Role::Member; 2]);
+            assert_eq!([a, b].map(|at| world.read_key(at, "cfg").is_none()), [!is_evicted; 2]);
         }
     }
 }
@@ -172,29 +181,24 @@ fn invented_generations_of_another_node_only_delay_its_writes() {
 
 #[test]
 fn a_grant_signed_by_an_evicted_admin_gives_no_right_to_write() {
-    // An admin whose key was stolen had invited a reader. Evicting the admin has renewed the reader's grant.
     let (mut world, a, b) = overlay();
     let stolen = keypair(8);
-    let reader = keypair(9).id();
+    let thief = hostile_peer();
     let of_stolen = Grant::by_root(&world.root, stolen.id(), Role::Admin);
-    world.change_access(a, AccessChange::Grant(Grant::by_root(&world.root, reader, Role::Reader)));
     world.evict(a, stolen.id());
-    world.admit(a, reader, Role::Reader);
-    world.relay_entry(a, reader, entry(dot(reader, 3, 1), "cfg", None, [dot(a, 2, 1)]));
-    assert!(world.read_key(a, "cfg").is_some(), "control");
 
-    let void = Grant::by_admin(&stolen, &of_stolen, reader, Role::Member).unwrap();
+    // The transport has admitted the thief just before the eviction.
+    let void = Grant::by_admin(&stolen, &of_stolen, thief, Role::Member).unwrap();
+    let version = chinwag_base::PROTOCOL_VERSION;
+    world.input(a, Input::Connected { peer: thief, grant: Box::new(void.clone()), version });
     let mut statement = world.record_of(b).statement().clone();
-    statement.id = reader;
-    statement.name = "reader".parse().unwrap();
-    world.send_member_record(a, reader, Record::sign_statement(&keypair(9), void, statement));
-    world.relay_entry(a, reader, entry(dot(reader, 3, 1), "cfg", None, [dot(a, 2, 1)]));
+    statement.id = thief;
+    statement.name = "thief".parse().unwrap();
+    world.send_member_record(a, thief, Record::sign_statement(&keypair(9), void, statement));
+    world.relay_entry(a, thief, entry(dot(thief, 3, 1), "cfg", None, [dot(a, 2, 1)]));
     world.run(3 * S);
-    assert_eq!(
-        [a, b].map(|at| world.read_key(at, "cfg").is_some()),
-        [true; 2],
-        "the reader must not delete it"
-    );
+    assert_eq!([a, b].map(|at| world.read_key(at, "cfg").is_some()), [true; 2]);
+    assert!(world.closed.contains(&(a, thief)) && !world.node(a).membership().is_member(&thief));
 }
 
 #[test]
@@ -202,10 +206,10 @@ fn a_relay_cannot_swap_the_grant_in_another_members_record() {
     for is_swapped in [false, true] {
         let mut world = World::new();
         let a = world.join(1);
-        let b = world.join_as(2, Role::Reader, Recovered::default());
+        let b = world.join(2);
         let old = world.record_of(b).grant().clone();
         world.connect(a, b);
-        world.change_access(a, AccessChange::Grant(Grant::by_root(&world.root, b, Role::Member)));
+        world.change_access(a, AccessChange::Grant(Grant::by_root(&world.root, b, Role::Admin)));
         // The grant is the last field of a record.
         use chinwag_base::codec::{decode, encode};
         let valid = world.record_of(b);
@@ -215,9 +219,9 @@ fn a_relay_cannot_swap_the_grant_in_another_members_record() {
             bytes.extend(encode(&old));
         }
         let returning = world.join(3);
-        let reader = hostile_peer();
-        world.admit(returning, reader, Role::Reader);
-        world.send_member_record(returning, reader, decode::<65_536, Record>(&bytes).unwrap());
+        let relay = hostile_peer();
+        world.admit(returning, relay, Role::Member);
+        world.send_member_record(returning, relay, decode::<65_536, Record>(&bytes).unwrap());
         assert_eq!(world.node(returning).membership().is_member(&b), !is_swapped);
         world.connect(returning, a);
         world.connect(returning, b);
@@ -226,6 +230,7 @@ fn a_relay_cannot_swap_the_grant_in_another_members_record() {
         world.run(5 * S);
         assert!(world.read_key(a, "k").is_some(), "control");
         assert!(world.read_key(returning, "k").is_some(), "swapped: {is_swapped}");
+        assert_eq!(world.role_of(returning, b), Some(Role::Admin), "swapped: {is_swapped}");
     }
 }
 

@@ -4,12 +4,8 @@
 use super::Damage;
 use crate::faults::rng::Rng;
 use crate::healing::{flip, run_all, shut_down, zero_header};
-use chinwag_harness::{
-    Daemon, TestEnv, ensure, eventually, eventually_with_timeout, set, settings, wait_converged,
-};
-use redb::ReadableDatabase as _;
+use chinwag_harness::{Daemon, TestEnv, ensure, eventually_with_timeout, set, settings, wait_converged};
 use std::collections::BTreeSet;
-use std::path::Path;
 use std::time::Duration;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -17,7 +13,6 @@ enum Peer {
     Current,
     Off,
     FarBehind,
-    Reader,
     DamagedToo,
     None,
 }
@@ -30,7 +25,7 @@ enum Fault {
 }
 
 /// The commands in hints that change data, or lead to further hints.
-const HINTS: &str = r"(data (accept-loss|snapshots|import /[^\n]*|restore [^\n]*)|grant peer --role member)";
+const HINTS: &str = r"data (accept-loss|snapshots|import /[^\n]*|restore [^\n]*)";
 
 /// Runs each command that a hint names, once. `restores` includes the restore of all deleted keys.
 async fn follow_hints(env: &TestEnv, restores: bool) {
@@ -61,7 +56,7 @@ async fn values(env: &TestEnv, member: &str, keys: &str) -> String {
     values.join(" ")
 }
 
-/// The stopped victim and its stopped peer. Each has writes that the other lacks, unless it is a reader.
+/// The stopped victim and its stopped peer. Each has writes that the other lacks.
 async fn overlay(env: &TestEnv, kind: Peer) -> (Daemon, Option<Daemon>) {
     let [mut victim] =
         env.overlay_with(["victim"], &["--listen", "127.0.0.1:0", "--history-max", "64KiB"]).await;
@@ -82,8 +77,7 @@ async fn overlay(env: &TestEnv, kind: Peer) -> (Daemon, Option<Daemon>) {
     .await;
     let mut peer = None;
     if kind != Peer::None {
-        let role = if kind == Peer::Reader { "reader" } else { "member" };
-        let invite = env.run(&format!("-n victim invite --role {role} --json")).await.exits(0).json();
+        let invite = env.run("-n victim invite --json").await.exits(0).json();
         let peer = peer.insert(
             env.start_with(
                 "peer",
@@ -103,7 +97,7 @@ async fn overlay(env: &TestEnv, kind: Peer) -> (Daemon, Option<Daemon>) {
     }
     run_all(env, "victim", &["data compact"]).await;
     shut_down(&mut victim).await;
-    if let Some(peer) = peer.as_mut().filter(|_| kind != Peer::Reader) {
+    if let Some(peer) = &mut peer {
         peer.restart().await;
         run_all(env, "peer", &["set password new", "del token", "srem allowed eve"]).await;
         shut_down(peer).await;
@@ -161,7 +155,7 @@ async fn trial(kind: Peer, fault: Fault) {
     )
     .await;
     let expected = match kind {
-        Peer::Reader | Peer::None => "100 old old eve,joe the-real-host",
+        Peer::None => "100 old old eve,joe the-real-host",
         _ => "100 new  joe the-real-host",
     };
     for member in [&victim].into_iter().chain(&peer) {
@@ -204,11 +198,6 @@ async fn hints_are_safe_beside_a_peer_that_is_far_behind() {
 }
 
 #[tokio::test]
-async fn hints_are_safe_beside_a_reader() {
-    trials(Peer::Reader).await;
-}
-
-#[tokio::test]
 async fn hints_are_safe_beside_a_damaged_peer() {
     trials(Peer::DamagedToo).await;
 }
@@ -235,46 +224,4 @@ async fn undos_are_safe_while_the_peer_is_off() {
     peer.restart().await;
     wait_converged(&[&victim, &peer]).await;
     assert_eq!(values(&env, "peer", "stock password db/host").await, "105 new the-real-host");
-}
-
-/// Damages the cell of `key`, but not its writes in the log.
-fn damage_cell(store: &Path, key: &str) {
-    let cells = redb::TableDefinition::<(&str, u32), &[u8]>::new("cells");
-    let db = redb::Database::open(store).unwrap();
-    let row =
-        db.begin_read().unwrap().open_table(cells).unwrap().get((key, 0)).unwrap().unwrap().value().to_vec();
-    drop(db);
-    flip(store, &row, row.len() - 1);
-}
-
-#[tokio::test]
-async fn the_hint_names_a_reader_that_is_ahead_of_the_other_writer() {
-    let env = TestEnv::new();
-    let (mut victim, Some(mut peer)) = overlay(&env, Peer::FarBehind).await else { unreachable!() };
-    victim.restart().await;
-    run_all(&env, "victim", &["set last logged", "data compact"]).await;
-    let invite = env.run("-n victim invite --role reader --json").await.exits(0).json();
-    let join = ["--join", invite["token"].as_str().unwrap()];
-    let reader = env.start_with("reader", &["--listen", "127.0.0.1:0"], &join).await;
-    wait_converged(&[&victim, &reader]).await;
-    shut_down(&mut victim).await;
-    damage_cell(&victim.data.join("store.redb"), "last");
-    victim.restart().await;
-    peer.restart().await;
-    eventually("the reader is in sync, with the writes of the peer", async || {
-        let password = values(&env, "reader", "password").await;
-        let in_sync = victim.status().await.in_sync.members;
-        ensure(password == "new" && in_sync == 2, || format!("{password}, {in_sync} in sync"))
-    })
-    .await;
-
-    let promotion = "grant reader --role member";
-    eventually("the hint names the reader", async || {
-        let hint = env.run("-n victim get last").await.exits(7).err;
-        ensure(hint.contains(promotion), || hint)
-    })
-    .await;
-    run_all(&env, "victim", &[promotion]).await;
-    wait_converged(&[&victim, &reader, &peer]).await;
-    assert_eq!(values(&env, "peer", "last").await, "logged");
 }

@@ -517,7 +517,7 @@ fn write_json_seeds() {
         ),
         (1, "dht-del", r#"{"op":"del","key":"app/config"}"#),
         (2, "init", r#"{"name":"home"}"#),
-        (3, "invite", r#"{"uses":3,"expires_s":600,"role":"reader"}"#),
+        (3, "invite", r#"{"uses":3,"expires_s":600,"role":"admin"}"#),
         (4, "join", r#"{"token":"cw2home-AAAA","merge":true,"timeout_ms":9}"#),
         (
             6,

@@ -14,11 +14,11 @@ use std::sync::LazyLock;
 pub const NOW: WallTime = WallTime::from_unix_ms(1_800_000_000_000);
 /// The number of the node that receives the fuzzed input.
 pub const ME: u8 = 1;
-/// The peers of that node: two members admitted by an admin, a reader,
+/// The peers of that node: two members admitted by an admin, one admitted by the root,
 /// and one without a grant of this overlay.
 pub const PEERS: [u8; 4] = [2, 3, 4, 5];
-/// The peer whose role is reader.
-pub const READER: u8 = 4;
+/// The peer whose grant the root has signed.
+const ADMITTED_BY_ROOT: u8 = 4;
 
 static KEYS: LazyLock<Vec<Keypair>> =
     LazyLock::new(|| (0..=9).map(|n| Keypair::from_secret([n; 32])).collect());
@@ -53,7 +53,7 @@ fn issue(n: u8) -> Grant {
     let admin = Grant::by_root(keypair(9), id(ME), Role::Admin);
     match n {
         ME => admin,
-        READER => Grant::by_root(keypair(9), id(n), Role::Reader),
+        ADMITTED_BY_ROOT => Grant::by_root(keypair(9), id(n), Role::Member),
         _ => Grant::by_admin(keypair(ME), &admin, id(n), Role::Member).expect("an admin grants"),
     }
 }

@@ -25,7 +25,7 @@ impl Signed {
         let eviction = Removal::by_admin(&admin, own.clone(), key.id(), name(), at).unwrap();
         Signed {
             invited: grant(invited),
-            grants: [Role::Reader, Role::Member, Role::Admin]
+            grants: [Role::Member, Role::Admin]
                 .map(|role| (role, Arc::new(AccessChange::Grant(grant(role)))))
                 .into(),
             eviction: Arc::new(AccessChange::Removal(eviction)),
@@ -78,11 +78,11 @@ fn explore(keys: &[Signed], list: &AccessList, models: &[Model], steps: usize) -
 
 #[test]
 fn a_nodes_role_is_the_highest_of_its_valid_grants_until_it_is_removed() {
-    for first in [Role::Reader, Role::Member] {
-        let invited = |n| if n == 0 { first } else { Role::Reader };
+    for first in [Role::Member, Role::Admin] {
+        let invited = |n| if n == 0 { first } else { Role::Member };
         let keys: Vec<Signed> =
             (0..=STEPS_MAX as u8).map(|n| Signed::for_key_number(n, invited(n))).collect();
         let states = explore(&keys, &AccessList::default(), &[Model::invited(&keys[0])], 0);
-        assert_eq!(states, 1 + 6 + 36 + 216 + 1_296);
+        assert_eq!(states, 1 + 5 + 25 + 125 + 625);
     }
 }

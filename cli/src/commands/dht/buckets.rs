@@ -8,7 +8,6 @@ use chinwag_base::key::printable;
 ///
 /// Bucket N has up to twenty live members whose XOR distance from this member is between 2^N and 2^(N+1).
 /// About half of all members belong to bucket 255, and a quarter to 254. A lookup starts with them.
-/// Readers own no records, and are in no bucket.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Examples:
   chinwag dht buckets")]

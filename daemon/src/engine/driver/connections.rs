@@ -7,7 +7,7 @@ use crate::engine::gauges::Gauges;
 use crate::events::{LogEvent, Reporter};
 use chinwag_api::event::Level;
 use chinwag_base::limits::ADDRESSES_MAX;
-use chinwag_base::{AccessChange, Address, Lane, Moment, NodeId, Role};
+use chinwag_base::{AccessChange, Address, Lane, Moment, NodeId};
 use chinwag_membership::{DisconnectCause, Input as Membership, Record, Route};
 use chinwag_net::dns::{self, LOOKUP_TIMEOUT};
 use chinwag_net::kad::Contacts;
@@ -227,12 +227,8 @@ impl Connections {
     pub(super) fn update_routing(&mut self, membership: &chinwag_membership::Membership) {
         if std::mem::take(&mut self.are_contacts_stale) {
             let records = membership.alive_peers().filter_map(|peer| membership.record_of(&peer));
-            // A reader owns no records, so a lookup must not end at one.
-            // It is a client of Kademlia, in libp2p's terms.
-            let owners =
-                records.filter(|record| membership.role(record.grant()).is_some_and(Role::may_write));
             let contacts: Contacts =
-                owners.map(|record| (record.id(), record.statement().addresses.to_vec())).collect();
+                records.map(|record| (record.id(), record.statement().addresses.to_vec())).collect();
             if contacts != self.contacts
                 && self.network().is_some_and(|network| network.set_contacts(contacts.clone()))
             {

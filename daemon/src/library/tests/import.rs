@@ -169,7 +169,7 @@ async fn a_key_that_another_client_writes_during_an_import_keeps_that_value() {
 #[tokio::test]
 async fn an_unmet_wait_is_reported_also_when_the_import_is_repeated() {
     let dir = tempfile::tempdir().unwrap();
-    let (ada, bob) = start_pair(&dir, Role::Member).await;
+    let (ada, bob) = start_pair(&dir).await;
     let file = export::encode(&registers(300));
     let waiting = |wait| ImportOptions { wait: Some(wait), timeout_ms: Some(1), ..options(Existing::Skip) };
     assert_eq!(
@@ -306,14 +306,16 @@ async fn a_restore_saves_all_overwritten_values_in_one_file() {
 }
 
 #[tokio::test]
-async fn a_reader_cannot_import_and_keeps_no_undo_file() {
+async fn an_evicted_node_cannot_import_and_keeps_no_undo_file() {
     let dir = tempfile::tempdir().unwrap();
-    let (ada, bob) = start_pair(&dir, Role::Reader).await;
+    let (ada, bob) = start_pair(&dir).await;
     bob.wait_for_write(&ada.set("k", "v").await.unwrap().token, MINUTE).await.unwrap();
+    assert_eq!(http_error(&ada, "POST", paths::EVICT, r#"{"member":"bob"}"#).await, None);
+    wait_until(async || bob.members().await.is_err()).await;
     let same = [register("k", "v")];
     let refused = import(&bob, &same, Existing::Skip).await;
-    assert_same_error(&bob, refused, ErrorKind::ReadOnly, paths::IMPORT, &export::encode(&same)).await;
-    assert_eq!(bob.del("k").with_undo().await.unwrap_err().kind, ErrorKind::ReadOnly);
+    assert_same_error(&bob, refused, ErrorKind::NotMember, paths::IMPORT, &export::encode(&same)).await;
+    assert_eq!(bob.del("k").with_undo().await.unwrap_err().kind, ErrorKind::NotMember);
     assert_eq!(undo_files(&bob), 0);
     tokio::join!(ada.stop(), bob.stop());
 }

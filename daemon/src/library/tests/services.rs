@@ -46,7 +46,7 @@ fn set_op(key: &str, value: &str) -> Op {
 #[tokio::test]
 async fn keys_of_a_later_release_are_replicated_and_kept_from_clients() {
     let dir = tempfile::tempdir().unwrap();
-    let (ada, bob) = start_pair(&dir, Role::Member).await;
+    let (ada, bob) = start_pair(&dir).await;
     let key = "_chinwag/feature/state";
     write_reserved(&ada, set_op(key, "value")).await;
     wait_until(async || bob.keys("_chinwag/").await.unwrap() == [key]).await;
@@ -58,7 +58,7 @@ async fn keys_of_a_later_release_are_replicated_and_kept_from_clients() {
 #[tokio::test]
 async fn ttl_reports_and_maintenance_reach_the_other_members() {
     let dir = tempfile::tempdir().unwrap();
-    let (ada, bob) = start_pair(&dir, Role::Member).await;
+    let (ada, bob) = start_pair(&dir).await;
     register(&ada, "web", vec![CheckDefinition::new(Probe::Ttl { ttl_ms: 3_600_000 })]).await;
     assert_eq!(listed(&ada).await, "ada/web critical");
     let report =
@@ -90,7 +90,7 @@ async fn ttl_reports_and_maintenance_reach_the_other_members() {
 #[tokio::test]
 async fn the_owner_repairs_its_keys_and_the_catalog_ignores_foreign_values() {
     let dir = tempfile::tempdir().unwrap();
-    let (ada, bob) = start_pair(&dir, Role::Member).await;
+    let (ada, bob) = start_pair(&dir).await;
     register(&ada, "web", vec![]).await;
     wait_for_catalog(&bob, "ada/web passing").await;
     let key = key_of(&ada, "web").await;
@@ -116,21 +116,9 @@ async fn the_owner_repairs_its_keys_and_the_catalog_ignores_foreign_values() {
 }
 
 #[tokio::test]
-async fn a_reader_lists_services_but_registers_none() {
-    let dir = tempfile::tempdir().unwrap();
-    let (ada, bob) = start_pair(&dir, Role::Reader).await;
-    let refused = services::register(bob.state(), "web".into(), web(vec![])).await;
-    assert_eq!(refused.unwrap_err().kind, ErrorKind::ReadOnly);
-    assert!(!bob.state().data_dir().services_path().exists());
-    register(&ada, "web", vec![]).await;
-    wait_for_catalog(&bob, "ada/web passing").await;
-    tokio::join!(ada.stop(), bob.stop());
-}
-
-#[tokio::test]
 async fn an_eviction_deletes_the_members_keys() {
     let dir = tempfile::tempdir().unwrap();
-    let (ada, bob) = start_pair(&dir, Role::Member).await;
+    let (ada, bob) = start_pair(&dir).await;
     register(&bob, "web", vec![]).await;
     wait_for_catalog(&ada, "bob/web passing").await;
     assert_eq!(http_error(&ada, "POST", paths::EVICT, r#"{"member":"bob"}"#).await, None);
@@ -142,12 +130,13 @@ async fn an_eviction_deletes_the_members_keys() {
 #[tokio::test]
 async fn a_refused_leave_publishes_the_services_again() {
     let dir = tempfile::tempdir().unwrap();
-    // A reader can't take over.
-    let (ada, bob) = start_pair(&dir, Role::Reader).await;
+    let (ada, bob) = start_pair(&dir).await;
     register(&ada, "web", vec![]).await;
     wait_for_catalog(&bob, "ada/web passing").await;
+    // A stopped member can't take over.
+    bob.stop().await;
     let refused = crate::ops::leave::leave(ada.state(), false, Some(MINUTE)).await;
     assert_eq!(refused.unwrap_err().kind, ErrorKind::Refused);
     wait_for_catalog(&ada, "ada/web passing").await;
-    tokio::join!(ada.stop(), bob.stop());
+    ada.stop().await;
 }

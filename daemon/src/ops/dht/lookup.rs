@@ -125,8 +125,8 @@ impl Routing {
         }
         let after_ms = self.elapsed().as_millis() as u64;
         let key = self.key.to_string();
-        let report = engine.query(move |node, reporter, now| {
-            let lookup = lookup.map(|lookup| describe(node, reporter, now, cause, &lookup, &list_owners));
+        let report = engine.query(move |_, reporter, _| {
+            let lookup = lookup.map(|lookup| describe(reporter, cause, &lookup, &list_owners));
             reporter.emit(log_event(key, cause, lookup.as_ref(), &listed).with("after_ms", after_ms));
             lookup
         });
@@ -188,17 +188,7 @@ fn are_all_members_connected(node: &Node) -> bool {
         .all(|id| id == membership.me() || membership.is_connected(&id))
 }
 
-fn describe(
-    node: &Node,
-    reporter: &Reporter,
-    now: Moment,
-    cause: LookupCause,
-    lookup: &Lookup,
-    list_owners: &[NodeId],
-) -> DhtLookup {
-    // This node is among the nearest even if it is a reader.
-    let may_own =
-        |id: &&NodeId| node.membership().member(now, id).is_none_or(|member| member.role.may_write());
+fn describe(reporter: &Reporter, cause: LookupCause, lookup: &Lookup, list_owners: &[NodeId]) -> DhtLookup {
     let steps = lookup.steps.iter().map(|step| DhtLookupStep {
         name: reporter.name(&step.node),
         id: step.node,
@@ -210,13 +200,7 @@ fn describe(
     DhtLookup {
         cause,
         steps: steps.collect(),
-        found_owners: lookup
-            .nearest
-            .iter()
-            .filter(may_own)
-            .take(OWNERS_DEFAULT)
-            .map(|id| reporter.name(id))
-            .collect(),
+        found_owners: lookup.nearest.iter().take(OWNERS_DEFAULT).map(|id| reporter.name(id)).collect(),
         list_owners: list_owners.iter().map(|id| reporter.name(id)).collect(),
     }
 }

@@ -222,14 +222,13 @@ fn ask_failure(error: DhtError, key: &RecordKey) -> Failure {
     let message = error.to_string();
     match error {
         DhtError::Busy { .. } => Failure::new(Kind::Busy, message).hint("try again in a moment"),
-        DhtError::Reader => Failure::new(Kind::ReadOnly, message),
+        DhtError::NoRole => Failure::new(Kind::NotMember, message),
         DhtError::Quorum { .. } => Failure::new(Kind::BadRequest, message).hint("chinwag members"),
         DhtError::Timeout { .. } => Failure::new(Kind::Timeout, message).hint("chinwag members"),
         DhtError::Refused { why } => {
             let kind = match why {
                 Refusal::Busy | Refusal::Leaving => Kind::Busy,
                 Refusal::Disk(_) | Refusal::Full => Kind::Storage,
-                Refusal::Reader => Kind::ReadOnly,
                 Refusal::Publisher => Kind::Permission,
                 // The owner is full, holds another type, or considers the record expired.
                 // An oversized record is refused before any owner is asked.

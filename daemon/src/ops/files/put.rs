@@ -50,7 +50,7 @@ pub(crate) struct Put {
 
 impl Put {
     /// # Errors
-    /// If the name or the query is invalid, or this node may not write.
+    /// If the name or the query is invalid, or this node is not a member.
     pub(crate) async fn begin(state: &Arc<State>, name: &str, query: FilePutQuery) -> Result<Self, Failure> {
         let engine = state.overlay_engine().await?;
         let name = parse_name(name)?;
@@ -202,9 +202,8 @@ impl Put {
             commit(&self.state, ops, Wait::Online, Some(timeout)).await.map_err(explain_ended_upload)?;
         // From here on an error must not release the chunks.
         self.pin.is_named = true;
-        // A file is only as safe as its least copied part, and that includes its name. A reader can't pass
-        // the name on, so it doesn't count.
-        let holders = self.fewest_copies.min(written.writers);
+        // A file is only as safe as its least copied part, and that includes its name.
+        let holders = self.fewest_copies.min(written.holders);
         let copies = owners.stored_count(holders);
         if !owners.is_met(self.query.wait, holders)
             || self.query.wait == Some(chinwag_api::Wait::Online) && !written.met

@@ -92,8 +92,7 @@ pub(super) async fn reasons(engine: &Engine, refusing: &BTreeSet<String>) -> Res
 fn free_bytes_of_online_members(node: &Node, now: Moment) -> Option<Vec<(NodeId, u64)>> {
     let membership = node.membership();
     let mut free = Vec::new();
-    for member in membership.members(now).filter(|member| member.state.is_online() && member.role.may_write())
-    {
+    for member in membership.members(now).filter(|member| member.state.is_online() && member.role.is_some()) {
         let is_current = member.id == membership.me() || membership.is_connected(&member.id);
         free.push((member.id, node.dht().free_bytes(&member.id).filter(|_| is_current)?));
     }

@@ -72,7 +72,7 @@ fn failure_kind(error: &WriteError) -> Kind {
         }
         WriteError::TooManyOps { .. } => Kind::TooLarge,
         WriteError::NoOps => Kind::BadRequest,
-        WriteError::ReadOnly => Kind::ReadOnly,
+        WriteError::NoRole => Kind::NotMember,
         WriteError::Storage(_) => Kind::Storage,
     }
 }

@@ -57,7 +57,7 @@ impl World {
         }
         for (a, b) in links(options.nodes) {
             for (at, peer) in [(a, b), (b, a)] {
-                world.handle(at, Input::PeerUp { peer: members[peer].node, role: Role::Member });
+                world.handle(at, Input::PeerUp { peer: members[peer].node });
             }
         }
         world
@@ -74,7 +74,7 @@ impl World {
         self.hosts.add(node);
         self.start(number, Gossip::new(Config::default(), me, signer, Recovered::default(), seed, now));
         self.handle(number, Input::Wall(WallTime::from_unix_ms(WALL_MS + now.as_millis())));
-        Member { node, state: MemberState::Alive, is_silent: false, generation, role: Role::Member }
+        Member { node, state: MemberState::Alive, is_silent: false, generation, role: Some(Role::Member) }
     }
 
     fn send(&mut self, from: usize, to: usize, lane: Lane, message: Message) {
