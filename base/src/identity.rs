@@ -166,14 +166,6 @@ impl Keypair {
         NodeId(self.0.verifying_key().to_bytes())
     }
 
-    /// A secret that only this node and `peer` can compute: X25519 of their keys (RFC 7748, section 6.1), to
-    /// be hashed before use. One key may be used for both key exchange and signatures (Thormarker, IACR
-    /// ePrint 2021/509). `None` if `peer` is not a valid public key, or has small order.
-    pub fn shared_secret(&self, peer: &NodeId) -> Option<[u8; 32]> {
-        let key = VerifyingKey::from_bytes(&peer.0).ok().filter(|key| !key.is_weak())?;
-        Some(key.to_montgomery().mul_clamped(self.0.to_scalar_bytes()).to_bytes())
-    }
-
     /// Signs `message`. Deterministic (RFC 8032).
     pub fn sign(&self, message: &[u8]) -> Signature {
         Signature(self.0.sign(message).to_bytes())

@@ -18,7 +18,7 @@ pub(crate) mod log_filter;
 mod origin;
 mod server_address;
 
-pub use address::{Announce, GATEWAY_PORT, Listen, RendezvousDht};
+pub use address::{Announce, GATEWAY_PORT, Listen};
 pub use args::{DaemonArgs, InviteSource, Overrides, parse_invite};
 pub use change::{Change, SettingFlags, setting_names};
 pub use chinwag_net::PORT;
@@ -82,10 +82,6 @@ pub struct Config {
     /// Ask the router to forward a port (PCP, NAT-PMP, UPnP) when a member has no direct connection
     #[arg(long, default_value = "on")]
     pub port_mapping: bool,
-    /// Find members that have moved through a BitTorrent DHT: mainline for the public one, or HOST:PORT,… of
-    /// bootstrap nodes [default: none]
-    #[arg(long, value_name = "DHT")]
-    pub rendezvous: Option<RendezvousDht>,
     /// Store at most this many bytes of files here, such as 20GiB; 0 stores none [default:
     /// a tenth of the disk]
     #[arg(long, value_name = "BYTES", value_parser = amount::bytes)]

@@ -8,7 +8,6 @@ mod hook;
 pub(crate) mod memory;
 mod pending_join;
 mod reception;
-mod rendezvous;
 mod repair;
 mod runtime_dir;
 mod services;
@@ -71,9 +70,6 @@ pub(crate) fn spawn_all(
             }
             unattended::follow_invite(state, join, joined).await;
         });
-    }
-    if let Some(place) = config.rendezvous.clone() {
-        tasks.spawn("rendezvous", rendezvous::run(state.clone(), place));
     }
     if let Some((command, subscription)) = hook {
         tasks.spawn(

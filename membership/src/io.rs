@@ -51,8 +51,6 @@ pub enum Input {
     Tags(Tags),
     /// A peer to dial, from an invite or from discovery.
     Seed { peer: NodeId, addresses: Vec<Address> },
-    /// A member is dialling this node now, from addresses that its record lacks: dial it at once.
-    Rendezvous { peer: NodeId, addresses: Vec<Address> },
     /// A client has waited for this member since that time.
     /// If no frame has arrived meanwhile, it is probed out of turn.
     Awaited { peer: NodeId, since: Moment },

@@ -131,11 +131,6 @@ impl Core for Membership {
                 self.dialer.on_network_changed(cx, view, self.detector.links());
             }
             Input::Seed { peer, addresses } => self.dialer.add_seed(cx, view, peer, addresses),
-            Input::Rendezvous { peer, addresses } => {
-                self.dialer.add_seed(cx, view, peer, addresses);
-                // Both sides must dial at the same time to pass their NATs, so a running dial is replaced.
-                self.dialer.restart(cx, view, self.detector.links(), peer);
-            }
             Input::ConnectionNeeded { peer } => {
                 // In a partial mesh the member may have no planned dial. In a full mesh it has one, which may
                 // be waiting for its turn.

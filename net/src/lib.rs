@@ -5,7 +5,7 @@
 //! | [`transport`] | connections between members by QUIC, TCP or a relay; their admission and their lanes |
 //! | [`kad`] | Kademlia's lookups among the members, and the read-only gateway for other programs |
 //! | [`mdns`] | the discovery of members on a local network |
-//! | [`nat`] | this machine's external addresses, port mapping, and rendezvous |
+//! | [`nat`] | this machine's external addresses, and port mapping |
 //! | [`dns`] | the resolution of host names |
 //! | [`HealthProbe`] | the checks of services |
 //! | [`Backoff`] | the delays between retries |

@@ -3,8 +3,6 @@
 //! - `external_addresses` collects the addresses that peers observe, the router forwards,
 //!   and the operator announces.
 //! - `mapper` decides when to request a port mapping, and `mapped_port` speaks the router's protocols.
-//! - `rendezvous` encrypts the addresses that members exchange through the BitTorrent DHT when all have
-//!   moved.
 //! - `report` describes the result for `status` and `doctor`.
 //!
 //! Hole punching and the choice of relays are in `chinwag_membership`, circuits in `transport::relay`.
@@ -17,13 +15,11 @@
 //! | a dial has run for 500 ms | a hole-punch request makes the peer dial too; a circuit is dialled | `transport::relay` |
 //! | a better connection opens | it takes over the peer's queues | `transport::links` |
 //! | no direct connection for 3 s | the router is asked for a port | `mapper` |
-//! | a member is missing, with `--rendezvous` | addresses are exchanged through the BitTorrent DHT | `tasks::rendezvous` |
 
 mod announced_host;
 mod external_addresses;
 mod mapped_port;
 mod mapper;
-pub mod rendezvous;
 mod report;
 
 pub use announced_host::track_announced_host;

@@ -11,7 +11,6 @@ mod direct;
 mod gateway;
 mod mapped;
 mod relayed;
-mod rendezvous;
 mod testbed;
 
 use chinwag_api::Via;

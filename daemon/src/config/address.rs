@@ -159,48 +159,6 @@ pub(super) fn deserialize_announce<'de, D: Deserializer<'de>>(d: D) -> Result<Ve
     check_announce(&values).map(|()| values).map_err(D::Error::custom)
 }
 
-/// The BitTorrent DHT in which members publish their addresses (`--rendezvous`).
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(try_from = "String", into = "String")]
-pub enum RendezvousDht {
-    /// The public DHT.
-    Mainline,
-    /// The DHT of these bootstrap nodes, each as `HOST:PORT`.
-    Bootstrap(Vec<String>),
-}
-
-impl FromStr for RendezvousDht {
-    type Err = String;
-    fn from_str(text: &str) -> Result<Self, String> {
-        let is_node = |node: &str| {
-            node.split_once(':').is_some_and(|(host, port)| !host.is_empty() && port.parse::<u16>().is_ok())
-        };
-        if text == "mainline" {
-            Ok(RendezvousDht::Mainline)
-        } else if text.split(',').all(is_node) {
-            Ok(RendezvousDht::Bootstrap(text.split(',').map(Into::into).collect()))
-        } else {
-            Err("expected mainline, or HOST:PORT of nodes of a BitTorrent DHT, separated by commas".into())
-        }
-    }
-}
-
-impl TryFrom<String> for RendezvousDht {
-    type Error = String;
-    fn try_from(text: String) -> Result<Self, String> {
-        text.parse()
-    }
-}
-
-impl From<RendezvousDht> for String {
-    fn from(dht: RendezvousDht) -> String {
-        match dht {
-            RendezvousDht::Mainline => "mainline".into(),
-            RendezvousDht::Bootstrap(nodes) => nodes.join(","),
-        }
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -179,7 +179,7 @@ fn the_config_file_may_have_a_byte_order_mark_and_crlf_but_not_utf16() {
 
 #[test]
 fn each_listed_value_has_its_source_and_is_valid_for_config_set() {
-    let file = "listen = ['/ip4/127.0.0.1/tcp/1', '2']\nmdns = false\nrendezvous = 'mainline'\ntags.a = 'b'";
+    let file = "listen = ['/ip4/127.0.0.1/tcp/1', '2']\nmdns = false\nstorage_max = '20GiB'\ntags.a = 'b'";
     let settings = load(file, "--mdns on --history-max 1M").unwrap().settings().settings;
     let listed = |name: &str| {
         let setting = settings.iter().find(|setting| setting.name == name).unwrap();

@@ -160,12 +160,12 @@ impl ExternalAddresses {
         self.observations.values().map(|(at, _)| *at).filter(move |at| !is_own(at))
     }
 
-    pub fn quic_port(&self, is_v4: bool) -> Option<u16> {
+    pub(super) fn quic_port(&self, is_v4: bool) -> Option<u16> {
         let is_quic = |own: &&Address| own.transport == Transport::Quic && own.socket.is_ipv4() == is_v4;
         self.listening.iter().find(is_quic).map(|own| own.socket.port())
     }
 
-    pub fn listening(&self) -> &[Address] {
+    pub(super) fn listening(&self) -> &[Address] {
         &self.listening
     }
 
