@@ -51,20 +51,6 @@ pub enum DhtOp {
         #[serde(flatten, with = "bytes::field")]
         value: Bytes,
     },
-    /// Adds an element to a set.
-    #[serde(rename = "sadd")]
-    Add {
-        /// The element.
-        #[serde(flatten, with = "bytes::field")]
-        value: Bytes,
-    },
-    /// Removes an element from a set.
-    #[serde(rename = "srem")]
-    Rm {
-        /// The element.
-        #[serde(flatten, with = "bytes::field")]
-        value: Bytes,
-    },
     /// Deletes the cell.
     Del {},
 }
@@ -111,7 +97,7 @@ impl DhtWrite {
 pub struct DhtWritten {
     /// The cell's key.
     pub key: String,
-    /// False if the key or element to remove was absent, so that nothing was written.
+    /// False if the key to delete was absent, so that nothing was written.
     pub changed: bool,
     /// The number of members that have confirmed storing the write durably, at most `owners`.
     pub holders: u64,
@@ -380,12 +366,8 @@ pub struct DhtRow {
 pub enum DhtKind {
     /// Bytes addressed by their hash.
     Blob,
-    /// A cell with one value.
+    /// A cell with a value, or with several after concurrent puts.
     Register,
-    /// A cell with elements.
-    Set,
-    /// A cell to which a register and a set were written concurrently.
-    Conflict,
     /// A deleted cell, kept until no old copy can return.
     Tombstone,
     /// A kind that this build does not know.
@@ -398,8 +380,6 @@ impl fmt::Display for DhtKind {
         f.pad(match self {
             DhtKind::Blob => "blob",
             DhtKind::Register => "register",
-            DhtKind::Set => "set",
-            DhtKind::Conflict => "conflict",
             DhtKind::Tombstone => "deleted",
             DhtKind::Unknown => "unknown",
         })

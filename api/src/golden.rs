@@ -72,7 +72,7 @@ const REPLIES: &str = r#"{"schema":"chinwag.index/1","endpoints":[{"method":"GET
 {"schema":"chinwag.file_put/1","name":"f","hash":"abababababababababababababababababababababababababababababababab","bytes":7,"copies":1,"owners":3,"offline":["cy"],"full":["bob"],"replaced":false,"after_ms":1.5,"expires_unix_ms":9}
 {"schema":"chinwag.file_get/1","hash":"abababababababababababababababababababababababababababababababab","bytes":7,"resumed_bytes":0,"concurrent":["abababababababababababababababababababababababababababababababab"],"after_ms":1.5}
 {"schema":"chinwag.file_rm/1","name":"f","restorable_until_unix_ms":9,"offline":["cy"]}
-{"schema":"chinwag.dht_records/1","records":[{"key":"k","kind":"set","bytes":7,"rank":0,"expires_unix_ms":null,"publisher":"ada"},{"hash":"abababababababababababababababababababababababababababababababab","kind":"blob","bytes":7,"rank":null,"expires_unix_ms":null,"publisher":"ada"}],"next":"c"}
+{"schema":"chinwag.dht_records/1","records":[{"key":"k","kind":"register","bytes":7,"rank":0,"expires_unix_ms":null,"publisher":"ada"},{"hash":"abababababababababababababababababababababababababababababababab","kind":"blob","bytes":7,"rank":null,"expires_unix_ms":null,"publisher":"ada"}],"next":"c"}
 {"schema":"chinwag.services/1","overlay_name":"home","members":[{"name":"pi","id":"12D3KooWAHoEkEqnKzM5PXFygh2movVBCSX3k8tDsT2cneU68Gyt","self":true,"state":"alive","address":"192.168.1.14","direct":true,"port":7171,"tags":{},"health":{"id":"serfHealth","name":"Serf Health Status","kind":"member","status":"passing","notes":"","output":"pi is online"}}],"instances":[{"member":"pi","member_id":"12D3KooWAHoEkEqnKzM5PXFygh2movVBCSX3k8tDsT2cneU68Gyt","address":"192.168.1.14","status":"critical","id":"web","name":"web","port":8080,"registered_address":null,"tags":["v2"],"meta":{"rack":"1"},"weights":{"passing":1,"warning":1},"checks":[{"id":"service:web","name":"ping","kind":"tcp","status":"critical","notes":"","output":"connection refused"}]}]}
 {"schema":"chinwag.ip/1","name":"pi","id":"12D3KooWAHoEkEqnKzM5PXFygh2movVBCSX3k8tDsT2cneU68Gyt","self":true,"state":"alive","address":"192.168.1.14","direct":true,"port":7171,"tags":{},"health":{"id":"serfHealth","name":"Serf Health Status","kind":"member","status":"passing","notes":"","output":"pi is online"}}
 {"schema":"chinwag.service/1","member":"pi","member_id":"12D3KooWAHoEkEqnKzM5PXFygh2movVBCSX3k8tDsT2cneU68Gyt","address":"192.168.1.14","status":"critical","id":"web","name":"web","port":8080,"registered_address":null,"tags":["v2"],"meta":{"rack":"1"},"weights":{"passing":1,"warning":1},"checks":[{"id":"service:web","name":"ping","kind":"tcp","status":"critical","notes":"","output":"connection refused"}]}
@@ -143,12 +143,7 @@ fn requests_round_trip_and_reject_unknown_fields() {
 
 #[test]
 fn dht_writes_round_trip() {
-    for op in [
-        r#""op":"set","value":"v""#,
-        r#""op":"sadd","value_base64":"/w==""#,
-        r#""op":"srem","value":"v""#,
-        r#""op":"del""#,
-    ] {
+    for op in [r#""op":"set","value":"v""#, r#""op":"set","value_base64":"/w==""#, r#""op":"del""#] {
         let text = format!(r#"{{"key":"k",{op},"ttl_ms":5,"wait":2,"trace":true}}"#);
         assert_eq!(serde_json::to_string(&DhtWrite::from_json(text.as_bytes()).unwrap()).unwrap(), text);
     }

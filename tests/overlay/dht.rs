@@ -77,12 +77,10 @@ async fn record_put_on_one_member_is_readable_on_all() {
     assert_eq!(output.err.matches("stored").count(), 3, "{output:?}");
     assert_eq!(env.run("-n gamma dht get app/config").await.exits(0).out, "blue");
 
-    // Elements put through different members merge into one set.
-    env.run("-n alpha dht put fruit apple --element").await.exits(0);
-    env.run("-n beta dht put fruit pear --element").await.exits(0);
-    assert_eq!(env.run("-n gamma dht get fruit").await.exits(0).out, "apple\npear\n");
-    env.run("-n gamma dht del fruit --element apple").await.exits(0);
-    assert_eq!(env.run("-n alpha dht get fruit").await.exits(0).out, "pear\n");
+    // A put through another member replaces the value.
+    env.run("-n alpha dht put fruit apple --wait 3").await.exits(0);
+    env.run("-n beta dht put fruit pear").await.exits(0);
+    assert_eq!(env.run("-n gamma dht get fruit").await.exits(0).out, "pear");
 
     // `dht find` lists the owners of a record.
     let output = env.run("-n beta dht find app/config").await.exits(0);
@@ -127,7 +125,6 @@ async fn record_put_on_one_member_is_readable_on_all() {
         output.assert_stderr(&format!("dht get {}\n", long_key(number)));
     }
     env.run("-n alpha dht put k v --wait 9").await.exits(2);
-    env.run("-n alpha dht put fruit v").await.exits(4).assert_stderr("set");
 }
 
 #[tokio::test]

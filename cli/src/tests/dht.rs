@@ -23,17 +23,15 @@ async fn a_put_prints_the_number_of_owners_that_stored_it() {
     let env = TestEnv::with_daemon(|_| FakeResponse::ok(&dht_write_reply("k")));
     let out = |line: &str| output(0, &format!("{line} · on 2 of 3 owners after 1.2 ms\n"), "");
     assert_eq!(env.chinwag(&["dht", "put", "k", "v", "--wait", "2"]).await, out("k = \"v\""));
-    assert_eq!(env.chinwag(&["dht", "put", "k", "v", "--element", "--ttl", "2h"]).await, out("k + \"v\""));
+    assert_eq!(env.chinwag(&["dht", "put", "k", "v", "--ttl", "2h"]).await, out("k = \"v\""));
     assert_eq!(env.chinwag(&["dht", "del", "k"]).await, out("k deleted"));
-    assert_eq!(env.chinwag(&["dht", "del", "k", "--element", "v"]).await, out("k - \"v\""));
     let bodies: Vec<String> = env.fakes[0].requests().into_iter().map(|a| a.body).collect();
     assert_eq!(
         bodies,
         [
             r#"{"key":"k","op":"set","value":"v","wait":2}"#,
-            r#"{"key":"k","op":"sadd","value":"v","ttl_ms":7200000}"#,
+            r#"{"key":"k","op":"set","value":"v","ttl_ms":7200000}"#,
             r#"{"key":"k","op":"del"}"#,
-            r#"{"key":"k","op":"srem","value":"v"}"#,
         ]
     );
 }

@@ -52,16 +52,6 @@ impl<'a> Dht<'a> {
         self.write(key, DhtOp::Set { value: value.into() }).await.map(drop)
     }
 
-    /// Adds an element to a record's set.
-    pub async fn sadd(self, key: &str, element: impl Into<Bytes>) -> Result<()> {
-        self.write(key, DhtOp::Add { value: element.into() }).await.map(drop)
-    }
-
-    /// Removes an element from a record's set. Returns false if the element was absent.
-    pub async fn srem(self, key: &str, element: impl Into<Bytes>) -> Result<bool> {
-        self.write(key, DhtOp::Rm { value: element.into() }).await
-    }
-
     /// Deletes a record. Returns false if it was absent.
     pub async fn del(self, key: &str) -> Result<bool> {
         self.write(key, DhtOp::Del {}).await

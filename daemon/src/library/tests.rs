@@ -271,8 +271,6 @@ async fn the_library_stores_and_fetches_dht_records() {
     dht.set("k", "v").await.unwrap();
     assert_eq!(dht.get("k").await.unwrap().unwrap().text(), Some("v"));
     assert_eq!((dht.del("k").await, dht.del("k").await), (Ok(true), Ok(false)));
-    dht.sadd("s", "a").await.unwrap();
-    assert_eq!((dht.srem("s", "b").await, dht.srem("s", "a").await), (Ok(false), Ok(true)));
     ada.stop().await;
 }
 

@@ -11,7 +11,7 @@ pub(crate) use records::records;
 use super::key::{most_similar, parse_key};
 use crate::engine::{Engine, State};
 use chinwag_api::{
-    BlobHash, Bytes, DhtBlob, DhtBlobQuery, DhtCell, DhtCellQuery, DhtFound, DhtOp, DhtTimeQuery, DhtWrite,
+    BlobHash, DhtBlob, DhtBlobQuery, DhtCell, DhtCellQuery, DhtFound, DhtOp, DhtTimeQuery, DhtWrite,
     DhtWritten, Failure, Kind,
 };
 use chinwag_base::hex::HexError;
@@ -30,25 +30,21 @@ use std::cmp::Reverse;
 /// The longest time to live of a record: a hundred years. A longer value is assumed to be a typing error.
 const TTL_MS_MAX: u64 = 100 * 366 * 24 * 3_600 * 1_000;
 
-/// Changes a cell (a key's CRDT value), and returns once a quorum of its owners has stored the change.
+/// Puts or deletes a cell, and returns once a quorum of its owners has stored the change.
 pub(crate) async fn write(state: &State, request: DhtWrite) -> Result<DhtWritten, Failure> {
     let engine = state.overlay_engine().await?;
     let key = parse_key(&request.key)?;
-    let to_value = |bytes: &Bytes| {
-        bytes.to_value().map_err(|e| {
-            Failure::new(Kind::TooLarge, e.to_string())
-                .hint("chinwag file put PATH    stores files of any size")
-        })
-    };
     let edit = match &request.op {
-        DhtOp::Set { value } => Edit::Set(to_value(value)?),
-        DhtOp::Add { value } => Edit::Add(to_value(value)?),
-        DhtOp::Rm { value } => Edit::Remove(to_value(value)?),
+        DhtOp::Set { value } => {
+            let value = value.to_value().map_err(|e| {
+                Failure::new(Kind::TooLarge, e.to_string())
+                    .hint("chinwag file put PATH    stores files of any size")
+            })?;
+            super::secrets::check_values(state, &[value.as_bytes()]).await?;
+            Edit::Set(value)
+        }
         DhtOp::Del {} => Edit::Delete,
     };
-    if let Edit::Set(value) | Edit::Add(value) = &edit {
-        super::secrets::check_values(state, &[value.as_bytes()]).await?;
-    }
     let expires = expiry_after(request.ttl_ms)?;
     let routing =
         Routing::start(&engine, RecordKey::Cell(key.clone()), request.lookup, request.timeout_ms).await?;
@@ -57,7 +53,7 @@ pub(crate) async fn write(state: &State, request: DhtWrite) -> Result<DhtWritten
     let replies = ask_routed(&engine, ask, routing).await?;
     let (changed, holders, met) = match replies.stored() {
         Ok((holders, has_quorum)) => (true, holders, has_quorum && owners.is_met(request.wait, holders)),
-        // The key or element to remove is absent, and all members that may hold it were asked.
+        // The key to delete is absent, and all members that may hold it were asked.
         Err(failure) if failure.kind == Kind::NoSuchKey => (false, 0, true),
         Err(failure) => return Err(failure),
     };

@@ -5,7 +5,7 @@ use crate::commands::write::warn_of_silent_members;
 use crate::context::Context;
 use crate::duration::{timeout, to_ms};
 use crate::exit::Abort;
-use chinwag_api::{BlobHash, Content, DhtCellQuery, Exit, Failure, Kind};
+use chinwag_api::{BlobHash, DhtCellQuery, Exit, Failure, Kind};
 use std::time::Duration;
 
 /// Print a value from the DHT
@@ -26,7 +26,7 @@ pub(super) struct GetArgs {
     /// Wait at most this long, such as 30s or 5m [default: 8s]
     #[arg(long, value_name = "TIME", value_parser = timeout)]
     timeout: Option<Duration>,
-    /// Print the exact bytes on a terminal too; fails for a set
+    /// Print the exact bytes on a terminal too
     #[arg(long, conflicts_with_all = ["siblings", "json"])]
     raw: bool,
     /// Show how each member answered, and how long it took
@@ -55,7 +55,7 @@ impl GetArgs {
             warn_of_silent_members(&mut context.out, &cell.silent)?;
             print(context, "dht get", &self.key, &[], &cell.content, self.siblings, self.raw)?;
         }
-        Ok(if matches!(cell.content, Content::Conflict { .. }) { Exit::No } else { Exit::Yes })
+        Ok(Exit::Yes)
     }
 
     fn explain(&self, failure: Failure) -> Failure {

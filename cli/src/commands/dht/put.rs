@@ -12,17 +12,13 @@ use chinwag_base::key::printable;
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Examples:
   chinwag dht put motto hello
-  chinwag dht put ticket 42 --ttl 1d --wait all
-  chinwag dht put fruit apple --element")]
+  chinwag dht put ticket 42 --ttl 1d --wait all")]
 pub(super) struct PutArgs {
     /// The key
     key: String,
     /// The value; - reads it from standard input
     #[arg(allow_negative_numbers = true)]
     value: String,
-    /// Add the value to a set instead
-    #[arg(long)]
-    element: bool,
     /// Expire after this time, such as 2h or 7d, or never
     #[arg(long, value_name = "TIME", default_value = "never", value_parser = parse_ttl)]
     ttl: Ttl,
@@ -39,16 +35,14 @@ pub(super) struct PutArgs {
 impl PutArgs {
     pub(super) async fn run(self, context: &mut Context) -> Result<Exit, Abort> {
         let value = input::value(&self.value, &mut context.out)?;
-        let sign = if self.element { "+" } else { "=" };
-        let what = format!("{} {sign} {}", printable(&self.key), quoted_value(&value));
-        let op = if self.element { DhtOp::Add { value } } else { DhtOp::Set { value } };
+        let what = format!("{} = {}", printable(&self.key), quoted_value(&value));
         let request = DhtWrite {
             ttl_ms: self.ttl.ms(),
             wait: self.wait.wait(),
             timeout_ms: self.wait.timeout_ms(),
             trace: self.trace,
             lookup: self.lookup,
-            ..DhtWrite::new(self.key, op)
+            ..DhtWrite::new(self.key, DhtOp::Set { value })
         };
         let reply = context.client()?.dht_write(&request).await?;
         print_written(context, &what, &reply)

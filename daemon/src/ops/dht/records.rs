@@ -8,7 +8,6 @@ use chinwag_api::dht::DHT_PAGE_MAX;
 use chinwag_api::{BlobHash, DhtKind, DhtRecords, DhtRecordsQuery, DhtRow, Failure, Kind, Pattern};
 use chinwag_base::WallTime;
 use chinwag_base::limits::SCAN_RECORDS_MAX;
-use chinwag_crdt::KeyContent;
 use chinwag_dht::{Id, IndexEntry, IndexedContent, RecordKey};
 use chinwag_node::Node;
 
@@ -44,15 +43,8 @@ fn page(node: &Node, reporter: &Reporter, after: Option<Id>, pattern: &Pattern, 
 fn to_row(entry: &IndexEntry, rank: Option<usize>, reporter: &Reporter) -> DhtRow {
     let (kind, bytes) = match &entry.body {
         IndexedContent::Blob { len } => (DhtKind::Blob, *len as usize),
-        IndexedContent::Cell(cell) => {
-            let kind = match cell.read() {
-                None => DhtKind::Tombstone,
-                Some(KeyContent::Register { .. }) => DhtKind::Register,
-                Some(KeyContent::Set(_)) => DhtKind::Set,
-                Some(_) => DhtKind::Conflict,
-            };
-            (kind, cell.weight())
-        }
+        IndexedContent::Cell(cell) if cell.is_deleted() => (DhtKind::Tombstone, cell.weight()),
+        IndexedContent::Cell(cell) => (DhtKind::Register, cell.weight()),
     };
     let (key, hash) = match &entry.key {
         RecordKey::Cell(key) => (Some(key.to_string()), None),
