@@ -267,14 +267,14 @@ pub enum Fact {
         /// Digest of the node's causal clock.
         clock: Digest,
     },
-    /// A client sent a put request for a DHT record: an element to add to a set.
+    /// A client sent a put request for a DHT record.
     RecordPutRequested {
         request: Request,
         /// The host that received the request.
         host: Host,
         key: Key,
-        /// The element, used once per run.
-        element: Value,
+        /// The value, used once per run.
+        value: Value,
     },
     /// A client sent a request to delete a DHT record.
     RecordDeleteRequested {
@@ -291,8 +291,10 @@ pub enum Fact {
     RecordRead {
         host: Host,
         key: Key,
-        /// The elements; `None` if the read failed.
-        elements: Option<Vec<Value>>,
+        /// The live values; `None` if the read failed.
+        values: Option<Vec<Value>>,
+        /// The values that the record contains or has replaced, according to its causal context.
+        seen: Vec<Value>,
     },
     /// A client began to put a file, or to undo its removal.
     UploadBegan {

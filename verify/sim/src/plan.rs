@@ -230,7 +230,7 @@ pub enum Action {
         #[serde(default)]
         wait: WaitFor,
     },
-    /// A client adds an element to a DHT record.
+    /// A client puts a new value into a DHT record.
     Put {
         /// The host that receives the request.
         host: Host,

@@ -20,6 +20,7 @@ pub(crate) mod machine;
 mod members;
 mod network;
 mod oracle;
+mod record_values;
 mod sim_event;
 mod time;
 
@@ -42,6 +43,7 @@ use machine::{Machine, ProcessState};
 use network::Network;
 use rand::{RngExt, SeedableRng};
 use rand_chacha::ChaCha8Rng;
+use record_values::RecordValues;
 use rustc_hash::FxHashMap;
 use sim_event::{ConnectionId, ProcessId, SimEvent};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -84,6 +86,7 @@ pub struct World {
     pub(crate) keys: BTreeSet<Key>,
     /// Every version of a file that a client has begun to put, by its key.
     files: BTreeMap<Key, files::KnownVersion>,
+    record_values: RecordValues,
     pub(crate) requests: u64,
     pub(crate) dials: u64,
     processes: ProcessId,
@@ -137,6 +140,7 @@ impl World {
             written: BTreeMap::new(),
             keys: BTreeSet::new(),
             files: BTreeMap::new(),
+            record_values: RecordValues::default(),
             requests: 0,
             dials: 0,
             processes: 0,

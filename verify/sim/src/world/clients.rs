@@ -2,12 +2,13 @@
 
 use super::World;
 use super::machine::OpenRequest;
+use super::record_values::siblings;
 use crate::checkers::ttl;
 use crate::observation::{Answer, Fact, Host, Request};
 use crate::plan::{PlannedOp, WaitFor};
 use chinwag_base::{Key, Moment, NodeId, RequestId, Value};
 use chinwag_crdt::{Dot, KeyContent, Kind, LeaseDuration, Op};
-use chinwag_dht::{Edit, Outcome, RecordKey, RecordOp};
+use chinwag_dht::{Content, DhtError, Edit, Outcome, RecordKey, RecordOp};
 use chinwag_gossip::Reply::Written;
 use chinwag_gossip::Wait;
 use chinwag_membership::Reply::Reach;
@@ -116,19 +117,26 @@ impl World {
             (OpenRequest::Put(request), Reply::Dht(reply)) => {
                 let stored = matches!(reply.result, Ok(Outcome::Stored { .. }));
                 self.count(if stored { "puts_stored" } else { "puts_failed" });
+                self.record_values.on_answered(request);
                 self.observe(Fact::RecordAnswered { request, stored });
             }
-            (OpenRequest::Read(key), Reply::Dht(reply)) => {
-                let elements = match &reply.result {
-                    Ok(Outcome::Found(None)) => Some(Vec::new()),
-                    Ok(Outcome::Found(Some(record))) => Some(elements(record)),
-                    _ => None,
-                };
-                self.count("records_read");
-                self.observe(Fact::RecordRead { host, key, elements });
-            }
+            (OpenRequest::Read(key), Reply::Dht(reply)) => self.on_record_read(host, key, reply.result),
             _ => {}
         }
+    }
+
+    fn on_record_read(&mut self, host: Host, key: Key, result: Result<Outcome, DhtError>) {
+        let mut seen = self.record_values.overtaken(&key);
+        let values = match result {
+            Ok(Outcome::Found(Some(chinwag_dht::Record { content: Content::Cell(cell), .. }))) => {
+                seen.extend(self.record_values.seen_by(&key, &cell));
+                Some(siblings(&cell).into_iter().map(|sibling| sibling.value).collect())
+            }
+            Ok(Outcome::Found(_)) => Some(Vec::new()),
+            _ => None,
+        };
+        self.count("records_read");
+        self.observe(Fact::RecordRead { host, key, values, seen });
     }
 
     fn on_acknowledged(&mut self, request: Request, written: &chinwag_gossip::Written) {
@@ -161,7 +169,7 @@ impl World {
         self.feed(host, Input::Await { request: RequestId(number), token, until });
     }
 
-    /// Lets a client of `host` add an element to a DHT record.
+    /// Lets a client of `host` put a new value into a DHT record.
     pub(crate) fn put(&mut self, host: Host, record: u32) {
         if !self.machines[host.index()].is_running() {
             return self.count("clients_without_a_daemon");
@@ -169,12 +177,12 @@ impl World {
         let number = self.next_request();
         let request = Request(number);
         let key = key("rec", record);
-        let element = value(&number.to_string());
-        let fact = Fact::RecordPutRequested { request, host, key: key.clone(), element: element.clone() };
-        self.observe(fact);
+        let value = value(&number.to_string());
+        self.observe(Fact::RecordPutRequested { request, host, key: key.clone(), value: value.clone() });
+        self.record_values.on_requested(request, key.clone(), value.clone());
         self.machines[host.index()].open.insert(number, OpenRequest::Put(request));
         self.count("puts");
-        let op = RecordOp::Put { key, edit: Edit::Add(element), expires: None, quorum: None };
+        let op = RecordOp::Put { key, edit: Edit::Set(value), expires: None, quorum: None };
         self.submit_dht_op(host, number, op, REQUEST_TIMEOUT);
     }
 
@@ -244,17 +252,6 @@ impl World {
 fn holds(node: &Node, token: &[Dot]) -> bool {
     let replica = node.gossip().replica();
     token.iter().all(|dot| replica.clock().covers(*dot))
-}
-
-/// The elements of a record that is a set.
-pub(crate) fn elements(record: &chinwag_dht::Record) -> Vec<Value> {
-    match &record.content {
-        chinwag_dht::Content::Cell(cell) => match cell.read() {
-            Some(KeyContent::Set(elements)) => elements,
-            _ => Vec::new(),
-        },
-        chinwag_dht::Content::Blob(_) => Vec::new(),
-    }
 }
 
 /// The concrete form of a planned operation at this node; `None` if there is nothing to delete,

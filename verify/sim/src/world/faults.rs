@@ -361,19 +361,21 @@ impl World {
             self.archive.values().filter(is_gone).map(|entry| self.lost(entry)).collect();
         lost.extend(self.files_only_on_disk(before));
         for (id, entry) in records {
-            let here = elements_of(entry);
+            let (RecordKey::Cell(key), Some(cell)) = (&entry.key, entry.cell()) else { continue };
+            // A replaced value counts too, because it vanishes without a trace with the put that replaced it.
+            let mut here = self.record_values.seen_by(key, cell);
+            here.extend(self.record_values.overtaken(key));
             let elsewhere: BTreeSet<Value> = self
                 .honest_machines()
-                .filter_map(|machine| machine.disk.records.get(id))
-                .flat_map(elements_of)
+                .filter_map(|machine| machine.disk.records.get(id)?.cell())
+                .flat_map(|copy| self.record_values.seen_by(key, copy))
                 .collect();
-            let chinwag_dht::RecordKey::Cell(key) = &entry.key else { continue };
             let mut copies = self.honest_machines().filter_map(|machine| machine.disk.records.get(id));
             if entry.is_tombstone() && !copies.any(IndexEntry::is_tombstone) {
                 lost.push(LostWrite { key: key.clone(), value: None, request: None });
             }
-            for element in here.into_iter().filter(|element| !elsewhere.contains(element)) {
-                lost.push(LostWrite { key: key.clone(), value: Some(element), request: None });
+            for value in here.into_iter().filter(|value| !elsewhere.contains(value)) {
+                lost.push(LostWrite { key: key.clone(), value: Some(value), request: None });
             }
         }
         lost
@@ -472,12 +474,5 @@ impl World {
     /// Time since the start of the run.
     pub(crate) fn elapsed(&self) -> std::time::Duration {
         self.now.since(Moment::ZERO)
-    }
-}
-
-fn elements_of(entry: &chinwag_dht::IndexEntry) -> Vec<Value> {
-    match entry.cell().and_then(chinwag_dht::Cell::read) {
-        Some(chinwag_crdt::KeyContent::Set(elements)) => elements,
-        _ => Vec::new(),
     }
 }

@@ -19,6 +19,11 @@ impl World {
             changes.iter().filter(|(id, change)| *change == Change::Delete && disk.blobs.contains_key(id));
         let deleted: Vec<Id> = deleted.map(|(id, _)| *id).collect();
         disk.commit_records(changes);
+        for (_, change) in changes {
+            if let Change::Write { entry, .. } = change {
+                self.record_values.on_written(entry);
+            }
+        }
         for chunk in deleted {
             self.count("chunk_copies_deleted");
             self.report_if_gone(host, chunk, false);
