@@ -51,7 +51,7 @@ impl Exit {
 pub enum Kind {
     /// The key has no cell.
     NoSuchKey,
-    /// A record or element of the DHT was not found, but members that may have it could not be asked.
+    /// A record of the DHT was not found, but members that may have it could not be asked.
     /// Or damage to this member's disk may have changed the answer.
     Inconclusive,
     /// No member has this name or id.

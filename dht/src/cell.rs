@@ -1,5 +1,4 @@
-//! A DHT cell: a register or a set in which concurrent puts merge,
-//! with the signatures of the members that wrote it.
+//! A DHT cell: a register that keeps all concurrent puts, with the signatures of the members that wrote it.
 //!
 //! # Merging
 //! A cell is a causal CRDT (Almeida, Shoker, Baquero, "Delta State Replicated Data Types", 2018, section 7):
@@ -18,9 +17,8 @@
 //! any cell. The removal is fixed when it is made: if two concurrent puts could extend theirs to include each
 //! other, both values would disappear.
 //!
-//! A register has several items only after concurrent puts; [`Cell::read`] returns the latest by the writers'
-//! hybrid clocks and lists the others. In a set, an element survives if it was added concurrently with its
-//! removal.
+//! A cell has several items only after concurrent puts; [`Cell::read`] returns the latest by the writers'
+//! hybrid clocks and lists the others.
 
 mod causal_context;
 mod edit;
@@ -32,11 +30,9 @@ pub use causal_context::CausalContext;
 pub use edit::{CellError, Edit};
 
 use chinwag_base::WallTime;
-use chinwag_base::limits::{
-    CELL_ITEMS_MAX, CELL_REMOVALS_MAX, ELEMENT_BYTES_MAX, JOINED_CELL_BYTES_MAX, RECORD_BYTES_MAX,
-};
-use chinwag_crdt::{Dot, Hlc, KeyContent, Kind, Sibling};
-use item::{Item, Payload};
+use chinwag_base::limits::{CELL_REMOVALS_MAX, JOINED_CELL_BYTES_MAX, RECORD_BYTES_MAX};
+use chinwag_crdt::{Dot, Hlc, KeyContent, Sibling};
+use item::Item;
 use removals::Removals;
 use serde::{Deserialize, Deserializer, Serialize};
 use std::collections::BTreeMap;
@@ -44,8 +40,7 @@ use std::collections::BTreeMap;
 /// Puts that started within this time of each other count as concurrent.
 const CONCURRENT_WINDOW_MS: u64 = 250;
 
-/// A register or a set. After concurrent puts of different kinds,
-/// the cell contains both kinds until it is deleted.
+/// The live values of one key, and the dots of the values that were replaced or deleted.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Default, Serialize)]
 pub struct Cell {
     items: BTreeMap<Dot, Item>,
@@ -62,8 +57,7 @@ impl Cell {
     /// The new item expires at `expires`.
     ///
     /// # Errors
-    /// [`CellError`] if the edit is for the other kind of cell, exceeds a size limit,
-    /// or deletes or removes a missing value.
+    /// [`CellError::NoSuchRecord`] if the edit deletes a cell that has no value.
     pub fn plan(
         &self,
         edit: &Edit,
@@ -71,49 +65,19 @@ impl Cell {
         hlc: Hlc,
         expires: Option<WallTime>,
     ) -> Result<Cell, CellError> {
-        let (new, removed) = match edit {
+        let mut items = BTreeMap::new();
+        let mut removed = self.context();
+        match edit {
             Edit::Set(value) => {
-                self.expect_kind(Kind::Register)?;
-                let mut seen = self.context();
+                items.insert(dot, Item::new(hlc, value.clone(), expires));
                 // A put replaces all earlier puts of the same writer, even those that haven't arrived here.
-                seen.insert_up_to(dot);
-                seen.remove(dot);
-                (Some(Payload::Value(hlc, value.clone())), seen)
-            }
-            Edit::Add(element) => {
-                self.expect_kind(Kind::Set)?;
-                let len = element.as_bytes().len();
-                if len > ELEMENT_BYTES_MAX {
-                    return Err(CellError::ElementTooLong { len });
-                }
-                if self.items.len() >= CELL_ITEMS_MAX {
-                    return Err(CellError::Full);
-                }
-                let element = Payload::Element(element.clone());
-                let replaced = self.removed_dots_with(&element);
-                (Some(element), replaced.unwrap_or_default())
-            }
-            Edit::Remove(element) => {
-                self.expect_kind(Kind::Set)?;
-                let removed = self.removed_dots_with(&Payload::Element(element.clone()));
-                (None, removed.ok_or(CellError::NoSuchElement)?)
+                removed.insert_up_to(dot);
+                removed.remove(dot);
             }
             Edit::Delete if self.items.is_empty() => return Err(CellError::NoSuchRecord),
-            Edit::Delete => (None, self.context()),
-        };
-        let items = new.map(|payload| (dot, Item::new(payload, expires)));
-        Ok(Cell { items: items.into_iter().collect(), removals: Removals::of(removed, dot.replica.node) })
-    }
-
-    /// Returns the cell's removed dots together with the dots of `element`; `None` if the cell doesn't
-    /// contain `element`.
-    fn removed_dots_with(&self, element: &Payload) -> Option<CausalContext> {
-        let mut dots =
-            self.items.iter().filter(|(_, item)| item.payload == *element).map(|(dot, _)| *dot).peekable();
-        dots.peek()?;
-        let mut removed = self.removals.dots();
-        dots.for_each(|dot| removed.insert(dot));
-        Some(removed)
+            Edit::Delete => {}
+        }
+        Ok(Cell { items, removals: Removals::of(removed, dot.replica.node) })
     }
 
     /// Joins another cell into this one.
@@ -149,7 +113,7 @@ impl Cell {
     /// Whether the cell exceeds the limit for client puts, which ignores signatures.
     /// Cells joined by owners may be larger ([`JOINED_CELL_BYTES_MAX`]).
     pub fn is_too_large(&self) -> bool {
-        self.items.len() > CELL_ITEMS_MAX || self.unsigned_weight() > RECORD_BYTES_MAX
+        self.unsigned_weight() > RECORD_BYTES_MAX
     }
 
     /// Returns the tombstone of an expired cell: only its removals, so that an older value on another owner
@@ -157,10 +121,6 @@ impl Cell {
     pub fn to_tombstone(&self) -> Option<Cell> {
         let has_replaced = !self.removals.is_empty();
         has_replaced.then(|| Cell { items: BTreeMap::new(), removals: self.removals.clone() })
-    }
-
-    pub fn adds_elements(&self) -> bool {
-        self.items.values().any(|item| matches!(item.payload, Payload::Element(_)))
     }
 
     /// Whether joining `other` would change nothing.
@@ -182,37 +142,20 @@ impl Cell {
         let Some(latest) = change.latest() else { return self.clone() };
         let seen = change.context();
         let until = Hlc::new(latest.millis().saturating_add(CONCURRENT_WINDOW_MS), u16::MAX);
-        let is_older = |dot: &Dot, item: &Item| match &item.payload {
-            Payload::Value(at, _) => !(latest..=until).contains(at) || seen.contains(*dot),
-            Payload::Element(_) => true,
-        };
+        let is_older = |dot: &Dot, item: &Item| !(latest..=until).contains(&item.hlc) || seen.contains(*dot);
         let items = self.items.iter().filter(|(dot, item)| is_older(dot, item));
         let items = items.map(|(dot, item)| (*dot, item.clone())).collect();
         Cell { items, removals: self.removals.clone() }
     }
 
-    /// The value that readers see; `None` if nothing is live.
+    /// The register that readers see; `None` if nothing is live.
     pub fn read(&self) -> Option<KeyContent> {
-        let mut siblings = Vec::new();
-        let mut elements = Vec::new();
-        for (dot, item) in &self.items {
-            match &item.payload {
-                Payload::Value(hlc, value) => {
-                    siblings.push(Sibling { value: value.clone(), hlc: *hlc, dot: *dot });
-                }
-                Payload::Element(element) => elements.push(element.clone()),
-            }
-        }
+        let sibling =
+            |(dot, item): (&Dot, &Item)| Sibling { value: item.value.clone(), hlc: item.hlc, dot: *dot };
+        let mut siblings: Vec<Sibling> = self.items.iter().map(sibling).collect();
         siblings.sort_by_key(|sibling| std::cmp::Reverse((sibling.hlc, sibling.dot)));
-        elements.sort();
-        elements.dedup();
-        let register = siblings.first().map(|first| first.value.clone());
-        let register = register.map(|value| KeyContent::Register { value, siblings });
-        let set = (!elements.is_empty()).then_some(KeyContent::Set(elements));
-        match (register, set) {
-            (Some(register), Some(set)) => Some(KeyContent::Conflict(vec![register, set])),
-            (register, set) => register.or(set),
-        }
+        let value = siblings.first()?.value.clone();
+        Some(KeyContent::Register { value, siblings })
     }
 
     /// Whether the cell contains nothing, not even a removal.
@@ -240,11 +183,7 @@ impl Cell {
 
     /// The latest timestamp of a live value.
     pub fn latest(&self) -> Option<Hlc> {
-        let stamps = self.items.values().filter_map(|item| match &item.payload {
-            Payload::Value(hlc, _) => Some(*hlc),
-            Payload::Element(_) => None,
-        });
-        stamps.max()
+        self.items.values().map(|item| item.hlc).max()
     }
 
     /// Approximate size of the cell in bytes, in memory and encoded.
@@ -256,15 +195,8 @@ impl Cell {
 
     fn unsigned_weight(&self) -> usize {
         const DOT_BYTES: usize = 48;
-        let items = self.items.values().map(|item| DOT_BYTES + item.len());
+        let items = self.items.values().map(|item| DOT_BYTES + item.value.as_bytes().len());
         items.chain(self.removals.iter().map(|(dots, _)| dots.weight())).sum()
-    }
-
-    fn expect_kind(&self, wanted: Kind) -> Result<(), CellError> {
-        match self.items.values().map(Item::kind).find(|is| *is != wanted) {
-            Some(is) => Err(CellError::WrongKind { is, wanted }),
-            None => Ok(()),
-        }
     }
 }
 

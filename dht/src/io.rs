@@ -281,7 +281,7 @@ pub struct Reply {
     pub result: Result<Outcome, DhtError>,
     /// The members asked, in order.
     pub trace: Vec<Attempt>,
-    /// If the request found no record or element: the members that may have the record and didn't answer.
+    /// If the request found no record: the members that may have the record and didn't answer.
     /// "Not found" is certain only if this list is empty.
     pub unasked: Vec<NodeId>,
 }

@@ -20,8 +20,8 @@
 //!   hand them off when members join or leave; they needn't be republished.
 //!
 //! # Content of a record
-//! A *blob* is named by its hash: it can't be forged and never changes. A *cell* is a register or a set under
-//! a chosen key; concurrent puts merge, because the cell carries its own causal context (`cell.rs`). Its
+//! A *blob* is named by its hash: it can't be forged and never changes. A *cell* is a register under a chosen
+//! key; concurrent puts are all kept, because the cell carries its own causal context (`cell.rs`). Its
 //! values and removals are signed by the members that put them. A deleted cell leaves a tombstone that
 //! outlives outdated copies. The blobs of files carry *pins*, and are deleted once the replicated state shows
 //! that all of these are released (`pins.rs`).

@@ -279,8 +279,6 @@ fn absent_disk_refusal() -> Refusal {
 /// seen.
 fn put_result(stored: Option<&Arc<IndexEntry>>, delta: Option<&Cell>) -> PutResult {
     match (stored, delta) {
-        // An added set element replaces nothing, so the rest of the set needn't be sent.
-        (_, Some(delta)) if delta.adds_elements() => PutResult::Durable,
         (Some(entry), Some(delta)) if entry.cell().is_some_and(|cell| cell.has_items_unseen_by(delta)) => {
             entry.to_record(None).map_or(PutResult::Durable, PutResult::Merged)
         }

@@ -45,10 +45,8 @@ pub(crate) fn change(cell: &Cell, edit: &Edit, n: u8, counter: u64) -> Cell {
 /// A cell after some edits by three coordinators, each of which has seen some of the others' changes.
 /// Each dot names one write, because the edit is derived from the dot.
 pub(crate) fn any_cell() -> impl Strategy<Value = Cell> {
-    let edit = |(writer, counter): (u8, u64)| {
-        let value = Value::new([writer, counter as u8 % 3].as_slice()).unwrap();
-        if counter.is_multiple_of(2) { Edit::Set(value) } else { Edit::Add(value) }
-    };
+    let edit =
+        |(writer, counter): (u8, u64)| Edit::Set(Value::new([writer, counter as u8 % 3].as_slice()).unwrap());
     let end = |counter: u64| (!counter.is_multiple_of(3)).then(|| NOW.plus_ms(counter));
     proptest::collection::vec(((1_u8..4, 1_u64..6), any::<bool>(), any::<bool>()), 0..8).prop_map(
         move |puts| {

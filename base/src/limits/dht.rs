@@ -60,9 +60,6 @@ pub const DISK_RESERVE_BYTES_MAX: u64 = STATE_BYTES_MAX as u64;
 /// unsigned, so their publisher is only a claim, and one member's file may take all the room that an owner
 /// offers.
 pub const PUBLISHER_RECORDS_MAX: usize = RECORDS_MAX / 4;
-/// Live values of one cell: elements of a set, or concurrent values of a register.
-/// Each costs a dot on every owner.
-pub const CELL_ITEMS_MAX: usize = 4_096;
 /// Concurrent removals in one DHT cell: one for each of a thousand members that write at the same time.
 pub const CELL_REMOVALS_MAX: usize = 1_024;
 /// Size of a DHT cell after owners have merged it, with its signatures; a quarter of the frame stays in

@@ -1,10 +1,9 @@
 //! Signing and verifying the items and removals of a cell.
 
 use super::Cell;
-use super::item::Payload;
 use crate::cell::CausalContext;
-use chinwag_base::{Key, NodeId, OverlayId, ReplicaId, WallTime};
-use chinwag_crdt::{Dot, Signer, UNSIGNED, Verifier};
+use chinwag_base::{Key, NodeId, OverlayId, ReplicaId, Value, WallTime};
+use chinwag_crdt::{Dot, Hlc, Signer, UNSIGNED, Verifier};
 use serde::Serialize;
 
 /// The domain-separation string for signatures of items and removals.
@@ -14,7 +13,7 @@ const DOMAIN: &str = "chinwag dht 1";
 /// so that an item or removal is valid in one cell only.
 #[derive(Serialize)]
 enum SignedContent<'a> {
-    Item(&'a Key, &'a Dot, &'a Payload, Option<WallTime>),
+    Item(&'a Key, &'a Dot, Hlc, &'a Value, Option<WallTime>),
     Removal(&'a Key, &'a CausalContext),
 }
 
@@ -22,7 +21,7 @@ impl Cell {
     /// Signs the items and removals that a local change has added.
     pub fn sign(&mut self, key: &Key, signer: &Signer) {
         for (dot, item) in self.items.iter_mut().filter(|(_, item)| item.signature == UNSIGNED) {
-            let content = SignedContent::Item(key, dot, &item.payload, item.expires);
+            let content = SignedContent::Item(key, dot, item.hlc, &item.value, item.expires);
             item.signature = signer.sign_content(DOMAIN, &content);
         }
         for (dots, proof) in self.removals.iter_mut().filter(|(_, proof)| proof.signature == UNSIGNED) {
@@ -33,7 +32,7 @@ impl Cell {
     /// Whether each item and removal has a valid signature of its author, for this key and overlay.
     pub fn verify(&self, key: &Key, verifier: &Verifier, overlay: OverlayId) -> bool {
         self.items.iter().all(|(dot, item)| {
-            let content = SignedContent::Item(key, dot, &item.payload, item.expires);
+            let content = SignedContent::Item(key, dot, item.hlc, &item.value, item.expires);
             verifier.verify_content(dot.replica.node, (DOMAIN, &content), &item.signature, overlay)
         }) && self.removals.iter().all(|(dots, proof)| {
             let content = SignedContent::Removal(key, dots);

@@ -24,7 +24,6 @@ fn readable_values(cell: &Cell) -> Vec<String> {
     match cell.read() {
         None => Vec::new(),
         Some(KeyContent::Register { siblings, .. }) => siblings.iter().map(|s| text(&s.value)).collect(),
-        Some(KeyContent::Set(elements)) => elements.iter().map(text).collect(),
         Some(other) => panic!("{other:?}"),
     }
 }
@@ -61,24 +60,6 @@ fn a_delete_removes_seen_values_permanently_and_keeps_concurrent_ones() {
     assert_eq!(readable_values(&joined_with(&one, &[&deleted, &concurrent])), ["two"]);
     assert_eq!(Cell::new().plan(&Edit::Delete, dot(1, 2), hlc_at(3), None), Err(CellError::NoSuchRecord));
     assert_eq!(deleted.plan(&Edit::Delete, dot(1, 2), hlc_at(3), None), Err(CellError::NoSuchRecord));
-}
-
-#[test]
-fn in_a_set_an_add_wins_over_a_concurrent_remove() {
-    let add = |cell: &Cell, text, dot| cell.plan(&Edit::Add(value(text)), dot, hlc_at(1), None).unwrap();
-    let fruit = add(&Cell::new(), "apple", dot(1, 1));
-    let fruit = joined_with(&fruit, &[&add(&fruit, "pear", dot(1, 2))]);
-    let removed = fruit.plan(&Edit::Remove(value("apple")), dot(2, 1), hlc_at(2), None).unwrap();
-    let again = add(&fruit, "apple", dot(3, 1));
-    assert_eq!(readable_values(&joined_with(&fruit, &[&removed])), ["pear"]);
-    assert_eq!(readable_values(&joined_with(&fruit, &[&removed, &again])), ["apple", "pear"]);
-    assert_eq!(readable_values(&joined_with(&fruit, &[&again, &removed])), ["apple", "pear"]);
-    let missing = Edit::Remove(value("kiwi"));
-    assert_eq!(fruit.plan(&missing, dot(1, 3), hlc_at(1), None), Err(CellError::NoSuchElement));
-    let wrong = CellError::WrongKind { is: Kind::Set, wanted: Kind::Register };
-    assert_eq!(fruit.plan(&Edit::Set(value("x")), dot(1, 3), hlc_at(1), None), Err(wrong));
-    // A change names only the dots that it affects, so that adding one element never removes another.
-    assert_eq!(again.context().runs(), 2);
 }
 
 #[test]
@@ -123,10 +104,8 @@ fn a_forged_value_or_removal_fails_verification() {
         assert_ne!(forged, two);
         !verify(&forged, "k")
     };
-    assert!(invented(&|cell| cell
-        .items
-        .values_mut()
-        .for_each(|item| item.payload = Payload::Element(value("x")))));
+    assert!(invented(&|cell| cell.items.values_mut().for_each(|item| item.value = value("x"))));
+    assert!(invented(&|cell| cell.items.values_mut().for_each(|item| item.hlc = hlc_at(99))));
     assert!(invented(&|cell| cell.items.values_mut().for_each(|item| item.expires = Some(NOW))));
     let (_, &proof) = two.removals.iter().next().unwrap();
     let mut all = two.context();
@@ -150,18 +129,10 @@ fn a_value_under_another_members_dot_fails_verification() {
 #[test]
 fn later_writes_replace_the_removals_that_they_have_seen() {
     let mut register = put(1, 1, "");
-    let mut set = change(&Cell::new(), &Edit::Add(value("a")), 1, 1);
     for n in 2..100 {
         let writer = 1 + n as u8 % 5;
         register.join(&change(&register, &Edit::Set(value("x")), writer, n)).unwrap();
-        let edit = match n % 3 {
-            0 => Edit::Remove(value("a")),
-            1 => Edit::Add(value("a")),
-            _ => Edit::Add(value("b")),
-        };
-        set.join(&change(&set, &edit, writer, n)).unwrap();
         assert_eq!((register.items.len(), register.removals.len()), (1, 1));
-        assert!(set.removals.len() <= 1 && set.items.len() <= 2);
     }
     // Concurrent values stay in the cell until a write has seen all of them.
     let concurrent: Vec<Cell> = (6..9).map(|n| change(&register, &Edit::Set(value("y")), n, 1)).collect();
@@ -174,23 +145,20 @@ fn later_writes_replace_the_removals_that_they_have_seen() {
 #[test]
 fn decoding_refuses_a_cell_item_with_dot_counter_zero() {
     for counter in [0, 1] {
-        let bytes = codec::encode(&change(&Cell::new(), &Edit::Add(value("a")), 1, counter));
+        let bytes = codec::encode(&put(1, counter, "a"));
         assert_eq!(codec::decode::<1_000, Cell>(&bytes).is_ok(), counter > 0);
     }
 }
 
-/// Prints the size of a set: `cargo test -p chinwag-dht size_estimate -- --nocapture`.
 #[test]
-fn the_size_estimate_of_a_set_is_at_least_its_encoded_size() {
-    const ELEMENTS: u64 = 1_000;
-    let mut set = Cell::new();
-    for n in 1..=ELEMENTS {
-        let edit = Edit::Add(value(&format!("{n:016}")));
-        set.items.extend(change(&Cell::new(), &edit, 1 + n as u8 % 5, n).items);
+fn the_size_estimate_of_concurrent_values_is_at_least_their_encoded_size() {
+    let mut cell = Cell::new();
+    for writer in 1..=50 {
+        cell.join(&put(writer, 1_000, &format!("{writer:016}"))).unwrap();
     }
-    let bytes = codec::encode(&set).len();
-    assert!(bytes <= set.weight(), "{bytes} bytes, {} expected", set.weight());
-    println!("{} bytes an element of 16 bytes", bytes as u64 / ELEMENTS);
+    assert_eq!((cell.items.len(), cell.removals.len()), (50, 50));
+    let bytes = codec::encode(&cell).len();
+    assert!(bytes <= cell.weight(), "{bytes} bytes, {} expected", cell.weight());
 }
 
 proptest! {

@@ -446,7 +446,7 @@ impl Operation {
         let is_miss = match result {
             Ok(Outcome::Found(found)) => found.is_none(),
             Ok(Outcome::Traced) => self.attempts.count(&AttemptStatus::HasRecord) == 0,
-            Err(DhtError::Cell(CellError::NoSuchRecord | CellError::NoSuchElement)) => true,
+            Err(DhtError::Cell(CellError::NoSuchRecord)) => true,
             _ => false,
         };
         if !is_miss {

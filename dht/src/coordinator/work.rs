@@ -18,7 +18,7 @@ pub(super) type TimedEdit = (Edit, Option<WallTime>);
 pub(super) enum RoundKind {
     Put {
         record: Record,
-        /// The edit of a register, in case the put must be repeated.
+        /// The edit of a cell, in case the put must be repeated.
         retry: Option<TimedEdit>,
         /// Other values that the owners reported.
         siblings: Cell,
@@ -29,7 +29,7 @@ pub(super) enum RoundKind {
     },
     Get {
         key: RecordKey,
-        /// The edit that follows once the current state is known.
+        /// The delete that follows once the current state is known.
         then: Option<TimedEdit>,
         /// The join of the answers so far.
         found: Option<Record>,

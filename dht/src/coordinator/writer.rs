@@ -5,7 +5,7 @@
 //! as an owner or saw last. If owners report an older value that the put hadn't seen, it is repeated as a
 //! *new* write that has seen that value. So a put of a new or recently seen key takes one round trip, any
 //! other takes two. A value put within a quarter of a second after it started, by the writers' clocks, isn't
-//! replaced: both are kept. Deletes and removals need the current state, and read first.
+//! replaced: both are kept. A delete needs the current state, so it reads first.
 
 use super::cell_cache::CellCache;
 use super::work::{RoundKind, TimedEdit};
@@ -66,20 +66,14 @@ impl CellWriter {
         key: Key,
         edit: TimedEdit,
     ) -> Result<RoundKind, DhtError> {
+        if edit.0 == Edit::Delete {
+            return Ok(RoundKind::Get { key: RecordKey::Cell(key), then: Some(edit), found: None });
+        }
         let id = RecordKey::Cell(key.clone()).id();
         let stored = store.newest(&id, cx.wall()).and_then(|entry| entry.cell());
         let known = stored.or(self.cache.get(&id)).cloned().unwrap_or_default();
-        let reads_first = match edit.0 {
-            Edit::Delete | Edit::Remove(_) => true,
-            // An element that is already present is confirmed instead of added twice.
-            Edit::Add(_) => known.is_empty(),
-            Edit::Set(_) => false,
-        };
-        if reads_first {
-            return Ok(RoundKind::Get { key: RecordKey::Cell(key), then: Some(edit), found: None });
-        }
         let record = self.write(cx, &key, &known, &edit)?;
-        Ok(RoundKind::put(record, matches!(edit.0, Edit::Set(_)).then_some(edit)))
+        Ok(RoundKind::put(record, Some(edit)))
     }
 
     /// Builds the signed record that applies `edit` to the cell `key`, whose last known state is `known`.

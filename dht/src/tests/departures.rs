@@ -123,13 +123,11 @@ fn misses_with_a_late_owner() -> (World, Vec<Miss>) {
     let mut world = World::with_nodes(3);
     world.put(2, "deleted", "value");
     world.execute_op(2, edit("deleted", Edit::Delete));
-    world.execute_op(2, edit("fruit", Edit::Add(value("pear"))));
     world.run(ms(1_000));
     world.hang(3);
     let misses = [
         (get("absent"), Ok(Outcome::Found(None))),
         (edit("absent", Edit::Delete), Err(DhtError::Cell(CellError::NoSuchRecord))),
-        (edit("fruit", Edit::Remove(value("apple"))), Err(DhtError::Cell(CellError::NoSuchElement))),
         (get("deleted"), Ok(Outcome::Found(None))),
         (edit("deleted", Edit::Delete), Err(DhtError::Cell(CellError::NoSuchRecord))),
     ];
@@ -170,10 +168,10 @@ fn a_miss_lists_a_late_owner_once_it_is_silent_or_at_the_deadline() {
 }
 
 #[test]
-fn a_put_of_a_new_set_does_not_wait_for_a_late_owner() {
+fn a_put_of_a_new_key_does_not_wait_for_a_late_owner() {
     let mut world = World::with_nodes(3);
     world.hang(3);
-    let (reply, took) = world.execute_op(1, edit("fruit", Edit::Add(value("pear"))));
+    let (reply, took) = world.put(1, "fruit", "pear");
     assert!(reply.result.is_ok() && took < ms(1_000), "{reply:?} after {took:?}");
 }
 

@@ -76,23 +76,6 @@ fn concurrent_values_are_all_kept_until_a_later_put_replaces_them() {
 }
 
 #[test]
-fn set_elements_can_be_added_and_removed_through_any_member() {
-    let mut world = World::with_nodes(16);
-    let requests: Vec<_> =
-        (1..=6).map(|n| world.submit(n, edit("fruit", Edit::Add(value(&format!("fruit {n}")))))).collect();
-    world.run(ms(500));
-    assert!(requests.into_iter().all(|request| world.take_reply(request).unwrap().result.is_ok()));
-    assert_eq!(world.get(7, "fruit").len(), 6);
-    let (reply, _) = world.execute_op(8, edit("fruit", Edit::Remove(value("fruit 3"))));
-    assert!(reply.result.is_ok());
-    let left = world.get(9, "fruit");
-    assert_eq!(left.len(), 5);
-    assert!(!left.contains(&"fruit 3".to_owned()));
-    let (reply, _) = world.execute_op(8, edit("fruit", Edit::Remove(value("fruit 3"))));
-    assert_eq!(reply.result, Err(DhtError::Cell(CellError::NoSuchElement)));
-}
-
-#[test]
 fn a_deleted_key_reads_as_empty_and_deleting_a_missing_key_fails() {
     let mut world = World::with_nodes(16);
     world.put(1, "k", "hello");
@@ -320,9 +303,6 @@ fn invalid_requests_are_refused() {
     assert_eq!(world.execute_op(1, quorum(0)).0.result, Err(DhtError::Quorum { asked: 0, owners: 3 }));
     let (reply, _) = world.execute_op(1, blob(&vec![0; chinwag_base::limits::BLOB_BYTES_MAX + 1]));
     assert!(matches!(reply.result, Err(DhtError::Record(_))));
-    world.put(1, "k", "register");
-    let (reply, _) = world.execute_op(1, edit("k", Edit::Add(value("x"))));
-    assert!(matches!(reply.result, Err(DhtError::Cell(CellError::WrongKind { .. }))), "{reply:?}");
 }
 
 #[test]

@@ -1,28 +1,31 @@
-//! Random puts, deletes, crashes, restarts, hung nodes and lost messages: no acknowledged put is lost.
+//! Random concurrent puts, crashes, restarts, hung nodes and lost messages: no acknowledged put is lost.
 
 use super::world::*;
-use crate::{Config, Edit, Outcome, RequestId};
+use crate::{Config, Outcome, RequestId};
 use std::collections::{BTreeMap, BTreeSet};
 
 const NODES: u8 = 7;
 
-/// Runs one random scenario, and checks that every acknowledged add survives.
-/// Returns the numbers of adds and crashes.
+/// Runs one random scenario, and checks that every acknowledged put survives, or was replaced by a put that
+/// had seen it. Returns the numbers of puts and crashes.
 fn run_random_scenario(seed: u64) -> (usize, usize) {
     let mut world = World::new(NODES, Config::default(), seed);
     world.loss = [0.0, 0.0, 0.03, 0.1][world.random_below(4) as usize];
-    let mut open: BTreeMap<RequestId, (String, u64)> = BTreeMap::new();
-    // Per key, the elements with an acknowledged add.
-    let mut acknowledged: BTreeMap<String, BTreeSet<u64>> = BTreeMap::new();
+    let mut open: BTreeMap<RequestId, (String, String)> = BTreeMap::new();
+    // Per key, the values with an acknowledged put.
+    let mut acknowledged: BTreeMap<String, BTreeSet<String>> = BTreeMap::new();
     let mut dead: Option<u8> = None;
     let mut hung: Option<u8> = None;
     let mut crashes = 0;
     for turn in 0..150 {
-        let key = format!("set/{}", world.random_below(5));
+        let key = format!("key/{}", world.random_below(5));
         let alive: Vec<u8> = (1..=NODES).filter(|n| Some(*n) != dead && Some(*n) != hung).collect();
-        let n = alive[world.random_below(alive.len() as u64) as usize];
-        let request = world.submit(n, edit(&key, Edit::Add(value(&turn.to_string()))));
-        open.insert(request, (key, turn));
+        let first = world.random_below(alive.len() as u64) as usize;
+        // Two members put at the same moment, so that neither value replaces the other.
+        for n in [alive[first], alive[(first + 1) % alive.len()]] {
+            let text = format!("{turn} by {n}");
+            open.insert(world.submit(n, put(&key, &text)), (key.clone(), text));
+        }
         let pause = world.random_below(200);
         world.run(ms(pause));
         match world.random_below(20) {
@@ -54,10 +57,10 @@ fn run_random_scenario(seed: u64) -> (usize, usize) {
             }
             _ => {}
         }
-        open.retain(|request, (key, turn)| match world.take_reply(*request) {
+        open.retain(|request, (key, text)| match world.take_reply(*request) {
             Some(reply) => {
                 if let Ok(Outcome::Stored { .. }) = reply.result {
-                    acknowledged.entry(key.clone()).or_default().insert(*turn);
+                    acknowledged.entry(key.clone()).or_default().insert(text.clone());
                 }
                 false
             }
@@ -73,12 +76,15 @@ fn run_random_scenario(seed: u64) -> (usize, usize) {
     world.loss = 0.0;
     world.run(ms(200_000));
     let mut total = 0;
-    for (key, turns) in &acknowledged {
-        let shown: BTreeSet<u64> = world.get(1, key).iter().map(|text| text.parse().unwrap()).collect();
-        let lost: Vec<_> = turns.difference(&shown).collect();
+    for (key, texts) in &acknowledged {
+        let (reply, _) = world.execute_op(1, get(key));
+        let Ok(Outcome::Found(Some(record))) = reply.result else { panic!("seed {seed}: {key}: {reply:?}") };
+        // The context has the dots of the live values, and of those that a put has seen and replaced.
+        let seen = record.content.cell().unwrap().context();
+        let lost: Vec<_> = texts.iter().filter(|text| !seen.contains(world.put_dots[&value(text)])).collect();
         assert!(lost.is_empty(), "seed {seed}: {key} has lost {lost:?}");
         assert!(world.owners_agree(&cell(key)), "seed {seed}: the owners of {key} differ");
-        total += turns.len();
+        total += texts.len();
     }
     for n in world.running_nodes() {
         assert_eq!(world.dht(n).open_requests(), 0, "seed {seed}: {n} has open requests");
@@ -105,5 +111,5 @@ fn many_runs_with_random_faults_lose_no_acknowledged_put() {
         puts += p;
         crashes += c;
     }
-    assert!(puts > seeds as usize * 100 && crashes > seeds as usize / 2, "{puts} puts, {crashes} crashes");
+    assert!(puts > seeds as usize * 200 && crashes > seeds as usize / 2, "{puts} puts, {crashes} crashes");
 }

@@ -15,16 +15,15 @@ fn put_with_ttl(world: &World, key: &str, text: &str, ttl_ms: u64) -> RecordOp {
 
 #[test]
 fn cycles_of_putting_and_removing_do_not_grow_the_causal_context() {
-    let register = |_: u32| [Edit::Set(value("x")), Edit::Delete];
-    let queue = |n: u32| [Edit::Add(value(&n.to_string())), Edit::Remove(value(&n.to_string()))];
-    for cycle in [&register as &dyn Fn(u32) -> [Edit; 2], &queue] {
-        let mut world = World::with_nodes(3);
-        for step in (0..300).flat_map(cycle) {
-            assert!(world.execute_op(1, edit("k", step)).0.result.is_ok());
+    let mut world = World::with_nodes(3);
+    let mut weight_after_cycles = |cycles: usize| {
+        for _ in 0..cycles {
+            assert!(world.put(1, "k", "x").0.result.is_ok());
+            assert!(world.execute_op(1, edit("k", Edit::Delete)).0.result.is_ok());
         }
-        let entry = world.disk(1).index.values().next().unwrap();
-        assert!(entry.cell().unwrap().context().runs() < 5, "{:?}", entry.cell().unwrap().context());
-    }
+        world.disk(1).index.values().next().unwrap().cell().unwrap().weight()
+    };
+    assert_eq!(weight_after_cycles(1), weight_after_cycles(300));
 }
 
 #[test]
@@ -185,25 +184,21 @@ fn one_hung_owner_does_not_exhaust_the_operation_limit() {
 }
 
 #[test]
-fn an_acknowledged_add_to_a_nearly_full_set_is_visible_to_all_members() {
+fn acknowledged_puts_that_overfill_a_cell_together_are_visible_to_all_members() {
     let mut world = World::with_nodes(5);
-    let element = |n: u64| value(&format!("{n:04096}"));
-    for n in 0..62 {
-        assert!(world.execute_op(1, edit("k", Edit::Add(element(n)))).0.result.is_ok(), "{n}");
-    }
-    world.run(ms(1_000));
-    let one = world.submit(1, edit("k", Edit::Add(element(1001))));
-    let two = world.submit(2, edit("k", Edit::Add(element(1002))));
+    // Four such values fit. Each owner stores its own first, so the owners refuse different ones.
+    let text = |n: u8| format!("{n:060000}");
+    let requests: Vec<_> = (1..=5).map(|n| (world.submit(n, put("k", &text(n))), n)).collect();
     world.run(ms(6_000));
-    let one = world.take_reply(one).unwrap();
-    let two = world.take_reply(two).unwrap();
+    let stored =
+        requests.into_iter().filter(|(request, _)| world.take_reply(*request).unwrap().result.is_ok());
+    let stored: Vec<u8> = stored.map(|(_, writer)| writer).collect();
+    assert!(stored.len() >= 3, "{stored:?}");
     world.run(ms(300_000));
     for n in 1..=5 {
         let all = world.get(n, "k");
-        for (reply, element) in [(&one, element(1001)), (&two, element(1002))] {
-            let text = element.as_text().unwrap().to_owned();
-            assert!(reply.result.is_err() || all.contains(&text), "node {n}: {:?}", reply.result);
-        }
+        assert!(stored.iter().all(|writer| all.contains(&text(*writer))), "node {n}: {stored:?}");
+        assert_eq!(all.len(), 5, "node {n} reads a joined cell, which exceeds the limit of a put");
     }
     assert!(world.owners_agree(&cell("k")), "{:?}", world.sent);
 }
@@ -323,29 +318,6 @@ fn the_later_of_two_sequential_puts_wins_despite_clock_skew() {
     let (r, _) = world.put(9, "k", "two");
     assert!(r.result.is_ok());
     assert_eq!(world.get(2, "k"), ["two"]);
-}
-
-#[test]
-#[ignore = "slow"]
-fn adding_existing_elements_does_not_grow_a_set() {
-    let mut world = World::with_nodes(16);
-    let owners = world.owners(&cell("k"));
-    let non_owner = (1..=16).find(|n| !owners.contains(n)).unwrap();
-    for n in 0..100 {
-        assert!(
-            world.execute_op(non_owner, edit("k", Edit::Add(value(&format!("{n:040}"))))).0.result.is_ok()
-        );
-    }
-    world.run(ms(500));
-    let weight =
-        |world: &mut World| world.disk(owners[0]).index.values().next().unwrap().cell().unwrap().weight();
-    let before = weight(&mut world);
-    for n in 0..200 {
-        let (reply, _) =
-            world.execute_op(non_owner, edit("k", Edit::Add(value(&format!("{:040}", n % 100)))));
-        assert!(reply.result.is_ok(), "{n}: {:?}", reply.result);
-    }
-    assert!(weight(&mut world) < before + before / 2, "{before} -> {} bytes", weight(&mut world));
 }
 
 /// The coordinator's own copy satisfies the quorum before all owners were asked.

@@ -7,7 +7,7 @@ use crate::{
 };
 use chinwag_base::{Blob, Generation, Key, MemberState, Moment, NodeId, ReplicaId, Role, Value, WallTime};
 use chinwag_base::{DiskError, DiskErrorKind};
-use chinwag_crdt::{KeyContent, Verifier};
+use chinwag_crdt::{Dot, KeyContent, Verifier};
 use chinwag_world::Hosts;
 pub(super) use chinwag_world::World as _;
 use rand::RngExt;
@@ -58,6 +58,8 @@ pub(super) struct World {
     pub(super) disk_latency: Duration,
     /// The sender and the receiver of each message that had the bytes of a blob.
     pub(super) blob_routes: Vec<(u8, u8)>,
+    /// The dot of each value that was put. If a put was repeated, the dot of its last round.
+    pub(super) put_dots: BTreeMap<Value, Dot>,
     /// The members whose network is metered.
     metered: BTreeSet<u8>,
 }
@@ -77,6 +79,7 @@ impl World {
             loss: 0.0,
             disk_latency: DISK_LATENCY,
             blob_routes: Vec::new(),
+            put_dots: BTreeMap::new(),
             metered: BTreeSet::new(),
         };
         (0..nodes).for_each(|_| world.join());
@@ -310,6 +313,12 @@ impl chinwag_world::World for World {
                 if message.record().is_some_and(|it| it.content.cell().is_none()) {
                     self.blob_routes.push((host as u8 + 1, to as u8 + 1));
                 }
+                if let Message::Put { record, forwarded: false, .. } = &message
+                    && let Some(cell) = record.content.cell()
+                    && let Some(KeyContent::Register { value, siblings }) = cell.read()
+                {
+                    self.put_dots.insert(value, siblings[0].dot);
+                }
                 if !self.hosts.rng().random_bool(self.loss) {
                     self.hosts.put(
                         now + ONE_WAY_LATENCY,
@@ -405,7 +414,6 @@ pub(super) fn values(reply: &Reply) -> Vec<String> {
             crate::Content::Blob(bytes) => vec![format!("{} bytes", bytes.len())],
             crate::Content::Cell(cell) => match cell.read().unwrap() {
                 KeyContent::Register { siblings, .. } => siblings.iter().map(|s| text(&s.value)).collect(),
-                KeyContent::Set(elements) => elements.iter().map(text).collect(),
                 other => panic!("{other:?}"),
             },
         },

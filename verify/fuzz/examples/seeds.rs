@@ -397,10 +397,10 @@ fn sample_cells() -> [Cell; 3] {
         cell
     };
     let register = plan(&Cell::new(), Edit::Set(value("blue")), dot(2, 1), None);
-    let set = plan(&Cell::new(), Edit::Add(value("apple")), dot(3, 1), Some(NOW.plus_ms(9_000)));
-    let set = plan(&set, Edit::Add(value("pear")), dot(2, 7), None);
+    let mut concurrent = plan(&Cell::new(), Edit::Set(value("apple")), dot(3, 1), Some(NOW.plus_ms(9_000)));
+    concurrent.join(&plan(&Cell::new(), Edit::Set(value("pear")), dot(2, 7), None)).expect("small cells");
     let deleted = plan(&register, Edit::Delete, dot(3, 4), None);
-    [register, set, deleted]
+    [register, concurrent, deleted]
 }
 
 fn sample_records() -> Vec<Record> {

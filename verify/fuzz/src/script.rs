@@ -368,10 +368,8 @@ impl World {
         let named = key.clone();
         let put = |edit| RecordOp::Put { key: named, edit, expires: None, quorum };
         let op = match kind % 8 {
-            0 => put(Edit::Set(value)),
-            1 => put(Edit::Add(value)),
-            2 => put(Edit::Remove(value)),
-            3 => put(Edit::Delete),
+            0 | 1 => put(Edit::Set(value)),
+            2 | 3 => put(Edit::Delete),
             4 => RecordOp::PutBlob { bytes: value.as_bytes().into(), expires: None, quorum },
             5 => RecordOp::Get { key: RecordKey::Cell(key), quorum },
             6 => RecordOp::Find { key: RecordKey::Cell(key) },

@@ -103,13 +103,7 @@ pub(super) fn is_record_resolved(key: &Key, at: WallTime, node: &Node) -> bool {
 
 /// The conflict in this node's copy of a record.
 fn conflict(key: &Key, at: WallTime, node: &Node) -> Option<Conflict> {
-    match node.dht().store().get(&RecordKey::Cell(key.clone()).id(), at)?.cell()?.read()? {
-        KeyContent::Conflict(reads) => {
-            Some(Conflict::Kinds(reads.iter().filter_map(KeyContent::kind).collect()))
-        }
-        KeyContent::Register { value, siblings } => {
-            siblings.iter().any(|sibling| sibling.value != value).then_some(Conflict::Values(siblings))
-        }
-        _ => None,
-    }
+    let cell = node.dht().store().get(&RecordKey::Cell(key.clone()).id(), at)?.cell()?;
+    let Some(KeyContent::Register { value, siblings }) = cell.read() else { return None };
+    siblings.iter().any(|sibling| sibling.value != value).then_some(Conflict::Values(siblings))
 }

@@ -9,7 +9,6 @@ use chinwag_dht::{
     Attempt, AttemptStatus, CellError, DhtError, Outcome, RecordError, RecordKey, RecordOp, Refusal,
 };
 use chinwag_node::{Node, Reply};
-use chinwag_os::hints::quote;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
@@ -92,7 +91,7 @@ fn is_miss(reply: &chinwag_dht::Reply) -> bool {
     match &reply.result {
         Ok(Outcome::Found(found)) => found.is_none(),
         Ok(Outcome::Traced) => !has(AttemptStatus::HasRecord) || has(AttemptStatus::Unreachable),
-        Err(DhtError::Cell(CellError::NoSuchRecord | CellError::NoSuchElement)) => true,
+        Err(DhtError::Cell(CellError::NoSuchRecord)) => true,
         _ => false,
     }
 }
@@ -230,7 +229,7 @@ fn ask_failure(error: DhtError, key: &RecordKey) -> Failure {
                 Refusal::Busy | Refusal::Leaving => Kind::Busy,
                 Refusal::Disk(_) | Refusal::Full => Kind::Storage,
                 Refusal::Publisher => Kind::Permission,
-                // The owner is full, holds another type, or considers the record expired.
+                // The owner is full, or considers the record expired.
                 // An oversized record is refused before any owner is asked.
                 Refusal::Record(_) | Refusal::Expired => Kind::Refused,
             };
@@ -238,12 +237,8 @@ fn ask_failure(error: DhtError, key: &RecordKey) -> Failure {
         }
         DhtError::Record(RecordError::TooLarge { .. }) => Failure::new(Kind::TooLarge, message),
         DhtError::Record(_) => Failure::new(Kind::BadRequest, message),
-        DhtError::Cell(CellError::WrongKind { .. }) => Failure::new(Kind::WrongKind, message)
-            .hint(format!("chinwag dht get {}", quote(record_name(key)))),
-        DhtError::Cell(CellError::NoSuchRecord | CellError::NoSuchElement) => no_such_record(key),
-        DhtError::Cell(CellError::ElementTooLong { .. } | CellError::Full) => {
-            Failure::new(Kind::TooLarge, message)
-        }
+        DhtError::Cell(CellError::NoSuchRecord) => no_such_record(key),
+        DhtError::Cell(CellError::Full) => Failure::new(Kind::TooLarge, message),
     }
 }
 
