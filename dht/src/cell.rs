@@ -71,8 +71,7 @@ impl Cell {
             Edit::Set(value) => {
                 items.insert(dot, Item::new(hlc, value.clone(), expires));
                 // A put replaces all earlier puts of the same writer, even those that haven't arrived here.
-                removed.insert_up_to(dot);
-                removed.remove(dot);
+                removed.end_before(dot);
             }
             Edit::Delete if self.items.is_empty() => return Err(CellError::NoSuchRecord),
             Edit::Delete => {}
@@ -177,7 +176,7 @@ impl Cell {
     /// The dots that the cell has seen: live and removed ones.
     pub fn context(&self) -> CausalContext {
         let mut seen = self.removals.dots();
-        self.items.keys().for_each(|dot| seen.insert(*dot));
+        self.items.keys().for_each(|dot| seen.insert_up_to(*dot));
         seen
     }
 

@@ -67,7 +67,7 @@ pub const CELL_REMOVALS_MAX: usize = 1_024;
 /// were both acknowledged.
 pub const JOINED_CELL_BYTES_MAX: usize = BULK_FRAME_BYTES_MAX / 4 * 3;
 /// Dot counters that a DHT coordinator (the node that runs a client's operation) keeps, selected by a key's
-/// id. Keys that share a counter have gaps in their causal contexts.
+/// id. If two keys share a counter, the first put of the second one carries a removal that it doesn't need.
 pub const DHT_WRITE_COUNTERS_MAX: usize = 65_536;
 /// Open DHT operations of clients. Each keeps a record in memory and queries several owners.
 pub const DHT_OPERATIONS_MAX: usize = 4_096;

@@ -1,133 +1,77 @@
-//! Sets of dots, stored as runs of consecutive counters: the causal context of a cell, and its removals.
+//! Version vectors: the causal context of a cell, and its removals.
+//!
+//! A put replaces all earlier puts of its writer to the same key, even those that it has overtaken. So a cell
+//! that has seen a writer's put 40 needs none of the puts 1 to 39, and one counter per writer is enough.
 //!
 //! Each record has its own context. The replica's clock can't be used, because most members never see the
-//! record's writes, and their clocks would be full of gaps. Preguiça, Baquero and others, "Dotted Version
-//! Vectors: Efficient Causality Tracking for Distributed Key-Value Stores" (2012), give the server that
-//! coordinates all writes of a key one counter, and thus a vector without gaps. Here any member coordinates
-//! any put in one round trip, and two of its puts may overtake each other, so the context is the set itself.
-//! A coordinator numbers its puts of one key without gaps, so that the set has only one or two runs per
-//! coordinator.
+//! record's writes.
 
 use chinwag_base::ReplicaId;
 use chinwag_crdt::Dot;
 use serde::{Deserialize, Deserializer, Serialize, de};
 use std::collections::BTreeMap;
 
-/// A range of consecutive dot counters: the first and the last, inclusive.
-type Run = (u64, u64);
-
+/// A set of dots: for each replica, all dots from 1 up to a counter. No counter is 0, so that each set has
+/// one encoding.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Default, Serialize)]
 #[serde(transparent)]
-pub struct CausalContext(BTreeMap<ReplicaId, Vec<Run>>);
+pub struct CausalContext(BTreeMap<ReplicaId, u64>);
 
 impl CausalContext {
-    /// Creates an empty set of dots.
     pub const fn new() -> Self {
         CausalContext(BTreeMap::new())
     }
 
     pub fn contains(&self, dot: Dot) -> bool {
-        let Some(runs) = self.0.get(&dot.replica) else { return false };
-        let after = runs.partition_point(|(first, _)| *first <= dot.counter);
-        after > 0 && runs[after - 1].1 >= dot.counter
-    }
-
-    pub fn insert(&mut self, dot: Dot) {
-        self.insert_run(dot.replica, (dot.counter, dot.counter));
+        self.0.get(&dot.replica).is_some_and(|last| (1..=*last).contains(&dot.counter))
     }
 
     /// Adds a dot and all earlier ones of its replica.
-    pub fn insert_up_to(&mut self, dot: Dot) {
-        self.insert_run(dot.replica, (1, dot.counter));
+    pub(super) fn insert_up_to(&mut self, dot: Dot) {
+        if dot.counter > 0 {
+            let last = self.0.entry(dot.replica).or_default();
+            *last = dot.counter.max(*last);
+        }
     }
 
-    pub fn remove(&mut self, dot: Dot) {
-        let Some(runs) = self.0.get_mut(&dot.replica) else { return };
-        let Some(at) = runs.iter().position(|(first, last)| (*first..=*last).contains(&dot.counter)) else {
-            return;
-        };
-        let (first, last) = runs[at];
-        let before = (first < dot.counter).then(|| (first, dot.counter - 1));
-        let after = (dot.counter < last).then(|| (dot.counter + 1, last));
-        runs.splice(at..=at, before.into_iter().chain(after));
-        if runs.is_empty() {
-            self.0.remove(&dot.replica);
-        }
+    /// Makes the set contain exactly those dots of `dot`'s replica that precede it.
+    pub(super) fn end_before(&mut self, dot: Dot) {
+        self.0.remove(&dot.replica);
+        self.insert_up_to(Dot::new(dot.replica, dot.counter.saturating_sub(1)));
     }
 
     /// Whether the set contains all dots of another context.
     pub fn includes(&self, other: &CausalContext) -> bool {
-        other.0.iter().all(|(replica, runs)| {
-            let Some(ours) = self.0.get(replica) else { return false };
-            runs.iter().all(|(first, last)| {
-                let after = ours.partition_point(|run| run.0 <= *first);
-                after > 0 && ours[after - 1].1 >= *last
-            })
-        })
-    }
-
-    pub fn len(&self) -> u64 {
-        let run = |(first, last): &Run| last.saturating_sub(*first).saturating_add(1);
-        self.0.values().flatten().map(run).fold(0, u64::saturating_add)
+        other.last_dots().all(|dot| self.contains(dot))
     }
 
     /// Adds all dots of another context.
     pub fn join(&mut self, other: &CausalContext) {
-        for (replica, runs) in &other.0 {
-            for run in runs {
-                self.insert_run(*replica, *run);
-            }
-        }
-    }
-
-    /// Number of runs of consecutive counters, over all replicas.
-    pub fn runs(&self) -> usize {
-        self.0.values().map(Vec::len).sum()
+        other.last_dots().for_each(|dot| self.insert_up_to(dot));
     }
 
     /// Approximate size in memory, in bytes.
     pub(crate) fn weight(&self) -> usize {
-        const REPLICA_BYTES: usize = 48;
-        self.0.len() * REPLICA_BYTES + self.runs() * size_of::<Run>()
+        const ENTRY_BYTES: usize = 56;
+        self.0.len() * ENTRY_BYTES
     }
 
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 
-    fn insert_run(&mut self, replica: ReplicaId, (mut first, mut last): Run) {
-        let runs = self.0.entry(replica).or_default();
-        // Runs that overlap the new one or are adjacent to it are merged.
-        let from = runs.partition_point(|run| run.1.saturating_add(1) < first);
-        let until = runs.partition_point(|run| run.0 <= last.saturating_add(1));
-        if from < until {
-            first = first.min(runs[from].0);
-            last = last.max(runs[until - 1].1);
-        }
-        runs.splice(from..until, [(first, last)]);
-    }
-}
-
-impl FromIterator<Dot> for CausalContext {
-    fn from_iter<I: IntoIterator<Item = Dot>>(dots: I) -> Self {
-        let mut context = CausalContext::new();
-        dots.into_iter().for_each(|dot| context.insert(dot));
-        context
+    fn last_dots(&self) -> impl Iterator<Item = Dot> + '_ {
+        self.0.iter().map(|(replica, last)| Dot::new(*replica, *last))
     }
 }
 
 impl<'de> Deserialize<'de> for CausalContext {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        let runs = BTreeMap::<ReplicaId, Vec<Run>>::deserialize(deserializer)?;
-        let context = CausalContext(runs);
-        let is_legal = |runs: &Vec<Run>| {
-            let apart = runs.windows(2).all(|pair| pair[0].1.saturating_add(1) < pair[1].0);
-            !runs.is_empty() && runs[0].0 > 0 && runs.iter().all(|(first, last)| first <= last) && apart
-        };
-        if !context.0.values().all(is_legal) {
-            return Err(de::Error::custom("the runs of a causal context are not ascending and apart"));
+        let counters = BTreeMap::<ReplicaId, u64>::deserialize(deserializer)?;
+        if counters.values().any(|last| *last == 0) {
+            return Err(de::Error::custom("a causal context has the counter 0"));
         }
-        Ok(context)
+        Ok(CausalContext(counters))
     }
 }
 
@@ -136,44 +80,66 @@ mod tests {
     use super::*;
     use crate::testing::replica;
     use chinwag_base::codec;
-    use proptest::collection::{btree_set, vec};
+    use proptest::collection::vec;
     use proptest::prelude::*;
     use std::collections::BTreeSet;
 
-    fn dots() -> impl Strategy<Value = BTreeSet<Dot>> {
-        btree_set((1_u8..4, prop_oneof![1_u64..30, Just(u64::MAX)]), 0..40)
-            .prop_map(|dots| dots.into_iter().map(|(r, c)| Dot::new(replica(r), c)).collect())
+    fn any_dot() -> impl Strategy<Value = Dot> {
+        (1_u8..4, prop_oneof![0_u64..30, Just(u64::MAX)])
+            .prop_map(|(n, counter)| Dot::new(replica(n), counter))
+    }
+
+    fn context_up_to(dots: &[Dot]) -> CausalContext {
+        let mut context = CausalContext::new();
+        dots.iter().for_each(|dot| context.insert_up_to(*dot));
+        context
+    }
+
+    /// The dots that satisfy `is_wanted`, among all that `any_dot` draws and their neighbours.
+    fn dots_where(is_wanted: impl Fn(Dot) -> bool) -> BTreeSet<Dot> {
+        let counters = (0..32).chain([u64::MAX - 1, u64::MAX]);
+        let dots = counters.flat_map(|counter| (0..5).map(move |n| Dot::new(replica(n), counter)));
+        dots.filter(|dot| is_wanted(*dot)).collect()
+    }
+
+    fn dots_up_to(ends: &[Dot]) -> BTreeSet<Dot> {
+        dots_where(|dot| {
+            ends.iter().any(|end| end.replica == dot.replica && (1..=end.counter).contains(&dot.counter))
+        })
     }
 
     proptest! {
         #[test]
-        fn a_causal_context_behaves_like_a_set_of_dots(one in dots(), other in dots()) {
-            let mut joined: CausalContext = one.iter().copied().collect();
-            joined.join(&other.iter().copied().collect());
-            let union: CausalContext = one.union(&other).copied().collect();
-            prop_assert_eq!(&joined, &union);
-            for counter in (0..32).chain([u64::MAX - 1, u64::MAX]) {
-                for r in 0..5 {
-                    let dot = Dot::new(replica(r), counter);
-                    prop_assert_eq!(joined.contains(dot), one.contains(&dot) || other.contains(&dot));
-                }
-            }
+        fn a_causal_context_behaves_like_a_set_of_dots(
+            one in vec(any_dot(), 0..6),
+            other in vec(any_dot(), 0..6),
+            next in any_dot(),
+        ) {
+            let first = context_up_to(&one);
+            let second = context_up_to(&other);
+            let mut joined = first.clone();
+            joined.join(&second);
+            let union = &dots_up_to(&one) | &dots_up_to(&other);
+            prop_assert_eq!(&dots_where(|dot| joined.contains(dot)), &union);
             let bytes = codec::encode(&joined);
             prop_assert_eq!(&codec::decode::<100_000, CausalContext>(&bytes).unwrap(), &joined);
-            let [first, second] = [&one, &other].map(|dots| dots.iter().copied().collect::<CausalContext>());
-            prop_assert_eq!(first.includes(&second), other.is_subset(&one));
+            prop_assert_eq!(first.includes(&second), dots_up_to(&other).is_subset(&dots_up_to(&one)));
             prop_assert!(joined.includes(&first) && joined.includes(&second));
-            other.iter().for_each(|dot| joined.remove(*dot));
-            prop_assert_eq!(joined, one.difference(&other).copied().collect::<CausalContext>());
-        }
 
-        #[test]
-        fn decoding_a_causal_context_accepts_only_its_canonical_encoding(runs in vec((0_u64..9, 0_u64..9), 0..5)) {
-            let raw: BTreeMap<ReplicaId, Vec<Run>> = [(replica(1), runs)].into();
-            if let Ok(context) = codec::decode::<100_000, CausalContext>(&codec::encode(&raw)) {
-                let again: CausalContext = (1..10).map(|c| Dot::new(replica(1), c)).filter(|d| context.contains(*d)).collect();
-                prop_assert_eq!(again, context, "one spelling of a set");
-            }
+            joined.end_before(next);
+            let expected = dots_where(|dot| match dot.replica == next.replica {
+                true => (1..next.counter).contains(&dot.counter),
+                false => union.contains(&dot),
+            });
+            prop_assert_eq!(dots_where(|dot| joined.contains(dot)), expected);
+        }
+    }
+
+    #[test]
+    fn decoding_a_causal_context_accepts_only_its_canonical_encoding() {
+        for last in [0_u64, 1, u64::MAX] {
+            let bytes = codec::encode(&BTreeMap::from([(replica(1), last)]));
+            assert_eq!(codec::decode::<1_000, CausalContext>(&bytes).is_ok(), last > 0);
         }
     }
 }

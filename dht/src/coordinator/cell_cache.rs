@@ -44,7 +44,7 @@ impl CellCache {
     }
 
     /// The counter of this node's next dot for a key; the same until [`CellCache::consume_counter`] is
-    /// called. Counters are never reused and usually consecutive, so that a causal context has few runs.
+    /// called. Counters are never reused. The first put of a key usually gets 1, so it needs no removal.
     pub(super) fn next_counter(&self, id: &Id) -> u64 {
         self.counters.get(&slot(id)).map_or(1, |last| last + 1)
     }

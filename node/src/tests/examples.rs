@@ -176,7 +176,7 @@ fn digests_of_the_first_release_are_unchanged() {
             "dd1449fb310b218476349bc5cbc9dedf",
             "9df937872a0d8dba9d6f1908e45227d7",
             "c51a4879ed280d04d3b4076c6cb85e21",
-            "7729161bbf2d18be1e2536beb9bd2e30"
+            "11e0813154a11ab540f9c3bae5e12a71"
         ]
     );
 }

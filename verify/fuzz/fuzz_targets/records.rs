@@ -23,7 +23,7 @@ fuzz_target!(|bytes: &[u8]| {
                 let mut joined = context.clone();
                 joined.join(&context);
                 assert_eq!(joined, context);
-                assert!(context.len() >= context.runs() as u64);
+                assert!(context.includes(&context));
             }
         }
         2 => check_cell_merge(bytes),
@@ -72,6 +72,6 @@ fn check_cell_merge(bytes: &[u8]) {
     if a.join(&other).is_ok() && b.join(&one).is_ok() {
         assert_eq!(a, b, "owners agree");
         assert!(a.includes(&one) && a.includes(&other));
-        assert!(other.context().runs() == 0 || a.context().runs() > 0);
+        assert!(a.context().includes(&other.context()));
     }
 }
