@@ -112,6 +112,7 @@ pub mod loss;
 pub mod op;
 pub mod packed;
 pub mod replica;
+pub mod restore;
 pub mod sketch;
 pub mod transfer;
 
@@ -136,6 +137,7 @@ pub use op::{Kind, Op, OpError, Outcome};
 pub use part::{Part, PartId};
 pub use read::{KeyContent, Sibling};
 pub use replica::{Replica, Staged};
+pub use restore::{KeyRestore, Restore};
 pub use sketch::{Decoder, Difference, Sketch, SketchError, Symbol};
 pub use store::CellStoreBuilder;
 pub use transfer::{Cursor, Extent, Replaced, Session, Slice, TransferContext};
