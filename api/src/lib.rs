@@ -157,7 +157,7 @@ pub use kad::{DhtBucket, DhtBucketMember, DhtBuckets, DhtLookup, DhtLookupStep, 
 pub use lab::LabCut;
 pub use leave::{LeaveReply, LeaveRequest, PendingHandoff};
 pub use log::{LogPage, LogQuery};
-pub use loss::{AcceptLossQuery, LossAccepted};
+pub use loss::{AcceptLossQuery, LossAccepted, Restored, SavedFile};
 pub use member::{FormerMember, Member, MemberState, Members, MembersQuery, RemovalReason, Via};
 pub use overlay::{
     InitReply, InitRequest, InviteReply, InviteRequest, Inviter, JoinReply, JoinRequest, Overlay, StopReply,

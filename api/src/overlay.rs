@@ -135,20 +135,22 @@ pub enum UnsentOrigin {
     /// An earlier membership.
     #[default]
     Join,
-    /// A damaged store. Another member may still have these writes, so an import is refused.
+    /// A damaged store. `chinwag data accept-loss` restores these keys. An import is refused, because another
+    /// member may still have their writes.
     Pending,
-    /// A damaged store. No other member has these writes.
+    /// A damaged store. Its restore has left these keys out, mostly because they had changed since.
     Salvaged,
 }
 
 impl Unsent {
-    /// The command that imports the file; `None` while that could harm other members.
-    pub fn import_command(&self) -> Option<String> {
+    /// The next step for these keys.
+    pub fn command(&self) -> String {
         let import = format!("chinwag data import {}", chinwag_os::hints::quote(&self.file));
         match self.origin {
-            UnsentOrigin::Join => Some(import),
-            UnsentOrigin::Pending => None,
-            UnsentOrigin::Salvaged => Some(import + " --existing skip"),
+            UnsentOrigin::Join => import,
+            UnsentOrigin::Pending => "chinwag data accept-loss".to_owned(),
+            // An import would undo later writes, so the person sees those first.
+            UnsentOrigin::Salvaged => import + " --existing overwrite --dry-run",
         }
     }
 }

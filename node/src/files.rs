@@ -35,7 +35,8 @@ pub use version::FileVersion;
 
 use chinwag_base::limits::{BATCH_OPS_MAX, REPLACED_VERSIONS_MAX};
 use chinwag_base::{BlobHash, FileName, Key, ReservedPrefix, Value};
-use chinwag_crdt::{Clock, Op, Replica};
+use chinwag_crdt::restore::has_lost_value;
+use chinwag_crdt::{Clock, Op, Replica, Restore};
 use std::collections::BTreeSet;
 use version::{Phase, StoredVersion, interrupted_prefix_of, name_in, prefix_of};
 
@@ -78,6 +79,37 @@ pub fn list_stored(replica: &Replica, is_removed: bool) -> Vec<FileVersion> {
 pub fn list_unsent(replica: &Replica, known: &Clock) -> Vec<FileVersion> {
     let is_unsent = |version: &StoredVersion| replica.writes_in(version.key()).any(|dot| !known.covers(dot));
     shown(replica, PREFIX, false).into_iter().filter(is_unsent).map(StoredVersion::into_file).collect()
+}
+
+/// The named files in the `saved` state of a damaged store that the overlay lacks, by name and the newest
+/// first. A version that a known write has removed is not among them.
+pub fn list_lost(saved: &Replica, present: &Replica) -> Vec<FileVersion> {
+    let mut lost = Vec::new();
+    for version in shown(saved, PREFIX, false) {
+        let is_lost = has_lost_value(saved, present, version.key());
+        let file = version.into_file();
+        if is_lost && versions(present, &file.name).iter().all(|named| named.hash != file.hash) {
+            lost.push(file);
+        }
+    }
+    lost
+}
+
+/// Whether a restore must leave the name of the saved `file` alone, because a put or a removal of that name
+/// may be newer. An unfinished upload doesn't count: if it finishes, it replaces the restored version.
+pub fn is_superseded(restore: &Restore, present: &Replica, file: &FileVersion) -> bool {
+    let is_newer = |version: StoredVersion| {
+        // The search of a damaged file also finds versions that were replaced long ago.
+        let is_later_put = !version.is_removed() && version.added() > file.added;
+        is_later_put || restore.has_newer_write(present, version.key())
+    };
+    restore.was_restored(&key_of_name(&file.name))
+        || StoredVersion::all(present, &prefix_of(&file.name)).any(is_newer)
+}
+
+/// The key that stands for all versions of `name` in the record of a restore.
+pub fn key_of_name(name: &FileName) -> Key {
+    prefix_of(name).parse().expect("a key, because the key of each version is longer")
 }
 
 /// The versions that have this name, the newest first. Empty if there is no such file.

@@ -188,11 +188,11 @@ fn paths_in(dir: &Path) -> impl Iterator<Item = PathBuf> + use<> {
     dir.read_dir().into_iter().flatten().flatten().map(|entry| entry.path())
 }
 
-/// Whether `file` is a store or an index of records, in use or set aside by a join.
+/// Whether `file` is a store or an index of records: in use, set aside by a join, or waiting for a restore.
 fn is_database(file: &Path) -> bool {
     let name = file.file_name().unwrap_or_default().to_string_lossy();
     let stem = name.strip_suffix(".redb").and_then(|stem| stem.split("-before-join").next());
-    matches!(stem, Some("store" | "records"))
+    stem.is_some_and(|stem| matches!(stem, "store" | "records") || stem.starts_with(crate::salvaged::PREFIX))
 }
 
 fn with_journal(file: &Path) -> impl Iterator<Item = PathBuf> {

@@ -19,7 +19,8 @@
 //! # Faults
 //!
 //! [`mod@format`] migrates the directory of an earlier release. [`missing`] finds lost files, and [`repair`]
-//! replaces a damaged database without deleting it. [`disk`] gives each error its kind and its hint.
+//! replaces a damaged database without deleting it. [`salvaged`] keeps what could be read in it until that is
+//! restored. [`disk`] gives each error its kind and its hint.
 
 mod ages;
 pub mod convert;
@@ -32,6 +33,7 @@ pub mod members;
 pub mod missing;
 mod past;
 pub mod repair;
+pub mod salvaged;
 pub mod state;
 pub mod undo;
 pub mod unsent;

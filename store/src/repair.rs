@@ -5,7 +5,6 @@
 //! | `store-damaged-N.building` | the new database while it is written; a crash leaves the old one in place |
 //! | `store-damaged-N.next` | the complete new database; this name commits the replacement |
 //! | `store-damaged-N.redb`, `.journal`, `.end` | the damaged files |
-//! | `store-damaged-N.salvaged` | the keys that could be read in them, as a store |
 //! | `store.repairing` | exists until the peers have returned what was lost |
 //!
 //! `records.redb` has the same files. A start salvages what it can read ([`salvage_store`],
@@ -14,9 +13,10 @@
 
 use super::data_dir::Credentials;
 use super::state::{self, Content, salvage};
-use super::{dht, matching_paths, unsent};
-use chinwag_api::{Failure, Kind, UnsentOrigin};
-use chinwag_crdt::{Checkpoint, Row, Verifier, salvage_log};
+use super::{dht, matching_paths, salvaged};
+use chinwag_api::{Failure, Kind};
+use chinwag_base::{Generation, Key};
+use chinwag_crdt::{Bundle, Checkpoint, Row, Verifier, salvage_log};
 use chinwag_dht::Store;
 use chinwag_gossip::Gossip;
 use chinwag_os::clock;
@@ -31,40 +31,38 @@ const ASIDE: &str = "-damaged-";
 /// The extensions of a database and of the files that belong to it.
 const EXTENSIONS: [&str; 3] = ["redb", "journal", "end"];
 const COMMITTED: &str = "next";
-const SALVAGED: &str = "salvaged";
 const REPAIRING: &str = "repairing";
 
-/// Replaces the damaged or missing store at `path` by an incomplete one with the intact rows of its log.
-/// All keys that can be read are saved as [`unsent`]. Returns the new path of the damaged file.
+/// Replaces the damaged or missing store at `path` by an incomplete one with the intact rows of its log. All
+/// keys that can be read are [`salvaged`]. Returns the new path of the damaged file, and the keys whose rows
+/// can't be read.
 ///
 /// # Errors
 /// If the disk fails or is full. The store is unchanged then, or the next start finishes the replacement.
-pub fn salvage_store(path: &Path, credentials: Option<&Credentials>) -> Result<PathBuf, Failure> {
-    let salvage::Salvaged { mut bundles, state } = salvage::read(path)?;
+pub fn salvage_store(path: &Path, credentials: Option<&Credentials>) -> Result<(PathBuf, Vec<Key>), Failure> {
     // A value may contain bytes that look like a row, and the journal may be from another overlay.
     let verifier = Verifier::default();
-    bundles.retain(|bundle| credentials.is_some_and(|it| verifier.verify(bundle, it.overlay())));
-    let own =
-        bundles.iter().filter(|bundle| credentials.is_some_and(|it| it.grant.node() == bundle.author()));
-    let generation = own.map(|bundle| bundle.first().replica.generation).max().unwrap_or_default();
+    let is_signed = |bundle: &Bundle| credentials.is_some_and(|it| verifier.verify(bundle, it.overlay()));
+    let salvage::Salvaged { bundles, state, unreadable, generation } = salvage::read(path, is_signed)?;
+    let own = state
+        .clock()
+        .replicas()
+        .filter(|writer| credentials.is_some_and(|it| it.grant.node() == writer.node));
+    let generation = own.map(|writer| writer.generation).fold(generation, Generation::max);
     let rows = salvage_log(bundles, clock::wall());
-    let aside = replace(path, |new, aside| {
-        if !state.cells.is_empty() {
-            let saved = salvaged_path(aside);
-            state::create(&saved, &Content { checkpoint: state, ..Content::default() })?;
-            unsent::save(dir_of(path), &state::read_replica(&saved)?, UnsentOrigin::Pending)?;
-        }
-        state::create(new, &Content { rows, generation, ..Content::default() })
-    })?;
+    if !state.is_empty() || !unreadable.is_empty() {
+        salvaged::save(dir_of(path), &state, unreadable.clone())?;
+    }
+    let aside = replace(path, |new| state::create(new, &Content { rows, generation, ..Content::default() }))?;
     begin_repair(path);
-    Ok(aside)
+    Ok((aside, unreadable.into_iter().collect()))
 }
 
 /// Replaces the damaged index of records at `path` by one with its intact rows.
-/// The result and the errors are those of [`salvage_store`].
+/// Returns the new path of the damaged file. The errors are those of [`salvage_store`].
 pub fn salvage_records(path: &Path) -> Result<PathBuf, Failure> {
     let entries = dht::salvage(path)?;
-    let aside = replace(path, |new, _| dht::create(new, entries.iter()))?;
+    let aside = replace(path, |new| dht::create(new, entries.iter()))?;
     begin_repair(path);
     Ok(aside)
 }
@@ -84,18 +82,19 @@ pub fn rewrite_store(path: &Path, gossip: &Gossip) -> Result<PathBuf, Failure> {
         checkpoint,
         acknowledged: gossip.acknowledged(),
         generation: replica.me().generation,
+        ..Content::default()
     };
-    replace(path, |new, _| state::create(new, &content))
+    replace(path, |new| state::create(new, &content))
 }
 
 /// Replaces the closed index of records at `path` by the one in memory.
 pub fn rewrite_records(path: &Path, records: &Store) -> Result<PathBuf, Failure> {
-    replace(path, |new, _| dht::create(new, records.entries()))
+    replace(path, |new| dht::create(new, records.entries()))
 }
 
-/// Calls `build` with the path for the new database and the one to which the old database will move, and
-/// then swaps them. Returns the second path.
-fn replace(path: &Path, build: impl FnOnce(&Path, &Path) -> Result<(), Failure>) -> Result<PathBuf, Failure> {
+/// Calls `build` with the path for the new database, and then swaps the databases. Returns the path to which
+/// the old one has moved.
+fn replace(path: &Path, build: impl FnOnce(&Path) -> Result<(), Failure>) -> Result<PathBuf, Failure> {
     let stem = path.file_stem().unwrap_or_default().display();
     let paths = (1..).map(|number: u32| path.with_file_name(format!("{stem}{ASIDE}{number}.redb")));
     let aside = paths
@@ -104,7 +103,7 @@ fn replace(path: &Path, build: impl FnOnce(&Path, &Path) -> Result<(), Failure>)
         .expect("a path, because the numbers don't end");
     let new = aside.with_extension("building");
     // A part of the new file would keep a full disk full.
-    build(&new, &aside).inspect_err(|_| drop(fs::remove_file(&new)))?;
+    build(&new).inspect_err(|_| drop(fs::remove_file(&new)))?;
     rename(&new, aside.with_extension(COMMITTED)).map_err(|error| failure(path, &error))?;
     finish(dir_of(path))?;
     Ok(aside)
@@ -164,15 +163,6 @@ pub fn unfinished(dir: &Path) -> Vec<PathBuf> {
 pub fn damaged_files(dir: &Path) -> Vec<PathBuf> {
     let stems = ["store", "records"].into_iter();
     stems.flat_map(|stem| matching_paths(dir, &format!("{stem}{ASIDE}"), ".redb")).collect()
-}
-
-/// The stores in the data directory `dir` with the keys that could be read in damaged ones.
-pub fn salvaged_stores(dir: &Path) -> Vec<PathBuf> {
-    matching_paths(dir, "store", &format!(".{SALVAGED}"))
-}
-
-fn salvaged_path(aside: &Path) -> PathBuf {
-    aside.with_extension(SALVAGED)
 }
 
 fn dir_of(path: &Path) -> &Path {

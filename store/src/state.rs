@@ -8,6 +8,7 @@
 //! | `checkpoint` | name, 0, 1, 2 … | the checkpoint's metadata, twice: see `tables` |
 //! | `invites` | the secret's key | the invite's role, expiry and joiners |
 //! | `acknowledged` | 0, 1, 2 … | a member's id, and a part of its last acknowledged clock |
+//! | `unreadable` | 0, 1, 2 … | only in a [salvaged](crate::salvaged) store: a key whose row was damaged |
 //! | `quarantine` | table name and key | a row whose checksum was wrong, as it was found |
 //!
 //! A row is a CRC-32 and the encoded value. A commit appends all queued entries to the log with one fsync,
@@ -51,7 +52,7 @@ pub use storage::{Compacted, PendingWriter, StateStorage, StorageEvent};
 
 use super::format::FORMAT;
 use chinwag_api::Failure;
-use chinwag_base::{Generation, ReplicaId, WallTime};
+use chinwag_base::{Generation, Key, ReplicaId, WallTime};
 use chinwag_crdt::{Checkpoint, Replica, Row};
 use chinwag_gossip::Recovered;
 use database::{
@@ -60,6 +61,8 @@ use database::{
 };
 use journal::Journal;
 use redb::{ReadableDatabase, ReadableTable, TableDefinition, WriteTransaction};
+use rows::Checksummed as _;
+use std::collections::BTreeSet;
 use std::path::Path;
 
 const ROWS: TableDefinition<u64, &[u8]> = TableDefinition::new("rows");
@@ -67,6 +70,7 @@ const CELLS: TableDefinition<(&str, u32), &[u8]> = TableDefinition::new("cells")
 const CHECKPOINT: TableDefinition<(&str, u32), &[u8]> = TableDefinition::new("checkpoint");
 const INVITES: TableDefinition<&[u8], &[u8]> = TableDefinition::new("invites");
 const ACKNOWLEDGED: TableDefinition<u64, &[u8]> = TableDefinition::new("acknowledged");
+const UNREADABLE: TableDefinition<u64, &[u8]> = TableDefinition::new("unreadable");
 const QUARANTINE: TableDefinition<&[u8], &[u8]> = TableDefinition::new("quarantine");
 
 /// The tables that every store has, unless it is new.
@@ -130,6 +134,8 @@ pub(crate) struct Content {
     pub(crate) acknowledged: acknowledged::Clocks,
     /// The next generation will be higher than this one.
     pub(crate) generation: Generation,
+    /// For a salvaged store: the keys whose rows were damaged.
+    pub(crate) unreadable: BTreeSet<Key>,
 }
 
 /// Writes a new store to `path`, durably.
@@ -138,6 +144,9 @@ pub(crate) fn create(path: &Path, content: &Content) -> Result<(), Failure> {
         write_generation(txn, content.generation)?;
         tables::write(txn, &content.checkpoint, 0)?;
         tables::append(txn, (content.rows_after + 1..).zip(&content.rows))?;
+        for (index, key) in (0..).zip(&content.unreadable) {
+            txn.open_table(UNREADABLE)?.insert(index, key.to_row().as_slice())?;
+        }
         acknowledged::write(txn, &content.acknowledged)
     })
 }
@@ -177,6 +186,15 @@ pub fn read_replica(path: &Path) -> Result<Replica, Failure> {
         let state = tables::read(&txn, &journal, &mut Vec::new())?;
         txn.abort()?;
         Ok(Replica::recovered(ReplicaId::ZERO, state.checkpoint, state.rows))
+    })
+}
+
+/// See [`Content::unreadable`].
+pub(crate) fn read_unreadable(path: &Path) -> Result<Vec<Key>, Failure> {
+    let (db, _) = open_database(path, CACHE_BYTES, FORMAT)?;
+    read_guarded(path, || {
+        let Some(keys) = database::table(&db.begin_read()?, UNREADABLE)? else { return Ok(Vec::new()) };
+        keys.iter()?.map(|row| Key::from_row(row?.1.value()).map_err(ReadError::Damaged)).collect()
     })
 }
 

@@ -8,12 +8,11 @@
 //! is reduced after it. An interrupted join leaves a file with more keys than necessary, never with fewer.
 //! The file's name depends only on the old store, so the next start or join finds the file, and reduces it.
 //!
-//! The keys of a damaged store may be on any member. So their file is `unsent-DIGEST.pending.jsonl` until
-//! each member has been in sync. It is then reduced a last time, and renamed to
-//! `unsent-DIGEST.salvaged.jsonl`.
+//! The keys of a damaged store wait for their restore in `unsent-DIGEST.pending.jsonl` ([`crate::salvaged`]).
+//! Those that the restore leaves out move to `unsent-DIGEST.salvaged.jsonl`.
 
 use crate::convert::{content, to_api_cell};
-use crate::{export, matching_paths};
+use crate::{disk, export, matching_paths};
 use chinwag_api::export::encode;
 use chinwag_api::{Cell, Failure, Kind, Unsent, UnsentOrigin};
 use chinwag_base::{Key, ReservedPrefix};
@@ -37,9 +36,14 @@ fn suffix(origin: UnsentOrigin) -> &'static str {
     }
 }
 
+/// The part of a file's name that identifies the state `old`.
+pub(crate) fn digest_of(old: &Replica) -> String {
+    format!("{:.8}", (old.clock_digest() + old.digest()).to_string())
+}
+
 /// The file in the data directory `dir` for the keys of `old`.
-fn path(dir: &Path, old: &Replica, origin: UnsentOrigin) -> PathBuf {
-    dir.join(format!("{PREFIX}{:.8}{}", old.clock_digest().to_string(), suffix(origin)))
+pub(crate) fn path(dir: &Path, old: &Replica, origin: UnsentOrigin) -> PathBuf {
+    dir.join(format!("{PREFIX}{}{}", digest_of(old), suffix(origin)))
 }
 
 /// Durably saves all keys of `old`.
@@ -48,28 +52,49 @@ pub(super) fn save(dir: &Path, old: &Replica, origin: UnsentOrigin) -> Result<()
 }
 
 /// Removes the keys whose writes `overlay` covers from the file that [`save`] has written, unless a person
-/// has edited it. `is_final` says that no member has further writes, and ends the wait of a pending file.
-pub(super) fn reduce(dir: &Path, old: &Replica, overlay: &Clock, is_final: bool) -> Result<(), Failure> {
-    for origin in [UnsentOrigin::Join, UnsentOrigin::Salvaged, UnsentOrigin::Pending] {
-        let file = path(dir, old, origin);
-        let Ok(text) = fs::read_to_string(&file) else { continue };
-        let listed: BTreeSet<String> =
-            text.lines().flat_map(serde_json::from_str::<Cell>).map(|cell| cell.key).collect();
-        let listed_cells = |known: &Clock| {
-            Vec::from_iter(cells(old, known).into_iter().filter(|cell| listed.contains(&cell.key)))
-        };
-        if text != encode(&listed_cells(&Clock::default())) {
-            continue;
-        }
-        let unsent = listed_cells(overlay);
-        if origin == UnsentOrigin::Pending && is_final {
-            write(&path(dir, old, UnsentOrigin::Salvaged), &unsent)?;
-            write(&file, &[])?;
-        } else if unsent.len() < listed.len() {
-            write(&file, &unsent)?;
-        }
+/// has edited it.
+pub(super) fn reduce(
+    dir: &Path,
+    old: &Replica,
+    overlay: &Clock,
+    origin: UnsentOrigin,
+) -> Result<(), Failure> {
+    let file = path(dir, old, origin);
+    let Ok(text) = fs::read_to_string(&file) else { return Ok(()) };
+    let listed = keys_in(&text);
+    let listed_cells = |known: &Clock| {
+        Vec::from_iter(cells(old, known).into_iter().filter(|cell| listed.contains(&cell.key)))
+    };
+    if text != encode(&listed_cells(&Clock::default())) {
+        return Ok(());
     }
-    Ok(())
+    let unsent = listed_cells(overlay);
+    if unsent.len() < listed.len() { write(&file, &unsent) } else { Ok(()) }
+}
+
+/// The keys of `old` that its pending file lists.
+pub(super) fn pending_keys(dir: &Path, old: &Replica) -> Result<Vec<Key>, Failure> {
+    let file = path(dir, old, UnsentOrigin::Pending);
+    let listed = match fs::read(&file) {
+        Ok(bytes) => keys_in(&String::from_utf8_lossy(&bytes)),
+        Err(error) if error.kind() == io::ErrorKind::NotFound => BTreeSet::new(),
+        Err(error) => return Err(disk::failure(format!("cannot read {}", file.display()), error)),
+    };
+    Ok(old.keys().filter(|key| listed.contains(key.as_str())).collect())
+}
+
+/// Replaces the pending file of `old` by one with the keys `left`. Returns its path, unless there are none.
+pub(super) fn end_pending(dir: &Path, old: &Replica, left: &[Key]) -> Result<Option<PathBuf>, Failure> {
+    let file = (!left.is_empty()).then(|| path(dir, old, UnsentOrigin::Salvaged));
+    if let Some(file) = &file {
+        write(file, &Vec::from_iter(left.iter().filter_map(|key| cell(old, key))))?;
+    }
+    write(&path(dir, old, UnsentOrigin::Pending), &[])?;
+    Ok(file)
+}
+
+fn keys_in(export: &str) -> BTreeSet<String> {
+    export.lines().flat_map(serde_json::from_str::<Cell>).map(|cell| cell.key).collect()
 }
 
 /// The keys of `old` that contain a write which `known` doesn't cover.
@@ -77,11 +102,13 @@ fn cells(old: &Replica, known: &Clock) -> Vec<Cell> {
     let is_unsent = |key: &Key| {
         ReservedPrefix::of(key.as_str()).is_none() && old.writes_in(key).any(|dot| !known.covers(dot))
     };
-    let cell = |key: Key| {
-        let content = content(&old.get(&key)?, false, &|dot| dot.replica.node.short());
-        Some(to_api_cell(&key, content, &old.expiries(&key)))
-    };
-    old.keys().filter(is_unsent).filter_map(cell).collect()
+    old.keys().filter(is_unsent).filter_map(|key| cell(old, &key)).collect()
+}
+
+/// The line of an export that has the content of `key` in `replica`; `None` if the key is absent.
+pub fn cell(replica: &Replica, key: &Key) -> Option<Cell> {
+    let content = content(&replica.get(key)?, false, &|dot| dot.replica.node.short());
+    Some(to_api_cell(key, content, &replica.expiries(key)))
 }
 
 /// Replaces the file, or removes it if there are no cells.

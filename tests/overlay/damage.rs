@@ -7,6 +7,7 @@
 //! `CHINWAG_SEED=N` is the first seed, and `CHINWAG_TRIALS=N` the number of trials on the databases.
 
 mod peers;
+mod restore;
 
 use crate::dht::random_bytes;
 use crate::faults::rng::Rng;

@@ -261,16 +261,10 @@ async fn the_only_member_gets_its_keys_and_files_back_from_databases_without_hea
     ada.restart().await;
     env.run("get k").await.exits(7);
 
-    let accepted = env.run("data accept-loss").await.exits(0).assert_stderr("data snapshots");
+    env.run("data accept-loss").await.exits(0).assert_stderr("data snapshots");
     assert_eq!(ada.get("later").await, Ok(register(&"9".repeat(200))));
-    let import = accepted.err.lines().find_map(|line| line.split_once("chinwag data import")).unwrap().1;
-    env.run(&format!("data import {import}")).await.exits(0);
     assert_eq!(env.run("get k").await.out + &env.run("get s").await.out, "va\nb\n");
-    // The name survives if its rows are still in a freed page.
-    if env.run("file get film -o copy").await.code != 0 {
-        let doctor = env.run("doctor").await.out;
-        assert!(doctor.contains("film lost its name") && doctor.contains(&hash), "{doctor}");
-    }
+    assert_gets(&env, "ada", "film", &film).await;
     assert_gets(&env, "ada", &hash, &film).await;
 }
 

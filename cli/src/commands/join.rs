@@ -53,8 +53,7 @@ struct Joined {
 /// Names the files with keys that the overlay lacks, and the command that imports each.
 pub(super) fn print_unsent(context: &mut Context, files: &[Unsent]) -> std::io::Result<()> {
     for unsent in files {
-        let Some(import) = unsent.import_command() else { continue };
-        let import = context.out.localize_hint(&printable(&import));
+        let import = context.out.localize_hint(&printable(&unsent.command()));
         context.out.note(&format!(
             "This machine had {} with writes that the overlay lacks. Review the file, then import or delete it:\n  {import}",
             text::count(unsent.keys, "key")

@@ -4,7 +4,7 @@ use super::check::plural;
 use super::databases;
 use crate::config::{Config, DaemonArgs};
 use crate::events::log::stored_events;
-use chinwag_api::{Failure, Finding, NodeEvent, Unsent, human};
+use chinwag_api::{Failure, Finding, NodeEvent, Unsent, UnsentOrigin, human};
 use chinwag_base::{NodeId, OverlayId, WallTime};
 use chinwag_os::fs::{Access, free_bytes, private_options};
 use chinwag_os::hints::quote;
@@ -122,17 +122,23 @@ fn overlay_findings(data_dir: &DataDir, id: Option<NodeId>) -> Vec<Finding> {
 
 fn unsent_finding(unsent: &Unsent) -> Finding {
     let keys = plural(unsent.keys, "key");
-    let message = format!("{} has {keys} from before this machine's last init, join or repair", unsent.file);
-    match unsent.import_command() {
-        Some(import) => Finding::warning("unsent", message, format!("review it, then: {import}"))
-            .hint("delete the file, if you don't need these keys"),
-        None => Finding::warning(
-            "unsent",
-            message,
-            "start the other members: once each has been in sync, the file keeps only the keys that they lack",
-        )
-        .hint("if `chinwag status` awaits no member, the log says why the file is not reduced"),
-    }
+    let file = &unsent.file;
+    let command = unsent.command();
+    let (message, hint) = match unsent.origin {
+        UnsentOrigin::Pending => (
+            format!("{file} has {keys} from a damaged store, which the overlay may lack"),
+            format!("start all members, then: {command}"),
+        ),
+        UnsentOrigin::Salvaged => (
+            format!("{file} has {keys} from a damaged store, which the restore has left out"),
+            format!("to compare them with the present keys: {command}"),
+        ),
+        _ => (
+            format!("{file} has {keys} from before this machine's last init or join"),
+            format!("review it, then: {command}"),
+        ),
+    };
+    Finding::warning("unsent", message, hint).hint("delete the file, if you don't need these keys")
 }
 
 fn damaged_file_finding(path: &Path) -> Finding {

@@ -1,12 +1,11 @@
 //! Checks that each file has more than one copy, and that this member has room for more.
 
 use crate::engine::{Engine, State};
-use crate::ops::files;
 use crate::ops::room::{no_room, room_of};
 use crate::ops::status::NodeStats;
+use crate::ops::{files, loss};
 use chinwag_api::{Failure, FileInfo, Files, FilesQuery, Finding, Room, human};
-use chinwag_node::files::{FileVersion, list_stored, list_unsent};
-use chinwag_store::{repair, state::read_replica};
+use chinwag_node::files::FileVersion;
 
 const CHECK: &str = "copies";
 /// The maximum number of files that one finding names.
@@ -21,35 +20,18 @@ pub(super) async fn examine(state: &State) -> Vec<Finding> {
     if engine.credentials().is_none() {
         return Vec::new();
     }
-    let mut findings = lost_name_findings(state, &engine).await.unwrap_or_default();
+    let mut findings = lost_name_findings(state).await.unwrap_or_default();
     findings.extend(examine_copies(state, &engine).await);
     findings
 }
 
 /// Names the files that a damaged store had, and that this member lacks now.
-async fn lost_name_findings(state: &State, engine: &Engine) -> Result<Vec<Finding>, Failure> {
-    let stores = repair::salvaged_stores(state.data_dir().path());
-    if stores.is_empty() {
-        return Ok(Vec::new());
-    }
-    let current = engine.query(|node, _, _| {
-        let replica = node.gossip().replica();
-        (replica.clock().clone(), [false, true].map(|is_removed| list_stored(replica, is_removed)).concat())
-    });
-    let (clock, current) = current.await?;
-    let read = move || {
-        let replicas = stores.iter().filter_map(|store| read_replica(store).ok());
-        replicas.flat_map(|replica| list_unsent(&replica, &clock)).collect::<Vec<_>>()
-    };
-    // The reduction of the unsent keys opens these stores too, and redb allows one handle.
-    let _guard = state.locks().unsent.lock().await;
-    let mut lost = tokio::task::spawn_blocking(read).await.unwrap_or_default();
-    lost.retain(|file| current.iter().all(|it| (&it.name, it.hash) != (&file.name, file.hash)));
+async fn lost_name_findings(state: &State) -> Result<Vec<Finding>, Failure> {
     let finding = |FileVersion { name, hash, .. }| {
         let message = format!("the file {name} lost its name with a damaged store; its hash is {hash}");
-        Finding::warning("names", message, format!("chinwag file get {hash}"))
+        Finding::warning("names", message, "start all members, then: chinwag data accept-loss")
     };
-    Ok(lost.into_iter().map(finding).collect())
+    Ok(loss::list_lost_files(state).await?.into_iter().map(finding).collect())
 }
 
 async fn examine_copies(state: &State, engine: &Engine) -> Vec<Finding> {

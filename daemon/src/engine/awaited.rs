@@ -19,18 +19,6 @@ fn names(reporter: &Reporter, members: impl Iterator<Item = NodeId>) -> Option<S
     (!names.is_empty()).then(|| names.join(", "))
 }
 
-/// Whether the other members have returned all that they have, so that saved keys may be written again.
-pub(crate) fn is_over(node: &Node) -> bool {
-    let integrity = node.gossip().replica().integrity();
-    // A join replaces the store, and with it the record of the members that have been in sync.
-    let is_recorded = integrity.loss().noticed_by.is_some();
-    integrity.may_read_all()
-        && integrity.loss().synced.is_none()
-        && node.membership().knows_all_members()
-        && members(node).next().is_none()
-        && (is_recorded || node.gossip().is_converged())
-}
-
 /// The step that ends the wait.
 pub(crate) fn hint(node: &Node, reporter: &Reporter) -> String {
     let membership = node.membership();

@@ -14,6 +14,9 @@ use chinwag_store::{dht, repair};
 use std::path::{Path, PathBuf};
 use tokio::task::spawn_blocking;
 
+/// The number of unreadable keys that the log names.
+const LOGGED_KEYS_MAX: usize = 10;
+
 /// Replaces the store by what can be read in it. `damage` is `None` if the store is missing.
 pub(super) async fn salvage_store(state: &State, damage: Option<Failure>) -> Result<(), Failure> {
     let path = state.data_dir().store_path();
@@ -22,12 +25,16 @@ pub(super) async fn salvage_store(state: &State, damage: Option<Failure>) -> Res
     }
     let credentials = state.data_dir().credentials()?;
     let store = path.clone();
-    let aside = spawn_blocking(move || repair::salvage_store(&store, credentials.as_ref())).await.map_err(
-        |panic| Failure::new(Kind::Internal, "the repair of the store panicked").because(panic.to_string()),
-    )??;
+    let (aside, unreadable) = spawn_blocking(move || repair::salvage_store(&store, credentials.as_ref()))
+        .await
+        .map_err(|panic| {
+            Failure::new(Kind::Internal, "the repair of the store panicked").because(panic.to_string())
+        })??;
     // `store.missing` reports the other case.
     if let Some(damage) = damage {
-        state.events().emit(replaced_event("store.replaced", &path, &aside, &damage));
+        let first: Vec<String> = unreadable.iter().take(LOGGED_KEYS_MAX).map(ToString::to_string).collect();
+        let event = replaced_event("store.replaced", &path, &aside, &damage);
+        state.events().emit(event.with_some("unreadable", (!first.is_empty()).then(|| first.join(","))));
     }
     Ok(())
 }

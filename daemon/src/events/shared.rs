@@ -49,6 +49,7 @@ const EVENTS: &[&str] = &[
     "service.registered",
     "state.incomplete",
     "state.replaced",
+    "state.restored",
     "sync.done",
     "sync.partial",
     "sync.stuck",

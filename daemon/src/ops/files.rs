@@ -165,17 +165,25 @@ pub(crate) async fn restore(
             })
             .hint("chinwag file ls --removed    lists them; give a name, or all 64 digits of a hash"));
     };
+    put_again(state, &file, query).await.map_err(explain_reclaimed)?.finish().await
+}
+
+/// Reads each chunk of `file` and stores it with a new pin. The result is ready to be finished.
+pub(super) async fn put_again(
+    state: &Arc<State>,
+    file: &FileVersion,
+    query: FilePutQuery,
+) -> Result<Put, Failure> {
     let FileAttributes { folder, mode, modified_unix_s } = file.attributes;
     let query = FilePutQuery { folder, mode, modified_unix_s, ..query };
     let from_start = FileGetQuery { offset: None, timeout_ms: query.timeout_ms };
-    let mut download =
-        Download::begin(state, file.hash, FileLabel::LookUp, from_start).await.map_err(explain_reclaimed)?;
+    let mut download = Download::begin(state, file.hash, FileLabel::LookUp, from_start).await?;
     // The same chunks give the same hash.
     let mut put = Put::begin(state, file.name.as_str(), query).await?;
-    while let Some(chunk) = download.next_chunk().await.map_err(explain_reclaimed)? {
+    while let Some(chunk) = download.next_chunk().await? {
         put.add_chunk(chunk).await?;
     }
-    put.finish().await
+    Ok(put)
 }
 
 fn is_hash_prefix(text: &str) -> bool {

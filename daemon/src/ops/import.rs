@@ -109,6 +109,8 @@ async fn check_not_awaited(state: &State, is_snapshot: bool, file: Arc<File>) ->
     if let Some(awaited) = awaited {
         failure.because.push(awaited.message);
         failure.tries.extend(awaited.hint);
+    } else if is_pending {
+        failure = failure.hint("chinwag data accept-loss    restores the keys that no member has");
     } else {
         failure =
             failure.hint("review the keys with --dry-run; if no member has them: --force --existing skip");

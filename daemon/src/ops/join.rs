@@ -16,7 +16,6 @@ use super::status::NodeStats;
 use crate::config::{InviteSource, parse_invite};
 use crate::engine::State;
 use crate::engine::authorizer::stored_exclusion;
-use crate::engine::awaited;
 use crate::events::{EventSink, LogEvent, Reporter};
 use chinwag_api::event::Level;
 use chinwag_api::{Failure, Inviter, JoinReply, JoinRequest, Kind, Unsent, text_file};
@@ -25,7 +24,7 @@ use chinwag_crdt::Clock;
 use chinwag_node::Node;
 use chinwag_os::hints::quote;
 use chinwag_store::data_dir::{Credentials, DataDir};
-use chinwag_store::unsent;
+use chinwag_store::{salvaged, unsent};
 use redeem::{RedeemedInvite, identify_inviter, redeem};
 use std::path::Path;
 use std::sync::Arc;
@@ -157,18 +156,17 @@ pub(crate) async fn wait_for_sync(state: &State, peer: Option<NodeId>) -> Result
 /// Removes the keys that the overlay has from the file of unsent keys,
 /// and logs and returns the files that remain.
 pub(crate) async fn review_unsent(state: &Arc<State>) -> Result<Vec<Unsent>, Failure> {
-    if unsent::list(state.data_dir().path()).is_empty() {
+    let dir = state.data_dir().path();
+    if unsent::list(dir).is_empty() && salvaged::list(dir).is_empty() {
         return Ok(Vec::new());
     }
     let _guard = state.locks().unsent.lock().await;
-    let read =
-        |node: &Node, reporter: &Reporter, now| (overlay_clock(node, reporter, now), awaited::is_over(node));
-    let (clock, is_final) = state.engine().await?.query(read).await?;
+    let clock = state.engine().await?.query(overlay_clock).await?;
     // A file that can't be reduced keeps all keys, which is no reason to fail the join.
-    for failure in state.with_data_dir(move |data_dir| Ok(data_dir.reduce_unsent(&clock, is_final))).await? {
+    for failure in state.with_data_dir(move |data_dir| Ok(data_dir.reduce_unsent(&clock))).await? {
         state.events().emit(LogEvent::new(Level::Error, "storage.failed").with("why", failure.to_string()));
     }
-    let files = unsent::list(state.data_dir().path());
+    let files = unsent::list(dir);
     for Unsent { keys, file, .. } in &files {
         state
             .events()

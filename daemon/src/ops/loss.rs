@@ -1,14 +1,19 @@
-//! Lets an operator accept that keys, or the disk of the chunks, are lost.
+//! Lets an operator accept that keys, or the disk of the chunks, are lost, and restores what a damaged store
+//! still had.
 
-use super::join::review_unsent;
+mod restore;
+mod turn;
+
+use super::reader;
 use crate::engine::{Command, Engine, State, awaited};
 use crate::events::LogEvent;
 use chinwag_api::event::Level;
-use chinwag_api::{AcceptLossQuery, Failure, Kind, LossAccepted, UnsentOrigin};
+use chinwag_api::{AcceptLossQuery, Failure, Kind, LossAccepted, Problem, Restored};
 use chinwag_base::DiskErrorKind;
+use chinwag_node::files::{self, FileVersion};
 use chinwag_node::{Input, Node};
-use chinwag_store::dht;
-use chinwag_store::disk;
+use chinwag_store::salvaged::{self, SalvagedStore};
+use chinwag_store::{dht, disk};
 use std::sync::Arc;
 
 /// Refuses a request that would lose the chunks on an absent disk.
@@ -20,19 +25,73 @@ pub(crate) async fn check_blob_disk(engine: &Engine) -> Result<(), Failure> {
         .hint(disk::hint(DiskErrorKind::Absent)))
 }
 
-/// Ends the incomplete state, or gives up the absent disk of the chunks. Nothing is deleted.
-pub(crate) async fn accept(state: &Arc<State>, query: AcceptLossQuery) -> Result<LossAccepted, Failure> {
-    let accepted = if query.disk { give_up_disk(state).await? } else { accept_lost_keys(state).await? };
-    let salvaged = review_unsent(state).await?.into_iter().filter(|it| it.origin == UnsentOrigin::Salvaged);
-    let awaited = state.engine().await?.query(awaited::problem).await?;
-    Ok(LossAccepted { accepted, unsent: salvaged.map(|it| it.file).collect(), awaited })
+/// The files that a damaged store had named, and that wait for a restore.
+pub(crate) async fn list_lost_files(state: &State) -> Result<Vec<FileVersion>, Failure> {
+    let mut lost = Vec::new();
+    for store in salvaged::list(state.data_dir().path()) {
+        let saved = Arc::new(restore::blocking(move || store.read_state()).await?);
+        // The query gets a clone, so that the driver's task doesn't spend its time on dropping the state.
+        let shared = saved.clone();
+        let list = move |node: &Node, _: &_, _| files::list_lost(&shared, reader::unchecked(node));
+        lost.extend(state.engine().await?.query(list).await?);
+    }
+    Ok(lost)
 }
 
-async fn accept_lost_keys(state: &State) -> Result<bool, Failure> {
+/// Ends the incomplete state and restores the saved keys and files, or gives up the absent disk of the
+/// chunks. Nothing is deleted.
+///
+/// # Errors
+/// If the disk or the daemon fails. A later request continues the restore.
+pub(crate) async fn accept(state: &Arc<State>, query: AcceptLossQuery) -> Result<LossAccepted, Failure> {
+    if query.disk {
+        return Ok(LossAccepted { accepted: give_up_disk(state).await?, ..LossAccepted::default() });
+    }
+    // On a task of its own, so that the announcement of the restore ends even if the client disconnects.
+    let task = tokio::spawn(accept_and_restore(state.clone()));
+    task.await.map_err(|panic| Failure::new(Kind::Internal, panic.to_string()))?
+}
+
+async fn accept_and_restore(state: Arc<State>) -> Result<LossAccepted, Failure> {
+    let _guard = state.locks().unsent.lock().await;
     let engine = state.engine().await?;
-    let knows_members = |node: &Node, _: &_, _| node.membership().knows_all_members();
+    let knew_members = engine.query(|node, _, _| node.membership().knows_all_members()).await?;
+    let mut reply =
+        LossAccepted { accepted: accept_lost_keys(&engine, knew_members).await?, ..LossAccepted::default() };
+    let stores = salvaged::list(state.data_dir().path());
+    if stores.is_empty() {
+        reply.awaited = engine.query(awaited::problem).await?;
+        return Ok(reply);
+    }
+    // This request may just have made a partial list count as whole.
+    let result =
+        if knew_members { restore_in_turn(&state, stores).await? } else { Err(turn::members_lost()) };
+    match result {
+        Ok(restored) => reply.restored = Some(restored),
+        Err(wait) => {
+            reply.pending = true;
+            reply.awaited = Some(wait);
+        }
+    }
+    Ok(reply)
+}
+
+/// The inner error is the reason why the restore has to wait.
+async fn restore_in_turn(
+    state: &Arc<State>,
+    stores: Vec<SalvagedStore>,
+) -> Result<Result<Restored, Problem>, Failure> {
+    let result = match turn::wait_for_turn(state).await {
+        Ok(None) => restore::restore_all(state, stores).await.map(Ok),
+        Ok(Some(wait)) => Ok(Err(wait)),
+        Err(failure) => Err(failure),
+    };
+    let ended = turn::end_turn(state).await;
+    result.and_then(|result| ended.map(|()| result))
+}
+
+async fn accept_lost_keys(engine: &Engine, knew_members: bool) -> Result<bool, Failure> {
     let was_incomplete = engine.is_incomplete();
-    let knew_members = engine.query(knows_members).await?;
     engine.send(Command::Input(Input::AcceptLoss))?;
     let unstored = "the loss is accepted only until the daemon stops";
     // A compaction begins with a checkpoint, and reports its result.
@@ -41,7 +100,8 @@ async fn accept_lost_keys(state: &State) -> Result<bool, Failure> {
         .await?
         .map_err(|why| disk::failure(unstored, why).because("repeat the command once the disk works"))?;
     engine.persist_members(unstored).await?;
-    Ok(was_incomplete || knew_members != engine.query(knows_members).await?)
+    let knows_members = engine.query(|node, _, _| node.membership().knows_all_members()).await?;
+    Ok(was_incomplete || knew_members != knows_members)
 }
 
 async fn give_up_disk(state: &Arc<State>) -> Result<bool, Failure> {

@@ -1,20 +1,17 @@
 //! Replaces a database that was deleted or damaged under the running daemon, and ends the repairs that a
 //! start has begun.
 
-use crate::engine::{Command, State, awaited};
+use crate::engine::{Command, State};
 use crate::ops::join::{review_unsent, wait_for_sync};
 use crate::ops::store::{is_database_missing, rewrite_databases};
-use chinwag_api::{Failure, UnsentOrigin};
 use chinwag_os::clock;
-use chinwag_store::{repair, unsent};
+use chinwag_store::repair;
 use std::sync::Arc;
 use std::time::Duration;
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(5);
 /// The interval at which the store is verified on the disk, while its content is still in memory.
 const VERIFY_INTERVAL: Duration = Duration::from_secs(24 * 3_600);
-const MEMBERS_POLL_INTERVAL: Duration = Duration::from_secs(1);
-const REVIEW_DELAY_MAX: Duration = Duration::from_secs(3_600);
 const COMPLETION_POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 pub(super) async fn watch_databases(state: Arc<State>) {
@@ -40,9 +37,6 @@ pub(super) async fn finish(state: Arc<State>) {
         if !repair::unfinished(state.data_dir().path()).is_empty() {
             finish_repairs(&state).await;
         }
-        if unsent::list(state.data_dir().path()).iter().any(|it| it.origin == UnsentOrigin::Pending) {
-            let _ = release_saved_keys(&state).await;
-        }
         stopped.await;
         // An engine that has failed stays in its place for a moment.
         tokio::time::sleep(COMPLETION_POLL_INTERVAL).await;
@@ -63,24 +57,4 @@ async fn finish_repairs(state: &Arc<State>) {
             let _ = tokio::fs::remove_file(marker).await;
         }
     }
-}
-
-/// Waits until each member has been in sync, and then makes the saved keys that all of them lack importable.
-async fn release_saved_keys(state: &Arc<State>) -> Result<(), Failure> {
-    let engine = state.engine().await?;
-    while engine.query(|node, _, _| awaited::is_over(node)).await != Ok(true) {
-        if engine.has_stopped() {
-            return Ok(());
-        }
-        clock::tick(MEMBERS_POLL_INTERVAL).await;
-    }
-    // The reduction fails while the disk is full.
-    let mut delay = MEMBERS_POLL_INTERVAL;
-    while review_unsent(state).await?.iter().any(|it| it.origin == UnsentOrigin::Pending) {
-        if tokio::time::timeout(delay, engine.stopped()).await.is_ok() {
-            break;
-        }
-        delay = (2 * delay).min(REVIEW_DELAY_MAX);
-    }
-    Ok(())
 }

@@ -3,7 +3,7 @@
 use super::{Credentials, DataDir};
 use crate::dht::read_entries;
 use crate::state::{confirmed, journal_path, read_replica};
-use crate::{matching_paths, members, repair, unsent};
+use crate::{matching_paths, members, salvaged, unsent};
 use chinwag_api::{Failure, Kind, UnsentOrigin};
 use chinwag_base::{Keypair, Name, NodeId, WallTime};
 use chinwag_crdt::Clock;
@@ -77,6 +77,7 @@ impl DataDir {
                 self.rename_store(&self.store_path(), &self.unused_path(OLD_STORE))?;
             }
         }
+        self.set_salvaged_aside()?;
         if self.path().join(confirmed::FILE_NAME).exists() {
             self.remove(confirmed::FILE_NAME)?;
         }
@@ -98,12 +99,29 @@ impl DataDir {
         unix_ms.map(WallTime::from_unix_ms).filter(|at| *at <= clock::wall()).unwrap_or_default()
     }
 
-    /// Calls `unsent::reduce` for each store that [`DataDir::begin_membership`] or a repair has set
-    /// aside, and returns the errors.
-    pub fn reduce_unsent(&self, overlay: &Clock, is_final: bool) -> Vec<Failure> {
-        let reduce = |store: PathBuf| unsent::reduce(self.path(), &read_replica(&store)?, overlay, is_final);
-        let stores = self.old_databases(OLD_STORE).chain(repair::salvaged_stores(self.path()));
-        stores.map(reduce).filter_map(Result::err).collect()
+    /// Removes the keys that `overlay` covers from the files of unsent keys, and returns the errors.
+    pub fn reduce_unsent(&self, overlay: &Clock) -> Vec<Failure> {
+        let mut results = Vec::new();
+        for store in self.old_databases(OLD_STORE) {
+            let old = read_replica(&store);
+            results.push(old.and_then(|old| unsent::reduce(self.path(), &old, overlay, UnsentOrigin::Join)));
+        }
+        results.extend(salvaged::list(self.path()).iter().map(|store| store.reduce(overlay)));
+        results.into_iter().filter_map(Result::err).collect()
+    }
+
+    /// Treats each salvaged store like the store of an earlier membership. Its keys may be a thief's or
+    /// another overlay's, so they need a person's review, and no restore may write them.
+    fn set_salvaged_aside(&self) -> Result<(), Failure> {
+        for store in salvaged::list(self.path()) {
+            let old = store.read_state()?;
+            let pending = unsent::path(self.path(), &old, UnsentOrigin::Pending);
+            if pending.exists() {
+                self.rename(&pending, &unsent::path(self.path(), &old, UnsentOrigin::Join))?;
+            }
+            self.rename(store.path(), &self.unused_path(OLD_STORE))?;
+        }
+        Ok(())
     }
 
     /// The files that `overlay` lacks, and all DHT records, in the databases that

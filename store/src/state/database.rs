@@ -175,6 +175,22 @@ pub(crate) fn open_unchanged(path: &Path) -> Result<GuardedDatabase, ReadError> 
     Ok(GuardedDatabase::new(db, path))
 }
 
+/// A view of a database whose pages may be damaged.
+pub(crate) struct UncheckedView(GuardedDatabase);
+
+impl UncheckedView {
+    pub(crate) fn open(path: &Path) -> Result<Self, Failure> {
+        read_guarded(path, || open_unchanged(path)).map(UncheckedView)
+    }
+
+    pub(crate) fn read<T>(
+        &self,
+        read: impl FnOnce(&ReadTransaction) -> Result<T, ReadError>,
+    ) -> Result<T, Failure> {
+        read_guarded(self.0.path(), || read(&self.0.begin_read()?))
+    }
+}
+
 /// Reads all pages of the closed database at `path` from the disk, and verifies redb's checksums of them, and
 /// those of the rows that memory can replace.
 ///

@@ -1,19 +1,21 @@
-//! Reads what is intact in a store that a start can't use.
+//! Reads what is intact in a database that has failed its check.
 //!
-//! Each row has a checksum and repeats its own key, so it is valid wherever it is found. A table is read from
-//! both ends up to the damage. For the rows in between, the whole file is searched byte by byte (*carving*),
-//! which needs no page of redb to be intact. That also finds rows in freed pages, which may be outdated.
+//! Each row has a checksum and repeats its own key, so it is valid wherever it is found. A table is read in
+//! order, and a row with a wrong checksum is skipped. Where a page fails, the table is read from its other
+//! end too. For the rows in between, the whole file is searched byte by byte (*carving*), which needs no page
+//! of redb to be intact. Carving is the last resort, because it also finds rows in freed pages, which may
+//! have been overwritten or deleted.
 
-use super::database::{ReadError, open_unchanged, read_guarded};
+use super::database::{ReadError, UncheckedView, read_guarded};
 use super::rows::{Checksummed, row_at};
-use super::{CELLS, ROWS, journal};
+use super::{CELLS, CHECKPOINT, META, ROWS, journal, last_generation, tables};
 use crate::missing::is_missing_or_empty;
 use chinwag_api::{Failure, Kind};
 use chinwag_base::limits::ROW_BYTES_MAX;
-use chinwag_base::{Key, ReplicaId};
+use chinwag_base::{Generation, Key, ReplicaId};
 use chinwag_crdt::{Bundle, Checkpoint, Clock, Part, Replica, Row};
-use redb::{ReadableDatabase, ReadableTable, ReadableTableMetadata, TableDefinition};
-use std::collections::BTreeMap;
+use redb::{ReadTransaction, ReadableTable, ReadableTableMetadata, TableDefinition};
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
 use std::io::{self, Read as _};
 use std::path::Path;
@@ -23,37 +25,98 @@ use std::sync::Arc;
 pub(crate) struct Salvaged {
     /// The bundles of the log and the journal, oldest first.
     pub(crate) bundles: Vec<Arc<Bundle>>,
-    /// The cells with the bundles applied. Its clock covers writes that may be missing, so this state is only
-    /// for a person to review.
-    pub(crate) state: Checkpoint,
+    /// The cells with the bundles applied. Its clock covers writes that may be missing, so this state must
+    /// never be sent to a peer.
+    pub(crate) state: Replica,
+    /// The keys and fields that have a damaged row.
+    pub(crate) unreadable: BTreeSet<Key>,
+    /// The last generation, or zero if it can't be read.
+    pub(crate) generation: Generation,
 }
 
-/// Reads the store at `path`, which may be missing, and its journal. Neither is changed.
+/// Reads the store at `path`, which may be missing, and its journal. Neither is changed. Only the bundles for
+/// which `is_signed` returns true count.
 ///
 /// # Errors
 /// If the disk fails.
-pub(crate) fn read(path: &Path) -> Result<Salvaged, Failure> {
-    let mut log = BTreeMap::from_iter(read_table(path, ROWS, |(position, _): &(u64, Row)| *position)?);
-    let ids = read_guarded(path, || Ok(journal::ids(&open_unchanged(path)?.begin_read()?)?));
-    log.extend(read_guarded(path, || Ok(journal::salvage(path, ids.unwrap_or_default())?))?);
-    let bundle = |row| if let Row::Bundle(bundle) = row { Some(bundle) } else { None };
-    let bundles: Vec<Arc<Bundle>> = log.into_values().filter_map(bundle).collect();
+pub(crate) fn read(path: &Path, is_signed: impl Fn(&Bundle) -> bool) -> Result<Salvaged, Failure> {
+    let file = DamagedFile::open(path)?;
+    let logged = file.scan(ROWS, |_| None)?;
+    let mut log = BTreeMap::from_iter(file.with_carved(logged, |(position, _): &(u64, Row)| *position)?);
+    let ids = file.read(|txn| Ok(journal::ids(txn)?))?.unwrap_or_default();
+    log.extend(read_guarded(path, || Ok(journal::salvage(path, ids)?))?);
+    let mut bundles = Vec::new();
+    for row in log.into_values() {
+        if let Row::Bundle(bundle) = row
+            && is_signed(&bundle)
+        {
+            bundles.push(bundle);
+        }
+    }
 
+    let (cells, unreadable) = read_cells(&file)?;
+    let clock = read_clock(&file)?;
+    let generation = file.read(|txn| Ok(last_generation(&txn.open_table(META)?)?))?;
+    let state = build_state(cells, &bundles, clock);
+    Ok(Salvaged { bundles, state, unreadable, generation: generation.flatten().unwrap_or_default() })
+}
+
+/// The rows that a table still leads to, without carving, so that none is outdated.
+pub(crate) fn read_current<T: Checksummed>(
+    path: &Path,
+    table: TableDefinition<&[u8], &[u8]>,
+) -> Result<Vec<T>, Failure> {
+    let scanned = DamagedFile::open(path)?.scan(table, |_| None)?;
+    Ok(scanned.into_iter().filter_map(Scanned::into_row).collect())
+}
+
+type Cells = Vec<(Key, Vec<Part>)>;
+
+/// Applies the bundles to the cells. `clock` is that of the checkpoint, if it could be read.
+fn build_state(cells: Cells, bundles: &[Arc<Bundle>], clock: Option<Clock>) -> Replica {
+    // Without a clock each bundle is applied, also one that the checkpoint includes, whose cell may be lost.
     let mut replica = Replica::new(ReplicaId::ZERO);
-    replica.recover_checkpoint(Checkpoint { cells: read_cells(path)?, ..Checkpoint::default() });
-    for bundle in &bundles {
+    replica.recover_checkpoint(Checkpoint { cells, ..Checkpoint::default() });
+    for bundle in bundles {
         replica.recover(bundle.clone());
     }
     let mut state = replica.full_checkpoint();
-    for part in state.cells.iter().flat_map(|(_, parts)| parts) {
-        state.clock.merge(&Clock::up_to(part.newest()));
+    let dots = state.cells.iter().flat_map(|(_, parts)| parts).map(Part::newest);
+    match clock {
+        Some(clock) => {
+            state.clock.merge(&clock);
+            dots.for_each(|dot| _ = state.clock.insert(dot));
+        }
+        // A store that has one write of a member nearly always has that member's earlier ones.
+        None => dots.for_each(|dot| state.clock.merge(&Clock::up_to(dot))),
     }
-    Ok(Salvaged { bundles, state })
+    let mut replica = Replica::new(ReplicaId::ZERO);
+    replica.recover_checkpoint(state);
+    replica
 }
 
-fn read_cells(path: &Path) -> Result<Vec<(Key, Vec<Part>)>, Failure> {
+/// The clock in the first readable copy of the checkpoint.
+fn read_clock(file: &DamagedFile<'_>) -> Result<Option<Clock>, Failure> {
+    for copy in tables::COPIES {
+        if let Some(checkpoint) = file.read(|txn| tables::read_copy(&txn.open_table(CHECKPOINT)?, copy))? {
+            return Ok(Some(checkpoint.clock));
+        }
+    }
+    Ok(None)
+}
+
+/// Returns the cells, and the keys of the damaged rows.
+fn read_cells(file: &DamagedFile<'_>) -> Result<(Cells, BTreeSet<Key>), Failure> {
     type Piece = (Key, u32, Vec<Part>);
-    let mut pieces = read_table(path, CELLS, |(key, index, _): &Piece| (key.clone(), *index))?;
+    let scanned = file.scan(CELLS, |(key, _)| Key::try_from(key).ok())?;
+    let mut unreadable = BTreeSet::new();
+    // In a failed page the names are noise too.
+    for run in scanned.split(Scanned::is_row) {
+        if let [Scanned::BadRow(Some(key))] = run {
+            unreadable.insert(key.clone());
+        }
+    }
+    let mut pieces = file.with_carved(scanned, |(key, index, _): &Piece| (key.clone(), *index))?;
     // Of several versions of a piece, the one with the latest write is inserted last, and stays.
     let latest_write = |(.., parts): &Piece| {
         parts.iter().map(|part| (part.newest().replica.generation, part.newest().counter)).max()
@@ -65,87 +128,147 @@ fn read_cells(path: &Path) -> Result<Vec<(Key, Vec<Part>)>, Failure> {
     for ((key, _), parts) in pieces {
         cells.entry(key).or_default().extend(parts);
     }
-    Ok(cells.into_iter().collect())
+    Ok((cells.into_iter().collect(), unreadable))
 }
 
-/// The rows of a table, in no order, and some of them twice. `key_of` returns a row's key in the table.
-fn read_table<K: redb::Key + 'static, T: Checksummed, O: Ord>(
-    path: &Path,
-    table: TableDefinition<K, &[u8]>,
-    key_of: impl Fn(&T) -> O,
-) -> Result<Vec<T>, Failure> {
-    let front = scan(path, table, TableEnd::Front)?;
-    if front.is_whole {
-        return Ok(front.rows);
+/// One item of a damaged table, in the table's order.
+enum Scanned<T> {
+    Row(T),
+    /// A row whose checksum is wrong, with the key that the table has for it.
+    BadRow(Option<Key>),
+    /// Rows may be missing here.
+    FailedPages,
+    /// The table has fewer rows than it counts, and nothing shows their place.
+    HiddenRows,
+}
+
+impl<T> Scanned<T> {
+    fn is_row(&self) -> bool {
+        matches!(self, Scanned::Row(_))
     }
-    let back = scan(path, table, TableEnd::Back)?;
-    let after = front.last_before_damage().map(&key_of);
-    let before = back.last_before_damage().map(&key_of);
-    let mut rows = Vec::from_iter(front.rows.into_iter().chain(back.rows));
-    let collect = |row: T| {
-        let key = key_of(&row);
-        if after.as_ref().is_none_or(|after| *after < key) && before.as_ref().is_none_or(|end| key < *end) {
-            rows.push(row);
+
+    fn into_row(self) -> Option<T> {
+        if let Scanned::Row(row) = self { Some(row) } else { None }
+    }
+}
+
+struct DamagedFile<'a> {
+    path: &'a Path,
+    /// `None` if redb can't open the file at all.
+    view: Option<UncheckedView>,
+}
+
+impl<'a> DamagedFile<'a> {
+    fn open(path: &'a Path) -> Result<Self, Failure> {
+        let view = if is_missing_or_empty(path) { None } else { unless_damaged(UncheckedView::open(path))? };
+        Ok(DamagedFile { path, view })
+    }
+
+    /// Runs `read`, and returns `None` if it meets damage.
+    fn read<T>(
+        &self,
+        read: impl FnOnce(&ReadTransaction) -> Result<T, ReadError>,
+    ) -> Result<Option<T>, Failure> {
+        let Some(view) = &self.view else { return Ok(None) };
+        unless_damaged(view.read(read))
+    }
+
+    /// Reads a table from its start, and if a page fails, from its end too. Some rows may then appear twice.
+    fn scan<K: redb::Key + 'static, T: Checksummed>(
+        &self,
+        table: TableDefinition<K, &[u8]>,
+        name_of: impl Fn(K::SelfType<'_>) -> Option<Key>,
+    ) -> Result<Vec<Scanned<T>>, Failure> {
+        // Returns the number of rows that the table counts, unless a page fails.
+        let scan_into = |items: &mut Vec<Scanned<T>>, is_forward: bool| {
+            self.read(|txn| {
+                let table = txn.open_table(table)?;
+                let mut range = table.iter()?;
+                while let Some(row) = if is_forward { range.next() } else { range.next_back() } {
+                    let (key, row) = row?;
+                    let row = T::from_row(row.value());
+                    items.push(row.map_or_else(|_| Scanned::BadRow(name_of(key.value())), Scanned::Row));
+                }
+                Ok(table.len()?)
+            })
+        };
+        let mut items = Vec::new();
+        match scan_into(&mut items, true)? {
+            Some(len) if len == items.len() as u64 => {}
+            Some(_) => items.push(Scanned::HiddenRows),
+            None => {
+                let mut from_end = Vec::new();
+                scan_into(&mut from_end, false)?;
+                items.push(Scanned::FailedPages);
+                items.extend(from_end.into_iter().rev());
+            }
         }
+        Ok(items)
+    }
+
+    /// The scanned rows, and the carved ones that belong where pages have failed. They are in no order.
+    /// `key_of` returns a row's key in the table.
+    fn with_carved<T: Checksummed, O: Ord>(
+        &self,
+        scanned: Vec<Scanned<T>>,
+        key_of: impl Fn(&T) -> O,
+    ) -> Result<Vec<T>, Failure> {
+        let gaps = find_gaps(&scanned, &key_of);
+        let mut rows: Vec<T> = scanned.into_iter().filter_map(Scanned::into_row).collect();
+        if gaps.is_empty() || is_missing_or_empty(self.path) {
+            return Ok(rows);
+        }
+        let collect = |row: T| {
+            let key = key_of(&row);
+            if gaps.iter().any(|gap| gap.contains(&key)) {
+                rows.push(row);
+            }
+        };
+        read_guarded(self.path, || Ok(carve(self.path, collect)?))?;
+        Ok(rows)
+    }
+}
+
+/// The keys between two intact rows. `None` stands for an end of the table.
+struct Gap<O> {
+    after: Option<O>,
+    before: Option<O>,
+}
+
+impl<O: Ord> Gap<O> {
+    fn contains(&self, key: &O) -> bool {
+        self.after.as_ref().is_none_or(|after| after < key)
+            && self.before.as_ref().is_none_or(|end| key < end)
+    }
+}
+
+/// The ranges of keys in which pages have failed. Several adjacent bad rows count as a failed page, but a
+/// single one doesn't: its own bytes are damaged, so carving could only find an outdated version of it.
+fn find_gaps<T, O>(scanned: &[Scanned<T>], key_of: impl Fn(&T) -> O) -> Vec<Gap<O>> {
+    let key_at = |index: usize| match scanned.get(index) {
+        Some(Scanned::Row(row)) => Some(key_of(row)),
+        _ => None,
     };
-    read_guarded(path, || Ok(carve(path, collect)?))?;
-    Ok(rows)
-}
-
-/// The rows that a table still leads to, without carving, so that none is outdated.
-pub(crate) fn read_current<T: Checksummed>(
-    path: &Path,
-    table: TableDefinition<&[u8], &[u8]>,
-) -> Result<Vec<T>, Failure> {
-    let mut rows = scan(path, table, TableEnd::Front)?.rows;
-    rows.extend(scan(path, table, TableEnd::Back)?.rows);
-    Ok(rows)
-}
-
-#[derive(Clone, Copy)]
-enum TableEnd {
-    Front,
-    Back,
-}
-
-/// The rows from one end of a table up to the first damage.
-struct IntactRows<T> {
-    rows: Vec<T>,
-    is_whole: bool,
-    /// Whether damage has ended the scan. A damaged page can also hide rows, and then its place is unknown.
-    has_stopped: bool,
-}
-
-impl<T> IntactRows<T> {
-    fn last_before_damage(&self) -> Option<&T> {
-        self.rows.last().filter(|_| self.has_stopped)
-    }
-}
-
-fn scan<K: redb::Key + 'static, T: Checksummed>(
-    path: &Path,
-    table: TableDefinition<K, &[u8]>,
-    from: TableEnd,
-) -> Result<IntactRows<T>, Failure> {
-    let mut rows = Vec::new();
-    if is_missing_or_empty(path) {
-        return Ok(IntactRows { rows, is_whole: true, has_stopped: false });
-    }
-    let read = read_guarded(path, || {
-        let db = open_unchanged(path)?;
-        let table = db.begin_read()?.open_table(table)?;
-        let mut range = table.iter()?;
-        while let Some(row) = if let TableEnd::Front = from { range.next() } else { range.next_back() } {
-            rows.push(T::from_row(row?.1.value()).map_err(ReadError::Damaged)?);
+    let mut gaps = Vec::new();
+    let mut start = 0_usize;
+    for failures in scanned.split(Scanned::is_row) {
+        let end = start + failures.len();
+        match failures {
+            [] | [Scanned::BadRow(_)] => {}
+            // The failed page explains the wrong count.
+            [Scanned::HiddenRows] if !gaps.is_empty() => {}
+            [Scanned::HiddenRows] => gaps.push(Gap { after: None, before: None }),
+            _ => gaps.push(Gap { after: start.checked_sub(1).and_then(key_at), before: key_at(end) }),
         }
-        Ok(rows.len() as u64 == table.len()?)
-    });
-    match read {
-        Ok(is_whole) => Ok(IntactRows { rows, is_whole, has_stopped: false }),
-        Err(failure) if failure.kind == Kind::Damaged => {
-            Ok(IntactRows { rows, is_whole: false, has_stopped: true })
-        }
-        Err(failure) => Err(failure),
+        start = end + 1;
+    }
+    gaps
+}
+
+fn unless_damaged<T>(result: Result<T, Failure>) -> Result<Option<T>, Failure> {
+    match result {
+        Err(failure) if failure.kind == Kind::Damaged => Ok(None),
+        result => result.map(Some),
     }
 }
 

@@ -27,14 +27,19 @@ enum Fault {
 /// The commands in hints that change data, or lead to further hints.
 const HINTS: &str = r"data (accept-loss|snapshots|import /[^\n]*|restore [^\n]*)";
 
-/// Runs each command that a hint names, once. `restores` includes the restore of all deleted keys.
-async fn follow_hints(env: &TestEnv, restores: bool) {
+/// Runs each command that a hint of `member` names, once. `restores` includes the restore of all deleted keys.
+async fn follow_hints(env: &TestEnv, member: &str, restores: bool) {
     let hints = regex_lite::Regex::new(HINTS).unwrap();
     let mut lines = ["get db/host", "status", "doctor"].map(String::from).to_vec();
     let mut seen = BTreeSet::new();
     while let Some(line) = lines.pop() {
-        let output = env.run(&format!("-n victim {line}")).await;
-        assert!(output.code == 0 || !seen.contains(&line), "the hint `{line}` fails: {output:?}");
+        let output = env.run(&format!("-n {member} {line}")).await;
+        // The restore of the saved keys says what it waits for, and is not done then.
+        let is_waiting = output.code == 1 && output.err.contains("are not restored yet");
+        assert!(
+            output.code == 0 || is_waiting || !seen.contains(&line),
+            "the hint `{line}` fails: {output:?}"
+        );
         // The list of snapshots suggests a restore only once the loss is accepted.
         if line == "data accept-loss" {
             seen.remove("data snapshots");
@@ -118,8 +123,8 @@ async fn trial(kind: Peer, fault: Fault) {
     if victim.try_restart().await.is_err() {
         return assert!(victim.log().contains("its format is"), "{}", victim.log());
     }
-    if matches!(kind, Peer::Off | Peer::None) {
-        follow_hints(&env, true).await;
+    if matches!(kind, Peer::Off | Peer::DamagedToo | Peer::None) {
+        follow_hints(&env, "victim", true).await;
     }
     if let (Peer::Off, Fault::Header) = (kind, fault) {
         let saved =
@@ -133,27 +138,37 @@ async fn trial(kind: Peer, fault: Fault) {
         }
         victim.kill_9();
         victim.restart().await;
-        follow_hints(&env, true).await;
+        follow_hints(&env, "victim", true).await;
     }
     if let Some(peer) = &mut peer {
         if kind == Peer::DamagedToo {
+            // Each follows its hints while the other is off.
+            shut_down(&mut victim).await;
             flip(&peer.data.join("store.redb"), b"a-spare-value", 0);
+            peer.restart().await;
+            follow_hints(&env, "peer", true).await;
+            victim.restart().await;
+        } else {
+            peer.restart().await;
         }
-        peer.restart().await;
     }
-    eventually_with_timeout(
-        Duration::from_secs(120),
-        "the hints lead to the end of the repair",
-        async || {
-            let problems = victim.status().await.problems;
+    let damaged = [&victim].into_iter().chain(peer.as_ref().filter(|_| kind == Peer::DamagedToo));
+    for member in damaged {
+        let is_repaired = async || {
+            let problems = member.status().await.problems;
             let is_pending =
-                super::files_in(&victim.data).iter().any(|file| file.ends_with(".pending.jsonl"));
-            follow_hints(&env, false).await;
+                super::files_in(&member.data).iter().any(|file| file.starts_with("store-salvaged"));
+            follow_hints(&env, &member.name, false).await;
             tokio::time::sleep(Duration::from_millis(500)).await;
             ensure(problems.is_empty() && !is_pending, || format!("{problems:?}"))
-        },
-    )
-    .await;
+        };
+        eventually_with_timeout(
+            Duration::from_secs(120),
+            "the hints lead to the end of the repair",
+            is_repaired,
+        )
+        .await;
+    }
     let expected = match kind {
         Peer::None => "100 old old eve,joe the-real-host",
         _ => "100 new  joe the-real-host",

@@ -134,6 +134,11 @@ pub(crate) async fn delete_unindexed(state: &State) -> Result<u64, Failure> {
     let engine = state.engine().await?;
     reader::check_complete(&engine).await?;
     loss::check_blob_disk(&engine).await?;
+    if let Some(file) = loss::list_lost_files(state).await?.first() {
+        return Err(Failure::new(Kind::Refused, "some chunks may belong to files that wait for their names")
+            .because(format!("{} has lost its name with a damaged store", file.name))
+            .hint("chinwag data accept-loss    names such files again"));
+    }
     adopt(state).await?;
     let (released_bytes, _) = super::delayed_collection(&engine).await?.unwrap_or_default();
     if released_bytes > 0 && engine.query(|node, _, _| node.dht().store().is_collecting()).await? {

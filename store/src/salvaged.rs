@@ -1,0 +1,95 @@
+//! The state that could be read in a damaged store, from the start that replaces that store until the
+//! overlay has the state again.
+//!
+//! | file | content |
+//! |---|---|
+//! | `store-salvaged-DIGEST.redb` | the cells with their dots, and the clock of the damaged store |
+//! | `unsent-DIGEST.pending.jsonl` | the keys among them that the overlay lacks, for a person to read |
+//!
+//! Both files disappear when other members have returned everything, or when `chinwag data accept-loss` has
+//! restored the rest ([`chinwag_crdt::restore`]). Only the keys that the second file lists are restored, so a
+//! person can leave keys out by deleting their lines.
+
+use crate::state::{self, Content};
+use crate::{disk, matching_paths, unsent};
+use chinwag_api::{Failure, UnsentOrigin};
+use chinwag_base::Key;
+use chinwag_crdt::{Clock, Replica};
+use chinwag_node::files::list_unsent;
+use chinwag_os::fs::{rename, sync_dir};
+use std::cmp::Reverse;
+use std::collections::BTreeSet;
+use std::fs;
+use std::path::{Path, PathBuf};
+
+pub(crate) const PREFIX: &str = "store-salvaged-";
+
+/// The files of one damaged store's state.
+#[derive(Debug, Clone)]
+pub struct SalvagedStore {
+    path: PathBuf,
+}
+
+/// The salvaged stores in the data directory `dir`. The newest is first, because its values are the latest.
+pub fn list(dir: &Path) -> Vec<SalvagedStore> {
+    let mut paths = matching_paths(dir, PREFIX, ".redb");
+    paths.sort_by_key(|path| Reverse(path.metadata().and_then(|meta| meta.modified()).ok()));
+    paths.into_iter().map(|path| SalvagedStore { path }).collect()
+}
+
+/// Durably saves `state`, and the keys whose rows were `unreadable`, in the data directory `dir`. The names
+/// of the files depend only on `state`, so a start that repeats an interrupted salvage replaces them.
+pub(crate) fn save(dir: &Path, state: &Replica, unreadable: BTreeSet<Key>) -> Result<(), Failure> {
+    let path = dir.join(format!("{PREFIX}{}.redb", unsent::digest_of(state)));
+    let unfinished = path.with_extension("building");
+    let content = Content { checkpoint: state.full_checkpoint(), unreadable, ..Content::default() };
+    // A part of the file would keep a full disk full.
+    state::create(&unfinished, &content).inspect_err(|_| drop(fs::remove_file(&unfinished)))?;
+    rename(&unfinished, &path)
+        .and_then(|()| sync_dir(dir))
+        .map_err(|error| disk::failure(format!("cannot write {}", path.display()), error))?;
+    unsent::save(dir, state, UnsentOrigin::Pending)
+}
+
+impl SalvagedStore {
+    pub fn path(&self) -> &Path {
+        &self.path
+    }
+
+    pub fn read_state(&self) -> Result<Replica, Failure> {
+        state::read_replica(&self.path)
+    }
+
+    /// The keys and fields whose rows were damaged.
+    pub fn read_unreadable(&self) -> Result<Vec<Key>, Failure> {
+        state::read_unreadable(&self.path)
+    }
+
+    /// The keys that wait for a restore. `state` is the result of [`SalvagedStore::read_state`].
+    pub fn read_pending(&self, state: &Replica) -> Result<Vec<Key>, Failure> {
+        unsent::pending_keys(self.dir(), state)
+    }
+
+    /// Forgets the keys whose writes `overlay` covers, and removes the store if no key or file remains.
+    pub(crate) fn reduce(&self, overlay: &Clock) -> Result<(), Failure> {
+        let state = self.read_state()?;
+        unsent::reduce(self.dir(), &state, overlay, UnsentOrigin::Pending)?;
+        if self.read_pending(&state)?.is_empty() && list_unsent(&state, overlay).is_empty() {
+            self.finish(&state, &[])?;
+        }
+        Ok(())
+    }
+
+    /// Ends the restore for good. The keys `left` move to a file for an import, whose path is returned.
+    pub fn finish(&self, state: &Replica, left: &[Key]) -> Result<Option<PathBuf>, Failure> {
+        let file = unsent::end_pending(self.dir(), state, left)?;
+        fs::remove_file(&self.path)
+            .and_then(|()| sync_dir(self.dir()))
+            .map_err(|error| disk::failure(format!("cannot remove {}", self.path.display()), error))?;
+        Ok(file)
+    }
+
+    fn dir(&self) -> &Path {
+        self.path.parent().expect("a directory, because the path is that of a file")
+    }
+}
