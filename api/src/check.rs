@@ -33,9 +33,7 @@ pub struct CheckedStore {
     pub checkpoint_rows: u64,
     /// Number of rows that store invites.
     pub invite_rows: u64,
-    /// Rows that were found damaged at earlier starts and are quarantined.
-    pub quarantined_rows: u64,
-    /// Rows that are damaged now.
+    /// Rows of the journal that are damaged or missing.
     pub damaged_rows: u64,
     /// All cells, including those without a live value.
     pub cells: u64,
@@ -43,8 +41,6 @@ pub struct CheckedStore {
     pub keys: u64,
     /// Number of recorded removals of writes that have not arrived yet.
     pub notes: u64,
-    /// Cells that were damaged before and wait for another member to repair them.
-    pub unrepaired: u64,
     /// The sequence number of the newest row of the write log.
     pub position: u64,
     /// The digest of the state that recovery builds from the store.
@@ -62,8 +58,6 @@ pub struct CheckedRecords {
     pub blobs: u64,
     /// Whether each blob was read and compared with its hash.
     pub blobs_read: bool,
-    /// Rows that were found damaged at earlier starts and are quarantined.
-    pub quarantined_rows: u64,
     /// Rows and blobs that are damaged now.
     pub damaged: u64,
 }

@@ -5,14 +5,14 @@
 //! |---|---|---|
 //! | `meta` | name | `format`: version of the tables; `commits`: the commit counter |
 //! | `index` | a record's id | its row: an [`IndexEntry`], in the form of [`crate::state::rows`] |
-//! | `quarantine` | a record's id | an index row that was damaged, as it was found |
 //! | `lost` | a record's id | the index row of a blob whose file was missing at a start |
 //!
 //! The index is loaded into memory at the start; blobs are read on demand. A blob needs no checksum, because
-//! its key is its hash, which the DHT's state machine verifies at each read. A damaged index row is
-//! quarantined and reported. The record's other owners send it again, and its blob is kept until then. A row
-//! without a file moves to `lost`, and returns at a start that finds the file again. While the disk of the
-//! blobs is absent, all rows stay. `dht/blob_files.rs` describes the files without a row.
+//! its key is its hash, which the DHT's state machine verifies at each read. A damaged index is
+//! replaced by its intact rows (`crate::repair`). The other owners send the rest again, and their blobs are
+//! kept until then. A row without a file moves to `lost`, and returns at a start that finds the file again.
+//! While the disk of the blobs is absent, all rows stay. `dht/blob_files.rs` describes the files without a
+//! row.
 //!
 //! Records have a separate file because they are large and replaceable: other owners can restore a damaged
 //! `records.redb`, but a damaged `store.redb` may lose this node's unsent writes.
@@ -35,7 +35,6 @@ pub use threads::{RecordStorage, RecordStorageEvent};
 use crate::disk;
 use crate::format::FORMAT;
 use crate::missing::is_missing_or_empty;
-use crate::state::QuarantinedRow;
 use crate::state::database::{
     META, check_tables, corrupted, create_filled, open_database, read_guarded, unusable_database_failure,
 };
@@ -51,10 +50,9 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
 
 pub(super) const INDEX: TableDefinition<&[u8], &[u8]> = TableDefinition::new("index");
-const QUARANTINE: TableDefinition<&[u8], &[u8]> = TableDefinition::new("quarantine");
-const LOST: TableDefinition<&[u8], &[u8]> = TableDefinition::new("lost");
+pub(super) const LOST: TableDefinition<&[u8], &[u8]> = TableDefinition::new("lost");
 
-const TABLES: [&str; 4] = ["meta", "index", "quarantine", "lost"];
+const TABLES: [&str; 3] = ["meta", "index", "lost"];
 
 /// The cache limit of redb, whose default is a gigabyte. The cache only needs the B-tree's inner pages: the
 /// index is in memory.
@@ -67,8 +65,6 @@ pub struct Opened {
     pub store: RecordFiles,
     /// The index.
     pub records: Vec<IndexEntry>,
-    /// Damaged index rows, now in the quarantine.
-    pub bad_rows: Vec<QuarantinedRow>,
     /// Number of blobs whose file was missing. Their rows have left the index.
     pub lost_blobs: usize,
     /// The sizes of the files that have no row.
@@ -102,18 +98,18 @@ fn open_with(path: &Path, is_disk_given_up: bool) -> Result<Opened, Failure> {
     let ids = files.ids();
     let is_listed = ids.is_ok();
     let mut without_row = ids.unwrap_or_default();
-    let (db, _) = open_database(path, CACHE_BYTES, FORMAT)?;
+    let db = open_database(path, CACHE_BYTES, FORMAT)?;
     read_guarded(path, || check_tables(&db, &TABLES))?;
-    let LoadedIndex { records, bad_rows, lost_blobs, commits, is_new } =
+    let LoadedIndex { records, lost_blobs, commits, is_new } =
         read_guarded(path, || Ok(load_index(&db, &mut without_row, is_disk_given_up)?))?;
     let witness = records.iter().rfind(|entry| entry.cell().is_none()).map(|entry| entry.key.id());
     let is_present = is_listed && witness.is_none_or(|id| files.path(&id).exists());
     let unindexed =
         if is_present { files.recover(without_row, is_new).map_err(unusable)? } else { BTreeMap::new() };
-    let db = SharedDatabase::new(db, opener(path));
+    let db = SharedDatabase::new(db, path, opener(path));
     let store =
         RecordFiles { db, path: path.to_owned(), commits, files, witness: Arc::new(Mutex::new(witness)) };
-    Ok(Opened { store, records, bad_rows, lost_blobs, unindexed })
+    Ok(Opened { store, records, lost_blobs, unindexed })
 }
 
 /// Treats the blobs of an absent disk as lost. The database at `path` must be closed.
@@ -138,7 +134,6 @@ pub(crate) fn salvage(path: &Path) -> Result<Vec<IndexEntry>, Failure> {
 pub(crate) fn create<'a>(path: &Path, entries: impl Iterator<Item = &'a IndexEntry>) -> Result<(), Failure> {
     create_filled(path, |txn| {
         txn.open_table(META)?.insert("format", FORMAT)?;
-        txn.open_table(QUARANTINE)?;
         txn.open_table(LOST)?;
         let mut index = txn.open_table(INDEX)?;
         for entry in entries {
@@ -155,22 +150,21 @@ fn opener(path: &Path) -> Opener {
         if is_missing_or_empty(&path) {
             return Err(disk::damaged(format!("{} has been deleted", path.display())));
         }
-        open_database(&path, CACHE_BYTES, FORMAT).map(|(db, _)| db).map_err(disk::from_failure)
+        open_database(&path, CACHE_BYTES, FORMAT).map_err(disk::from_failure)
     })
 }
 
 #[derive(Default)]
 struct LoadedIndex {
     records: Vec<IndexEntry>,
-    bad_rows: Vec<QuarantinedRow>,
     lost_blobs: usize,
     commits: u64,
     /// Whether this is the first start with this index. It may have replaced one that had more rows.
     is_new: bool,
 }
 
-/// Creates missing tables, reads the index, quarantines its bad rows and moves rows to and from `lost`
-/// according to `files`, in one transaction. Leaves only the files without a row in `files`.
+/// Creates missing tables, reads the index, and moves rows to and from `lost` according to `files`, in one
+/// transaction. Leaves only the files without a row in `files`.
 fn load_index(
     db: &Database,
     files: &mut BTreeSet<Id>,
@@ -186,39 +180,21 @@ fn load_index(
         loaded.is_new = commits.is_none();
         loaded.commits = commits.unwrap_or(0);
         meta.insert("commits", loaded.commits)?;
-        let mut quarantine = txn.open_table(QUARANTINE)?;
         let mut index = txn.open_table(INDEX)?;
         let mut lost = txn.open_table(LOST)?;
         restore_found_rows(&mut lost, &mut index, files)?;
-        let mut unusable = Vec::new();
         let mut without_file = Vec::new();
         for row in index.iter()? {
             let (id, bytes) = row?;
-            match read_row(id.value(), bytes.value()) {
-                Ok(entry) if entry.cell().is_some() || files.remove(&entry.key.id()) => {
-                    loaded.records.push(entry);
-                    continue;
-                }
-                Ok(entry) => {
-                    without_file.push(entry);
-                    continue;
-                }
-                // A page whose keys are wrong is out of order, and a write to it would delete other rows.
-                Err(_) if IndexEntry::from_row(bytes.value()).is_ok() => {
-                    return Err(corrupted("a row of the index is stored under the wrong id"));
-                }
-                Err(why) => {
-                    quarantine.insert(id.value(), bytes.value())?;
-                    loaded.bad_rows.push(QuarantinedRow { table: "index", why });
-                }
+            let entry = read_row(id.value(), bytes.value()).map_err(|why| corrupted(&why))?;
+            if entry.cell().is_some() || files.remove(&entry.key.id()) {
+                loaded.records.push(entry);
+            } else {
+                without_file.push(entry);
             }
-            unusable.push(id.value().to_vec());
         }
-        if (loaded.records.len() + without_file.len() + unusable.len()) as u64 != index.len()? {
+        if (loaded.records.len() + without_file.len()) as u64 != index.len()? {
             return Err(corrupted("rows of the index are missing"));
-        }
-        for id in unusable {
-            index.remove(id.as_slice())?;
         }
         let sees_blobs = loaded.records.iter().any(|entry| entry.cell().is_none());
         if !sees_blobs && !is_disk_given_up {

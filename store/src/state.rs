@@ -9,12 +9,11 @@
 //! | `invites` | the secret's key | the invite's role, expiry and joiners |
 //! | `acknowledged` | 0, 1, 2 … | a member's id, and a part of its last acknowledged clock |
 //! | `unreadable` | 0, 1, 2 … | only in a [salvaged](crate::salvaged) store: a key whose row was damaged |
-//! | `quarantine` | table name and key | a row whose checksum was wrong, as it was found |
 //!
 //! A row is a CRC-32 and the encoded value. A commit appends all queued entries to the log with one fsync,
 //! and only then are they acknowledged. A checkpoint later writes the changed cells in bulk and truncates the
-//! log, so a start reads the cells and a short log. A lost entry leaves a gap in the clock, and a lost cell
-//! is recorded by its key; peers repair both. After other damage the store is replaced: see `crate::repair`.
+//! log, so a start reads the cells and a short log. A damaged row of the journal leaves a gap in the clock,
+//! which peers fill. After any damage of the database the store is replaced: see `crate::repair`.
 //! [`MemoryStore`](chinwag_gossip::MemoryStore) is the reference implementation.
 //!
 //! The latest rows of the log are in a file beside the database, and move into `rows` in bulk: see `journal`.
@@ -46,24 +45,26 @@ mod writer;
 pub use acknowledged::AcknowledgedClocks;
 pub use examine::{ExaminedStore, Snapshot, examine};
 pub use invites::{JoinerProof, OpenInvite, RedeemOutcome};
+pub use journal::LostRow;
 pub(crate) use journal::path_of as journal_path;
 pub(crate) use metrics::CommitMetrics;
 pub use storage::{Compacted, PendingWriter, StateStorage, StorageEvent};
 
 use super::format::FORMAT;
+use crate::missing::is_missing_or_empty;
 use chinwag_api::Failure;
 use chinwag_base::{Generation, Key, ReplicaId, WallTime};
 use chinwag_crdt::{Checkpoint, Replica, Row};
 use chinwag_gossip::Recovered;
 use database::{
-    GuardedDatabase, META, ReadError, check_tables, create_filled, open_database, read_guarded,
+    META, ReadError, check_tables, close_database, create_filled, open_database, open_view, read_guarded,
     unusable_database_failure,
 };
 use journal::Journal;
-use redb::{ReadableDatabase, ReadableTable, TableDefinition, WriteTransaction};
+use redb::{Database, ReadableDatabase, ReadableTable, TableDefinition, WriteTransaction};
 use rows::Checksummed as _;
 use std::collections::BTreeSet;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 const ROWS: TableDefinition<u64, &[u8]> = TableDefinition::new("rows");
 const CELLS: TableDefinition<(&str, u32), &[u8]> = TableDefinition::new("cells");
@@ -71,10 +72,9 @@ const CHECKPOINT: TableDefinition<(&str, u32), &[u8]> = TableDefinition::new("ch
 const INVITES: TableDefinition<&[u8], &[u8]> = TableDefinition::new("invites");
 const ACKNOWLEDGED: TableDefinition<u64, &[u8]> = TableDefinition::new("acknowledged");
 const UNREADABLE: TableDefinition<u64, &[u8]> = TableDefinition::new("unreadable");
-const QUARANTINE: TableDefinition<&[u8], &[u8]> = TableDefinition::new("quarantine");
 
 /// The tables that every store has, unless it is new.
-const TABLES: [&str; 6] = ["meta", "rows", "cells", "checkpoint", "invites", "quarantine"];
+const TABLES: [&str; 5] = ["meta", "rows", "cells", "checkpoint", "invites"];
 
 /// Keys in [`META`].
 const GENERATION: &str = "generation";
@@ -93,35 +93,49 @@ pub struct Opened {
     pub generation: Generation,
 }
 
-/// A damaged row that was moved to the quarantine.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct QuarantinedRow {
-    /// The name of the table that contained the row.
-    pub table: &'static str,
-    /// A description of the damage.
-    pub why: String,
-}
-
 /// The database and its journal.
 #[derive(Debug)]
 pub struct StateFiles {
-    db: GuardedDatabase,
+    path: PathBuf,
+    /// `None` after a check has found damage, because nothing may write to the file then.
+    db: Option<Database>,
     journal: Journal,
 }
 
 /// Opens or creates the store at `path`, and starts a new generation in it.
 ///
 /// # Errors
-/// If the store cannot be read or written, is corrupt, or has another format. The file is left as it is.
+/// If the store cannot be read or written, is damaged, or has another format. The file is left as it is.
 pub fn open(path: &Path, now: WallTime, entropy: u32) -> Result<Opened, Failure> {
-    let (db, _) = open_database(path, CACHE_BYTES, FORMAT)?;
+    let db = open_database(path, CACHE_BYTES, FORMAT)?;
     read_guarded(path, || check_tables(&db, &TABLES))?;
     let ids = read_guarded(path, || Ok(journal::ids(&db.begin_read()?)?))?;
-    let journal = Journal::open(path, &ids)
+    let mut journal = Journal::open(path, &ids)
         .map_err(|e| unusable_database_failure(&journal_path(path), &e.to_string()))?;
-    let mut opened = Opened { store: StateFiles { db, journal }, generation: Generation::default() };
-    read_guarded(path, || opened.begin(now, entropy))?;
-    Ok(opened)
+    let generation = read_guarded(path, || begin_generation(&db, &mut journal, now, entropy))?;
+    Ok(Opened { store: StateFiles { path: path.to_owned(), db: Some(db), journal }, generation })
+}
+
+/// Stores a new generation in one transaction.
+fn begin_generation(
+    db: &Database,
+    journal: &mut Journal,
+    now: WallTime,
+    entropy: u32,
+) -> Result<Generation, ReadError> {
+    // A store without a readable clock is reported before anything is committed.
+    tables::read_head(&db.begin_read()?)?;
+    let mut txn = db.begin_write()?;
+    txn.set_quick_repair(true);
+    let generation = Generation::next(last_generation(&txn.open_table(META)?)?, now, entropy);
+    write_generation(&txn, generation)?;
+    // Intact rows stay in the journal, so that a start on a full disk needs no space for them.
+    if journal.content().rows().is_empty() {
+        journal.drain(txn)?;
+    } else {
+        txn.commit()?;
+    }
+    Ok(generation)
 }
 
 /// The content of a store that replaces a damaged one.
@@ -158,7 +172,6 @@ fn write_generation(txn: &WriteTransaction, generation: Generation) -> Result<()
     meta.insert(GENERATION, generation.get())?;
     meta.insert(GENERATION_SUM, generation_checksum(generation))?;
     txn.open_table(CHECKPOINT)?;
-    txn.open_table(QUARANTINE)?;
     txn.open_table(INVITES)?;
     txn.open_table(ROWS)?;
     txn.open_table(CELLS)?;
@@ -175,25 +188,22 @@ pub fn raise_generation(path: &Path, floor: Generation) -> Result<(), Failure> {
 
 /// The replica in the store at `path`, which is empty if the store is missing. The store must not be open.
 pub fn read_replica(path: &Path) -> Result<Replica, Failure> {
-    if !path.exists() {
+    if is_missing_or_empty(path) {
         return Ok(Replica::new(ReplicaId::ZERO));
     }
-    let (db, _) = open_database(path, CACHE_BYTES, FORMAT)?;
+    let view = open_view(path, FORMAT)?;
     read_guarded(path, || {
-        let journal = journal::Content::read(path, &db.begin_read()?)?;
-        // Recovery may write, so the transaction is aborted.
-        let txn = db.begin_write()?;
-        let state = tables::read(&txn, &journal, &mut Vec::new())?;
-        txn.abort()?;
+        let txn = view.begin_read()?;
+        let state = tables::read_verified(&txn, &journal::Content::read(path, &txn)?)?;
         Ok(Replica::recovered(ReplicaId::ZERO, state.checkpoint, state.rows))
     })
 }
 
 /// See [`Content::unreadable`].
 pub(crate) fn read_unreadable(path: &Path) -> Result<Vec<Key>, Failure> {
-    let (db, _) = open_database(path, CACHE_BYTES, FORMAT)?;
+    let view = open_view(path, FORMAT)?;
     read_guarded(path, || {
-        let Some(keys) = database::table(&db.begin_read()?, UNREADABLE)? else { return Ok(Vec::new()) };
+        let Some(keys) = database::table(&view.begin_read()?, UNREADABLE)? else { return Ok(Vec::new()) };
         keys.iter()?.map(|row| Key::from_row(row?.1.value()).map_err(ReadError::Damaged)).collect()
     })
 }
@@ -212,46 +222,33 @@ fn generation_checksum(generation: Generation) -> u64 {
 }
 
 impl StateFiles {
-    /// Reads the replicated state, and moves damaged rows to the quarantine.
-    /// Call this before the first commit.
+    /// Reads the replicated state. Returns it with the rows that the journal has lost, which are reported
+    /// only once. Call this before the first commit.
     ///
     /// # Errors
-    /// If the store cannot be read or written, or is corrupt.
-    pub fn load(&mut self) -> Result<(Recovered, Vec<QuarantinedRow>), Failure> {
-        read_guarded(self.db.path(), || {
-            let mut txn = self.db.begin_write()?;
-            let mut bad_rows = Vec::new();
-            txn.set_quick_repair(true);
-            let state = tables::read(&txn, self.journal.content(), &mut bad_rows)?;
-            if bad_rows.is_empty() {
-                txn.abort()?;
-            } else if self.journal.content().damaged_log_rows().is_empty() {
-                txn.commit()?;
-            } else {
+    /// If the store cannot be read or written, or its cells don't have their digest.
+    pub fn load(&mut self) -> Result<(Recovered, Vec<LostRow>), Failure> {
+        let path = self.path.clone();
+        read_guarded(&path, || {
+            let state = tables::read_verified(&self.db()?.begin_read()?, self.journal.content())?;
+            let lost_rows = self.journal.content().lost_rows().to_vec();
+            if !lost_rows.is_empty() {
+                // The log in the database then has a `Row::Lost` for each.
+                let mut txn = self.db()?.begin_write()?;
+                txn.set_quick_repair(true);
                 self.journal.drain(txn)?;
             }
-            Ok((Recovered { confirmed: confirmed::read(self.db.path()), ..state }, bad_rows))
+            Ok((Recovered { confirmed: confirmed::read(&path), ..state }, lost_rows))
         })
     }
-}
 
-impl Opened {
-    /// Stores the new generation in one transaction.
-    fn begin(&mut self, now: WallTime, entropy: u32) -> Result<(), ReadError> {
-        let mut txn = self.store.db.begin_write()?;
-        txn.set_quick_repair(true);
-        let journal = &mut self.store.journal;
-        // A store without a readable clock is reported before anything is written.
-        tables::read_head(&txn.open_table(CHECKPOINT)?)?;
-        self.generation = Generation::next(last_generation(&txn.open_table(META)?)?, now, entropy);
-        write_generation(&txn, self.generation)?;
-        // Intact rows stay in the journal, so that a start on a full disk needs no space for them.
-        if journal.content().rows().is_empty() {
-            journal.drain(txn)?;
-        } else {
-            txn.commit()?;
-        }
-        Ok(())
+    fn db(&self) -> Result<&Database, redb::Error> {
+        self.db.as_ref().ok_or(redb::Error::DatabaseClosed)
+    }
+
+    /// Closes and unlocks the database.
+    fn close(&mut self) {
+        close_database(&self.path, self.db.take());
     }
 }
 

@@ -164,7 +164,7 @@ async fn a_member_that_has_lost_its_store_denies_nothing_and_runs_no_watch() {
 }
 
 #[tokio::test]
-async fn a_damaged_cell_makes_only_its_key_inconclusive_also_in_consuls_api() {
+async fn a_damaged_cell_makes_the_keys_inconclusive_also_in_consuls_api() {
     let env = TestEnv::new();
     let [mut ada] = env.overlay(["ada"]).await;
     run_all(&env, "ada", &["set cfg/lost easy-to-find", "set cfg/kept v", "set other v", "data compact"])
@@ -173,20 +173,20 @@ async fn a_damaged_cell_makes_only_its_key_inconclusive_also_in_consuls_api() {
     shut_down(&mut ada).await;
     flip(&ada.data.join("store.redb"), b"easy-to-find", 0);
     ada.restart().await;
-    assert_eq!(ada.wait_for_events("state.incomplete", 1).await[0].field("keys"), "cfg/lost");
-    run_all(&env, "ada", &["get cfg/kept", "keys oth*", "file ls", "services", "set other w --if value=v"])
-        .await;
+    assert_eq!(ada.wait_for_events("store.replaced", 1).await[0].field("unreadable"), "cfg/lost");
+    run_all(&env, "ada", &["set new v", "set new w --if value=v"]).await;
     for line in ["get cfg/lost", "keys cfg/"] {
         env.run(&format!("-n ada {line}")).await.exits(7);
     }
     let consul = HttpClient::with_write_token(&env, &ada).await;
-    for (path, status) in [("cfg/lost", 503), ("cfg/?recurse", 503), ("cfg/kept", 200), ("none", 404)] {
+    for (path, status) in [("cfg/lost", 503), ("cfg/?recurse", 503), ("none", 503), ("new", 200)] {
         assert_eq!(consul.status(&format!("/v1/kv/{path}")).await, status, "{path}");
     }
     env.run("data accept-loss").await.exits(0);
     ada.kill_9();
     ada.restart().await;
     env.run("get cfg/lost").await.exits(1);
+    run_all(&env, "ada", &["get cfg/kept"]).await;
     assert!(ada.status().await.healthy);
     assert_eq!(env.run("data accept-loss --json").await.exits(0).json()["accepted"], false);
 }
@@ -214,7 +214,6 @@ async fn a_replaced_store_keeps_its_unsent_write() {
     shut_down(&mut ada).await;
     bob.write(vec![set("diary", "written on the train")]).await.unwrap();
     bob.kill_9();
-    // The key inside its row, so that no key can be requested.
     flip(&bob.data.join("store.redb"), b"key/0050\0\x01", 5);
     bob.restart().await;
     assert!(
@@ -281,7 +280,6 @@ async fn chunks_outlive_their_name_until_they_are_deleted_by_command() {
     ada.restart().await;
     assert_gets(&env, "ada", &hash, &film).await;
     env.run("data accept-loss").await.exits(0);
-    ada.wait_for_events("cells.lost", 1).await;
     for _ in 0..2 {
         eventually("the doctor reports the chunks", async || {
             let doctor = env.run("doctor").await.out;
@@ -497,7 +495,7 @@ async fn an_outdated_row_beside_a_damaged_one_deletes_no_key() {
     fs::write(&store, bytes).unwrap();
     flip(&store, b"easy-to-find", 0);
     ada.restart().await;
-    assert!(ada.wait_for_events("store.replaced", 1).await[0].field("why").contains("sketch"));
+    assert!(ada.wait_for_events("store.replaced", 1).await[0].field("kept").ends_with(".redb"));
     wait_for_problem(&ada, None).await;
     for member in [&ada, &bob] {
         assert_eq!(member.get("db/host").await, Ok(register("host-two")));

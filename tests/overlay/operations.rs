@@ -22,7 +22,7 @@ async fn the_check_compact_trace_and_diff_commands_match_their_transcript() {
         ✓ records 0 records of the DHT, including 0 blobs
         ! No problems found.
         $ chinwag --json doctor --store
-        {"schema":"chinwag.check/1","name":"alpha","data":"[..]/alpha","healthy":true,"store":{"log_rows":1,"cell_rows":0,"checkpoint_rows":0,"invite_rows":0,"quarantined_rows":0,"damaged_rows":0,"cells":1,"keys":1,"notes":0,"unrepaired":0,"position":1,"digest":"[..]","clock_digest":"[..]"},"records":{"rows":0,"blobs":0,"blobs_read":false,"quarantined_rows":0,"damaged":0},"findings":[{"check":"rows","status":"good","message":"[..]","try":[]},[..]]}
+        {"schema":"chinwag.check/1","name":"alpha","data":"[..]/alpha","healthy":true,"store":{"log_rows":1,"cell_rows":0,"checkpoint_rows":0,"invite_rows":0,"damaged_rows":0,"cells":1,"keys":1,"notes":0,"position":1,"digest":"[..]","clock_digest":"[..]"},"records":{"rows":0,"blobs":0,"blobs_read":false,"damaged":0},"findings":[{"check":"rows","status":"good","message":"[..]","try":[]},[..]]}
         $ chinwag data compact
         the store [..]; [..]
         $ chinwag --json data compact
@@ -167,9 +167,9 @@ async fn the_check_command_finds_store_damage_with_and_without_a_daemon() {
 
     alpha.restart().await;
     let after = alpha.client.check(&Default::default()).await.unwrap();
-    assert!(after.healthy, "the start quarantines the damaged row: {after:?}");
+    assert!(after.healthy, "the start gives up the damaged row: {after:?}");
     let counts = after.store.unwrap();
-    assert_eq!((counts.keys, counts.quarantined_rows, counts.damaged_rows), (49, 1, 0));
+    assert_eq!((counts.keys, counts.damaged_rows), (49, 0));
 
     let none = env.cli(["doctor", "--store", "--data", "/nowhere/at/all"]).await.exits(2);
     assert!(none.err.contains("there is no data directory /nowhere/at/all"), "{none:?}");

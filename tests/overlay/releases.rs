@@ -82,7 +82,7 @@ async fn the_data_directory_of_each_release_opens_with_all_that_it_had() {
         env.run("data restore latest *").await.exits(0);
         env.run("doctor --store --blobs").await.exits(0);
         env.run("set new value").await.exits(0);
-        for event in ["store.row_quarantined", "store.missing", "members.missing"] {
+        for event in ["store.rows_lost", "store.missing", "members.missing"] {
             assert!(a.events(event).is_empty(), "{}", a.log());
         }
     }

@@ -86,7 +86,7 @@ fn flip_bits(file: &Path, text: &str) -> usize {
 }
 
 #[tokio::test]
-async fn damaged_row_is_quarantined_and_repaired_from_peers() {
+async fn store_with_damaged_rows_is_replaced_and_repaired_from_peers() {
     let env = TestEnv::new();
     let [alpha, beta, mut gamma] = env.overlay(["alpha", "beta", "gamma"]).await;
     alpha.write_everywhere(vec![set("k", "a value that is easy to find")]).await;
@@ -98,21 +98,15 @@ async fn damaged_row_is_quarantined_and_repaired_from_peers() {
     assert!(flip_bits(&store, "a value that is easy") > 0 && flip_bits(&store, "another that is easy") > 0);
 
     gamma.restart().await;
-    eventually("both rows are quarantined", async || {
-        let events = gamma.events("store.row_quarantined");
-        let rows: u64 = events.iter().map(|event| event.fields["rows"].as_u64().unwrap()).sum();
-        ensure(rows >= 2, || gamma.log())
-    })
-    .await;
+    gamma.wait_for_events("store.replaced", 1).await;
     wait_converged(&[&alpha, &beta, &gamma]).await;
     assert_eq!(gamma.get("k").await, Ok(register("a value that is easy to find")));
     assert_eq!(gamma.get("own").await, Ok(register("another that is easy to find")));
     // The repair is permanent: the next start finds no damage.
-    let quarantined = gamma.events("store.row_quarantined").len();
     gamma.kill_9();
     gamma.restart().await;
     wait_converged(&[&alpha, &beta, &gamma]).await;
-    assert_eq!(gamma.events("store.row_quarantined").len(), quarantined);
+    assert_eq!(gamma.events("store.replaced").len(), 1);
     wait_for_output(&env, "-n gamma doctor", "a write that no other member had may be lost").await;
 }
 
@@ -127,7 +121,7 @@ async fn writes_lost_with_the_journal_are_counted_in_the_log() {
     fs::remove_file(alpha.data.join("store.journal")).unwrap();
     alpha.restart().await;
     let lost = eventually("the loss is logged", async || {
-        alpha.events("store.row_quarantined").pop().ok_or_else(|| alpha.log())
+        alpha.events("store.rows_lost").pop().ok_or_else(|| alpha.log())
     })
     .await;
     assert_eq!(lost.fields["rows"], 5);

@@ -77,7 +77,7 @@ mod tests {
     #[test]
     fn a_failure_during_the_start_is_printed_without_the_rest_of_the_start() {
         let mut filter = StartupFilter::Hiding { agreed_unix_ms: 100 };
-        assert!(filter.admit(&line(90, "error", "store.row_quarantined")));
+        assert!(filter.admit(&line(90, "error", "store.rows_lost")));
         assert!(filter.admit("thread 'main' panicked"));
         assert!(!filter.admit(&line(95, "info", "member.joined")));
     }

@@ -3,6 +3,7 @@
 use crate::engine::{Command, ReplicaSummary, State};
 use crate::ops::{self, snapshots};
 use chinwag_api::{BlobHash, Check, CheckQuery, CheckedRecords, CheckedStore, Failure, Finding, Kind};
+use chinwag_base::{DiskError, DiskErrorKind};
 use chinwag_store::data_dir::DataDir;
 use chinwag_store::dht::{self, ExaminedRecords};
 use chinwag_store::state::{self, ExaminedStore};
@@ -12,7 +13,7 @@ use std::sync::Arc;
 /// The maximum number of damaged rows or faults that one finding lists.
 const LISTED_ITEMS_MAX: usize = 4;
 
-const RESTART_HINT: &str = "chinwag up    sets damaged rows aside; other members send their content again";
+const RESTART_HINT: &str = "chinwag up    saves what is intact; other members send the rest again";
 const REPORT_HINT: &str =
     "copy the data directory, and report this: the cause is a bug in chinwag or bad memory in this machine";
 const RESYNC_HINT: &str = "if chinwag members shows that the others have all writes (BEHIND 0): stop the daemon, rename store.redb, start it; they send everything again";
@@ -29,19 +30,27 @@ pub fn check_data_dir(dir: &Path, blobs: bool) -> Result<Check, Failure> {
     }
     let data_dir = DataDir::read_only(dir);
     chinwag_store::format::check(dir)?;
-    let examined = state::examine(&data_dir.store_path())?;
-    let dht = dht::examine(&data_dir.records_path(), blobs)?.map(Ok);
+    let dht = match dht::examine(&data_dir.records_path(), blobs) {
+        Err(damage) if damage.kind == Kind::Damaged => {
+            Some(Err(DiskError::new(DiskErrorKind::Damaged, damage.because.join("; "))))
+        }
+        examined => examined?.map(Ok),
+    };
     let live =
         Finding::unknown("live", "no daemon is running on it, so it was not compared with a daemon's memory");
-    Ok(match examined {
-        None => {
-            let mut findings = vec![super::databases::missing_finding("store", &data_dir.store_path())];
-            findings.extend(dht.as_ref().map(records_finding));
-            let records = dht.and_then(Result::ok).map(|examined| examined.counts);
-            Check::new(None, dir.to_owned(), None, records, findings)
+    let path = data_dir.store_path();
+    let mut findings = match state::examine(&path) {
+        Ok(Some(examined)) => return Ok(build_report(None, dir, examined, dht, vec![live])),
+        Ok(None) => vec![super::databases::missing_finding("store", &path)],
+        Err(damage) if damage.kind == Kind::Damaged => {
+            let message = format!("{}: {}", damage.message, damage.because.join("; "));
+            vec![Finding::bad("rows", message, RESTART_HINT)]
         }
-        Some(examined) => build_report(None, dir, examined, dht, vec![live]),
-    })
+        Err(failure) => return Err(failure),
+    };
+    findings.extend(dht.as_ref().map(records_finding));
+    let records = dht.and_then(Result::ok).map(|examined| examined.counts);
+    Ok(Check::new(None, dir.to_owned(), None, records, findings))
 }
 
 /// Checks a running daemon's store, and compares it with the replica in memory.
@@ -122,7 +131,7 @@ fn panic_failure(panic: tokio::task::JoinError) -> Failure {
 }
 
 /// The examined DHT records, or the error of reading them.
-type RecordsResult = Result<ExaminedRecords, chinwag_base::DiskError>;
+type RecordsResult = Result<ExaminedRecords, DiskError>;
 
 fn build_report(
     name: Option<String>,
@@ -132,7 +141,6 @@ fn build_report(
     live: Vec<Finding>,
 ) -> Check {
     let mut findings = vec![rows_finding(&examined), log_finding(&examined), cells_finding(&examined)];
-    findings.extend(unrepaired_finding(&examined));
     findings.extend(live);
     findings.extend(dht.as_ref().map(records_finding));
     findings.extend(damaged_snapshots(dir));
@@ -147,7 +155,8 @@ fn records_finding(dht: &RecordsResult) -> Finding {
         "a running daemon fetches them from the other members; start those that are off";
     match dht {
         Err(why) => {
-            Finding::bad("records", format!("the records of the DHT cannot be read: {why}"), "chinwag status")
+            let hint = if why.kind() == DiskErrorKind::Damaged { RESTART_HINT } else { "chinwag status" };
+            Finding::bad("records", format!("the records of the DHT cannot be read: {why}"), hint)
         }
         Ok(examined) if !examined.bad.is_empty() => {
             let message = format!(
@@ -254,20 +263,6 @@ pub(super) fn plural(n: u64, noun: &str) -> String {
     format!("{n} {noun}{}", if n == 1 { "" } else { "s" })
 }
 
-/// Warns of damaged cells (values of keys) that another member has yet to repair.
-fn unrepaired_finding(examined: &ExaminedStore) -> Option<Finding> {
-    let unrepaired = examined.counts.unrepaired;
-    (unrepaired > 0).then(|| {
-        let message =
-            format!("{} waiting to be repaired by another member", plural(unrepaired, "damaged cell"));
-        Finding::warning(
-            "repair",
-            message,
-            "start another member that has them, and check that both are connected: chinwag members",
-        )
-    })
-}
-
 /// Compares the store with the replica in memory, at the same commit.
 fn compare_with_replica(examined: &ExaminedStore, live: ReplicaSummary) -> Finding {
     let CheckedStore { position, keys, digest, clock_digest, .. } = examined.counts;
@@ -345,12 +340,6 @@ mod tests {
             ExaminedStore { gaps: vec![2..=2], ..healthy_store() },
             live_summary(),
             finding("log", CheckStatus::Bad),
-        );
-        let counts = CheckedStore { unrepaired: 1, ..healthy_store().counts };
-        bad(
-            ExaminedStore { counts, ..healthy_store() },
-            live_summary(),
-            finding("repair", CheckStatus::Warning),
         );
         bad(
             ExaminedStore { checkpoint_agrees: Some(false), ..healthy_store() },

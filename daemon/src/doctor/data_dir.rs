@@ -166,7 +166,8 @@ fn past_damage_findings(events: &[NodeEvent], now: WallTime) -> Vec<Finding> {
         (age <= DAMAGE_AGE_MAX).then(|| Finding::info("damaged", message, hint))
     };
     let kinds = [
-        ("store.row_quarantined", "the store", "a write that no other member had may be lost"),
+        ("store.rows_lost", "the journal", "a write that no other member had may be lost"),
+        ("store.replaced", "a database", "a write that no other member had may be lost"),
         ("record.damaged", "a chunk or record", "it is lost if no other member has a copy"),
     ];
     kinds.into_iter().filter_map(finding).collect()

@@ -15,7 +15,7 @@ use chinwag_node::files::Children;
 use chinwag_os::clock;
 use chinwag_store::data_dir::{Credentials, DataDir};
 use chinwag_store::dht::{self, default_storage_max};
-use chinwag_store::state::QuarantinedRow;
+use chinwag_store::state::LostRow;
 use chinwag_store::{format, members};
 use std::path::PathBuf;
 
@@ -62,7 +62,7 @@ pub(super) fn stored_members(
     Ok(members)
 }
 
-/// Logs the `missing` files, and the blobs and rows that the store of records has lost.
+/// Logs the `missing` files, and the blobs that the store of records has lost.
 pub(super) fn log_losses(
     data_dir: &DataDir,
     missing: Vec<(PathBuf, &str)>,
@@ -81,21 +81,16 @@ pub(super) fn log_losses(
             format!("the files of {} blobs are gone; their other owners send them again", records.lost_blobs);
         log_missing(data_dir.path().join("blobs"), &why);
     }
-    for event in quarantine_events(&records.bad_rows) {
-        reporter.emit(event);
-    }
 }
 
 pub(super) fn thread_start_failure(error: std::io::Error) -> Failure {
     Failure::new(Kind::Storage, "cannot start the storage thread").because(error.to_string())
 }
 
-/// Returns one log event for each run of rows with the same damage,
-/// because a lost journal has thousands of bad rows.
-pub(super) fn quarantine_events(bad_rows: &[QuarantinedRow]) -> impl Iterator<Item = LogEvent> {
-    bad_rows.chunk_by(QuarantinedRow::eq).map(|same| {
-        let event = LogEvent::new(Level::Error, "store.row_quarantined").with("table", same[0].table);
-        event.with("rows", same.len()).with("why", same[0].why.as_str())
+/// Returns one log event for each run of rows with the same damage, because a lost journal has thousands.
+pub(super) fn lost_row_events(lost_rows: &[LostRow]) -> impl Iterator<Item = LogEvent> {
+    lost_rows.chunk_by(|one, next| one.why == next.why).map(|same| {
+        LogEvent::new(Level::Error, "store.rows_lost").with("rows", same.len()).with("why", same[0].why)
     })
 }
 

@@ -9,7 +9,7 @@ use chinwag_api::event::Level;
 use chinwag_api::{Failure, Kind};
 use chinwag_node::Node;
 use chinwag_store::data_dir::DataDir;
-use chinwag_store::state::database::verify_and_trim;
+use chinwag_store::state::database::verify;
 use chinwag_store::{dht, repair};
 use std::path::{Path, PathBuf};
 use tokio::task::spawn_blocking;
@@ -63,7 +63,7 @@ pub(super) fn rewrite_damaged(dir: &Path, node: &Node, events: &EventSink) -> bo
     }
     let check = |path: PathBuf, rewrite: &dyn Fn(&Path) -> Result<PathBuf, Failure>| {
         // A sector that can't be read counts too: the next start would refuse it.
-        let Err(damage) = verify_and_trim(&path) else { return false };
+        let Err(damage) = verify(&path) else { return false };
         let rewritten = rewrite(&path);
         events.emit(match &rewritten {
             Ok(aside) => replaced_event("store.rewritten", &path, aside, &damage),

@@ -3,7 +3,7 @@
 use super::authorizer::Authorizer;
 use super::blob_store::OverlayBlobStore;
 use super::driver::{self, Connections, Disks, DriverResources};
-use super::recovery::{self, quarantine_events, thread_start_failure};
+use super::recovery::{self, lost_row_events, thread_start_failure};
 use super::{
     Command, Engine, Gauges, Seed, Shutdown, State, StopMode, StopReason, Supervisor, health, listen, repair,
 };
@@ -76,14 +76,14 @@ impl Engine {
         jobs: PendingWriter,
         build: impl FnOnce(chinwag_gossip::Recovered) -> Gossip + Send + 'static,
     ) -> Result<(), Failure> {
-        let load = move || store.load().map(|(state, bad_rows)| (store, Box::new(build(state)), bad_rows));
-        let (store, gossip, bad_rows) = tokio::task::spawn_blocking(load).await.map_err(|e| {
+        let load = move || store.load().map(|(state, lost_rows)| (store, Box::new(build(state)), lost_rows));
+        let (store, gossip, lost_rows) = tokio::task::spawn_blocking(load).await.map_err(|e| {
             Failure::new(Kind::Internal, "the recovery of the state panicked").because(e.to_string())
         })??;
         lock(&self.threads).push(jobs.start(store).map_err(thread_start_failure)?);
         lock(&self.gauges).loss =
             health::loss_problem(gossip.replica().loss(), || health::ACCEPT_LOSS_HINT.to_owned());
-        let damage = quarantine_events(&bad_rows).collect();
+        let damage = lost_row_events(&lost_rows).collect();
         // If the driver has stopped meanwhile, `stopped` reports the reason, so the send error is ignored.
         let _ = self.commands.send(Command::Recover(gossip, damage)).await;
         Ok(())

@@ -1,12 +1,14 @@
 //! `chinwag doctor --store` for the DHT: verifies the checksum of each index row and the hash of each blob.
 
-use super::{BlobFiles, CACHE_BYTES, FORMAT, INDEX, QUARANTINE, RecordReader, read_row};
-use super::{open_database, opener, shared::SharedDatabase};
-use crate::state::database::{read_guarded, table, verify};
+use super::shared::SharedDatabase;
+use super::{BlobFiles, FORMAT, INDEX, RecordReader, read_row};
+use crate::disk;
+use crate::missing::is_missing_or_empty;
+use crate::state::database::{open_view, read_guarded, table, verify};
 use chinwag_api::{CheckedRecords, Failure};
 use chinwag_base::{DiskError, DiskErrorKind};
 use chinwag_dht::{BlobHash, Id, IndexEntry, RecordKey};
-use redb::{ReadTransaction, ReadableDatabase, ReadableTable, ReadableTableMetadata};
+use redb::{ReadTransaction, ReadableDatabase, ReadableTable};
 use std::path::Path;
 
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -22,17 +24,15 @@ pub struct ExaminedRecords {
 /// `None` if it doesn't exist.
 ///
 /// # Errors
-/// If the file is unreadable or has another format.
+/// If the file is unreadable or damaged, or has another format.
 pub fn examine(path: &Path, blobs: bool) -> Result<Option<ExaminedRecords>, Failure> {
-    if !path.exists() {
+    if is_missing_or_empty(path) {
         return Ok(None);
     }
-    let (db, is_new) = open_database(path, CACHE_BYTES, FORMAT)?;
-    if is_new {
-        return Ok(None);
-    }
+    let file = path.to_owned();
+    let reopen = Box::new(move || open_view(&file, FORMAT).map_err(disk::from_failure));
     let reader = RecordReader {
-        db: SharedDatabase::new(db, opener(path)),
+        db: SharedDatabase::new(open_view(path, FORMAT)?, path, reopen),
         files: BlobFiles::beside(path),
         witness: Default::default(),
     };
@@ -40,9 +40,12 @@ pub fn examine(path: &Path, blobs: bool) -> Result<Option<ExaminedRecords>, Fail
     examined.map(Some).map_err(|why| super::unusable_database_failure(path, &why.to_string()))
 }
 
-/// The intact rows of the database at `path`, which no daemon may have open.
+/// The rows of the database at `path`, which no daemon may have open.
 pub(crate) fn read_entries(path: &Path) -> Result<Vec<IndexEntry>, Failure> {
-    let (db, _) = open_database(path, CACHE_BYTES, FORMAT)?;
+    if is_missing_or_empty(path) {
+        return Ok(Vec::new());
+    }
+    let db = open_view(path, FORMAT)?;
     read_guarded(path, || {
         let Some(index) = table(&db.begin_read()?, INDEX)? else { return Ok(Vec::new()) };
         Ok(index.iter()?.flatten().filter_map(|(id, row)| read_row(id.value(), row.value()).ok()).collect())
@@ -116,6 +119,5 @@ fn read_index(txn: &ReadTransaction) -> Result<(ExaminedRecords, Vec<BlobHash>),
         }
     }
     examined.counts.blobs = hashes.len() as u64;
-    examined.counts.quarantined_rows = table(txn, QUARANTINE)?.map_or(Ok(0), |table| table.len())?;
     Ok((examined, hashes))
 }

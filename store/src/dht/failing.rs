@@ -3,7 +3,7 @@
 use super::shared::SharedDatabase;
 use super::tests::{Harness, blob_of};
 use super::*;
-use crate::state::faulty::{Faults, assert_abort_names};
+use crate::state::faulty::Faults;
 use chinwag_dht::{BatchId, Change};
 use std::sync::Arc;
 use std::sync::atomic::Ordering::SeqCst;
@@ -19,7 +19,8 @@ async fn faulty_store(dir: &Path, records: Vec<(Id, Change)>) -> (RecordFiles, A
     let db = faults.open(&path).unwrap();
     let files = BlobFiles::beside(&path);
     let reopened = path.clone();
-    let db = SharedDatabase::new(db, Box::new(move || again.open(&reopened).map_err(crate::disk::other)));
+    let db =
+        SharedDatabase::new(db, &path, Box::new(move || again.open(&reopened).map_err(crate::disk::other)));
     (RecordFiles { db, path, commits: 1, files, witness: Default::default() }, faults)
 }
 
@@ -91,23 +92,9 @@ async fn a_panic_in_the_writer_is_reported_as_fatal() {
     faults.panics.store(true, SeqCst);
     let stored = harness.commit(vec![blob_of(b"x")]).await;
     let RecordStorageEvent::Fatal(why) = stored else { panic!("{stored:?}") };
-    assert!(
-        why.to_string().contains("inconsistent") && why.to_string().contains("records.redb.damaged"),
-        "{why}"
-    );
+    assert!(why.to_string().contains("inconsistent") && why.to_string().contains("records.redb"), "{why}");
     faults.panics.store(false, SeqCst);
     harness.close();
-}
-
-#[tokio::test]
-async fn an_abort_in_the_writer_names_the_store() {
-    let abort = async || {
-        let dir = tempfile::tempdir().unwrap();
-        let (store, faults) = faulty_store(dir.path(), vec![]).await;
-        faults.aborts.store(true, SeqCst);
-        Harness::start(store).commit(vec![blob_of(b"x")]).await;
-    };
-    assert_abort_names("records.redb", abort).await;
 }
 
 #[tokio::test]
@@ -118,7 +105,7 @@ async fn a_commit_on_a_full_disk_fails_cleanly_and_the_next_one_succeeds() {
     drop(open(&path).unwrap());
     // The reopened database has no faults.
     let mut harness = Harness::start(RecordFiles {
-        db: SharedDatabase::new(faults.open(&path).unwrap(), opener(&path)),
+        db: SharedDatabase::new(faults.open(&path).unwrap(), &path, opener(&path)),
         path: path.clone(),
         witness: Default::default(),
         commits: 0,

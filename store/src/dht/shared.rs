@@ -5,15 +5,16 @@
 //! error causes only one reopening.
 
 use crate::disk;
-use crate::state::database::{GuardedDatabase, catch_damage};
+use crate::state::database::{catch_damage, close_database};
 use chinwag_base::DiskError;
-use redb::{ReadTransaction, ReadableDatabase};
+use redb::{Database, ReadTransaction, ReadableDatabase};
+use std::path::{Path, PathBuf};
 use std::sync::{Arc, RwLock, RwLockReadGuard};
 
 const UNPOISONED: &str = "unpoisoned, because nothing panics while it holds this lock";
 
-/// A function that opens the database file, called again after each I/O error.
-pub(super) type Opener = Box<dyn Fn() -> Result<GuardedDatabase, DiskError> + Send + Sync>;
+/// A function that verifies and opens the database file, called again after each I/O error.
+pub(super) type Opener = Box<dyn Fn() -> Result<Database, DiskError> + Send + Sync>;
 
 /// A handle on the database. Cheap to clone.
 #[derive(Clone)]
@@ -21,12 +22,13 @@ pub(super) struct SharedDatabase(Arc<ReopenableDatabase>);
 
 struct ReopenableDatabase {
     slot: RwLock<Slot>,
+    path: PathBuf,
     opener: Opener,
 }
 
 struct Slot {
     /// `None` after reopening has failed; the next call retries.
-    db: Option<GuardedDatabase>,
+    db: Option<Database>,
     /// The number of times that the database has been opened, so that one error causes only one reopening.
     epoch: u64,
     /// Set when the node stops. The file is never reopened then.
@@ -46,9 +48,9 @@ impl std::fmt::Debug for SharedDatabase {
 }
 
 impl SharedDatabase {
-    pub(super) fn new(db: GuardedDatabase, opener: Opener) -> Self {
+    pub(super) fn new(db: Database, path: &Path, opener: Opener) -> Self {
         let slot = RwLock::new(Slot { db: Some(db), epoch: 1, is_closed: false });
-        SharedDatabase(Arc::new(ReopenableDatabase { slot, opener }))
+        SharedDatabase(Arc::new(ReopenableDatabase { slot, path: path.to_owned(), opener }))
     }
 
     /// Runs `work` on the database, which is not reopened meanwhile.
@@ -57,7 +59,7 @@ impl SharedDatabase {
     /// If the database is not open and cannot be opened.
     pub(super) fn with<T>(
         &self,
-        work: impl FnOnce(&GuardedDatabase) -> Result<T, redb::Error>,
+        work: impl FnOnce(&Database) -> Result<T, redb::Error>,
     ) -> Result<Attempt<T>, DiskError> {
         let mut slot = self.0.slot.read().expect(UNPOISONED);
         if slot.db.is_none() {
@@ -78,7 +80,7 @@ impl SharedDatabase {
         &self,
         read: impl Fn(&ReadTransaction) -> Result<T, redb::Error>,
     ) -> Result<T, DiskError> {
-        let read_once = |db: &GuardedDatabase| Ok(read_catching_panic(db, &read));
+        let read_once = |db: &Database| Ok(read_catching_panic(&self.0.path, db, &read));
         let first = self.with(read_once)?;
         match first.result.map_err(disk::from_redb).and_then(|read| read) {
             Ok(found) => Ok(found),
@@ -96,7 +98,7 @@ impl SharedDatabase {
         read: impl Fn(&ReadTransaction) -> Result<T, redb::Error>,
     ) -> Option<Result<T, DiskError>> {
         let slot: RwLockReadGuard<'_, Slot> = self.0.slot.try_read().ok()?;
-        slot.db.as_ref().map(|db| read_catching_panic(db, &read))
+        slot.db.as_ref().map(|db| read_catching_panic(&self.0.path, db, &read))
     }
 
     /// Reopens the file, unless another thread has done so since the epoch `failed`.
@@ -112,16 +114,16 @@ impl SharedDatabase {
             return Ok(());
         }
         // The open database locks the file, so it is closed first.
-        slot.db = None;
+        close_database(&self.0.path, slot.db.take());
         slot.db = Some((self.0.opener)()?);
         slot.epoch += 1;
         Ok(())
     }
 
-    /// Runs `work` while the file is closed. The next call opens it again, with an empty cache.
+    /// Runs `work` while the file is closed. The next call opens it again, unless it is damaged.
     pub(super) fn while_closed<T>(&self, work: impl FnOnce() -> T) -> T {
         let mut slot = self.0.slot.write().expect(UNPOISONED);
-        slot.db = None;
+        close_database(&self.0.path, slot.db.take());
         work()
     }
 
@@ -130,7 +132,7 @@ impl SharedDatabase {
     pub(super) fn close(&self) {
         let mut slot = self.0.slot.write().expect(UNPOISONED);
         slot.is_closed = true;
-        slot.db = None;
+        close_database(&self.0.path, slot.db.take());
     }
 
     #[cfg(test)]
@@ -141,9 +143,10 @@ impl SharedDatabase {
 }
 
 fn read_catching_panic<T>(
-    db: &GuardedDatabase,
+    path: &Path,
+    db: &Database,
     read: impl Fn(&ReadTransaction) -> Result<T, redb::Error>,
 ) -> Result<T, DiskError> {
     // A panic affects only this transaction.
-    catch_damage(db.path(), || read(&db.begin_read()?))?.map_err(disk::from_redb)
+    catch_damage(path, || read(&db.begin_read()?))?.map_err(disk::from_redb)
 }

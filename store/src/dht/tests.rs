@@ -101,12 +101,11 @@ async fn commits_and_deletions_survive_reopening() {
     let mut keys: Vec<RecordKey> = opened.records.iter().map(|entry| entry.key.clone()).collect();
     keys.sort();
     assert_eq!(keys.iter().map(RecordKey::id).collect::<Vec<_>>(), [hello.0, name.0]);
-    assert!(opened.bad_rows.is_empty());
     assert_eq!(opened.store.commits, 2);
 }
 
 #[tokio::test]
-async fn a_bad_index_row_is_quarantined_and_its_blob_is_kept() {
+async fn an_index_with_a_bad_row_is_replaced_by_its_other_rows_and_the_blob_is_kept() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("records.redb");
     let mut harness = Harness::start(open(&path).unwrap().store);
@@ -122,14 +121,16 @@ async fn a_bad_index_row_is_quarantined_and_its_blob_is_kept() {
         row[last] ^= 1;
         index.insert(hello.0.as_bytes().as_slice(), row.as_slice()).unwrap();
     });
+    let damaged = std::fs::read(&path).unwrap();
+    let error = open(&path).unwrap_err();
+    assert_eq!((error.kind, &error.because[..]), (Kind::Damaged, &["the checksum is wrong".to_owned()][..]));
+    let aside = crate::repair::salvage_records(&path).unwrap();
+    assert!(std::fs::read(aside).unwrap() == damaged, "the damaged index was written");
     let opened = open(&path).unwrap();
     assert_eq!(opened.records.len(), 2);
-    let reasons: Vec<&str> = opened.bad_rows.iter().map(|bad| bad.why.as_str()).collect();
-    assert_eq!(reasons, ["the checksum is wrong"]);
     let mut harness = Harness::start(opened.store);
     assert_eq!(harness.load(hello.0).await.unwrap().as_deref(), Some(&b"hello"[..]));
     harness.close();
-    assert!(open(&path).unwrap().bad_rows.is_empty(), "a row is reported once");
 
     alter(&path, |txn| {
         let mut index = txn.open_table(INDEX).unwrap();

@@ -11,7 +11,7 @@ use chinwag_base::limits::COMMIT_STUCK_MS;
 use chinwag_base::{DiskError, DiskErrorKind};
 use chinwag_dht::{BatchId, Blob, Change, Id, LoadId};
 use chinwag_os::Progress;
-use redb::Database;
+use redb::{Database, ReadableTable as _};
 use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
 use std::thread::{Builder, JoinHandle};
 use std::time::{Duration, Instant};
@@ -274,7 +274,12 @@ impl Writer {
     /// After any other failure, a failed fsync above all, reading back proves nothing.
     fn write_rows(&mut self, changes: &[(Id, Change)]) -> Result<Option<DiskError>, DiskError> {
         self.progress.begin(COMMIT_STUCK_MS);
-        let mut attempt = self.transaction(changes)?;
+        // A database that a check has found damaged stays closed. The node keeps running, because its memory
+        // may be the only good copy.
+        let mut attempt = match self.transaction(changes) {
+            Ok(attempt) => attempt,
+            Err(closed) => return Ok(Some(closed)),
+        };
         if matches!(attempt.result, Err(redb::Error::PreviousIo)) {
             self.store.db.reopen(attempt.epoch)?;
             attempt = self.transaction(changes)?;

@@ -1,15 +1,16 @@
 //! The vector clocks that the members last acknowledged, on disk.
 //!
-//! The clocks serve only to count the writes that no other member has. A missing, outdated or damaged clock
-//! makes that count too high, so they are stored lazily and a damaged row is skipped.
+//! The clocks serve only to count the writes that no other member has. A missing or outdated clock only makes
+//! that count too high, so they are stored lazily.
 
+use super::database::{ReadError, table};
 use super::rows::{Checksummed as _, to_row};
 use super::{ACKNOWLEDGED, StateStorage};
 use chinwag_base::limits::ACKNOWLEDGED_CLOCKS_SAVE_INTERVAL_MS;
 use chinwag_base::{Moment, NodeId};
 use chinwag_crdt::Clock;
 use chinwag_gossip::Gossip;
-use redb::{ReadableTable, WriteTransaction};
+use redb::{ReadTransaction, ReadableTable, WriteTransaction};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -98,12 +99,12 @@ pub(super) fn write(txn: &WriteTransaction, clocks: &Clocks) -> Result<(), redb:
     Ok(())
 }
 
-pub(super) fn read(txn: &WriteTransaction) -> Result<Clocks, redb::Error> {
+pub(super) fn read(txn: &ReadTransaction) -> Result<Clocks, ReadError> {
     let mut clocks = Clocks::new();
-    for row in txn.open_table(ACKNOWLEDGED)?.iter()? {
-        if let Ok((member, piece)) = <(NodeId, Clock)>::from_row(row?.1.value()) {
-            clocks.entry(member).or_default().merge(&piece);
-        }
+    let Some(rows) = table(txn, ACKNOWLEDGED)? else { return Ok(clocks) };
+    for row in rows.iter()? {
+        let (member, piece) = <(NodeId, Clock)>::from_row(row?.1.value()).map_err(ReadError::Damaged)?;
+        clocks.entry(member).or_default().merge(&piece);
     }
     Ok(clocks)
 }

@@ -3,13 +3,11 @@
 //! Verifying, decoding and hashing cells dominates the start time. The threads take turns copying a batch of
 //! raw rows from the table, and decode their batches in parallel. The results can be merged in any order.
 
-use super::database::corrupted;
-use super::rows::{Checksummed as _, starts_with};
-use super::tables::MISPLACED;
+use super::database::{ReadError, corrupted};
+use super::rows::Checksummed as _;
 use chinwag_base::Key;
 use chinwag_crdt::{CellStoreBuilder, Part};
 use redb::{Range, ReadableTable};
-use std::collections::BTreeSet;
 use std::num::NonZeroUsize;
 use std::sync::Mutex;
 use std::thread;
@@ -23,70 +21,26 @@ const THREADS_MAX: usize = 4;
 pub(super) trait MultiRowTable: ReadableTable<(&'static str, u32), &'static [u8]> {}
 impl<T: ReadableTable<(&'static str, u32), &'static [u8]>> MultiRowTable for T {}
 
-/// The result of reading the table of cells.
-#[derive(Default)]
-pub(super) struct ScannedCells {
-    /// The cells whose rows are all intact. A large cell is split into several rows.
-    pub(super) cells: CellStoreBuilder,
-    /// The damaged rows.
-    pub(super) bad: Vec<DamagedCellRow>,
-    /// The keys of the cells that lack one of their rows.
-    pub(super) keys: BTreeSet<Key>,
-}
-
-/// A damaged row of the cells table.
-pub(super) struct DamagedCellRow {
-    /// The cell key in the table key under which the row was found.
-    /// `index` is the other half of the table key.
-    pub(super) raw_key: String,
-    pub(super) index: u32,
-    pub(super) row: Vec<u8>,
-    pub(super) why: String,
-}
-
 /// Reads every row of every cell.
 ///
 /// # Errors
-/// If a read fails, or a cell is lost and its key is unknown. Such a cell can't be repaired, and would look
-/// deleted to the peers.
-pub(super) fn scan(table: &impl MultiRowTable) -> Result<ScannedCells, redb::Error> {
-    let mut scanned = scan_except(table, &BTreeSet::new())?;
-    for DamagedCellRow { raw_key, index, row, .. } in &scanned.bad {
-        // The row repeats its key. If the two differ, the page may also be out of order, and a write would
-        // delete other rows.
-        let key = Key::try_from(raw_key.as_str()).ok().filter(|key| starts_with(row, &(key, index)));
-        scanned.keys.insert(key.ok_or_else(|| corrupted("the key of a cell is damaged"))?);
-    }
-    if !scanned.keys.is_empty() {
-        // The first pass built partial cells from the intact rows of these keys.
-        // Damage is rare, so a second pass is cheap enough.
-        scanned.cells = scan_except(table, &scanned.keys)?.cells;
-    }
-    Ok(scanned)
-}
-
-/// Reads all cells except those with the `excluded` keys.
-fn scan_except(table: &impl MultiRowTable, excluded: &BTreeSet<Key>) -> Result<ScannedCells, redb::Error> {
+/// If a read fails, or a row is damaged or missing.
+pub(super) fn load(table: &impl MultiRowTable) -> Result<CellStoreBuilder, ReadError> {
     let source = Mutex::new(Source { pieces: table.iter()?, lookahead: None, unread: table.len()? });
     let processors = thread::available_parallelism().map_or(1, NonZeroUsize::get);
     let threads = processors.min(THREADS_MAX).min(table.len()? as usize / BATCH_ROWS + 1);
-    let mut scanned = thread::scope(|scope| {
-        let work = || Source::scan(&source, excluded);
+    thread::scope(|scope| {
+        let work = || Source::load(&source);
         // If a thread fails to start, the other threads do its share.
         let others: Vec<_> = (1..threads)
             .filter_map(|_| thread::Builder::new().name("store-loader".into()).spawn_scoped(scope, work).ok())
             .collect();
-        let mut scanned = work()?;
+        let mut cells = work()?;
         for other in others {
-            let ScannedCells { cells, bad, .. } =
-                other.join().unwrap_or_else(|e| std::panic::resume_unwind(e))?;
-            scanned.cells.append(cells);
-            scanned.bad.extend(bad);
+            cells.append(other.join().unwrap_or_else(|e| std::panic::resume_unwind(e))?);
         }
-        Ok::<_, redb::Error>(scanned)
-    })?;
-    scanned.bad.sort_by(|one, other| (&one.raw_key, one.index).cmp(&(&other.raw_key, other.index)));
-    Ok(scanned)
+        Ok(cells)
+    })
 }
 
 /// The rows that no thread has taken yet.
@@ -100,18 +54,17 @@ struct Source<'a> {
 
 impl Source<'_> {
     /// Runs one loader thread: takes batches of rows from `source` and decodes them, until no rows are left.
-    fn scan(source: &Mutex<Source<'_>>, excluded: &BTreeSet<Key>) -> Result<ScannedCells, redb::Error> {
-        let mut scanned = ScannedCells::default();
+    fn load(source: &Mutex<Source<'_>>) -> Result<CellStoreBuilder, ReadError> {
+        let mut cells = CellStoreBuilder::default();
         let mut batch = Batch::default();
         loop {
             batch.clear();
             // Poisoned only if redb has panicked on corrupt pages, which fails the whole scan.
             source.lock().expect("unpoisoned, unless the store is corrupt").fill(&mut batch)?;
             if batch.pieces.is_empty() {
-                return Ok(scanned);
+                return Ok(cells);
             }
-            let cells = batch.cells(excluded, &mut scanned.bad);
-            scanned.cells.append(cells);
+            cells.append(batch.cells()?);
         }
     }
 
@@ -158,7 +111,7 @@ impl Batch {
     }
 
     /// Decodes the rows into cells.
-    fn cells(&self, excluded: &BTreeSet<Key>, bad: &mut Vec<DamagedCellRow>) -> CellStoreBuilder {
+    fn cells(&self) -> Result<CellStoreBuilder, ReadError> {
         let mut cells = CellStoreBuilder::default();
         let mut last: Option<(Key, Vec<Part>)> = None;
         let mut key_start = 0;
@@ -168,20 +121,10 @@ impl Batch {
             let row = &self.rows[row_start..row_end];
             key_start = key_end;
             row_start = row_end;
-            let damaged = |why| DamagedCellRow { raw_key: raw_key.to_owned(), index, row: row.to_vec(), why };
-            let (key, own_index, parts) = match <(Key, u32, Vec<Part>)>::from_row(row) {
-                Ok(decoded) => decoded,
-                Err(why) => {
-                    bad.push(damaged(why));
-                    continue;
-                }
-            };
-            if excluded.contains(&key) {
-                continue;
-            }
+            let (key, own_index, parts) =
+                <(Key, u32, Vec<Part>)>::from_row(row).map_err(ReadError::Damaged)?;
             if key.as_str() != raw_key || own_index != index {
-                bad.push(damaged(MISPLACED.to_owned()));
-                continue;
+                return Err(corrupted("a row of a cell is stored under the wrong key").into());
             }
             // The rows of a cell are adjacent, so another key ends the last cell.
             if let Some((last_key, last_parts)) = &mut last
@@ -198,6 +141,6 @@ impl Batch {
         if let Some((key, parts)) = last {
             cells.put(key, parts);
         }
-        cells
+        Ok(cells)
     }
 }

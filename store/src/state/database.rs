@@ -1,12 +1,17 @@
-//! Opening and reading redb databases that may be damaged. Wrong bytes give [`Kind::Damaged`], and all other
-//! errors [`Kind::Storage`].
+//! Opens redb databases. A database is either intact, or nothing writes to it again.
+//!
+//! redb verifies no checksum when it reads a page, and a commit on damaged pages can overwrite intact ones or
+//! abort the process. So a file is first opened as a *view*, whose writes stay in memory. redb verifies all
+//! pages of that view, and then the checksum of each row is verified. Only a file that passes is opened for
+//! writing. The caller replaces any other one (`crate::repair`).
+//!
+//! Wrong bytes give [`Kind::Damaged`], and all other errors [`Kind::Storage`].
 
 mod copy_on_write;
-mod system_pages;
 
 use super::rows::checked_body;
 use crate::disk;
-use crate::format::mismatch_failure;
+use crate::format::{FORMAT, mismatch_failure};
 use crate::missing::is_missing_or_empty;
 use chinwag_api::{Failure, Kind};
 use chinwag_base::DiskError;
@@ -16,216 +21,85 @@ use copy_on_write::CopyOnWrite;
 use redb::backends::FileBackend;
 use redb::{Database, Key, ReadOnlyTable, ReadTransaction, ReadableDatabase, ReadableTable as _};
 use redb::{TableDefinition, TableError, TableHandle as _, Value};
-use std::cell::RefCell;
 use std::fs::File;
-use std::io::{ErrorKind, Write as _};
-use std::ops::{Deref, DerefMut};
-use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
+use std::io::ErrorKind;
+use std::mem::ManuallyDrop;
+use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::{Path, PathBuf};
-use std::sync::Once;
 
 /// Metadata of the database; `format` is the version of its tables.
 pub(crate) const META: TableDefinition<&str, u64> = TableDefinition::new("meta");
 
-/// The extension of the marker beside a database that has aborted a process.
-const ABORTED: &str = "aborted";
+/// The cache of a view. It reads the pages in order, so it only needs the inner pages of a tree.
+const VIEW_CACHE_BYTES: usize = 1024 * 1024;
 
-/// A database whose close writes nothing, so that it can be dropped whatever its pages contain.
-///
-/// redb's own close commits. On damaged pages that changes the evidence, or panics twice, which aborts the
-/// process. Our commits are durable without that one, so only [`verify_and_trim`] makes it.
-#[derive(Debug)]
-pub(crate) struct GuardedDatabase {
-    db: Option<Database>,
-    path: PathBuf,
-}
-
-const OPEN: &str = "an open database, because it is not used after `close`";
-
-impl GuardedDatabase {
-    pub(crate) fn new(db: Database, path: &Path) -> Self {
-        GuardedDatabase { db: Some(db), path: path.to_owned() }
-    }
-
-    pub(crate) fn path(&self) -> &Path {
-        &self.path
-    }
-
-    pub(crate) fn is_open(&self) -> bool {
-        self.db.is_some()
-    }
-
-    /// Closes and unlocks the file, which can then be opened again.
-    pub(crate) fn close(&mut self) {
-        if let Some(db) = self.db.take() {
-            let _unwound = catch_damage(&self.path, || drop_without_commit(db));
-        }
-    }
-}
-
-/// redb has no call for this, but skips its commit while the thread unwinds. The caller must catch that.
-fn drop_without_commit(db: Database) {
-    struct Guard(Option<Database>);
-    impl Drop for Guard {
-        fn drop(&mut self) {
-            // After an earlier panic, redb panics at its poisoned locks. That must not leave a destructor.
-            let _ = catch_unwind(AssertUnwindSafe(|| drop(self.0.take())));
-        }
-    }
-    let _guard = Guard(Some(db));
-    // A program that embeds the daemon may be built without unwinding.
-    if cfg!(panic = "unwind") {
-        resume_unwind(Box::new(()));
-    }
-}
-
-impl Deref for GuardedDatabase {
-    type Target = Database;
-    fn deref(&self) -> &Database {
-        self.db.as_ref().expect(OPEN)
-    }
-}
-
-impl DerefMut for GuardedDatabase {
-    fn deref_mut(&mut self) -> &mut Database {
-        self.db.as_mut().expect(OPEN)
-    }
-}
-
-impl Drop for GuardedDatabase {
-    fn drop(&mut self) {
-        self.close();
-    }
-}
-
-/// Opens or creates the database at `path`, and returns whether it is new.
-/// `cache_bytes` bounds the memory of redb.
+/// Verifies the database at `path` and opens it for writing, or creates it. `cache_bytes` bounds the memory
+/// of redb.
 ///
 /// # Errors
-/// If the file is unreadable, is not such a database, has damaged [`system_pages`], or has another format
-/// than `format`. The file is left unchanged.
-pub(crate) fn open_database(
-    path: &Path,
-    cache_bytes: usize,
-    format: u64,
-) -> Result<(GuardedDatabase, bool), Failure> {
-    let open = || open_private(path).map_err(|e| unusable_database_failure(path, &e.to_string()));
-    let is_new = open()?.metadata().is_ok_and(|m| m.len() == 0);
-    if is_new {
+/// If the file is unreadable or damaged, or has another format than `format`. The file is left unchanged.
+pub(crate) fn open_database(path: &Path, cache_bytes: usize, format: u64) -> Result<Database, Failure> {
+    let file = open_private(path).map_err(|e| unusable_database_failure(path, &e.to_string()))?;
+    if file.metadata().is_ok_and(|meta| meta.len() == 0) {
         read_guarded(path, || create_database(&real_path(path)?))?;
+    } else {
+        open_view(path, format)?;
     }
-    let file = open()?;
-    let check = |found: Option<u64>| match found {
-        Some(found) if found != format => Err(mismatch_failure(path, found, format)),
-        _ => Ok(()),
-    };
-    check(file_format(path))?;
-    read_guarded(path, || system_pages::verify(path))?;
-    verify_after_abort(path)?;
-    let create = || -> Result<Database, redb::DatabaseError> {
-        redb::Builder::new().set_cache_size(cache_bytes).create_with_backend(FileBackend::new(file)?)
-    };
-    let db = GuardedDatabase::new(read_guarded(path, || Ok(create()?))?, path);
-    check(read_format(&*db, path)?)?;
-    read_guarded(path, || read_table_definitions(&db))?;
-    Ok((db, is_new))
+    reopen_database(path, cache_bytes)
 }
 
-/// Verifies all pages if the database has aborted the last process, which a start's other checks would
-/// repeat. The caller then replaces a damaged database, and an intact one is kept.
-fn verify_after_abort(path: &Path) -> Result<(), Failure> {
-    let marker = path.with_extension(ABORTED);
-    if marker.exists() {
-        verify(path)?;
-        // A marker that stays only costs another check.
-        let _ = std::fs::remove_file(marker);
-    }
-    Ok(())
-}
-
-/// Creates the database under another name, because redb can't open a file whose creation was interrupted.
-fn create_database(path: &Path) -> Result<(), ReadError> {
-    let temporary = path.with_extension("redb.new");
-    let file = open_private(&temporary)?;
-    file.set_len(0)?;
-    drop(redb::Builder::new().create_with_backend(FileBackend::new(file)?)?);
-    rename(&temporary, path)?;
-    Ok(sync_dir(&path.with_file_name("."))?)
-}
-
-/// Reads the format of a database without opening it for writing, which would change it.
-/// `None` if the file is missing, in use, unreadable or damaged.
-pub(crate) fn file_format(path: &Path) -> Option<u64> {
-    match catch_damage(path, || redb::ReadOnlyDatabase::open(path)).ok()? {
-        Ok(db) => read_format(&db, path).ok()?,
-        // After a crash, or a close without a commit, redb reads a database only once it has repaired it.
-        Err(redb::DatabaseError::RepairAborted) => {
-            read_format(&*read_guarded(path, || open_unchanged(path)).ok()?, path).ok()?
-        }
-        Err(_) => None,
-    }
-}
-
-/// Opens the database at `path` so that all writes stay in memory. Call it within [`read_guarded`].
-pub(crate) fn open_unchanged(path: &Path) -> Result<GuardedDatabase, ReadError> {
-    /// Each page is read once or twice, so a cache would only take memory.
-    const CACHE_BYTES: usize = 1024 * 1024;
-    let db =
-        redb::Builder::new().set_cache_size(CACHE_BYTES).create_with_backend(CopyOnWrite::open(path)?)?;
-    Ok(GuardedDatabase::new(db, path))
-}
-
-/// A view of a database whose pages may be damaged.
-pub(crate) struct UncheckedView(GuardedDatabase);
-
-impl UncheckedView {
-    pub(crate) fn open(path: &Path) -> Result<Self, Failure> {
-        read_guarded(path, || open_unchanged(path)).map(UncheckedView)
-    }
-
-    pub(crate) fn read<T>(
-        &self,
-        read: impl FnOnce(&ReadTransaction) -> Result<T, ReadError>,
-    ) -> Result<T, Failure> {
-        read_guarded(self.0.path(), || read(&self.0.begin_read()?))
-    }
-}
-
-/// Reads all pages of the closed database at `path` from the disk, and verifies redb's checksums of them, and
-/// those of the rows that memory can replace.
-///
-/// # Errors
-/// [`Kind::Damaged`] also if the file is missing.
-pub(crate) fn verify(path: &Path) -> Result<(), Failure> {
-    if is_missing_or_empty(path) {
-        return Err(damage_failure(path, "it was deleted or emptied"));
-    }
+/// Opens a database for writing that this process has verified before.
+pub(crate) fn reopen_database(path: &Path, cache_bytes: usize) -> Result<Database, Failure> {
     read_guarded(path, || {
-        // The system's cache may have good pages where the disk has bad ones.
-        drop_from_cache(&File::open(path)?);
-        let mut db = open_unchanged(path)?;
-        if !db.check_integrity()? {
-            return Err(corrupted("its pages do not match their checksums").into());
-        }
-        // A write to a neighbour of a damaged row gives their page a right checksum again.
-        let txn = db.begin_read()?;
-        verify_rows(&txn, super::ROWS)?;
-        verify_rows(&txn, super::CELLS)?;
-        verify_rows(&txn, super::CHECKPOINT)?;
-        verify_rows(&txn, crate::dht::INDEX)
+        let file = FileBackend::new(open_private(path)?);
+        Ok(redb::Builder::new().set_cache_size(cache_bytes).create_with_backend(file)?)
     })
 }
 
-/// Like `verify`, and lets redb close an intact database in its own way. That commit shrinks the file, and
-/// gives both slots of the header the same rows: the bit that selects a slot has no checksum.
-pub fn verify_and_trim(path: &Path) -> Result<(), Failure> {
-    verify(path)?;
-    // After a failure, as on a full disk, the database is as after a crash.
-    let _ = read_guarded(path, || {
-        let file = FileBackend::new(open_private(path)?)?;
-        Ok(redb::Builder::new().create_with_backend(file).map(drop)?)
-    });
-    Ok(())
+/// Verifies the database at `path`, and returns a view of it. The file is never changed.
+///
+/// # Errors
+/// As [`open_database`], or if a daemon has the file open.
+pub(crate) fn open_view(path: &Path, format: u64) -> Result<Database, Failure> {
+    let view = read_guarded(path, || verify_pages(path))?;
+    // The rows of another format may have another shape.
+    if let Some(found) = read_guarded(path, || read_format(&view.begin_read()?))?
+        && found != format
+    {
+        return Err(mismatch_failure(path, found, format));
+    }
+    // A write beside a row that was damaged under the running daemon gives their page a right checksum again.
+    read_guarded(path, || {
+        let txn = view.begin_read()?;
+        verify_rows(&txn, super::ROWS)?;
+        verify_rows(&txn, super::CELLS)?;
+        verify_rows(&txn, super::CHECKPOINT)?;
+        verify_rows(&txn, super::INVITES)?;
+        verify_rows(&txn, super::ACKNOWLEDGED)?;
+        verify_rows(&txn, crate::dht::INDEX)?;
+        verify_rows(&txn, crate::dht::LOST)
+    })?;
+    Ok(view)
+}
+
+/// Verifies the closed database at `path` as it is on the disk.
+///
+/// # Errors
+/// [`Kind::Damaged`] also if the file is missing.
+pub fn verify(path: &Path) -> Result<(), Failure> {
+    if is_missing_or_empty(path) {
+        return Err(damage_failure(path, "it was deleted or emptied"));
+    }
+    // The system's cache may have good pages where the disk has bad ones.
+    let file = File::open(path).map_err(|e| unusable_database_failure(path, &e.to_string()))?;
+    drop_from_cache(&file);
+    open_view(path, FORMAT).map(drop)
+}
+
+fn verify_pages(path: &Path) -> Result<Database, ReadError> {
+    let mut builder = redb::Builder::new();
+    builder.set_cache_size(VIEW_CACHE_BYTES).set_check_integrity_on_open(true);
+    Ok(builder.create_with_backend(CopyOnWrite::open(path)?)?)
 }
 
 fn verify_rows<K: Key + 'static>(
@@ -234,6 +108,68 @@ fn verify_rows<K: Key + 'static>(
 ) -> Result<(), ReadError> {
     let Some(rows) = table(txn, rows)? else { return Ok(()) };
     rows.iter()?.try_for_each(|row| checked_body(row?.1.value()).map(drop).map_err(ReadError::Damaged))
+}
+
+/// A view of a database whose pages may be damaged.
+pub(crate) struct UncheckedView {
+    /// It is never dropped, because redb's close commits, and on damaged pages that can abort the process.
+    /// This leaks its cache.
+    db: ManuallyDrop<Database>,
+    file: CopyOnWrite,
+    path: PathBuf,
+}
+
+impl UncheckedView {
+    pub(crate) fn open(path: &Path) -> Result<Self, Failure> {
+        const CACHE_BYTES: usize = 64 * 1024;
+        read_guarded(path, || {
+            let file = CopyOnWrite::open(path)?;
+            let db = redb::Builder::new().set_cache_size(CACHE_BYTES).create_with_backend(file.clone())?;
+            Ok(UncheckedView { db: ManuallyDrop::new(db), file, path: path.to_owned() })
+        })
+    }
+
+    pub(crate) fn read<T>(
+        &self,
+        read: impl FnOnce(&ReadTransaction) -> Result<T, ReadError>,
+    ) -> Result<T, Failure> {
+        read_guarded(&self.path, || read(&self.db.begin_read()?))
+    }
+}
+
+impl Drop for UncheckedView {
+    fn drop(&mut self) {
+        self.file.release();
+    }
+}
+
+/// Reads the format of a database, which takes only a few pages if that is [`FORMAT`]. `None` if the file is
+/// missing, in use or unreadable, or if damage has changed the number.
+pub(crate) fn file_format(path: &Path) -> Option<u64> {
+    let found = match catch_damage(path, || redb::ReadOnlyDatabase::open(path)).ok()? {
+        Ok(db) => read_guarded(path, move || read_format(&db.begin_read()?)),
+        // After a crash, redb reads a database only once it has repaired it.
+        Err(redb::DatabaseError::RepairAborted) => UncheckedView::open(path).ok()?.read(read_format),
+        Err(_) => return None,
+    };
+    found.ok()?.filter(|found| *found == FORMAT || read_guarded(path, || verify_pages(path)).is_ok())
+}
+
+/// The format of a database; `None` before its first commit. A database that states none is damaged.
+fn read_format(txn: &ReadTransaction) -> Result<Option<u64>, ReadError> {
+    let Some(meta) = table(txn, META)? else { return Ok(None) };
+    let format = meta.get("format")?.ok_or_else(|| ReadError::Damaged("it states no format".to_owned()))?;
+    Ok(Some(format.value()))
+}
+
+/// Creates the database under another name, because redb can't open a file whose creation was interrupted.
+fn create_database(path: &Path) -> Result<(), ReadError> {
+    let temporary = path.with_extension("redb.new");
+    let file = open_private(&temporary)?;
+    file.set_len(0)?;
+    drop(redb::Builder::new().create_with_backend(FileBackend::new(file))?);
+    rename(&temporary, path)?;
+    Ok(sync_dir(&path.with_file_name("."))?)
 }
 
 /// Checks that the database has each of these tables, or is new. A table whose name is damaged would be
@@ -256,7 +192,7 @@ pub(crate) fn create_filled(
         let file = open_private(path)?;
         file.set_len(0)?;
         let db =
-            redb::Builder::new().set_cache_size(CACHE_BYTES).create_with_backend(FileBackend::new(file)?)?;
+            redb::Builder::new().set_cache_size(CACHE_BYTES).create_with_backend(FileBackend::new(file))?;
         let mut txn = db.begin_write()?;
         txn.set_quick_repair(true);
         fill(&txn)?;
@@ -266,7 +202,7 @@ pub(crate) fn create_filled(
 
 /// Changes the format number of a database.
 pub(crate) fn set_format(path: &Path, from: u64, to: u64) -> Result<(), Failure> {
-    let (db, _) = open_database(path, 0, from)?;
+    let db = open_database(path, 0, from)?;
     read_guarded(path, || {
         let mut txn = db.begin_write()?;
         txn.set_quick_repair(true);
@@ -275,20 +211,10 @@ pub(crate) fn set_format(path: &Path, from: u64, to: u64) -> Result<(), Failure>
     })
 }
 
-/// Makes redb panic now if a table's definition is damaged. In a write transaction that panic poisons a lock,
-/// the destructor of each open table panics too, and the process aborts.
-fn read_table_definitions(db: &Database) -> Result<(), ReadError> {
-    let txn = db.begin_read()?;
-    for table in txn.list_tables()? {
-        txn.open_untyped_table(table)?;
-    }
-    Ok(())
-}
-
 #[derive(Debug)]
 pub(crate) enum ReadError {
     Disk(redb::Error),
-    /// A row has a wrong checksum, and no other row can take its place.
+    /// A row has a wrong checksum, or is missing.
     Damaged(String),
 }
 
@@ -298,7 +224,7 @@ impl<E: Into<redb::Error>> From<E> for ReadError {
     }
 }
 
-/// The error for damage that redb itself doesn't notice: it verifies no checksum when it reads a page.
+/// The error for rows that contradict each other, although their pages are intact.
 pub(crate) fn corrupted(why: &str) -> redb::Error {
     redb::Error::Corrupted(why.to_owned())
 }
@@ -325,8 +251,8 @@ fn is_damage(error: &redb::Error) -> bool {
         // redb makes these up for a file that is too short or has no header.
         Error::Io(error) => matches!(error.kind(), ErrorKind::InvalidData | ErrorKind::UnexpectedEof),
         Error::Corrupted(_) | Error::UpgradeRequired(_) | Error::LockPoisoned(_) => true,
-        Error::TableDoesNotExist(_) | Error::TableIsMultimap(_) | Error::TableTypeMismatch { .. } => true,
-        Error::TypeDefinitionChanged { .. } => true,
+        Error::TableDoesNotExist(_) | Error::TableIsMultimap(_) | Error::TableTypeMismatch(_) => true,
+        Error::TypeDefinitionChanged(_) => true,
         _ => false,
     }
 }
@@ -337,42 +263,22 @@ fn damage_failure(path: &Path, why: &str) -> Failure {
         .hint("start its daemon, which sets the file aside, saves what is intact, and fetches the rest")
 }
 
-/// Runs `work` on the database at `path`, and converts a panic to an error: redb panics on damaged pages.
-/// Each write must run in here, on any thread, because redb may panic again while it unwinds.
-/// The process then aborts, with an error that names `path`, and leaves a marker for the next start.
+/// Runs `work` on the database at `path`, and converts a panic to an error, because redb panics on pages that
+/// were damaged after the start's check. If redb panics again while it unwinds, the process aborts. The next
+/// start then finds the damage.
 pub(crate) fn catch_damage<T>(path: &Path, work: impl FnOnce() -> T) -> Result<T, DiskError> {
-    thread_local!(static GUARDED_PATH: RefCell<Option<PathBuf>> = const { RefCell::new(None) });
-    static HOOK: Once = Once::new();
-    HOOK.call_once(|| {
-        let print = std::panic::take_hook();
-        std::panic::set_hook(Box::new(move |panic| {
-            let Some(path) = GUARDED_PATH.with_borrow(Clone::clone) else { return print(panic) };
-            if panic.location().is_some_and(|at| at.file().contains("redb")) {
-                tracing::debug!(%panic, "redb panicked");
-            } else {
-                print(panic);
-            }
-            if panic.to_string().contains("panic in a destructor") {
-                report_abort(&path);
-            }
-        }));
-    });
-    let outer = GUARDED_PATH.replace(Some(path.to_owned()));
-    let result = catch_unwind(AssertUnwindSafe(work));
-    GUARDED_PATH.set(outer);
-    result.map_err(|_panic| disk::damaged(damage_error(path)))
+    catch_unwind(AssertUnwindSafe(work)).map_err(|_panic| {
+        let path = path.display();
+        disk::damaged(format!(
+            "the pages of {path} are inconsistent; the next start replaces it if it is damaged"
+        ))
+    })
 }
 
-fn report_abort(path: &Path) {
-    let _ = open_private(&path.with_extension(ABORTED));
-    let _ = writeln!(
-        std::io::stderr(),
-        "error: the pages of {} are inconsistent\n  \
-         try: start the daemon again; it checks and repairs the file\n  \
-         try: should that fail too: {}",
-        path.display(),
-        move_aside_hint(path)
-    );
+/// Closes a database whose pages may have been damaged since its check. redb's close commits, so it can panic.
+pub(crate) fn close_database(path: &Path, db: Option<Database>) {
+    // The commits before this one are durable, and a check of the file follows.
+    let _ = catch_damage(path, || drop(db));
 }
 
 /// The error for an unusable database, with hints.
@@ -382,11 +288,6 @@ pub(crate) fn unusable_database_failure(path: &Path, why: &str) -> Failure {
         .because("it was not changed")
         .hint("if the disk is full, free some space and start again")
         .hint(move_aside_hint(path))
-}
-
-/// The error for a panic of redb. It has the hint, because a start doesn't read all pages.
-fn damage_error(path: &Path) -> String {
-    format!("the pages of {} are inconsistent; try: {}", path.display(), move_aside_hint(path))
 }
 
 fn move_aside_hint(path: &Path) -> String {
@@ -404,14 +305,5 @@ pub(crate) fn table<K: Key + 'static, V: Value + 'static>(
         Ok(table) => Ok(Some(table)),
         Err(TableError::TableDoesNotExist(_)) => Ok(None),
         Err(error) => Err(error.into()),
-    }
-}
-
-/// The format of a database; `None` before its first commit. A database that states none is damaged.
-fn read_format(db: &impl ReadableDatabase, path: &Path) -> Result<Option<u64>, Failure> {
-    let Some(meta) = read_guarded(path, || Ok(table(&db.begin_read()?, META)?))? else { return Ok(None) };
-    match read_guarded(path, move || Ok(meta.get("format")?.map(|found| found.value())))? {
-        None => Err(damage_failure(path, "it states no format")),
-        found => Ok(found),
     }
 }

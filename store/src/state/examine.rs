@@ -1,21 +1,17 @@
 //! `chinwag doctor --store` for the replicated state: verifies every checksum, and audits the replica that
 //! the rows recover to.
 //!
-//! The check reads a redb snapshot, so it changes nothing and blocks no commit. The next start would find the
-//! same damage, and either quarantine it for peers to repair, or replace the store.
+//! The check reads a redb snapshot, so it changes nothing and blocks no commit. It fails for a database that
+//! the next start would replace.
 
-use super::cells::{MultiRowTable, scan};
-use super::database::{ReadError, table};
-use super::invites::OpenInvite;
-use super::rows::Checksummed as _;
-use super::tables::{read_copy, read_head, scan_log};
-use super::{CELLS, CHECKPOINT, FORMAT, INVITES, QUARANTINE, ROWS};
-use super::{journal, open_database, read_guarded};
+use super::database::{ReadError, open_view, table};
+use super::{CELLS, CHECKPOINT, FORMAT, INVITES, journal, read_guarded, tables};
+use crate::missing::is_missing_or_empty;
 use chinwag_api::{CheckedStore, Failure};
 use chinwag_base::ReplicaId;
-use chinwag_crdt::{Audit, CellStoreBuilder, Replica};
+use chinwag_crdt::{Audit, Replica};
 use chinwag_gossip::Recovered;
-use redb::{Database, ReadTransaction, ReadableDatabase, ReadableTable, ReadableTableMetadata};
+use redb::{Database, ReadTransaction, ReadableDatabase, ReadableTableMetadata};
 use std::ops::RangeInclusive;
 use std::path::Path;
 use std::sync::Arc;
@@ -33,12 +29,11 @@ pub struct Snapshot {
 pub struct ExaminedStore {
     /// Row counts, and a summary of the recovered state.
     pub counts: CheckedStore,
-    /// The location and the damage of each bad row.
+    /// The location and the damage of each bad row of the journal.
     pub bad: Vec<String>,
     /// Positions of missing rows in the log.
     pub gaps: Vec<RangeInclusive<u64>>,
-    /// Whether the recovered state matches the checkpoint's digest; `None` if it has none,
-    /// or a cell is damaged.
+    /// Whether the recovered state matches the checkpoint's digest; `None` if it has none.
     pub checkpoint_agrees: Option<bool>,
     pub audit: Audit,
 }
@@ -53,7 +48,7 @@ impl Snapshot {
     /// Reads the whole snapshot, which takes as much time and memory as a start.
     ///
     /// # Errors
-    /// If a read fails, the checkpoint's metadata is lost, or the key of a lost cell is unknown.
+    /// If a read fails, or the database is damaged.
     pub fn examine(self, path: &Path) -> Result<ExaminedStore, Failure> {
         let Snapshot { txn, journal, readers } = self;
         read_guarded(path, || {
@@ -70,17 +65,14 @@ impl Snapshot {
 /// Examines the store at `path`, which no daemon has open. `None` if it is missing.
 ///
 /// # Errors
-/// If the store is unreadable or has another format.
+/// If the store is unreadable or damaged, or has another format.
 pub fn examine(path: &Path) -> Result<Option<ExaminedStore>, Failure> {
-    if !path.exists() {
+    if is_missing_or_empty(path) {
         return Ok(None);
     }
-    let (db, is_new) = open_database(path, super::CACHE_BYTES, FORMAT)?;
-    if is_new {
-        return Ok(None);
-    }
-    read_guarded(path, || super::check_tables(&db, &super::TABLES))?;
-    read_guarded(path, || Ok(Snapshot::take(&db, path, Arc::new(()))?))?.examine(path).map(Some)
+    let view = open_view(path, FORMAT)?;
+    read_guarded(path, || super::check_tables(&view, &super::TABLES))?;
+    read_guarded(path, || Ok(Snapshot::take(&view, path, Arc::new(()))?))?.examine(path).map(Some)
 }
 
 fn read(
@@ -88,59 +80,16 @@ fn read(
     journal: &journal::Content,
     examined: &mut ExaminedStore,
 ) -> Result<Recovered, ReadError> {
-    let ExaminedStore { counts, bad, .. } = examined;
-    let mut recovered = Recovered::default();
-    if let Some(pieces) = table(txn, CHECKPOINT)? {
-        counts.checkpoint_rows = pieces.len()?;
-        bad.extend(damaged_metadata_copies(&pieces)?);
-        recovered.checkpoint = read_head(&pieces)?.with(CellStoreBuilder::default());
-        counts.unrepaired = recovered.checkpoint.quarantined.len() as u64;
+    let recovered = tables::read(txn, journal)?;
+    let counts = &mut examined.counts;
+    counts.log_rows = recovered.rows.len() as u64;
+    counts.cell_rows = table(txn, CELLS)?.map_or(Ok(0), |rows| rows.len())?;
+    counts.checkpoint_rows = table(txn, CHECKPOINT)?.map_or(Ok(0), |rows| rows.len())?;
+    counts.invite_rows = table(txn, INVITES)?.map_or(Ok(0), |rows| rows.len())?;
+    for row in journal.lost_rows() {
+        examined.bad.push(format!("position {} of the log: {}", row.position, row.why));
     }
-    if let Some(pieces) = table(txn, CELLS)? {
-        counts.cell_rows = pieces.len()?;
-        let scanned = scan(&pieces)?;
-        // The digest includes the lost cells.
-        recovered.checkpoint.digest = recovered.checkpoint.digest.filter(|_| scanned.bad.is_empty());
-        for piece in scanned.bad {
-            bad.push(format!("{}, piece {} of its cell: {}", piece.raw_key, piece.index, piece.why));
-        }
-        recovered.checkpoint.quarantined.extend(scanned.keys);
-        recovered.checkpoint.cells = scanned.cells;
-    }
-    if let Some(log) = table(txn, ROWS)? {
-        let (scanned, bad_rows) = scan_log(&log, journal)?;
-        recovered.rows = scanned;
-        counts.log_rows = recovered.rows.len() as u64;
-        bad.extend(
-            bad_rows.iter().map(|(position, _, why)| format!("position {position} of the log: {why}")),
-        );
-    }
-    if let Some(invites) = table(txn, INVITES)? {
-        counts.invite_rows = invites.len()?;
-        for row in invites.iter()? {
-            if let Err(why) = OpenInvite::from_row(row?.1.value()) {
-                bad.push(format!("an invite: {why}"));
-            }
-        }
-    }
-    counts.quarantined_rows = table(txn, QUARANTINE)?.map_or(Ok(0), |table| table.len())?;
     Ok(recovered)
-}
-
-/// Checks both copies of the checkpoint's metadata. A start needs only one.
-fn damaged_metadata_copies(table: &impl MultiRowTable) -> Result<Vec<String>, ReadError> {
-    let mut bad = Vec::new();
-    if table.is_empty()? {
-        return Ok(bad);
-    }
-    for copy in super::tables::COPIES {
-        match read_copy(table, copy) {
-            Ok(_) => {}
-            Err(ReadError::Damaged(why)) => bad.push(why),
-            Err(disk) => return Err(disk),
-        }
-    }
-    Ok(bad)
 }
 
 /// Recovers a replica as a start would, and audits it.

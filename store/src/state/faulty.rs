@@ -1,8 +1,7 @@
 //! Fault injection for tests: a file that fails on demand, and direct changes to a database.
 
-use super::database::GuardedDatabase;
 use redb::backends::FileBackend;
-use redb::{Database, StorageBackend, WriteTransaction};
+use redb::{BackendError, Database, StorageBackend, WriteTransaction};
 use std::fs::OpenOptions;
 use std::io;
 use std::path::Path;
@@ -15,39 +14,6 @@ pub(crate) fn alter(path: &Path, change: impl FnOnce(&WriteTransaction)) {
     let txn = db.begin_write().unwrap();
     change(&txn);
     txn.commit().unwrap();
-}
-
-/// Runs the calling test again in a process of its own, where `abort` must abort it with the hint to move
-/// `file` aside. `file` must be in a temporary directory, and get the marker of an abort.
-pub(crate) async fn assert_abort_names(file: &str, abort: impl AsyncFnOnce()) {
-    const IS_CHILD: &str = "CHINWAG_TEST_ABORT";
-    if std::env::var_os(IS_CHILD).is_some() {
-        return abort().await;
-    }
-    let dir = tempfile::tempdir().unwrap();
-    let test = std::thread::current();
-    let mut child = std::process::Command::new(std::env::current_exe().unwrap());
-    child.args(["--exact", test.name().unwrap()]).env(IS_CHILD, "1");
-    // Unix reads the first variable, and Windows the second.
-    child.env("TMPDIR", dir.path()).env("TMP", dir.path());
-    let output = child.output().unwrap();
-    let stderr = String::from_utf8_lossy(&output.stderr);
-    assert!(!output.status.success(), "{output:?}");
-    assert!(stderr.contains("move it aside") && stderr.contains(&format!("{file}.damaged")), "{output:?}");
-    let mut dirs = dir.path().read_dir().unwrap().map(|entry| entry.unwrap().path());
-    assert!(dirs.any(|dir| dir.join(file).with_extension("aborted").exists()), "no marker: {output:?}");
-}
-
-/// Panics, and again while unwinding, as redb does on some damaged pages. That aborts the process.
-pub(super) fn panic_twice() {
-    struct PanicsOnDrop;
-    impl Drop for PanicsOnDrop {
-        fn drop(&mut self) {
-            panic!("the second panic");
-        }
-    }
-    let _guard = PanicsOnDrop;
-    panic!("the first panic");
 }
 
 /// The active faults, shared with every database that was opened with them.
@@ -63,8 +29,6 @@ pub(crate) struct Faults {
     pub(crate) syncs: AtomicUsize,
     /// While set, a write panics, as redb does on corrupt pages.
     pub(crate) panics: AtomicBool,
-    /// While set, a write calls [`panic_twice`].
-    pub(crate) aborts: AtomicBool,
     /// Writes block while a test holds this lock.
     pub(crate) hangs: Mutex<()>,
     /// Only the writes of checkpoints block while a test holds this lock.
@@ -81,17 +45,13 @@ struct FaultyFile {
 
 impl Faults {
     /// Opens the database at `path` on a file that has these faults.
-    pub(crate) fn open(self: &Arc<Self>, path: &Path) -> Result<GuardedDatabase, String> {
+    pub(crate) fn open(self: &Arc<Self>, path: &Path) -> Result<Database, String> {
         self.opened.fetch_add(1, SeqCst);
         let file = OpenOptions::new().read(true).write(true).create(true).truncate(false).open(path);
-        let file = FileBackend::new(file.map_err(|e| e.to_string())?).map_err(|e| e.to_string())?;
+        let file = FileBackend::new(file.map_err(|e| e.to_string())?);
         let backend = self.wrap(Box::new(file));
         // Without a cache, so that every read reaches the file.
-        redb::Builder::new()
-            .set_cache_size(0)
-            .create_with_backend(backend)
-            .map(|db| GuardedDatabase::new(db, path))
-            .map_err(|e| e.to_string())
+        redb::Builder::new().set_cache_size(0).create_with_backend(backend).map_err(|e| e.to_string())
     }
 
     /// Wraps a file so that it has these faults.
@@ -107,40 +67,37 @@ impl Faults {
 
 impl FaultyFile {
     fn check_writable(&self) -> io::Result<()> {
-        if self.faults.aborts.load(SeqCst) {
-            panic_twice();
-        }
         assert!(!self.faults.panics.load(SeqCst), "the pages are inconsistent");
         if self.faults.is_full.load(SeqCst) { Err(io::ErrorKind::StorageFull.into()) } else { Ok(()) }
     }
 }
 
 impl StorageBackend for FaultyFile {
-    fn len(&self) -> io::Result<u64> {
+    fn len(&self) -> Result<u64, BackendError> {
         self.file.len()
     }
 
-    fn read(&self, offset: u64, out: &mut [u8]) -> io::Result<()> {
+    fn read(&self, offset: u64, out: &mut [u8]) -> Result<(), BackendError> {
         if self.faults.reads.fetch_update(SeqCst, SeqCst, |left| left.checked_sub(1)).is_ok() {
-            return Err(io::Error::other("the sector cannot be read"));
+            return Err(io::Error::other("the sector cannot be read").into());
         }
         self.file.read(offset, out)
     }
 
-    fn set_len(&self, len: u64) -> io::Result<()> {
+    fn set_len(&self, len: u64) -> Result<(), BackendError> {
         self.check_writable()?;
         self.file.set_len(len)
     }
 
-    fn sync_data(&self) -> io::Result<()> {
+    fn sync_data(&self) -> Result<(), BackendError> {
         self.faults.syncs.fetch_add(1, SeqCst);
         if self.faults.is_full_at_sync.load(SeqCst) {
-            return Err(io::ErrorKind::StorageFull.into());
+            return Err(io::Error::from(io::ErrorKind::StorageFull).into());
         }
         self.file.sync_data()
     }
 
-    fn write(&self, offset: u64, data: &[u8]) -> io::Result<()> {
+    fn write(&self, offset: u64, data: &[u8]) -> Result<(), BackendError> {
         drop(self.faults.hangs.lock().unwrap());
         if std::thread::current().name() == Some("checkpoint") {
             drop(self.faults.checkpoint_hangs.lock().unwrap());
@@ -149,7 +106,7 @@ impl StorageBackend for FaultyFile {
         self.file.write(offset, data)
     }
 
-    fn close(&self) -> io::Result<()> {
+    fn close(&self) -> Result<(), BackendError> {
         self.file.close()
     }
 }

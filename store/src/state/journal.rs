@@ -23,12 +23,12 @@
 
 use super::database::{META, table};
 use super::rows::{Checksummed as _, to_row};
-use super::tables::{self, DamagedLogRow, Log};
+use super::tables::{self, Log};
 use chinwag_base::limits::{JOURNAL_BLOCK_BYTES_MAX, JOURNAL_BYTES_MAX};
 use chinwag_crdt::Row;
 use chinwag_os::fs::{FileId, id_and_len, open_private, sync_dir, write_all_at};
 use redb::backends::FileBackend;
-use redb::{ReadTransaction, StorageBackend, WriteTransaction};
+use redb::{ReadTransaction, ReadableTable as _, StorageBackend, WriteTransaction};
 use serde::{Deserialize, Serialize};
 use std::borrow::Cow;
 use std::fs::File;
@@ -83,7 +83,16 @@ pub(super) struct Content {
     /// The rows, each with its log position. The positions are consecutive.
     rows: Log,
     /// The damaged rows, which are [`Row::Lost`] in `rows`.
-    bad: Vec<DamagedLogRow>,
+    lost: Vec<LostRow>,
+}
+
+/// A row of the journal that is damaged or missing.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct LostRow {
+    /// The row's position in the log.
+    pub position: u64,
+    /// A description of the damage.
+    pub why: &'static str,
 }
 
 /// The rows of one commit.
@@ -103,7 +112,7 @@ impl Journal {
     /// On a full disk it may be shorter than [`JOURNAL_BYTES_MAX`], or empty.
     pub(super) fn open(store: &Path, ids: &[u64]) -> Result<Self, redb::Error> {
         let path = path_of(store);
-        let file = FileBackend::new(open_private(&path)?)?;
+        let file = FileBackend::new(open_private(&path)?);
         let mut bytes = std::fs::read(&path)?;
         let content = Content::parse(&bytes, ids).with_end_mark(&read_end_mark(store), ids);
         // Existing blocks are written again: the last process may have ended before its fsync,
@@ -230,11 +239,7 @@ impl Content {
         while let Some((offset, (batch, len))) =
             (content.end..bytes.len()).step_by(ALIGN_BYTES).find_map(block_at)
         {
-            content.mark_rows_lost_before(
-                &batch,
-                bytes[content.end..offset].to_vec(),
-                "the checksum is wrong",
-            );
+            content.mark_rows_lost_before(&batch, "the checksum is wrong");
             content.rows.extend((batch.first..=u64::MAX).zip(batch.rows.into_owned()));
             content.id = batch.id;
             content.end = offset + len;
@@ -245,23 +250,18 @@ impl Content {
     /// Adds a [`Row::Lost`] for each row that the end mark counts but the journal lacks.
     fn with_end_mark(mut self, end_mark: &[u8], ids: &[u64]) -> Self {
         if let Some((mark, _)) = Batch::from_block(end_mark, ids) {
-            self.mark_rows_lost_before(
-                &mark,
-                Vec::new(),
-                "the journal is missing, truncated or damaged at its end",
-            );
+            self.mark_rows_lost_before(&mark, "the journal is missing, truncated or damaged at its end");
             self.id = mark.id;
         }
         self
     }
 
-    /// Marks the missing rows before `batch` as lost. `damaged` are the bytes in their place.
-    fn mark_rows_lost_before(&mut self, batch: &Batch<'_>, mut damaged: Vec<u8>, why: &str) {
+    /// Marks the missing rows before `batch` as lost.
+    fn mark_rows_lost_before(&mut self, batch: &Batch<'_>, why: &'static str) {
         let lost = usize::from(batch.earlier).saturating_sub(self.rows.len()) as u64;
         for position in batch.first.saturating_sub(lost)..batch.first {
             self.rows.push((position, Row::Lost));
-            // The quarantine gets these bytes once, with the first lost row.
-            self.bad.push((position, std::mem::take(&mut damaged), why.into()));
+            self.lost.push(LostRow { position, why });
         }
     }
 
@@ -270,8 +270,8 @@ impl Content {
         &self.rows
     }
 
-    pub(super) fn damaged_log_rows(&self) -> &[DamagedLogRow] {
-        &self.bad
+    pub(super) fn lost_rows(&self) -> &[LostRow] {
+        &self.lost
     }
 }
 

@@ -36,11 +36,6 @@ pub fn row_at<T: Checksummed>(bytes: &[u8]) -> Option<(T, usize)> {
     (crc32fast::hash(&rest[..len]) == u32::from_le_bytes(*sum)).then_some((value, sum.len() + len))
 }
 
-/// Whether the value in `row` starts with `field`, whatever its checksum.
-pub(crate) fn starts_with(row: &[u8], field: &impl Serialize) -> bool {
-    row.get(4..).is_some_and(|body| body.starts_with(&codec::encode(field)))
-}
-
 /// Encodes a value with its checksum.
 pub(crate) fn to_row(value: &impl Serialize) -> Vec<u8> {
     let body = codec::encode(value);

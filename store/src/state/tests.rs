@@ -11,7 +11,6 @@ use chinwag_crdt::{
     Checkpoint, Clock, Cursor, Dot, Entry, Extent, Op, Replica, Row as LogRow, Signer, Slice, TransferContext,
 };
 use chinwag_gossip::{BatchId, MemoryStore};
-use redb::ReadableDatabase;
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -41,20 +40,20 @@ pub(super) struct Loaded {
     pub(super) store: StateFiles,
     generation: Generation,
     pub(super) state: Recovered,
-    pub(super) bad_rows: Vec<QuarantinedRow>,
+    pub(super) lost_rows: Vec<LostRow>,
 }
 
 pub(super) fn open(path: &Path, now: WallTime, entropy: u32) -> Result<Loaded, Failure> {
     let Opened { mut store, generation } = super::open(path, now, entropy)?;
-    let (state, bad_rows) = store.load()?;
-    Ok(Loaded { store, generation, state, bad_rows })
+    let (state, lost_rows) = store.load()?;
+    Ok(Loaded { store, generation, state, lost_rows })
 }
 
 /// A store on a disk that fails on demand.
 pub(super) fn faulty_store(path: &Path, faults: &Arc<Faults>) -> StateFiles {
     let mut store = open(path, NOW, 2).unwrap().store;
-    store.db.close();
-    store.db = faults.open(path).unwrap();
+    store.close();
+    store.db = Some(faults.open(path).unwrap());
     StateFiles { journal: store.journal.with_faults(faults), ..store }
 }
 
@@ -115,7 +114,7 @@ async fn committed_entries_are_recovered_in_order() {
     let opened = open(&path, NOW, 2).unwrap();
     assert!(opened.generation > first, "each start has a new generation");
     assert_eq!(logged(&opened), all);
-    assert!(opened.bad_rows.is_empty());
+    assert!(opened.lost_rows.is_empty());
     let more = entries(1);
     commit_from(301, opened.store, vec![more]).await;
     assert_eq!(logged(&open(&path, NOW, 3).unwrap()).len(), 301, "rows are appended, never overwritten");
@@ -154,7 +153,7 @@ fn a_store_of_another_format_version_is_refused_and_left_unchanged() {
 fn a_store_of_another_format_is_not_repaired_after_a_crash() {
     let (dir, path) = temp_store();
     let running = open(&path, NOW, 1).unwrap();
-    let txn = running.store.db.begin_write().unwrap();
+    let txn = running.store.db().unwrap().begin_write().unwrap();
     txn.open_table(META).unwrap().insert("format", FORMAT - 1).unwrap();
     txn.commit().unwrap();
     let crashed = dir.path().join("crashed.redb");
@@ -307,7 +306,7 @@ async fn a_state_transfers_clock_larger_than_one_row_is_recovered() {
     drop(storage);
     thread.join().unwrap();
     let opened = open(&path, NOW, 2).unwrap();
-    assert!(opened.bad_rows.is_empty(), "{:?}", opened.bad_rows);
+    assert!(opened.lost_rows.is_empty(), "{:?}", opened.lost_rows);
     assert!(opened.state.rows.into_iter().eq((1..).zip(rows)));
     assert!(opened.state.checkpoint.session.unwrap().clock == clock);
 }
@@ -328,7 +327,7 @@ async fn a_checkpoint_is_read_as_it_was_written() {
     assert!(matches!(write_checkpoint(store, checkpoint.clone(), 12).await, StorageEvent::Checkpointed));
     memory.checkpoint(checkpoint, 12);
     let opened = open(&path, NOW, 3).unwrap();
-    assert!(opened.bad_rows.is_empty());
+    assert!(opened.lost_rows.is_empty());
     assert_eq!(opened.state, memory.read());
     assert_eq!(opened.state.rows.first().map(|(at, _)| *at), Some(13), "the rows before are needed no more");
 
@@ -454,7 +453,7 @@ async fn examine_returns_an_error_if_the_disk_is_unreadable() {
     let faults = Arc::new(Faults::default());
     write_checkpoint(open(&path, NOW, 1).unwrap().store, complex_replica().checkpoint(), 0).await;
     let store = faulty_store(&path, &faults);
-    let snapshot = Snapshot::take(&store.db, &path, Arc::new(())).unwrap();
+    let snapshot = Snapshot::take(store.db().unwrap(), &path, Arc::new(())).unwrap();
     faults.reads.store(usize::MAX, std::sync::atomic::Ordering::SeqCst);
     let failure = snapshot.examine(&path).unwrap_err();
     assert!(failure.because.iter().any(|why| why.contains("the sector cannot be read")), "{failure}");

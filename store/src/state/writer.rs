@@ -3,12 +3,12 @@
 //! A checkpoint takes as long as dozens of commits. So a second thread writes it to the database, while this
 //! one keeps appending commits to the journal. Any other job waits for the checkpoint's end.
 
-use super::database::{META, catch_damage, open_database, verify};
+use super::database::{META, catch_damage, reopen_database, verify};
 use super::invites::{self, JoinerProof, RedeemOutcome};
 use super::storage::{Job, StorageEvent};
 use super::{
-    CACHE_BYTES, CommitMetrics, Compacted, FORMAT, Snapshot, StateFiles, acknowledged, confirmed, journal,
-    replaced, tables,
+    CACHE_BYTES, CommitMetrics, Compacted, Snapshot, StateFiles, acknowledged, confirmed, journal, replaced,
+    tables,
 };
 use crate::disk;
 use crate::export::ExportFile;
@@ -17,7 +17,7 @@ use chinwag_base::limits::{COMMIT_ENTRIES_MAX, COMMIT_STUCK_MS, COMPACTION_STUCK
 use chinwag_base::{DiskError, DiskErrorKind};
 use chinwag_crdt::Checkpoint;
 use chinwag_os::{Progress, clock};
-use redb::{CompactionError, Database, ReadableDatabase};
+use redb::{CompactionError, CompactionMode, Database, ReadableDatabase, ReadableTable as _};
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::mpsc::{Receiver, RecvTimeoutError};
@@ -29,7 +29,7 @@ use tokio::sync::mpsc;
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
 /// The key in [`META`] of a random number that each checkpoint replaces.
 const CHECKPOINT_ID: &str = "checkpoint";
-/// The error of all jobs after a check has closed a store that is too damaged to open again.
+/// The error of all jobs after a check has found the store damaged.
 const CLOSED: &str = "the store is damaged; `chinwag doctor --store` writes it anew";
 
 pub(super) struct Writer {
@@ -54,13 +54,14 @@ impl Writer {
     }
 
     pub(super) fn run(mut self, queue: &Receiver<Job>) {
-        let path = self.store.db.path().to_owned();
+        let path = self.store.path.clone();
         let result = catch_damage(&path, || self.run_jobs(queue)).flatten();
         self.progress.end();
         match result {
             Ok(()) => self.wait_for_readers(),
             Err(why) => drop(self.events.send(StorageEvent::Fatal(why))),
         }
+        self.store.close();
     }
 
     /// Runs the jobs up to [`Job::Close`]. An error means that the content of the disk is unknown.
@@ -93,7 +94,7 @@ impl Writer {
         match job {
             // An unauthenticated peer must not be able to cause an fsync.
             Job::Redeem { proof, reply, .. }
-                if self.store.db.is_open() && matches!(self.is_invite_known(&proof), Ok(false)) =>
+                if self.store.db.is_some() && matches!(self.is_invite_known(&proof), Ok(false)) =>
             {
                 let _ = reply.send(Ok(RedeemOutcome::Unknown));
             }
@@ -112,7 +113,7 @@ impl Writer {
             }
             Job::Confirmed(clock) => {
                 self.progress.begin(COMMIT_STUCK_MS);
-                confirmed::write(self.store.db.path(), &clock);
+                confirmed::write(&self.store.path, &clock);
                 self.progress.end();
             }
             job => return Some(job),
@@ -121,11 +122,11 @@ impl Writer {
     }
 
     fn dir(&self) -> &Path {
-        self.store.db.path().parent().expect("a directory, because the path is that of a file")
+        self.store.path.parent().expect("a directory, because the path is that of a file")
     }
 
     fn is_invite_known(&self, proof: &JoinerProof) -> Result<bool, redb::Error> {
-        invites::is_known(&self.store.db.begin_read()?, proof)
+        invites::is_known(&self.store.db()?.begin_read()?, proof)
     }
 
     /// Runs all `jobs` and reports their results. An error means that the content of the disk is unknown.
@@ -192,7 +193,7 @@ impl Writer {
     /// inner error means that the jobs certainly had no effect,
     /// the outer error that the content of the disk is unknown.
     fn commit(&mut self, jobs: &mut [Job]) -> Result<Result<(), DiskError>, DiskError> {
-        if !self.store.db.is_open() {
+        if self.store.db.is_none() {
             return Ok(Err(disk::damaged(CLOSED)));
         }
         if let [Job::Commit { first, rows, .. }] = jobs
@@ -202,11 +203,11 @@ impl Writer {
         }
         let Err(error) = self.transaction(jobs) else { return Ok(Ok(())) };
         // Each transaction with rows replaces the journal's id.
-        self.recover_from(error, |store| Ok(store.journal.has_id(&journal::ids(&store.db.begin_read()?)?)))
+        self.recover_from(error, |store| Ok(store.journal.has_id(&journal::ids(&store.db()?.begin_read()?)?)))
     }
 
     fn transaction(&mut self, jobs: &mut [Job]) -> Result<(), redb::Error> {
-        let mut txn = self.store.db.begin_write()?;
+        let mut txn = self.store.db()?.begin_write()?;
         txn.set_quick_repair(true);
         for job in &mut *jobs {
             match job {
@@ -242,12 +243,13 @@ impl Writer {
         cut: u64,
         queue: &Receiver<Job>,
     ) -> Result<Result<(), DiskError>, DiskError> {
-        let Writer { store: StateFiles { db, journal, .. }, events, deferred, metrics, .. } = self;
-        let db = &*db;
+        let Writer { store: StateFiles { path, db, journal }, events, deferred, metrics, .. } = self;
+        let Some(db) = db.as_ref() else { return Ok(Err(disk::damaged(CLOSED))) };
+        let path = &*path;
         let id = rand::random();
         let started = Instant::now();
         let written = thread::scope(|scope| {
-            let write = || catch_damage(db.path(), || write_checkpoint(db, checkpoint, cut, id));
+            let write = || catch_damage(path, || write_checkpoint(db, checkpoint, cut, id));
             let Ok(writing) = thread::Builder::new().name("checkpoint".into()).spawn_scoped(scope, write)
             else {
                 // The process is at its limit of threads, so commits must wait.
@@ -278,8 +280,9 @@ impl Writer {
             return Ok(Ok(()));
         };
         self.recover_from(error, |store| {
-            let stored = store.db.begin_read()?.open_table(META)?.get(CHECKPOINT_ID)?;
-            Ok(stored.is_none_or(|stored| stored.value() != id))
+            let meta = store.db()?.begin_read()?.open_table(META)?;
+            let stored = meta.get(CHECKPOINT_ID)?.map(|stored| stored.value());
+            Ok(stored != Some(id))
         })
     }
 
@@ -307,36 +310,34 @@ impl Writer {
     fn reopen(&mut self, why: impl std::fmt::Display) -> Result<(), DiskError> {
         self.wait_for_readers();
         // The file is locked as long as it is open.
-        self.store.db.close();
-        if is_missing_or_empty(self.store.db.path()) {
-            return Err(disk::damaged(format!(
-                "{why}; and {} has been deleted",
-                self.store.db.path().display()
-            )));
+        self.store.close();
+        if is_missing_or_empty(&self.store.path) {
+            return Err(disk::damaged(format!("{why}; and {} has been deleted", self.store.path.display())));
         }
-        let (db, _) = open_database(self.store.db.path(), CACHE_BYTES, FORMAT)
+        let db = reopen_database(&self.store.path, CACHE_BYTES)
             .map_err(|e| disk::from_failure(e).context(format!("{why}; and it cannot be opened again")))?;
-        self.store.db = db;
+        self.store.db = Some(db);
         Ok(())
     }
 
     /// Verifies the file on the disk, and reports a snapshot of it. No commit runs meanwhile, so the snapshot
     /// includes exactly the commits that were reported.
     ///
-    /// A store that can't be opened again stays closed, and refuses all writes. The node keeps running,
+    /// A store that fails the check stays closed, and refuses all writes. The node keeps running,
     /// because its memory may be the only good copy, and the disk may have no room for a new store.
     fn snapshot(&mut self) {
         // An open database answers from its cache, and on Windows no other handle may read its file.
         self.wait_for_readers();
-        self.store.db.close();
-        let verified =
-            verify(self.store.db.path()).map_err(|failure| disk::damaged(failure.because.join("; ")));
-        let reopened = self.reopen("the store was closed for a check");
-        let snapshot = verified.and(reopened).and_then(|()| {
-            let db = &self.store.db;
-            Snapshot::take(db, db.path(), self.readers.clone()).map_err(disk::other)
-        });
+        self.store.close();
+        let snapshot = self.verify_and_take_snapshot();
         let _ = self.events.send(StorageEvent::Snapshot(snapshot));
+    }
+
+    fn verify_and_take_snapshot(&mut self) -> Result<Snapshot, DiskError> {
+        verify(&self.store.path).map_err(|failure| disk::damaged(failure.because.join("; ")))?;
+        self.reopen("the store was closed for a check")?;
+        let db = self.store.db().map_err(disk::from_redb)?;
+        Snapshot::take(db, &self.store.path, self.readers.clone()).map_err(disk::other)
     }
 
     /// Waits until all snapshots are dropped, because a snapshot keeps the file locked.
@@ -352,7 +353,7 @@ impl Writer {
     /// # Errors
     /// If the content of the disk is unknown.
     fn compact(&mut self, cut: u64) -> Result<Result<Compacted, DiskError>, DiskError> {
-        if !self.store.db.is_open() {
+        if self.store.db.is_none() {
             return Ok(Err(disk::damaged(CLOSED)));
         }
         if Arc::strong_count(&self.readers) > 1 {
@@ -375,11 +376,12 @@ impl Writer {
     }
 
     fn try_compact(&mut self, cut: u64) -> Result<(), redb::Error> {
-        let mut txn = self.store.db.begin_write()?;
+        let mut txn = self.store.db()?.begin_write()?;
         txn.set_quick_repair(true);
         tables::cut(&txn, cut)?;
         txn.commit()?;
-        match self.store.db.compact() {
+        let db = self.store.db.as_mut().ok_or(redb::Error::DatabaseClosed)?;
+        match db.compact(CompactionMode::Balanced) {
             Ok(_) => Ok(()),
             Err(CompactionError::Storage(error)) => Err(error.into()),
             // Unreachable: only this thread writes, there are no savepoints,
@@ -389,7 +391,7 @@ impl Writer {
     }
 
     fn file_len(&self) -> u64 {
-        std::fs::metadata(self.store.db.path()).map_or(0, |meta| meta.len())
+        std::fs::metadata(&self.store.path).map_or(0, |meta| meta.len())
     }
 }
 
@@ -403,7 +405,7 @@ fn write_checkpoint(db: &Database, checkpoint: &Checkpoint, cut: u64, id: u64) -
 
 #[cfg(test)]
 mod tests {
-    use super::super::faulty::{Faults, assert_abort_names};
+    use super::super::faulty::Faults;
     use super::super::tests::{NOW, entries, faulty_store, logged, open, rows, start, temp_store};
     use super::*;
     use chinwag_base::ReplicaId;
@@ -451,11 +453,5 @@ mod tests {
         assert!(matches!(result, (StorageEvent::CheckpointFailed(_), 0)), "{result:?}");
         let result = commit_during_checkpoint(|faults| faults.panics.store(true, SeqCst));
         assert!(matches!(result, (StorageEvent::Fatal(_), 0)), "{result:?}");
-    }
-
-    #[tokio::test]
-    async fn an_abort_during_a_checkpoint_names_the_store() {
-        let abort = || commit_during_checkpoint(|faults| faults.aborts.store(true, SeqCst));
-        assert_abort_names("store.redb", async || drop(tokio::task::spawn_blocking(abort).await)).await;
     }
 }

@@ -1,66 +1,97 @@
 //! A redb backend that reads a file and keeps all writes in memory.
 
 use chinwag_os::lock;
-use redb::StorageBackend;
+use redb::backends::FileBackend;
+use redb::{BackendError, StorageBackend};
 use std::fs::File;
-use std::io::{self, Read as _, Seek as _, SeekFrom};
+use std::io;
+use std::ops::Bound::Unbounded;
 use std::path::Path;
-use std::sync::Mutex;
+use std::sync::{Arc, Mutex};
 
-/// Lets redb repair a database after a crash without changing its file. A repair writes only a few pages.
-#[derive(Debug)]
-pub(super) struct CopyOnWrite(Mutex<Content>);
+/// Lets redb check or repair a database without changing its file. That writes only a few pages.
+/// Its clones share the file and the writes.
+#[derive(Debug, Clone)]
+pub(super) struct CopyOnWrite(Arc<Mutex<Option<Content>>>);
 
 #[derive(Debug)]
 struct Content {
-    file: File,
+    file: FileBackend,
+    file_len: u64,
+    /// The length that redb has set.
     len: u64,
     /// The offset and bytes of each write, oldest first.
     writes: Vec<(u64, Vec<u8>)>,
 }
 
 impl CopyOnWrite {
-    pub(super) fn open(path: &Path) -> io::Result<Self> {
-        let file = File::open(path)?;
-        Ok(CopyOnWrite(Mutex::new(Content { len: file.metadata()?.len(), file, writes: Vec::new() })))
+    /// Opens the file, and locks it against writers, because their commits would look like damage.
+    pub(super) fn open(path: &Path) -> Result<Self, redb::Error> {
+        let file = FileBackend::new(File::open(path)?);
+        // Where the file system has no locks, redb's own open does without them too.
+        if matches!(file.try_lock_shared_range(Unbounded, Unbounded), Ok(false)) {
+            return Err(redb::Error::DatabaseAlreadyOpen);
+        }
+        let len = file.len()?;
+        let content = Content { file, file_len: len, len, writes: Vec::new() };
+        Ok(CopyOnWrite(Arc::new(Mutex::new(Some(content)))))
+    }
+
+    /// Closes and unlocks the file. All later calls fail.
+    pub(super) fn release(&self) {
+        if let Some(content) = lock(&self.0).take() {
+            let _ = content.file.close();
+        }
+    }
+
+    fn with<T>(&self, work: impl FnOnce(&mut Content) -> T) -> Result<T, BackendError> {
+        Ok(lock(&self.0).as_mut().map(work).ok_or_else(|| io::Error::other("the view is closed"))?)
+    }
+}
+
+impl Content {
+    fn read(&self, offset: u64, out: &mut [u8]) -> Result<(), BackendError> {
+        // A damaged page can point beyond the largest file that the file system allows. A read there fails,
+        // which would look like a fault of the disk.
+        let in_file = self.file_len.saturating_sub(offset).min(out.len() as u64) as usize;
+        let (stored, beyond) = out.split_at_mut(in_file);
+        if !stored.is_empty() {
+            self.file.read(offset, stored)?;
+        }
+        beyond.fill(0);
+        for (at, bytes) in &self.writes {
+            let written = bytes.get(offset.saturating_sub(*at) as usize..).unwrap_or_default();
+            let target = out.get_mut(at.saturating_sub(offset) as usize..).unwrap_or_default();
+            let len = written.len().min(target.len());
+            target[..len].copy_from_slice(&written[..len]);
+        }
+        Ok(())
     }
 }
 
 impl StorageBackend for CopyOnWrite {
-    fn len(&self) -> io::Result<u64> {
-        Ok(lock(&self.0).len)
+    fn len(&self) -> Result<u64, BackendError> {
+        self.with(|content| content.len)
     }
 
-    fn read(&self, offset: u64, out: &mut [u8]) -> io::Result<()> {
-        let Content { file, writes, .. } = &mut *lock(&self.0);
-        out.fill(0);
-        // A damaged page can point beyond the largest file that the file system allows. A seek there fails,
-        // which would look like a fault of the disk.
-        if offset < file.metadata()?.len() {
-            file.seek(SeekFrom::Start(offset))?;
-            io::copy(&mut file.take(out.len() as u64), &mut &mut *out)?;
-        }
-        for (at, bytes) in writes.iter() {
-            let written = bytes.iter().skip(offset.saturating_sub(*at) as usize);
-            out.iter_mut()
-                .skip(at.saturating_sub(offset) as usize)
-                .zip(written)
-                .for_each(|(to, byte)| *to = *byte);
-        }
+    fn read(&self, offset: u64, out: &mut [u8]) -> Result<(), BackendError> {
+        self.with(|content| content.read(offset, out))?
+    }
+
+    fn set_len(&self, len: u64) -> Result<(), BackendError> {
+        self.with(|content| content.len = len)
+    }
+
+    fn sync_data(&self) -> Result<(), BackendError> {
         Ok(())
     }
 
-    fn set_len(&self, len: u64) -> io::Result<()> {
-        lock(&self.0).len = len;
-        Ok(())
+    fn write(&self, offset: u64, data: &[u8]) -> Result<(), BackendError> {
+        self.with(|content| content.writes.push((offset, data.to_vec())))
     }
 
-    fn sync_data(&self) -> io::Result<()> {
-        Ok(())
-    }
-
-    fn write(&self, offset: u64, data: &[u8]) -> io::Result<()> {
-        lock(&self.0).writes.push((offset, data.to_vec()));
+    fn close(&self) -> Result<(), BackendError> {
+        self.release();
         Ok(())
     }
 }

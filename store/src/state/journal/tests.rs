@@ -42,7 +42,7 @@ fn log_after_crash(path: &Path) -> Vec<Row> {
         std::fs::copy(file(path), file(&copy)).unwrap();
     }
     let opened = open(&copy, NOW, 9).unwrap();
-    assert_eq!(opened.bad_rows, []);
+    assert_eq!(opened.lost_rows, []);
     opened.state.rows.into_iter().map(|(_, row)| row).collect()
 }
 
@@ -66,7 +66,7 @@ fn a_torn_batch_is_read_whole_or_not_at_all() {
                 let torn = [&front[..at], &back[at..]].concat();
                 let content = Content::parse(&[&first[..], &torn].concat(), &[ID]);
                 let len = if torn == *new { 4 } else { 2 };
-                assert_eq!((content.rows, content.bad), (numbered(&all[..len]), vec![]), "torn at {at}");
+                assert_eq!((content.rows, content.lost), (numbered(&all[..len]), vec![]), "torn at {at}");
             }
         }
     }
@@ -84,7 +84,7 @@ fn a_flipped_bit_loses_only_the_rows_of_its_journal_block() {
             blocks[index][at] ^= 1 << (at % 8);
             let content = Content::parse(&blocks.concat(), &[ID]);
             assert_eq!(content.rows, numbered(&expected), "byte {at} of block {index}");
-            assert_eq!((content.bad.len(), &content.bad[0].1), (2, &blocks[index]));
+            assert_eq!(content.lost.len(), 2);
         }
     }
 }
@@ -118,7 +118,7 @@ fn rows_survive_repeated_crashes_and_a_torn_block_is_overwritten() {
 }
 
 #[test]
-fn a_damaged_block_is_reported_once_and_quarantined() {
+fn a_damaged_block_is_reported_once_and_replaces_nothing() {
     let (_dir, path) = temp_store();
     append_and_crash(&path, 1, &rows(&entries(3)));
     damage(&path, 1);
@@ -127,10 +127,10 @@ fn a_damaged_block_is_reported_once_and_quarantined() {
     drop(crate::state::open(&path, NOW, 2).unwrap());
     for reported in [1, 0] {
         let opened = open(&path, NOW, 2).unwrap();
-        assert_eq!((opened.bad_rows.len(), logged(&opened).len()), (reported, 2));
+        assert_eq!((opened.lost_rows.len(), logged(&opened).len()), (reported, 2));
         assert_eq!(opened.state.rows[1], (2, Row::Lost));
     }
-    assert_eq!(examine(&path).unwrap().unwrap().counts.quarantined_rows, 1);
+    assert_eq!(examine(&path).unwrap().unwrap().bad, [""; 0]);
 }
 
 #[test]
@@ -152,7 +152,7 @@ fn rows_lost_from_a_truncated_or_deleted_journal_are_reported_once() {
         assert_eq!(examine(&path).unwrap().unwrap().bad.len(), 4 - left);
         for reported in [4 - left, 0] {
             let opened = open(&path, NOW, 2).unwrap();
-            assert_eq!((opened.bad_rows.len(), logged(&opened)), (reported, entries(left as u64)));
+            assert_eq!((opened.lost_rows.len(), logged(&opened)), (reported, entries(left as u64)));
         }
     }
 }

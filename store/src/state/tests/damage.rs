@@ -1,10 +1,25 @@
-//! Damaged rows and pages: what a start repairs, what it refuses, and what a check reports.
+//! Damaged rows and pages: what a start refuses, what the salvage reads, and what a check reports.
+
+mod random;
 
 use super::*;
-use crate::state::faulty::{assert_abort_names, panic_twice};
+
+/// Salvages the damaged store at `path`, whose bundles are those of [`rows`].
+fn salvaged(path: &Path) -> salvage::Salvaged {
+    salvage::read(path, |_| true).unwrap()
+}
+
+/// Returns why a start refuses the store at `path`, which must stay unchanged.
+fn refusal(path: &Path) -> String {
+    let before = std::fs::read(path).unwrap();
+    let error = open(path, NOW, 2).map(drop).unwrap_err();
+    assert_eq!(error.kind, chinwag_api::Kind::Damaged, "{error}");
+    assert!(std::fs::read(path).unwrap() == before, "the damaged store was written");
+    error.to_string()
+}
 
 #[tokio::test]
-async fn a_bad_log_row_is_quarantined_and_the_rest_is_recovered() {
+async fn a_bad_log_row_is_skipped_and_the_rest_is_salvaged() {
     let (_dir, path) = temp_store();
     commit(open(&path, NOW, 1).unwrap().store, vec![entries(10)]).await;
     alter(&path, |txn| {
@@ -13,20 +28,78 @@ async fn a_bad_log_row_is_quarantined_and_the_rest_is_recovered() {
         let last = row.len() - 1;
         row[last] ^= 1;
         log.insert(4, row.as_slice()).unwrap();
-        log.insert(5, [].as_slice()).unwrap();
+        log.insert(7, [].as_slice()).unwrap();
     });
-    let opened = open(&path, NOW, 2).unwrap();
-    assert_eq!(logged(&opened).len(), 8);
-    let lost: Vec<u64> =
-        opened.state.rows.iter().filter(|(_, row)| *row == LogRow::Lost).map(|(at, _)| *at).collect();
-    assert_eq!(lost, [4, 5], "the gaps are explicit");
-    let reasons: Vec<&str> = opened.bad_rows.iter().map(|b| b.why.as_str()).collect();
-    assert_eq!(reasons, ["the checksum is wrong", "the row is truncated"]);
-    drop(opened);
-    let again = open(&path, NOW, 3).unwrap();
-    assert!(again.bad_rows.is_empty(), "rows are reported once, and stay in the quarantine");
-    let txn = again.store.db.begin_read().unwrap();
-    assert_eq!(txn.open_table(QUARANTINE).unwrap().iter().unwrap().count(), 2);
+    assert!(refusal(&path).contains("the checksum is wrong"));
+    let counters: Vec<u64> = salvaged(&path).bundles.iter().map(|bundle| bundle.first().counter).collect();
+    assert_eq!(counters, [1, 2, 3, 5, 6, 8, 9, 10]);
+}
+
+/// A store in which `k10` and `k40` were deleted, and whose free pages still have their rows.
+async fn store_with_deleted_keys(path: &Path) -> Replica {
+    let mut replica = replica_with_keys(60);
+    let (storage, thread, mut stored) = start(open(path, NOW, 1).unwrap().store);
+    storage.checkpoint(Box::new(replica.checkpoint()), 0);
+    stored.recv().await.unwrap();
+    let before = std::fs::read(path).unwrap();
+    let deletes = ["k10", "k40"].map(|key| Op::Delete { key: key.parse().unwrap(), kind: None });
+    replica.stage_local(&deletes, NOW).unwrap();
+    replica.commit();
+    storage.checkpoint(Box::new(replica.checkpoint()), 0);
+    drop(storage);
+    thread.join().unwrap();
+    // redb may have reused the pages, so the file gets the earlier ones as further free space.
+    let mut bytes = std::fs::read(path).unwrap();
+    let pages = before
+        .chunks(4_096)
+        .filter(|page| !bits_in(page, "k10\0", 0).is_empty() || !bits_in(page, "k40\0", 0).is_empty());
+    for page in pages {
+        if bytes.chunks(4_096).all(|it| it != page) {
+            bytes
+                .chunks_mut(4_096)
+                .rfind(|it| it.iter().all(|byte| *byte == 0))
+                .unwrap()
+                .copy_from_slice(page);
+        }
+    }
+    std::fs::write(path, bytes).unwrap();
+    replica
+}
+
+#[tokio::test]
+async fn a_flipped_bit_in_a_value_costs_that_key_and_brings_back_no_deleted_one() {
+    let (_dir, path) = temp_store();
+    let whole = store_with_deleted_keys(&path).await;
+    let mut bytes = std::fs::read(&path).unwrap();
+    // The deleted keys lie between the damaged ones.
+    for key in ["k1", "k5"] {
+        bits_in(&bytes, &format!("\x02{key}\0"), 90)
+            .into_iter()
+            .step_by(8)
+            .for_each(|bit| bytes[bit / 8] ^= 1);
+    }
+    std::fs::write(&path, bytes).unwrap();
+    refusal(&path);
+    let found = salvaged(&path);
+    assert!(found.unreadable.iter().map(|key| key.as_str()).eq(["k1", "k5"]));
+    assert!(found.state.keys().eq(whole.keys().filter(|key| !found.unreadable.contains(key))));
+    assert!(found.state.clock() == whole.clock() && found.generation.opened() == NOW);
+}
+
+#[tokio::test]
+async fn the_file_is_searched_only_for_the_keys_of_a_failed_page() {
+    let (_dir, path) = temp_store();
+    store_with_deleted_keys(&path).await;
+    let mut bytes = std::fs::read(&path).unwrap();
+    // A page starts with its type. Its rows are intact.
+    let has_key = |page: &&mut [u8]| !bits_in(page, "\x02k0\0", 0).is_empty();
+    bytes.chunks_mut(4_096).filter(has_key).for_each(|page| page[0] = 9);
+    std::fs::write(&path, bytes).unwrap();
+    refusal(&path);
+    let found = salvaged(&path).state;
+    let has = |key: &str| found.get(&key.parse().unwrap()).is_some();
+    assert_eq!(["k0", "k9", "k40"].map(has), [true, true, false]);
+    assert!(found.len() >= 58);
 }
 
 /// Corruption gives an error or fewer entries, but never a panic or a wrong entry.
@@ -72,72 +145,8 @@ async fn a_redb_panic_during_a_write_is_reported_as_fatal() {
     // The batch is too large for the journal, so it is written to the database.
     storage.commit(BatchId(1), 1, rows(&entries(1_000)), Vec::new());
     let Some(StorageEvent::Fatal(why)) = stored.recv().await else { panic!("a fatal event") };
-    assert!(
-        why.to_string().contains("inconsistent") && why.to_string().contains("store.redb.damaged"),
-        "{why}"
-    );
+    assert!(why.to_string().contains("inconsistent") && why.to_string().contains("store.redb"), "{why}");
     thread.join().expect("the thread has not panicked");
-}
-
-#[tokio::test]
-async fn an_abort_during_a_start_names_the_store() {
-    let (_dir, path) = temp_store();
-    let abort = async || {
-        drop(read_guarded(&path, || {
-            panic_twice();
-            Ok(())
-        }))
-    };
-    assert_abort_names("store.redb", abort).await;
-}
-
-#[tokio::test]
-async fn after_an_abort_a_start_keeps_an_intact_store_and_replaces_a_damaged_one() {
-    let (_dir, path) = temp_store();
-    let marker = path.with_extension("aborted");
-    commit(open(&path, NOW, 1).unwrap().store, vec![entries(10)]).await;
-    std::fs::write(&marker, "").unwrap();
-    assert_eq!(logged(&open(&path, NOW, 2).unwrap()).len(), 10);
-    assert!(!marker.exists());
-
-    // A start doesn't read the quarantine.
-    alter(&path, |txn| drop(txn.open_table(QUARANTINE).unwrap().insert(&b"key"[..], &b"unread"[..])));
-    open(&path, NOW, 3).unwrap();
-    let mut bytes = std::fs::read(&path).unwrap();
-    bits_in(&bytes, "unread", 0).into_iter().for_each(|bit| bytes[bit / 8] = 0);
-    std::fs::write(&path, bytes).unwrap();
-    open(&path, NOW, 4).unwrap();
-
-    std::fs::write(&marker, "").unwrap();
-    for start in 5..7 {
-        assert_eq!(open(&path, NOW, start).unwrap_err().kind, chinwag_api::Kind::Damaged);
-    }
-    crate::repair::salvage_store(&path, None).unwrap();
-    open(&path, NOW, 7).unwrap();
-    assert!(!marker.exists());
-}
-
-/// A store whose next write to the database aborts the process.
-fn aborting_store(path: &Path) -> StateFiles {
-    let faults = Arc::new(Faults::default());
-    let store = faulty_store(path, &faults);
-    faults.aborts.store(true, std::sync::atomic::Ordering::SeqCst);
-    store
-}
-
-#[tokio::test]
-async fn an_abort_during_a_commit_names_the_store() {
-    let (_dir, path) = temp_store();
-    let abort = async || commit(aborting_store(&path), vec![entries(1_000)]).await;
-    assert_abort_names("store.redb", abort).await;
-}
-
-#[test]
-fn a_close_writes_nothing_and_unlocks_the_store() {
-    let (_dir, path) = temp_store();
-    drop(aborting_store(&path));
-    database::verify(&path).unwrap();
-    open(&path, NOW, 3).unwrap();
 }
 
 /// Decodes lines of an offset and bytes, both hexadecimal. The bytes between the lines are zeros.
@@ -164,7 +173,7 @@ fn a_store_with_a_damaged_list_of_freed_pages_is_set_aside_unchanged() {
             database::verify(&path),
         ];
         assert_eq!(results.map(|result| result.unwrap_err().kind), [chinwag_api::Kind::Damaged; 4]);
-        let aside = crate::repair::salvage_store(&path, None).unwrap();
+        let (aside, _) = crate::repair::salvage_store(&path, None).unwrap();
         assert!(std::fs::read(aside).unwrap() == damaged, "the damaged store was written");
         open(&path, NOW, 2).unwrap();
     }
@@ -183,7 +192,7 @@ fn no_commit_trusts_a_damaged_page_of_the_allocator() {
         for (number, page) in intact.chunks(4_096).enumerate() {
             let has = |text: &str| page.windows(text.len()).any(|bytes| bytes == text.as_bytes());
             let is_leaf = page[0] == 1;
-            if !is_leaf || has("format") || has("quarantine") {
+            if !is_leaf || has("format") || has("meta") {
                 continue;
             }
             // The end of the first value, and a byte in a key or a value.
@@ -211,30 +220,26 @@ fn corrupt(path: &Path, table: TableDefinition<(&str, u32), &[u8]>, at: (&str, u
     });
 }
 
-/// Corrupts one row of a cell and the first copy of the metadata. Only that cell is lost.
+/// Corrupts one row of a cell and the first copy of the metadata.
 #[tokio::test]
-async fn a_damaged_cell_is_marked_and_damaged_metadata_is_read_from_its_second_copy() {
+async fn the_salvage_reads_damaged_metadata_from_its_second_copy() {
     let (_dir, path) = temp_store();
-    let mut replica = complex_replica();
-    let whole = replica.checkpoint();
+    let whole = complex_replica().checkpoint();
     write_checkpoint(open(&path, NOW, 1).unwrap().store, whole.clone(), 0).await;
-    corrupt(&path, CELLS, ("many", 2));
     corrupt(&path, CHECKPOINT, ("clock", 0));
     corrupt(&path, CHECKPOINT, ("head", 0));
-    for generation in 2..4 {
-        let opened = open(&path, NOW, generation).unwrap();
-        let state = opened.state.checkpoint;
-        assert_eq!((state.position, &state.clock), (whole.position, &whole.clock));
-        let damaged: Vec<&str> = state.quarantined.iter().map(|key| key.as_str()).collect();
-        let kept = state.cells.iter().filter(|(key, _)| whole.cells.iter().any(|(k, _)| k == *key)).count();
-        // The row is reported once, and the key stays marked after a restart.
-        assert_eq!((damaged, opened.bad_rows.len()), (vec!["many"], usize::from(generation == 2)));
-        assert_eq!(kept, 4, "count, large, reset and small");
-    }
-    corrupt(&path, CHECKPOINT, ("clock", 0));
+    refusal(&path);
+    corrupt(&path, CELLS, ("many", 2));
+    let found = salvaged(&path);
+    assert_eq!(found.state.clock(), &whole.clock);
+    assert!(found.unreadable.iter().map(|key| key.as_str()).eq(["many"]));
+    let elements = found.state.set_len(&"many".parse().unwrap());
+    assert!((150..200).contains(&elements) && found.state.len() == 4, "{elements} elements");
+
     corrupt(&path, CHECKPOINT, ("copy of clock", 0));
-    let error = open(&path, NOW, 5).unwrap_err();
-    assert_eq!(error.kind, chinwag_api::Kind::Damaged, "{error}");
+    let guessed = salvaged(&path).state;
+    assert!(guessed.keys().all(|key| guessed.writes_in(&key).all(|dot| guessed.clock().covers(dot))));
+    assert!(whole.clock.contains_all(guessed.clock()));
 }
 
 /// Changes the cells or the metadata of a new store, and returns why it is refused.
@@ -271,7 +276,10 @@ async fn a_store_that_has_lost_an_unknown_cell_is_refused() {
     for (name, is_zeroed) in [("smell", false), ("smell", true), ("small", true), ("", true)] {
         let change = |row: Vec<u8>| Some((name, if is_zeroed { vec![0; row.len()] } else { row }));
         let why = refusal_after(|path| replace_row(path, CELLS, "small", change)).await;
-        assert!(why.contains("the key of a cell is damaged"), "{why}");
+        assert!(
+            why.contains(if is_zeroed { "the checksum is wrong" } else { "under the wrong key" }),
+            "{why}"
+        );
     }
 }
 
@@ -302,40 +310,35 @@ async fn a_page_with_fewer_cells_than_its_table_is_refused() {
     let mut bytes = std::fs::read(&path).unwrap();
     bytes.chunks_mut(4_096).filter(|page| is_leaf(page, 8)).for_each(|page| page.copy_from_slice(older));
     std::fs::write(&path, bytes).unwrap();
-    let error = open(&path, NOW, 3).map(drop).unwrap_err();
-    assert!(error.to_string().contains("cells are missing"), "{error}");
+    refusal(&path);
 }
 
-/// Flips each of the bits that `choose` picks from a store with 60 cells on several pages, one of them
-/// unrepaired, and starts twice: the first start may write to the damaged page.
-/// Each cell must be intact or marked as damaged, or the store refused.
+/// Flips each of the bits that `choose` picks from a store with 60 cells on several pages, and starts twice:
+/// the first start may write to the damaged page. Each cell must be intact, or the store refused.
 async fn assert_no_flip_loses_a_cell(choose: impl FnOnce(&[u8]) -> Vec<usize>) {
     let (dir, path) = temp_store();
     let whole = replica_with_keys(60).checkpoint();
     write_checkpoint(open(&path, NOW, 1).unwrap().store, whole.clone(), 0).await;
-    corrupt(&path, CELLS, ("k59", 0));
-    assert_eq!(open(&path, NOW, 2).unwrap().bad_rows.len(), 1);
     let intact = std::fs::read(&path).unwrap();
     let damaged = dir.path().join("damaged.redb");
-    let mut opened = 0;
+    let mut refused = 0;
     for bit in choose(&intact) {
         let mut bytes = intact.clone();
         bytes[bit / 8] ^= 1 << (bit % 8);
         std::fs::write(&damaged, bytes).unwrap();
         for start in 3..5 {
             let Ok(checkpoint) = open(&damaged, NOW, start).map(|opened| opened.state.checkpoint) else {
+                refused += 1;
                 break;
             };
             let cells: BTreeMap<_, _> = checkpoint.cells.iter().collect();
             for (key, parts) in &whole.cells {
-                let is_kept = cells.get(key) == Some(parts) || checkpoint.quarantined.contains(key);
-                assert!(is_kept, "bit {bit}, start {start}: {key} is lost");
+                assert!(cells.get(key) == Some(parts), "bit {bit}, start {start}: {key} is lost");
             }
             assert_eq!(checkpoint.clock, whole.clock, "bit {bit}, start {start}");
-            opened += 1;
         }
     }
-    assert!(opened > 0, "each store was refused");
+    assert!(refused > 0, "no flip was in a page that is in use");
 }
 
 /// The bits of the byte at `offset` in each occurrence of `text`.
@@ -392,7 +395,7 @@ async fn a_large_store_is_read_by_several_threads() {
     let whole = replica.checkpoint();
     write_checkpoint(open(&path, NOW, 1).unwrap().store, whole.clone(), 0).await;
     let opened = open(&path, NOW, 2).unwrap();
-    assert_eq!(opened.bad_rows, []);
+    assert_eq!(opened.lost_rows, []);
     assert_eq!(opened.state.checkpoint, whole.clone().with(whole.cells.clone().into()));
     let mut again = Replica::new(ReplicaId { node: node(3), generation: Generation::new(1) });
     again.recover_checkpoint(opened.state.checkpoint);
@@ -407,18 +410,11 @@ async fn a_large_store_is_read_by_several_threads() {
     corrupt(&path, CELLS, ("app2/09998", 0));
     corrupt(&path, CELLS, ("app0/map03000\u{1f}on", 0));
     let bad = ["app0/00003", "app0/map03000\u{1f}on", "app1/set01000", "app2/09998"];
-    let examined = examine(&path).unwrap().unwrap();
-    assert_eq!((examined.bad.len(), examined.audit.faults), (4, vec![]));
-    for generation in 3..5 {
-        let opened = open(&path, NOW, generation).unwrap();
-        let checkpoint = opened.state.checkpoint;
-        assert_eq!(opened.bad_rows.len(), if generation == 3 { 4 } else { 0 });
-        assert!(checkpoint.quarantined.iter().map(|key| key.as_str()).eq(bad));
-        let mut left = whole.cells.clone();
-        left.retain(|(key, _)| !bad.contains(&key.as_str()));
-        assert_eq!(checkpoint.cells, left.into());
-        drop(opened.store);
-    }
+    refusal(&path);
+    let found = salvaged(&path);
+    assert!(found.unreadable.iter().map(|key| key.as_str()).eq(bad));
+    // The set has further rows.
+    assert_eq!(found.state.len(), replica.len() - 3);
 }
 
 /// Peers keep the record of the highest generation, so a damaged generation that lies years ahead would lock
@@ -445,7 +441,7 @@ async fn examine_reports_damage_without_changing_the_store() {
     commit_from(replica.position() + 1, open(&path, NOW, 2).unwrap().store, vec![entries(20)]).await;
     let clean = examine(&path).unwrap().unwrap();
     assert!(clean.bad.is_empty() && clean.gaps.is_empty() && clean.audit.is_clean(), "{clean:?}");
-    assert_eq!((clean.checkpoint_agrees, clean.counts.unrepaired), (Some(true), 0));
+    assert_eq!(clean.checkpoint_agrees, Some(true));
     assert_eq!((clean.counts.log_rows, clean.counts.notes), (20, 1));
     assert_eq!(clean.counts.position, replica.position() + 20);
     let (running, thread) = snapshot(open(&path, NOW, 3).unwrap().store).await;
@@ -455,16 +451,44 @@ async fn examine_reports_damage_without_changing_the_store() {
     assert_eq!(digests(&running), digests(&clean), "a running daemon's too");
 
     corrupt(&path, CELLS, ("many", 2));
-    corrupt(&path, CHECKPOINT, ("copy of clock", 0));
-    let bad = examine(&path).unwrap().unwrap();
-    assert_eq!(bad.bad.len(), 2, "{:?}", bad.bad);
-    assert!(bad.bad[0].starts_with("the copy of clock") && bad.bad[1].starts_with("many, piece 2"));
-    assert_eq!(bad.checkpoint_agrees, None, "the digest includes the damaged cell");
-    assert_eq!(examine(&path).unwrap().unwrap().bad.len(), 2, "nothing was set aside");
-    open(&path, NOW, 4).unwrap();
-    let after = examine(&path).unwrap().unwrap();
-    assert_eq!(after.checkpoint_agrees, Some(true), "the digest is that of the remaining cells");
-    assert_eq!((after.bad.len(), after.counts.unrepaired, after.counts.quarantined_rows), (0, 1, 1));
+    let damaged = std::fs::read(&path).unwrap();
+    assert_eq!(examine(&path).unwrap_err().kind, chinwag_api::Kind::Damaged);
+    assert!(std::fs::read(&path).unwrap() == damaged, "the check has written");
+}
+
+#[tokio::test]
+async fn a_store_that_fails_its_check_takes_no_further_write() {
+    let (_dir, path) = temp_store();
+    commit(open(&path, NOW, 1).unwrap().store, vec![entries(10)]).await;
+    let mut store = open(&path, NOW, 2).unwrap().store;
+    assert_eq!(examine(&path).unwrap_err().kind, chinwag_api::Kind::Storage, "the store is in use");
+    store.close();
+    let mut bytes = std::fs::read(&path).unwrap();
+    bits_in(&bytes, "vvvv", 0).into_iter().for_each(|bit| bytes[bit / 8] = 0);
+    std::fs::write(&path, &bytes).unwrap();
+    let (storage, thread, mut stored) = start(store);
+    storage.snapshot();
+    assert!(matches!(stored.recv().await, Some(StorageEvent::Snapshot(Err(_)))));
+    storage.commit(BatchId(1), 11, rows(&entries(1_000)), Vec::new());
+    assert!(matches!(stored.recv().await, Some(StorageEvent::Failed(..))));
+    drop(storage);
+    thread.join().unwrap();
+    assert!(std::fs::read(&path).unwrap() == bytes);
+}
+
+#[tokio::test]
+async fn a_flipped_bit_in_the_format_is_damage_and_not_another_release() {
+    let (dir, path) = temp_store();
+    drop(open(&path, NOW, 1).unwrap());
+    let mut bytes = std::fs::read(&path).unwrap();
+    let number = FORMAT.to_le_bytes();
+    for page in bytes.chunks_mut(4_096).filter(|page| !bits_in(page, "generation sum", 0).is_empty()) {
+        let at = page.windows(8).position(|it| it == number).unwrap();
+        page[at] ^= 64;
+    }
+    std::fs::write(&path, bytes).unwrap();
+    crate::format::check(dir.path()).unwrap();
+    refusal(&path);
 }
 
 #[tokio::test]
