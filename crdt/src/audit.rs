@@ -126,7 +126,7 @@ impl Audit {
         let cells = replica.store();
         let clock = replica.clock();
         for (dot, key) in cells.pending_removals().iter() {
-            if cells.has_seen(clock, key, dot) {
+            if clock.covers(dot) {
                 self.fault(Fault::StalePendingRemoval { key: key.clone(), dot });
             }
         }

@@ -150,7 +150,7 @@ mod tests {
         let mut builder = crate::CellStoreBuilder::default();
         before.range(..).for_each(|(key, cell)| builder.put(key.clone(), cell.parts()));
         let mut store = crate::store::CellStore::default();
-        store.load(builder, &[], Default::default());
+        store.load(builder, &[]);
         assert_eq!((store.conflicts(), store.conflicts().len()), (before.conflicts(), 2));
     }
 }

@@ -1,9 +1,8 @@
 //! The durable form of a replica: a checkpoint, and the log rows after it.
 
-use crate::{Bundle, Clock, Dot, Loss, Part, Session, Slice, Symbol, TransferContext};
+use crate::{Bundle, Clock, Dot, Loss, Part, Session, Slice, TransferContext};
 use chinwag_base::{Digest, Key};
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeSet;
 use std::sync::Arc;
 
 /// One row of the log on disk. Replaying all rows in order restores the state.
@@ -17,9 +16,6 @@ pub enum Row {
     TransferCompleted,
     /// The state transfer was abandoned ([`Replica::abort_transfer`](crate::Replica::abort_transfer)).
     TransferAborted,
-    /// The damaged cells were accepted as they are, because no member can restore them
-    /// ([`Replica::accept_damage`](crate::Replica::accept_damage)).
-    DamageAccepted,
     /// A row that was damaged on disk and couldn't be read.
     Lost,
     /// The entries of a bundle were applied.
@@ -43,16 +39,10 @@ pub struct Checkpoint<Cells = Vec<(Key, Vec<Part>)>> {
     pub unsettled: bool,
     /// See [`Replica::protocol_min`](crate::Replica::protocol_min).
     pub protocol_min: u16,
-    /// The digest of all cells, including what is left of damaged cells, and of the pending removals;
-    /// `None` if unknown.
+    /// The digest of all cells and of the pending removals; `None` before the first checkpoint.
     pub digest: Option<Digest>,
-    /// The first symbols of the cells' sketch. Unlike the digest, it can verify the other cells when some are
-    /// damaged. Empty in a checkpoint of release 0.1.0.
-    pub sketch: Vec<Symbol>,
     /// Dots that were removed before they arrived, with their keys.
     pub pending_removals: Vec<(Dot, Key)>,
-    /// Keys of damaged, unrepaired cells.
-    pub quarantined: BTreeSet<Key>,
     pub loss: Loss,
     /// Cells by key, each with all its parts. A cell without parts is deleted.
     pub cells: Cells,
@@ -62,7 +52,7 @@ impl<Cells> Checkpoint<Cells> {
     /// Replaces the cells of the checkpoint.
     pub fn with<Others>(self, cells: Others) -> Checkpoint<Others> {
         let Checkpoint { position, clock, session, unsettled, protocol_min, digest, .. } = self;
-        let Checkpoint { sketch, pending_removals, quarantined, loss, .. } = self;
+        let Checkpoint { pending_removals, loss, .. } = self;
         Checkpoint {
             position,
             clock,
@@ -70,9 +60,7 @@ impl<Cells> Checkpoint<Cells> {
             unsettled,
             protocol_min,
             digest,
-            sketch,
             pending_removals,
-            quarantined,
             loss,
             cells,
         }

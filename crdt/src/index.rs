@@ -9,7 +9,7 @@
 //! Two cells with equal ids are treated as equal. That happens by chance once in 2^64, and then the state
 //! digests reveal it.
 
-use crate::sketch::{Sketch, Symbol};
+use crate::sketch::Sketch;
 use chinwag_base::limits::{CELL_SYMBOLS_MAX, FORMER_CELL_IDS_MAX};
 use chinwag_base::{Digest, Key};
 use std::collections::VecDeque;
@@ -42,15 +42,6 @@ pub(crate) fn id_of(sum: Digest) -> Option<CellId> {
     let bytes = sum.to_bytes();
     let (first, _) = bytes.split_first_chunk::<8>()?;
     (sum != Digest::EMPTY).then(|| u64::from_le_bytes(*first))
-}
-
-/// The length of a checkpoint's sketch. It shows a difference of about thirty cells.
-const CHECKPOINT_SYMBOLS: usize = 64;
-
-pub(crate) fn checkpoint_sketch(sums: impl Iterator<Item = Digest>) -> Sketch {
-    let mut sketch = Sketch::new(SKETCH_KEY, CHECKPOINT_SYMBOLS);
-    sums.filter_map(id_of).for_each(|id| sketch.insert(id));
-    sketch
 }
 
 impl CellIndex {
@@ -119,15 +110,6 @@ impl CellIndex {
             ids.chunks(QUEUED_IDS_MAX).for_each(|ids| sketch.update(ids.to_vec()));
             sketch
         })
-    }
-
-    /// The symbols that a checkpoint stores. Unlike [`CellIndex::sketch`], this doesn't build the whole
-    /// sketch.
-    pub(crate) fn checkpoint_symbols(&self, sums: impl Iterator<Item = Digest>) -> Vec<Symbol> {
-        match self.sketch.get() {
-            Some(sketch) => sketch.symbols()[..CHECKPOINT_SYMBOLS].to_vec(),
-            None => checkpoint_sketch(sums).symbols().to_vec(),
-        }
     }
 
     /// The previous ids of recently changed cells with their keys, oldest first.

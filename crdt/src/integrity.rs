@@ -1,7 +1,7 @@
 //! Integrity: how far a replica can be trusted after a state transfer or damage to its disk.
 //!
 //! Peers and clients take an absent value for a removed one, which is true only while the cells are exactly
-//! what the clock describes. Each of these four states can break that, independently of the others:
+//! what the clock describes. Each of these three states can break that, independently of the others:
 //!
 //! ```text
 //! transfer     Idle ── a context arrives ──► Running ── completed or aborted ──► Idle
@@ -10,22 +10,19 @@
 //!                 ▲                            │                                        │
 //!                 └── a settled peer agrees ───┴────────────── or each member has ──────┘
 //!
-//! cells        Intact ── a start finds a bad row ──► Quarantined ── repaired or given up ──► Intact
-//!
-//! lost         Nothing ── a start finds a loss ──► Keys, Rows ── caught up or accepted ──► Nothing
+//! loss         Complete ── a start finds a loss ──► Incomplete ── caught up or accepted ──► Complete
 //! ```
 //!
 //! Callers don't combine these states. They ask one of the `may_…` questions of [`Integrity`].
 
-use crate::{Checkpoint, Loss, Lost};
-use chinwag_base::{Generation, Key, NodeId};
+use crate::{Checkpoint, Loss};
+use chinwag_base::{Generation, NodeId};
 use std::collections::BTreeSet;
 
 #[derive(Debug, Clone, Default, PartialEq, Eq, Hash)]
 pub struct Integrity {
     transfer: Transfer,
     settlement: Settlement,
-    cells: Cells,
     loss: Loss,
 }
 
@@ -47,14 +44,6 @@ enum Settlement {
     Agreed(BTreeSet<NodeId>),
 }
 
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Hash)]
-enum Cells {
-    #[default]
-    Intact,
-    /// Some cells lack values that the clock covers.
-    Quarantined,
-}
-
 /// How far an incomplete replica has caught up with the other members, from the weakest evidence on.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum CaughtUp {
@@ -68,26 +57,9 @@ pub enum CaughtUp {
 
 /// The questions.
 impl Integrity {
-    /// Whether no loss affects this key or field.
-    pub fn may_read(&self, key: &Key) -> bool {
-        match &self.loss.lost {
-            Lost::Nothing => true,
-            // Fields sort directly after their key.
-            Lost::Keys(keys) => {
-                !keys.range(key..).next().is_some_and(|lost| lost == key || lost.is_beneath(key))
-            }
-            Lost::Rows => false,
-        }
-    }
-
     /// Whether no loss affects any key. Otherwise the replica is *incomplete*.
     pub fn may_read_all(&self) -> bool {
-        self.loss.lost == Lost::Nothing
-    }
-
-    /// Whether a state transfer may be sent. A quarantined cell's missing values would look removed.
-    pub fn may_serve_cells(&self) -> bool {
-        self.cells == Cells::Intact
+        !self.loss.is_incomplete
     }
 
     /// Whether a covered pin without a value is evidence that its file was removed.
@@ -97,25 +69,24 @@ impl Integrity {
 
     /// Whether an incomplete peer with this state is complete. That doesn't wait for offline members.
     pub fn may_complete_peer(&self) -> bool {
-        self.is_undamaged() && self.transfer == Transfer::Idle && self.settlement != Settlement::Unsettled
+        self.may_read_all() && self.transfer == Transfer::Idle && self.settlement != Settlement::Unsettled
     }
 
     /// Whether a peer with this state is settled, and one with this clock and another state is corrupt.
     pub fn may_settle_peer(&self) -> bool {
-        self.is_undamaged() && self.is_settled()
+        self.may_read_all() && self.is_settled()
     }
 
     /// Whether an incomplete replica has regained all that it can. If it lacks a write that a peer has
     /// confirmed, a member may have that write, or may have passed it to one that was asked before.
     pub fn may_end_loss(&self, caught_up: CaughtUp, lacks_confirmed_writes: bool) -> bool {
-        let awaits_writes = self.loss.lost == Lost::Rows && lacks_confirmed_writes;
-        self.may_serve_cells() && (caught_up == CaughtUp::WithAll || !awaits_writes)
+        caught_up == CaughtUp::WithAll || !lacks_confirmed_writes
     }
 
     /// Whether `member` may have writes that this replica has lost. Until no member does, saved keys must not
     /// be written again: that would double a counter, and undo later writes.
     pub fn awaits(&self, member: NodeId) -> bool {
-        !self.is_undamaged() || self.loss.synced.as_ref().is_some_and(|synced| !synced.contains(&member))
+        !self.may_read_all() || self.loss.synced.as_ref().is_some_and(|synced| !synced.contains(&member))
     }
 
     pub fn loss(&self) -> &Loss {
@@ -128,11 +99,7 @@ impl Integrity {
 
     /// Whether the process `generation` has found a lost row in its log.
     pub(crate) fn has_found_lost_row(&self, generation: Generation) -> bool {
-        self.loss.lost == Lost::Rows && self.loss.noticed_by == Some(generation)
-    }
-
-    fn is_undamaged(&self) -> bool {
-        self.may_serve_cells() && self.may_read_all()
+        self.loss.is_incomplete && self.loss.noticed_by == Some(generation)
     }
 }
 
@@ -142,27 +109,21 @@ impl Integrity {
         Integrity {
             transfer: if checkpoint.session.is_some() { Transfer::Running } else { Transfer::Idle },
             settlement: if checkpoint.unsettled { Settlement::Unsettled } else { Settlement::Settled },
-            cells: if checkpoint.quarantined.is_empty() { Cells::Intact } else { Cells::Quarantined },
             loss: checkpoint.loss.clone(),
         }
     }
 
     pub fn on_row_lost(&mut self, generation: Generation) {
-        self.loss.lost = Lost::Rows;
+        self.loss.is_incomplete = true;
         self.loss.noticed_by = Some(generation);
         self.loss.synced = Some(BTreeSet::new());
     }
 
-    /// Dates the quarantine that the start of the process `generation` has begun, if any.
-    pub(crate) fn on_log_replayed(&mut self, generation: Generation) {
-        if !self.may_read_all() {
-            self.loss.noticed_by.get_or_insert(generation);
-        }
-    }
-
     pub(crate) fn on_transfer_begun(&mut self) {
         self.transfer = Transfer::Running;
-        self.forget_agreement();
+        if !self.is_settled() {
+            self.settlement = Settlement::Unsettled;
+        }
     }
 
     pub fn on_cells_received(&mut self) {
@@ -171,17 +132,6 @@ impl Integrity {
 
     pub(crate) fn on_transfer_ended(&mut self) {
         self.transfer = Transfer::Idle;
-    }
-
-    pub fn on_quarantine_ended(&mut self) {
-        self.cells = Cells::Intact;
-        self.forget_agreement();
-    }
-
-    fn forget_agreement(&mut self) {
-        if !self.is_settled() {
-            self.settlement = Settlement::Unsettled;
-        }
     }
 }
 
@@ -217,14 +167,14 @@ impl Integrity {
         }
     }
 
-    /// Ends the incomplete state. Cells in quarantine stay there, so they never look deleted to a peer.
+    /// Ends the incomplete state. The clock covers no lost write, so none looks deleted to a peer.
     pub fn end_loss(&mut self) {
-        self.loss.lost = Lost::Nothing;
+        self.loss.is_incomplete = false;
     }
 
     /// Records which of all other members are in sync now.
     pub fn on_members_compared(&mut self, others: &[(NodeId, bool)]) {
-        if !self.is_undamaged() {
+        if !self.may_read_all() {
             return;
         }
         self.loss.synced.take_if(|synced| {
@@ -238,11 +188,11 @@ impl Integrity {
         self.loss.synced.iter_mut().for_each(BTreeSet::clear);
     }
 
-    /// Forgets the losses that have ended, so that the chunks of files without a name can be collected.
+    /// Forgets the last loss, so that the chunks of files without a name can be collected. Does nothing while
+    /// a member may still return their names.
     pub fn forget_loss(&mut self) {
-        if self.may_read_all() {
+        if self.loss.is_final() {
             self.loss.noticed_by = None;
-            self.loss.has_lost_names = false;
         }
     }
 }
@@ -259,8 +209,7 @@ mod tests {
     /// The questions that are answered with yes.
     fn permits(integrity: &Integrity) -> String {
         let answers = [
-            ("read", integrity.may_read(&"lost".parse().unwrap())),
-            ("serve", integrity.may_serve_cells()),
+            ("read", integrity.may_read_all()),
             ("collect", integrity.may_collect_chunks()),
             ("complete", integrity.may_complete_peer()),
             ("settle", integrity.may_settle_peer()),
@@ -277,23 +226,24 @@ mod tests {
         let mut integrity = Integrity::default();
         integrity.on_transfer_begun();
         integrity.on_cells_received();
-        assert_eq!(agree(&mut integrity, &[1, 2]), "read serve");
+        assert_eq!(agree(&mut integrity, &[1, 2]), "read");
         integrity.on_transfer_ended();
-        assert_eq!(agree(&mut integrity, &[]), "read serve");
-        assert_eq!(agree(&mut integrity, &[1]), "read serve collect complete");
-        assert_eq!(agree(&mut integrity, &[2]), "read serve collect complete settle");
+        assert_eq!(agree(&mut integrity, &[]), "read");
+        assert_eq!(agree(&mut integrity, &[1]), "read collect complete");
+        assert_eq!(agree(&mut integrity, &[2]), "read collect complete settle");
     }
 
     #[test]
-    fn an_accepted_loss_permits_only_reads_until_the_quarantine_ends() {
-        let mut checkpoint: Checkpoint = Checkpoint::default();
-        checkpoint.quarantine("lost".parse().unwrap());
-        let mut integrity = Integrity::recovered(&checkpoint);
+    fn a_loss_is_forgotten_only_after_each_member_has_been_in_sync() {
+        let mut integrity = Integrity::default();
+        integrity.on_row_lost(Generation::new(1));
         assert_eq!(permits(&integrity), "");
-        assert!(integrity.may_read(&"other".parse().unwrap()));
         integrity.end_loss();
-        assert_eq!(permits(&integrity), "read");
-        integrity.on_quarantine_ended();
-        assert_eq!(permits(&integrity), "read serve collect complete settle");
+        assert_eq!(permits(&integrity), "read collect complete settle");
+        for is_in_sync in [false, true] {
+            integrity.on_members_compared(&[(member(1), is_in_sync)]);
+            integrity.forget_loss();
+            assert_eq!(integrity.loss().noticed_by.is_none(), is_in_sync);
+        }
     }
 }

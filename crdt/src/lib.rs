@@ -73,7 +73,7 @@
 //! [`dot`], [`clock`], [`entry`], [`bundle`], then `compact_dot` (dots in memory) and the stores of the
 //! kinds, then `store` (all cells) and [`replica`]. State without its history: [`transfer`]. Refused entries,
 //! and what malicious writers can still do: `admission`. [`sketch`] (finding the difference of two sets) and
-//! [`packed`] (wire encoding) are independent of the rest.
+//! [`packed`] (wire encoding) are independent of the rest. After a damaged disk: [`loss`] and [`restore`].
 
 mod admission;
 mod cell;
@@ -132,7 +132,7 @@ pub use hlc::{Hlc, HlcClock};
 pub use index::CellId;
 pub use integrity::{CaughtUp, Integrity};
 pub use lease::{Lease, LeaseAges, LeaseDuration, LeasedContent};
-pub use loss::{Loss, Lost, salvage_log};
+pub use loss::{Loss, salvage_log};
 pub use op::{Kind, Op, OpError, Outcome};
 pub use part::{Part, PartId};
 pub use read::{KeyContent, Sibling};

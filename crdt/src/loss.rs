@@ -4,47 +4,28 @@
 //! `gossip` decides, or an operator accepts the loss. Meanwhile an absent key may be a lost one, and a
 //! present one may be a fragment or an older value.
 
-use crate::{Bundle, Checkpoint, Clock, Dot, KeyContent, Replica, Row, Staged};
-use chinwag_base::{Generation, Key, NodeId, ReplicaId, ReservedPrefix, WallTime};
+use crate::{Bundle, Dot, KeyContent, Replica, Row, Staged};
+use chinwag_base::{Generation, Key, NodeId, ReplicaId, WallTime};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-/// What a replica knows of its own losses. It is part of the [`Checkpoint`], which also replaces the evidence
-/// of lost rows, so no crash can separate the two.
+/// What a replica knows of its own losses. It is part of the [`Checkpoint`](crate::Checkpoint), which also
+/// replaces the evidence of lost rows, so no crash can separate the two.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Hash)]
 pub struct Loss {
-    pub lost: Lost,
+    /// Whether writes to any key may be missing.
+    pub is_incomplete: bool,
     /// The generation that noticed the last loss. It outlasts the incomplete state, because the write that
     /// finished an earlier upload may be lost for good.
     pub noticed_by: Option<Generation>,
-    /// Whether a cell that names a file was quarantined. It outlasts the incomplete state too.
-    pub has_lost_names: bool,
-    /// After lost rows, the members that have been in sync since; `None` once that is all of them.
+    /// The members that have been in sync since the loss; `None` once that is all of them.
     pub synced: Option<BTreeSet<NodeId>>,
 }
 
-/// What an incomplete replica has lost.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Hash)]
-pub enum Lost {
-    /// The replica is complete.
-    #[default]
-    Nothing,
-    /// The cells of these keys were quarantined.
-    Keys(BTreeSet<Key>),
-    /// Rows of the log, which may have changed any key.
-    Rows,
-}
-
 impl Loss {
-    /// Records a quarantined cell. The next [`Replica::recovered`] counts as noticing it.
-    pub fn add_key(&mut self, key: Key) {
-        self.has_lost_names |= ReservedPrefix::of(key.as_str()) == Some(ReservedPrefix::Files);
-        match &mut self.lost {
-            Lost::Nothing => self.lost = Lost::Keys([key].into()),
-            Lost::Keys(keys) => _ = keys.insert(key),
-            Lost::Rows => {}
-        }
-        self.noticed_by = None;
+    /// Whether each member has returned what it had, so that a write which is still missing is lost for good.
+    pub fn is_final(&self) -> bool {
+        !self.is_incomplete && self.synced.is_none()
     }
 
     /// Whether the write `dot` is older than the last loss, so that a later write to its key may be lost.
@@ -53,29 +34,11 @@ impl Loss {
     }
 }
 
-impl<Cells> Checkpoint<Cells> {
-    /// Marks the cell of `key` as damaged. The caller removes its parts.
-    pub fn quarantine(&mut self, key: Key) {
-        self.quarantined.insert(key.clone());
-        self.loss.add_key(key);
-    }
-}
-
 /// Reading an incomplete replica.
 impl Replica {
     /// Whether a loss may affect what a read of this key or field returns.
     pub fn may_have_lost(&self, key: &Key) -> bool {
-        !self.integrity().may_read(key) && !self.is_set_since_loss(key)
-    }
-
-    /// Whether a loss may affect a list of the keys for which `is_listed` returns true.
-    pub fn may_have_lost_any(&self, is_listed: impl Fn(&str) -> bool) -> bool {
-        let is_affected = |key: &Key| is_listed(key.root_str()) && self.may_have_lost(key);
-        match &self.loss().lost {
-            Lost::Nothing => false,
-            Lost::Keys(keys) => keys.iter().any(is_affected),
-            Lost::Rows => true,
-        }
+        !self.integrity().may_read_all() && !self.is_set_since_loss(key)
     }
 
     /// Whether this node has made the write `dot` since it noticed its last loss.
@@ -87,20 +50,6 @@ impl Replica {
     fn is_set_since_loss(&self, key: &Key) -> bool {
         let Some(KeyContent::Register { siblings, .. }) = self.get(key) else { return false };
         siblings.iter().any(|sibling| self.is_written_since_loss(sibling.dot))
-    }
-}
-
-/// Whether the cell of a writer with the clock `source` may replace a quarantined one of the replica `me`,
-/// whose clock is `ours`. A value that this cell lacks is then deleted on all members. So the writer must
-/// cover each of our writes that another member can have.
-///
-/// `elsewhere` is the union of the clocks of all members that may have the cell; `None` unless all are known.
-pub fn can_repair(me: ReplicaId, ours: &Clock, source: &Clock, elsewhere: Option<&Clock>) -> bool {
-    // This process's own writes came after the damage, so they aren't lost.
-    let lacking = |clock| ours.minus(clock).filter(|(writer, _)| *writer != me);
-    match elsewhere {
-        Some(elsewhere) => lacking(source).eq(lacking(elsewhere)),
-        None => lacking(source).next().is_none(),
     }
 }
 

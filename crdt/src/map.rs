@@ -1,8 +1,8 @@
 //! Maps: the cells beneath a key.
 //!
 //! A map has no store of its own. Each field is a cell under a [`Key`] that contains the names of its fields,
-//! and the map is a view of all cells beneath one key. So a map merges field by field, two members that
-//! differ in one field exchange only that field, and a damaged field is one damaged cell.
+//! and the map is a view of all cells beneath one key. So a map merges field by field, and two members that
+//! differ in one field exchange only that field.
 //! Fields may be of any kind, including maps.
 //!
 //! Deleting a map, or a field that is a map, is a batch: one write per cell beneath, each removing what it

@@ -353,10 +353,6 @@ impl Replica {
             self.next = self.next.max(entry.dot.counter.saturating_add(1));
         }
         let is_removed = self.cells.take_pending_removals(entry.dot).contains(&entry.key);
-        self.apply_to_cell(entry, is_removed)
-    }
-
-    fn apply_to_cell(&mut self, entry: &Entry, is_removed: bool) -> (ChangeKind, Vec<Sibling>) {
         for dot in entry.removed.iter() {
             self.cells.add_pending_removal(&self.clock, &entry.key, dot);
         }

@@ -12,7 +12,7 @@ use crate::delta::CellDelta;
 use crate::dirty::DirtyKeys;
 use crate::index::CellIndex;
 use crate::lease::LeaseIndex;
-use crate::pending_removals::{self, PendingRemovals};
+use crate::pending_removals::PendingRemovals;
 use crate::{Cell, Clock, Dot, Hlc, IncrementRun, Part, Sketch};
 use chinwag_base::{Digest, Key, ReplicaId};
 use std::borrow::Cow;
@@ -32,8 +32,6 @@ pub(crate) struct CellStore {
     live: usize,
     /// Dots that were removed before they arrived. They belong to keys, but are stored outside the cells.
     pending_removals: PendingRemovals,
-    /// Keys whose cells were damaged on disk.
-    quarantined: BTreeSet<Key>,
     /// Keys whose cells have changed since the last checkpoint.
     dirty: DirtyKeys,
     /// Keys with several values or kinds, including values whose lease is over.
@@ -157,12 +155,6 @@ impl CellStore {
         self.derived.digest + self.pending_removals.digest()
     }
 
-    /// The digest without the pending removals that the local clock `ours` covers.
-    pub(crate) fn digest_after_quarantine(&self, ours: &Clock) -> Digest {
-        let remaining = self.pending_removals.iter().filter(|(dot, _)| !ours.covers(*dot));
-        remaining.fold(self.derived.digest, |sum, (dot, key)| sum + pending_removals::term(key, dot))
-    }
-
     /// Estimated memory of all cells and pending removals.
     pub(crate) fn bytes(&self) -> usize {
         self.derived.bytes + self.pending_removals.bytes()
@@ -194,17 +186,8 @@ impl CellStore {
         self.derived.index.sketch(self.cells.values().map(|cell| cell.sum))
     }
 
-    pub(crate) fn checkpoint_symbols(&self) -> Vec<crate::Symbol> {
-        self.derived.index.checkpoint_symbols(self.cells.values().map(|cell| cell.sum))
-    }
-
     pub(crate) fn pending_removals(&self) -> &PendingRemovals {
         &self.pending_removals
-    }
-
-    /// Keys whose cells were damaged on disk.
-    pub(crate) fn quarantined(&self) -> &BTreeSet<Key> {
-        &self.quarantined
     }
 
     /// Keys with several values or kinds, including values whose lease is over.
@@ -294,7 +277,7 @@ impl CellStore {
     /// Records that a dot was removed from a key, unless the dot's entry has arrived.
     /// `ours` is the local clock.
     pub(crate) fn add_pending_removal(&mut self, ours: &Clock, key: &Key, dot: Dot) {
-        if !self.has_seen(ours, key, dot) {
+        if !ours.covers(dot) {
             self.pending_removals.insert(dot, key);
             self.make_dirty(key);
         }
@@ -305,18 +288,6 @@ impl CellStore {
         let keys = self.pending_removals.take(dot);
         keys.iter().for_each(|key| self.make_dirty(key));
         keys
-    }
-
-    /// Marks the damaged keys whose cells are complete again as repaired. `ours` is the local clock.
-    pub(crate) fn repair(&mut self, is_complete: impl Fn(&Key) -> bool, ours: &Clock) {
-        let repaired: Vec<Key> = self.quarantined.iter().filter(|key| is_complete(key)).cloned().collect();
-        for key in &repaired {
-            self.quarantined.remove(key);
-            self.make_dirty(key);
-        }
-        if !repaired.is_empty() {
-            self.drop_applied_removals(ours);
-        }
     }
 
     /// Marks a key as changed for the next checkpoint, even if only its pending removals have changed.
@@ -342,12 +313,7 @@ impl CellStore {
 
     /// Takes over the content of a checkpoint; the store must be empty.
     /// Returns the latest timestamp of a value.
-    pub(crate) fn load(
-        &mut self,
-        builder: CellStoreBuilder,
-        pending_removals: &[(Dot, Key)],
-        quarantined: BTreeSet<Key>,
-    ) -> Hlc {
+    pub(crate) fn load(&mut self, builder: CellStoreBuilder, pending_removals: &[(Dot, Key)]) -> Hlc {
         debug_assert!(self.cells.is_empty(), "it has just been made");
         let (cells, derived, newest) = builder.finish();
         let mut live = 0;
@@ -359,7 +325,6 @@ impl CellStore {
         self.live = if self.derived.fields == 0 { live } else { self.count_live_root_keys() };
         self.conflicts = self.find_conflicts();
         pending_removals.iter().for_each(|(dot, key)| self.pending_removals.insert(*dot, key));
-        self.quarantined = quarantined;
         self.settle();
         newest
     }
@@ -403,7 +368,7 @@ mod tests {
             world.write(0, set(&format!("k{n}"), "v")).unwrap();
         }
         let mut store = CellStore::default();
-        store.load(world.replicas[0].checkpoint().cells.into(), &[], BTreeSet::new());
+        store.load(world.replicas[0].checkpoint().cells.into(), &[]);
         store.sketch();
         spoil(&mut store);
         let mut audit = Audit::default();

@@ -139,16 +139,6 @@ impl Extent {
 }
 
 impl Slice {
-    /// Whether the slice includes the end of the cell of `key`.
-    /// Parts arrive in order, so the cell is complete then.
-    pub(crate) fn has_end_of_cell(&self, key: &Key) -> bool {
-        let is_end = |cursor: &Cursor| *key < cursor.key || cursor.key == *key && cursor.part.is_none();
-        match &self.extent {
-            Extent::Keys => self.cells.binary_search_by(|(listed, _)| listed.cmp(key)).is_ok(),
-            Extent::Range { until, .. } => self.extent.has_key(key) && until.as_ref().is_none_or(is_end),
-        }
-    }
-
     /// A cheap upper bound of the slice's encoded size in bytes.
     pub fn weight(&self) -> usize {
         let cell = |(key, parts): &(Key, Vec<Part>)| {

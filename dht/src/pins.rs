@@ -156,8 +156,9 @@ pub enum PinState {
     /// The file is removed, and the removal can be undone. Owners keep the blobs while they have room, and
     /// don't hand them off.
     Removed,
-    /// Damage to this node's disk may have destroyed the file's name. The node keeps the blobs, and doesn't
-    /// hand them off: other owners would take the pin for released.
+    /// Damage to this node's disk has destroyed the file's name, and no member has it. The node keeps the
+    /// blobs until an operator deletes them. It doesn't hand them off, because no other owner could ever
+    /// release the pin.
     Nameless,
     /// The file has a name or is being uploaded, or the replica doesn't know the pin yet.
     Held,

@@ -39,9 +39,9 @@ pub(crate) struct AntiEntropy {
 }
 
 impl AntiEntropy {
-    pub(crate) fn new(cx: &mut Context, replica: &Replica) -> Self {
+    pub(crate) fn new(cx: &mut Context) -> Self {
         let exchanges = Exchanges::new(cx);
-        let transfer = Transfer::new(replica, cx.now());
+        let transfer = Transfer::new(cx.now());
         AntiEntropy {
             summaries: Summaries::default(),
             exchanges,
@@ -346,7 +346,7 @@ impl AntiEntropy {
 /// Notifications and queries from the other components of `Gossip`.
 impl AntiEntropy {
     pub(crate) fn on_peer_connected(&mut self, cx: &mut Context, state: &State, peer: NodeId) {
-        self.transfer.on_peer_connected(cx.now(), peer);
+        self.transfer.on_peer_connected(peer);
         self.pull.on_peer_disconnected(peer);
         if self.exchanges.on_peer_connected(peer) && !self.pull.has_open_requests() {
             return self.begin_exchange(cx, state, peer);

@@ -20,14 +20,13 @@ pub(crate) struct Checkpoints {
     is_requested: bool,
     /// The keys of the cells, and the loss, in the checkpoint that is being written.
     writing: Option<(Vec<Key>, Loss)>,
-    /// The loss in the last durable checkpoint; `None` if that lacks a sketch, and must be replaced.
-    stored_loss: Option<Loss>,
+    /// The loss in the last durable checkpoint.
+    stored_loss: Loss,
 }
 
 impl Checkpoints {
     pub(crate) fn new<Cells>(stored: &Checkpoint<Cells>, now: Moment) -> Self {
-        let lacks_sketch = stored.position > 0 && stored.sketch.is_empty();
-        let stored_loss = (!lacks_sketch).then(|| stored.loss.clone());
+        let stored_loss = stored.loss.clone();
         Checkpoints { logged: 0, from: now, is_requested: false, writing: None, stored_loss }
     }
 
@@ -47,7 +46,7 @@ impl Checkpoints {
             return;
         }
         let logged = replica.logged() - self.logged;
-        let has_new_loss = Some(replica.loss()) != self.stored_loss.as_ref();
+        let has_new_loss = *replica.loss() != self.stored_loss;
         // Otherwise one checkpoint per log position is enough.
         let has_news = logged > 0 || has_new_loss;
         let is_requested = std::mem::take(&mut self.is_requested) && has_news;
@@ -66,7 +65,7 @@ impl Checkpoints {
 
     pub(crate) fn on_written(&mut self) {
         if let Some((_, loss)) = self.writing.take() {
-            self.stored_loss = Some(loss);
+            self.stored_loss = loss;
         }
     }
 

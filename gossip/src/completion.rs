@@ -1,8 +1,8 @@
 //! Decides when a replica that has lost state is complete again (`chinwag_crdt::loss`).
 //!
-//! No cell may be in quarantine, and the replica must have caught up with a member that isn't incomplete, or
-//! with each other member. An incomplete replica calls itself unsettled in its summaries. That flag travels
-//! with the digests that it qualifies, while a tag in the member's record could arrive after them.
+//! The replica must have caught up with a peer that isn't incomplete, or with each other member. An
+//! incomplete replica calls itself unsettled in its summaries. That flag travels with the digests that it
+//! qualifies, while a tag in the member's record could arrive after them.
 //!
 //! A replica that lacks a write which a peer had confirmed waits for it, or until all members agree.
 //!
@@ -37,7 +37,7 @@ impl Completion {
     /// Compares the incomplete replica with the peers. Returns whether it is complete now.
     pub(crate) fn check(&mut self, state: &State) -> bool {
         let replica = state.replica();
-        if !replica.integrity().may_serve_cells() || replica.session().is_some() {
+        if replica.session().is_some() {
             return false;
         }
         let may_end = |caught_up| state.integrity().may_end_loss(caught_up, state.lacks_confirmed_writes());

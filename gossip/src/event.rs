@@ -144,16 +144,11 @@ pub enum Event {
         after: Duration,
     },
     /// This process has started with a replica that has lost state.
-    Incomplete(chinwag_crdt::Lost),
+    Incomplete,
     /// The replica is no longer incomplete.
     Complete {
         /// Whether an operator has accepted the loss. Otherwise the replica has caught up with its peers.
         is_accepted: bool,
-    },
-    /// Cells damaged on disk can't be restored from any member: only the writes in the log remain.
-    CellsLost {
-        /// The keys of the lost cells.
-        keys: Vec<Key>,
     },
     /// A state transfer has deleted or overwritten values on this replica. The values were saved first
     /// ([`Output::Persist`](crate::Output::Persist)).

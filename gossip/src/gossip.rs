@@ -67,14 +67,14 @@ impl Gossip {
         replica.cut_log_to(config.log_bytes_max);
         let mut cx = Context::new(config, me, signer, seed, now);
         if !replica.integrity().may_read_all() {
-            cx.event(Event::Incomplete(replica.loss().lost.clone()));
+            cx.event(Event::Incomplete);
         }
         let acknowledged = AcknowledgedClocks::new(recovered.acknowledged, recovered.confirmed);
         Gossip {
             commits: Commits::new(&replica, now),
             checkpoints,
             broadcast: Broadcast::default(),
-            anti_entropy: AntiEntropy::new(&mut cx, &replica),
+            anti_entropy: AntiEntropy::new(&mut cx),
             agreement: Agreement::new(acknowledged.is_empty(), now),
             indirect_agreement: IndirectAgreement::default(),
             completion: Completion::default(),
@@ -535,12 +535,7 @@ impl Gossip {
     fn on_durable(&mut self, mut batch: Batch) {
         let Gossip { cx, state, .. } = self;
         if let Some(rows) = batch.transferred.take() {
-            let damaged = state.replica().quarantined().count();
             let (changes, is_over) = self.anti_entropy.apply_transfer_rows(cx, state, rows);
-            if state.replica().quarantined().count() < damaged {
-                // A replay of the rows doesn't end the damage.
-                self.checkpoints.request();
-            }
             changes
                 .into_iter()
                 .for_each(|(from, change)| self.on_change_applied(change, Path::Transferred { from }));

@@ -93,7 +93,7 @@
 //! | · `Summaries` | when to send summaries | | `summaries.rs` |
 //! | · `Exchanges` | when to compare clocks, and with which peer | | `exchange.rs` |
 //! | · `Pull` | requests for missing entries | | `pull.rs` |
-//! | · `Transfer` | incoming state transfers, and repair of damaged cells | the replica: applies durable cells | `transfer.rs` |
+//! | · `Transfer` | incoming state transfers | the replica: applies durable cells | `transfer.rs` |
 //! | · `CellServer` | outgoing state transfers | | `transfer/server.rs` |
 //!
 //! Entries that `Pull` has requested go to `Commits`, like any received entry.

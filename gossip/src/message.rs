@@ -98,12 +98,8 @@ pub enum Message {
         number: u32,
         /// Number of sketch symbols requested as well; 0 if all cells are to be sent.
         symbols: u32,
-        /// Whether the sender needs only cells that were lost on its own disk.
-        /// The receiver then answers even if it has damaged cells too.
-        repair: bool,
     },
-    /// Bulk lane, state transfer: the answer to an `Open`. A sender that can't provide cells, because some
-    /// are damaged, also answers any other transfer request with this message.
+    /// Bulk lane, state transfer: the answer to an `Open`.
     Context {
         /// The `number` of the request that this message answers.
         number: u32,

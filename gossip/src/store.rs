@@ -77,8 +77,7 @@ impl MemoryStore {
         self.cells.len()
     }
 
-    /// Replaces the store as a start does after damage that it can't locate:
-    /// only the bundles of the log stay.
+    /// Replaces the store as a start does after damage of the database: only the bundles of the log stay.
     pub fn salvage(&mut self, wall: WallTime) {
         let bundles = self.rows().filter_map(|row| match row {
             Row::Bundle(bundle) => Some(bundle.clone()),
@@ -89,19 +88,18 @@ impl MemoryStore {
         self.commit(1, &rows);
     }
 
-    /// Damages each log row, and then each cell, for which `is_bad` returns true.
-    /// Recovery detects the damage.
-    pub fn damage(&mut self, mut is_bad: impl FnMut() -> bool) {
-        self.rows.values_mut().filter(|_| is_bad()).for_each(|row| *row = Row::Lost);
-        let bad: Vec<Key> = self.cells.keys().filter(|_| is_bad()).cloned().collect();
-        let removed = bad.len();
-        for key in bad {
-            self.cells.remove(&key);
-            self.checkpoint.quarantine(key);
+    /// Damages each log row, and then each cell, for which `is_bad` returns true, and leaves the store as a
+    /// start does. A damaged row becomes [`Row::Lost`], as in the journal. After damage of a cell, or of a
+    /// row that the checkpoint includes, the store is [replaced](MemoryStore::salvage).
+    pub fn damage(&mut self, wall: WallTime, mut is_bad: impl FnMut() -> bool) {
+        let mut is_database_damaged = false;
+        for (position, row) in self.rows.iter_mut().filter(|_| is_bad()) {
+            *row = Row::Lost;
+            is_database_damaged |= *position <= self.checkpoint.position;
         }
-        let mut checkpoint = self.read().checkpoint;
-        // No other cell has changed here, however many are damaged.
-        let _ = checkpoint.verify_remaining_cells(removed);
-        self.checkpoint = checkpoint.with(Vec::new());
+        is_database_damaged |= self.cells.keys().filter(|_| is_bad()).count() > 0;
+        if is_database_damaged {
+            self.salvage(wall);
+        }
     }
 }

@@ -17,7 +17,6 @@
 
 mod answers;
 mod differing;
-mod repair;
 mod rows;
 mod server;
 
@@ -31,7 +30,6 @@ use crate::{Event, Message};
 use chinwag_base::{Moment, NodeId, ReplicaId};
 use chinwag_crdt::{Change, Clock, Replaced, Replica, Row, Symbol};
 use differing::{DifferingCells, SketchResult};
-use repair::Repair;
 use rows::is_already_saved;
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -62,9 +60,6 @@ pub(crate) struct Transfer {
     /// Peers for which `Corrupt` was emitted (same clock, different state), and whose pending removals are
     /// still to be fetched.
     corrupt: BTreeSet<NodeId>,
-    repair: Repair,
-    /// Whether the open session started in an earlier generation.
-    session_is_old: bool,
     /// Since when the session has been waiting for a peer that can continue it.
     waits_since: Option<Moment>,
     /// Since when no connected peer can continue the session.
@@ -104,13 +99,12 @@ impl Request {
 /// The method of finding the differing cells.
 #[derive(Debug)]
 enum TransferMethod {
-    /// Waits for the requested context. `is_repair` asks only for cells damaged on the local disk, and
-    /// `symbols` is the requested sketch length.
-    Opening { is_repair: bool, symbols: usize },
+    /// Waits for the requested context. `symbols` is the requested sketch length.
+    Opening { symbols: usize },
     /// The peer's sketch as far as received, and the number of symbols requested.
     BySketch { symbols: Vec<Symbol>, requested: usize },
-    /// Requests the `differing` cells by id or key. A repair doesn't extend the local clock when it ends.
-    ByKey { differing: DifferingCells, is_repair: bool },
+    /// Requests the `differing` cells by id or key.
+    ByKey { differing: DifferingCells },
     /// Requests no cells, only the pending removals in the peer's context.
     PendingRemovals,
     /// Requests all cells in key order.
@@ -128,8 +122,7 @@ pub struct TransferProgress {
 }
 
 impl Transfer {
-    pub(crate) fn new(replica: &Replica, now: Moment) -> Self {
-        let session_is_old = replica.session().is_some();
+    pub(crate) fn new(now: Moment) -> Self {
         Transfer {
             request: None,
             next_number: 1,
@@ -137,8 +130,6 @@ impl Transfer {
             is_writing: false,
             differing: BTreeSet::new(),
             corrupt: BTreeSet::new(),
-            repair: Repair::new(now),
-            session_is_old,
             waits_since: None,
             without_peer_since: None,
             claimed: None,
@@ -185,8 +176,7 @@ impl Transfer {
         self.corrupt.insert(peer);
     }
 
-    pub(crate) fn on_peer_connected(&mut self, now: Moment, peer: NodeId) {
-        self.repair.on_peer_connected(now, peer);
+    pub(crate) fn on_peer_connected(&mut self, peer: NodeId) {
         self.differing.remove(&peer);
     }
 }
@@ -213,42 +203,21 @@ impl Transfer {
             cx.event(Event::Skipped { to: counter, from: state.replica().clock().last(me) });
             return self.rows.extend(state.replica().skip_to(counter).map(|row| (me.node, row)));
         }
-        if !state.integrity().may_serve_cells() {
-            return self.repair(cx, state);
-        }
         if let Some(peer) =
             self.differing.iter().copied().find(|peer| state.can_serve_cells(*peer)).or_else(|| needed(cx))
         {
-            self.open(cx, peer, false, differing::initial_symbol_count(state, peer));
+            self.open(cx, peer, differing::initial_symbol_count(state, peer));
         } else if let Some(peer) = self.corrupt.pop_first().filter(|peer| state.can_serve_cells(*peer)) {
             self.send_request(cx, peer, TransferMethod::PendingRemovals, |number| Message::Open {
                 number,
                 symbols: 0,
-                repair: true,
             });
-        }
-    }
-
-    /// Requests locally damaged cells by key from a peer that can repair them, or accepts the damage once all
-    /// members have failed. Until then this node sends no cells,
-    /// because its missing values would look deleted.
-    fn repair(&mut self, cx: &mut Context, state: &State) {
-        if let Some(peer) = self.repair.next_source_peer(cx, state) {
-            self.repair.on_request(state, peer);
-            self.open(cx, peer, true, 0);
-        } else if self.repair.have_all_members_failed(cx, state) {
-            self.rows.push((cx.me().node, Row::DamageAccepted));
         }
     }
 
     /// Continues the session with another peer that covers the context.
     fn resume(&mut self, cx: &mut Context, state: &State) {
         let Some(session) = state.replica().session() else { return };
-        if self.session_is_old && !state.integrity().may_serve_cells() {
-            // The session predates the restart, and cells damaged since may already have been compared.
-            // So start over.
-            return self.rows.push((cx.me().node, Row::TransferAborted));
-        }
         let covers = |peer: &Peer| peer.known_clock().contains_all(&session.clock);
         let sources = state.transfer_sources().into_iter().find(|(_, peer)| covers(peer)).map(|(id, _)| id);
         let cannot_continue = |peer: &Peer| peer.has_reported_all() && !covers(peer);
@@ -267,9 +236,9 @@ impl Transfer {
         }
     }
 
-    fn open(&mut self, cx: &mut Context, peer: NodeId, is_repair: bool, symbols: usize) {
-        let open = |number| Message::Open { number, symbols: symbols as u32, repair: is_repair };
-        self.send_request(cx, peer, TransferMethod::Opening { is_repair, symbols }, open);
+    fn open(&mut self, cx: &mut Context, peer: NodeId, symbols: usize) {
+        let open = |number| Message::Open { number, symbols: symbols as u32 };
+        self.send_request(cx, peer, TransferMethod::Opening { symbols }, open);
     }
 
     fn send_request(
@@ -308,15 +277,9 @@ impl Transfer {
     }
 
     /// Requests the next of the differing cells.
-    fn request_by_key(
-        &mut self,
-        cx: &mut Context,
-        peer: NodeId,
-        mut differing: DifferingCells,
-        is_repair: bool,
-    ) {
+    fn request_by_key(&mut self, cx: &mut Context, peer: NodeId, mut differing: DifferingCells) {
         let (ids, keys) = differing.take_next_request();
-        let method = TransferMethod::ByKey { differing, is_repair };
+        let method = TransferMethod::ByKey { differing };
         self.send_request(cx, peer, method, |number| Message::Cells { number, ids, keys });
     }
 
@@ -333,16 +296,14 @@ impl Transfer {
             TransferMethod::Opening { .. } | TransferMethod::ByRange => {
                 self.request_by_range(cx, replica, peer)
             }
-            TransferMethod::ByKey { differing, is_repair } => {
-                self.request_by_key(cx, peer, differing, is_repair)
-            }
+            TransferMethod::ByKey { differing } => self.request_by_key(cx, peer, differing),
             TransferMethod::BySketch { symbols, requested } => match differing::compare(replica, &symbols) {
                 SketchResult::DifferingCells(differing) if differing.is_empty() => {
                     self.rows.push((peer, Row::TransferCompleted))
                 }
                 SketchResult::DifferingCells(differing) => {
                     request.of = Some(differing.len());
-                    self.request_by_key(cx, peer, differing, false);
+                    self.request_by_key(cx, peer, differing);
                 }
                 SketchResult::Undecoded { enough } => {
                     // A peer that returned fewer symbols than requested has no more.
@@ -432,21 +393,9 @@ impl Transfer {
                     covered.extend(replica.complete_transfer());
                     Vec::new()
                 }
-                // A repair of damaged cells also ends with this row, because it must not extend the clock.
                 Row::TransferAborted => {
                     is_over = true;
                     replica.abort_transfer();
-                    // This peer could not repair all cells, so another is tried. A row from this node itself
-                    // is an abort of its own, which says nothing about a peer.
-                    if !replica.integrity().may_serve_cells() && from != cx.me().node {
-                        self.repair.mark_peer_failed(from);
-                    }
-                    Vec::new()
-                }
-                Row::DamageAccepted => {
-                    let keys = replica.quarantined().cloned().collect();
-                    replica.accept_damage();
-                    cx.event(Event::CellsLost { keys });
                     Vec::new()
                 }
             };
@@ -459,7 +408,6 @@ impl Transfer {
         self.waits_since = None;
         self.without_peer_since = None;
         if is_over {
-            self.session_is_old = false;
             // These peers differed from the state before the transfer.
             self.differing.clear();
         } else {

@@ -56,17 +56,10 @@ pub fn list_with_prefix(replica: &Replica, prefix: &str, is_removed: bool) -> Ve
     }
 }
 
-/// Whether damage to this node's disk may have lost a version of a file whose name starts with `prefix`.
-pub fn may_have_lost_any(replica: &Replica, prefix: &str) -> bool {
-    let prefix = format!("{PREFIX}{prefix}");
-    replica.may_have_lost_any(|key| key.starts_with(&prefix))
-}
-
 /// Whether damage to this node's disk may have lost the newest version of this name.
 pub fn may_have_lost(replica: &Replica, name: &FileName) -> bool {
     let is_put_since = |newest: &FileVersion| replica.is_written_since_loss(newest.pin);
-    may_have_lost_any(replica, &format!("{name}/"))
-        && !versions(replica, name).first().is_some_and(is_put_since)
+    !replica.integrity().may_read_all() && !versions(replica, name).first().is_some_and(is_put_since)
 }
 
 /// The named or the removed versions, including those that the wall clock hides.

@@ -88,7 +88,7 @@ impl Node {
             verifier: config.verifier,
             peers_before_recovery: None,
         };
-        node.pins.start(now, node.gossip.replica(), &node.dht);
+        node.pins.start(node.gossip.replica(), &node.dht);
         if let Some(leave) = own_leave {
             node.set_leave(now, Some(Leave::recovered()));
             node.membership.handle(now, chinwag_membership::Input::StoreLeave(leave.clone()));
@@ -131,7 +131,7 @@ impl Node {
     pub fn recover(&mut self, now: Moment, wall: WallTime, gossip: Gossip) {
         let Some(waiting) = self.peers_before_recovery.take() else { return };
         self.gossip = gossip;
-        self.pins.start(now, self.gossip.replica(), &self.dht);
+        self.pins.start(self.gossip.replica(), &self.dht);
         self.pass_members(now);
         self.gossip.handle(now, chinwag_gossip::Input::Wall(wall));
         for (peer, compare) in waiting {
@@ -336,10 +336,8 @@ impl Node {
 
     fn accept_loss(&mut self, now: Moment) {
         self.gossip.handle(now, chinwag_gossip::Input::AcceptLoss);
-        // A connected peer is about to send the members. And a node that takes itself for the only member
-        // gives up its damaged cells, which would look deleted to the others.
-        if self.membership.connected().next().is_none() && self.gossip.replica().integrity().may_serve_cells()
-        {
+        // A connected peer is about to send the members.
+        if self.membership.connected().next().is_none() {
             self.membership.handle(now, chinwag_membership::Input::AcceptPartialView);
         }
     }

@@ -3,8 +3,8 @@
 use super::Replica;
 use crate::transfer::{Extent, Session, Slice, TransferContext};
 use crate::{Change, Clock, Dot, Replaced, Row};
+use chinwag_base::ReplicaId;
 use chinwag_base::limits::CLOCK_GAPS_MAX;
-use chinwag_base::{Digest, Key, ReplicaId};
 use std::sync::OnceLock;
 
 impl Replica {
@@ -66,17 +66,8 @@ impl Replica {
     }
 
     /// Merges transferred cells into the local cells, using the session's clock and the local clock, and
-    /// returns the changes that readers see. A damaged cell is repaired by its last part.
-    /// Does nothing without a session; nothing may be staged.
+    /// returns the changes that readers see. Does nothing without a session; nothing may be staged.
     pub fn join(&mut self, slice: &Slice) -> Vec<Change> {
-        let changes = self.merge_slice(slice);
-        if self.session.is_some() {
-            self.end_quarantine_of(|key| slice.has_end_of_cell(key));
-        }
-        changes
-    }
-
-    pub(super) fn merge_slice(&mut self, slice: &Slice) -> Vec<Change> {
         self.log.advance();
         let Some(session) = &mut self.session else { return Vec::new() };
         let parts = slice.cells.iter().flat_map(|(_, parts)| parts);
@@ -134,26 +125,6 @@ impl Replica {
     /// peer can invent a later value, in any name, for each key.
     pub fn replaced_by(&self, row: &Row) -> Vec<Replaced> {
         self.cells.replaced_by(row, &self.clock, self.session.as_ref())
-    }
-
-    /// Stops waiting for the repair of damaged cells that no member can restore:
-    /// their remaining content becomes valid.
-    pub fn accept_damage(&mut self) {
-        self.log.advance();
-        self.end_quarantine_of(|_| true);
-    }
-
-    /// The digest that the state would have after [`Replica::accept_damage`]. Until then each removal from a
-    /// damaged cell stays pending, so that a repair can't bring the value back.
-    pub fn digest_after_quarantine(&self) -> Digest {
-        self.cells.digest_after_quarantine(&self.clock)
-    }
-
-    fn end_quarantine_of(&mut self, is_repaired: impl Fn(&Key) -> bool) {
-        self.cells.repair(is_repaired, &self.clock);
-        if self.cells.quarantined().is_empty() {
-            self.integrity.on_quarantine_ended();
-        }
     }
 
     /// Drops the counter reset baselines of replicas for which `is_over` returns true, and returns the number

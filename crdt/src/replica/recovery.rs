@@ -3,7 +3,7 @@
 
 use super::Replica;
 use crate::store::CellStoreBuilder;
-use crate::{Bundle, Checkpoint, Entry, Integrity, Part, Row};
+use crate::{Bundle, Checkpoint, Integrity, Part, Row};
 use chinwag_base::{Key, ReplicaId};
 use std::sync::{Arc, OnceLock};
 
@@ -33,9 +33,7 @@ impl Replica {
             unsettled: !self.integrity.is_settled(),
             protocol_min: self.protocol_min,
             digest: Some(self.digest()),
-            sketch: self.cells.checkpoint_symbols(),
             pending_removals: self.cells.pending_removals().to_vec(),
-            quarantined: self.cells.quarantined().clone(),
             loss: self.loss().clone(),
             cells,
         }
@@ -53,7 +51,6 @@ impl Replica {
         for (position, row) in rows {
             replica.replay(position, row);
         }
-        replica.integrity.on_log_replayed(me.generation);
         replica
     }
 
@@ -69,8 +66,7 @@ impl Replica {
         self.clock_digest = OnceLock::new();
         self.session = checkpoint.session;
         self.protocol_min = checkpoint.protocol_min;
-        let newest =
-            self.cells.load(checkpoint.cells.into(), &checkpoint.pending_removals, checkpoint.quarantined);
+        let newest = self.cells.load(checkpoint.cells.into(), &checkpoint.pending_removals);
         self.hlc.recover(newest);
     }
 
@@ -79,9 +75,6 @@ impl Replica {
     ///
     /// Rows up to the checkpoint are already included; their bundles are kept in the log for peers.
     /// A missing position after it counts as [`Row::Lost`].
-    ///
-    /// No row ends the damage of a cell; only a checkpoint does. The row may be older than the damage, and a
-    /// slice from a peer that was behind lacks writes that the local clock covers.
     pub fn replay(&mut self, position: u64, row: Row) -> bool {
         if position == 0 {
             return false;
@@ -96,7 +89,7 @@ impl Replica {
             _ if position <= self.recovered => return false,
             Row::TransferBegun(context) => drop(self.begin_transfer(context)),
             Row::ContextPiece(piece) => drop(self.apply_context_piece(&piece)),
-            Row::Slice(slice) => drop(self.merge_slice(&slice)),
+            Row::Slice(slice) => drop(self.join(&slice)),
             // The transferred cells were those that differed, given all rows up to here. The effect of a lost
             // row is missing, so completing the transfer would make the clock cover writes that the cells
             // lack.
@@ -105,7 +98,6 @@ impl Replica {
             }
             Row::TransferCompleted => drop(self.complete_transfer()),
             Row::TransferAborted => self.abort_transfer(),
-            Row::DamageAccepted => self.log.advance(),
             Row::Lost => {
                 // Cells transferred around the lost row may be incomplete, so neither this session nor later
                 // ones may extend the clock.
@@ -123,7 +115,6 @@ impl Replica {
         if position <= self.recovered {
             let is_included = bundle.dots().all(|dot| self.clock.covers(dot));
             if is_included {
-                bundle.entries().iter().for_each(|entry| self.restore_in_quarantine(entry));
                 self.log.insert(position, bundle);
             }
             return is_included;
@@ -131,16 +122,5 @@ impl Replica {
         let is_new = self.recover(bundle);
         self.log.skip_to(position + 1);
         is_new
-    }
-
-    /// Applies a logged entry again if its cell has lost its effect. So a repair needn't wait until a peer
-    /// has fetched the entry, which one that is behind the log's start never does.
-    fn restore_in_quarantine(&mut self, entry: &Entry) {
-        if !self.is_quarantined(&entry.key) {
-            return;
-        }
-        let is_removed = self.cells.pending_removals().contains(entry.dot, &entry.key);
-        self.apply_to_cell(entry, is_removed);
-        self.cells.settle();
     }
 }

@@ -6,8 +6,7 @@
 //! ([`Replica::recover_checkpoint`](crate::Replica::recover_checkpoint)).
 
 use super::DerivedCellData;
-use crate::index::checkpoint_sketch;
-use crate::{Cell, Checkpoint, Decoder, Hlc, Part, pending_removals};
+use crate::{Cell, Checkpoint, Hlc, Part, pending_removals};
 use chinwag_base::{Digest, Key};
 use std::collections::BTreeMap;
 use std::fmt;
@@ -79,22 +78,6 @@ impl Checkpoint<CellStoreBuilder> {
         let removals = self.pending_removals.iter().map(|(dot, key)| pending_removals::term(key, *dot));
         removals.fold(self.cells.derived.digest, |sum, term| sum + term)
     }
-
-    /// Verifies the cells that remain after `removed` were quarantined, and makes the digest and the sketch
-    /// describe them. Returns false if further cells may be missing or outdated.
-    ///
-    /// No peer could show that later: a value that such a cell lacks looks removed by a write that the peer
-    /// has missed.
-    #[must_use]
-    pub fn verify_remaining_cells(&mut self, removed: usize) -> bool {
-        let remaining = checkpoint_sketch(self.cells.runs.iter().flatten().map(|(_, cell)| cell.sum));
-        let stored = std::mem::replace(&mut self.sketch, remaining.symbols().to_vec());
-        self.digest = Some(self.content_digest());
-        let mut decoder = Decoder::new(&remaining);
-        let difference = decoder.extend(&stored).and_then(|()| decoder.finish());
-        stored.is_empty()
-            || difference.is_ok_and(|it| it.ours_only.is_empty() && it.theirs_only.len() <= removed)
-    }
 }
 
 impl From<Vec<(Key, Vec<Part>)>> for CellStoreBuilder {
@@ -115,39 +98,5 @@ impl PartialEq for CellStoreBuilder {
 impl fmt::Debug for CellStoreBuilder {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_map().entries(self.iter()).finish()
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::{Op, Replica};
-    use chinwag_base::{ReplicaId, Value, WallTime};
-
-    fn write_all(replica: &mut Replica, value: &str) -> Checkpoint {
-        let set = |n| Op::Set {
-            key: format!("key/{n}").parse().unwrap(),
-            value: Value::new(value.as_bytes()).unwrap(),
-        };
-        replica.stage_local(&Vec::from_iter((0..100).map(set)), WallTime::from_unix_ms(1)).unwrap();
-        replica.commit();
-        replica.full_checkpoint()
-    }
-
-    #[test]
-    fn an_outdated_or_missing_cell_is_noticed_beside_quarantined_ones() {
-        let mut replica = Replica::new(ReplicaId::ZERO);
-        let old = write_all(&mut replica, "old");
-        let new = write_all(&mut replica, "new");
-        replica.sketch();
-        assert_eq!(replica.full_checkpoint(), new, "the whole sketch begins with the same symbols");
-        for removed in [1, 2, 10] {
-            let verify = |cells: &[_]| {
-                new.clone().with(CellStoreBuilder::from(cells.to_vec())).verify_remaining_cells(removed)
-            };
-            assert!(verify(&new.cells[removed..]));
-            assert!(!verify(&new.cells[removed + 1..]));
-            assert!(!verify(&[&new.cells[removed..99], &old.cells[99..]].concat()));
-        }
     }
 }

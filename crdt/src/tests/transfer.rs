@@ -444,53 +444,6 @@ fn a_value_that_an_abandoned_transfer_has_removed_does_not_return() {
     assert_eq!((receiver.digest(), receiver.pending_removals()), (ahead.digest(), 0));
 }
 
-#[test]
-fn a_transfer_repairs_a_damaged_cell_without_restoring_an_overwritten_value() {
-    let mut a = Replica::new(replica_id(1));
-    let mut b = Replica::new(replica_id(2));
-    for (k, v) in [("lost", "x"), ("kept", "y")] {
-        take(&mut b, &write(&mut a, set(k, v)));
-    }
-    let mut checkpoint = a.checkpoint();
-    checkpoint.cells.retain(|(k, _)| *k == key("kept"));
-    checkpoint.quarantined.insert(key("lost"));
-    let mut again = Replica::new(replica_id(3));
-    again.recover_checkpoint(checkpoint);
-    assert!(!again.integrity().may_serve_cells());
-    assert_eq!(again.len(), 1);
-    // A write that arrives now overwrites the damaged cell's value.
-    // The repair must not restore the old value.
-    let overwritten = write(&mut b, set("lost", "z"));
-    take(&mut again, &overwritten);
-    again.begin_transfer(a.transfer_context());
-    again.join(&a.slice_for_keys(&[key("lost")], usize::MAX).0);
-    again.complete_transfer();
-    assert!(again.integrity().may_serve_cells());
-    assert_eq!((again.digest(), again.pending_removals()), (b.digest(), 0));
-    assert_eq!(again.audit().faults, []);
-}
-
-#[test]
-fn log_rows_from_before_the_damage_of_a_cell_do_not_repair_it() {
-    let mut a = Replica::new(replica_id(1));
-    let mut behind = Replica::new(replica_id(2));
-    write(&mut a, add("s", "only here"));
-    write(&mut behind, add("s", "theirs"));
-    let mut checkpoint = a.checkpoint();
-    checkpoint.cells.clear();
-    checkpoint.quarantined.insert(key("s"));
-    let mut again = Replica::new(replica_id(3));
-    again.recover_checkpoint(checkpoint);
-    let slice = behind.slice_for_keys(&[key("s")], usize::MAX).0;
-    let context = behind.transfer_context();
-    let rows = [Row::TransferBegun(context), Row::Slice(slice), Row::TransferCompleted, Row::DamageAccepted];
-    for (position, row) in (2..).zip(rows) {
-        again.replay(position, row);
-        assert!(again.is_quarantined(&key("s")), "row {position}");
-    }
-    assert!(again.contains(&key("s"), &value("theirs")));
-}
-
 /// A reset counter leaves nothing behind once its reset baselines are dropped.
 #[test]
 fn a_reset_counter_stays_reset_after_its_reset_baselines_are_dropped() {

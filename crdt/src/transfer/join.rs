@@ -24,12 +24,6 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// Receiving a state transfer. `ours` is the clock of this replica, `theirs` the one that all senders cover.
 impl CellStore {
-    /// Whether the write `dot` has been applied to `key`: the local clock `ours` covers the dot,
-    /// and the cell isn't damaged.
-    pub(crate) fn has_seen(&self, ours: &Clock, key: &Key, dot: Dot) -> bool {
-        ours.covers(dot) && !self.quarantined().contains(key)
-    }
-
     /// Applies the pending removals and counter reset baselines of a transfer's context.
     /// Returns the changes that readers see.
     pub(crate) fn apply_context(&mut self, context: &TransferContext, ours: &Clock) -> Vec<Change> {
@@ -42,7 +36,7 @@ impl CellStore {
         for &(ref key, replica, baseline) in &context.baselines {
             let share = self.cell(key).counter().and_then(|counter| counter.share(replica));
             let is_live = share.is_some_and(|share| share.run.is_some());
-            if is_live || self.quarantined().contains(key) || !ours.covers_increment_run(replica, baseline) {
+            if is_live || !ours.covers_increment_run(replica, baseline) {
                 let part = Part::Share { replica, run: None, baseline: Some(baseline) };
                 self.replace_parts(key, &[], &[&part], &mut changes);
             }
@@ -80,11 +74,8 @@ impl CellStore {
     fn keys_within(&self, extent: &Extent) -> Vec<Key> {
         let Extent::Range { after, until } = extent else { return Vec::new() };
         let is_within = |key: &&Key| until.as_ref().is_none_or(|until| **key <= until.key);
-        let range = keys_after(after.as_ref());
-        let cells = self.range(range).map(|(key, _)| key);
-        // A damaged cell may have no content left, but must be repaired too.
-        let damaged = self.quarantined().range::<Key, _>(range);
-        cells.take_while(is_within).chain(damaged.take_while(is_within)).cloned().collect()
+        let keys = self.range(keys_after(after.as_ref())).map(|(key, _)| key);
+        keys.take_while(is_within).cloned().collect()
     }
 
     /// Compares a peer's parts of a cell with the local parts, using both clocks.
@@ -97,8 +88,6 @@ impl CellStore {
         ours: &Clock,
         theirs: &Clock,
     ) -> (Vec<Part>, Vec<&'a Part>) {
-        let is_damaged = self.quarantined().contains(key);
-        let we_cover = |dot: Dot| !is_damaged && ours.covers(dot);
         let cell = self.cell(key);
         let ids = ids_of(parts);
         let runs: BTreeSet<ReplicaId> = parts.iter().filter_map(Part::replica_with_increment_run).collect();
@@ -127,15 +116,13 @@ impl CellStore {
                     (Some(share), ..) if share.run.is_some() => {
                         share != Share { run: *run, baseline: *baseline }
                     }
-                    (_, None, Some(baseline)) => {
-                        is_damaged || !ours.covers_increment_run(*replica, *baseline)
-                    }
-                    _ => !we_cover(part.newest()),
+                    (_, None, Some(baseline)) => !ours.covers_increment_run(*replica, *baseline),
+                    _ => !ours.covers(part.newest()),
                 }
             }
             part => part.dot().is_some_and(|dot| {
                 our_ids.binary_search(&part.id()).is_err()
-                    && !we_cover(dot)
+                    && !ours.covers(dot)
                     && !self.pending_removals().contains(dot, key)
             }),
         };
@@ -162,11 +149,10 @@ impl CellStore {
         }
     }
 
-    /// Drops the pending removals whose dots the local clock `ours` now covers, unless the cell is damaged.
+    /// Drops the pending removals whose dots the local clock `ours` now covers.
     pub(crate) fn drop_applied_removals(&mut self, ours: &Clock) {
-        let is_known = |(dot, key): &(Dot, &Key)| self.has_seen(ours, key, *dot);
-        let known: BTreeSet<Dot> =
-            self.pending_removals().iter().filter(is_known).map(|(dot, _)| dot).collect();
+        let dots = self.pending_removals().iter().map(|(dot, _)| dot);
+        let known: BTreeSet<Dot> = dots.filter(|dot| ours.covers(*dot)).collect();
         for dot in known {
             self.take_pending_removals(dot);
         }

@@ -51,11 +51,7 @@ impl CellStore {
                     self.collect_replaced(key, self.cell(key), &removed, &new, &mut replaced);
                 }
             }
-            Row::Bundle(_)
-            | Row::TransferCompleted
-            | Row::TransferAborted
-            | Row::DamageAccepted
-            | Row::Lost => {}
+            Row::Bundle(_) | Row::TransferCompleted | Row::TransferAborted | Row::Lost => {}
         }
         replaced
     }

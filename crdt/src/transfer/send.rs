@@ -35,16 +35,6 @@ impl Replica {
         TransferContext { clock: self.clock().clone(), pending_removals, baselines: baselines.collect() }
     }
 
-    /// Whether this cell was damaged on disk and hasn't been repaired.
-    pub fn is_quarantined(&self, key: &Key) -> bool {
-        self.store().quarantined().contains(key)
-    }
-
-    /// The keys of damaged, unrepaired cells.
-    pub fn quarantined(&self) -> impl Iterator<Item = &Key> {
-        self.store().quarantined().iter()
-    }
-
     pub fn cells(&self) -> usize {
         self.store().len()
     }

@@ -42,11 +42,6 @@ pub(crate) fn hint(node: &Node, reporter: &Reporter) -> String {
 pub(crate) fn problem(node: &Node, reporter: &Reporter, _: Moment) -> Option<Problem> {
     let integrity = node.gossip().replica().integrity();
     let names = names(reporter, members(node)).filter(|_| integrity.may_read_all())?;
-    let effect = if integrity.may_serve_cells() {
-        ""
-    } else {
-        "; meanwhile a member that is far behind can't catch up with this one"
-    };
-    let message = format!("{names} may have writes that this member's disk has lost{effect}");
+    let message = format!("{names} may have writes that this member's disk has lost");
     Some(Problem { kind: AWAITED_PROBLEM.into(), message, hint: Some(hint(node, reporter)) })
 }

@@ -13,7 +13,7 @@ use crate::events::{EventSink, LogEvent};
 use chinwag_api::event::Level;
 use chinwag_api::{Finding, human, on_member};
 use chinwag_base::{DiskError, DiskErrorKind, Moment};
-use chinwag_crdt::{Loss, Lost};
+use chinwag_crdt::Loss;
 use chinwag_os::{Progress, lock};
 use chinwag_store::disk;
 use std::collections::BTreeMap;
@@ -300,17 +300,9 @@ pub(super) fn fault_problems(gauges: &Gauges, now: Moment) -> impl Iterator<Item
 
 /// The problem of an incomplete replica; `None` for a complete one.
 pub(super) fn loss_problem(loss: &Loss, hint: impl FnOnce() -> String) -> Option<Problem> {
-    let lost = match &loss.lost {
-        Lost::Nothing => return None,
-        Lost::Rows => {
-            "writes to unknown keys, and refuses to read any key that wasn't set afterwards".to_owned()
-        }
-        Lost::Keys(keys) if keys.len() == 1 => format!("the key {}, and refuses to read it", keys.first()?),
-        Lost::Keys(keys) => {
-            format!("{} and {} more keys, and refuses to read them", keys.first()?, keys.len() - 1)
-        }
-    };
-    Some(Problem::new(ProblemKind::Incomplete, format!("this member has lost {lost}"), hint()))
+    let message =
+        "this member has lost writes to unknown keys, and refuses to read any key that wasn't set afterwards";
+    loss.is_incomplete.then(|| Problem::new(ProblemKind::Incomplete, message, hint()))
 }
 
 /// The problem of stalled anti-entropy, given each peer's name and the time since its last progress.

@@ -9,7 +9,6 @@ use chinwag_api::NodeEvent;
 use chinwag_api::event::Level;
 
 const EVENTS: &[&str] = &[
-    "cells.lost",
     "clock.ahead",
     "conflict",
     "converged",

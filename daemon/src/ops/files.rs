@@ -52,7 +52,7 @@ pub(crate) async fn list(state: &State, query: FilesQuery) -> Result<Files, Fail
     let pattern = parse_pattern(query.pattern.as_deref().map(normalize_name).as_deref())?;
     let removed = query.removed;
     let listed = engine.query(move |node, reporter, _| {
-        let replica = reader::read(node, reporter, Scope::Files(pattern.prefix()))?;
+        let replica = reader::read(node, reporter, Scope::Files)?;
         let mut found = files::list_with_prefix(replica, pattern.prefix(), removed);
         found.retain(|file| pattern.matches(file.name.as_str()));
         Ok::<_, Failure>(describe(found, node, reporter))

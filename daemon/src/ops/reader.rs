@@ -1,11 +1,10 @@
 //! The only way from an operation to the keys. A read states what its answer depends on, and is refused if
 //! this member may have lost that ([`chinwag_crdt::loss`]).
 
-use super::key::is_listed;
 use crate::engine::{Engine, awaited};
 use crate::events::Reporter;
 use chinwag_api::{Failure, Kind, Pattern};
-use chinwag_base::{FileName, Key, ReservedPrefix};
+use chinwag_base::{FileName, Key};
 use chinwag_crdt::Replica;
 use chinwag_node::{Node, files};
 
@@ -15,8 +14,7 @@ pub(super) enum Scope<'a> {
     Key(&'a Key),
     Keys(&'a Pattern),
     File(&'a FileName),
-    /// The files whose names have this prefix.
-    Files(&'a str),
+    Files,
     Services,
     All,
 }
@@ -49,22 +47,17 @@ pub(super) async fn check_complete(engine: &Engine) -> Result<(), Failure> {
 }
 
 fn lost_within(replica: &Replica, scope: Scope<'_>) -> Option<String> {
-    let is_service = |key: &str| ReservedPrefix::of(key) == Some(ReservedPrefix::Services);
     match scope {
         _ if replica.integrity().may_read_all() => None,
         Scope::Key(key) => replica.may_have_lost(key).then(|| key.to_string()),
         // A pattern that ends with a slash stands for all keys below it.
         Scope::Keys(pattern) => match pattern.literal().filter(|key| !key.ends_with('/')).map(str::parse) {
             Some(Ok(key)) => lost_within(replica, Scope::Key(&key)),
-            _ => {
-                replica.may_have_lost_any(|key| is_listed(pattern, key)).then(|| "some of these keys".into())
-            }
+            _ => Some("some of these keys".into()),
         },
         Scope::File(name) => files::may_have_lost(replica, name).then(|| format!("the file {name}")),
-        Scope::Files(prefix) => {
-            files::may_have_lost_any(replica, prefix).then(|| "the names of files".into())
-        }
-        Scope::Services => replica.may_have_lost_any(is_service).then(|| "services".into()),
+        Scope::Files => Some("the names of files".into()),
+        Scope::Services => Some("services".into()),
         Scope::All => Some("keys or files".into()),
     }
 }

@@ -52,7 +52,7 @@ impl Gossip {
     }
 
     /// Whether `peer` has acknowledged all durable local writes on its current connection. False for an
-    /// unconnected peer, and for one with the same writes and another state, which may have damaged cells.
+    /// unconnected peer, and for one with the same writes and another state.
     pub fn has_acknowledged_all(&self, peer: NodeId) -> bool {
         self.state.peers().get(&peer).is_some_and(|peer| match peer.summary() {
             Some(theirs) if theirs.clock == self.replica().clock_digest() => self.state.is_in_sync(peer),

@@ -1,24 +1,33 @@
-//! Damaged cells, full disks and lost members during state transfers.
+//! Damaged stores, full disks and lost members during state transfers.
 
 use super::transfer::{settle, with_short_log, world_with_empty_newcomer};
 use super::world::*;
-use crate::{Event, Input, Message, Summary};
-use chinwag_base::Digest;
-use chinwag_crdt::{Dot, Op};
+use crate::{Event, Input};
+use chinwag_base::{ReplicaId, WallTime};
+use chinwag_crdt::{Op, Replica};
 use std::time::Duration;
 
 const MS: Duration = Duration::from_millis(1);
 
-/// Damages the n-th cell of a node's checkpoint.
-fn damage_cell(world: &mut World, node: usize, n: usize) {
-    let nth = world.nodes[node].disk.log_len() + n;
+/// Damages the n-th row of a stopped node's disk. The rows of the log come first, and then the cells.
+fn damage_row(world: &mut World, node: usize, n: usize) {
     let mut rows = 0..;
-    world.nodes[node].disk.damage(|| rows.next() == Some(nth));
+    let disk = &mut world.nodes[node].disk;
+    disk.damage(WallTime::from_unix_ms(0), || rows.next() == Some(n));
+    let left = disk.read();
+    world.nodes[node].durable =
+        Replica::recovered(ReplicaId::ZERO, left.checkpoint, left.rows).clock().clone();
 }
 
-/// Builds a world where node 2's cell `aaa` is damaged. Node 2's only peer, node 1, never got that write;
-/// node 0 has it but isn't connected to node 2.
-fn world_with_unrepaired_cell() -> World {
+/// Damages the n-th cell of a stopped node's checkpoint, so that its store is replaced.
+fn damage_cell(world: &mut World, node: usize, n: usize) {
+    assert!(n < world.nodes[node].disk.cells_len());
+    damage_row(world, node, world.nodes[node].disk.log_len() + n);
+}
+
+/// Builds a world where node 2 has lost the key `aaa` with its store. Node 2's only peer, node 1, never got
+/// that write; node 0 has it but isn't connected to node 2.
+fn world_with_a_lost_key() -> World {
     let mut world = with_short_log(3, 21, 2_000);
     world.write(0, vec![set("old", "x")]);
     settle(&mut world);
@@ -31,76 +40,27 @@ fn world_with_unrepaired_cell() -> World {
     }
     world.run(3_000 * MS);
     assert!(world.written(asked).met && world.read(2, "aaa").is_some());
+    let confirmed = world.gossip(2).confirmed();
     world.crash(2);
+    world.nodes[2].disk.store_confirmed(confirmed);
     damage_cell(&mut world, 2, 0);
     world.start(2);
-    assert_eq!(damaged_keys(&world, 2), ["aaa"]);
     world.connect(1, 2);
     world.run(20_000 * MS);
     for i in 0..1_200 {
         world.write(2, vec![set(&format!("m{i:04}"), "x")]);
         world.run(2 * MS);
     }
-    assert_eq!(damaged_keys(&world, 2), ["aaa"]);
+    assert!(is_incomplete(&world, 2) && world.read(2, "aaa").is_none());
     world
 }
 
-/// Connects the suspended node 0 to node 2, and delivers only a summary with this clock digest from node 0.
-fn connect_and_send_only_a_summary(world: &mut World, clock: Digest) {
-    let state = Digest::of("a test", &[2]);
-    let summary = Summary { number: 1_000_000, clock, state, unsettled: false };
-    world.stop(0);
-    world.connect(0, 2);
-    world.run(100 * MS);
-    world.handle(2, Input::Message { from: id(0), message: Message::Summary { summary, ask: false } });
-}
-
-/// Asserts that node 2's cell is still damaged, then resumes node 0 and asserts that every node gets the
-/// cell's value.
-fn assert_repair_completes_after_resume(world: &mut World) {
-    assert_eq!(damaged_keys(world, 2), ["aaa"]);
-    world.resume(0);
+#[test]
+fn a_lost_key_survives_a_peer_that_lacks_it() {
+    let mut world = world_with_a_lost_key();
     world.connect_all();
     world.run(60_000 * MS);
     assert_eq!([0, 1, 2].map(|n| world.read(n, "aaa").is_some()), [true; 3]);
-}
-
-fn damaged_keys(world: &World, node: usize) -> Vec<String> {
-    world.gossip(node).replica().quarantined().map(|key| key.to_string()).collect()
-}
-
-#[test]
-fn a_cell_is_not_repaired_from_a_peer_that_lacks_its_writes() {
-    let mut world = world_with_unrepaired_cell();
-    world.connect_all();
-    world.run(60_000 * MS);
-    assert_eq!([0, 1, 2].map(|n| world.read(n, "aaa").is_some()), [true; 3]);
-}
-
-/// All nodes are connected, but node 2 knows only that node 0's clock differs,
-/// not which writes the clock covers.
-#[test]
-fn a_cell_repair_waits_for_the_clock_of_a_peer_that_sent_only_a_summary() {
-    let mut world = world_with_unrepaired_cell();
-    connect_and_send_only_a_summary(&mut world, Digest::of("a test", &[1]));
-    world.run(5_000 * MS);
-    assert_repair_completes_after_resume(&mut world);
-}
-
-/// Node 0 sent its summary before node 2 reached the same clock through another peer.
-#[test]
-fn a_cell_repair_waits_for_a_peer_whose_summary_matches_the_local_clock() {
-    let mut world = world_with_unrepaired_cell();
-    world.run(2_000 * MS);
-    // Node 0 has received the next write of node 1 before node 2 has.
-    let mut clock = world.gossip(2).replica().clock().clone();
-    let writer = dot(1, world.nodes[1].generation, 1).replica;
-    assert!(clock.insert(Dot::new(writer, clock.last(writer) + 1)));
-    connect_and_send_only_a_summary(&mut world, clock.digest());
-    world.write(1, vec![set("w", "x")]);
-    world.run(5_000 * MS);
-    assert!(*world.gossip(2).replica().clock() == clock);
-    assert_repair_completes_after_resume(&mut world);
 }
 
 /// `chinwag doctor --store` compares a replay of the store with the running replica,
@@ -118,13 +78,7 @@ fn the_repair_of_a_lost_log_row_survives_a_restart() {
     world.run(100 * MS);
     assert_eq!(world.gossip(0).replica().log_len(), 0);
     world.crash(1);
-    let mut rows = 0..;
-    world.nodes[1].disk.damage(|| rows.next() == Some(1));
-    let mut left = chinwag_crdt::Replica::new(chinwag_base::ReplicaId::ZERO);
-    for (position, row) in world.nodes[1].disk.read().rows {
-        left.replay(position, row);
-    }
-    world.nodes[1].durable = left.clock().clone();
+    damage_row(&mut world, 1, 1);
     world.start(1);
     assert_eq!(world.gossip(1).replica().len(), 2);
     world.connect_all();
@@ -138,17 +92,17 @@ fn the_repair_of_a_lost_log_row_survives_a_restart() {
 }
 
 #[test]
-fn the_repair_of_a_cell_survives_a_restart() {
-    let mut world = world_with_unrepaired_cell();
+fn the_repair_of_a_replaced_store_survives_a_restart() {
+    let mut world = world_with_a_lost_key();
     world.connect_all();
     world.run(60_000 * MS);
     world.crash(2);
     world.start(2);
-    assert!(damaged_keys(&world, 2).is_empty() && world.read(2, "aaa").is_some());
+    assert!(!is_incomplete(&world, 2) && world.read(2, "aaa").is_some());
 }
 
 #[test]
-fn two_members_with_a_damaged_cell_each_repair_each_other() {
+fn two_members_with_a_damaged_cell_each_become_complete_and_agree() {
     let mut world = with_short_log(2, 1, 2_000);
     for i in 0..200 {
         world.write(0, vec![set(&format!("k{i:03}"), "x")]);
@@ -164,8 +118,7 @@ fn two_members_with_a_damaged_cell_each_repair_each_other() {
     world.start(1);
     world.connect_all();
     world.run(600_000 * MS);
-    let damaged = [0, 1].map(|n| world.gossip(n).replica().quarantined().count());
-    assert_eq!(damaged, [0, 0]);
+    assert!(!is_incomplete(&world, 0) && !is_incomplete(&world, 1) && world.digests().len() == 1);
 }
 
 #[test]
@@ -324,7 +277,7 @@ fn replace_store(world: &mut World, node: usize) {
     world.crash(node);
     world.nodes[node].disk = Default::default();
     world.nodes[node].durable = Default::default();
-    world.nodes[node].disk.salvage(chinwag_base::WallTime::from_unix_ms(0));
+    world.nodes[node].disk.salvage(WallTime::from_unix_ms(0));
     world.start(node);
 }
 
@@ -406,8 +359,8 @@ fn the_only_member_stays_incomplete_until_the_loss_is_accepted() {
 
 #[test]
 fn an_accepted_loss_deletes_nothing_on_a_peer() {
-    let mut world = world_with_unrepaired_cell();
-    assert!(may_have_lost(&world, 2, "aaa") && !may_have_lost(&world, 2, "k000"));
+    let mut world = world_with_a_lost_key();
+    assert!(may_have_lost(&world, 2, "aaa"));
     world.handle(2, Input::AcceptLoss);
     world.run(120_000 * MS);
     assert!(!may_have_lost(&world, 2, "aaa"));
@@ -434,12 +387,9 @@ fn world_far_ahead_with_a_damaged_cell(nodes: usize, last_value: Option<&str>) -
 }
 
 #[test]
-fn a_peer_that_is_far_behind_repairs_a_cell_once_all_members_are_asked() {
+fn a_peer_that_is_far_behind_returns_the_old_values_and_gets_those_in_the_log() {
     for last_value in [None, Some("unsent")] {
         let mut world = world_far_ahead_with_a_damaged_cell(3, last_value);
-        world.connect(0, 1);
-        world.run(60_000 * MS);
-        assert_eq!(damaged_keys(&world, 0), ["aaa"], "node 2 may have a later value");
         world.connect_all();
         world.run_until(60_000 * MS, "all agree", |world| world.digests().len() == 1);
         let Some(chinwag_crdt::KeyContent::Register { siblings, .. }) = world.read(1, "aaa") else {
@@ -447,34 +397,8 @@ fn a_peer_that_is_far_behind_repairs_a_cell_once_all_members_are_asked() {
         };
         let values: Vec<&[u8]> = siblings.iter().map(|sibling| sibling.value.as_bytes()).collect();
         assert_eq!(values, [last_value.unwrap_or("shared").as_bytes()]);
-        assert!(world.read(1, "k0/0").is_some());
+        assert!(world.read(1, "k59/49").is_some() && !is_incomplete(&world, 0));
     }
-}
-
-#[test]
-fn the_writes_of_members_with_the_same_damage_are_given_up_only_after_a_timeout() {
-    let mut world = with_short_log(3, 21, 20_000);
-    world.partition(&[2]);
-    world.write(0, vec![set("aaa", "x")]);
-    // Only node 1 restores the value from its log, which overflows afterwards.
-    for node in [1, 0] {
-        world.run(100 * MS);
-        restart_with_a_damaged_cell(&mut world, node);
-        for n in 0..50 {
-            world.write(0, vec![set(&format!("k{n}"), "x")]);
-            world.write(1, vec![set(&format!("l{n}"), "x")]);
-            world.run(100 * MS);
-        }
-    }
-    world.connect(0, 1);
-    world.run(60_000 * MS);
-    world.connect(0, 2);
-    world.connect(1, 2);
-    world.run(20_000 * MS);
-    assert!((0..2).all(|node| damaged_keys(&world, node) == ["aaa"]));
-    world.run_until(120_000 * MS, "all agree", |world| world.digests().len() == 1);
-    let is_saved = world.nodes[1].replaced.iter().any(|it| it.key.as_str() == "aaa");
-    assert!(is_saved || world.read(2, "aaa").is_some());
 }
 
 /// Node 0 has lost its store with a write that node 1 has confirmed, and has caught up with node 2.
@@ -540,7 +464,7 @@ fn restart_with_a_damaged_cell(world: &mut World, node: usize) {
     world.crash(node);
     damage_cell(world, node, 0);
     world.start(node);
-    assert_eq!(damaged_keys(world, node), ["aaa"]);
+    assert!(is_incomplete(world, node));
 }
 
 fn settled_world(nodes: usize) -> World {
@@ -557,7 +481,7 @@ fn write_each(world: &mut World, node: usize, ops: impl IntoIterator<Item = Op>)
 }
 
 #[test]
-fn a_member_ends_its_quarantine_if_its_log_restores_the_cell() {
+fn a_replaced_store_converges_whichever_writes_its_log_has() {
     for (shared, logged, later) in [
         (vec![], vec![set("aaa", "new")], vec![]),
         (vec![set("aaa", "old")], vec![set("aaa", "new")], vec![]),
@@ -581,30 +505,8 @@ fn a_member_ends_its_quarantine_if_its_log_restores_the_cell() {
 
         world.connect_all();
         world.run(60_000 * MS);
-        assert!(damaged_keys(&world, 0).is_empty() && !is_incomplete(&world, 0), "{case}");
+        assert!(!is_incomplete(&world, 0), "{case}");
         assert_eq!(world.digests().len(), 1, "{case}");
         assert_eq!(world.read(0, "aaa").is_none(), is_deleted, "{case}");
     }
-}
-
-#[test]
-fn a_writer_with_the_same_damage_is_asked_again_after_its_recovery() {
-    let mut world = settled_world(3);
-    world.partition(&[2]);
-    write_each(&mut world, 0, [set("aaa", "precious")]);
-    // Only this checkpoint keeps the write in the log, because node 2 still lacks it.
-    world.handle(0, Input::RequestCheckpoint);
-    world.run(100 * MS);
-    world.connect_all();
-    world.run(5_000 * MS);
-    restart_with_a_damaged_cell(&mut world, 1);
-    world.crash(0);
-    damage_cell(&mut world, 0, 0);
-    world.start(0);
-    assert_eq!([0, 1, 2].map(|n| world.read(n, "aaa").is_some()), [true, false, true]);
-
-    world.connect_all();
-    world.run(120_000 * MS);
-    assert_eq!([0, 1, 2].map(|n| world.read(n, "aaa").is_some()), [true; 3]);
-    assert!(!is_incomplete(&world, 0) && !is_incomplete(&world, 1));
 }

@@ -639,7 +639,7 @@ impl Node {
                 Row::TransferBegun(context) => self.transfer_clock = context.clock.clone(),
                 Row::ContextPiece(piece) => self.transfer_clock.merge(&piece.clock),
                 Row::TransferCompleted => self.durable.merge(&self.transfer_clock),
-                Row::Slice(_) | Row::TransferAborted | Row::DamageAccepted | Row::Lost => {}
+                Row::Slice(_) | Row::TransferAborted | Row::Lost => {}
             }
         }
         self.disk.commit(first, rows);

@@ -2,7 +2,6 @@
 //!
 //! An error ends the request; another peer may continue the session.
 
-use super::differing::DifferingCells;
 use super::{Request, Transfer, TransferMethod};
 use crate::context::Context;
 use crate::state::State;
@@ -101,14 +100,7 @@ impl Transfer {
             false => TransferMethod::BySketch { symbols, requested },
         };
         request.method = match &request.method {
-            TransferMethod::Opening { is_repair: true, .. } => {
-                let damaged = state.replica().quarantined().cloned().collect();
-                TransferMethod::ByKey {
-                    differing: DifferingCells::new(BTreeSet::new(), damaged),
-                    is_repair: true,
-                }
-            }
-            TransferMethod::Opening { symbols: requested, .. } => by_sketch(*requested),
+            TransferMethod::Opening { symbols: requested } => by_sketch(*requested),
             // The peer's cells have changed before its first sketch could be decoded.
             TransferMethod::BySketch { requested, .. } => by_sketch(*requested),
             TransferMethod::PendingRemovals => {
@@ -169,7 +161,7 @@ impl Transfer {
                 };
                 (*after == session.done && continues, until.is_none().then_some(Row::TransferCompleted))
             }
-            (Extent::Keys, TransferMethod::ByKey { differing, is_repair }) => {
+            (Extent::Keys, TransferMethod::ByKey { differing }) => {
                 let is_too_large = slice.cells.is_empty() && !left.is_empty();
                 if stale || is_too_large {
                     // The local clock doesn't cover the received cells yet, so the transfer can safely fall
@@ -178,8 +170,7 @@ impl Transfer {
                     return Ok(());
                 }
                 let is_within = differing.record_answer(slice.cells.iter().map(|(key, _)| key), left);
-                let end = if *is_repair { Row::TransferAborted } else { Row::TransferCompleted };
-                (is_within, differing.is_empty().then_some(end))
+                (is_within, differing.is_empty().then_some(Row::TransferCompleted))
             }
             _ => (false, None),
         };

@@ -38,12 +38,12 @@ impl CellServer {
     ) -> Result<Message, Refusal> {
         let unsent = self.unsent.remove(&from);
         let (number, unsent) = match request {
-            Message::Open { number, symbols, repair } => (number, prepare_context(replica, symbols, repair)),
+            Message::Open { number, symbols } => (number, prepare_context(replica, symbols)),
             Message::NextPiece { number } => (number, unsent),
             Message::MoreSymbols { number, have, first, symbols } => {
                 match more_symbols(replica, have, first, symbols) {
                     Some(symbols) => return Ok(Message::Symbols { number, symbols }),
-                    None => (number, prepare_context(replica, symbols, false)),
+                    None => (number, prepare_context(replica, symbols)),
                 }
             }
             Message::NextSlice { number, after } => {
@@ -70,20 +70,16 @@ impl CellServer {
 }
 
 /// Builds the context of a state transfer, with the first `symbols` symbols of the cells' sketch.
-/// Returns `None` if cells are damaged (unless `repair` is set), or if the clock can't be encoded exactly.
-fn prepare_context(replica: &Replica, symbols: u32, repair: bool) -> Option<UnsentContext> {
-    if !repair && !replica.integrity().may_serve_cells() {
-        return None;
-    }
+/// Returns `None` if the clock can't be encoded exactly.
+fn prepare_context(replica: &Replica, symbols: u32) -> Option<UnsentContext> {
     let symbols = first_symbols(replica, symbols);
-    // Requests by key need a context with all reset baselines. A large context is worth sending only for a
-    // repair; otherwise omit the sketch.
-    let by_key = (repair || !symbols.is_empty()).then(|| replica.transfer_context_by_key());
+    // Requests by key need a context with all reset baselines. If that is large, the sketch is omitted.
+    let by_key = (!symbols.is_empty()).then(|| replica.transfer_context_by_key());
     let is_cheap = |context: &TransferContext| {
         context.baselines.is_empty() || context.weight() <= TRANSFER_CONTEXT_PIECE_BYTES_MAX
     };
     let (context, symbols) = match by_key {
-        Some(context) if repair || is_cheap(&context) => (context, symbols),
+        Some(context) if is_cheap(&context) => (context, symbols),
         _ => (replica.transfer_context(), Vec::new()),
     };
     let pieces = context.into_pieces();
@@ -96,16 +92,12 @@ fn prepare_context(replica: &Replica, symbols: u32, repair: bool) -> Option<Unse
 /// needs a new context.
 fn more_symbols(replica: &Replica, have: u32, first: Symbol, symbols: u32) -> Option<Vec<Symbol>> {
     let mut more_symbols = first_symbols(replica, symbols);
-    let is_unchanged =
-        replica.integrity().may_serve_cells() && more_symbols.first() == Some(&first) && have <= symbols;
+    let is_unchanged = more_symbols.first() == Some(&first) && have <= symbols;
     is_unchanged.then(|| more_symbols.split_off(have as usize))
 }
 
 /// Builds the answer with the next cells in key order after the cursor `after`.
 fn next_slice(cx: &Context, replica: &Replica, number: u32, after: Option<&Cursor>) -> Message {
-    if !replica.integrity().may_serve_cells() {
-        return cells_unavailable_message(number);
-    }
     let slice = replica.slice_after(after, slice_bytes_max(cx));
     Message::Slice { number, slice, left: BTreeSet::new(), stale: false }
 }
@@ -121,11 +113,6 @@ fn answer_with_cells(
     if ids.len() + keys.len() > REQUESTED_CELLS_MAX {
         return Err(Refusal::MalformedWant);
     }
-    if !replica.integrity().may_serve_cells() && !ids.is_empty() {
-        return Ok(cells_unavailable_message(number));
-    }
-    // Omit the cells that are damaged on this node too.
-    keys.retain(|key| !replica.is_quarantined(key));
     let (named, all_found) = replica.keys_of(ids);
     keys.extend(named);
     let (slice, left) = replica.slice_for_keys(&keys, slice_bytes_max(cx));

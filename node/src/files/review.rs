@@ -5,7 +5,7 @@ use super::abandoned::AbandonedUploads;
 use super::manifests::{ManifestDecoder, Manifests};
 use super::version::Phase;
 use chinwag_base::{Core, Digest, Key, Moment, RequestId};
-use chinwag_crdt::{Dot, Replica};
+use chinwag_crdt::{Dot, Loss, Replica};
 use chinwag_dht::{CollectionMode, Dht, PinState, PinStates};
 use chinwag_gossip::{Convergence, Gossip};
 use chinwag_membership::Membership;
@@ -18,13 +18,14 @@ const PAUSE_PER_VERSION: Duration = Duration::from_micros(100);
 
 #[derive(Debug)]
 pub(crate) struct PinReview {
-    /// The digests of the replica's clock and cells at the last scan.
-    scanned: Option<(Digest, Digest)>,
+    /// The digests of the replica's clock and cells at the last scan, and the state of the lost pins then.
+    scanned: Option<(Digest, Digest, PinState)>,
     next_scan: Moment,
     /// The unfinished uploads at the last scan, by pin.
     uploads: BTreeMap<Dot, Key>,
-    /// The pins that may lack a value because their cell was lost, and not because their file was removed.
-    nameless: BTreeSet<Dot>,
+    /// The pins of stored chunks whose writes this node may have lost with a damaged disk. If no member has
+    /// such a write, no clock will ever cover it, so no removal can release the pin.
+    lost: BTreeSet<Dot>,
     abandoned: AbandonedUploads,
     manifests: Manifests,
 }
@@ -38,20 +39,16 @@ impl PinReview {
             scanned: None,
             next_scan: Moment::ZERO,
             uploads: BTreeMap::new(),
-            nameless: BTreeSet::new(),
+            lost: BTreeSet::new(),
             abandoned: AbandonedUploads::default(),
             manifests: Manifests::new(decode),
         }
     }
 
-    /// Starts the review for a replica that has just been recovered. If it has lost a name, each pin that
-    /// lacks a value now may be that file's. This process sees all later removals, so those still count.
-    pub(crate) fn start(&mut self, now: Moment, replica: &Replica, dht: &Dht) {
-        if replica.loss().has_lost_names
-            && let Some(states) = self.scan(now, replica)
-        {
-            self.nameless = dht.store().pins().filter(|pin| states.of(*pin) == PinState::Released).collect();
-        }
+    /// Starts the review for a replica that has just been recovered.
+    pub(crate) fn start(&mut self, replica: &Replica, dht: &Dht) {
+        let is_lost = |pin: &Dot| replica.loss().follows(*pin) && !replica.clock().covers(*pin);
+        self.lost = dht.store().pins().filter(is_lost).collect();
     }
 
     /// Passes the pins' states to the DHT if they may have changed, and ends abandoned uploads.
@@ -110,11 +107,7 @@ impl PinReview {
 
     fn pass_states(&mut self, now: Moment, gossip: &Gossip, dht: &mut Dht) {
         let replica = gossip.replica();
-        if !replica.loss().has_lost_names && !self.nameless.is_empty() {
-            self.nameless.clear();
-            self.scanned = None;
-        }
-        let digests = Some((replica.clock_digest(), replica.digest()));
+        let digests = Some((replica.clock_digest(), replica.digest(), state_of_lost_pins(replica.loss())));
         if self.scanned == digests {
             return;
         }
@@ -159,10 +152,21 @@ impl PinReview {
             }
         }
         self.manifests.set_named(&named);
-        // A peer has returned these names.
-        self.nameless.retain(|pin| !present.contains_key(pin));
-        present.extend(self.nameless.iter().map(|pin| (*pin, PinState::Nameless)));
+        self.lost.retain(|pin| !replica.clock().covers(*pin));
+        for pin in &self.lost {
+            present.entry(*pin).or_insert(state_of_lost_pins(replica.loss()));
+        }
         self.next_scan = now + PAUSE_PER_VERSION * present.len() as u32;
         is_readable.then(|| PinStates::new(replica.clock().clone(), present))
+    }
+}
+
+/// The state of a pin whose write is lost, and which has no value.
+fn state_of_lost_pins(loss: &Loss) -> PinState {
+    match loss.noticed_by {
+        _ if !loss.is_final() => PinState::Held,
+        Some(_) => PinState::Nameless,
+        // An operator has asked to delete the chunks without a name.
+        None => PinState::Released,
     }
 }

@@ -229,8 +229,7 @@ fn nothing_is_collected_while_cells_and_clock_may_disagree() {
     let writer = ReplicaId { node: keypair(2).id(), generation: Generation::new(1) };
     let pin = Dot::new(writer, 1);
     let chunk = Record::blob(*b"chunk", writer.node, WALL).pinned(pin).validate(WALL).unwrap();
-    let key = Upload::begin(&name(), 1)[0].key().clone();
-    for (unsettled, damaged, bytes_left) in [(false, None, 0), (true, None, 5), (false, Some(key), 5)] {
+    for (unsettled, is_incomplete, bytes_left) in [(false, false, 0), (true, false, 5), (false, true, 5)] {
         // The replica covers the pin and has no value for it.
         // The partial member list keeps the damage from being accepted.
         let mut recovered =
@@ -238,7 +237,7 @@ fn nothing_is_collected_while_cells_and_clock_may_disagree() {
         recovered.members.is_partial = true;
         recovered.state.checkpoint.clock = Clock::up_to(pin);
         recovered.state.checkpoint.unsettled = unsettled;
-        recovered.state.checkpoint.quarantined.extend(damaged);
+        recovered.state.checkpoint.loss.is_incomplete = is_incomplete;
         let mut world = World::new();
         let a = world.join_as(1, Role::Member, recovered);
         assert_eq!(world.collect(a, 0), bytes_left, "unsettled: {unsettled}");

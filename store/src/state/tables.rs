@@ -8,7 +8,7 @@ use super::database::{ReadError, corrupted, table};
 use super::rows::{Checksummed as _, to_row};
 use super::{CELLS, CHECKPOINT, ROWS, acknowledged, journal};
 use chinwag_base::{Digest, Key};
-use chinwag_crdt::{CellStoreBuilder, Checkpoint, Clock, Dot, Loss, Lost, Row, Session};
+use chinwag_crdt::{CellStoreBuilder, Checkpoint, Clock, Dot, Loss, Row, Session};
 use chinwag_gossip::Recovered;
 use redb::{ReadTransaction, ReadableTable, ReadableTableMetadata as _, WriteTransaction};
 use serde::de::DeserializeOwned;
@@ -84,8 +84,8 @@ pub(super) fn write(txn: &WriteTransaction, checkpoint: &Checkpoint, cut: u64) -
         pending_removals.chunks(ITEMS_PER_ROW).map(|removals| to_row(&removals)).collect(),
     ));
     lists.push((DIGEST, digest.iter().map(to_row).collect()));
-    let Loss { lost, noticed_by, synced, .. } = &checkpoint.loss;
-    lists.push((LOSS, vec![to_row(&(*lost == Lost::Rows, noticed_by))]));
+    let Loss { is_incomplete, noticed_by, synced } = &checkpoint.loss;
+    lists.push((LOSS, vec![to_row(&(is_incomplete, noticed_by))]));
     lists.push((SYNCED, synced.iter().map(to_row).collect()));
     let mut table = txn.open_table(CHECKPOINT)?;
     table.retain(|_, _| false)?;
@@ -186,19 +186,13 @@ pub(super) fn read_copy(table: &impl MultiRowTable, copy: &str) -> Result<Checkp
         digest: read_metadata_rows::<Digest>(table, copy, DIGEST)?.pop(),
         pending_removals: read_metadata_rows::<Vec<(Dot, Key)>>(table, copy, PENDING_REMOVALS)?.concat(),
         loss: read_loss(table, copy)?,
-        ..Checkpoint::default()
+        cells: Vec::new(),
     })
 }
 
 fn read_loss(table: &impl MultiRowTable, copy: &str) -> Result<Loss, ReadError> {
     let (is_incomplete, noticed_by) = read_metadata_rows(table, copy, LOSS)?.pop().unwrap_or_default();
-    let lost = if is_incomplete { Lost::Rows } else { Lost::Nothing };
-    Ok(Loss {
-        lost,
-        noticed_by,
-        has_lost_names: false,
-        synced: read_metadata_rows(table, copy, SYNCED)?.pop(),
-    })
+    Ok(Loss { is_incomplete, noticed_by, synced: read_metadata_rows(table, copy, SYNCED)?.pop() })
 }
 
 fn read_clock(table: &impl MultiRowTable, copy: &str, name: &str) -> Result<Clock, ReadError> {

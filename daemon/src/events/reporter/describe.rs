@@ -281,19 +281,11 @@ impl<'a> Describer<'a> {
                 .with("peer", self.name(from))
                 .with("cells", *cells)
                 .with("after_ms", millis(after)),
-            Gossip::Incomplete(chinwag_crdt::Lost::Keys(keys)) => {
-                LogEvent::new(Level::Error, "state.incomplete")
-                    .with("count", keys.len())
-                    .with("keys", first_keys(&Vec::from_iter(keys.iter().cloned())))
-            }
-            Gossip::Incomplete(_) => {
+            Gossip::Incomplete => {
                 LogEvent::new(Level::Error, "state.incomplete").with("lost", "writes to unknown keys")
             }
             Gossip::Complete { is_accepted } => LogEvent::new(Level::Info, "state.complete")
                 .with("by", if *is_accepted { "accept-loss" } else { "peers" }),
-            Gossip::CellsLost { keys } => LogEvent::new(Level::Error, "cells.lost")
-                .with("count", keys.len())
-                .with("keys", first_keys(keys)),
             Gossip::Replaced { from, keys, overwritten } => {
                 // Overwritten values are normal after a long absence; deleted keys are not.
                 let level = if *keys > 0 { Level::Warn } else { Level::Info };
@@ -344,9 +336,4 @@ fn round_to_tenths(phi: f64) -> Value {
 /// Milliseconds, rounded to tenths.
 pub(super) fn millis(duration: &std::time::Duration) -> Value {
     json!((duration.as_secs_f64() * 10_000.0).round() / 10.0)
-}
-
-/// A damaged disk may lose any number of cells, and a line must stay short.
-fn first_keys(keys: &[chinwag_base::Key]) -> String {
-    keys.iter().take(16).map(ToString::to_string).collect::<Vec<_>>().join(" ")
 }

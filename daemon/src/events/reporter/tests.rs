@@ -490,7 +490,7 @@ fn no_warning_ends_while_keys_or_members_may_be_missing() {
     assert!(ends_conflict(&node));
 
     let mut without_key = Recovered::default();
-    without_key.state.checkpoint.loss.add_key("note".parse().unwrap());
+    without_key.state.checkpoint.loss.is_incomplete = true;
     let mut without_members = Recovered::default();
     without_members.members.is_partial = true;
     for recovered in [without_key, without_members] {

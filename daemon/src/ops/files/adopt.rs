@@ -147,6 +147,8 @@ pub(crate) async fn delete_unindexed(state: &State) -> Result<u64, Failure> {
     }
     let bytes = released_bytes + engine.query(|node, _, _| unnamed_bytes(node)).await?;
     engine.send(Command::Input(chinwag_gossip::Input::ForgetLoss.into()))?;
+    // This waits until the lost pins are dropped, because the next process would take them for unknown ones.
+    super::delayed_collection(&engine).await?;
     engine.send(Command::Input(Input::DeleteUnnamed.into()))?;
     let progress = |node: &Node, _: &_, _| {
         let store = node.dht().store();

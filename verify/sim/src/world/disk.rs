@@ -5,7 +5,7 @@
 //! written; the world draws which.
 
 use crate::observation::{Damage, Host};
-use chinwag_base::{Generation, Key, ReplicaId, WallTime};
+use chinwag_base::{Generation, ReplicaId, WallTime};
 use chinwag_crdt::{Checkpoint, Clock, Dot, Replica, Row};
 use chinwag_dht::{Blob, BlobDisk, Change, Id, IndexEntry, IndexedContent};
 use chinwag_gossip::{MemoryStore, Recovered};
@@ -29,8 +29,6 @@ pub(crate) struct Disk {
     pub(crate) known_members: BTreeSet<Host>,
     /// The causal clock of a state transfer in progress.
     transfer_clock: Clock,
-    /// Keys whose cells (stored CRDT states) are damaged.
-    damaged: BTreeSet<Key>,
     /// The newest generation that a process has started on this disk.
     pub(crate) generation: Option<Generation>,
     /// The members and the access list.
@@ -62,24 +60,18 @@ impl Disk {
                 Row::TransferBegun(transfer_context) => self.transfer_clock = transfer_context.clock.clone(),
                 Row::ContextPiece(piece) => self.transfer_clock.merge(&piece.clock),
                 Row::TransferCompleted => self.covers.merge(&self.transfer_clock),
-                Row::Slice(_) | Row::TransferAborted | Row::DamageAccepted | Row::Lost => {}
+                Row::Slice(_) | Row::TransferAborted | Row::Lost => {}
             }
         }
         self.state.commit(first, rows);
     }
 
     pub(crate) fn checkpoint(&mut self, checkpoint: &Checkpoint, cut: u64) {
-        self.damaged = checkpoint.quarantined.clone();
         self.state.checkpoint(checkpoint.clone(), cut);
     }
 
-    /// Whether the disk contains the write `dot` to `key`, or the effect of that write.
-    pub(crate) fn holds(&self, dot: Dot, key: &Key) -> bool {
-        self.covers.covers(dot) && !self.damaged.contains(key)
-    }
-
-    /// As [`Disk::holds`], but also true for a damaged cell, which contains the writes made since the damage.
-    pub(crate) fn may_hold(&self, dot: Dot) -> bool {
+    /// Whether the disk contains the write `dot`, or the effect of that write.
+    pub(crate) fn holds(&self, dot: Dot) -> bool {
         self.covers.covers(dot)
     }
 
@@ -156,8 +148,9 @@ impl Disk {
 
     /// Makes about one row in eight of each table fail its checksum.
     fn corrupt(&mut self, wall: WallTime, rng: &mut ChaCha8Rng) {
-        self.state.damage(|| rng.random_bool(0.125));
-        // The time decides, so that the random numbers of the seeds that are kept as tests stay the same.
+        self.state.damage(wall, || rng.random_bool(0.125));
+        // This stands for damage of other pages. The time decides, so that the random numbers of the seeds
+        // that are kept as tests stay the same.
         if wall.unix_ms().is_multiple_of(3) {
             self.state.salvage(wall);
         }
@@ -165,7 +158,6 @@ impl Disk {
         let recovered = self.state.read();
         let replica = Replica::recovered(ReplicaId::ZERO, recovered.checkpoint, recovered.rows);
         self.covers = replica.clock().clone();
-        self.damaged = replica.quarantined().cloned().collect();
         let blobs = &mut self.blobs;
         self.records.retain(|id, entry| {
             let stays = !rng.random_bool(0.125);

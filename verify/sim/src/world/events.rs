@@ -171,9 +171,8 @@ impl World {
             E::MessageRefused { .. } => self.count("messages_refused"),
             E::TransferProgress { .. } | E::VisibilityChanged { .. } => {}
             E::TransferDone { .. } => self.count("transfers"),
-            E::Incomplete { .. } => self.count("starts_incomplete"),
+            E::Incomplete => self.count("starts_incomplete"),
             E::Complete { .. } => self.count("losses_repaired"),
-            E::CellsLost { .. } => self.count("cells_lost"),
             E::Replaced { .. } => self.count("transfers_that_deleted"),
             E::TransferRefused { .. } => self.count("cells_refused"),
             E::Forked { .. } => self.count("forks"),

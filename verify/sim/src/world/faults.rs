@@ -351,10 +351,9 @@ impl World {
         // are certain then.
         let trusts_transfers = self.plan.hostile.is_empty();
         let is_gone = |entry: &&Arc<Entry>| {
-            let has_copy = |disk: &Disk| {
-                disk.holds(entry.dot, &entry.key) && (trusts_transfers || disk.has_logged(entry.dot))
-            };
-            before.may_hold(entry.dot) && !self.honest_machines().any(|machine| has_copy(&machine.disk))
+            let has_copy =
+                |disk: &Disk| disk.holds(entry.dot) && (trusts_transfers || disk.has_logged(entry.dot));
+            before.holds(entry.dot) && !self.honest_machines().any(|machine| has_copy(&machine.disk))
         };
         let records = &before.records;
         let mut lost: Vec<LostWrite> =

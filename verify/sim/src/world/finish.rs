@@ -65,7 +65,6 @@ impl World {
             Stage::Mesh => {
                 if self.is_fully_connected() {
                     self.observe(Fact::Meshed);
-                    self.evict_hosts_that_block_a_repair();
                     self.enter(Stage::Converge);
                 } else if in_stage > MESH_TIMEOUT {
                     self.enter(Stage::Converge);

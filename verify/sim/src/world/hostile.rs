@@ -189,7 +189,7 @@ impl Hostile {
                 let replica = self.clock.replicas().choose(&mut self.rng);
                 replica.into_iter().for_each(|replica| _ = spans.insert(Dot::new(replica, 1)));
                 let requests = [
-                    Message::Open { number, symbols: 64, repair: false },
+                    Message::Open { number, symbols: 64 },
                     Message::NextSlice { number, after: None },
                     Message::Want { chunk: number, spans },
                     Message::WantClock,

@@ -16,10 +16,10 @@ impl World {
             return;
         }
         let writes = self.archive.values().map(|entry| (entry.dot, entry.key.clone()));
-        let lost = writes.filter(|(dot, key)| {
+        let lost = writes.filter(|(dot, _)| {
             let is_as_expected =
-                |other: Host| self.machines[other.index()].disk.holds(*dot, key) == (other != host);
-            before.holds(*dot, key) && self.hosts().all(is_as_expected)
+                |other: Host| self.machines[other.index()].disk.holds(*dot) == (other != host);
+            before.holds(*dot) && self.hosts().all(is_as_expected)
         });
         self.machines[host.index()].lost_writes = lost.collect();
     }
@@ -29,7 +29,7 @@ impl World {
         let mut lost = std::mem::take(&mut self.machines[host.index()].lost_writes);
         let mut facts = Vec::new();
         if let Some(replica) = self.serving_node(host).map(|node| node.gossip().replica()) {
-            lost.retain(|(dot, key)| !replica.clock().covers(*dot) || replica.is_quarantined(key));
+            lost.retain(|(dot, _)| !replica.clock().covers(*dot));
             for (_, key) in lost.iter().filter(|(_, key)| replica.get(key).is_none()) {
                 facts.push(Fact::LostKeyRead {
                     host,

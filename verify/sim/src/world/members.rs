@@ -7,7 +7,6 @@ use super::World;
 use super::machine::{FOUNDER, OpenRequest, grant_by_founder};
 use crate::observation::{Damage, Fact, Host};
 use chinwag_base::{AccessChange, AccessList, Grant, Keypair, Removal, RequestId, Role};
-use chinwag_crdt::{Clock, Dot, Replica};
 use chinwag_membership::Membership;
 use chinwag_node::{Input, LeaveError, Left};
 use rand::RngExt;
@@ -106,30 +105,6 @@ impl World {
                 && (is_gone || self.must_stop_at_healing(host))
             {
                 self.evict(host);
-            }
-        }
-    }
-
-    /// Evicts the hosts that are permanently gone, if the repair of a damaged cell waits for them.
-    ///
-    /// A node with a damaged cell serves no state transfer. If it alone has a write that isn't in its log, no
-    /// peer can ever cover its clock, and it gives the cell up only when all members are connected.
-    pub(super) fn evict_hosts_that_block_a_repair(&mut self) {
-        let running = self.running_hosts();
-        let replicas = || running.iter().filter_map(|host| self.node(*host)).map(|it| it.gossip().replica());
-        let is_blocked = |damaged: &Replica| {
-            let mut elsewhere = Clock::new();
-            replicas().filter(|it| it.me() != damaged.me()).for_each(|it| elsewhere.merge(it.clock()));
-            let mut only_here = damaged.clock().minus(&elsewhere);
-            only_here
-                .any(|(writer, mut counters)| counters.any(|n| damaged.bundle(Dot::new(writer, n)).is_none()))
-        };
-        if replicas().any(|replica| !replica.integrity().may_serve_cells() && is_blocked(replica)) {
-            for host in self.hosts().filter(|host| *host != FOUNDER && !running.contains(host)) {
-                if !self.knows_removal(FOUNDER, host) {
-                    self.count("evictions_for_a_repair");
-                    self.evict(host);
-                }
             }
         }
     }

@@ -39,7 +39,7 @@ impl World {
         let is_named = |key: &&Key| {
             let mut members = self.hosts().filter(|host| !self.removed.contains(host));
             self.naming_write(key)
-                .is_some_and(|dot| members.any(|it| self.machines[it.index()].disk.holds(dot, key)))
+                .is_some_and(|dot| members.any(|it| self.machines[it.index()].disk.holds(dot)))
         };
         let versions = self.files.iter().filter(|(_, version)| version.chunks.contains(&chunk));
         let named = versions.map(|(key, _)| key).filter(is_named).cloned().collect();
@@ -149,7 +149,7 @@ impl World {
         let Some(node) = self.node(host).filter(|_| !disk.blobs.is_empty()) else { return Vec::new() };
         let replica = node.gossip().replica();
         // Such a host keeps chunks that may have lost their name.
-        if !replica.integrity().may_read_all() || replica.loss().has_lost_names {
+        if !replica.integrity().may_read_all() {
             return Vec::new();
         }
         // An absent member may have the write that finishes an upload.
@@ -192,7 +192,7 @@ impl World {
         let is_alone = node.membership().records().count() <= 1;
         let precedes_loss = |pin: Dot| {
             let mut losses = self.hosts().filter_map(|host| Some(self.node(host)?.gossip().replica().loss()));
-            losses.any(|loss| loss.follows(pin) || loss.lost != chinwag_crdt::Lost::Nothing)
+            losses.any(|loss| loss.follows(pin) || loss.is_incomplete)
         };
         let registers = node.gossip().replica().stored_registers(ReservedPrefix::Files.as_str());
         let values: BTreeSet<Dot> =
