@@ -8,6 +8,7 @@
 //! - [`deltas`]: applying log entries in any order ([`chinwag_crdt::Replica`]).
 //! - [`cells`]: merging transferred cells between entries, in sessions that may be interrupted.
 //! - [`repairs`]: damaged disks, and the waits for their repair ([`chinwag_crdt::Integrity`]).
+//! - [`restores`]: writing the saved keys of a damaged store again ([`chinwag_crdt::restore`]).
 //! - [`access_list`]: evicting members by signed changes ([`chinwag_base::auth::access_list`]).
 //!
 //! `cargo test -p chinwag-model` checks one small configuration and one mutant of each model.
@@ -22,5 +23,6 @@ pub mod cells;
 pub mod check;
 pub mod deltas;
 pub mod repairs;
+pub mod restores;
 pub mod rumours;
 pub mod signatures;
