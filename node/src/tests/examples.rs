@@ -131,7 +131,7 @@ fn protocol_of_kinds(frame: &Frame) -> u16 {
 /// `crdt` has more, for its sketches and slices.
 #[test]
 fn digests_of_the_first_release_are_unchanged() {
-    let is_first = |version: &u16| *version == 10;
+    let is_first = |version: &u16| *version == 11;
     let mut replica = Replica::new(ReplicaId::ZERO);
     for (_, row) in rows().into_iter().filter(|(format, _)| is_first(format)) {
         if let Row::Bundle(bundle) = row {

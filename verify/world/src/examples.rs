@@ -4,7 +4,7 @@
 //! A file of examples has two lines for each, and comments after `#`:
 //!
 //! ```text
-//! 8 010607       the protocol version or the format that brought it, and its bytes. This line never changes.
+//! 10 010607      the protocol version or the format that brought it, and its bytes. This line never changes.
 //! Want { .. }    the decoded value. This line follows the names in the code.
 //! ```
 
