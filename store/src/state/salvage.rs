@@ -74,21 +74,26 @@ type Cells = Vec<(Key, Vec<Part>)>;
 
 /// Applies the bundles to the cells. `clock` is that of the checkpoint, if it could be read.
 fn build_state(cells: Cells, bundles: &[Arc<Bundle>], clock: Option<Clock>) -> Replica {
-    // Without a clock each bundle is applied, also one that the checkpoint includes, whose cell may be lost.
+    // A bundle that the clock covers is skipped, because the row that has replaced it may be the damaged one.
+    // If its cell is lost, the new store still gets it.
     let mut replica = Replica::new(ReplicaId::ZERO);
-    replica.recover_checkpoint(Checkpoint { cells, ..Checkpoint::default() });
+    let has_clock = clock.is_some();
+    replica.recover_checkpoint(Checkpoint {
+        cells,
+        clock: clock.unwrap_or_default(),
+        ..Checkpoint::default()
+    });
     for bundle in bundles {
         replica.recover(bundle.clone());
     }
     let mut state = replica.full_checkpoint();
-    let dots = state.cells.iter().flat_map(|(_, parts)| parts).map(Part::newest);
-    match clock {
-        Some(clock) => {
-            state.clock.merge(&clock);
-            dots.for_each(|dot| _ = state.clock.insert(dot));
+    for dot in state.cells.iter().flat_map(|(_, parts)| parts).map(Part::newest) {
+        if has_clock {
+            state.clock.insert(dot);
+        } else {
+            // A store that has one write of a member nearly always has that member's earlier ones.
+            state.clock.merge(&Clock::up_to(dot));
         }
-        // A store that has one write of a member nearly always has that member's earlier ones.
-        None => dots.for_each(|dot| state.clock.merge(&Clock::up_to(dot))),
     }
     let mut replica = Replica::new(ReplicaId::ZERO);
     replica.recover_checkpoint(state);
@@ -117,10 +122,13 @@ fn read_cells(file: &DamagedFile<'_>) -> Result<(Cells, BTreeSet<Key>), Failure>
         }
     }
     let mut pieces = file.with_carved(scanned, |(key, index, _): &Piece| (key.clone(), *index))?;
-    // Of several versions of a piece, the one with the latest write is inserted last, and stays.
-    let latest_write = |(.., parts): &Piece| {
-        parts.iter().map(|part| (part.newest().replica.generation, part.newest().counter)).max()
+    // Of several versions of a piece, the one with the latest write is inserted last, and stays. Only the
+    // values of a register have timestamps, which order the writes of different members.
+    let order = |part: &Part| {
+        let timestamp = if let Part::Sibling { hlc, .. } = part { Some(*hlc) } else { None };
+        (timestamp, part.newest().replica.generation, part.newest().counter)
     };
+    let latest_write = |(.., parts): &Piece| parts.iter().map(order).max();
     pieces.sort_by_cached_key(latest_write);
     let pieces: BTreeMap<_, _> =
         pieces.into_iter().map(|(key, index, parts)| ((key, index), parts)).collect();

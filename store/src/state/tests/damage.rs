@@ -35,6 +35,29 @@ async fn a_bad_log_row_is_skipped_and_the_rest_is_salvaged() {
     assert_eq!(counters, [1, 2, 3, 5, 6, 8, 9, 10]);
 }
 
+#[tokio::test]
+async fn an_old_log_row_does_not_return_beside_the_cell_that_has_replaced_it() {
+    let (_dir, path) = temp_store();
+    let mut replica = replica_with_keys(0);
+    let set = |key: &str, value: &str| Op::Set {
+        key: key.parse().unwrap(),
+        value: value.as_bytes().to_vec().try_into().unwrap(),
+    };
+    let delete = Op::Delete { key: "deleted".parse().unwrap(), kind: None };
+    for op in [set("k", "old"), set("deleted", "old"), set("k", "new"), delete] {
+        replica.stage_local(&[op], NOW).unwrap();
+    }
+    let rows = rows(replica.staged());
+    replica.commit();
+    create(&path, &Content { checkpoint: replica.full_checkpoint(), rows, ..Content::default() }).unwrap();
+    alter(&path, |txn| {
+        for position in [3, 4] {
+            txn.open_table(ROWS).unwrap().insert(position, [].as_slice()).unwrap();
+        }
+    });
+    assert_eq!(salvaged(&path).state.digest(), replica.digest());
+}
+
 /// A store in which `k10` and `k40` were deleted, and whose free pages still have their rows.
 async fn store_with_deleted_keys(path: &Path) -> Replica {
     let mut replica = replica_with_keys(60);
