@@ -13,7 +13,7 @@
 //! 1. A member restores only while all other members have exactly its state. Then a saved value whose dot
 //!    its clock doesn't cover is on no member, and can't arrive later to be counted twice.
 //! 2. A key that has a write which the damaged store lacked is left as it is, because that write may already
-//!    repeat the saved one.
+//!    repeat the saved one. A delete counts for as long as it is in the log.
 //! 3. A value that a known write has removed is not written. No element and no field is removed, because its
 //!    absence from the saved cells may be damage.
 //! 4. Two damaged members may have saved the same value. So a member first writes an [`announcement`], and
@@ -37,8 +37,8 @@ type KeyHash = [u8; 8];
 pub struct Restore {
     /// The saved cells. Its clock covers the writes that the damaged store had, also those that are lost.
     saved: Replica,
-    /// The keys in the records that the damaged store lacked.
-    restored: BTreeSet<KeyHash>,
+    /// The keys in the records, and in the rows of the log, that the damaged store lacked.
+    changed: BTreeSet<KeyHash>,
 }
 
 /// The step that restores one key.
@@ -55,23 +55,29 @@ pub enum KeyRestore {
 impl Restore {
     /// Prepares to restore `saved` on the replica `present`, which must be in sync with all members.
     pub fn new(saved: Replica, present: &Replica) -> Self {
-        let mut restored = BTreeSet::new();
+        let mut changed = BTreeSet::new();
         for record in present.stored_registers(RECORD_PREFIX).flat_map(|(_, siblings)| siblings) {
             if !saved.clock().covers(record.dot) {
                 let (hashes, _) = record.value.as_bytes().as_chunks();
-                restored.extend(hashes);
+                changed.extend(hashes);
             }
         }
-        Restore { saved, restored }
+        // A delete leaves no trace in the cells.
+        for (_, dot) in present.logged_after(0).filter(|(_, dot)| !saved.clock().covers(*dot)) {
+            let entries = present.entries(dot.replica, dot.counter..=dot.counter);
+            changed.extend(entries.map(|entry| hash_of(&entry.key.root())));
+        }
+        Restore { saved, changed }
     }
 
     pub fn saved(&self) -> &Replica {
         &self.saved
     }
 
-    /// Whether a restore that the damaged store didn't know has written `key`.
-    pub fn was_restored(&self, key: &Key) -> bool {
-        self.restored.contains(&hash_of(key))
+    /// Whether a restore or the log shows a change of `key` that the damaged store didn't know. The key may be
+    /// absent all the same.
+    pub fn was_changed(&self, key: &Key) -> bool {
+        self.changed.contains(&hash_of(key))
     }
 
     /// Whether `key` or a field of it has a write that the damaged store lacked.
@@ -92,7 +98,7 @@ impl Restore {
         if ops.is_empty() || is_same(self.saved.get(key).as_ref(), present.get(key).as_ref()) {
             return KeyRestore::Unneeded;
         }
-        if is_outdated || self.was_restored(key) || self.has_newer_write(present, key) {
+        if is_outdated || self.was_changed(key) || self.has_newer_write(present, key) {
             return KeyRestore::Superseded;
         }
         // A plain write is refused beside a value of another kind.

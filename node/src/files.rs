@@ -96,7 +96,7 @@ pub fn is_superseded(restore: &Restore, present: &Replica, file: &FileVersion) -
         let is_later_put = !version.is_removed() && version.added() > file.added;
         is_later_put || restore.has_newer_write(present, version.key())
     };
-    restore.was_restored(&key_of_name(&file.name))
+    restore.was_changed(&key_of_name(&file.name))
         || StoredVersion::all(present, &prefix_of(&file.name)).any(is_newer)
 }
 

@@ -43,6 +43,13 @@ impl Scene {
         self.present.commit();
     }
 
+    /// As a truncation of the log, or a state transfer.
+    fn forget_log(&mut self) {
+        let checkpoint = self.present.full_checkpoint();
+        self.present = Replica::new(self.present.me());
+        self.present.recover_checkpoint(checkpoint);
+    }
+
     fn plan(&self, name: &str) -> KeyRestore {
         let mut saved = Replica::new(ReplicaId::ZERO);
         saved.recover_checkpoint(self.damaged.full_checkpoint());
@@ -92,6 +99,7 @@ fn only_the_lost_increments_of_a_run_are_added() {
     scene.shared([increment("n", 100), increment("reset", 100)]);
     scene.lost([increment("n", 5), increment("reset", 5)]);
     scene.later([delete("reset", None)]);
+    scene.forget_log();
     assert_eq!(scene.restore("n"), Some(KeyContent::Counter(105)));
     assert_eq!(scene.restore("reset"), Some(KeyContent::Counter(5)));
 }
@@ -116,6 +124,17 @@ fn a_key_with_a_write_that_the_damaged_store_lacked_stays() {
 }
 
 #[test]
+fn a_key_that_was_deleted_since_the_damage_stays_deleted() {
+    let mut scene = Scene::new();
+    scene.lost([set("k", "old"), set("m.a", "v"), increment("n", 100)]);
+    scene.later([set("k", "new"), set("m.a", "new"), increment("n", 1)]);
+    scene.later([delete("k", None), delete("m.a", None), delete("n", None)]);
+    for name in ["k", "m", "n"] {
+        assert_eq!(scene.plan(name), KeyRestore::Superseded, "{name}");
+    }
+}
+
+#[test]
 fn a_value_that_a_known_write_has_removed_is_not_written() {
     let mut scene = Scene::new();
     scene.shared([set("deleted", "v"), increment("reset", 1), add("s", "eve")]);
@@ -126,6 +145,7 @@ fn a_value_that_a_known_write_has_removed_is_not_written() {
     scene.shared([delete("pending", None)]);
     scene.damaged = Replica::new(replica_id(1));
     scene.damaged.recover_checkpoint(saved);
+    scene.forget_log();
     for name in ["deleted", "reset", "pending"] {
         assert_eq!(scene.plan(name), KeyRestore::Unneeded, "{name}");
     }
@@ -161,6 +181,7 @@ fn a_key_that_was_restored_and_then_deleted_does_not_return() {
     scene.lost([set("k", "v"), set("other", "v")]);
     scene.restore("k");
     scene.later([record([&key("k")], 1), delete("k", None)]);
+    scene.forget_log();
     assert_eq!(scene.plan("k"), KeyRestore::Superseded);
     assert!(scene.restore("other").is_some());
 }
