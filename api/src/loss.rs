@@ -47,15 +47,20 @@ pub struct Restored {
     pub superseded: KeyList,
     /// The keys whose writes were refused, for example because a set is full.
     pub refused: KeyList,
-    /// The exports with the saved content of the `superseded` and the `refused` keys.
+    /// The keys and files whose time is over by this member's clock.
+    pub expired: KeyList,
+    /// The exports with the saved content of the `superseded`, `refused` and `expired` keys.
     pub unsent: Vec<PathBuf>,
     /// The files whose name has another version since the damage, and is left as it is.
     pub superseded_files: Vec<SavedFile>,
     /// The files of which no member has all chunks.
     pub unavailable_files: Vec<SavedFile>,
-    /// The keys whose own rows were damaged, and that no member has. Where whole pages were damaged, further
-    /// keys are lost without their names.
+    /// The keys whose own rows were damaged, and that no member has.
     pub unreadable: KeyList,
+    /// The keys that exist, but may be outdated or partial, because one of their rows was damaged.
+    pub partial: KeyList,
+    /// Whole pages were damaged, so further keys may be lost or outdated, and their names are unknown.
+    pub pages_failed: bool,
 }
 
 /// A file that a damaged store had named.

@@ -44,8 +44,10 @@ pub struct Restore {
 /// The step that restores one key.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum KeyRestore {
-    /// The overlay has each saved value, or has removed it, or the value has expired.
+    /// The overlay has each saved value, or has removed it.
     Unneeded,
+    /// The time of each lost value is over by this member's clock, which may be wrong.
+    Expired,
     /// The key has changed since, so the saved values are not written.
     Superseded,
     /// These operations restore the key. They are refused if the key changes before they are written.
@@ -90,10 +92,15 @@ impl Restore {
         let saved = self.saved.store();
         let mut ops = Vec::new();
         let mut is_outdated = false;
+        let mut has_expired_value = false;
         for (cell_key, cell) in std::iter::once((key, saved.cell(key))).chain(saved.beneath(key)) {
             let cell = SavedCell::new(cell_key, cell, present, wall);
             is_outdated |= cell.is_outdated();
+            has_expired_value |= cell.has_expired_value();
             ops.extend(cell.ops());
+        }
+        if ops.is_empty() && has_expired_value {
+            return KeyRestore::Expired;
         }
         if ops.is_empty() || is_same(self.saved.get(key).as_ref(), present.get(key).as_ref()) {
             return KeyRestore::Unneeded;
@@ -150,6 +157,11 @@ impl<'a> SavedCell<'a> {
         let timestamp = |part: &Part| if let Part::Sibling { hlc, .. } = part { Some(*hlc) } else { None };
         let Some(lost) = self.lost.iter().filter_map(timestamp).max() else { return false };
         self.present.store().parts_of(self.key).any(|part| timestamp(&part) > Some(lost))
+    }
+
+    fn has_expired_value(&self) -> bool {
+        let mut leases = self.lost.iter().filter_map(|part| self.cell.lease_of(part.newest()));
+        leases.any(|lease| matches!(lease, Lease::Until { unix_ms, .. } if unix_ms <= self.wall.unix_ms()))
     }
 
     fn ops(&self) -> Vec<Op> {

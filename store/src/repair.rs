@@ -50,12 +50,12 @@ pub fn salvage_store(path: &Path, credentials: Option<&Credentials>) -> Result<(
         .filter(|writer| credentials.is_some_and(|it| it.grant.node() == writer.node));
     let generation = own.map(|writer| writer.generation).fold(generation, Generation::max);
     let rows = salvage_log(bundles, clock::wall());
-    if !state.is_empty() || !unreadable.is_empty() {
+    if !state.is_empty() || !unreadable.keys.is_empty() {
         salvaged::save(dir_of(path), &state, unreadable.clone())?;
     }
     let aside = replace(path, |new| state::create(new, &Content { rows, generation, ..Content::default() }))?;
     begin_repair(path);
-    Ok((aside, unreadable.into_iter().collect()))
+    Ok((aside, unreadable.keys.into_iter().collect()))
 }
 
 /// Replaces the damaged index of records at `path` by one with its intact rows.

@@ -30,6 +30,15 @@ pub struct SalvagedStore {
     path: PathBuf,
 }
 
+/// What could not be read in the cells of a damaged store.
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+pub struct Unreadable {
+    /// The keys and fields that have a damaged row.
+    pub keys: BTreeSet<Key>,
+    /// Whole pages have failed, so further keys may be lost or outdated.
+    pub has_failed_pages: bool,
+}
+
 /// The salvaged stores in the data directory `dir`. The newest is first, because its values are the latest.
 pub fn list(dir: &Path) -> Vec<SalvagedStore> {
     let mut paths = matching_paths(dir, PREFIX, ".redb");
@@ -37,9 +46,9 @@ pub fn list(dir: &Path) -> Vec<SalvagedStore> {
     paths.into_iter().map(|path| SalvagedStore { path }).collect()
 }
 
-/// Durably saves `state`, and the keys whose rows were `unreadable`, in the data directory `dir`. The names
-/// of the files depend only on `state`, so a start that repeats an interrupted salvage replaces them.
-pub(crate) fn save(dir: &Path, state: &Replica, unreadable: BTreeSet<Key>) -> Result<(), Failure> {
+/// Durably saves `state`, and what was `unreadable`, in the data directory `dir`. The names of the files
+/// depend only on `state`, so a start that repeats an interrupted salvage replaces them.
+pub(crate) fn save(dir: &Path, state: &Replica, unreadable: Unreadable) -> Result<(), Failure> {
     let path = dir.join(format!("{PREFIX}{}.redb", unsent::digest_of(state)));
     let unfinished = path.with_extension("building");
     let content = Content { checkpoint: state.full_checkpoint(), unreadable, ..Content::default() };
@@ -60,8 +69,7 @@ impl SalvagedStore {
         state::read_replica(&self.path)
     }
 
-    /// The keys and fields whose rows were damaged.
-    pub fn read_unreadable(&self) -> Result<Vec<Key>, Failure> {
+    pub fn read_unreadable(&self) -> Result<Unreadable, Failure> {
         state::read_unreadable(&self.path)
     }
 

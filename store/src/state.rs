@@ -52,6 +52,7 @@ pub use storage::{Compacted, PendingWriter, StateStorage, StorageEvent};
 
 use super::format::FORMAT;
 use crate::missing::is_missing_or_empty;
+use crate::salvaged::Unreadable;
 use chinwag_api::Failure;
 use chinwag_base::{Generation, Key, ReplicaId, WallTime};
 use chinwag_crdt::{Checkpoint, Replica, Row};
@@ -72,6 +73,8 @@ const CHECKPOINT: TableDefinition<(&str, u32), &[u8]> = TableDefinition::new("ch
 const INVITES: TableDefinition<&[u8], &[u8]> = TableDefinition::new("invites");
 const ACKNOWLEDGED: TableDefinition<u64, &[u8]> = TableDefinition::new("acknowledged");
 const UNREADABLE: TableDefinition<u64, &[u8]> = TableDefinition::new("unreadable");
+/// The row of [`META`] that exists if [`Unreadable::has_failed_pages`].
+const FAILED_PAGES: &str = "failed_pages";
 
 /// The tables that every store has, unless it is new.
 const TABLES: [&str; 5] = ["meta", "rows", "cells", "checkpoint", "invites"];
@@ -148,8 +151,8 @@ pub(crate) struct Content {
     pub(crate) acknowledged: acknowledged::Clocks,
     /// The next generation will be higher than this one.
     pub(crate) generation: Generation,
-    /// For a salvaged store: the keys whose rows were damaged.
-    pub(crate) unreadable: BTreeSet<Key>,
+    /// Only for a salvaged store.
+    pub(crate) unreadable: Unreadable,
 }
 
 /// Writes a new store to `path`, durably.
@@ -158,8 +161,11 @@ pub(crate) fn create(path: &Path, content: &Content) -> Result<(), Failure> {
         write_generation(txn, content.generation)?;
         tables::write(txn, &content.checkpoint, 0)?;
         tables::append(txn, (content.rows_after + 1..).zip(&content.rows))?;
-        for (index, key) in (0..).zip(&content.unreadable) {
+        for (index, key) in (0..).zip(&content.unreadable.keys) {
             txn.open_table(UNREADABLE)?.insert(index, key.to_row().as_slice())?;
+        }
+        if content.unreadable.has_failed_pages {
+            txn.open_table(META)?.insert(FAILED_PAGES, 1)?;
         }
         acknowledged::write(txn, &content.acknowledged)
     })
@@ -200,11 +206,18 @@ pub fn read_replica(path: &Path) -> Result<Replica, Failure> {
 }
 
 /// See [`Content::unreadable`].
-pub(crate) fn read_unreadable(path: &Path) -> Result<Vec<Key>, Failure> {
+pub(crate) fn read_unreadable(path: &Path) -> Result<Unreadable, Failure> {
     let view = open_view(path, FORMAT)?;
     read_guarded(path, || {
-        let Some(keys) = database::table(&view.begin_read()?, UNREADABLE)? else { return Ok(Vec::new()) };
-        keys.iter()?.map(|row| Key::from_row(row?.1.value()).map_err(ReadError::Damaged)).collect()
+        let txn = view.begin_read()?;
+        let has_failed_pages = txn.open_table(META)?.get(FAILED_PAGES)?.is_some();
+        let mut keys = BTreeSet::new();
+        if let Some(table) = database::table(&txn, UNREADABLE)? {
+            for row in table.iter()? {
+                keys.insert(Key::from_row(row?.1.value()).map_err(ReadError::Damaged)?);
+            }
+        }
+        Ok(Unreadable { keys, has_failed_pages })
     })
 }
 

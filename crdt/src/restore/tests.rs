@@ -193,7 +193,7 @@ fn a_value_keeps_the_end_of_its_lease() {
     scene.lost([with_lease(LeaseDuration::Ms(10), set("expired", "v"))]);
     scene.lost([with_lease(LeaseDuration::Ephemeral, add("ephemeral", "e"))]);
     scene.now = scene.now.plus_ms(3_998);
-    assert_eq!([scene.plan("expired"), scene.plan("ephemeral")], [const { KeyRestore::Unneeded }; 2]);
+    assert_eq!([scene.plan("expired"), scene.plan("ephemeral")], [KeyRestore::Expired, KeyRestore::Unneeded]);
     let KeyRestore::Write(ops) = scene.plan("k") else { panic!("writes") };
     assert_eq!(ops[0].split_conditions_and_lease().1, Some(LeaseDuration::Ms(6_000)));
 }

@@ -39,7 +39,7 @@ pub(crate) async fn list_lost_files(state: &State) -> Result<Vec<FileVersion>, F
 }
 
 /// Ends the incomplete state and restores the saved keys and files, or gives up the absent disk of the
-/// chunks. Nothing is deleted.
+/// chunks.
 ///
 /// # Errors
 /// If the disk or the daemon fails. A later request continues the restore.

@@ -10,12 +10,13 @@ use super::database::{ReadError, UncheckedView, read_guarded};
 use super::rows::{Checksummed, row_at};
 use super::{CELLS, CHECKPOINT, META, ROWS, journal, last_generation, tables};
 use crate::missing::is_missing_or_empty;
+use crate::salvaged::Unreadable;
 use chinwag_api::{Failure, Kind};
 use chinwag_base::limits::ROW_BYTES_MAX;
 use chinwag_base::{Generation, Key, ReplicaId};
 use chinwag_crdt::{Bundle, Checkpoint, Clock, Part, Replica, Row};
 use redb::{ReadTransaction, ReadableTable, ReadableTableMetadata, TableDefinition};
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::fs::File;
 use std::io::{self, Read as _};
 use std::path::Path;
@@ -28,8 +29,7 @@ pub(crate) struct Salvaged {
     /// The cells with the bundles applied. Its clock covers writes that may be missing, so this state must
     /// never be sent to a peer.
     pub(crate) state: Replica,
-    /// The keys and fields that have a damaged row.
-    pub(crate) unreadable: BTreeSet<Key>,
+    pub(crate) unreadable: Unreadable,
     /// The last generation, or zero if it can't be read.
     pub(crate) generation: Generation,
 }
@@ -110,15 +110,16 @@ fn read_clock(file: &DamagedFile<'_>) -> Result<Option<Clock>, Failure> {
     Ok(None)
 }
 
-/// Returns the cells, and the keys of the damaged rows.
-fn read_cells(file: &DamagedFile<'_>) -> Result<(Cells, BTreeSet<Key>), Failure> {
+fn read_cells(file: &DamagedFile<'_>) -> Result<(Cells, Unreadable), Failure> {
     type Piece = (Key, u32, Vec<Part>);
     let scanned = file.scan(CELLS, |(key, _)| Key::try_from(key).ok())?;
-    let mut unreadable = BTreeSet::new();
-    // In a failed page the names are noise too.
+    let mut unreadable = Unreadable::default();
     for run in scanned.split(Scanned::is_row) {
-        if let [Scanned::BadRow(Some(key))] = run {
-            unreadable.insert(key.clone());
+        match run {
+            [] => {}
+            [Scanned::BadRow(Some(key))] => _ = unreadable.keys.insert(key.clone()),
+            // In a failed page the names are noise too.
+            _ => unreadable.has_failed_pages = true,
         }
     }
     let mut pieces = file.with_carved(scanned, |(key, index, _): &Piece| (key.clone(), *index))?;

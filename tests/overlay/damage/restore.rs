@@ -55,6 +55,22 @@ fn has_salvaged_store(daemon: &Daemon) -> bool {
 }
 
 #[tokio::test]
+async fn a_key_that_is_left_as_a_fragment_is_named() {
+    let env = TestEnv::new();
+    let [mut ada] = env.overlay(["ada"]).await;
+    run_all(&env, "ada", &["set other v", "sadd friends easy-to-find", "data compact", "sadd friends dan"])
+        .await;
+    // A stop would move the last write from the log to the cell.
+    ada.kill_9();
+    flip(&ada.data.join("store.redb"), b"easy-to-find", 0);
+    ada.restart().await;
+    let output = env.run("data accept-loss").await.exits(0);
+    let text = output.out + &output.err;
+    assert!(text.contains("possibly outdated or partial, because of a damaged row: friends"), "{text}");
+    assert_eq!(value(&env, "ada", "friends").await, "dan");
+}
+
+#[tokio::test]
 async fn the_only_member_gets_its_keys_and_its_file_back_by_one_command() {
     let env = TestEnv::new();
     let [mut ada] = env.overlay(["ada"]).await;
@@ -75,7 +91,7 @@ async fn the_only_member_gets_its_keys_and_its_file_back_by_one_command() {
     let output = env.run("data accept-loss").await.exits(0);
     let text = output.out + &output.err;
     assert!(text.contains("2,001 keys and 1 file (film) restored"), "{text}");
-    assert!(text.contains("the damage is in the key itself: key/0815"), "{text}");
+    assert!(text.contains("lost, because of a damaged row: key/0815"), "{text}");
     for _ in 0..2 {
         run_all(&env, "ada", &["data compact --chunks", "file get film -o copy"]).await;
         assert!(fs::read(env.path().join("copy")).unwrap() == film);

@@ -210,7 +210,7 @@ impl Restores {
         let saved = member.saved.take()?.load();
         let before = member.store.load();
         let is_restored = match plan {
-            KeyRestore::Superseded => false,
+            KeyRestore::Superseded | KeyRestore::Expired => false,
             KeyRestore::Unneeded => true,
             KeyRestore::Write(mut ops) => {
                 ops.extend((self.rules != Rules::WritesNoRecord).then(|| record([&key()], me as u64)));

@@ -7,8 +7,8 @@ use chinwag_base::key::printable;
 /// Continue after a damaged disk, and restore what it still had
 ///
 /// A member that has lost keys refuses to read them, with exit code 7, until another member has returned
-/// them. If no other member will, this command ends the wait. It deletes nothing: a member that comes back
-/// later still returns what it has.
+/// them. If no other member will, this command ends the wait. A member that comes back later still returns
+/// what it has.
 ///
 /// It then writes the keys and names the files that could be read in the damaged store, and that no member
 /// has. A key that has changed since is left as it is. For this step all other members must be online and in
@@ -77,9 +77,11 @@ fn print_restored(context: &mut Context, restored: &Restored) -> Result<(), Abor
     if let Some(file) = &restored.undo_file {
         out.note(&format!("The earlier content of the keys that existed is in {}", text::argument(file)))?;
     }
-    let lists: [(&KeyList, &str); 3] = [
-        (&restored.unreadable, "lost, because the damage is in the key itself"),
-        (&restored.superseded, "not restored, because of a later write"),
+    let lists: [(&KeyList, &str); 5] = [
+        (&restored.unreadable, "lost, because of a damaged row"),
+        (&restored.partial, "possibly outdated or partial, because of a damaged row"),
+        (&restored.superseded, "not restored, because of a write since the damage"),
+        (&restored.expired, "not restored, because the ttl is over by this machine's clock"),
         (&restored.refused, "not restored, because the present value has another type or is full"),
     ];
     for (list, what) in lists.into_iter().filter(|(list, _)| list.count > 0) {
@@ -88,6 +90,9 @@ fn print_restored(context: &mut Context, restored: &Restored) -> Result<(), Abor
     for file in &restored.unsent {
         let file = text::argument(file);
         out.note(&format!("  to compare the saved values: {import} {file} --existing overwrite --dry-run"))?;
+    }
+    if restored.pages_failed {
+        out.note("! whole pages of the store were damaged, so further keys may be lost or outdated")?;
     }
     let get = out.localize_hint("chinwag file get");
     for file in &restored.superseded_files {

@@ -2,7 +2,8 @@
 //! [`files::is_superseded`] decide what is written.
 //!
 //! Each batch records the keys that it restores, so a restore that is interrupted can be repeated. The
-//! salvaged store is removed last.
+//! salvaged store is removed last. A key that takes several batches, and is interrupted between them, then
+//! counts as changed, and is saved for an import.
 
 use crate::engine::State;
 use crate::events::LogEvent;
@@ -17,7 +18,7 @@ use chinwag_crdt::{KeyContent, KeyRestore, Op, Replica, Restore};
 use chinwag_gossip::Wait;
 use chinwag_node::files::{self, FileVersion};
 use chinwag_os::clock;
-use chinwag_store::salvaged::SalvagedStore;
+use chinwag_store::salvaged::{SalvagedStore, Unreadable};
 use chinwag_store::undo::{self, UndoTarget};
 use chinwag_store::unsent;
 use std::sync::Arc;
@@ -88,6 +89,14 @@ struct KeyWrite {
     present: Option<Cell>,
 }
 
+/// What became of one saved file.
+enum FileRestore {
+    Named,
+    /// Its name has a newer version.
+    Superseded,
+    Expired,
+}
+
 impl RunningRestore<'_> {
     /// Runs `read` with the present replica, on the driver's task.
     async fn query<T: Send + 'static>(
@@ -130,6 +139,10 @@ impl RunningRestore<'_> {
                 KeyRestore::Unneeded => {}
                 KeyRestore::Superseded => {
                     self.report.superseded.push(key.as_str());
+                    self.left.push(key);
+                }
+                KeyRestore::Expired => {
+                    self.report.expired.push(key.as_str());
                     self.left.push(key);
                 }
                 KeyRestore::Write(ops) => writes.push(KeyWrite { key, ops, present }),
@@ -199,44 +212,47 @@ impl RunningRestore<'_> {
     async fn restore_files(&mut self) -> Result<(), Failure> {
         for file in self.query(|restore, present| files::list_lost(restore.saved(), present)).await? {
             let saved = SavedFile { name: file.name.to_string(), hash: file.hash };
-            let list = match self.restore_file(file).await {
-                Ok(true) => continue,
-                Ok(false) => &mut self.report.superseded_files,
+            match self.restore_file(file).await {
+                Ok(FileRestore::Named) => {
+                    self.report.files.push(saved.name);
+                    continue;
+                }
+                Ok(FileRestore::Superseded) => self.report.superseded_files.push(saved.clone()),
+                Ok(FileRestore::Expired) => self.report.expired.push(&saved.name),
                 Err(Failure { kind: Kind::NoSuchKey | Kind::Incompatible, .. }) => {
-                    &mut self.report.unavailable_files
+                    // The chunks on an absent disk are not lost.
+                    super::check_blob_disk(&*self.state.engine().await?).await?;
+                    self.report.unavailable_files.push(saved.clone());
                 }
                 Err(failure) => return Err(failure),
-            };
+            }
             // The salvaged store is removed, so the log is the last place that has the hash.
             let event = LogEvent::new(Level::Warn, "file.unsent").with("name", saved.name.as_str());
             self.state.events().emit(event.with("hash", saved.hash.to_string()));
-            list.push(saved);
         }
         Ok(())
     }
 
-    /// Names the file again, unless it has expired. Returns false if its name has a newer version.
-    async fn restore_file(&mut self, file: FileVersion) -> Result<bool, Failure> {
+    async fn restore_file(&mut self, file: FileVersion) -> Result<FileRestore, Failure> {
         let now = clock::wall().unix_ms();
         let ttl_ms = file.expires.map(|end| end.unix_ms().saturating_sub(now).min(TTL_MS_MAX));
         if ttl_ms == Some(0) {
-            return Ok(true);
+            return Ok(FileRestore::Expired);
         }
         if self.is_superseded(&file).await? {
-            return Ok(false);
+            return Ok(FileRestore::Superseded);
         }
         let put =
             ops::files::put_again(self.state, &file, FilePutQuery { ttl_ms, ..FilePutQuery::default() });
         let put = put.await?;
         // Reading a large file takes minutes.
         if self.is_superseded(&file).await? {
-            return Ok(false);
+            return Ok(FileRestore::Superseded);
         }
         put.finish().await?;
         let restored = record([&files::key_of_name(&file.name)], rand::random());
         commit(self.state, vec![restored], Wait::Local, None).await?;
-        self.report.files.push(file.name.into());
-        Ok(true)
+        Ok(FileRestore::Named)
     }
 
     async fn is_superseded(&self, file: &FileVersion) -> Result<bool, Failure> {
@@ -244,16 +260,18 @@ impl RunningRestore<'_> {
         self.query(move |restore, present| files::is_superseded(restore, present, &file)).await
     }
 
-    async fn report_unreadable(&mut self, mut keys: Vec<Key>) -> Result<(), Failure> {
+    async fn report_unreadable(&mut self, unreadable: Unreadable) -> Result<(), Failure> {
+        let Unreadable { mut keys, has_failed_pages } = unreadable;
         // The daemon writes its services again by itself, and its own notes concern no person.
         keys.retain(|key| matches!(ReservedPrefix::of(key.as_str()), None | Some(ReservedPrefix::Files)));
-        let absent = self.query(move |_, present| {
-            keys.retain(|key| present.get(key).is_none());
-            keys
+        let found = self.query(move |_, present| {
+            Vec::from_iter(keys.into_iter().map(|key| (present.get(&key).is_some(), key)))
         });
-        for key in absent.await? {
-            self.report.unreadable.push(&key.to_string());
+        for (exists, key) in found.await? {
+            let list = if exists { &mut self.report.partial } else { &mut self.report.unreadable };
+            list.push(&key.to_string());
         }
+        self.report.pages_failed |= has_failed_pages;
         Ok(())
     }
 }
