@@ -12,11 +12,12 @@
 
 use crate::state::{self, Content};
 use crate::{disk, matching_paths, unsent};
-use chinwag_api::{Failure, UnsentOrigin};
+use chinwag_api::{Failure, Kind, UnsentOrigin};
 use chinwag_base::Key;
 use chinwag_crdt::{Clock, Replica};
 use chinwag_node::files::list_unsent;
 use chinwag_os::fs::{rename, sync_dir};
+use chinwag_os::hints::quote;
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
 use std::fs;
@@ -65,8 +66,30 @@ impl SalvagedStore {
         &self.path
     }
 
+    /// # Errors
+    /// If the disk fails, or has damaged this file too. The file is then set aside, so the error occurs once.
     pub fn read_state(&self) -> Result<Replica, Failure> {
-        state::read_replica(&self.path)
+        match state::read_replica(&self.path) {
+            Err(failure) if failure.kind == Kind::Damaged => Err(self.set_aside()?),
+            result => result,
+        }
+    }
+
+    /// Leaves the pending keys to an import. Returns the failure that says so.
+    fn set_aside(&self) -> Result<Failure, Failure> {
+        let digest = self.path.file_stem().unwrap_or_default().to_string_lossy().replace(PREFIX, "");
+        let keys = unsent::abandon_pending(self.dir(), &digest)?;
+        let aside = self.path.with_extension("damaged");
+        rename(&self.path, &aside)
+            .and_then(|()| sync_dir(self.dir()))
+            .map_err(|error| disk::failure(format!("cannot rename {}", self.path.display()), error))?;
+        let mut failure =
+            Failure::new(Kind::Damaged, "the state that was saved from a damaged store is damaged too")
+                .because(format!("it was moved to {}, and won't be restored", aside.display()));
+        if let Some(keys) = keys {
+            failure = failure.hint(format!("chinwag data import {}    writes its keys", quote(keys)));
+        }
+        Ok(failure.hint("check the disk, and repeat the command"))
     }
 
     pub fn read_unreadable(&self) -> Result<Unreadable, Failure> {
@@ -99,5 +122,29 @@ impl SalvagedStore {
 
     fn dir(&self) -> &Path {
         self.path.parent().expect("a directory, because the path is that of a file")
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use chinwag_base::{ReplicaId, WallTime};
+    use chinwag_crdt::Op;
+
+    #[test]
+    fn a_damaged_salvaged_store_fails_once_and_leaves_its_keys_to_an_import() {
+        let dir = tempfile::tempdir().unwrap();
+        let mut state = Replica::new(ReplicaId::ZERO);
+        state.stage_local(&[Op::Enable { key: "k".parse().unwrap() }], WallTime::from_unix_ms(1)).unwrap();
+        state.commit();
+        save(dir.path(), &state, Unreadable::default()).unwrap();
+        let store = list(dir.path()).remove(0);
+        fs::write(store.path(), [7; 8_192]).unwrap();
+
+        let failure = store.read_state().map(drop).unwrap_err();
+        assert!(list(dir.path()).is_empty());
+        let [keys] = &unsent::list(dir.path())[..] else { panic!("one file") };
+        assert_eq!((keys.keys, keys.origin), (1, UnsentOrigin::Salvaged));
+        assert!(format!("{failure:?}").contains(&keys.file), "{failure:?}");
     }
 }

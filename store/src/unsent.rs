@@ -93,6 +93,17 @@ pub(super) fn end_pending(dir: &Path, old: &Replica, left: &[Key]) -> Result<Opt
     Ok(file)
 }
 
+/// Makes the pending file with this `digest` one for an import. Returns its new path, if it exists.
+pub(super) fn abandon_pending(dir: &Path, digest: &str) -> Result<Option<PathBuf>, Failure> {
+    let [from, to] = [UnsentOrigin::Pending, UnsentOrigin::Salvaged]
+        .map(|origin| dir.join(format!("{PREFIX}{digest}{}", suffix(origin))));
+    if from.exists() {
+        rename(&from, &to)
+            .map_err(|error| disk::failure(format!("cannot rename {}", from.display()), error))?;
+    }
+    Ok(to.exists().then_some(to))
+}
+
 fn keys_in(export: &str) -> BTreeSet<String> {
     export.lines().flat_map(serde_json::from_str::<Cell>).map(|cell| cell.key).collect()
 }
