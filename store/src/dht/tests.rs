@@ -339,7 +339,7 @@ async fn as_root_commits_resume_after_space_is_freed_on_a_real_file_system() {
     assert!(std::process::Command::new("umount").arg(&small).status().unwrap().success());
 }
 
-/// Damages an index row, changes the bytes of one blob, and removes those of another.
+/// Changes the bytes of one blob, removes those of another, and then damages an index row.
 #[tokio::test]
 async fn examine_reports_damaged_rows_and_blobs_without_changing_them() {
     let dir = tempfile::tempdir().unwrap();
@@ -355,6 +355,17 @@ async fn examine_reports_damaged_rows_and_blobs_without_changing_them() {
     );
     harness.close();
     assert_eq!(examine(&path, true).unwrap(), Some(clean));
+    let files = BlobFiles::beside(&path);
+    std::fs::write(files.path(&blobs[0].0), "hallo").unwrap();
+    files.remove(&blobs[1].0);
+    let quick = examine(&path, false).unwrap().unwrap();
+    assert_eq!((quick.counts.rows, quick.counts.blobs_read), (4, false));
+    let has = |found: &ExaminedRecords, what: &str| found.bad.iter().any(|bad| bad.contains(what));
+    assert!(has(&quick, "its bytes are missing"), "{quick:?}");
+    assert_eq!(quick.bad.len(), 1, "only the full check finds changed bytes");
+    let whole = examine(&path, true).unwrap().unwrap();
+    assert!(has(&whole, "do not match its hash") && whole.bad.len() == 2, "{whole:?}");
+    assert_eq!(examine(&path, true).unwrap(), Some(whole), "nothing was set aside");
     alter(&path, |txn| {
         let mut index = txn.open_table(INDEX).unwrap();
         let id = cell("a", "1").0;
@@ -362,17 +373,9 @@ async fn examine_reports_damaged_rows_and_blobs_without_changing_them() {
         row[5] ^= 1;
         index.insert(id.as_bytes().as_slice(), row.as_slice()).unwrap();
     });
-    let files = BlobFiles::beside(&path);
-    std::fs::write(files.path(&blobs[0].0), "hallo").unwrap();
-    files.remove(&blobs[1].0);
-    let quick = examine(&path, false).unwrap().unwrap();
-    assert_eq!((quick.counts.rows, quick.counts.blobs_read), (4, false));
-    let has = |found: &ExaminedRecords, what: &str| found.bad.iter().any(|bad| bad.contains(what));
-    assert!(has(&quick, "the checksum is wrong") && has(&quick, "its bytes are missing"), "{quick:?}");
-    assert_eq!(quick.bad.len(), 2, "only the full check finds changed bytes");
-    let whole = examine(&path, true).unwrap().unwrap();
-    assert!(has(&whole, "do not match its hash") && whole.bad.len() == 3, "{whole:?}");
-    assert_eq!(examine(&path, true).unwrap(), Some(whole), "nothing was set aside");
+    let before = std::fs::read(&path).unwrap();
+    assert_eq!(examine(&path, false).unwrap_err().because, ["the checksum is wrong"]);
+    assert!(std::fs::read(&path).unwrap() == before);
 }
 
 #[test]

@@ -58,34 +58,27 @@ async fn an_old_log_row_does_not_return_beside_the_cell_that_has_replaced_it() {
     assert_eq!(salvaged(&path).state.digest(), replica.digest());
 }
 
-/// A store in which `k10` and `k40` were deleted, and whose free pages still have their rows.
+/// A store in which `k10` and `k40` were deleted, and whose file still has their rows.
 async fn store_with_deleted_keys(path: &Path) -> Replica {
     let mut replica = replica_with_keys(60);
     let (storage, thread, mut stored) = start(open(path, NOW, 1).unwrap().store);
     storage.checkpoint(Box::new(replica.checkpoint()), 0);
     stored.recv().await.unwrap();
-    let before = std::fs::read(path).unwrap();
+    let mut deleted = replica.full_checkpoint().cells;
+    deleted.retain(|(key, _)| matches!(key.as_str(), "k10" | "k40"));
     let deletes = ["k10", "k40"].map(|key| Op::Delete { key: key.parse().unwrap(), kind: None });
     replica.stage_local(&deletes, NOW).unwrap();
     replica.commit();
     storage.checkpoint(Box::new(replica.checkpoint()), 0);
     drop(storage);
     thread.join().unwrap();
-    // redb may have reused the pages, so the file gets the earlier ones as further free space.
-    let mut bytes = std::fs::read(path).unwrap();
-    let pages = before
-        .chunks(4_096)
-        .filter(|page| !bits_in(page, "k10\0", 0).is_empty() || !bits_in(page, "k40\0", 0).is_empty());
-    for page in pages {
-        if bytes.chunks(4_096).all(|it| it != page) {
-            bytes
-                .chunks_mut(4_096)
-                .rfind(|it| it.iter().all(|byte| *byte == 0))
-                .unwrap()
-                .copy_from_slice(page);
+    // redb may have reused or cut off the freed pages, so a table that nothing reads stands for them.
+    alter(path, |txn| {
+        let mut freed = txn.open_table(TableDefinition::<u64, &[u8]>::new("freed")).unwrap();
+        for (index, (key, parts)) in (0..).zip(deleted) {
+            freed.insert(index, (key, 0_u32, parts).to_row().as_slice()).unwrap();
         }
-    }
-    std::fs::write(path, bytes).unwrap();
+    });
     replica
 }
 
