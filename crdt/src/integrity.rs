@@ -47,8 +47,8 @@ enum Settlement {
 /// How far an incomplete replica has caught up with the other members, from the weakest evidence on.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum CaughtUp {
-    /// With a writer that [may complete a peer](Integrity::may_complete_peer).
-    WithWriter,
+    /// With a member that [may complete a peer](Integrity::may_complete_peer).
+    WithCompletePeer,
     /// With each member, one after the other.
     WithEach,
     /// All members have its state now.

@@ -52,7 +52,7 @@ impl Completion {
                 Some(target) if replica.clock().contains_all(&target.clock) => target.is_settled,
                 _ => continue,
             };
-            if was_settled && state.members().get(id).is_some() && may_end(CaughtUp::WithWriter) {
+            if was_settled && state.members().get(id).is_some() && may_end(CaughtUp::WithCompletePeer) {
                 return true;
             }
             // The peer may become complete first, and its next report is the next target.

@@ -2,8 +2,8 @@
 //!
 //! The decisions are the daemon's: [`Integrity`]. The state is abstract, a bit for each write, because
 //! [`cells`](crate::cells) checks the merge itself. Any two members may meet at any time while the third is
-//! absent, and any member may cut its log, after which its peers need a state transfer. The confirmed clock is
-//! saved at once. [`restores`](crate::restores) checks what becomes of the cells of a damaged store.
+//! absent, and any member may cut its log, after which its peers need a state transfer. The confirmed clock
+//! is saved at once. [`restores`](crate::restores) checks what becomes of the cells of a damaged store.
 
 use chinwag_base::Generation;
 use chinwag_crdt::{CaughtUp, Integrity};
@@ -201,7 +201,7 @@ impl Repairs {
         }
         // The online members may have agreed on cells that the peer has received.
         if other.integrity.may_read_all() {
-            member.end_loss_if(CaughtUp::WithWriter, self.rules);
+            member.end_loss_if(CaughtUp::WithCompletePeer, self.rules);
         }
     }
 }
