@@ -78,7 +78,7 @@ impl Obstacle {
         if !node.membership().knows_all_members() {
             return Some(Obstacle::PartialList);
         }
-        if let Some(other) = other_announcer(node.gossip().replica()) {
+        if let Some(other) = other_announcer(crate::ops::reader::unchecked(node)) {
             return Some(Obstacle::Restoring(other));
         }
         match node.gossip().convergence_since(since) {
