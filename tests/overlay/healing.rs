@@ -495,7 +495,7 @@ async fn an_outdated_row_beside_a_damaged_one_deletes_no_key() {
     fs::write(&store, bytes).unwrap();
     flip(&store, b"easy-to-find", 0);
     ada.restart().await;
-    assert!(ada.wait_for_events("store.replaced", 1).await[0].field("kept").ends_with(".redb"));
+    assert!(ada.wait_for_events("store.replaced", 1).await[0].field("why").contains("checksum"));
     wait_for_problem(&ada, None).await;
     for member in [&ada, &bob] {
         assert_eq!(member.get("db/host").await, Ok(register("host-two")));

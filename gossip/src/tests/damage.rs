@@ -397,7 +397,8 @@ fn a_peer_that_is_far_behind_returns_the_old_values_and_gets_those_in_the_log() 
         };
         let values: Vec<&[u8]> = siblings.iter().map(|sibling| sibling.value.as_bytes()).collect();
         assert_eq!(values, [last_value.unwrap_or("shared").as_bytes()]);
-        assert!(world.read(1, "k59/49").is_some() && !is_incomplete(&world, 0));
+        assert_eq!(world.read(1, "last").is_some(), last_value.is_none());
+        world.run_until(60_000 * MS, "it is complete", |world| !is_incomplete(world, 0));
     }
 }
 

@@ -27,7 +27,7 @@ enum Fault {
 /// The commands in hints that change data, or lead to further hints.
 const HINTS: &str = r"data (accept-loss|snapshots|import /[^\n]*|restore [^\n]*)";
 
-/// Runs each command that a hint of `member` names, once. `restores` includes the restore of all deleted keys.
+/// Runs each command that a hint of `member` names, once. `restores` includes that of all deleted keys.
 async fn follow_hints(env: &TestEnv, member: &str, restores: bool) {
     let hints = regex_lite::Regex::new(HINTS).unwrap();
     let mut lines = ["get db/host", "status", "doctor"].map(String::from).to_vec();
@@ -36,6 +36,7 @@ async fn follow_hints(env: &TestEnv, member: &str, restores: bool) {
         let output = env.run(&format!("-n {member} {line}")).await;
         // The restore of the saved keys says what it waits for, and is not done then.
         let is_waiting = output.code == 1 && output.err.contains("are not restored yet");
+        assert!(!is_waiting || has_peer(env, member).await, "a lone member waits: {output:?}");
         assert!(
             output.code == 0 || is_waiting || !seen.contains(&line),
             "the hint `{line}` fails: {output:?}"
@@ -51,6 +52,10 @@ async fn follow_hints(env: &TestEnv, member: &str, restores: bool) {
             }
         }
     }
+}
+
+async fn has_peer(env: &TestEnv, member: &str) -> bool {
+    env.run(&format!("-n {member} members")).await.out.contains("peer")
 }
 
 async fn values(env: &TestEnv, member: &str, keys: &str) -> String {

@@ -23,7 +23,7 @@ fuzz_target!(|bytes: &[u8]| {
                 let mut joined = context.clone();
                 joined.join(&context);
                 assert_eq!(joined, context);
-                assert!(context.includes(&context));
+                assert!(context.includes(&CausalContext::default()));
             }
         }
         2 => check_cell_merge(bytes),

@@ -128,8 +128,8 @@ async fn a_daemon_from_before_the_first_release_is_refused_with_its_version() {
         let message = [b"chinwag\x01".to_vec(), chinwag_base::hex::decode(hello).unwrap()].concat();
         let framed = [&(message.len() as u32).to_be_bytes()[..], &message].concat();
         let _stream = raw.open_with(&framed).await;
-        let why = node.wait_for_event(refusal).await.to_string();
-        assert!(why.starts_with("it runs chinwag 0.2.0 or earlier"), "{why}");
+        let (why, _) = tokio::join!(node.wait_for_event(refusal), raw.wait_until_closed());
+        assert!(why.to_string().starts_with("it runs chinwag 0.2.0 or earlier"), "{why}");
     }
 }
 
