@@ -261,8 +261,7 @@ impl World {
         self.execute_op(n, put(key, value))
     }
 
-    /// The result of a read through node `n`: the values of a register, the winner first,
-    /// or a set's elements.
+    /// The result of a read through node `n`: the values of a register, the winner first.
     pub(super) fn get(&mut self, n: u8, key: &str) -> Vec<String> {
         let (reply, _) = self.execute_op(n, get(key));
         values(&reply)

@@ -275,7 +275,8 @@ pub(crate) fn catch_damage<T>(path: &Path, work: impl FnOnce() -> T) -> Result<T
     })
 }
 
-/// Closes a database whose pages may have been damaged since its check. redb's close commits, so it can panic.
+/// Closes a database whose pages may have been damaged since its check. redb's close commits, so it can
+/// panic.
 pub(crate) fn close_database(path: &Path, db: Option<Database>) {
     // The commits before this one are durable, and a check of the file follows.
     let _ = catch_damage(path, || drop(db));

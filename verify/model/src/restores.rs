@@ -1,8 +1,8 @@
 //! Two members write one key, damage their stores, and restore what they have saved, in every order.
 //!
-//! The replicas and the plans are the daemon's ([`chinwag_crdt::restore`]). Each write of a client has a value
-//! of its own: a register's value, an element, or one digit of a counter. So a reader can tell which of those
-//! writes a key shows, also after a restore has repeated them under new dots.
+//! The replicas and the plans are the daemon's ([`chinwag_crdt::restore`]). Each write of a client has a
+//! value of its own: a register's value, an element, or one digit of a counter. So a reader can tell which of
+//! those writes a key shows, also after a restore has repeated them under new dots.
 //!
 //! A restore takes three steps, between which the other member may do anything: the announcement, the plan,
 //! and its commit. A restore that fails can be repeated.
