@@ -76,8 +76,8 @@ impl Restore {
         &self.saved
     }
 
-    /// Whether a restore or the log shows a change of `key` that the damaged store didn't know. The key may be
-    /// absent all the same.
+    /// Whether a restore or the log shows a change of `key` that the damaged store didn't know. The key may
+    /// be absent all the same.
     pub fn was_changed(&self, key: &Key) -> bool {
         self.changed.contains(&hash_of(key))
     }

@@ -89,7 +89,8 @@ async fn a_flipped_bit_in_a_value_costs_that_key_and_brings_back_no_deleted_one(
     let mut bytes = std::fs::read(&path).unwrap();
     // The deleted keys lie between the damaged ones.
     for key in ["k1", "k5"] {
-        bits_in(&bytes, &format!("\x02{key}\0"), 90)
+        // A row begins with its key, the number of its piece and the number of its parts.
+        bits_in(&bytes, &format!("\x02{key}\0\x01"), 90)
             .into_iter()
             .step_by(8)
             .for_each(|bit| bytes[bit / 8] ^= 1);
