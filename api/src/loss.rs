@@ -10,6 +10,9 @@ pub struct AcceptLossQuery {
     /// Give up the absent disk of the chunks, instead of the lost keys.
     #[serde(default, deserialize_with = "crate::paths::flag")]
     pub disk: bool,
+    /// Restore although the damaged store had writes of a member that this one doesn't know.
+    #[serde(default, deserialize_with = "crate::paths::flag")]
+    pub force: bool,
 }
 
 /// The reply to `POST /v1/accept-loss`.

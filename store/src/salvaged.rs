@@ -13,7 +13,7 @@
 use crate::state::{self, Content};
 use crate::{disk, matching_paths, unsent};
 use chinwag_api::{Failure, Kind, UnsentOrigin};
-use chinwag_base::Key;
+use chinwag_base::{DiskErrorKind, Key};
 use chinwag_crdt::{Clock, Replica};
 use chinwag_node::files::list_unsent;
 use chinwag_os::fs::{rename, sync_dir};
@@ -85,11 +85,14 @@ impl SalvagedStore {
             .map_err(|error| disk::failure(format!("cannot rename {}", self.path.display()), error))?;
         let mut failure =
             Failure::new(Kind::Damaged, "the state that was saved from a damaged store is damaged too")
-                .because(format!("it was moved to {}, and won't be restored", aside.display()));
+                .because(format!(
+                    "it was moved to {}, so its keys and the names of its files are not restored",
+                    aside.display()
+                ));
         if let Some(keys) = keys {
             failure = failure.hint(format!("chinwag data import {}    writes its keys", quote(keys)));
         }
-        Ok(failure.hint("check the disk, and repeat the command"))
+        Ok(failure.hint(disk::hint(DiskErrorKind::Other)))
     }
 
     pub fn read_unreadable(&self) -> Result<Unreadable, Failure> {

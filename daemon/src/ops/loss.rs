@@ -8,7 +8,7 @@ use super::reader;
 use crate::engine::{Command, Engine, State, awaited};
 use crate::events::LogEvent;
 use chinwag_api::event::Level;
-use chinwag_api::{AcceptLossQuery, Failure, Kind, LossAccepted, Problem, Restored};
+use chinwag_api::{AcceptLossQuery, Failure, Kind, LossAccepted};
 use chinwag_base::DiskErrorKind;
 use chinwag_node::files::{self, FileVersion};
 use chinwag_node::{Input, Node};
@@ -48,11 +48,11 @@ pub(crate) async fn accept(state: &Arc<State>, query: AcceptLossQuery) -> Result
         return Ok(LossAccepted { accepted: give_up_disk(state).await?, ..LossAccepted::default() });
     }
     // On a task of its own, so that the announcement of the restore ends even if the client disconnects.
-    let task = tokio::spawn(accept_and_restore(state.clone()));
+    let task = tokio::spawn(accept_and_restore(state.clone(), query));
     task.await.map_err(|panic| Failure::new(Kind::Internal, panic.to_string()))?
 }
 
-async fn accept_and_restore(state: Arc<State>) -> Result<LossAccepted, Failure> {
+async fn accept_and_restore(state: Arc<State>, query: AcceptLossQuery) -> Result<LossAccepted, Failure> {
     let _guard = state.locks().unsent.lock().await;
     let engine = state.engine().await?;
     let knew_members = engine.query(|node, _, _| node.membership().knows_all_members()).await?;
@@ -63,31 +63,31 @@ async fn accept_and_restore(state: Arc<State>) -> Result<LossAccepted, Failure> 
         reply.awaited = engine.query(awaited::problem).await?;
         return Ok(reply);
     }
-    // This request may just have made a partial list count as whole.
-    let result =
-        if knew_members { restore_in_turn(&state, stores).await? } else { Err(turn::members_lost()) };
-    match result {
-        Ok(restored) => reply.restored = Some(restored),
-        Err(wait) => {
-            reply.pending = true;
-            reply.awaited = Some(wait);
-        }
+    reply.awaited = match knew_members {
+        // This request may just have made a partial list count as whole.
+        false => Some(turn::members_lost()),
+        true if query.force => None,
+        true => turn::check_writers_known(&state, &stores).await?,
+    };
+    if reply.awaited.is_none() {
+        let restored = restore_in_turn(&state, stores, &mut reply).await;
+        let ended = turn::end_turn(&state).await;
+        restored.and(ended)?;
     }
+    reply.pending = reply.awaited.is_some();
     Ok(reply)
 }
 
-/// The inner error is the reason why the restore has to wait.
 async fn restore_in_turn(
     state: &Arc<State>,
     stores: Vec<SalvagedStore>,
-) -> Result<Result<Restored, Problem>, Failure> {
-    let result = match turn::wait_for_turn(state).await {
-        Ok(None) => restore::restore_all(state, stores).await.map(Ok),
-        Ok(Some(wait)) => Ok(Err(wait)),
-        Err(failure) => Err(failure),
-    };
-    let ended = turn::end_turn(state).await;
-    result.and_then(|result| ended.map(|()| result))
+    reply: &mut LossAccepted,
+) -> Result<(), Failure> {
+    reply.awaited = turn::wait_for_turn(state).await?;
+    if reply.awaited.is_none() {
+        reply.restored = Some(restore::restore_all(state, stores).await?);
+    }
+    Ok(())
 }
 
 async fn accept_lost_keys(engine: &Engine, knew_members: bool) -> Result<bool, Failure> {

@@ -56,7 +56,8 @@ pub(crate) async fn status(state: &State) -> Result<Status, Failure> {
     // The problems from here on are shown, but leave `healthy` as it is: a daemon that has them still serves
     // its clients.
     problems.extend(engine.query(eviction_problems).await?);
-    problems.extend(engine.query(awaited::problem).await?);
+    let awaited = engine.query(awaited::problem).await?;
+    problems.extend(awaited.or_else(|| awaited::restore_problem(state).filter(|_| !engine.is_incomplete())));
     match problems.iter_mut().find(|problem| problem.kind == ProblemKind::Evicted.as_str()) {
         // The members refuse a former member, so their silence is no problem of its own.
         Some(removal) => {

@@ -225,6 +225,33 @@ async fn two_members_that_restore_at_the_same_time_double_no_counter() {
 }
 
 #[tokio::test]
+async fn an_outdated_list_of_members_doubles_no_counter() {
+    let env = TestEnv::new();
+    let [mut ada] = env.overlay(["ada"]).await;
+    run_all(&env, "ada", &["incr stock 5", "restart"]).await;
+    let outdated = fs::read(ada.data.join("members")).unwrap();
+    let mut bob = env.start_joiner("bob", &ada).await;
+    run_all(&env, "bob", &["incr stock 2", "wait"]).await;
+    shut_down(&mut bob).await;
+    damage(&env, &mut ada).await;
+    fs::write(ada.data.join("members"), outdated).unwrap();
+    ada.restart().await;
+    for _ in 0..2 {
+        env.run("-n ada data accept-loss")
+            .await
+            .exits(1)
+            .assert_stderr("unknown member")
+            .assert_stderr("--force");
+    }
+    let problems = ada.status().await.problems;
+    assert!(problems.iter().any(|it| it.message.contains("not restored yet")), "{problems:?}");
+    bob.restart().await;
+    wait_converged(&[&ada, &bob]).await;
+    run_all(&env, "ada", &["data accept-loss"]).await;
+    assert_eq!(value(&env, "ada", "stock").await, "7");
+}
+
+#[tokio::test]
 async fn a_second_restore_brings_back_nothing_that_was_deleted_after_the_first() {
     let env = TestEnv::new();
     let [ada, bob] = damaged_pair(&env).await;

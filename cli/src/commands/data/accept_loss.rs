@@ -21,11 +21,15 @@ pub(crate) struct AcceptLossArgs {
     /// Give up the absent disk of `blobs` instead; other members send their chunks again
     #[arg(long)]
     disk: bool,
+    /// Restore although the damaged store had writes of a member that this one doesn't know
+    #[arg(long, conflicts_with = "disk")]
+    force: bool,
 }
 
 impl AcceptLossArgs {
     pub(crate) async fn run(self, context: &mut Context) -> Result<Exit, Abort> {
-        let reply = context.client()?.accept_loss(&AcceptLossQuery { disk: self.disk }).await?;
+        let reply =
+            context.client()?.accept_loss(&AcceptLossQuery { disk: self.disk, force: self.force }).await?;
         let exit = if reply.is_complete() { Exit::Yes } else { Exit::No };
         if context.out.json(&reply)? {
             return Ok(exit);

@@ -29,8 +29,12 @@ const OPS_MAX: usize = BATCH_OPS_MAX / 4;
 pub(super) async fn restore_all(state: &Arc<State>, stores: Vec<SalvagedStore>) -> Result<Restored, Failure> {
     let mut report = Restored::default();
     for store in stores {
-        restore_store(state, store, &mut report).await.map_err(|failure| {
-            failure.because("the restore is unfinished").hint("chinwag data accept-loss    continues it")
+        restore_store(state, store, &mut report).await.map_err(|failure| match failure.kind {
+            // That store is set aside, so nothing continues.
+            Kind::Damaged => failure,
+            _ => {
+                failure.because("the restore is unfinished").hint("chinwag data accept-loss    continues it")
+            }
         })?;
     }
     if report.keys > 0 || !report.files.is_empty() {

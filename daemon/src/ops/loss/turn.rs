@@ -4,8 +4,10 @@
 //! state. Of two members that do this at the same time, at least one sees the other's announcement, so they
 //! never both write the same saved counter. If both see it, the member with the higher id steps back.
 
+use super::restore::blocking;
 use crate::engine::{Command, State};
 use crate::events::Reporter;
+use crate::ops::reader;
 use crate::ops::write::commit;
 use chinwag_api::status::AWAITED_PROBLEM;
 use chinwag_api::{Failure, Problem, on_member};
@@ -14,6 +16,8 @@ use chinwag_crdt::restore::{announcement, other_announcer, withdrawal};
 use chinwag_gossip::{self as gossip, Convergence, Wait};
 use chinwag_node::Node;
 use chinwag_os::clock;
+use chinwag_store::salvaged::SalvagedStore;
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 /// Time for the members to connect and compare, because the command often follows a start at once.
@@ -73,12 +77,39 @@ pub(super) fn members_lost() -> Problem {
     )
 }
 
+/// Returns the wait of a member that believes it is alone, although its damaged store had writes of a node that
+/// has not left. Its list of members is outdated then, and no peer can tell it so.
+pub(super) async fn check_writers_known(
+    state: &State,
+    stores: &[SalvagedStore],
+) -> Result<Option<Problem>, Failure> {
+    let mut writers = BTreeSet::new();
+    for store in stores.iter().cloned() {
+        let read =
+            move || Ok(Vec::from_iter(store.read_state()?.clock().replicas().map(|writer| writer.node)));
+        writers.extend(blocking(read).await?);
+    }
+    let find = move |node: &Node, _: &_, _| {
+        let membership = node.membership();
+        for record in membership.records().chain(membership.former_records()) {
+            writers.remove(&record.id());
+        }
+        writers.pop_first().filter(|_| membership.records().count() == 1)
+    };
+    Ok(state.engine().await?.query(find).await?.map(|unknown| {
+        problem(
+            format!("the unknown member {} has written some, and may still have them", unknown.short()),
+            format!("start all other members, and {REPEAT_HINT}    (if they are gone for good, add --force)"),
+        )
+    }))
+}
+
 impl Obstacle {
     fn find(node: &Node, since: Moment) -> Option<Self> {
         if !node.membership().knows_all_members() {
             return Some(Obstacle::PartialList);
         }
-        if let Some(other) = other_announcer(crate::ops::reader::unchecked(node)) {
+        if let Some(other) = other_announcer(reader::unchecked(node)) {
             return Some(Obstacle::Restoring(other));
         }
         match node.gossip().convergence_since(since) {
