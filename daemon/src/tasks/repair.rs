@@ -50,7 +50,14 @@ async fn finish_repairs(state: &Arc<State>) {
     }
     let _ = review_unsent(state).await;
     // The loss of records alone leaves the member complete, and their handoff begins with the next sync.
-    let _ = wait_for_sync(state, None).await;
+    if let Ok(engine) = state.engine().await
+        && engine
+            .query(|node, _, _| node.membership().records().count() > 1)
+            .await
+            .is_ok_and(|has_peer| has_peer)
+    {
+        let _ = wait_for_sync(state, None).await;
+    }
     // A daemon that stops has not finished.
     if state.engine().await.is_ok_and(|engine| !engine.is_incomplete()) {
         for marker in repair::unfinished(state.data_dir().path()) {
