@@ -99,7 +99,10 @@ pub fn verify(path: &Path) -> Result<(), Failure> {
 fn verify_pages(path: &Path) -> Result<Database, ReadError> {
     let mut builder = redb::Builder::new();
     builder.set_cache_size(VIEW_CACHE_BYTES).set_check_integrity_on_open(true);
-    Ok(builder.create_with_backend(CopyOnWrite::open(path)?)?)
+    builder.create_with_backend(CopyOnWrite::open(path)?).map_err(|error| match error.into() {
+        redb::Error::Corrupted(why) => ReadError::Damaged(format!("a page fails its checksum (redb: {why})")),
+        error => ReadError::Disk(error),
+    })
 }
 
 fn verify_rows<K: Key + 'static>(
