@@ -113,6 +113,7 @@ pub(crate) fn members(default: Option<&Path>, runtime: &Runtime) -> Vec<Member> 
 pub(crate) fn with_unreleased_hints(failure: &Failure, default: Option<&Path>) -> Option<Failure> {
     let refusal = daemon::check_released(default?).err()?;
     let mut failure = failure.clone().because(refusal.message);
+    failure.because.extend(refusal.because);
     failure.tries = refusal.tries;
     Some(failure)
 }

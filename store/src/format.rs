@@ -39,7 +39,7 @@ const JOURNAL_EXTENSIONS: [&str; 2] = ["journal", "end"];
 const UNCOMMITTED_DIR: &str = "migration.new";
 const COMMITTED_DIR: &str = "migration";
 /// How a person moves the data out of a directory from before the first release, which no step converts.
-const HINTS_FOR_UNRELEASED: [&str; 4] = [
+const STEPS_FOR_UNRELEASED: [&str; 4] = [
     "1. start the old program, and save the keys: `chinwag data export > keys.jsonl`",
     "2. save each file that `chinwag file ls` lists: `chinwag file get NAME`",
     "3. stop the old program, and rename its data directory",
@@ -233,11 +233,17 @@ pub(super) fn mismatch_failure(file: &Path, found: u64, ours: u64) -> Failure {
             ("a newer chinwag", &["run the newer chinwag again, or another data directory: --data DIR"])
         }
         FIRST_FORMAT.. => ("an older chinwag", &["chinwag up    converts it"]),
-        _ => ("an older chinwag, 0.2.0 or earlier", &HINTS_FOR_UNRELEASED),
+        _ => (
+            "an older chinwag, 0.2.0 or earlier",
+            &["follow these steps, or use another data directory: --data DIR"],
+        ),
     };
     let failure = Failure::new(Kind::Storage, format!("{} was written by {writer}", file.display()))
         .because(format!("its format is {found}, this build has {ours}"))
         .because("it was not changed");
+    // Several hints would read as alternatives.
+    let steps = STEPS_FOR_UNRELEASED.iter().filter(|_| found < FIRST_FORMAT);
+    let failure = steps.fold(failure, |failure, step| failure.because(*step));
     hints.iter().fold(failure, |failure, hint| failure.hint(*hint))
 }
 

@@ -154,7 +154,7 @@ fn a_directory_from_before_the_first_release_is_refused_before_any_write() {
         for open in [DataDir::open, DataDir::open_unconverted] {
             let failure = open(dir.path()).unwrap_err();
             assert!(failure.message.contains(&format!("{name} was written by an older")), "{failure}");
-            assert_eq!(failure.tries, HINTS_FOR_UNRELEASED);
+            assert_eq!(failure.because[2..], STEPS_FOR_UNRELEASED);
         }
         assert!(contents(dir.path()) == before, "{name}");
     }
