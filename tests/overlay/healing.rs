@@ -179,10 +179,13 @@ async fn a_damaged_cell_makes_the_keys_inconclusive_also_in_consuls_api() {
         env.run(&format!("-n ada {line}")).await.exits(7);
     }
     let consul = HttpClient::with_write_token(&env, &ada).await;
-    for (path, status) in [("cfg/lost", 503), ("cfg/?recurse", 503), ("none", 503), ("new", 200)] {
-        assert_eq!(consul.status(&format!("/v1/kv/{path}")).await, status, "{path}");
+    for path in ["cfg/lost", "cfg/?recurse", "cfg/kept", "none"] {
+        assert_eq!(consul.status(&format!("/v1/kv/{path}")).await, 503, "{path}");
     }
     env.run("data accept-loss").await.exits(0);
+    for (path, status) in [("cfg/kept", 200), ("none", 404)] {
+        assert_eq!(consul.status(&format!("/v1/kv/{path}")).await, status, "{path}");
+    }
     ada.kill_9();
     ada.restart().await;
     env.run("get cfg/lost").await.exits(1);

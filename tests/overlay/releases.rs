@@ -120,8 +120,8 @@ async fn an_unpublished_version_in_the_default_directory_is_named_and_unchanged(
     let before = contents(&default);
     env.run("data export").await.exits(3).assert_stderr("0.2.0 or earlier").assert_stderr("the old program");
     // The default directory usually gets a list of the others.
-    env.run("init home --data new --listen 127.0.0.1:0").await.exits(0);
-    env.run("down").await.exits(0);
+    env.run("-n new init home --data new --listen 127.0.0.1:0").await.exits(0);
+    env.run("-n new down").await.exits(0);
     assert!(contents(&default) == before);
 }
 

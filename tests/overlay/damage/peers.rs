@@ -47,7 +47,9 @@ async fn follow_hints(env: &TestEnv, member: &str, restores: bool) {
         }
         for hint in hints.find_iter(&(output.out + &output.err)) {
             let hint = hint.as_str().replace("NAME PATTERN", "latest *");
-            if (restores || !hint.starts_with("data restore")) && seen.insert(hint.clone()) {
+            // The doctor also tells how to undo the deletes of this test.
+            let is_undo = hint.contains("replaced-by-del") || !restores && hint.starts_with("data restore");
+            if !is_undo && seen.insert(hint.clone()) {
                 lines.push(hint);
             }
         }

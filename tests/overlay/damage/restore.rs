@@ -58,8 +58,12 @@ fn has_salvaged_store(daemon: &Daemon) -> bool {
 async fn a_key_that_is_left_as_a_fragment_is_named() {
     let env = TestEnv::new();
     let [mut ada] = env.overlay(["ada"]).await;
-    run_all(&env, "ada", &["set other v", "sadd friends easy-to-find", "data compact", "sadd friends dan"])
-        .await;
+    run_all(
+        &env,
+        "ada",
+        &["set other v", "sadd friends easy-to-find", "data compact", "restart", "sadd friends dan"],
+    )
+    .await;
     // A stop would move the last write from the log to the cell.
     ada.kill_9();
     flip(&ada.data.join("store.redb"), b"easy-to-find", 0);
@@ -230,7 +234,7 @@ async fn an_outdated_list_of_members_doubles_no_counter() {
     let [mut ada] = env.overlay(["ada"]).await;
     run_all(&env, "ada", &["incr stock 5", "restart"]).await;
     let outdated = fs::read(ada.data.join("members")).unwrap();
-    let mut bob = env.start_joiner("bob", &ada).await;
+    let mut bob = env.start_with("bob", &["--listen", "127.0.0.1:0"], &["--join", &ada.invite().await]).await;
     run_all(&env, "bob", &["incr stock 2", "wait"]).await;
     shut_down(&mut bob).await;
     damage(&env, &mut ada).await;
@@ -258,7 +262,7 @@ async fn a_second_restore_brings_back_nothing_that_was_deleted_after_the_first()
     wait_converged(&[&ada, &bob]).await;
     run_all(&env, "ada", &["data accept-loss", "del later-deleted", "del stock", "file rm film --purge"])
         .await;
-    env.run("-n bob data accept-loss").await.exits(0).assert_stderr("later-deleted, stock");
+    env.run("-n bob data accept-loss").await.exits(0).assert_stderr("later-deleted and stock");
     wait_converged(&[&ada, &bob]).await;
     assert_eq!(
         value(&env, "ada", "later-deleted").await + &value(&env, "ada", "stock").await,
