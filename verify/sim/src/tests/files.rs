@@ -400,6 +400,7 @@ fn the_regression_seeds_with_files_pass() {
         (51_504_814, "the simulator lost a packet six times after the faults, which delayed a reach report"),
         (57_000_149, "an owner that was fetching a chunk for a pin requested it from a second member"),
         (57_001_101, "a handoff sent a chunk that its receiver was still fetching for the put"),
+        (78_100_608, "the checker counted a name that only the process before a rollback had reviewed"),
     ] {
         let outcome = run(&draw(seed, &Overrides { files: true, ..Overrides::default() }));
         assert!(outcome.failed.is_empty(), "seed {seed} ({fault}): {:#?}", outcome.failed);

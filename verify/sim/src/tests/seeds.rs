@@ -44,7 +44,7 @@ const REGRESSIONS: [(u64, &str); 19] = [
 
 /// Seeds with laptop behaviour that have failed in the past, each with the cause.
 const LAPTOP_REGRESSIONS: [(u64, &str); 16] = [
-    (55, "the replay of an old slice, from a peer that was behind, counted as the repair of a damaged cell"),
+    (55, "the replay of an old slice, from a peer that was behind, counted as the repair of a damaged store"),
     (409, "a hostile writer sent a value without its lease, so it never expired"),
     (1416, "the last skip was longer than a tombstone's longest retention, and a stray copy was left"),
     (3222, "a newcomer's inviter stopped permanently before it had sent the members"),
@@ -64,7 +64,7 @@ const LAPTOP_REGRESSIONS: [(u64, &str); 16] = [
     (8002858, "the last member waited out the advertised stalls of a peer whose host refused connections"),
     (
         9000676,
-        "the repair of a damaged cell waited for a member that was permanently gone, and no admin evicted it",
+        "the repair of a damaged store waited for a member that was permanently gone, and no admin evicted it",
     ),
     (12000493, "a hostile transfer covered a write without delivering it, and its only copy was wiped"),
     (14000517, "a put on a slow disk became durable after its new owners had compared their records"),

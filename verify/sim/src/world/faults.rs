@@ -137,6 +137,7 @@ impl World {
         machine.tick_at = None;
         self.count(if before == ProcessState::NotStarted { "starts" } else { "restarts" });
         self.observe(Fact::Started { host });
+        self.machines[host.index()].named.clear();
         if before == ProcessState::Off(Stop::PowerCut) {
             self.reset_stale_connections(host);
         }
