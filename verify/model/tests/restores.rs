@@ -19,9 +19,11 @@ fn two_writes_survive_one_restore() {
 
 #[test]
 #[ignore = "slow"]
-fn three_writes_survive_two_restores() {
+fn three_writes_survive_one_restore_and_two_writes_two() {
+    // Three writes with two restores have four million states for a register alone.
     for kind in KINDS {
-        println!("{kind}: {}", explore(model(Rules::Correct, kind, 3, 2), 10_000));
+        println!("{kind}: {}", explore(model(Rules::Correct, kind, 3, 1), 10_000));
+        println!("{kind}: {}", explore(model(Rules::Correct, kind, 2, 2), 10_000));
     }
 }
 
@@ -43,7 +45,7 @@ fn mutants_that_one_restore_reveals_are_detected() {
 fn mutants_that_need_two_damaged_members_are_detected() {
     for (mutant, property) in [
         (model(Rules::IgnoresAnnouncements, Kind::Counter, 1, 2), NO_DOUBLING),
-        (model(Rules::IgnoresNewerWrites, Kind::Counter, 1, 2), NO_DOUBLING),
+        (model(Rules::IgnoresNewerWrites, Kind::Counter, 2, 2), NO_DOUBLING),
         (model(Rules::WritesNoRecord, Kind::Register, 2, 2), NO_RETURN),
     ] {
         let rules = mutant.rules;
