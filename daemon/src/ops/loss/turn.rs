@@ -77,14 +77,15 @@ pub(super) fn members_lost() -> Problem {
     )
 }
 
-/// Returns the wait of a member that believes it is alone, although its damaged store had writes of a node that
-/// has not left. Its list of members is outdated then, and no peer can tell it so.
+/// Returns the wait of a member that believes it is alone, although its damaged store had writes of a node
+/// that has not left. Its list of members is outdated then, and no peer can tell it so.
 pub(super) async fn check_writers_known(
     state: &State,
     stores: &[SalvagedStore],
 ) -> Result<Option<Problem>, Failure> {
     let mut writers = BTreeSet::new();
-    for store in stores.iter().cloned() {
+    for store in stores {
+        let store = store.clone();
         let read =
             move || Ok(Vec::from_iter(store.read_state()?.clock().replicas().map(|writer| writer.node)));
         writers.extend(blocking(read).await?);
