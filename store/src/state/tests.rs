@@ -137,7 +137,7 @@ fn a_store_of_another_format_version_is_refused_and_left_unchanged() {
         {
             assert!(error.message.contains(expected), "{error}");
             assert_eq!(error.exit().code(), 4);
-            let names = |command| error.tries.iter().any(|hint| hint.contains(command));
+            let names = |command| error.because.iter().any(|step| step.contains(command));
             assert_eq!(
                 names("chinwag data export") && names("chinwag data import"),
                 format < FORMAT,
