@@ -73,6 +73,9 @@ pub enum Input {
         /// The protocol version that admission has agreed on.
         version: u16,
     },
+    /// A new connection to a connected peer has replaced the one in use. The frames that were in flight may
+    /// be lost, or arrive seconds later, so the node repeats them as after a reconnection.
+    ConnectionReplaced { peer: NodeId },
     /// The last connection to a peer closed.
     Disconnected { peer: NodeId, reason: DisconnectCause },
     /// A frame could not be queued for a peer.

@@ -181,6 +181,13 @@ impl Core for Node {
                     self.outputs.push_back(Output::Close { peer });
                 }
             }
+            // Membership is told the new route instead, because the peer itself has stayed connected.
+            Input::ConnectionReplaced { peer } => {
+                if self.admitted.contains(&peer) {
+                    self.peer_down(now, peer);
+                    self.peer_up(now, peer);
+                }
+            }
             Input::Disconnected { peer, reason } => {
                 self.bad_frames.remove(&peer);
                 self.admitted.remove(&peer);
