@@ -105,6 +105,13 @@ impl Bundle {
     pub fn weight(&self) -> usize {
         self.entries.iter().map(|entry| entry.weight()).sum()
     }
+
+    /// The estimated memory of the bundle in bytes, when a log or a queue keeps it.
+    pub fn memory_bytes(&self) -> usize {
+        /// Map nodes, reference counts and allocations, for each entry and for the signature.
+        const OVERHEAD_BYTES: usize = 160;
+        (1 + self.entries.len()) * OVERHEAD_BYTES + self.weight()
+    }
 }
 
 /// Whether `next` is the write after `one`.

@@ -176,6 +176,14 @@ impl Clock {
         self.cover(dot).is_some()
     }
 
+    /// Covers the counters `first..=last` of `replica`, except for 0.
+    pub fn insert_run(&mut self, replica: ReplicaId, first: u64, last: u64) {
+        let first = first.max(1);
+        if first <= last {
+            track_mut(Arc::make_mut(&mut self.nodes), replica).insert(first, last);
+        }
+    }
+
     /// Adds a dot, and returns whether it is the first dot of its replica.
     /// `None` if the dot was already covered or has counter 0.
     pub(crate) fn cover(&mut self, dot: Dot) -> Option<bool> {
@@ -278,6 +286,14 @@ impl Clock {
     /// The replicas with at least one covered dot, ascending.
     pub fn replicas(&self) -> impl Iterator<Item = ReplicaId> + '_ {
         self.tracks().map(|(replica, _)| replica)
+    }
+
+    /// Like [`Clock::replicas`], but only those of the node `first` and of the nodes after it.
+    pub fn replicas_from(&self, first: NodeId) -> impl Iterator<Item = ReplicaId> + '_ {
+        let at = self.nodes.partition_point(|(node, _)| *node < first);
+        self.nodes[at..].iter().flat_map(|&(node, ref generations)| {
+            generations.iter().map(move |&(generation, _)| ReplicaId { node, generation })
+        })
     }
 
     /// Number of replicas with at least one covered dot.

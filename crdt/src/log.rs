@@ -4,7 +4,7 @@
 //! Every durable row has a *position*, starting at 1. Bundles are kept until no member needs them
 //! ([`Log::cut`]); a peer that requests an entry of a dropped one needs a state transfer.
 
-use crate::{Bundle, Dot, Entry, Replica};
+use crate::{Bundle, Clock, Dot, Entry, Replica};
 use chinwag_base::ReplicaId;
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::RangeInclusive;
@@ -24,15 +24,6 @@ pub(crate) struct Log {
     bytes: usize,
     /// See [`Log::logged`].
     logged: u64,
-}
-
-/// Estimated overhead of an entry in memory: map nodes, reference counts, allocations.
-const OVERHEAD_BYTES: usize = 160;
-/// Estimated overhead of a bundle in memory, with its signature.
-const BUNDLE_BYTES: usize = 160;
-
-fn bytes_of(bundle: &Bundle) -> usize {
-    BUNDLE_BYTES + bundle.entries().len() * OVERHEAD_BYTES + bundle.weight()
 }
 
 impl Log {
@@ -69,7 +60,7 @@ impl Log {
         if self.order.back().is_some_and(|(last, _)| *last >= position) {
             return;
         }
-        self.bytes += bytes_of(&bundle);
+        self.bytes += bundle.memory_bytes();
         self.len += bundle.entries().len();
         let by_counter = self.entries.entry(bundle.first().replica).or_default();
         // If an author signs one entry in two bundles, the first bundle is kept.
@@ -108,7 +99,7 @@ impl Log {
         while self.order.front().is_some_and(|(at, _)| *at <= position)
             && let Some((_, bundle)) = self.order.pop_front()
         {
-            self.bytes -= bytes_of(&bundle);
+            self.bytes -= bundle.memory_bytes();
             self.len -= bundle.entries().len();
             let replica = bundle.first().replica;
             if let Some(by_counter) = self.entries.get_mut(&replica) {
@@ -126,8 +117,21 @@ impl Log {
 
     /// The stored entries after a position, oldest first, each with the position of its bundle.
     pub(crate) fn after(&self, position: u64) -> impl Iterator<Item = (u64, Dot)> + '_ {
+        self.bundles_after(position).flat_map(|(at, bundle)| bundle.dots().map(move |dot| (at, dot)))
+    }
+
+    /// The stored bundles after a position, oldest first, each with its position.
+    fn bundles_after(&self, position: u64) -> impl DoubleEndedIterator<Item = (u64, &Arc<Bundle>)> {
         let from = self.order.partition_point(|(at, _)| *at <= position);
-        self.order.range(from..).flat_map(|(at, bundle)| bundle.dots().map(move |dot| (*at, dot)))
+        self.order.range(from..).map(|(at, bundle)| (*at, bundle))
+    }
+
+    /// The first of these counters of `replica` whose entry isn't stored.
+    fn first_absent(&self, replica: ReplicaId, counters: RangeInclusive<u64>) -> Option<u64> {
+        match self.entries.get(&replica) {
+            Some(by_counter) => by_counter.first_absent(counters),
+            None => Some(*counters.start()),
+        }
     }
 
     pub(crate) fn bytes(&self) -> usize {
@@ -197,6 +201,20 @@ impl Replica {
     /// The log entries after a position, in order, each with the position of its row.
     pub fn logged_after(&self, position: u64) -> impl Iterator<Item = (u64, Dot)> + '_ {
         self.log().after(position)
+    }
+
+    /// The logged bundles after a position, in the order in which they were applied, each with its position.
+    pub fn bundles_after(&self, position: u64) -> impl DoubleEndedIterator<Item = (u64, &Arc<Bundle>)> {
+        self.log().bundles_after(position)
+    }
+
+    /// A write that this replica has and `theirs` lacks, but that isn't in the log. Either the log was cut
+    /// after it, or it came by a state transfer.
+    pub fn first_unlogged(&self, theirs: &Clock) -> Option<Dot> {
+        self.clock().minus(theirs).find_map(|(writer, counters)| {
+            let counter = self.log().first_absent(writer, counters)?;
+            Some(Dot::new(writer, counter))
+        })
     }
 
     /// The position up to which the log has been truncated.
@@ -271,6 +289,18 @@ impl<T> DotCounterMap<T> {
         at.ok().map(|at| &self.in_order[at].1).or_else(|| self.late.get(&counter))
     }
 
+    /// The first of these counters that has no item.
+    fn first_absent(&self, counters: RangeInclusive<u64>) -> Option<u64> {
+        // Usually none is absent, and counting shows that without a visit to each item.
+        let from = self.in_order.partition_point(|(at, _)| at < counters.start());
+        let to = self.in_order.partition_point(|(at, _)| at <= counters.end());
+        let present = to - from + self.late.range(counters.clone()).count();
+        if present as u64 > counters.end() - counters.start() {
+            return None;
+        }
+        counters.into_iter().find(|counter| self.get(*counter).is_none())
+    }
+
     /// The items of these counters, ascending.
     fn range(&self, counters: RangeInclusive<u64>) -> impl Iterator<Item = (u64, &T)> {
         let (start, end) = counters.into_inner();
@@ -332,7 +362,11 @@ mod tests {
                     }).collect();
                     expected.sort();
                     let found = log.range(replica, range.0..=range.1).map(|entry| entry.dot);
-                    prop_assert!(found.eq(expected));
+                    prop_assert!(found.eq(expected.iter().copied()));
+                    if range.0 <= range.1 {
+                        let absent = (range.0..=range.1).find(|n| !expected.contains(&Dot::new(replica, *n)));
+                        prop_assert_eq!(log.first_absent(replica, range.0..=range.1), absent);
+                    }
                 }
                 prop_assert_eq!(log.bytes() == 0, kept.is_empty());
             }
