@@ -252,10 +252,9 @@ impl OpenWait {
         if let Some(awaited) = &self.awaited {
             return known.contains_all(awaited);
         }
-        // The dots of a write are consecutive, so it is usually enough to compare the last dot with the
-        // clock's gap-free prefix.
-        let by_base = self.token.last().is_some_and(|dot| known.base(dot.replica) >= dot.counter);
-        by_base || self.token.iter().all(|dot| known.covers(*dot))
+        // A member with a gap below the write may still show a value that an earlier write has replaced,
+        // even if this write is a delete. So only the part of its clock without gaps counts.
+        self.token.last().is_some_and(|dot| known.base(dot.replica) >= dot.counter)
     }
 
     /// Number of members that have the write, including this node.
