@@ -8,7 +8,7 @@
 //! 1  digests    Compare -> Same             30 bytes; ends most exchanges
 //!       | differ
 //! 2  clocks     Report <-> Report           which dots each side has, as changes since the last report
-//!    entries    Want -> Chunk, again        exactly the missing ones, from the peer's log
+//!    entries    Want -> Chunk, again        exactly the missing ones, in the order of the peer's log
 //!       | no log has them any more
 //! 3  cells      Open -> Context             the transfer context, and a sketch of the peer's cells
 //!               Cells -> Slice, again       the cells that differ, without their history
@@ -18,11 +18,12 @@
 use crate::context::Context;
 use crate::exchange::Exchanges;
 use crate::peer::Comparison;
-use crate::pull::{ChunkOutcome, FetchedBundles, Pull, on_want};
+use crate::pull::{ChunkOutcome, FetchedBundles, Pull, Urgency, answer_want, latest_bundles};
+use crate::queue::Backlog;
 use crate::state::State;
 use crate::summaries::Summaries;
 use crate::transfer::{CellServer, Transfer, TransferProgress, TransferRows};
-use crate::{AbandonReason, Event, Message, Output, Report, Spans, Summary};
+use crate::{AbandonReason, Event, LogAnswer, Message, Output, Report, Summary};
 use chinwag_base::{Digest, Moment, NodeId};
 use chinwag_crdt::{Change, Clock, Dot, Refusal, Replica};
 use std::collections::BTreeSet;
@@ -137,7 +138,7 @@ impl AntiEntropy {
             Comparison::Corrupt { is_new: true } => {
                 let ours = state.replica().digest();
                 cx.event(Event::Corrupt { peer: from, ours, theirs: theirs.state });
-                self.pull.request_latest_to_detect_fork(cx, state, from);
+                cx.send(from, Message::Latest { bundles: latest_bundles(state.replica()) });
                 self.transfer.schedule_pending_removals_fetch_from(from);
             }
             _ => {}
@@ -158,9 +159,8 @@ impl AntiEntropy {
     /// Handles timeouts, and starts the exchanges that are due.
     /// Returns whether a new anti-entropy round has begun.
     pub(crate) fn on_tick(&mut self, cx: &mut Context, state: &mut State) -> bool {
-        self.pull.mark_planning_due();
         let late: BTreeSet<NodeId> =
-            self.exchanges.timed_out_peers(cx).into_iter().chain(self.pull.expire(cx)).collect();
+            self.exchanges.timed_out_peers(cx).into_iter().chain(self.pull.on_tick(cx)).collect();
         for peer in late {
             self.abandon(cx, state, peer, AbandonReason::Timeout);
         }
@@ -170,7 +170,6 @@ impl AntiEntropy {
         self.summaries.send_due(cx, state);
         let is_round = self.exchanges.is_round_due(cx);
         if is_round {
-            self.pull.reconsider_all_peers();
             let differing = state.peers().iter().filter(|(_, peer)| !state.is_in_sync(peer));
             // While writes go on, each peer sends its summary in its own round.
             let ask = self.summaries.next_deadline().is_none();
@@ -184,30 +183,24 @@ impl AntiEntropy {
         is_round
     }
 
-    /// Requests missing entries, or a state transfer if no log has them, and completes exchanges. `pending`
-    /// has the received dots that aren't durable yet, and `queued` counts the entries and writes in the disk
-    /// queue.
+    /// Requests missing entries, or a state transfer if no log has them, and completes exchanges.
     pub(crate) fn request_missing_and_finish_exchanges(
         &mut self,
         cx: &mut Context,
         state: &State,
-        pending: &Spans,
-        queued: usize,
+        backlog: Backlog<'_>,
     ) {
         let AntiEntropy { exchanges, pull, transfer, .. } = self;
-        pull.close_durable(pending);
         if !pull.is_paused(cx.now()) {
-            pull.plan(cx, state, pending, queued);
-            transfer.plan(cx, state, |cx| pull.transfer_source(cx, state, pending));
+            pull.plan(cx, state, backlog);
+            transfer.plan(cx, state, |cx| pull.transfer_source(cx, state, backlog));
         }
         if pull.is_catching_up() {
             // While this node catches up, every peer's clock differs, and further exchanges would find the
             // same missing entries.
             exchanges.postpone(cx);
         }
-        exchanges.finish_completed(cx, |peer| {
-            pull.has_open_request_to(peer) || pull.peer_has_missing_entries(peer, state)
-        });
+        exchanges.finish_completed(cx, |peer| pull.awaits_writes_of(peer, state, backlog));
     }
 }
 
@@ -218,6 +211,7 @@ impl AntiEntropy {
         &mut self,
         cx: &mut Context,
         state: &mut State,
+        backlog: Backlog<'_>,
         from: NodeId,
         message: Message,
     ) -> FetchedBundles {
@@ -250,15 +244,23 @@ impl AntiEntropy {
                     self.send_clock_report(cx, state, from, false);
                 }
             }
-            // Requests are counted, here and in the last arm, because the driver limits the time that a peer
+            // Requests are counted, here and further down, because the driver limits the time that a peer
             // can make this node spend on them.
-            Message::Want { chunk, spans } => {
+            Message::Want(want) => {
                 self.requests += 1;
-                self.exchanges.count_sent_entries(from, on_want(cx, state, from, chunk, &spans));
+                if let Some(peer) = state.peers().get(&from) {
+                    let answer = answer_want(replica, peer, &want);
+                    self.exchanges.count_sent_entries(from, count_entries(&answer));
+                    cx.send(from, Message::Chunk { number: want.number, answer });
+                }
             }
-            Message::Chunk { chunk, bundles, cut } => {
-                let received = bundles.iter().map(|bundle| bundle.entries().len()).sum();
-                match self.pull.on_chunk(cx, state, from, chunk, bundles, cut) {
+            Message::Latest { bundles } => {
+                self.requests += 1;
+                bundles.iter().for_each(|bundle| cx.report_fork(state, bundle));
+            }
+            Message::Chunk { number, answer } => {
+                let received = count_entries(&answer);
+                match self.pull.on_chunk(cx, state, backlog, from, number, answer) {
                     ChunkOutcome::Ignored => {}
                     ChunkOutcome::Undelivered => {
                         // The peer's clock covers entries that it doesn't send. With that clock, this node
@@ -280,8 +282,6 @@ impl AntiEntropy {
                 if let Err(why) = self.transfer.on_context(cx, state, from, number, context) {
                     self.on_context_failed(cx, state, from, why);
                 }
-                // Entries that the transfer context covers aren't requested from logs any more.
-                self.pull.reconsider_all_peers();
             }
             Message::Piece { number, piece } => {
                 if let Err(why) = self.transfer.on_piece(cx, state, from, number, piece) {
@@ -310,9 +310,9 @@ impl AntiEntropy {
     }
 
     /// Abandons the state transfer because the peer can't send cells now, or this node refused the peer's
-    /// transfer context. Entries from the peer's log are still requested.
+    /// transfer context. The remainder of the peer's log becomes the last resort.
     fn on_context_failed(&mut self, cx: &mut Context, state: &mut State, from: NodeId, why: AbandonReason) {
-        self.pull.retry_log_of(from);
+        self.pull.on_transfer_failed(from);
         self.abandon_transfer(cx, state, why);
     }
 
@@ -324,7 +324,8 @@ impl AntiEntropy {
         if matches!(why, AbandonReason::LaneFull | AbandonReason::Undelivered) {
             state.back_off(peer, cx.now() + cx.config().peer_backoff);
         }
-        if self.exchanges.abandon(peer, why, cx.now()) | self.pull.abandon(peer) {
+        let was_open = self.exchanges.abandon(peer, why, cx.now()) | self.pull.abandon(peer);
+        if was_open || why == AbandonReason::Undelivered {
             cx.event(Event::ExchangeAbandoned { peer, why });
         }
     }
@@ -343,11 +344,18 @@ impl AntiEntropy {
     }
 }
 
+fn count_entries(answer: &LogAnswer) -> usize {
+    match answer {
+        LogAnswer::Bundles { bundles, .. } => bundles.iter().map(|bundle| bundle.entries().len()).sum(),
+        LogAnswer::Cut { .. } => 0,
+    }
+}
+
 /// Notifications and queries from the other components of `Gossip`.
 impl AntiEntropy {
     pub(crate) fn on_peer_connected(&mut self, cx: &mut Context, state: &State, peer: NodeId) {
         self.transfer.on_peer_connected(peer);
-        self.pull.on_peer_disconnected(peer);
+        self.pull.abandon(peer);
         if self.exchanges.on_peer_connected(peer) && !self.pull.has_open_requests() {
             return self.begin_exchange(cx, state, peer);
         }
@@ -369,7 +377,7 @@ impl AntiEntropy {
         if self.transfer.peer() == Some(peer) {
             self.abandon_transfer(cx, state, AbandonReason::PeerDown);
         }
-        if self.exchanges.on_peer_disconnected(peer) | self.pull.on_peer_disconnected(peer) {
+        if self.exchanges.on_peer_disconnected(peer) | self.pull.abandon(peer) {
             cx.event(Event::ExchangeAbandoned { peer, why: AbandonReason::PeerDown });
         }
     }
@@ -392,36 +400,18 @@ impl AntiEntropy {
         self.exchanges.on_activity(cx);
     }
 
+    /// Called when the members have changed. The limit on generations depends on them.
     pub(crate) fn members_changed(&mut self) {
-        self.pull.reconsider_all_peers();
+        self.pull.mark_planning_due();
     }
 
-    /// Called when the known clock of `peer` has advanced, so that the peer may be asked for entries again.
-    pub(crate) fn on_known_clock_advanced(&mut self, peer: NodeId) {
-        self.pull.on_known_clock_advanced(peer);
-    }
-
-    /// Reports that entries from the peer `from` were dropped because the disk queue was full, and schedules
-    /// an exchange to fetch them again.
+    /// Reports that entries from the peer `from` were dropped because the disk queue was full. They are
+    /// fetched again once it has room.
     pub(crate) fn on_queue_overflow(&mut self, cx: &mut Context, from: NodeId, entries: usize) {
         if entries > 0 {
             cx.event(Event::Overflow { from, entries });
-            self.pull.reconsider_all_peers();
-            self.exchanges.plan(from, cx.now() + cx.config().difference_timeout);
+            self.pull.on_bundles_dropped(from);
         }
-    }
-
-    /// Schedules an exchange with each peer whose pushed entries, now durable, left a gap in `clock`.
-    /// The missing push may be lost or only delayed.
-    pub(crate) fn plan_exchanges_for_gaps(
-        &mut self,
-        cx: &Context,
-        clock: &Clock,
-        pushed: impl Iterator<Item = (Dot, NodeId)>,
-    ) {
-        let has_gap = |dot: &Dot| clock.base(dot.replica) < clock.last(dot.replica);
-        let gaps: BTreeSet<NodeId> = pushed.filter(|(dot, _)| has_gap(dot)).map(|(_, by)| by).collect();
-        gaps.into_iter().for_each(|peer| self.exchanges.plan(peer, cx.now() + cx.config().gap_timeout));
     }
 
     pub(crate) fn on_entry_refused(&mut self, cx: &Context, dot: Dot, why: &Refusal) {
@@ -441,26 +431,45 @@ impl AntiEntropy {
             self.transfer.on_write_failed();
             self.abandon_transfer(cx, state, AbandonReason::Disk);
         }
-        self.pull.pause(cx.now());
+        self.pull.on_commit_failed(cx.now(), state);
     }
 
     /// Whether `announced` covers entries that are neither applied nor queued for the disk.
     /// Always false during a state transfer, when many entries are missing anyway.
-    pub(crate) fn lacks_announced_entries(&self, state: &State, announced: &Clock, pending: &Spans) -> bool {
-        state.replica().session().is_none() && self.pull.lacks_entries_of(announced, state, pending)
+    pub(crate) fn lacks_announced_entries(
+        &self,
+        state: &State,
+        announced: &Clock,
+        backlog: Backlog<'_>,
+    ) -> bool {
+        state.replica().session().is_none() && self.pull.first_missing(announced, state, backlog).is_some()
     }
 
-    /// Fetches the entries that a peer has announced.
+    /// Fetches the entries that a peer has announced, if they are still missing. Returns false if that must
+    /// be tried again later.
     pub(crate) fn request_announced_entries(
         &mut self,
         cx: &mut Context,
         state: &State,
+        backlog: Backlog<'_>,
         from: NodeId,
-        pending: &Spans,
-    ) {
-        if state.is_alive(from) && !state.is_backed_off(from) && state.replica().session().is_none() {
-            self.pull.request_announced_entries(cx, state, from, pending);
+    ) -> bool {
+        let Some(peer) = state.peers().get(&from).filter(|_| state.is_alive(from)) else { return true };
+        if !self.lacks_announced_entries(state, peer.known_clock(), backlog) {
+            return true;
         }
+        self.pull.request_urgently(cx, state, backlog, from, Urgency::Announced)
+    }
+
+    /// Fetches from a peer whose bundles are held back.
+    pub(crate) fn request_past_of_held(
+        &mut self,
+        cx: &mut Context,
+        state: &State,
+        backlog: Backlog<'_>,
+        from: NodeId,
+    ) {
+        self.pull.request_urgently(cx, state, backlog, from, Urgency::Held);
     }
 
     /// Whether an exchange with `peer` began after `since` and has completed.
@@ -525,12 +534,14 @@ impl AntiEntropy {
         state: &mut State,
         rows: TransferRows,
     ) -> (Vec<(NodeId, Change)>, bool) {
+        // The logs may have all writes that the new session doesn't cover.
+        self.pull.mark_planning_due();
         self.transfer.apply(cx, state, rows)
     }
 
     /// Finishes the state transfer, and resumes fetching entries from the logs of all peers.
     pub(crate) fn end_transfer(&mut self, cx: &mut Context, state: &mut State) {
-        self.pull.reset(cx.now(), state);
+        self.pull.on_transfer_ended(cx.now(), state);
         if let Some(peer) = self.transfer.finish(cx) {
             // Request the peer's clock, to learn which writes the peer had when it sent its cells.
             self.exchanges.plan(peer, cx.now());

@@ -1,6 +1,6 @@
 //! Back-off for requesting entries that the replica has refused.
 
-use crate::Spans;
+use crate::spans::Spans;
 use chinwag_base::Moment;
 use chinwag_base::limits::REFUSED_DOT_RANGES_MAX;
 use chinwag_crdt::Dot;
@@ -25,13 +25,11 @@ impl Backoff {
         self.dots.insert(dot);
     }
 
-    /// Clears the dots if the deadline has passed, and returns true in that case.
-    pub(crate) fn expire(&mut self, now: Moment) -> bool {
-        let is_over = self.until.is_some_and(|until| until <= now);
-        if is_over {
+    /// Clears the dots if the deadline has passed.
+    pub(crate) fn expire(&mut self, now: Moment) {
+        if self.until.is_some_and(|until| until <= now) {
             *self = Backoff::default();
         }
-        is_over
     }
 
     pub(crate) fn dots(&self) -> &Spans {

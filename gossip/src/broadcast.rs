@@ -19,6 +19,8 @@
 //! - **Announced entries are fetched as in anti-entropy**, with [`Message::Want`] on the reliable lane and
 //!   within the same limits. A graft follows only if the entry still hadn't arrived by then, and makes the
 //!   connection eager. So a slow branch of the tree isn't replaced.
+//! - **Forwarding doesn't wait for the order either.** A node forwards a bundle with its list [`After`] even
+//!   if it has to hold the bundle back itself, and each receiver checks the list on its own.
 //! - **A connection is pruned only if the first copy arrived along the tree too.** A copy from an exchange
 //!   doesn't show which connections are fast.
 //! - **Two paths after a loss**: a node that had to fetch an entry keeps two paths for some minutes, and a
@@ -29,9 +31,9 @@
 //!   writers would prune each other's branches.
 
 use crate::context::Context;
-use crate::message::{fits, frames, parts};
+use crate::message::{fits, gossip_frames, parts};
 use crate::state::State;
-use crate::{Message, Path};
+use crate::{After, Message, Path};
 use chinwag_base::limits::{ACK_BYTES_MAX, EAGER_PEERS_MAX, INITIAL_EAGER_PEERS, TREE_FIRST_SENDERS_MAX};
 use chinwag_base::{Lane, Moment, NodeId, ReplicaId};
 use chinwag_crdt::{Bundle, Dot};
@@ -77,33 +79,31 @@ impl Broadcast {
         self.unproductive += 1;
     }
 
-    /// Sends this node's own durable entries.
-    pub(crate) fn push(&mut self, cx: &mut Context, state: &State, own: Vec<Arc<Bundle>>) {
-        if own.is_empty() {
-            return;
-        }
+    /// Sends this node's own durable entries of one commit, which follow `after`.
+    pub(crate) fn push(&mut self, cx: &mut Context, state: &State, own: Vec<Arc<Bundle>>, after: After) {
         if !can_push_to_all_members(cx, state) {
-            return self.forward(cx, state, own, None);
+            return self.forward(cx, state, own, after, None);
         }
         let all: Vec<NodeId> = state.live_peers().map(|(id, _)| id).collect();
-        for bundles in frames(own, Lane::Gossip) {
-            cx.send_all(all.clone(), Message::Push { bundles });
+        for (bundles, after) in gossip_frames(own, after) {
+            cx.send_all(all.clone(), Message::Push { bundles, after });
         }
     }
 
-    /// Forwards bundles along the tree, except to the peer that sent them.
+    /// Forwards bundles along the tree, except to the peer that sent them. The first one follows `after`.
     pub(crate) fn forward(
         &mut self,
         cx: &mut Context,
         state: &State,
         bundles: Vec<Arc<Bundle>>,
+        after: After,
         from: Option<NodeId>,
     ) {
         bundles.iter().for_each(|bundle| self.record_first_copy(bundle.first(), from));
         let next: Vec<NodeId> =
             self.eager.iter().copied().filter(|id| Some(*id) != from && state.is_alive(*id)).collect();
-        for bundles in frames(bundles, Lane::Gossip) {
-            cx.send_all(next.clone(), Message::Relay { bundles });
+        for (bundles, after) in gossip_frames(bundles, after) {
+            cx.send_all(next.clone(), Message::Relay { bundles, after });
         }
     }
 

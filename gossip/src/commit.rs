@@ -2,17 +2,18 @@
 //! Only then does `gossip` make them visible, acknowledge them and send them to peers.
 
 use crate::context::Context;
-use crate::queue::{Batch, CommitDelay, Queue, ReceivedBundle, Write};
+use crate::queue::{Backlog, Batch, CommitDelay, Queue, ReceivedBundle, Write};
+use crate::spans::Spans;
 use crate::state::State;
 use crate::transfer::TransferRows;
 use crate::waits::Waits;
-use crate::{BatchId, Event, Output, Path, RequestId, Spans, Wait, WriteError};
+use crate::{BatchId, Event, Output, RequestId, Wait, WriteError};
 use chinwag_base::limits::{
-    BATCH_OPS_MAX, CHUNK_ENTRIES_MAX, COMMIT_BYTES_MAX, COMMIT_ENTRIES_MAX, UNTHROTTLED_GENERATIONS_MAX,
+    BATCH_OPS_MAX, CHUNK_ENTRIES_MAX, COMMIT_BYTES_MAX, COMMIT_ENTRIES_MAX, PULL_BYTES_MAX, PULL_ENTRIES_MAX,
+    UNTHROTTLED_GENERATIONS_MAX,
 };
 use chinwag_base::{Key, Moment, NodeId};
-use chinwag_crdt::{Bundle, Dot, Refusal, Replica, Row, Staged};
-use std::sync::Arc;
+use chinwag_crdt::{Dot, Refusal, Replica, Row, Staged};
 use std::time::Duration;
 
 /// Group-commit delay: how long the next commit waits for clients that were just answered.
@@ -71,9 +72,9 @@ impl Commits {
         delay_ends.into_iter().chain(self.waits.next_deadline()).min()
     }
 
-    /// Received dots that are queued for the disk or being written.
-    pub(crate) fn pending_dots(&self) -> &Spans {
-        &self.pending
+    pub(crate) fn backlog(&self) -> Backlog<'_> {
+        let has_room = self.queue.entries() < PULL_ENTRIES_MAX && self.queue.bytes() < PULL_BYTES_MAX;
+        Backlog { dots: &self.pending, has_room }
     }
 
     pub(crate) fn queue(&self) -> &Queue {
@@ -210,12 +211,19 @@ impl Commits {
 /// Group commit.
 impl Commits {
     /// Queues a received bundle that isn't already pending. Returns false if the queue is full.
-    pub(crate) fn receive(&mut self, bundle: &Arc<Bundle>, path: Path) -> bool {
-        let is_taken = self.queue.push_received(ReceivedBundle { bundle: bundle.clone(), path });
+    pub(crate) fn receive(&mut self, received: ReceivedBundle) -> bool {
+        let bundle = received.bundle.clone();
+        let is_taken = self.queue.push_received(received);
         if is_taken {
             self.pending.extend(bundle.dots());
         }
         is_taken
+    }
+
+    /// Drops all received bundles after a failed commit, because they may follow the failed ones.
+    pub(crate) fn drop_received(&mut self) {
+        while self.queue.pop_received(usize::MAX).is_some() {}
+        self.pending = Spans::default();
     }
 
     pub(crate) fn is_disk_free(&self) -> bool {
@@ -251,6 +259,7 @@ impl Commits {
             return None;
         }
         let mut batch = self.new_batch(cx);
+        // Own writes are staged first, so they follow exactly the committed writes, which their push names.
         self.stage_expired(cx, state.replica_mut());
         if self.delay.is_none() {
             self.stage_writes(cx, state.replica_mut(), &mut batch);
@@ -297,10 +306,8 @@ impl Commits {
     fn stage_received(&mut self, cx: &mut Context, state: &mut State, batch: &mut Batch) {
         let wall = cx.wall();
         while state.replica().staged().len() < COMMIT_ENTRIES_MAX && batch.paths.len() < CHUNK_ENTRIES_MAX {
-            let Some(ReceivedBundle { bundle, path }) = self.queue.pop_received(bytes_left(state.replica()))
-            else {
-                return;
-            };
+            let Some(received) = self.queue.pop_received(bytes_left(state.replica())) else { return };
+            let ReceivedBundle { bundle, path, after } = received;
             let staged = state.replica_mut().stage_remote(bundle.clone(), wall);
             if staged != Staged::New {
                 self.remove_pending(bundle.dots());
@@ -308,6 +315,7 @@ impl Commits {
             match staged {
                 Staged::New => {
                     batch.paths.extend(bundle.dots().map(|dot| (dot, path)));
+                    batch.received.push((bundle.first().replica, after));
                     let writer = bundle.author();
                     let ahead = bundle.entries().iter().filter_map(|entry| entry.hlc.ahead_ms(wall)).max();
                     if let Some(ms) = ahead

@@ -18,8 +18,7 @@ pub struct Config {
     pub settle: Duration,
     /// Minimum time between two summaries to the same peers.
     pub summary_spacing: Duration,
-    /// Delay before an exchange with a peer whose pushed entry left a gap in the local clock.
-    /// Reordered pushes close the gap by themselves.
+    /// How long a pushed bundle waits for a write that it follows, before this node fetches from its sender.
     pub gap_timeout: Duration,
     /// With up to this many peers, a writer pushes to each peer directly. With more peers, or if some members
     /// aren't connected, entries travel along the broadcast tree.
@@ -37,8 +36,8 @@ pub struct Config {
     pub exchange_spacing: Duration,
     /// Timeout of a request to a peer. Like the next one, it restarts while bytes cross the peer's bulk lane.
     pub exchange_timeout: Duration,
-    /// Timeout after which entries requested from one peer may also be requested from another peer.
-    pub chunk_retry_timeout: Duration,
+    /// How long this node fetches from one peer while another one has missing writes too.
+    pub turn_timeout: Duration,
     /// How long a peer gets no requests after it failed to deliver entries that its clock covers, or after
     /// its bulk lane was full.
     pub peer_backoff: Duration,
@@ -65,7 +64,7 @@ impl Default for Config {
             difference_timeout: Duration::from_millis(100),
             exchange_spacing: Duration::from_millis(50),
             exchange_timeout: Duration::from_secs(10),
-            chunk_retry_timeout: Duration::from_secs(2),
+            turn_timeout: Duration::from_secs(2),
             peer_backoff: Duration::from_secs(5),
             log_bytes_max: 32 * 1024 * 1024,
             slice_bytes_max: CHUNK_BYTES_MAX,

@@ -269,7 +269,7 @@ pub enum Refusal {
     /// Pushed entries of an earlier generation than the peer's previous pushes.
     #[error("it pushed entries of an earlier generation")]
     StaleGeneration,
-    /// The message requests too many entries or cells, or invalid dot ranges.
-    #[error("it asked for a malformed range of entries")]
+    /// The message requests too many cells.
+    #[error("it asked for too many cells at once")]
     MalformedWant,
 }

@@ -1,8 +1,8 @@
 //! Anti-entropy exchanges: with which peer, when, and for how long.
 //!
 //! In every round, each node compares its state with one peer (Demers et al., PODC 1987). Additional
-//! exchanges follow first contact, gaps in pushed entries, and differences that last longer than entries need
-//! to arrive. An exchange is complete when the peer has sent its clock and has no more entries that this node
+//! exchanges follow first contact, and differences that last longer than entries need to arrive.
+//! An exchange is complete when the peer has sent its clock and has no more entries that this node
 //! lacks.
 //!
 //! Rounds are rarer while nothing changes and all members agree, as in Trickle (Levis and others, RFC 6206).

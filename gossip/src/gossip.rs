@@ -2,30 +2,29 @@
 //! [`Gossip::run_follow_up_work`].
 
 mod queries;
+mod receive;
 
 use crate::acknowledged::AcknowledgedClocks;
+use crate::after::Frontier;
 use crate::agreement::Agreement;
 use crate::anti_entropy::AntiEntropy;
-use crate::broadcast::{Broadcast, acknowledge};
+use crate::broadcast::Broadcast;
 use crate::catch_up::CatchUp;
 use crate::checkpoints::Checkpoints;
 use crate::commit::Commits;
 use crate::completion::Completion;
 use crate::context::Context;
+use crate::held::HeldBundles;
 use crate::indirect_agreement::IndirectAgreement;
 use crate::peer::Peer;
-use crate::pull::FetchedBundles;
 use crate::queue::{Batch, Write};
 use crate::state::State;
 use crate::stuck::StuckSyncDetector;
 use crate::trace::Traces;
-use crate::{
-    BatchId, Config, Event, Input, Member, Message, Output, Path, Recovered, Refusal, WriteError, expiry,
-};
+use crate::{BatchId, Config, Event, Input, Member, Message, Output, Path, Recovered, WriteError, expiry};
 use chinwag_base::{Core, Digest, DiskError, Lane, MemberState, Moment, NodeId, ReplicaId, WallTime};
-use chinwag_crdt::{Bundle, Change, Dot, LeaseAges, Replica, Signer};
+use chinwag_crdt::{Change, LeaseAges, Replica, Signer};
 use std::collections::BTreeSet;
-use std::sync::Arc;
 use std::time::Duration;
 
 /// The replica of one node, and its protocol with other replicas. See the crate documentation.
@@ -38,6 +37,8 @@ pub struct Gossip {
     commits: Commits,
     checkpoints: Checkpoints,
     broadcast: Broadcast,
+    frontier: Frontier,
+    held: HeldBundles,
     anti_entropy: AntiEntropy,
     agreement: Agreement,
     indirect_agreement: IndirectAgreement,
@@ -70,12 +71,17 @@ impl Gossip {
             cx.event(Event::Incomplete);
         }
         let acknowledged = AcknowledgedClocks::new(recovered.acknowledged, recovered.confirmed);
+        let agreement = Agreement::new(acknowledged.is_empty(), now);
+        let state = State::new(replica, acknowledged);
+        let replica = state.replica();
         Gossip {
-            commits: Commits::new(&replica, now),
+            commits: Commits::new(replica, now),
             checkpoints,
             broadcast: Broadcast::default(),
+            frontier: Frontier::new(replica, state.versions()),
+            held: HeldBundles::default(),
             anti_entropy: AntiEntropy::new(&mut cx),
-            agreement: Agreement::new(acknowledged.is_empty(), now),
+            agreement,
             indirect_agreement: IndirectAgreement::default(),
             completion: Completion::default(),
             differences: StuckSyncDetector::new(now),
@@ -83,7 +89,7 @@ impl Gossip {
             traces: Traces::default(),
             began: now,
             compared: (replica.clock_digest(), replica.digest()),
-            state: State::new(replica, acknowledged),
+            state,
             cx,
         }
     }
@@ -145,6 +151,7 @@ impl Core for Gossip {
                 self.catch_up.on_peer_disconnected(peer);
                 if state.disconnect(peer) {
                     self.broadcast.on_peer_disconnected(peer);
+                    self.held.on_peer_disconnected(peer);
                     self.indirect_agreement.on_peer_disconnected(peer);
                     self.completion.on_peer_disconnected(peer);
                     self.anti_entropy.on_peer_disconnected(cx, state, peer);
@@ -212,6 +219,7 @@ impl Core for Gossip {
             Some(self.anti_entropy.next_deadline(&self.cx)),
             self.commits.next_deadline(),
             self.broadcast.next_deadline(),
+            self.held.next_deadline(&self.cx),
             self.indirect_agreement.next_deadline(),
             self.traces.next_deadline(),
             self.state.next_backoff_end(),
@@ -226,15 +234,11 @@ impl Gossip {
     /// in the order in which they produce work for each other.
     fn run_follow_up_work(&mut self) {
         self.propagate_peer_updates();
+        self.release_held_bundles();
         self.commit();
         self.propagate_peer_updates();
         let Gossip { cx, state, commits, .. } = self;
-        self.anti_entropy.request_missing_and_finish_exchanges(
-            cx,
-            state,
-            commits.pending_dots(),
-            commits.queue().entries(),
-        );
+        self.anti_entropy.request_missing_and_finish_exchanges(cx, state, commits.backlog());
         self.traces.answer_finished_traces(cx, state);
         // Anti-entropy may have rows for the disk.
         self.commit();
@@ -281,7 +285,6 @@ impl Gossip {
     fn propagate_peer_updates(&mut self) {
         let updated = self.state.take_updated();
         for peer in &updated {
-            self.anti_entropy.on_known_clock_advanced(*peer);
             self.catch_up.on_known_clock_advanced(&self.cx, &self.state, *peer);
             self.commits.on_known_clock_advanced(&mut self.cx, &self.state, *peer);
         }
@@ -316,7 +319,12 @@ impl Gossip {
         commits.expire_waits(cx, state);
         self.indirect_agreement.on_tick(cx, state);
         for peer in self.broadcast.take_overdue_announcers(cx.now()) {
-            self.anti_entropy.request_announced_entries(cx, state, peer, commits.pending_dots());
+            if !self.anti_entropy.request_announced_entries(cx, state, commits.backlog(), peer) {
+                self.broadcast.on_announcement(cx, peer);
+            }
+        }
+        for peer in self.held.take_overdue_senders(cx) {
+            self.anti_entropy.request_past_of_held(cx, state, commits.backlog(), peer);
         }
         if !self.anti_entropy.on_tick(cx, state) {
             return;
@@ -380,8 +388,12 @@ impl Gossip {
         }
         self.catch_up.on_message(cx, state, from);
         match message {
-            Message::Push { bundles } => self.on_bundles(from, bundles, Path::Pushed { by: from }),
-            Message::Relay { bundles } => self.on_bundles(from, bundles, Path::Relayed { by: from }),
+            Message::Push { bundles, after } => {
+                self.on_bundles(from, bundles, after, Path::Pushed { by: from })
+            }
+            Message::Relay { bundles, after } => {
+                self.on_bundles(from, bundles, after, Path::Relayed { by: from })
+            }
             Message::Agreeing { bitmap, ask } => {
                 self.indirect_agreement.on_bitmap(cx, state, from, bitmap, ask)
             }
@@ -390,11 +402,7 @@ impl Gossip {
             Message::Ack { clock } => match state.record_acknowledgement(from, &clock) {
                 // An acknowledgement also announces entries that this node may lack.
                 Ok(())
-                    if self.anti_entropy.lacks_announced_entries(
-                        state,
-                        &clock,
-                        self.commits.pending_dots(),
-                    ) =>
+                    if self.anti_entropy.lacks_announced_entries(state, &clock, self.commits.backlog()) =>
                 {
                     self.broadcast.on_announcement(cx, from);
                 }
@@ -406,125 +414,10 @@ impl Gossip {
                 self.traces.on_traced(from, number, holds, arrival);
             }
             message => {
-                let FetchedBundles { bundles, is_graft } =
-                    self.anti_entropy.on_message(cx, state, from, message);
-                bundles.iter().for_each(|bundle| self.catch_up.expect_return(cx, state, bundle.author()));
-                // If the tree has delivered the entries since the request, it works without a graft.
-                let is_pending = |bundle: &Arc<Bundle>| self.missing_dots(bundle).next().is_none();
-                if is_graft && !bundles.iter().all(is_pending) {
-                    self.broadcast.graft_after_fetch(&mut self.cx, &self.state, from);
-                }
-                let mut dropped = 0;
-                for bundle in &bundles {
-                    if !self.receive(bundle, Path::Synced { from }) {
-                        dropped += bundle.entries().len();
-                    }
-                }
-                self.anti_entropy.on_queue_overflow(&mut self.cx, from, dropped);
+                let fetched = self.anti_entropy.on_message(cx, state, self.commits.backlog(), from, message);
+                self.on_fetched(from, fetched);
             }
         }
-    }
-
-    /// Handles bundles that a peer has pushed directly or forwarded along the tree.
-    fn on_bundles(&mut self, from: NodeId, bundles: Vec<Arc<Bundle>>, path: Path) {
-        let is_relayed = matches!(path, Path::Relayed { .. });
-        let mut to_acknowledge = BTreeSet::new();
-        let mut duplicates = Vec::new();
-        let mut to_forward = Vec::new();
-        let mut dropped = 0;
-        let mut has_new = false;
-        for bundle in bundles {
-            let first = bundle.first();
-            let author = bundle.author();
-            if let Err(why) = self.check_bundle(from, &bundle, is_relayed) {
-                self.cx.refuse(from, why);
-                break;
-            }
-            let missing: Vec<Dot> = self.missing_dots(&bundle).collect();
-            if missing.is_empty() {
-                // The dots are known, but a malicious author may have signed other content for them.
-                self.cx.report_fork(&self.state, &bundle);
-                duplicates.push(first);
-                // No commit follows that would acknowledge these entries, and their writer may be waiting for
-                // that.
-                if author == from && self.is_durable(&bundle) {
-                    to_acknowledge.insert(first.replica);
-                }
-            } else if missing
-                .iter()
-                .any(|dot| self.state.is_in_transfer(*dot) || self.anti_entropy.is_refused(*dot))
-            {
-                // The running transfer brings the entry's effect, or the entry is in its back-off.
-                continue;
-            } else {
-                has_new = true;
-                // Don't forward an entry that will be refused: it never enters the clock, so it could
-                // circulate forever.
-                let is_forwarded = is_relayed
-                    && !self.broadcast.was_forwarded(&bundle)
-                    && self.replica().would_accept(&bundle);
-                if !self.receive(&bundle, path) {
-                    dropped += bundle.entries().len();
-                } else if is_forwarded {
-                    to_forward.push(bundle);
-                }
-            }
-        }
-        let Gossip { cx, state, broadcast, .. } = self;
-        if !has_new {
-            // A peer can repeat known bundles for free, so the driver limits the time for such messages.
-            broadcast.count_unproductive();
-        }
-        self.anti_entropy.on_queue_overflow(cx, from, dropped);
-        if !to_acknowledge.is_empty() {
-            acknowledge(cx, state, from, to_acknowledge);
-        }
-        // Plumtree: a connection that delivers first joins the tree, and one that only repeats is pruned. The
-        // entries are forwarded before they are durable here, because their writer has stored them.
-        if is_relayed && !to_forward.is_empty() {
-            broadcast.on_first_delivery(cx, state, from);
-            broadcast.forward(cx, state, to_forward, Some(from));
-        } else if is_relayed && dropped == 0 {
-            // Not after a full queue: then the relay had new entries, and its connection is still needed.
-            broadcast.on_duplicate_relay(cx, from, &duplicates);
-        }
-    }
-
-    fn check_bundle(&mut self, from: NodeId, bundle: &Bundle, is_relayed: bool) -> Result<(), Refusal> {
-        let is_own = bundle.author() == from;
-        if !is_own && !is_relayed {
-            return Err(Refusal::NotAuthor);
-        }
-        if bundle.first().replica == self.cx.me() && !self.is_durable(bundle) {
-            return Err(Refusal::BogusClock);
-        }
-        if is_own
-            && !self.state.peer_mut(from).is_some_and(|peer| peer.is_of_newest_generation(bundle.first()))
-        {
-            return Err(Refusal::StaleGeneration);
-        }
-        Ok(())
-    }
-
-    fn is_durable(&self, bundle: &Bundle) -> bool {
-        bundle.dots().all(|dot| self.replica().clock().covers(dot))
-    }
-
-    /// The dots of `bundle` that are neither applied nor queued for the disk.
-    fn missing_dots(&self, bundle: &Bundle) -> impl Iterator<Item = Dot> {
-        let is_known =
-            |dot: Dot| self.replica().clock().covers(dot) || self.commits.pending_dots().contains(dot);
-        bundle.dots().filter(move |dot| !is_known(*dot))
-    }
-
-    /// Queues a bundle for the disk. Returns false if the queue is full.
-    fn receive(&mut self, bundle: &Arc<Bundle>, path: Path) -> bool {
-        let new: Vec<Dot> = self.missing_dots(bundle).collect();
-        let is_taken = new.is_empty() || self.commits.receive(bundle, path);
-        if is_taken {
-            new.into_iter().for_each(|dot| self.traces.record_arrival(dot, path, self.cx.wall()));
-        }
-        is_taken
     }
 }
 
@@ -539,12 +432,19 @@ impl Gossip {
             changes
                 .into_iter()
                 .for_each(|(from, change)| self.on_change_applied(change, Path::Transferred { from }));
+            self.frontier.on_transfer(self.state.versions());
             if is_over {
                 self.anti_entropy.end_transfer(&mut self.cx, &mut self.state);
             }
             return;
         }
+        let own = batch.bundles.iter().filter(|bundle| bundle.first().replica == cx.me());
+        let own: Vec<_> = own.cloned().collect();
+        let after = (!own.is_empty()).then(|| self.frontier.take(state.replica()));
         let changes = state.commit(&batch.bundles);
+        for (writer, after) in &batch.received {
+            self.frontier.on_applied(state, *writer, after);
+        }
         self.commits.remove_pending(batch.bundles.iter().flat_map(|bundle| bundle.dots()));
         for (write, (dots, _)) in &batch.writes {
             let asked = cx.wall_at(write.asked);
@@ -556,14 +456,10 @@ impl Gossip {
         }
         let Gossip { cx, state, broadcast, .. } = self;
         // Push before answering the clients, since an answer may wait for the acknowledgement of the push.
-        let own = batch.bundles.iter().filter(|bundle| bundle.first().replica == cx.me());
-        broadcast.push(cx, state, own.cloned().collect());
+        if let Some(after) = after {
+            broadcast.push(cx, state, own, after);
+        }
         broadcast.announce(cx, state, &batch.bundles, |dot| batch.paths.get(&dot).copied());
-        let pushed = batch.paths.iter().filter_map(|(dot, path)| match path {
-            Path::Pushed { by } => Some((*dot, *by)),
-            _ => None,
-        });
-        self.anti_entropy.plan_exchanges_for_gaps(cx, state.replica().clock(), pushed);
         self.commits.answer_clients(cx, state, batch);
         state.replica_mut().cut_log_to(cx.config().log_bytes_max);
     }
@@ -597,7 +493,7 @@ impl Gossip {
         }
         cx.event(Event::StorageFailed { entries, why: why.to_string() });
         self.anti_entropy.disk_failed(cx, state, batch.transferred.is_some());
-        self.commits.remove_pending(batch.paths.into_keys());
+        self.commits.drop_received();
     }
 }
 
@@ -623,6 +519,6 @@ impl Gossip {
     }
 
     pub(crate) fn is_idle(&self) -> bool {
-        self.commits.pending_dots().is_empty() && !self.anti_entropy.is_pulling()
+        self.commits.backlog().dots.runs() == 0 && !self.anti_entropy.is_pulling()
     }
 }

@@ -31,9 +31,9 @@
 //! - **Partial meshes.** Peers gossip which other members have their state (`indirect_agreement`). A client's
 //!   wait needs each member's own acknowledgement, so it asks for the connections that it lacks
 //!   ([`Output::Connect`]).
-//! - **Anti-entropy.** In every round, at first contact, and after a gap in pushed entries, two replicas run
-//!   an exchange of up to three steps, as few as needed. *Step 1* compares the digests, which costs 30 bytes
-//!   and ends most exchanges. *Step 2*: each side sends the changes of its clock since its last report, and
+//! - **Anti-entropy.** In every round, and at first contact, two replicas run an exchange of up to three
+//!   steps, as few as needed. *Step 1* compares the digests, which costs 30 bytes and ends most exchanges.
+//!   *Step 2*: each side sends the changes of its clock since its last report, and
 //!   fetches exactly the missing entries from the other's log. *Step 3*: entries that are in no log any more
 //!   arrive by a state transfer of the cells (`transfer`).
 //!
@@ -42,11 +42,23 @@
 //! vectors. Explicit gaps let push and exchange overlap freely, because an entry received out of order
 //! doesn't imply the earlier ones.)
 //!
+//! # Order
+//!
+//! The CRDTs accept entries in any order, but people watch them arrive. So a node applies a write only after
+//! all writes that its writer had seen, on any key (causal delivery). Three rules provide that:
+//!
+//! - A push names the writes that it follows (`after`), and waits until the receiver has them (`held`).
+//! - A fetch follows the sender's log, which has that order already (`pull`).
+//! - Received bundles are committed in the order in which they were queued. If one is dropped, because the
+//!   queue is full or the commit fails, so is all that follows it.
+//!
+//! None of them blocks a node for good, because a held bundle is soon fetched, and a fetched one never waits.
+//! So a write that is lost is skipped, and so is one that the replica refuses.
+//!
 //! # Flow control
 //!
-//! The side that *lacks* entries requests them by dot, one chunk at a time ([`Message::Want`]), and requests
-//! the next chunk when the last one is durable. The sender keeps no state, a node that has missed much can
-//! fetch from several peers without duplicates, and unsolicited entries are recognised.
+//! The side that *lacks* entries requests them, one chunk at a time ([`Message::Want`]), as long as its queue
+//! for the disk is short. The sender keeps no state.
 //!
 //! # Retention
 //!
@@ -83,6 +95,8 @@
 //! | `Commits` | queue for the disk, clients that wait for members | `State`: stages entries, records wrong clocks | `commit.rs` |
 //! | `Checkpoints` | when to write a checkpoint | the replica: marks its cells as written | `checkpoints.rs` |
 //! | `Broadcast` | the tree on which new entries travel | | `broadcast.rs` |
+//! | `Frontier` | the writes that the next own write follows | | `after.rs` |
+//! | `HeldBundles` | pushed bundles that wait for a write that they follow | | `held.rs` |
 //! | `Agreement` | which members are in sync, and since when one lacks a write | `State`: records the clock of a peer in sync | `agreement.rs` |
 //! | `IndirectAgreement` | in a partial mesh, the peers' bitmaps of members in sync | `State`: records those members | `indirect_agreement.rs` |
 //! | `Completion` | how far an incomplete replica has caught up | | `completion.rs` |
@@ -92,7 +106,7 @@
 //! | `AntiEntropy` | the five components below | `State`: peers' reports and back-offs | `anti_entropy.rs` |
 //! | · `Summaries` | when to send summaries | | `summaries.rs` |
 //! | · `Exchanges` | when to compare clocks, and with which peer | | `exchange.rs` |
-//! | · `Pull` | requests for missing entries | | `pull.rs` |
+//! | · `Pull` | requests for missing entries, and which peer has the turn | `State`: asks for a full report | `pull.rs` |
 //! | · `Transfer` | incoming state transfers | the replica: applies durable cells | `transfer.rs` |
 //! | · `CellServer` | outgoing state transfers | | `transfer/server.rs` |
 //!
@@ -100,6 +114,7 @@
 //! The intervals are in `config.rs`, and the contract of the disk is in `store.rs`.
 
 mod acknowledged;
+mod after;
 mod agreement;
 mod anti_entropy;
 mod backoff;
@@ -115,6 +130,7 @@ mod event;
 mod exchange;
 mod expiry;
 mod gossip;
+mod held;
 mod indirect_agreement;
 mod io;
 mod members;
@@ -133,6 +149,7 @@ mod transfer;
 mod versions;
 mod waits;
 
+pub use after::{After, ShortDot};
 pub use agreement::Convergence;
 pub use config::{Config, Recovered};
 pub use diff::Diff;
@@ -140,9 +157,8 @@ pub use event::{AbandonReason, Event, Path, Refusal};
 pub use gossip::Gossip;
 pub use indirect_agreement::AgreementBitmap;
 pub use io::{BatchId, Input, Member, Output, Reply, RequestId, Wait, WriteError, Written};
-pub use message::{Message, Report, Summary};
+pub use message::{LogAnswer, Message, Report, Summary, Want};
 pub use peer::PeerView;
-pub use spans::Spans;
 pub use store::MemoryStore;
 pub use trace::{Arrival, Trace, TraceError, TraceStatus};
 pub use transfer::TransferProgress;

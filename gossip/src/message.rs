@@ -1,7 +1,7 @@
 //! Messages between replicas, and their lanes.
 
-use crate::{AgreementBitmap, Arrival, Spans};
-use chinwag_base::limits::{CHUNK_BYTES_MAX, CHUNK_ENTRIES_MAX, CLOCK_PART_BYTES_MAX};
+use crate::{After, AgreementBitmap, Arrival};
+use chinwag_base::limits::{AFTER_DOTS_MAX, CHUNK_BYTES_MAX, CHUNK_ENTRIES_MAX, CLOCK_PART_BYTES_MAX};
 use chinwag_base::{Digest, Key, Lane, ReplicaId};
 use chinwag_crdt::clock::compact;
 use chinwag_crdt::{Bundle, CellId, Clock, Cursor, Dot, Slice, Symbol, TransferContext, packed};
@@ -39,6 +39,8 @@ pub enum Message {
     Push {
         #[serde(with = "packed::bundles")]
         bundles: Vec<Arc<Bundle>>,
+        /// What the first bundle follows. The others are the writer's next bundles.
+        after: After,
     },
     /// Gossip lane: the durable clock of the sender for some replicas,
     /// as an acknowledgement or an announcement.
@@ -75,23 +77,13 @@ pub enum Message {
     /// Bulk lane, clock exchange: requests the receiver's whole clock. Sent when a report of changes refers
     /// to a base clock that the sender lacks.
     WantClock,
-    /// Bulk lane: requests entries, at most one chunk.
-    Want {
-        /// Identifies the answering chunk.
-        chunk: u32,
-        /// The dots of the requested entries.
-        spans: Spans,
-    },
-    /// Bulk lane: the answer to a `Want`, as much of it as fits a chunk.
+    /// Bulk lane: requests the next entries of the receiver's log that the sender lacks, at most one chunk.
+    Want(Want),
+    /// Bulk lane: the answer to a `Want`.
     Chunk {
-        /// The number of the `Want`.
-        chunk: u32,
-        /// The bundles that contain the requested entries.
-        #[serde(with = "packed::bundles")]
-        bundles: Vec<Arc<Bundle>>,
-        /// Whether some of the requested entries are no longer in the log,
-        /// so that a state transfer is needed.
-        cut: bool,
+        /// The `number` of the request that this message answers.
+        number: u32,
+        answer: LogAnswer,
     },
     /// Bulk lane, state transfer: opens the transfer by requesting the receiver's causal context.
     Open {
@@ -157,6 +149,8 @@ pub enum Message {
     Relay {
         #[serde(with = "packed::bundles")]
         bundles: Vec<Arc<Bundle>>,
+        /// Like that of a `Push`.
+        after: After,
     },
     /// Gossip lane: a forwarded entry was a duplicate; the connection becomes lazy in both directions.
     Prune,
@@ -200,6 +194,41 @@ pub enum Message {
         /// Whether the sender requests the receiver's bitmap, because its own is incomplete.
         ask: bool,
     },
+    /// Bulk lane: the sender's latest bundles, for a peer with the same clock and another state. The receiver
+    /// only compares them with its own, to find an author that has signed two versions of one write.
+    Latest {
+        #[serde(with = "packed::bundles")]
+        bundles: Vec<Arc<Bundle>>,
+    },
+}
+
+/// A request for the next bundles of the receiver's log that the sender lacks.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub struct Want {
+    /// Identifies the answer.
+    pub number: u32,
+    /// The writes that the sender doesn't want, besides those that it has reported on this connection.
+    /// They include writes that aren't durable yet, so this clock acknowledges nothing.
+    #[serde(with = "compact")]
+    pub clock: Clock,
+    /// The position in the receiver's log after which to continue: 0, or `next` of the last answer.
+    pub position: u64,
+    /// Whether the sender takes the remainder of a log that lacks some of its missing writes.
+    pub accepts_gaps: bool,
+}
+
+/// The answer to a [`Want`].
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub enum LogAnswer {
+    Bundles {
+        /// In the order of the sender's log.
+        #[serde(with = "packed::bundles")]
+        bundles: Vec<Arc<Bundle>>,
+        /// The position for the next request; `None` if the log has no further bundle that is wanted.
+        next: Option<u64>,
+    },
+    /// The sender has the wanted write `dot`, but not in its log.
+    Cut { dot: Dot },
 }
 
 /// One part of a report of the sender's clock.
@@ -279,7 +308,8 @@ impl Message {
             | Message::Same { .. }
             | Message::Report(_)
             | Message::WantClock
-            | Message::Want { .. }
+            | Message::Want(_)
+            | Message::Latest { .. }
             | Message::Chunk { .. }
             | Message::Open { .. }
             | Message::Context { .. }
@@ -298,9 +328,10 @@ impl Message {
     /// The bundles in this message. The caller must verify their signatures.
     pub fn bundles(&self) -> &[Arc<Bundle>] {
         match self {
-            Message::Push { bundles } | Message::Relay { bundles } | Message::Chunk { bundles, .. } => {
-                bundles
-            }
+            Message::Push { bundles, .. }
+            | Message::Relay { bundles, .. }
+            | Message::Chunk { answer: LogAnswer::Bundles { bundles, .. }, .. }
+            | Message::Latest { bundles } => bundles,
             _ => &[],
         }
     }
@@ -319,7 +350,8 @@ impl Message {
             Message::Same { .. } => "same",
             Message::Report(_) => "report",
             Message::WantClock => "want-clock",
-            Message::Want { .. } => "want",
+            Message::Want(_) => "want",
+            Message::Latest { .. } => "latest",
             Message::Chunk { .. } => "chunk",
             Message::Open { .. } => "open",
             Message::Context { .. } => "context",
@@ -336,33 +368,54 @@ impl Message {
     }
 }
 
-/// Space for everything in a frame besides the bundles: tag, lengths, and the node's envelope.
-const FRAME_OVERHEAD_BYTES: usize = 256;
+/// Space for everything in a frame besides the bundles: tag, lengths, the node's envelope, and [`After`].
+const FRAME_OVERHEAD_BYTES: usize = 256 + AFTER_DOTS_MAX * 17;
 
 pub(crate) fn fits(bundle: &Bundle, lane: Lane) -> bool {
     packed::bundles::weight(bundle) <= lane.frame_bytes_max() - FRAME_OVERHEAD_BYTES
 }
 
-/// Groups bundles so that each group fits a frame of `lane` and doesn't exceed a chunk, unless it is a single
-/// bundle. Bundles too large for the lane are omitted; those too large for the gossip lane travel by
-/// anti-entropy.
-pub(crate) fn frames(bundles: impl IntoIterator<Item = Arc<Bundle>>, lane: Lane) -> Vec<Vec<Arc<Bundle>>> {
-    let frame_max = lane.frame_bytes_max() - FRAME_OVERHEAD_BYTES;
-    let chunk_max = frame_max.min(CHUNK_BYTES_MAX);
-    let mut frames: Vec<Vec<Arc<Bundle>>> = Vec::new();
-    let mut bytes = 0;
-    let mut entries = 0;
-    for bundle in bundles.into_iter().filter(|bundle| fits(bundle, lane)) {
-        let weight = packed::bundles::weight(&bundle);
-        let len = bundle.entries().len();
-        bytes += weight;
-        entries += len;
+/// Counts the bundles of one frame, which must not exceed a chunk unless it has a single bundle.
+pub(crate) struct FrameBudget {
+    bytes_max: usize,
+    bytes: usize,
+    entries: usize,
+}
+
+impl FrameBudget {
+    pub(crate) fn new(lane: Lane) -> Self {
+        let bytes_max = (lane.frame_bytes_max() - FRAME_OVERHEAD_BYTES).min(CHUNK_BYTES_MAX);
+        FrameBudget { bytes_max, bytes: 0, entries: 0 }
+    }
+
+    /// Adds a bundle that [`fits`] the lane. Returns false if it needs the next frame.
+    pub(crate) fn try_add(&mut self, bundle: &Bundle) -> bool {
+        let is_first = self.entries == 0;
+        self.bytes += packed::bundles::weight(bundle);
+        self.entries += bundle.entries().len();
+        is_first || self.bytes <= self.bytes_max && self.entries <= CHUNK_ENTRIES_MAX
+    }
+}
+
+/// Groups one writer's consecutive bundles into frames of the gossip lane, each with what its first bundle
+/// follows. Bundles that are too large for the lane are omitted, and travel by anti-entropy.
+pub(crate) fn gossip_frames(bundles: Vec<Arc<Bundle>>, after: After) -> Vec<(Vec<Arc<Bundle>>, After)> {
+    let mut frames: Vec<(Vec<Arc<Bundle>>, After)> = Vec::new();
+    let mut budget = FrameBudget::new(Lane::Gossip);
+    let mut after = after;
+    for bundle in bundles {
+        // Only the first bundle needs the list, because the later ones follow that bundle.
+        let after = std::mem::take(&mut after);
+        if !fits(&bundle, Lane::Gossip) {
+            continue;
+        }
+        let has_room = budget.try_add(&bundle);
         match frames.last_mut() {
-            Some(frame) if bytes <= chunk_max && entries <= CHUNK_ENTRIES_MAX => frame.push(bundle),
+            Some((frame, _)) if has_room => frame.push(bundle),
             _ => {
-                bytes = weight;
-                entries = len;
-                frames.push(vec![bundle]);
+                budget = FrameBudget::new(Lane::Gossip);
+                budget.try_add(&bundle);
+                frames.push((vec![bundle], after));
             }
         }
     }

@@ -202,6 +202,11 @@ impl Peer {
         (ops > 0 && !was_behind).then_some(ops)
     }
 
+    /// A local log position up to which the peer is known to have all entries.
+    pub(crate) fn covered_log_position(&self) -> u64 {
+        self.covers_to
+    }
+
     /// Advances and returns the local log position up to which the peer is known to have all entries.
     pub(crate) fn advance_covered_log_position(&mut self, replica: &Replica, now: Version) -> u64 {
         let after = self.covers_to.max(replica.log_floor());
@@ -299,6 +304,14 @@ impl Peer {
         };
         // A truncated report is valid by itself, and doesn't refer to an earlier report.
         (since.filter(|_| !is_truncated), parts)
+    }
+
+    /// The version of the local clock that the peer knows from this node's reports.
+    pub(crate) fn last_whole_report(&self) -> Option<Version> {
+        match self.last_report {
+            LastReport::Whole(version) => Some(version),
+            LastReport::Nothing | LastReport::UpTo(_) => None,
+        }
     }
 
     /// Handles the peer's request for the whole local clock.

@@ -1,25 +1,48 @@
-//! Fetching, in chunks, the entries that a peer's clock covers and the local clock doesn't.
+//! Fetching the writes that this node lacks from a peer's log, in the order of that log.
 //!
-//! The side that lacks entries requests them by dot, so the sender keeps no state between chunks. The sender
-//! answers with whole bundles, which may include entries that weren't requested. The next chunk is requested
-//! once the previous chunk is durable, which limits the data in flight. Entries requested from one peer
-//! aren't requested from another.
+//! A member logs a write only after all writes that it follows. So a node that reads one peer's log from the
+//! start, and skips only what it has already, applies the writes in an order in which they can have happened
+//! (Petersen et al., *Flexible update propagation for weakly consistent replication*, SOSP 1997, section 3).
+//!
+//! ```text
+//! Want { clock, position: 0 }   ->   Bundles { .., next: Some(731) }    as many as fit a chunk
+//! Want { clock, position: 731 } ->   Bundles { .., next: None }         the end of the log
+//!
+//! Want { clock, position: 0 }   ->   Cut { dot }                        the log no longer has this write
+//! ```
+//!
+//! After `Cut` the other peers' logs are tried, and then a state transfer. The remainder of a cut log may
+//! follow the missing write, so it is taken only if no peer can serve a transfer.
+//!
+//! # Turns
+//!
+//! Two peers would answer with the same bundles, so one peer at a time has the *turn*. It passes to another
+//! peer with missing writes after `turn_timeout`, so that a slow or silent peer can't delay them. An answer
+//! that comes after that is still taken, because this node still has all that its request has claimed.
+//!
+//! A write that was announced, or that is held back, is urgent. It is requested at once, without a turn.
+
+mod server;
+
+pub(crate) use server::{answer_want, latest_bundles};
 
 use crate::backoff::Backoff;
 use crate::context::Context;
-use crate::message::frames;
-use crate::peer::Peer;
+use crate::message::parts;
+use crate::queue::Backlog;
 use crate::state::State;
-use crate::{Message, Refusal, Spans};
-use chinwag_base::limits::{CHUNK_ENTRIES_MAX, CHUNKS_PER_PEER_MAX, GRAFTS_AT_ONCE_MAX, PULL_ENTRIES_MAX};
-use chinwag_base::{Lane, Moment, NodeId};
-use chinwag_crdt::{Bundle, Dot};
-use std::collections::{BTreeMap, BTreeSet};
+use crate::{LogAnswer, Message, Refusal, Want};
+use chinwag_base::limits::{CHUNK_ENTRIES_MAX, CLOCK_PART_BYTES_MAX, URGENT_REQUESTS_MAX};
+use chinwag_base::{Moment, NodeId, ReplicaId};
+use chinwag_crdt::{Bundle, Clock, Dot};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 /// A state transfer that starts within this time after another one continues the same repair.
 const CONSECUTIVE_TRANSFER_TIME: Duration = Duration::from_secs(30);
+/// How long a state transfer waits for a long fetch from another log, which may make it unnecessary.
+const LONG_FETCH_TIMEOUT: Duration = Duration::from_secs(30);
 /// Back-off before a refused dot is requested again.
 const REFUSED_BACKOFF: Duration = Duration::from_secs(60);
 /// The shorter back-off for an entry that arrived too early: it depends on missing entries, or on counters
@@ -28,19 +51,16 @@ const EARLY_ENTRY_BACKOFF: Duration = Duration::from_secs(1);
 /// Delay after a failed commit before entries are requested again. A full disk stays full for a while.
 const RETRY_DELAY: Duration = Duration::from_secs(1);
 
-/// The open requests for entries, the peers that aren't worth asking, and the dots in back-off.
+/// The peers that may have missing writes, the open requests, and the dots in back-off.
 #[derive(Debug)]
 pub(crate) struct Pull {
-    /// Peers whose clock may cover entries that this node lacks.
-    ahead: BTreeSet<NodeId>,
-    /// Peers whose missing entries have all been requested already, so asking these peers is pointless.
-    /// Cleared when a request fails.
-    exhausted: BTreeSet<NodeId>,
-    open: BTreeMap<NodeId, BTreeMap<u32, Chunk>>,
-    next_chunk: u32,
-    /// Peers whose log no longer has entries that this node needs, each with the time of that answer.
-    /// A state transfer is needed then.
-    cut: BTreeMap<NodeId, Moment>,
+    sources: BTreeMap<NodeId, Source>,
+    turn: Option<Turn>,
+    /// At most one request is open to each peer.
+    requests: BTreeMap<NodeId, Request>,
+    next_number: u32,
+    /// How long the last chunk of a long fetch took.
+    chunk_time: Duration,
     /// The end of the last state transfer.
     transferred_at: Option<Moment>,
     refused: Backoff,
@@ -51,36 +71,51 @@ pub(crate) struct Pull {
     is_due: bool,
 }
 
-/// An open request for one chunk of entries.
+/// How far the fetch from one peer has come.
+#[derive(Debug, Clone, Copy)]
+enum Source {
+    /// The peer is asked if its known clock covers a missing write.
+    Reported,
+    /// The peer is asked in any case. This node has the bundles of its log up to `position`.
+    Reading { position: u64, accepts_gaps: bool },
+    /// The peer has the missing write `dot`, but no longer in its log. So a state transfer is needed, unless
+    /// another log has that write.
+    Cut { dot: Dot, since: Moment },
+    /// Like `Cut`, but a state transfer from this peer has failed.
+    CutWithoutCells { dot: Dot },
+}
+
+const FROM_THE_START: Source = Source::Reading { position: 0, accepts_gaps: false };
+
+#[derive(Debug, Clone, Copy)]
+struct Turn {
+    peer: NodeId,
+    began: Moment,
+    progress: Progress,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Progress {
+    /// The missing writes seem to fit one chunk.
+    Short,
+    Long,
+    /// The answer is late, so any other peer may take the turn.
+    Overdue,
+}
+
 #[derive(Debug)]
-struct Chunk {
-    spans: Spans,
-    at: Moment,
-    state: ChunkState,
-    /// Whether the chunk was requested because an announced entry didn't arrive along the tree.
+struct Request {
+    number: u32,
+    sent_at: Moment,
+    position: u64,
+    accepts_gaps: bool,
+    /// The writes that this node had when it sent the request.
+    had: Clock,
+    /// Whether the request named all of them, and not only the changes since the last report.
+    is_whole: bool,
+    /// A missing write that the peer's clock covers, so that the fetch must not end without it.
+    expected: Option<Dot>,
     is_graft: bool,
-}
-
-impl Chunk {
-    /// When the request to `peer` becomes late, or times out if it is late already.
-    fn deadline(&self, cx: &Context, peer: &NodeId) -> Option<Moment> {
-        let timeout = match self.state {
-            ChunkState::Asked => cx.config().chunk_retry_timeout,
-            ChunkState::Late => cx.config().exchange_timeout,
-            ChunkState::Arrived => return None,
-        };
-        Some(cx.deadline(peer, self.at, timeout))
-    }
-}
-
-#[derive(Debug, PartialEq, Eq)]
-enum ChunkState {
-    /// The peer hasn't answered the request yet.
-    Asked,
-    /// The request has been unanswered for `chunk_retry_timeout`, so other peers may be asked too.
-    Late,
-    /// The chunk has arrived, and is being written to disk.
-    Arrived,
 }
 
 /// The result of handling a peer's answer to a request for entries.
@@ -89,11 +124,11 @@ pub(crate) enum ChunkOutcome {
     /// The chunk was unsolicited, or its request had already been abandoned.
     Ignored,
     Entries(FetchedBundles),
-    /// The chunk was empty, although the peer's clock covers the requested entries.
+    /// The answer had nothing new, although the peer claims to have missing writes.
     Undelivered,
 }
 
-/// Received bundles with requested entries that aren't applied yet.
+/// Fetched bundles, in the order in which they must be applied.
 #[derive(Debug, Default)]
 pub(crate) struct FetchedBundles {
     pub(crate) bundles: Vec<Arc<Bundle>>,
@@ -101,18 +136,23 @@ pub(crate) struct FetchedBundles {
     pub(crate) is_graft: bool,
 }
 
-fn dots(spans: &Spans) -> impl Iterator<Item = Dot> + '_ {
-    spans.iter().flat_map(|(replica, first, last)| (first..=last).map(move |n| Dot::new(replica, n)))
+/// Why a peer is asked without a turn.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Urgency {
+    /// The peer has announced a write that didn't arrive along the tree.
+    Announced,
+    /// A bundle from the peer is held back.
+    Held,
 }
 
 impl Pull {
     pub(crate) fn new() -> Self {
         Pull {
-            ahead: BTreeSet::new(),
-            exhausted: BTreeSet::new(),
-            open: BTreeMap::new(),
-            next_chunk: 1,
-            cut: BTreeMap::new(),
+            sources: BTreeMap::new(),
+            turn: None,
+            requests: BTreeMap::new(),
+            next_number: 1,
+            chunk_time: Duration::ZERO,
             transferred_at: None,
             refused: Backoff::default(),
             early: Backoff::default(),
@@ -122,37 +162,365 @@ impl Pull {
     }
 
     pub(crate) fn next_deadline(&self, cx: &Context) -> Option<Moment> {
-        let ends = self
-            .open
-            .iter()
-            .flat_map(|(peer, chunks)| chunks.values().filter_map(|chunk| chunk.deadline(cx, peer)));
-        ends.chain(self.paused_until).min()
+        let timeouts = self.requests.iter().map(|(peer, request)| request.timeout(cx, peer));
+        let turn = self.turn.filter(|turn| turn.progress != Progress::Overdue);
+        let overdue_at = turn.and_then(|turn| self.overdue_at(cx, turn.peer));
+        timeouts.chain(overdue_at).chain(self.paused_until).min()
     }
 
     pub(crate) fn has_open_requests(&self) -> bool {
-        !self.open.is_empty()
+        !self.requests.is_empty()
     }
 
-    /// Whether a full-size chunk is requested and not overdue,
-    /// which suggests that many more entries are missing.
+    /// Whether a fetch of more than one chunk is making progress.
     pub(crate) fn is_catching_up(&self) -> bool {
-        let mut chunks = self.open.values().flat_map(BTreeMap::values);
-        chunks.any(|chunk| {
-            chunk.state != ChunkState::Late && chunk.spans.dots() == Some(CHUNK_ENTRIES_MAX as u64)
-        })
-    }
-
-    pub(crate) fn has_open_request_to(&self, peer: NodeId) -> bool {
-        self.open.contains_key(&peer)
-    }
-
-    #[cfg(test)]
-    pub(crate) fn last_request_number(&self) -> u32 {
-        self.next_chunk - 1
+        self.turn.is_some_and(|turn| turn.progress == Progress::Long)
     }
 
     pub(crate) fn is_refused(&self, dot: Dot) -> bool {
         self.refused.dots().contains(dot) || self.early.dots().contains(dot)
+    }
+
+    /// A write that `clock` covers and that is worth requesting.
+    pub(crate) fn first_missing(&self, clock: &Clock, state: &State, backlog: Backlog<'_>) -> Option<Dot> {
+        state.first_missing(clock, &[backlog.dots, self.refused.dots(), self.early.dots()])
+    }
+
+    /// Whether writes that `id` has reported are still to be fetched, or wait for the disk.
+    pub(crate) fn awaits_writes_of(&self, id: NodeId, state: &State, backlog: Backlog<'_>) -> bool {
+        let Some(peer) = state.peers().get(&id) else { return false };
+        let known = peer.known_clock();
+        let is_queued = backlog.dots.iter().any(|(writer, first, _)| known.covers(Dot::new(writer, first)));
+        let is_missing = || self.first_missing(known, state, backlog).is_some();
+        is_queued || self.requests.contains_key(&id) || self.sources.contains_key(&id) && is_missing()
+    }
+
+    #[cfg(test)]
+    pub(crate) fn last_request_number(&self) -> u32 {
+        self.next_number - 1
+    }
+}
+
+/// Choosing the peer to ask.
+impl Pull {
+    /// Sends the next request of the peer that has the turn, or passes the turn on.
+    pub(crate) fn plan(&mut self, cx: &mut Context, state: &State, backlog: Backlog<'_>) {
+        if !self.is_due || !backlog.has_room {
+            return;
+        }
+        self.is_due = false;
+        let holder = self.turn.map(|turn| turn.peer);
+        if let Some(turn) = self.turn {
+            if self.requests.contains_key(&turn.peer) {
+                if turn.progress != Progress::Overdue {
+                    return;
+                }
+            } else if cx.now() < turn.began + cx.config().turn_timeout
+                && self.is_worth_asking(turn.peer, state, backlog)
+            {
+                return self.request_in_turn(cx, state, backlog, turn.peer, turn.began);
+            }
+        }
+        match self.next_holder(cx, state, backlog, holder) {
+            Some(peer) => self.request_in_turn(cx, state, backlog, peer, cx.now()),
+            None => self.turn = None,
+        }
+    }
+
+    /// Picks a random peer with missing writes, but the `last` holder of the turn only if there is no other.
+    fn next_holder(
+        &mut self,
+        cx: &mut Context,
+        state: &State,
+        backlog: Backlog<'_>,
+        last: Option<NodeId>,
+    ) -> Option<NodeId> {
+        if self.sources.is_empty() {
+            return None;
+        }
+        let mut peers: Vec<NodeId> = self.sources.keys().copied().collect();
+        let first = cx.random(peers.len());
+        peers.rotate_left(first);
+        peers.sort_by_key(|id| (!state.is_alive(*id), Some(*id) == last));
+        let worth_asking = peers.iter().copied().find(|id| self.is_worth_asking(*id, state, backlog));
+        if worth_asking.is_some() {
+            return worth_asking;
+        }
+        // The last resort is the remainder of a cut log.
+        let may_serve_cells = |(id, source): (&NodeId, &Source)| {
+            matches!(source, Source::Cut { .. }) && state.can_serve_cells(*id)
+        };
+        if self.has_open_requests() || self.sources.iter().any(may_serve_cells) {
+            return None;
+        }
+        let has_remainder = |id: &NodeId| {
+            matches!(self.sources.get(id), Some(Source::CutWithoutCells { .. })) && !state.is_backed_off(*id)
+        };
+        let peer = peers.into_iter().find(has_remainder)?;
+        self.sources.insert(peer, Source::Reading { position: 0, accepts_gaps: true });
+        Some(peer)
+    }
+
+    /// Whether the log of the peer `id` may have missing writes, and the peer may be asked now. Forgets a
+    /// source that has none.
+    fn is_worth_asking(&mut self, id: NodeId, state: &State, backlog: Backlog<'_>) -> bool {
+        if !self.may_ask(id, state, backlog) {
+            return false;
+        }
+        let (Some(source), Some(peer)) = (self.sources.get(&id), state.peers().get(&id)) else {
+            return false;
+        };
+        let is_worth_it = matches!(source, Source::Reading { .. })
+            || self.first_missing(peer.known_clock(), state, backlog).is_some();
+        if !is_worth_it {
+            self.sources.remove(&id);
+        }
+        is_worth_it
+    }
+
+    fn may_ask(&self, id: NodeId, state: &State, backlog: Backlog<'_>) -> bool {
+        let is_cut = match self.sources.get(&id) {
+            // Once another peer has delivered that write, this log may have all the rest.
+            Some(Source::Cut { dot, .. } | Source::CutWithoutCells { dot }) => !state.has(*dot, backlog),
+            Some(Source::Reported | Source::Reading { .. }) | None => false,
+        };
+        !is_cut && !self.requests.contains_key(&id) && !state.is_backed_off(id)
+    }
+
+    /// When the open request to `peer` stops protecting its turn.
+    fn overdue_at(&self, cx: &Context, peer: NodeId) -> Option<Moment> {
+        let timeout = cx.config().turn_timeout;
+        let sent_at = self.requests.get(&peer)?.sent_at;
+        let silent_at = cx.deadline(&peer, sent_at, timeout);
+        // Bytes are arriving, so the slow link may be this node's own, and a second peer would only halve
+        // its speed. Hence a chunk may take twice as long as the last one, and no third peer is asked.
+        let is_arriving = |(other, request): (&NodeId, &Request)| {
+            *other != peer && cx.deadline(other, request.sent_at, timeout) > sent_at + timeout
+        };
+        if self.requests.iter().any(is_arriving) {
+            return Some(silent_at);
+        }
+        Some(silent_at.min(sent_at + timeout.max(2 * self.chunk_time)))
+    }
+
+    /// Picks a peer for a state transfer, if missing entries are in no log any more. The other logs are tried
+    /// first, but not for long, because a peer may answer slowly on purpose.
+    ///
+    /// The most trusted peer is picked first. If entries are still missing after its transfer, they are
+    /// scattered over several members, and the next peers are random. With a fixed order all members would
+    /// wait until the same peer has collected everything, one transfer after the other (Demers and others
+    /// 1987, section 1.3).
+    pub(crate) fn transfer_source(
+        &self,
+        cx: &mut Context,
+        state: &State,
+        backlog: Backlog<'_>,
+    ) -> Option<NodeId> {
+        let cut_since = |id: &NodeId| match self.sources.get(id)? {
+            Source::Cut { dot, since } if !state.has(*dot, backlog) => Some(*since),
+            _ => None,
+        };
+        let oldest = self.sources.keys().filter_map(cut_since).min()?;
+        let timeout = if self.is_catching_up() { LONG_FETCH_TIMEOUT } else { cx.config().round };
+        let is_reading_logs = self.turn.is_some() || self.has_open_requests();
+        if is_reading_logs && cx.now() < oldest + timeout {
+            return None;
+        }
+        let most_trusted_first = state.transfer_sources().into_iter().map(|(id, _)| id);
+        let useful: Vec<NodeId> = most_trusted_first.filter(|id| cut_since(id).is_some()).collect();
+        let is_first = self.transferred_at.is_none_or(|at| cx.now().since(at) >= CONSECUTIVE_TRANSFER_TIME);
+        if is_first || useful.is_empty() {
+            return useful.first().copied();
+        }
+        Some(useful[cx.random(useful.len())])
+    }
+}
+
+/// Sending requests.
+impl Pull {
+    fn request_in_turn(
+        &mut self,
+        cx: &mut Context,
+        state: &State,
+        backlog: Backlog<'_>,
+        peer: NodeId,
+        began: Moment,
+    ) {
+        self.request(cx, state, backlog, peer, false);
+        let is_long =
+            self.requests.get(&peer).zip(state.peers().get(&peer)).is_some_and(|(request, peer)| {
+                request.position > 0
+                    || peer.known_clock().count_minus(&request.had) >= CHUNK_ENTRIES_MAX as u64
+            });
+        let progress = if is_long { Progress::Long } else { Progress::Short };
+        self.turn = Some(Turn { peer, began, progress });
+    }
+
+    /// Asks the peer `from` without waiting for a turn. Returns false if that must be tried again later.
+    pub(crate) fn request_urgently(
+        &mut self,
+        cx: &mut Context,
+        state: &State,
+        backlog: Backlog<'_>,
+        from: NodeId,
+        urgency: Urgency,
+    ) -> bool {
+        // During a catch-up every new write is early, and each peer would answer with the same chunk.
+        let is_blocked = self.is_catching_up() || self.is_paused(cx.now()) || !backlog.has_room;
+        // One lost write makes many peers' bundles wait, and the first answer usually releases them all.
+        let is_recent = |request: &&Request| cx.now() < request.sent_at + cx.config().graft_timeout;
+        let recent = self.requests.values().filter(is_recent).count();
+        if is_blocked || recent >= URGENT_REQUESTS_MAX || !self.may_ask(from, state, backlog) {
+            return false;
+        }
+        self.request(cx, state, backlog, from, urgency == Urgency::Announced);
+        true
+    }
+
+    fn request(&mut self, cx: &mut Context, state: &State, backlog: Backlog<'_>, to: NodeId, is_graft: bool) {
+        let Some(peer) = state.peers().get(&to) else { return };
+        let (position, accepts_gaps) = match self.sources.remove(&to) {
+            Some(Source::Reading { position, accepts_gaps }) => (position, accepts_gaps),
+            _ => (0, false),
+        };
+        let had = state.clock_with(backlog.dots);
+        let mut unwanted = had.clone();
+        self.refused.dots().add_to(&mut unwanted);
+        self.early.dots().add_to(&mut unwanted);
+        // The whole clock grows with the overlay's age, so the request omits what the peer knows already.
+        let reported = peer.last_whole_report();
+        let writers: Vec<ReplicaId> = match reported {
+            Some(version) => {
+                let undurable = unwanted.minus(state.replica().clock()).map(|(writer, _)| writer);
+                state.versions().changed_since(version).chain(undurable).collect()
+            }
+            None => unwanted.replicas().collect(),
+        };
+        let clock = parts(&unwanted, &writers, CLOCK_PART_BYTES_MAX).swap_remove(0);
+        let number = self.next_number;
+        self.next_number = number.wrapping_add(1);
+        cx.send(to, Message::Want(Want { number, clock, position, accepts_gaps }));
+        let request = Request {
+            number,
+            sent_at: cx.now(),
+            position,
+            accepts_gaps,
+            had,
+            is_whole: reported.is_none(),
+            expected: self.first_missing(peer.known_clock(), state, backlog).filter(|_| !accepts_gaps),
+            is_graft,
+        };
+        self.requests.insert(to, request);
+    }
+}
+
+/// Handling answers.
+impl Pull {
+    pub(crate) fn on_chunk(
+        &mut self,
+        cx: &mut Context,
+        state: &mut State,
+        backlog: Backlog<'_>,
+        from: NodeId,
+        number: u32,
+        answer: LogAnswer,
+    ) -> ChunkOutcome {
+        let is_open = self.requests.get(&from).is_some_and(|request| request.number == number);
+        let Some(request) = is_open.then(|| self.requests.remove(&from)).flatten() else {
+            // A late answer to an abandoned request is no violation. Its entries are requested again.
+            if number >= self.next_number {
+                cx.refuse(from, Refusal::Unsolicited);
+            }
+            return ChunkOutcome::Ignored;
+        };
+        self.is_due = true;
+        let (bundles, next) = match answer {
+            LogAnswer::Cut { dot } if request.had.covers(dot) || request.accepts_gaps => {
+                return self.on_useless_answer(state, from, &request);
+            }
+            LogAnswer::Cut { dot } => {
+                self.on_cut(state, from, dot, cx.now());
+                return ChunkOutcome::Entries(FetchedBundles::default());
+            }
+            LogAnswer::Bundles { bundles, next } => (bundles, next),
+        };
+        let has_new = bundles.iter().flat_map(|bundle| bundle.dots()).any(|dot| !request.had.covers(dot));
+        let is_omitted = |dot: Dot| {
+            let is_sent = bundles.iter().any(|bundle| bundle.entry(dot).is_some());
+            !is_sent && !state.has(dot, backlog) && !self.is_refused(dot)
+        };
+        match next {
+            Some(position) if has_new => {
+                self.chunk_time = cx.now().since(request.sent_at);
+                self.sources.insert(from, Source::Reading { position, accepts_gaps: request.accepts_gaps });
+            }
+            // This node now has all that the peer had, so its earlier reports are dealt with.
+            None if !request.expected.is_some_and(is_omitted) => _ = self.sources.remove(&from),
+            // The write may be before the position, if its back-off has ended during the fetch.
+            None if has_new || request.position > 0 => _ = self.sources.insert(from, Source::Reported),
+            _ => return self.on_useless_answer(state, from, &request),
+        }
+        ChunkOutcome::Entries(FetchedBundles { bundles, is_graft: request.is_graft })
+    }
+
+    /// Handles an answer that doesn't fit this node's clock. An honest peer may have forgotten the reports
+    /// on which the request relied, so it gets a second request, with the whole clock.
+    fn on_useless_answer(&mut self, state: &mut State, from: NodeId, request: &Request) -> ChunkOutcome {
+        if request.is_whole {
+            return ChunkOutcome::Undelivered;
+        }
+        if let Some(peer) = state.peer_mut(from) {
+            peer.force_full_report();
+        }
+        self.sources.insert(from, Source::Reading { position: 0, accepts_gaps: request.accepts_gaps });
+        ChunkOutcome::Ignored
+    }
+
+    fn on_cut(&mut self, state: &State, from: NodeId, dot: Dot, now: Moment) {
+        // A transfer would not make the clock cover that write either.
+        if !state.replica().can_accept(dot) {
+            self.sources.insert(from, Source::CutWithoutCells { dot });
+            return;
+        }
+        // Just after a reconnection the other peers haven't reported their clocks yet, so all are asked.
+        let is_first = !self.sources.values().any(|source| matches!(source, Source::Cut { .. }));
+        if is_first {
+            for (id, _) in state.live_peers().filter(|(id, _)| !self.requests.contains_key(id)) {
+                let source = self.sources.entry(id).or_insert(FROM_THE_START);
+                if matches!(source, Source::Reported) {
+                    *source = FROM_THE_START;
+                }
+            }
+        }
+        self.sources.insert(from, Source::Cut { dot, since: now });
+    }
+
+    /// Handles the timers. Returns the peers whose request has timed out.
+    pub(crate) fn on_tick(&mut self, cx: &Context) -> Vec<NodeId> {
+        self.is_due = true;
+        self.refused.expire(cx.now());
+        self.early.expire(cx.now());
+        let overdue_at = self.turn.and_then(|turn| self.overdue_at(cx, turn.peer));
+        if let Some(turn) = &mut self.turn
+            && overdue_at.is_some_and(|at| at <= cx.now())
+        {
+            turn.progress = Progress::Overdue;
+        }
+        let mut timed_out = Vec::new();
+        for (peer, request) in &self.requests {
+            if request.timeout(cx, peer) <= cx.now() {
+                // If two chunks at once were too much for the link, the next one gets the link for itself.
+                self.chunk_time = cx.now().since(request.sent_at);
+                timed_out.push(*peer);
+            }
+        }
+        timed_out
+    }
+}
+
+impl Request {
+    fn timeout(&self, cx: &Context, peer: &NodeId) -> Moment {
+        cx.deadline(peer, self.sent_at, cx.config().exchange_timeout)
     }
 }
 
@@ -160,46 +528,22 @@ impl Pull {
 impl Pull {
     /// Marks `peer` as a possible source of missing entries, after it has reported its clock.
     pub(crate) fn on_clock_report(&mut self, peer: NodeId) {
-        self.ahead.insert(peer);
+        self.sources.entry(peer).or_insert(Source::Reported);
         self.is_due = true;
     }
 
-    /// Makes the next call of `plan` look for entries to request. Called on every tick.
+    /// Makes the next call of [`Pull::plan`] look for a peer to ask.
     pub(crate) fn mark_planning_due(&mut self) {
         self.is_due = true;
     }
 
-    /// Allows requests to `peer` again after its known clock has advanced.
-    /// Nothing is requested yet, because new entries usually arrive by push.
-    pub(crate) fn on_known_clock_advanced(&mut self, peer: NodeId) {
-        self.exhausted.remove(&peer);
-    }
-
-    /// Checks all peers again, because more entries may be needed or available.
-    pub(crate) fn reconsider_all_peers(&mut self) {
-        self.exhausted.clear();
-        self.is_due = true;
-    }
-
-    /// Drops the open requests to `peer`, and sends no more before the peer's next report.
-    /// Returns whether any request was open.
+    /// Drops the open request to `peer` and the position in its log, and sends no more requests before the
+    /// peer's next report. Returns whether a request was open.
     pub(crate) fn abandon(&mut self, peer: NodeId) -> bool {
-        self.ahead.remove(&peer);
-        self.reconsider_all_peers();
-        let Some(mut chunks) = self.open.remove(&peer) else { return false };
-        chunks.retain(|_, chunk| chunk.state == ChunkState::Arrived);
-        if !chunks.is_empty() {
-            self.open.insert(peer, chunks);
-        }
-        true
-    }
-
-    /// Forgets a disconnected peer. Returns whether any request to the peer was open.
-    pub(crate) fn on_peer_disconnected(&mut self, peer: NodeId) -> bool {
-        self.cut.remove(&peer);
-        let was_open = self.abandon(peer);
-        self.open.remove(&peer);
-        was_open
+        self.sources.remove(&peer);
+        self.turn.take_if(|turn| turn.peer == peer);
+        self.is_due = true;
+        self.requests.remove(&peer).is_some()
     }
 
     /// Puts the dot of an entry that the replica refused into back-off,
@@ -213,12 +557,20 @@ impl Pull {
             }
             _ => self.refused.insert(dot, now, REFUSED_BACKOFF),
         }
-        self.reconsider_all_peers();
     }
 
-    /// Pauses all requests for `RETRY_DELAY`, after the disk failed to write entries.
-    pub(crate) fn pause(&mut self, now: Moment) {
-        self.reconsider_all_peers();
+    /// Forgets the position in the log of `peer`, because bundles from it were dropped.
+    pub(crate) fn on_bundles_dropped(&mut self, peer: NodeId) {
+        self.sources.insert(peer, FROM_THE_START);
+        self.is_due = true;
+    }
+
+    /// Starts anew after `RETRY_DELAY`, because the disk has failed and the queued bundles were dropped.
+    /// The open requests and the positions have claimed those bundles, so the answers would skip them.
+    pub(crate) fn on_commit_failed(&mut self, now: Moment, state: &State) {
+        self.requests.clear();
+        self.turn = None;
+        self.reconsider_all_peers(state);
         self.paused_until = Some(now + RETRY_DELAY);
     }
 
@@ -227,347 +579,21 @@ impl Pull {
         self.paused_until.is_some()
     }
 
-    /// Allows requests from the log of `peer` again, because the peer can't serve a state transfer now.
-    pub(crate) fn retry_log_of(&mut self, peer: NodeId) {
-        self.cut.remove(&peer);
+    /// Records that `peer` can't serve a state transfer, or that this node refuses its cells.
+    pub(crate) fn on_transfer_failed(&mut self, peer: NodeId) {
+        if let Some(Source::Cut { dot, .. }) = self.sources.get(&peer) {
+            self.sources.insert(peer, Source::CutWithoutCells { dot: *dot });
+        }
     }
 
-    /// Treats every peer with a known clock as a possible source of entries again.
-    /// Called after a state transfer ends.
-    pub(crate) fn reset(&mut self, now: Moment, state: &State) {
+    pub(crate) fn on_transfer_ended(&mut self, now: Moment, state: &State) {
         self.transferred_at = Some(now);
-        self.reconsider_all_peers();
-        self.cut.clear();
-        let known = state.peers().iter().filter(|(_, peer)| !peer.known_clock().is_empty());
-        self.ahead.extend(known.map(|(id, _)| *id));
-    }
-}
-
-/// Sending requests for entries.
-impl Pull {
-    /// Requests missing entries within the flow-control limits. `pending` has the received dots that aren't
-    /// durable yet, and `queued` counts the entries and writes in the disk queue.
-    pub(crate) fn plan(&mut self, cx: &mut Context, state: &State, pending: &Spans, queued: usize) {
-        if !std::mem::take(&mut self.is_due) {
-            return;
-        }
-        if self.refused.expire(cx.now()) | self.early.expire(cx.now()) {
-            self.exhausted.clear();
-        }
-        let is_worth_asking = |id: &NodeId| {
-            !self.exhausted.contains(id) && !self.cut.contains_key(id) && !state.is_backed_off(*id)
-        };
-        let mut ahead: Vec<NodeId> = self.ahead.iter().copied().filter(is_worth_asking).collect();
-        if ahead.is_empty() {
-            return;
-        }
-        let first = cx.random(ahead.len());
-        ahead.rotate_left(first);
-        let mut asked = self.awaited_dots();
-        for from in ahead {
-            while self.open.get(&from).is_none_or(|chunks| chunks.len() < CHUNKS_PER_PEER_MAX) {
-                let under_way = queued + asked.dots().unwrap_or(0) as usize;
-                let remaining = PULL_ENTRIES_MAX.saturating_sub(under_way).min(CHUNK_ENTRIES_MAX);
-                if remaining == 0 {
-                    self.is_due = true;
-                    return;
-                }
-                let spans = self.dots_to_request_from(from, state, &[&asked, pending], remaining);
-                if spans.is_empty() {
-                    // If the peer has no missing entries, it leaves `ahead`.
-                    // If they are all requested already, skip the peer until a request fails.
-                    if self.peer_has_missing_entries(from, state) {
-                        self.exhausted.insert(from);
-                    }
-                    break;
-                }
-                asked.merge(&spans);
-                self.request(cx, from, spans, false);
-            }
-        }
+        self.reconsider_all_peers(state);
     }
 
-    fn request(&mut self, cx: &mut Context, from: NodeId, spans: Spans, is_graft: bool) {
-        let number = self.next_chunk;
-        self.next_chunk = self.next_chunk.wrapping_add(1);
-        let chunk = Chunk { spans: spans.clone(), at: cx.now(), state: ChunkState::Asked, is_graft };
-        self.open.entry(from).or_default().insert(number, chunk);
-        cx.send(from, Message::Want { chunk: number, spans });
-    }
-
-    /// Requests the latest local entries from a peer with the same clock and a different state, to detect an
-    /// author that signed two versions of one write.
-    pub(crate) fn request_latest_to_detect_fork(&mut self, cx: &mut Context, state: &State, from: NodeId) {
-        let replica = state.replica();
-        let after = replica.position().saturating_sub(CHUNK_ENTRIES_MAX as u64 / 2);
-        let mut spans = Spans::default();
-        spans.extend(replica.logged_after(after).map(|(_, dot)| dot).take(CHUNK_ENTRIES_MAX));
-        if !spans.is_empty() {
-            self.request(cx, from, spans, false);
-        }
-    }
-
-    /// Requests entries that a peer has announced and that didn't arrive along the tree. Does nothing while
-    /// this node is catching up, because missing entries then don't indicate a broken tree.
-    pub(crate) fn request_announced_entries(
-        &mut self,
-        cx: &mut Context,
-        state: &State,
-        from: NodeId,
-        pending: &Spans,
-    ) {
-        let is_much = |spans: &Spans| spans.dots().is_none_or(|dots| dots >= CHUNK_ENTRIES_MAX as u64);
-        if self.is_paused(cx.now()) || is_much(&self.awaited_dots()) {
-            return;
-        }
-        let spans = self.dots_to_request_from(
-            from,
-            state,
-            &[&self.requested_exclusively(), pending],
-            CHUNK_ENTRIES_MAX,
-        );
-        if !spans.is_empty() && !is_much(&spans) {
-            self.request(cx, from, spans, true);
-        }
-    }
-
-    /// Entries that were requested recently and haven't arrived.
-    fn awaited_dots(&self) -> Spans {
-        let chunks = self.open.values().flat_map(BTreeMap::values);
-        let mut asked = Spans::default();
-        chunks.filter(|chunk| chunk.state == ChunkState::Asked).for_each(|c| asked.merge(&c.spans));
-        asked
-    }
-
-    /// The dots that must not be requested from a second peer: those of [`Pull::awaited_dots`], except graft
-    /// requests below `GRAFTS_AT_ONCE_MAX`. A graft may go to several peers,
-    /// since a frame or a peer was already lost.
-    fn requested_exclusively(&self) -> Spans {
-        let mut asked = Spans::default();
-        let mut times = BTreeMap::<Dot, usize>::new();
-        let chunks = self.open.values().flat_map(BTreeMap::values);
-        for chunk in chunks.filter(|chunk| chunk.state == ChunkState::Asked) {
-            for dot in dots(&chunk.spans) {
-                let times = times.entry(dot).or_default();
-                *times += 1;
-                if !chunk.is_graft || *times >= GRAFTS_AT_ONCE_MAX {
-                    asked.insert(dot);
-                }
-            }
-        }
-        asked
-    }
-
-    /// Up to `max` dots that the peer `id` covers and that aren't applied, in `excluded`, refused, or already
-    /// requested from that peer.
-    fn dots_to_request_from(&self, id: NodeId, state: &State, excluded: &[&Spans], max: usize) -> Spans {
-        let Some(peer) = state.peers().get(&id) else { return Spans::default() };
-        let chunks = self.open.get(&id).into_iter().flat_map(BTreeMap::values);
-        let owed = chunks.filter(|chunk| chunk.state != ChunkState::Arrived).map(|chunk| &chunk.spans);
-        let excluded = excluded.iter().copied().chain([self.refused.dots(), self.early.dots()]).chain(owed);
-        state.missing_dots(peer.known_clock(), &excluded.collect::<Vec<_>>(), max)
-    }
-
-    /// Whether the peer `id` has any entry that isn't durable locally, ignoring refused entries.
-    pub(crate) fn peer_has_missing_entries(&mut self, id: NodeId, state: &State) -> bool {
-        let Some(peer) = state.peers().get(&id).filter(|_| self.ahead.contains(&id)) else { return false };
-        let refused = [self.refused.dots(), self.early.dots()];
-        let lacks = !state.missing_dots(peer.known_clock(), &refused, 1).is_empty();
-        if !lacks {
-            self.ahead.remove(&id);
-            // Other peers have delivered the entries that this peer's log lacked.
-            self.cut.remove(&id);
-        }
-        lacks
-    }
-
-    /// Whether `clock` has an entry that is neither applied nor queued for the disk.
-    pub(crate) fn lacks_entries_of(
-        &self,
-        clock: &chinwag_crdt::Clock,
-        state: &State,
-        pending: &Spans,
-    ) -> bool {
-        !state.missing_dots(clock, &[pending, self.refused.dots(), self.early.dots()], 1).is_empty()
-    }
-
-    /// Picks a peer for a state transfer, if missing entries are in no log any more. Logs are cheaper and are
-    /// tried first, but only for one round, because a peer that writes constantly is always ahead.
-    ///
-    /// The most trusted peer is picked first. If entries are still missing after its transfer, they are
-    /// scattered over several members, and the next peers are random. With a fixed order all members would
-    /// wait until the same peer has collected everything, one transfer after the other (Demers and others
-    /// 1987, section 1.3).
-    pub(crate) fn transfer_source(
-        &mut self,
-        cx: &mut Context,
-        state: &State,
-        pending: &Spans,
-    ) -> Option<NodeId> {
-        if self.cut.is_empty() {
-            return None;
-        }
-        let sources =
-            state.transfer_sources().into_iter().filter_map(|(id, _)| Some((id, *self.cut.get(&id)?)));
-        let sources: Vec<(NodeId, Moment)> = sources.collect();
-        let is_overdue = sources.iter().any(|(_, since)| *since + cx.config().round <= cx.now());
-        let has_log = |id: &NodeId| !self.cut.contains_key(id) && !state.is_backed_off(*id);
-        if !is_overdue && (self.has_open_requests() || self.ahead.iter().any(has_log)) {
-            return None;
-        }
-        let is_first = self.transferred_at.is_none_or(|at| cx.now().since(at) >= CONSECUTIVE_TRANSFER_TIME);
-        let mut useful = sources.into_iter().map(|(id, _)| id).filter(|id| {
-            let lacks = |peer: &Peer| self.lacks_entries_of(peer.known_clock(), state, pending);
-            let is_left = state.peers().get(id).is_some_and(lacks);
-            self.peer_has_missing_entries(*id, state) && is_left
-        });
-        if is_first {
-            return useful.next();
-        }
-        let useful: Vec<NodeId> = useful.collect();
-        (!useful.is_empty()).then(|| useful[cx.random(useful.len())])
-    }
-}
-
-/// Handling received chunks.
-impl Pull {
-    pub(crate) fn on_chunk(
-        &mut self,
-        cx: &mut Context,
-        state: &State,
-        from: NodeId,
-        number: u32,
-        bundles: Vec<Arc<Bundle>>,
-        cut: bool,
-    ) -> ChunkOutcome {
-        let chunk = self.open.get_mut(&from).and_then(|chunks| chunks.get_mut(&number));
-        let Some(chunk) = chunk.filter(|chunk| chunk.state != ChunkState::Arrived) else {
-            // A late answer to an abandoned request is no violation. Its entries are requested again.
-            let is_abandoned = number < self.next_chunk && !self.has_arrived(from, number);
-            if !is_abandoned {
-                cx.refuse(from, Refusal::Unsolicited);
-            }
-            return ChunkOutcome::Ignored;
-        };
+    /// Treats every peer as a possible source again, and reads each log from its start.
+    fn reconsider_all_peers(&mut self, state: &State) {
+        self.sources = state.peers().keys().map(|id| (*id, Source::Reported)).collect();
         self.is_due = true;
-        let is_graft = chunk.is_graft;
-        let mut given = Spans::default();
-        let mut taken = Vec::new();
-        for bundle in bundles {
-            // A bundle may include unrequested entries, but must have at least one requested entry.
-            if !bundle.dots().any(|dot| chunk.spans.contains(dot) && !given.contains(dot)) {
-                cx.refuse(from, Refusal::Unsolicited);
-                break;
-            }
-            given.extend(bundle.dots());
-            // The entries have arrived by another path since the request, or a transfer brings their effects.
-            if bundle.dots().all(|dot| state.replica().clock().covers(dot) || state.is_in_transfer(dot)) {
-                cx.report_fork(state, &bundle);
-                continue;
-            }
-            taken.push(bundle);
-        }
-        let omitted: Vec<Dot> = dots(&chunk.spans).filter(|dot| !given.contains(*dot)).collect();
-        if !given.is_empty() {
-            // The chunk stays open until its entries are durable, so that they are not requested again
-            // meanwhile.
-            chunk.spans = given;
-            chunk.state = ChunkState::Arrived;
-        } else if cut {
-            // The peer's log no longer has these entries. Another peer's log or a state transfer must supply
-            // them.
-            self.remove(from, number);
-            self.cut.insert(from, cx.now());
-        } else {
-            return ChunkOutcome::Undelivered;
-        }
-        if !omitted.is_empty() {
-            // An answer has only as many bundles as fit a frame. The rest must be requested again, from any
-            // peer.
-            self.exhausted.clear();
-            self.move_to_adjacent_chunks(omitted);
-        }
-        ChunkOutcome::Entries(FetchedBundles { bundles: taken, is_graft })
     }
-
-    /// Moves each omitted dot to the open request that has the preceding dot.
-    /// A bundle is sent with its first entry, so that request's answer may include the omitted entry.
-    fn move_to_adjacent_chunks(&mut self, omitted: Vec<Dot>) {
-        for dot in omitted {
-            let is_next = |chunk: &&mut Chunk| {
-                let before = dot.counter.checked_sub(1).map(|counter| Dot::new(dot.replica, counter));
-                chunk.state == ChunkState::Asked && before.is_some_and(|before| chunk.spans.contains(before))
-            };
-            if let Some(chunk) = self.open.values_mut().flat_map(BTreeMap::values_mut).find(is_next) {
-                chunk.spans.insert(dot);
-            }
-        }
-    }
-
-    fn has_arrived(&self, from: NodeId, number: u32) -> bool {
-        self.open.get(&from).is_some_and(|chunks| chunks.contains_key(&number))
-    }
-
-    fn remove(&mut self, from: NodeId, number: u32) {
-        if let Some(chunks) = self.open.get_mut(&from) {
-            chunks.remove(&number);
-            if chunks.is_empty() {
-                self.open.remove(&from);
-            }
-        }
-    }
-
-    /// Closes the received chunks that have no entries left in the disk queue,
-    /// so that further chunks can be requested.
-    pub(crate) fn close_durable(&mut self, pending: &Spans) {
-        let is_open = |chunk: &Chunk| chunk.state != ChunkState::Arrived || chunk.spans.intersects(pending);
-        for chunks in self.open.values_mut() {
-            let before = chunks.len();
-            chunks.retain(|_, chunk| is_open(chunk));
-            self.is_due |= chunks.len() < before;
-        }
-        self.open.retain(|_, chunks| !chunks.is_empty());
-    }
-
-    /// Marks overdue requests as late, so that other peers may be asked too.
-    /// Returns the peers whose request has timed out.
-    pub(crate) fn expire(&mut self, cx: &Context) -> Vec<NodeId> {
-        let mut over = Vec::new();
-        for (id, chunks) in &mut self.open {
-            let is_due = |chunk: &Chunk| chunk.deadline(cx, id).is_some_and(|at| at <= cx.now());
-            for chunk in chunks.values_mut() {
-                if chunk.state == ChunkState::Asked && is_due(chunk) {
-                    chunk.state = ChunkState::Late;
-                    self.exhausted.clear();
-                }
-                if chunk.state == ChunkState::Late && is_due(chunk) {
-                    over.push(*id);
-                }
-            }
-        }
-        over.dedup();
-        over
-    }
-}
-
-/// Answers a peer's `Want` with as many bundles as fit a frame; the peer requests the rest again.
-/// Returns the number of entries sent.
-pub(crate) fn on_want(cx: &mut Context, state: &State, from: NodeId, chunk: u32, spans: &Spans) -> usize {
-    if spans.dots().is_none_or(|dots| dots > CHUNK_ENTRIES_MAX as u64) {
-        cx.refuse(from, Refusal::MalformedWant);
-        return 0;
-    }
-    let replica = state.replica();
-    let cut = dots(spans).any(|dot| replica.bundle(dot).is_none() && replica.clock().covers(dot));
-    // A bundle is sent only if its first entry is requested, so that two requests for parts of a bundle don't
-    // fetch it twice. If no first entry is requested, one bundle is sent anyway.
-    let first = |dot: Dot| replica.bundle(dot).filter(|bundle| bundle.first() == dot).cloned();
-    let mut bundles: Vec<Arc<Bundle>> = dots(spans).filter_map(first).collect();
-    if bundles.is_empty() {
-        bundles.extend(dots(spans).find_map(|dot| replica.bundle(dot)).cloned());
-    }
-    let bundles = frames(bundles, Lane::Bulk).into_iter().next().unwrap_or_default();
-    let sent = bundles.iter().map(|bundle| bundle.entries().len()).sum();
-    cx.send(from, Message::Chunk { chunk, bundles, cut });
-    sent
 }

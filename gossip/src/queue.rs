@@ -9,10 +9,11 @@
 //! clients of the previous batch, as small segments wait for an acknowledgement in Nagle's algorithm (RFC
 //! 896).
 
+use crate::spans::Spans;
 use crate::transfer::TransferRows;
-use crate::{BatchId, Path, RequestId, Wait};
-use chinwag_base::Moment;
+use crate::{After, BatchId, Path, RequestId, Wait};
 use chinwag_base::limits::{STAGED_BYTES_MAX, STAGED_ENTRIES_MAX};
+use chinwag_base::{Moment, ReplicaId};
 use chinwag_crdt::{Bundle, Dot, Op, OpError, Outcome};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -32,6 +33,16 @@ pub(crate) struct Write {
 pub(crate) struct ReceivedBundle {
     pub(crate) bundle: Arc<Bundle>,
     pub(crate) path: Path,
+    /// What the bundle follows, as far as its sender has said. A fetched bundle comes without a list.
+    pub(crate) after: After,
+}
+
+/// The received entries that aren't durable yet. They are committed in the order in which they were queued.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Backlog<'a> {
+    pub(crate) dots: &'a Spans,
+    /// Whether the queue is short enough for requests of more entries.
+    pub(crate) has_room: bool,
 }
 
 /// The in-memory queues of client writes and of received bundles that wait for a commit.
@@ -191,6 +202,8 @@ pub(crate) struct Batch {
     pub(crate) bundles: Vec<Arc<Bundle>>,
     /// The path by which each received entry arrived.
     pub(crate) paths: BTreeMap<Dot, Path>,
+    /// The writer of each received bundle, in order, and what the bundle follows.
+    pub(crate) received: Vec<(ReplicaId, After)>,
     /// Rows of a state transfer. The batch then contains nothing else.
     pub(crate) transferred: Option<TransferRows>,
 }
@@ -205,6 +218,7 @@ impl Batch {
             cancelled: BTreeSet::new(),
             bundles: Vec::new(),
             paths: BTreeMap::new(),
+            received: Vec::new(),
             transferred: None,
         }
     }

@@ -1,76 +1,44 @@
-//! Sets of dots as runs of counters, for requested, queued and refused entries.
+//! Sets of dots as runs of counters, for queued and refused entries.
 
-use chinwag_base::ReplicaId;
-use chinwag_crdt::Dot;
-use serde::{Deserialize, Serialize};
+use chinwag_base::{NodeId, ReplicaId};
+use chinwag_crdt::{Clock, Dot};
 use std::collections::BTreeMap;
 
 /// Runs `first..=last` of counters per replica. The dots of one writer are consecutive, so thousands of
 /// entries need only a few runs.
-///
-/// Decoded spans may be malformed: code that reads a peer's spans checks each run.
-#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
-pub struct Spans(BTreeMap<ReplicaId, BTreeMap<u64, u64>>);
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+pub(crate) struct Spans(BTreeMap<ReplicaId, BTreeMap<u64, u64>>);
 
 impl Spans {
-    /// Whether there are no runs.
-    pub fn is_empty(&self) -> bool {
-        self.0.values().all(BTreeMap::is_empty)
-    }
-
-    pub fn runs(&self) -> usize {
+    pub(crate) fn runs(&self) -> usize {
         self.0.values().map(BTreeMap::len).sum()
     }
 
-    /// Every run: replica, first and last counter. Ascending and disjoint, unless the set was decoded.
-    pub fn iter(&self) -> impl Iterator<Item = (ReplicaId, u64, u64)> + '_ {
+    /// Every run: replica, first and last counter. They are ascending and disjoint.
+    pub(crate) fn iter(&self) -> impl Iterator<Item = (ReplicaId, u64, u64)> + '_ {
         self.0.iter().flat_map(|(replica, runs)| runs.iter().map(|(first, last)| (*replica, *first, *last)))
     }
 
-    /// The number of dots, if every run is well-formed: it starts above zero and after the previous run, and
-    /// doesn't end before it starts.
-    pub fn dots(&self) -> Option<u64> {
-        let mut dots = 0_u64;
-        for runs in self.0.values() {
-            let mut after = 0;
-            for (first, last) in runs {
-                if *first <= after || last < first {
-                    return None;
-                }
-                after = *last;
-                dots = dots.checked_add(last - first + 1)?;
-            }
-        }
-        Some(dots)
+    /// The replicas of the node `first` and of the nodes after it, ascending.
+    pub(crate) fn replicas_from(&self, first: NodeId) -> impl Iterator<Item = ReplicaId> + '_ {
+        let lowest = ReplicaId { node: first, ..ReplicaId::ZERO };
+        self.0.range(lowest..).map(|(replica, _)| *replica)
     }
 
-    pub fn contains(&self, dot: Dot) -> bool {
+    pub(crate) fn contains(&self, dot: Dot) -> bool {
         self.run_of(dot.replica, dot.counter).is_some()
     }
 
     /// The first counter at or after `counter` that the set lacks; `None` at the end of the number range.
-    pub fn skip(&self, replica: ReplicaId, counter: u64) -> Option<u64> {
+    pub(crate) fn skip(&self, replica: ReplicaId, counter: u64) -> Option<u64> {
         match self.run_of(replica, counter) {
             Some((_, last)) => last.checked_add(1),
             None => Some(counter),
         }
     }
 
-    /// The first counter of the next run that starts at or after `counter`.
-    pub(crate) fn next_run(&self, replica: ReplicaId, counter: u64) -> Option<u64> {
-        self.0.get(&replica)?.range(counter..).next().map(|(first, _)| *first)
-    }
-
-    /// Whether the two sets share a dot.
-    pub fn intersects(&self, other: &Spans) -> bool {
-        self.iter().any(|(replica, first, last)| {
-            let Some(runs) = other.0.get(&replica) else { return false };
-            runs.range(..=last).next_back().is_some_and(|(_, end)| *end >= first)
-        })
-    }
-
     /// Adds a dot. Returns whether it was new.
-    pub fn insert(&mut self, dot: Dot) -> bool {
+    pub(crate) fn insert(&mut self, dot: Dot) -> bool {
         let is_new = !self.contains(dot);
         self.insert_run(dot.replica, dot.counter, dot.counter);
         is_new
@@ -93,13 +61,13 @@ impl Spans {
         runs.insert(first, last);
     }
 
-    /// Adds all dots of a well-formed set.
-    pub(crate) fn merge(&mut self, other: &Spans) {
-        other.iter().for_each(|(replica, first, last)| self.insert_run(replica, first, last));
+    /// Makes `clock` cover these dots.
+    pub(crate) fn add_to(&self, clock: &mut Clock) {
+        self.iter().for_each(|(replica, first, last)| clock.insert_run(replica, first, last));
     }
 
     /// Removes a dot. Returns whether it was present.
-    pub fn remove(&mut self, dot: Dot) -> bool {
+    pub(crate) fn remove(&mut self, dot: Dot) -> bool {
         let Some((first, last)) = self.run_of(dot.replica, dot.counter) else { return false };
         let Some(runs) = self.0.get_mut(&dot.replica) else { return false };
         runs.remove(&first);
@@ -132,7 +100,7 @@ impl Extend<Dot> for Spans {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use chinwag_base::{Generation, NodeId};
+    use chinwag_base::Generation;
     use proptest::prelude::*;
     use std::collections::BTreeSet;
 
@@ -157,10 +125,10 @@ mod tests {
                     .flat_map(|(replica, a, b)| (a..=b).map(move |counter| Dot { replica, counter }))
                     .collect();
                 prop_assert_eq!(&dots, &model);
-                prop_assert_eq!(spans.dots(), Some(model.len() as u64));
-                let probe = Spans([(replica(r), [(counter, counter + 3)].into())].into());
-                let shared = (counter..=counter + 3).any(|c| model.contains(&Dot { replica: replica(r), counter: c }));
-                prop_assert_eq!(probe.intersects(&spans), shared);
+                let mut clock = Clock::new();
+                spans.add_to(&mut clock);
+                prop_assert_eq!(clock.count_minus(&Clock::new()), model.len() as u64);
+                prop_assert!(model.iter().all(|dot| clock.covers(*dot)));
                 let mut at = counter;
                 while model.contains(&Dot { replica: replica(r), counter: at }) { at += 1; }
                 prop_assert_eq!(spans.skip(replica(r), counter), Some(at));
@@ -174,22 +142,6 @@ mod tests {
         spans.extend([1, 3, 2, u64::MAX, u64::MAX - 1].map(|counter| Dot { replica: replica(1), counter }));
         assert_eq!(spans.runs(), 2);
         assert_eq!(spans.skip(replica(1), u64::MAX - 1), None);
-        assert_eq!(spans.dots(), Some(5));
-    }
-
-    #[test]
-    fn a_decoded_replica_without_runs_is_empty() {
-        assert!(Spans([(replica(1), BTreeMap::new())].into()).is_empty());
-    }
-
-    #[test]
-    fn malformed_runs_have_no_dot_count() {
-        let bad = |runs: &[(u64, u64)]| Spans([(replica(1), runs.iter().copied().collect())].into()).dots();
-        assert_eq!(bad(&[(1, 4), (5, 6)]), Some(6));
-        assert_eq!(bad(&[(3, 2)]), None);
-        assert_eq!(bad(&[(0, 2)]), None);
-        assert_eq!(bad(&[(1, 4), (4, 6)]), None);
-        assert_eq!(bad(&[(1, u64::MAX)]), Some(u64::MAX));
     }
 
     proptest! {

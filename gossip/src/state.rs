@@ -1,12 +1,13 @@
 //! The shared state: this node's replica, the members, and the clock of each connected peer.
 //! All components of `Gossip` read it, and those that change it take `&mut State`.
 
-use crate::Spans;
 use crate::acknowledged::{AcknowledgedClocks, common_prefix};
 use crate::members::Members;
 use crate::peer::{Comparison, Peer};
+use crate::queue::Backlog;
+use crate::spans::Spans;
 use crate::versions::{Version, Versions};
-use crate::{Member, Refusal, Report, Summary};
+use crate::{After, Member, Refusal, Report, ShortDot, Summary};
 use chinwag_base::limits::COUNTER_AHEAD_MAX;
 use chinwag_base::{Digest, MemberState, Moment, NodeId, ReplicaId};
 use chinwag_crdt::{Bundle, Change, Clock, Dot, Entry, Integrity, Replica};
@@ -120,42 +121,61 @@ impl State {
         self.replica.session().is_some_and(|session| session.clock.covers(dot))
     }
 
-    /// Up to `max` dots that `theirs`, the clock of a peer, covers and the local clock lacks. Dots in
-    /// `excluded` and dots that would be refused are left out.
-    pub(crate) fn missing_dots(&self, theirs: &Clock, excluded: &[&Spans], max: usize) -> Spans {
-        let mut spans = Spans::default();
-        let mut remaining = max as u64;
-        // Entries covered by a running state transfer aren't requested.
-        let with_transfer = self.replica.session().map(|session| {
-            let mut clock = self.replica.clock().clone();
+    /// Whether a write is applied, or will be before any bundle that arrives from now on: it waits for the
+    /// disk, or the running state transfer brings it.
+    pub(crate) fn has(&self, dot: Dot, backlog: Backlog<'_>) -> bool {
+        self.replica.clock().covers(dot) || backlog.dots.contains(dot) || self.is_in_transfer(dot)
+    }
+
+    /// Whether this node [has](State::has) all writes that a pushed bundle follows.
+    pub(crate) fn has_past_of(&self, bundle: &Bundle, after: &After, backlog: Backlog<'_>) -> bool {
+        let Dot { replica: writer, counter } = bundle.first();
+        if counter > 1 && !self.has(Dot::new(writer, counter - 1), backlog) {
+            return false;
+        }
+        match after {
+            After::Writes(dots) => dots.iter().all(|dot| self.has_short(*dot, backlog)),
+            After::Clock(digest) => self.versions.had_recent_digest(*digest),
+        }
+    }
+
+    fn has_short(&self, short: ShortDot, backlog: Backlog<'_>) -> bool {
+        let first = short.lowest_node();
+        let is_covered_by =
+            |clock: &Clock| short.expand(clock.replicas_from(first)).any(|dot| clock.covers(dot));
+        is_covered_by(self.replica.clock())
+            || short.expand(backlog.dots.replicas_from(first)).any(|dot| backlog.dots.contains(dot))
+            || self.replica.session().is_some_and(|session| is_covered_by(&session.clock))
+    }
+
+    /// The local clock, with the writes of a running state transfer and the `queued` ones.
+    pub(crate) fn clock_with(&self, queued: &Spans) -> Clock {
+        let mut clock = self.replica.clock().clone();
+        if let Some(session) = self.replica.session() {
             clock.merge(&session.clock);
-            clock
-        });
-        let ours = with_transfer.as_ref().unwrap_or(self.replica.clock());
-        for (replica, range) in theirs.minus(ours) {
+        }
+        queued.add_to(&mut clock);
+        clock
+    }
+
+    /// A dot that `theirs`, the clock of a peer, covers and the local clock lacks. Dots in `excluded`, dots
+    /// of a running state transfer and dots that would be refused are left out.
+    pub(crate) fn first_missing(&self, theirs: &Clock, excluded: &[&Spans]) -> Option<Dot> {
+        let ours = self.clock_with(&Spans::default());
+        for (replica, range) in theirs.minus(&ours) {
             if !self.replica.can_accept(Dot::new(replica, *range.start())) {
                 continue;
             }
             let mut next = Some(*range.start());
             while let Some(counter) = next.filter(|counter| counter <= range.end()) {
-                if remaining == 0 {
-                    return spans;
-                }
                 // Skip a whole run of excluded dots in one step.
-                let skipped = excluded.iter().try_fold(counter, |counter, s| s.skip(replica, counter));
-                if skipped != Some(counter) {
-                    next = skipped;
-                    continue;
+                next = excluded.iter().try_fold(counter, |counter, spans| spans.skip(replica, counter));
+                if next == Some(counter) {
+                    return Some(Dot::new(replica, counter));
                 }
-                let last = counter.saturating_add(remaining - 1).min(*range.end());
-                let in_flight = excluded.iter().filter_map(|s| s.next_run(replica, counter));
-                let last = in_flight.map(|first| first - 1).fold(last, u64::min);
-                spans.insert_run(replica, counter, last);
-                remaining -= last - counter + 1;
-                next = last.checked_add(1);
             }
         }
-        spans
+        None
     }
 }
 

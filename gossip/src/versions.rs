@@ -48,9 +48,19 @@ impl Versions {
         self.changed.iter().filter(move |(_, commit)| **commit > version.commit).map(|(replica, _)| *replica)
     }
 
+    pub(crate) fn has_changed_since(&self, replica: ReplicaId, commit: u64) -> bool {
+        self.changed.get(&replica).is_some_and(|changed| *changed > commit)
+    }
+
+    /// The recent commit after which the local clock had this digest.
+    pub(crate) fn recent_commit_with(&self, digest: Digest) -> Option<u64> {
+        let age = self.recent.iter().rev().position(|recent| *recent == digest)?;
+        Some(self.now.commit - age as u64)
+    }
+
     /// Whether the local clock recently had this digest. A peer with such a clock is merely behind, and has
     /// no entries that this node lacks.
     pub(crate) fn had_recent_digest(&self, digest: Digest) -> bool {
-        self.recent.contains(&digest)
+        self.recent_commit_with(digest).is_some()
     }
 }

@@ -218,7 +218,8 @@ impl World {
         use chinwag_gossip::Message::{Push, Relay};
         let author = bundle.author();
         let bundles = vec![bundle];
-        let message = if author == from { Push { bundles } } else { Relay { bundles } };
+        let after = chinwag_gossip::After::default();
+        let message = if author == from { Push { bundles, after } } else { Relay { bundles, after } };
         let bytes = wire::encode(&wire::Frame::Gossip(message));
         self.input(to, Input::Frame { from, lane: Lane::Gossip, bytes });
     }
@@ -401,6 +402,7 @@ fn forged_bundles_are_refused_and_close_the_senders_connection() {
     let entry = entry_by(other);
     let valid = wire::encode(&wire::Frame::Gossip(chinwag_gossip::Message::Relay {
         bundles: vec![world.signed(other, entry.clone())],
+        after: chinwag_gossip::After::default(),
     }));
     assert!(wire::may_be_signed(&valid), "it would be checked ahead");
     let mut changed = valid.clone();

@@ -43,7 +43,7 @@ pub(crate) const DHT_SLOT: u8 = 1;
 pub(crate) const LOG_SLOT: u8 = u8::MAX;
 
 /// For each protocol version, oldest first, how many messages membership, gossip, the DHT and the log have.
-pub const MESSAGE_COUNTS: &[(u16, [u8; 4])] = &[(PROTOCOL_0_3, [19, 24, 15, 2])];
+pub const MESSAGE_COUNTS: &[(u16, [u8; 4])] = &[(PROTOCOL_0_3, [19, 25, 15, 2])];
 
 const VERSION: u8 = PROTOCOL_VERSION as u8;
 
@@ -90,7 +90,8 @@ pub fn may_be_signed(bytes: &[u8]) -> bool {
     const PUSH: u8 = 0;
     const CHUNK: u8 = 8;
     const RELAY: u8 = 16;
-    matches!(bytes, [_, GOSSIP, PUSH | CHUNK | RELAY, ..] | [_, DHT, ..])
+    const LATEST: u8 = 24;
+    matches!(bytes, [_, GOSSIP, PUSH | CHUNK | RELAY | LATEST, ..] | [_, DHT, ..])
 }
 
 /// Decodes a frame received on `lane`.

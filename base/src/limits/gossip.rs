@@ -1,6 +1,6 @@
 //! Limits of pushes, anti-entropy and state transfers.
 
-use super::BULK_QUEUE_BYTES_MAX;
+use super::{BULK_QUEUE_BYTES_MAX, STAGED_BYTES_MAX, STAGED_ENTRIES_MAX};
 
 /// Peers up to which a writer pushes its entries to all of them directly: those of the largest full mesh,
 /// which has 72 members. In a larger overlay entries travel along a broadcast tree.
@@ -12,18 +12,27 @@ pub const EAGER_PEERS_MAX: usize = 32;
 pub const INITIAL_EAGER_PEERS: usize = 12;
 /// Entries whose first sender in the broadcast tree is recorded, to recognise redundant links.
 pub const TREE_FIRST_SENDERS_MAX: usize = 4_096;
-/// Peers asked at the same time for an announced entry that didn't arrive.
+/// Peers asked at about the same time for a write that was announced or is held back.
 /// More than one, because a frame was already lost and a request may be lost too.
-pub const GRAFTS_AT_ONCE_MAX: usize = 3;
-/// Log entries in one chunk (one reply) of an anti-entropy exchange: a quarter of a group commit, so that
-/// chunks of several peers share an fsync.
+pub const URGENT_REQUESTS_MAX: usize = 3;
+/// Writes that a push names as those that it follows. Each takes about 10 bytes. A writer has more only if
+/// as many members write at the same moment, and it then sends the digest of its clock.
+pub const AFTER_DOTS_MAX: usize = 16;
+/// Memory for the bundles from one peer that wait for a write that they follow. Further bundles are dropped
+/// without an event, because the fetch that the first one causes brings them too.
+pub const HELD_BYTES_MAX: usize = 1024 * 1024;
+/// Writers of those bundles. The first bundle of each is checked after every input.
+pub const HELD_WRITERS_MAX: usize = 128;
+/// Log entries in one chunk (one reply) of an anti-entropy exchange: applying them blocks the node for
+/// about two milliseconds.
 pub const CHUNK_ENTRIES_MAX: usize = 1_024;
 /// Bytes of entries in one chunk (a single entry may exceed it), so that a slow link transfers it in seconds.
 pub const CHUNK_BYTES_MAX: usize = 256 * 1024;
-/// Chunks requested from one peer and not yet durable here: one in flight while the other is being written.
-pub const CHUNKS_PER_PEER_MAX: usize = 2;
-/// Entries requested or waiting for the disk, beyond which no further chunk is requested.
-pub const PULL_ENTRIES_MAX: usize = 4_096;
+/// Entries that wait for the disk, beyond which no further chunk is requested. Half of the queue stays free
+/// for the chunks that are on their way.
+pub const PULL_ENTRIES_MAX: usize = STAGED_ENTRIES_MAX / 2;
+/// Like [`PULL_ENTRIES_MAX`], in bytes.
+pub const PULL_BYTES_MAX: usize = STAGED_BYTES_MAX / 2;
 /// Cells in one slice (one reply) of a state transfer; as many as a chunk has entries.
 pub const SLICE_CELLS_MAX: usize = CHUNK_ENTRIES_MAX;
 /// Coded symbols in the set-reconciliation sketch of all cells, which can decode about 12,000 changed cells.

@@ -109,6 +109,11 @@ impl Gossip {
         self.commits.queue().bytes() + self.replica().staged_bytes()
     }
 
+    /// The most memory, in bytes, that the bundles of one peer take while they wait for earlier writes.
+    pub fn held_bytes(&self) -> usize {
+        self.held.largest_bytes()
+    }
+
     /// Number of clients whose write is durable locally and that still wait for other members.
     pub fn open_waits(&self) -> usize {
         self.commits.open_waits()

@@ -10,7 +10,7 @@ use std::time::Duration;
 const MS: Duration = Duration::from_millis(1);
 
 /// Damages the n-th row of a stopped node's disk. The rows of the log come first, and then the cells.
-fn damage_row(world: &mut World, node: usize, n: usize) {
+pub(super) fn damage_row(world: &mut World, node: usize, n: usize) {
     let mut rows = 0..;
     let disk = &mut world.nodes[node].disk;
     disk.damage(WallTime::from_unix_ms(0), || rows.next() == Some(n));

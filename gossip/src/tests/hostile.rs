@@ -2,8 +2,8 @@
 
 use super::world::*;
 use crate::{
-    AbandonReason, Config, Event, Gossip, Input, Message, Output, Recovered, Refusal, Report, Spans, Summary,
-    Wait, WriteError,
+    AbandonReason, After, Config, Event, Gossip, Input, LogAnswer, Message, Output, Recovered, Refusal,
+    Report, Summary, Wait, WriteError,
 };
 use chinwag_base::limits::*;
 use chinwag_base::{Core, Digest, Generation, Moment, NodeId, ReplicaId};
@@ -35,6 +35,11 @@ fn report(number: u32, clock: Clock) -> Message {
     Message::Report(Report { summary, since: None, clock, more: false, ask: false })
 }
 
+fn chunk(number: u32, dots: impl IntoIterator<Item = Dot>, next: Option<u64>) -> Message {
+    let bundles = dots.into_iter().map(|dot| signed(entry(dot))).collect();
+    Message::Chunk { number, answer: LogAnswer::Bundles { bundles, next } }
+}
+
 /// Delivers a message to node 0 in the name of node 1.
 pub(super) fn receive(world: &mut World, message: Message) {
     world.handle(0, Input::Message { from: id(1), message });
@@ -55,14 +60,19 @@ fn each_invalid_message_is_refused_with_the_matching_reason() {
     world.run(1_000 * MS);
     let ours = world.gossip(0).replica().clock().clone();
 
-    receive(&mut world, Message::Chunk { chunk: 77, bundles: vec![signed(entry(dot(1, 1, 1)))], cut: false });
-    receive(&mut world, Message::Push { bundles: vec![signed(entry(dot(0, 1, 9)))] });
-    receive(&mut world, Message::Push { bundles: vec![signed(entry(dot(5, 1, 1)))] });
+    receive(&mut world, chunk(77, [dot(1, 1, 1)], None));
+    receive(
+        &mut world,
+        Message::Push { bundles: vec![signed(entry(dot(0, 1, 9)))], after: After::default() },
+    );
+    receive(
+        &mut world,
+        Message::Push { bundles: vec![signed(entry(dot(5, 1, 1)))], after: After::default() },
+    );
     receive(&mut world, Message::Ack { clock: clock_up_to(dot(0, 1, 2)) });
     receive(&mut world, report(900, clock_up_to(dot(0, 1, u64::MAX))));
-    let mut too_many = Spans::default();
-    too_many.extend((1..=CHUNK_ENTRIES_MAX as u64 + 1).map(|counter| dot(0, 1, counter)));
-    receive(&mut world, Message::Want { chunk: 1, spans: too_many });
+    let keys = (0..=REQUESTED_CELLS_MAX).map(|n| format!("k{n}").parse().unwrap()).collect();
+    receive(&mut world, Message::Cells { number: 1, ids: Default::default(), keys });
     receive(&mut world, Message::Same { exchange: 4_000, unsettled: false });
     receive(&mut world, Message::WantClock);
     world.run(20 * MS);
@@ -75,7 +85,10 @@ fn each_invalid_message_is_refused_with_the_matching_reason() {
     // Messages of an unconnected node are ignored.
     world.handle(
         0,
-        Input::Message { from: id(7), message: Message::Push { bundles: vec![signed(entry(dot(7, 1, 1)))] } },
+        Input::Message {
+            from: id(7),
+            message: Message::Push { bundles: vec![signed(entry(dot(7, 1, 1)))], after: After::default() },
+        },
     );
     world.run(20 * MS);
     assert_eq!(world.gossip(0).replica().clock(), &ours);
@@ -90,7 +103,7 @@ fn a_node_skips_its_unused_dots_that_a_forged_entry_has_removed() {
     let victims = (2..=4).map(|counter| dot(0, 1, counter)).collect();
     let removal = Entry { removed: victims, ..deletion(dot(1, 9, 1)) };
     for node in [0, 2] {
-        let message = Message::Push { bundles: vec![signed(removal.clone())] };
+        let message = Message::Push { bundles: vec![signed(removal.clone())], after: After::default() };
         world.handle(node, Input::Message { from: id(1), message });
     }
     world
@@ -112,7 +125,7 @@ fn a_peer_that_does_not_deliver_its_claimed_entries_is_put_in_back_off() {
         w.count(|e| matches!(e, Event::ExchangeAbandoned { why: AbandonReason::Undelivered, .. }))
     };
     assert_eq!(barren(&world), 1);
-    assert_eq!(world.traffic.by_name["want"], 1, "one chunk was asked for");
+    assert_eq!(world.traffic.by_name["want"], 2, "with the changes of the clock, and with all of it");
     world.run(3_000 * MS);
     assert_eq!(barren(&world), 1);
     world.write(1, vec![set("k", "v")]);
@@ -120,21 +133,20 @@ fn a_peer_that_does_not_deliver_its_claimed_entries_is_put_in_back_off() {
 }
 
 #[test]
-fn the_rest_of_a_chunk_is_refused_after_an_unrequested_entry() {
+fn a_peer_that_answers_with_known_bundles_again_and_again_is_put_in_back_off() {
     let mut world = World::new(2, 63);
     world.run(1_000 * MS);
+    world.stop(1);
     receive(&mut world, report(900, clock_up_to(dot(5, 1, 3))));
-    let want = world.gossip(0).last_request_numbers().0;
-    let bundles = [dot(5, 1, 3), dot(5, 1, 4), dot(0, 1, 4)].map(|dot| signed(entry(dot))).to_vec();
-    receive(&mut world, Message::Chunk { chunk: want, bundles, cut: false });
-    receive(
-        &mut world,
-        Message::Chunk { chunk: want, bundles: vec![signed(entry(dot(5, 1, 3)))], cut: false },
-    );
-    world.run(20 * MS);
-    assert_eq!(refusals(&world)[..2], [Refusal::Unsolicited, Refusal::Unsolicited]);
-    let clock = world.gossip(0).replica().clock();
-    assert!(clock.covers(dot(5, 1, 3)) && !clock.covers(dot(5, 1, 4)) && !clock.covers(dot(0, 1, 4)));
+    let (first, _) = world.gossip(0).last_request_numbers();
+    for number in first..first + 3 {
+        receive(&mut world, chunk(number, [dot(5, 1, 1)], Some(number.into())));
+    }
+    world.run(1_000 * MS);
+    assert_eq!(world.gossip(0).last_request_numbers().0, first + 2);
+    let why = AbandonReason::Undelivered;
+    assert_eq!(world.count(|event| *event == Event::ExchangeAbandoned { peer: id(1), why }), 1);
+    assert!(world.gossip(0).replica().clock().covers(dot(5, 1, 1)));
 }
 
 #[test]
@@ -144,7 +156,7 @@ fn an_impossible_entry_is_refused_and_not_requested_again() {
     let mut bad = Entry::clone(&entry(dot(1, 1, 1)));
     // The entry claims to remove a write of node 0 that doesn't exist.
     bad.removed.insert(dot(0, 1, 50));
-    receive(&mut world, Message::Push { bundles: vec![signed(bad)] });
+    receive(&mut world, Message::Push { bundles: vec![signed(bad)], after: After::default() });
     world.run(50 * MS);
     assert_eq!(world.count(|e| matches!(e, Event::EntryRefused { .. })), 1);
     receive(&mut world, report(900, clock_up_to(dot(1, 1, 1))));
@@ -284,9 +296,18 @@ fn generations_forged_in_a_nodes_name_do_not_stop_it_from_writing() {
 fn a_push_of_an_earlier_generation_is_refused() {
     let mut world = World::new(2, 69);
     world.run(1_000 * MS);
-    receive(&mut world, Message::Push { bundles: vec![signed(entry(dot(1, 5, 1)))] });
-    receive(&mut world, Message::Push { bundles: vec![signed(entry(dot(1, 4, 1)))] });
-    receive(&mut world, Message::Push { bundles: vec![signed(entry(dot(1, 6, 1)))] });
+    receive(
+        &mut world,
+        Message::Push { bundles: vec![signed(entry(dot(1, 5, 1)))], after: After::default() },
+    );
+    receive(
+        &mut world,
+        Message::Push { bundles: vec![signed(entry(dot(1, 4, 1)))], after: After::default() },
+    );
+    receive(
+        &mut world,
+        Message::Push { bundles: vec![signed(entry(dot(1, 6, 1)))], after: After::default() },
+    );
     world.run(100 * MS);
     assert_eq!(refusals(&world), [Refusal::StaleGeneration]);
     let clock = world.gossip(0).replica().clock();
@@ -313,7 +334,7 @@ fn a_removal_that_arrived_too_early_is_requested_again() {
     let mut world = World::new(2, 71);
     world.crash_with(0, false);
     let replica = |n: u8| ReplicaId { node: NodeId::from_bytes([n; 32]), generation: Generation::new(1) };
-    // The remover's writes are fetched before the writes that they remove.
+    // The log has the remover's writes before the writes that they remove.
     let remover = replica(50);
     let writer = replica(60);
     let absent = replica(70);
@@ -386,7 +407,7 @@ fn two_versions_of_one_write_are_reported_as_a_fork() {
     for (node, text) in [(0, "one"), (2, "two")] {
         let effect = Effect::Set { value: text.as_bytes().to_vec().try_into().unwrap() };
         let version = Entry { effect, ..deletion(dot(1, 9, 1)) };
-        let message = Message::Push { bundles: vec![signed(version)] };
+        let message = Message::Push { bundles: vec![signed(version)], after: After::default() };
         world.handle(node, Input::Message { from: id(1), message });
     }
     world.run(5_000 * MS);
@@ -400,7 +421,8 @@ fn duplicate_pushes_are_counted_as_unproductive_messages() {
     world.run(1_000 * MS);
     let before = world.gossip(0).unproductive_messages();
     for copies in 0..3 {
-        let message = Message::Push { bundles: vec![signed(deletion(dot(1, 9, 1)))] };
+        let message =
+            Message::Push { bundles: vec![signed(deletion(dot(1, 9, 1)))], after: After::default() };
         world.handle(0, Input::Message { from: id(1), message });
         assert_eq!(world.gossip(0).unproductive_messages(), before + copies);
     }

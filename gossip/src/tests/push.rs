@@ -1,7 +1,7 @@
 //! Eager push, acknowledgements, summaries, and the cost of an idle overlay.
 
 use super::world::*;
-use crate::{Config, Event, Input, Message, Path, Wait};
+use crate::{After, Config, Event, Input, Message, Path, Wait};
 use chinwag_base::limits::{EAGER_PEERS_MAX, PUSH_PEERS_MAX, VALUE_BYTES_MAX};
 use chinwag_base::{Digest, Lane};
 use chinwag_crdt::KeyContent;
@@ -100,7 +100,7 @@ fn an_idle_anti_entropy_round_costs_thirty_bytes() {
 }
 
 #[test]
-fn a_gap_after_a_lost_push_triggers_an_exchange() {
+fn a_push_after_a_lost_one_triggers_a_fetch() {
     let mut world = World::new(2, 4);
     world.run(500 * MS);
     world.conditions.loss = 1.0;
@@ -111,7 +111,7 @@ fn a_gap_after_a_lost_push_triggers_an_exchange() {
     let took = world.run_until(200 * MS, "the gap is filled", |w| w.is_settled());
     assert!(took > 20 * MS, "it was not lost: {took:?}");
     assert_eq!(world.traffic.lost, 1);
-    assert_eq!(world.traffic.pulled, 1, "exactly what was lost is fetched");
+    assert_eq!(world.traffic.pulled, 2, "the lost write is fetched, and the one that was held back");
     assert!(world.read(1, "lost").is_some());
 }
 
@@ -416,7 +416,10 @@ fn acknowledgements_alone_complete_a_wait_for_all_members() {
     // An entry that arrived on another path before its push is acknowledged too.
     let acks = world.traffic.by_name["ack"];
     let bundles = world.nodes[0].logged().into_iter().map(signed).collect();
-    world.handle(1, Input::Message { from: id(0), message: Message::Push { bundles } });
+    world.handle(
+        1,
+        Input::Message { from: id(0), message: Message::Push { bundles, after: After::default() } },
+    );
     assert_eq!(world.traffic.by_name["ack"], acks + 1);
 }
 

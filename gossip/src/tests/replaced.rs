@@ -2,7 +2,7 @@
 
 use super::transfer::{settle, with_short_log};
 use super::world::*;
-use crate::{Event, Input, Message, Report, Summary};
+use crate::{Event, Input, LogAnswer, Message, Report, Summary};
 use chinwag_base::Digest;
 use chinwag_crdt::{Clock, Extent, KeyContent, Replaced, Slice, TransferContext};
 use std::collections::BTreeSet;
@@ -57,8 +57,8 @@ fn forge_empty_state_transfer_with(world: &mut World, clock: Clock) {
         world,
         Message::Report(Report { summary, since: None, clock: reported, more: false, ask: false }),
     );
-    let (chunk, _) = world.gossip(0).last_request_numbers();
-    receive(world, Message::Chunk { chunk, bundles: Vec::new(), cut: true });
+    let (number, _) = world.gossip(0).last_request_numbers();
+    receive(world, Message::Chunk { number, answer: LogAnswer::Cut { dot: dot(3, 1, 1) } });
     world.run_until(5_000 * MS, "a transfer is requested", |w| w.gossip(0).transfer_progress().is_some());
     let context = Some(context_of(clock));
     let number = last_cell_request(world);
@@ -113,8 +113,8 @@ fn values_deleted_by_a_transfer_context_are_saved() {
         &mut world,
         Message::Report(Report { summary, since: None, clock: more, more: false, ask: false }),
     );
-    let (chunk, _) = world.gossip(0).last_request_numbers();
-    receive(&mut world, Message::Chunk { chunk, bundles: Vec::new(), cut: true });
+    let (number, _) = world.gossip(0).last_request_numbers();
+    receive(&mut world, Message::Chunk { number, answer: LogAnswer::Cut { dot: dot(3, 1, 1) } });
     world.run_until(5_000 * MS, "a transfer is requested", |w| w.gossip(0).transfer_progress().is_some());
     let context = TransferContext { pending_removals: vec![(dot(1, 1, 1), key)], ..context_of(clock) };
     let number = last_cell_request(&world);
@@ -195,8 +195,9 @@ fn members_converge_after_a_forged_transfer_context_without_cells() {
     let summary = Summary { number: 900, clock: clock.digest(), state: Digest::EMPTY, unsettled: false };
     let report = Report { summary, since: None, clock: clock.clone(), more: false, ask: false };
     receive(&mut world, Message::Report(report));
-    let (chunk, _) = world.gossip(0).last_request_numbers();
-    receive(&mut world, Message::Chunk { chunk, bundles: Vec::new(), cut: true });
+    let (number, _) = world.gossip(0).last_request_numbers();
+    let answer = LogAnswer::Cut { dot: world.written(request).token[0] };
+    receive(&mut world, Message::Chunk { number, answer });
     world.run_until(5_000 * MS, "a transfer is requested", |w| w.gossip(0).transfer_progress().is_some());
     let symbols = world.gossip(0).replica().sketch().symbols()[..8].iter().map(|it| it.truncated()).collect();
     let number = last_cell_request(&world);

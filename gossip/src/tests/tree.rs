@@ -1,7 +1,7 @@
 //! The broadcast tree: reach, cost, repair, and malicious peers.
 
 use super::world::*;
-use crate::{Config, Event, Input, Message, Path, Refusal};
+use crate::{After, Config, Event, Input, Message, Path, Refusal};
 use chinwag_base::limits::EAGER_PEERS_MAX;
 use chinwag_crdt::Clock;
 use rand::SeedableRng;
@@ -27,7 +27,7 @@ fn connect_some(world: &mut World, links: usize, seed: u64) {
 
 /// Builds `nodes` nodes on links of 5 to 25 ms, and writes until a broadcast tree has formed.
 /// `links == 0` means a full mesh.
-fn world_with_formed_tree(nodes: usize, links: usize, seed: u64) -> World {
+pub(super) fn world_with_formed_tree(nodes: usize, links: usize, seed: u64) -> World {
     let mut world = World::with(nodes, seed, Config { push_peers_max: 0, ..Config::default() });
     world.conditions.link_us = 5_000..=25_000;
     world.conditions.latency_us = 0..=500;
@@ -225,7 +225,7 @@ fn entries_that_will_be_refused_are_not_forwarded() {
     entry.dot = dot(0, 1, 2);
     entry.removed = [entry.dot].into_iter().collect();
     world.traffic = Traffic::default();
-    let message = Message::Relay { bundles: vec![signed(entry)] };
+    let message = Message::Relay { bundles: vec![signed(entry)], after: After::default() };
     world.handle(1, Input::Message { from: id(0), message });
     world.run(1_000 * MS);
     assert_eq!(messages_sent(&world, "relay"), 0);
@@ -243,7 +243,7 @@ fn relayed_entries_with_impossible_dots_are_refused_with_the_matching_reason() {
     let mut entry = (*world.nodes[0].logged()[0]).clone();
     let mut relay = |world: &mut World, dot| {
         entry.dot = dot;
-        let message = Message::Relay { bundles: vec![signed(entry.clone())] };
+        let message = Message::Relay { bundles: vec![signed(entry.clone())], after: After::default() };
         world.handle(1, Input::Message { from: id(0), message });
     };
     // Relay a write that the receiver never made, and a write of an earlier generation of the sender.

@@ -38,6 +38,10 @@ pub(super) struct Conditions {
     pub(super) full: f64,
     /// Bytes per second that a node sends to all peers together, one frame after the other.
     pub(super) uplink: Option<u64>,
+    /// Additional latency from one node to another.
+    pub(super) detours: BTreeMap<(usize, usize), Duration>,
+    /// Pairs of nodes from whose first to whose second all gossip frames are lost.
+    pub(super) lossy: BTreeSet<(usize, usize)>,
 }
 
 impl Default for Conditions {
@@ -49,6 +53,8 @@ impl Default for Conditions {
             fsync_us: 1_000..=4_000,
             full: 0.0,
             uplink: None,
+            detours: BTreeMap::new(),
+            lossy: BTreeSet::new(),
         }
     }
 }
@@ -392,7 +398,8 @@ impl World {
         let to = self.hosts.host_of(&to).expect("cores send to members only");
         let connection = self.connections.get(&ordered_pair(from, to)).copied();
         let connection = connection.expect("cores send to connected peers only");
-        if lane == Lane::Gossip && self.hosts.rng().random_bool(self.conditions.loss) {
+        let is_lossy = self.conditions.lossy.contains(&(from, to));
+        if lane == Lane::Gossip && (is_lossy || self.hosts.rng().random_bool(self.conditions.loss)) {
             self.traffic.lost += 1;
             return;
         }
@@ -405,6 +412,7 @@ impl World {
         let latency =
             Duration::from_micros(self.hosts.rng().random_range(self.conditions.latency_us.clone()));
         let mut at = self.pass_uplink(from, bytes.len()) + self.link_latency(from, to) + latency;
+        at = at + self.conditions.detours.get(&(from, to)).copied().unwrap_or_default();
         if lane == Lane::Bulk {
             let last = self.bulk_arrives.entry((from, to)).or_default();
             at = at.max(*last);
@@ -427,7 +435,7 @@ impl World {
         let durable = &self.nodes[from].durable;
         let mut dots = message.bundles().iter().flat_map(|bundle| bundle.dots());
         match message {
-            Message::Push { .. } | Message::Chunk { .. } => {
+            Message::Push { .. } | Message::Chunk { .. } | Message::Latest { .. } => {
                 assert!(dots.all(|dot| durable.covers(dot)), "an entry left before it was durable");
             }
             // A relayed entry may not be durable at the forwarding node yet,
@@ -459,7 +467,7 @@ impl World {
             }
             Message::Piece { piece, .. } => assert!(durable.contains_all(&piece.clock)),
             Message::NextPiece { .. } => {}
-            Message::Same { .. } | Message::WantClock | Message::Want { .. } => {}
+            Message::Same { .. } | Message::WantClock | Message::Want(_) => {}
             Message::Open { .. } | Message::Context { .. } | Message::Cells { .. } => {}
             Message::MoreSymbols { .. } | Message::Symbols { .. } => {}
             Message::NextSlice { .. } | Message::Slice { .. } => {}

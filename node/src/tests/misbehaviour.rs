@@ -4,7 +4,7 @@ use super::*;
 use chinwag_base::limits::UNTHROTTLED_GENERATIONS_MAX;
 use chinwag_base::{AccessChange, Digest, Removal, ReplicaId, Value};
 use chinwag_crdt::{Clock, Dots, Effect, Extent, Hlc, Part, Slice, TransferContext};
-use chinwag_gossip::{Message, Report, Summary};
+use chinwag_gossip::{After, LogAnswer, Message, Report, Summary};
 use chinwag_membership::{Record, Update};
 
 pub(super) const S: Duration = Duration::from_secs(1);
@@ -48,7 +48,10 @@ impl World {
         self.send_message(
             to,
             from,
-            Message::Relay { bundles: vec![self.signed(entry.dot.replica.node, entry)] },
+            Message::Relay {
+                bundles: vec![self.signed(entry.dot.replica.node, entry)],
+                after: After::default(),
+            },
         );
     }
 
@@ -90,6 +93,9 @@ impl World {
         clock: Clock,
         cells: Vec<(chinwag_base::Key, Vec<Part>)>,
     ) {
+        let ours = self.node(to).gossip().replica().clock();
+        let (writer, counters) = clock.minus(ours).next().expect("the clock claims a missing write");
+        let dot = Dot::new(writer, *counters.start());
         let summary = Summary { number: 900, clock: clock.digest(), state: Digest::EMPTY, unsettled: true };
         self.send_message(
             to,
@@ -101,7 +107,7 @@ impl World {
             for number in 1..6 {
                 let transfer_context =
                     Some(TransferContext { clock: clock.clone(), ..TransferContext::default() });
-                self.send_message(to, from, Message::Chunk { chunk: number, bundles: Vec::new(), cut: true });
+                self.send_message(to, from, Message::Chunk { number, answer: LogAnswer::Cut { dot } });
                 self.send_message(
                     to,
                     from,
@@ -164,7 +170,7 @@ fn invented_generations_of_another_node_only_delay_its_writes() {
     let attacker = hostile_peer();
     world.admit(a, attacker, Role::Member);
     let forged = world.signed(attacker, entry(dot(b, 1_000, 1), "x", None, []));
-    world.send_message(a, attacker, Message::Relay { bundles: vec![forged] });
+    world.send_message(a, attacker, Message::Relay { bundles: vec![forged], after: After::default() });
     let replica = world.node(a).gossip().replica();
     assert!(!replica.clock().covers(dot(b, 1_000, 1)), "entries need the author's signature");
     // The clock of a transfer context needs no signature, so it can claim generations of another node.

@@ -10,7 +10,7 @@ use chinwag_dht::{Cell, Edit, IndexEntry, Record, RecordKey};
 use chinwag_fuzz::samples::{self, ME, NOW, PEERS, value};
 use chinwag_fuzz::script::{self, START, Step};
 use chinwag_gossip::Input as Gossip;
-use chinwag_gossip::Spans;
+use chinwag_gossip::After;
 use chinwag_membership::Input as Membership;
 use chinwag_node::{Input, Node, Output, wire};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -373,11 +373,8 @@ fn write_crdt_seeds() {
     let dots: chinwag_crdt::Dots =
         [1, 2, 3, 900].into_iter().map(|counter| Dot::new(samples::replica(2), counter)).collect();
     write_seed_with_selector("crdt", "dots", 1, &codec::encode(&dots));
-    let mut spans = Spans::default();
-    for counter in [1, 2, 3, 9, 10, 700] {
-        spans.insert(Dot::new(samples::replica(2), counter));
-    }
-    write_seed_with_selector("crdt", "spans", 2, &codec::encode(&spans));
+    let after = After::Writes(dots.iter().map(Into::into).collect());
+    write_seed_with_selector("crdt", "after", 2, &codec::encode(&after));
     let mut all = Vec::new();
     for (n, entry) in entries.iter().enumerate() {
         let bytes = codec::encode(entry);

@@ -1,13 +1,14 @@
-//! Data exchanged by replicas: clocks, sets of dots, spans and entries. The first byte selects the type.
+//! Data exchanged by replicas: clocks, sets of dots, what a push follows, and entries.
+//! The first byte selects the type.
 //! Entries are also applied to a replica, forwards and backwards:
 //! valid ones must give the same state in any order.
 #![no_main]
 
 use chinwag_base::codec;
-use chinwag_base::limits::{CLOCK_GAPS_MAX, ENTRY_BYTES_MAX};
+use chinwag_base::limits::{AFTER_DOTS_MAX, CLOCK_GAPS_MAX, ENTRY_BYTES_MAX};
 use chinwag_crdt::{Clock, Dot, Dots, Entry, Replica, Staged};
 use chinwag_fuzz::{alloc, assert_allocation, decode_and_check, decode_and_check_length, samples};
-use chinwag_gossip::Spans;
+use chinwag_gossip::After;
 use libfuzzer_sys::fuzz_target;
 use std::collections::BTreeMap;
 
@@ -25,18 +26,8 @@ fuzz_target!(|bytes: &[u8]| {
             }
         }
         2 => {
-            if let Some(spans) = decode_and_check_length::<DECODE_BYTES_MAX, Spans>(bytes)
-                && let Some(dots) = spans.dots()
-            {
-                assert!(dots >= spans.runs() as u64);
-                for (replica, first, last) in spans.iter() {
-                    assert!(
-                        spans.contains(Dot::new(replica, first)) && spans.contains(Dot::new(replica, last))
-                    );
-                    let next = spans.skip(replica, first);
-                    assert!(next.is_none_or(|next| next == last + 1));
-                }
-                assert_eq!(spans.intersects(&spans), !spans.is_empty());
+            if let Some(After::Writes(dots)) = decode_and_check_length::<DECODE_BYTES_MAX, After>(bytes) {
+                assert!(dots.len() <= AFTER_DOTS_MAX);
             }
         }
         3 => {

@@ -119,12 +119,13 @@ fn describe_frame(world: &World, frame: &Frame) -> String {
             Membership::ReachReply(answer) => format!("reach reply of {}", name(world, &answer.report.by)),
         },
         Frame::Gossip(message) => match message {
-            Gossip::Push { bundles } | Gossip::Relay { bundles } => {
+            Gossip::Push { bundles, .. } | Gossip::Relay { bundles, .. } => {
                 let entries = bundles.iter().flat_map(|bundle| bundle.entries());
                 let keys: Vec<&str> = entries.map(|entry| entry.key.as_str()).collect();
                 format!("{} {}", message.name(), keys.join(", "))
             }
-            Gossip::Chunk { bundles, .. } => {
+            Gossip::Chunk { .. } => {
+                let bundles = message.bundles();
                 format!("chunk of {}", bundles.iter().map(|bundle| bundle.entries().len()).sum::<usize>())
             }
             other => other.name().to_owned(),

@@ -113,7 +113,9 @@ fn edit_gossip_frame(lane: Lane, bytes: &mut Vec<u8>, change: impl FnOnce(&mut G
 
 fn bundles_of(message: &mut Gossip) -> Option<&mut Vec<Arc<Bundle>>> {
     match message {
-        Gossip::Push { bundles } | Gossip::Relay { bundles } | Gossip::Chunk { bundles, .. } => Some(bundles),
+        Gossip::Push { bundles, .. }
+        | Gossip::Relay { bundles, .. }
+        | Gossip::Chunk { answer: chinwag_gossip::LogAnswer::Bundles { bundles, .. }, .. } => Some(bundles),
         _ => None,
     }
 }
@@ -181,7 +183,7 @@ struct AcksOnArrival {
 impl Interceptor for AcksOnArrival {
     fn input(&mut self, host: Host, input: Input) -> Option<Input> {
         if let Input::Frame { lane, bytes, .. } = &input
-            && let Ok(Frame::Gossip(Gossip::Push { bundles } | Gossip::Relay { bundles })) =
+            && let Ok(Frame::Gossip(Gossip::Push { bundles, .. } | Gossip::Relay { bundles, .. })) =
                 wire::decode(*lane, bytes)
         {
             self.arrived.entry(host).or_default().extend(bundles.iter().flat_map(|bundle| bundle.dots()));

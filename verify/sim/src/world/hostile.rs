@@ -15,7 +15,7 @@ use chinwag_crdt::{
     Bundle, Clock, Dot, Dots, Effect, Entry, Hlc, KeyContent, Op, PartId, Replaced, Row, Signer,
     TransferContext,
 };
-use chinwag_gossip::{Message, Spans};
+use chinwag_gossip::{After, LogAnswer, Message, Want};
 use chinwag_node::wire::{self, Frame};
 use chinwag_node::{Input, Output};
 use rand::seq::IteratorRandom;
@@ -122,9 +122,12 @@ impl Hostile {
             Message::Relay { .. } | Message::Push { .. } if self.has(Attack::Omit) && is_likely => {
                 return None;
             }
-            Message::Chunk { bundles, cut, .. } if self.has(Attack::Omit) && is_likely => {
-                bundles.clear();
-                *cut = self.rng.random_bool(0.5);
+            Message::Chunk { answer, .. } if self.has(Attack::Omit) && is_likely => {
+                let first = first_dot(answer).filter(|_| self.rng.random_bool(0.5));
+                *answer = match first {
+                    Some(dot) => LogAnswer::Cut { dot },
+                    None => LogAnswer::Bundles { bundles: Vec::new(), next: None },
+                };
             }
             Message::Ack { clock } if overclaims => self.overclaim(clock),
             Message::Report(report) if overclaims => self.overclaim(&mut report.clock),
@@ -185,13 +188,10 @@ impl Hostile {
                 )]
             }
             Attack::Flood => {
-                let mut spans = Spans::default();
-                let replica = self.clock.replicas().choose(&mut self.rng);
-                replica.into_iter().for_each(|replica| _ = spans.insert(Dot::new(replica, 1)));
                 let requests = [
                     Message::Open { number, symbols: 64 },
                     Message::NextSlice { number, after: None },
-                    Message::Want { chunk: number, spans },
+                    Message::Want(Want { number, clock: Clock::new(), position: 0, accepts_gaps: true }),
                     Message::WantClock,
                 ];
                 requests.into_iter().cycle().take(8).collect()
@@ -224,7 +224,14 @@ impl Hostile {
 }
 
 fn relay_message(bundles: Vec<Arc<Bundle>>) -> Message {
-    Message::Relay { bundles }
+    Message::Relay { bundles, after: After::default() }
+}
+
+fn first_dot(answer: &LogAnswer) -> Option<Dot> {
+    match answer {
+        LogAnswer::Bundles { bundles, .. } => bundles.first().map(|bundle| bundle.first()),
+        LogAnswer::Cut { dot } => Some(*dot),
+    }
 }
 
 fn signed_bundle(author: &Keypair, entry: Entry) -> Arc<Bundle> {

@@ -1,0 +1,154 @@
+//! What a pushed write follows, so that a receiver can apply the writes in the order in which they happened.
+//!
+//! Suppose that a sets a key, and b reads it and deletes it. The two pushes race to c. So b's push names a's
+//! write, and c holds the delete back until it has the set (`held`).
+//!
+//! A writer has seen everything that its clock covers, but the clock is too large for each push. A member
+//! that has a write also has all that this write follows. So it is enough to name the *direct* predecessors
+//! (Prakash, Raynal, Singhal, *An adaptive causal ordering algorithm suited to mobile computing
+//! environments*, 1997). The writer's own previous write is never named, because its dot is the one before.
+//!
+//! The list is only a hint for delivery. It isn't signed or stored, and a receiver never refuses a write
+//! because of it.
+
+use crate::state::State;
+use crate::versions::Versions;
+use chinwag_base::limits::AFTER_DOTS_MAX;
+use chinwag_base::{Digest, NodeId, ReplicaId};
+use chinwag_crdt::{Dot, Replica};
+use serde::{Deserialize, Deserializer, Serialize, de};
+use std::collections::BTreeMap;
+
+/// The writes that a pushed bundle follows, besides the earlier ones of its own writer.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub enum After {
+    /// These writes, and all that they follow. There are at most [`AFTER_DOTS_MAX`].
+    Writes(#[serde(deserialize_with = "deserialize_bounded")] Vec<ShortDot>),
+    /// All writes of the clock with this digest. It stands in for a list that is too long or unknown.
+    Clock(Digest),
+}
+
+impl Default for After {
+    fn default() -> Self {
+        After::Writes(Vec::new())
+    }
+}
+
+fn deserialize_bounded<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Vec<ShortDot>, D::Error> {
+    let dots = Vec::deserialize(deserializer)?;
+    if dots.len() > AFTER_DOTS_MAX {
+        return Err(de::Error::custom("a push names too many writes that it follows"));
+    }
+    Ok(dots)
+}
+
+impl After {
+    /// The memory of the list in bytes.
+    pub(crate) fn weight(&self) -> usize {
+        match self {
+            After::Writes(dots) => dots.capacity() * size_of::<ShortDot>(),
+            After::Clock(_) => 0,
+        }
+    }
+}
+
+/// A dot in about 10 bytes instead of 43, which would double the size of a push with five of them.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ShortDot {
+    writer: ShortWriter,
+    counter: u64,
+}
+
+/// The first bytes of a writer's node id, and the last bytes of its generation. Two writers are mistaken for
+/// each other only if a member has searched for such a key, and that could only release a bundle too early.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+struct ShortWriter {
+    node: [u8; 4],
+    generation: [u8; 4],
+}
+
+impl From<ReplicaId> for ShortWriter {
+    fn from(writer: ReplicaId) -> Self {
+        let [a, b, c, d, ..] = *writer.node.as_bytes();
+        let low_bits = writer.generation.get() as u32;
+        ShortWriter { node: [a, b, c, d], generation: low_bits.to_be_bytes() }
+    }
+}
+
+impl From<Dot> for ShortDot {
+    fn from(dot: Dot) -> Self {
+        ShortDot { writer: dot.replica.into(), counter: dot.counter }
+    }
+}
+
+impl ShortDot {
+    /// The lowest node id that this dot's writer can have.
+    pub(crate) fn lowest_node(&self) -> NodeId {
+        let mut bytes = [0; 32];
+        bytes[..4].copy_from_slice(&self.writer.node);
+        NodeId::from_bytes(bytes)
+    }
+
+    /// The dots that this can stand for, among `writers` that ascend from [`ShortDot::lowest_node`].
+    pub(crate) fn expand(self, writers: impl Iterator<Item = ReplicaId>) -> impl Iterator<Item = Dot> {
+        let of_node = writers.take_while(move |writer| writer.node.as_bytes().starts_with(&self.writer.node));
+        let matching = of_node.filter(move |writer| ShortWriter::from(*writer) == self.writer);
+        matching.map(move |writer| Dot::new(writer, self.counter))
+    }
+}
+
+/// The applied writes that no other applied write is known to follow. The next own write names them.
+#[derive(Debug)]
+pub(crate) struct Frontier {
+    /// The writers whose latest write is in the frontier.
+    writers: BTreeMap<ShortWriter, ReplicaId>,
+    /// The commit up to which `writers` is incomplete. Neither the disk nor a state transfer says what a
+    /// write follows, so after a start or a transfer only the digest of the clock describes the past.
+    unlisted_until: Option<u64>,
+}
+
+impl Frontier {
+    pub(crate) fn new(replica: &Replica, versions: &Versions) -> Self {
+        let has_past = !replica.clock().is_empty();
+        Frontier { writers: BTreeMap::new(), unlisted_until: has_past.then_some(versions.now().commit) }
+    }
+
+    /// What the own writes of a commit follow. Call this before the commit changes the clock. From then on
+    /// these writes follow all that the frontier had, so it is emptied.
+    pub(crate) fn take(&mut self, replica: &Replica) -> After {
+        let writers = std::mem::take(&mut self.writers);
+        let is_complete = self.unlisted_until.take().is_none();
+        if !is_complete || writers.len() > AFTER_DOTS_MAX {
+            return After::Clock(replica.clock_digest());
+        }
+        let latest = |writer| ShortDot::from(Dot::new(writer, replica.clock().last(writer)));
+        After::Writes(writers.into_values().map(latest).collect())
+    }
+
+    /// Adds a bundle of another writer, which has been committed, and removes the writes that it follows.
+    pub(crate) fn on_applied(&mut self, state: &State, writer: ReplicaId, after: &After) {
+        match after {
+            After::Writes(dots) => {
+                for dot in dots {
+                    let Some(named) = self.writers.get(&dot.writer) else { continue };
+                    if dot.counter >= state.replica().clock().last(*named) {
+                        self.writers.remove(&dot.writer);
+                    }
+                }
+            }
+            After::Clock(digest) => {
+                if let Some(commit) = state.versions().recent_commit_with(*digest) {
+                    self.writers.retain(|_, writer| state.versions().has_changed_since(*writer, commit));
+                    self.unlisted_until.take_if(|until| *until <= commit);
+                }
+            }
+        }
+        self.writers.insert(writer.into(), writer);
+    }
+
+    /// Records that a state transfer has changed the replica.
+    pub(crate) fn on_transfer(&mut self, versions: &Versions) {
+        self.writers.clear();
+        self.unlisted_until = Some(versions.now().commit);
+    }
+}

@@ -1,0 +1,189 @@
+//! The way of a received bundle into the queue for the disk. A pushed one may have to wait for the writes that
+//! it follows. A fetched one never does, because it arrives in the order of its sender's log.
+
+use super::Gossip;
+use crate::broadcast::acknowledge;
+use crate::pull::FetchedBundles;
+use crate::queue::ReceivedBundle;
+use crate::{After, Path, Refusal};
+use chinwag_base::NodeId;
+use chinwag_crdt::{Bundle, Dot};
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+impl Gossip {
+    /// Handles bundles that a peer has pushed directly or forwarded along the tree.
+    pub(super) fn on_bundles(
+        &mut self,
+        from: NodeId,
+        bundles: Vec<Arc<Bundle>>,
+        mut after: After,
+        path: Path,
+    ) {
+        let is_relayed = matches!(path, Path::Relayed { .. });
+        let mut to_acknowledge = BTreeSet::new();
+        let mut duplicates = Vec::new();
+        let mut to_forward = Vec::new();
+        let mut forwarded_after = After::default();
+        let mut dropped = 0;
+        let mut has_new = false;
+        for bundle in bundles {
+            // The list belongs to the first bundle, and the later ones follow that bundle.
+            let after = std::mem::take(&mut after);
+            let first = bundle.first();
+            if let Err(why) = self.check_bundle(from, &bundle, is_relayed) {
+                self.cx.refuse(from, why);
+                break;
+            }
+            if self.is_known(&bundle) {
+                // The dots are known, but a malicious author may have signed other content for them.
+                self.cx.report_fork(&self.state, &bundle);
+                duplicates.push(first);
+                // No commit follows that would acknowledge these entries, and their writer may be waiting for
+                // that.
+                if bundle.author() == from && self.is_durable(&bundle) {
+                    to_acknowledge.insert(first.replica);
+                }
+                continue;
+            }
+            if self.is_unwanted(&bundle) {
+                continue;
+            }
+            let was_forwarded = self.broadcast.was_forwarded(&bundle);
+            if was_forwarded {
+                duplicates.push(first);
+            }
+            // A bundle that is refused or dropped never enters the clock. So it isn't forwarded, or it could
+            // circulate forever.
+            let is_forwarded = is_relayed && !was_forwarded && self.replica().would_accept(&bundle);
+            let received = ReceivedBundle { bundle: bundle.clone(), path, after: after.clone() };
+            if !self.state.has_past_of(&bundle, &after, self.commits.backlog()) {
+                if !self.held.hold(from, received, self.cx.now()) {
+                    continue;
+                }
+            } else if !self.enqueue(received) {
+                dropped += bundle.entries().len();
+                continue;
+            }
+            has_new = true;
+            if is_forwarded {
+                if to_forward.is_empty() {
+                    forwarded_after = after;
+                }
+                to_forward.push(bundle);
+            }
+        }
+        let Gossip { cx, state, broadcast, .. } = self;
+        if !has_new {
+            // A peer can repeat such bundles for free, so the driver limits the time for these messages.
+            broadcast.count_unproductive();
+        }
+        self.anti_entropy.on_queue_overflow(cx, from, dropped);
+        if !to_acknowledge.is_empty() {
+            acknowledge(cx, state, from, to_acknowledge);
+        }
+        // Plumtree: a connection that delivers first joins the tree, and one that only repeats is pruned. The
+        // entries are forwarded before they are durable here, because their writer has stored them.
+        if !to_forward.is_empty() {
+            broadcast.on_first_delivery(cx, state, from);
+            broadcast.forward(cx, state, to_forward, forwarded_after, Some(from));
+        } else if is_relayed && dropped == 0 {
+            // Not after a full queue: then the relay had new entries, and its connection is still needed.
+            broadcast.on_duplicate_relay(cx, from, &duplicates);
+        }
+    }
+
+    /// Queues the bundles that the peer `from` has sent from its log.
+    pub(super) fn on_fetched(&mut self, from: NodeId, fetched: FetchedBundles) {
+        let mut is_tree_broken = false;
+        let mut dropped = 0;
+        for bundle in fetched.bundles {
+            if self.is_known(&bundle) {
+                self.cx.report_fork(&self.state, &bundle);
+                continue;
+            }
+            if self.is_unwanted(&bundle) {
+                continue;
+            }
+            self.catch_up.expect_return(&mut self.cx, &self.state, bundle.author());
+            // If the tree has delivered the bundle since the request, it works without a graft.
+            is_tree_broken |= fetched.is_graft && !self.broadcast.was_forwarded(&bundle);
+            let entries = bundle.entries().len();
+            let received = ReceivedBundle { bundle, path: Path::Synced { from }, after: After::default() };
+            // A later bundle may follow a dropped one, so it is dropped too, even if it would fit.
+            if dropped > 0 || !self.enqueue(received) {
+                dropped += entries;
+            }
+        }
+        if is_tree_broken {
+            self.broadcast.graft_after_fetch(&mut self.cx, &self.state, from);
+        }
+        self.anti_entropy.on_queue_overflow(&mut self.cx, from, dropped);
+    }
+
+    /// Queues the held bundles whose past has arrived, and forgets those that have arrived in another way.
+    pub(super) fn release_held_bundles(&mut self) {
+        loop {
+            let backlog = self.commits.backlog();
+            let is_ready = |ReceivedBundle { bundle, after, .. }: &ReceivedBundle| {
+                self.state.has(bundle.first(), backlog) || self.state.has_past_of(bundle, after, backlog)
+            };
+            let Some((from, received)) = self.held.take_ready(is_ready) else { return };
+            if self.is_known(&received.bundle) || self.is_unwanted(&received.bundle) {
+                continue;
+            }
+            let entries = received.bundle.entries().len();
+            if !self.enqueue(received) {
+                self.anti_entropy.on_queue_overflow(&mut self.cx, from, entries);
+            }
+        }
+    }
+
+    /// Queues a bundle for the disk. Returns false if the queue is full.
+    fn enqueue(&mut self, received: ReceivedBundle) -> bool {
+        let new: Vec<Dot> = self.missing_dots(&received.bundle).collect();
+        let path = received.path;
+        let is_taken = self.commits.receive(received);
+        if is_taken {
+            new.into_iter().for_each(|dot| self.traces.record_arrival(dot, path, self.cx.wall()));
+        }
+        is_taken
+    }
+
+    fn check_bundle(&mut self, from: NodeId, bundle: &Bundle, is_relayed: bool) -> Result<(), Refusal> {
+        let is_own = bundle.author() == from;
+        if !is_own && !is_relayed {
+            return Err(Refusal::NotAuthor);
+        }
+        if bundle.first().replica == self.cx.me() && !self.is_durable(bundle) {
+            return Err(Refusal::BogusClock);
+        }
+        if is_own
+            && !self.state.peer_mut(from).is_some_and(|peer| peer.is_of_newest_generation(bundle.first()))
+        {
+            return Err(Refusal::StaleGeneration);
+        }
+        Ok(())
+    }
+
+    fn is_durable(&self, bundle: &Bundle) -> bool {
+        bundle.dots().all(|dot| self.replica().clock().covers(dot))
+    }
+
+    /// Whether each entry of `bundle` is applied, or queued for the disk.
+    fn is_known(&self, bundle: &Bundle) -> bool {
+        self.missing_dots(bundle).next().is_none()
+    }
+
+    /// Whether the running transfer brings the effect of a missing entry, or the entry is in its back-off.
+    fn is_unwanted(&self, bundle: &Bundle) -> bool {
+        let mut missing = self.missing_dots(bundle);
+        missing.any(|dot| self.state.is_in_transfer(dot) || self.anti_entropy.is_refused(dot))
+    }
+
+    /// The dots of `bundle` that are neither applied nor queued for the disk.
+    fn missing_dots(&self, bundle: &Bundle) -> impl Iterator<Item = Dot> {
+        let queued = self.commits.backlog().dots;
+        bundle.dots().filter(move |dot| !self.replica().clock().covers(*dot) && !queued.contains(*dot))
+    }
+}

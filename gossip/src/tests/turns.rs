@@ -1,0 +1,87 @@
+//! A node that has missed writes fetches them from one peer at a time.
+
+use super::world::*;
+use crate::{Event, Input, Path};
+use std::time::Duration;
+
+const MS: Duration = Duration::from_millis(1);
+const SLOW: usize = 0;
+const FAST: usize = 1;
+const BEHIND: usize = 2;
+/// Four of these writes make a chunk.
+const WRITES: usize = 40;
+
+/// Two nodes have writes that the third has missed. It has just sent its first request to `SLOW`.
+fn world_with_a_first_request(delay: Duration) -> World {
+    let mut world = World::new(3, 1);
+    world.partition(&[BEHIND]);
+    let value = "v".repeat(60_000);
+    for n in 0..WRITES {
+        world.write(n % 2, vec![set(&format!("k{n}"), &value)]);
+        world.run(20 * MS);
+    }
+    world.traffic = Traffic::default();
+    world.connect(SLOW, BEHIND);
+    world.run_until(100 * MS, "it has asked", |w| w.traffic.by_name.contains_key("want"));
+    world.conditions.detours.insert((SLOW, BEHIND), delay);
+    world
+}
+
+fn count_fetched_from(world: &World, node: usize) -> usize {
+    let path = Path::Synced { from: id(node) };
+    world.count(|event| matches!(event, Event::Applied { path: by, .. } if *by == path))
+}
+
+#[test]
+fn two_peers_do_not_send_the_same_bundles() {
+    let mut world = world_with_a_first_request(50 * MS);
+    world.connect(FAST, BEHIND);
+    world.run_until(2_000 * MS, "it has caught up", |w| w.is_settled());
+    assert_eq!((count_fetched_from(&world, SLOW), world.traffic.pulled), (WRITES, WRITES));
+}
+
+#[test]
+fn a_peer_that_answers_slowly_loses_the_turn_after_two_seconds() {
+    let mut world = world_with_a_first_request(500 * MS);
+    world.connect(FAST, BEHIND);
+    world.run_until(2_300 * MS, "it has caught up", |w| w.is_settled());
+    assert_eq!((count_fetched_from(&world, SLOW), world.traffic.pulled), (16, WRITES));
+}
+
+#[test]
+fn a_peer_whose_answer_trickles_in_loses_the_turn_too() {
+    let mut world = world_with_a_first_request(60_000 * MS);
+    world.connect(FAST, BEHIND);
+    for _ in 0..9 {
+        world.handle(BEHIND, Input::BulkProgress { peer: id(SLOW) });
+        world.run(250 * MS);
+    }
+    assert_eq!(count_fetched_from(&world, FAST), WRITES);
+}
+
+#[test]
+fn a_late_answer_is_still_taken() {
+    let mut world = world_with_a_first_request(3_000 * MS);
+    world.connect(FAST, BEHIND);
+    world.run(1_000 * MS);
+    world.stop(FAST);
+    world.run(2_100 * MS);
+    assert_eq!(count_fetched_from(&world, SLOW), 4);
+}
+
+/// If the slow link is the node's own, each further peer would only send the same chunk through it.
+#[test]
+fn on_a_slow_link_only_the_first_chunk_is_requested_twice() {
+    let mut world = world_with_a_first_request(5_000 * MS);
+    world.connect(FAST, BEHIND);
+    world.run(500 * MS);
+    world.conditions.detours.insert((FAST, BEHIND), 5_000 * MS);
+    for _ in 0..300 {
+        for peer in [SLOW, FAST] {
+            world.handle(BEHIND, Input::BulkProgress { peer: id(peer) });
+        }
+        world.run(250 * MS);
+    }
+    assert!(world.is_settled());
+    assert!(world.traffic.pulled <= WRITES + 4, "{}", world.traffic.pulled);
+}
