@@ -11,20 +11,24 @@
 //! The list is only a hint for delivery. It isn't signed or stored, and a receiver never refuses a write
 //! because of it.
 
+use crate::queue::Backlog;
 use crate::state::State;
 use crate::versions::Versions;
 use chinwag_base::limits::AFTER_DOTS_MAX;
 use chinwag_base::{Digest, NodeId, ReplicaId};
-use chinwag_crdt::{Dot, Replica};
+use chinwag_crdt::{Clock, Dot, Replica};
 use serde::{Deserialize, Deserializer, Serialize, de};
 use std::collections::BTreeMap;
+
+/// A list of up to this many dots is hardly longer than a digest.
+const SHORT_LIST_DOTS: usize = 4;
 
 /// The writes that a pushed bundle follows, besides the earlier ones of its own writer.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum After {
     /// These writes, and all that they follow. There are at most [`AFTER_DOTS_MAX`].
     Writes(#[serde(deserialize_with = "deserialize_bounded")] Vec<ShortDot>),
-    /// All writes of the clock with this digest. It stands in for a list that is too long or unknown.
+    /// All writes of the clock with this digest. It stands in for a list that is long or unknown.
     Clock(Digest),
 }
 
@@ -43,6 +47,21 @@ fn deserialize_bounded<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Vec
 }
 
 impl After {
+    /// Whether this node has all of these writes. A missing one is moved to the front of the list, so that
+    /// the next check of a held bundle ends at its first dot.
+    pub(crate) fn check(&mut self, state: &State, backlog: Backlog<'_>) -> bool {
+        match self {
+            After::Writes(dots) => {
+                let Some(missing) = dots.iter().position(|dot| !dot.is_had(state, backlog)) else {
+                    return true;
+                };
+                dots.swap(0, missing);
+                false
+            }
+            After::Clock(digest) => state.versions().had_recent_digest(*digest),
+        }
+    }
+
     /// The memory of the list in bytes.
     pub(crate) fn weight(&self) -> usize {
         match self {
@@ -82,15 +101,19 @@ impl From<Dot> for ShortDot {
 }
 
 impl ShortDot {
-    /// The lowest node id that this dot's writer can have.
-    pub(crate) fn lowest_node(&self) -> NodeId {
-        let mut bytes = [0; 32];
-        bytes[..4].copy_from_slice(&self.writer.node);
-        NodeId::from_bytes(bytes)
+    /// Like [`State::has`].
+    fn is_had(self, state: &State, backlog: Backlog<'_>) -> bool {
+        let mut lowest = [0; 32];
+        lowest[..4].copy_from_slice(&self.writer.node);
+        let lowest = NodeId::from_bytes(lowest);
+        let is_in = |clock: &Clock| self.expand(clock.replicas_from(lowest)).any(|dot| clock.covers(dot));
+        is_in(state.replica().clock())
+            || self.expand(backlog.dots.replicas_from(lowest)).any(|dot| backlog.dots.contains(dot))
+            || state.replica().session().is_some_and(|session| is_in(&session.clock))
     }
 
-    /// The dots that this can stand for, among `writers` that ascend from [`ShortDot::lowest_node`].
-    pub(crate) fn expand(self, writers: impl Iterator<Item = ReplicaId>) -> impl Iterator<Item = Dot> {
+    /// The dots that this can stand for, among `writers` that ascend from its lowest possible node id.
+    fn expand(self, writers: impl Iterator<Item = ReplicaId>) -> impl Iterator<Item = Dot> {
         let of_node = writers.take_while(move |writer| writer.node.as_bytes().starts_with(&self.writer.node));
         let matching = of_node.filter(move |writer| ShortWriter::from(*writer) == self.writer);
         matching.map(move |writer| Dot::new(writer, self.counter))
@@ -115,10 +138,14 @@ impl Frontier {
 
     /// What the own writes of a commit follow. Call this before the commit changes the clock. From then on
     /// these writes follow all that the frontier had, so it is emptied.
-    pub(crate) fn take(&mut self, replica: &Replica) -> After {
+    ///
+    /// A digest helps only a receiver that has had exactly this clock. While many members write, none has,
+    /// and each would fetch the write. So a long list is replaced only if the members `are_in_sync`.
+    pub(crate) fn take(&mut self, replica: &Replica, are_in_sync: bool) -> After {
         let writers = std::mem::take(&mut self.writers);
         let is_complete = self.unlisted_until.take().is_none();
-        if !is_complete || writers.len() > AFTER_DOTS_MAX {
+        let dots_max = if are_in_sync { SHORT_LIST_DOTS } else { AFTER_DOTS_MAX };
+        if !is_complete || writers.len() > dots_max {
             return After::Clock(replica.clock_digest());
         }
         let latest = |writer| ShortDot::from(Dot::new(writer, replica.clock().last(writer)));

@@ -440,7 +440,8 @@ impl Gossip {
         }
         let own = batch.bundles.iter().filter(|bundle| bundle.first().replica == cx.me());
         let own: Vec<_> = own.cloned().collect();
-        let after = (!own.is_empty()).then(|| self.frontier.take(state.replica()));
+        let are_in_sync = self.agreement.online_peers_agree();
+        let after = (!own.is_empty()).then(|| self.frontier.take(state.replica(), are_in_sync));
         let changes = state.commit(&batch.bundles);
         for (writer, after) in &batch.received {
             self.frontier.on_applied(state, *writer, after);

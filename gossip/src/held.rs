@@ -64,11 +64,11 @@ impl HeldBundles {
     /// Takes a bundle that needn't wait any more, with its sender.
     pub(crate) fn take_ready(
         &mut self,
-        is_ready: impl Fn(&ReceivedBundle) -> bool,
+        is_ready: impl Fn(&mut ReceivedBundle) -> bool,
     ) -> Option<(NodeId, ReceivedBundle)> {
         let mut senders = self.by_sender.iter_mut();
         let (from, held) = senders.find_map(|(from, sender)| {
-            let held = sender.take_first_where(|held| is_ready(&held.received))?;
+            let held = sender.take_first_where(|held| is_ready(&mut held.received))?;
             Some((*from, held))
         })?;
         if self.by_sender[&from].by_writer.is_empty() {
@@ -122,15 +122,12 @@ impl Sender {
         true
     }
 
-    /// The first bundle of each writer.
-    fn firsts(&self) -> impl Iterator<Item = &Held> {
-        self.by_writer.values().filter_map(|bundles| bundles.values().next())
-    }
-
     /// Takes the first bundle of some writer, if it matches.
-    fn take_first_where(&mut self, matches: impl Fn(&Held) -> bool) -> Option<Held> {
-        let writer = self.firsts().find(|held| matches(held))?.received.bundle.first().replica;
-        let bundles = self.by_writer.get_mut(&writer)?;
+    fn take_first_where(&mut self, matches: impl Fn(&mut Held) -> bool) -> Option<Held> {
+        let (writer, bundles) = self.by_writer.iter_mut().find_map(|(writer, bundles)| {
+            let is_match = matches(bundles.values_mut().next()?);
+            is_match.then_some((*writer, bundles))
+        })?;
         let (_, held) = bundles.pop_first()?;
         if bundles.is_empty() {
             self.by_writer.remove(&writer);
@@ -140,7 +137,8 @@ impl Sender {
     }
 
     fn fetch_due(&self, cx: &Context) -> Option<Moment> {
-        let oldest = self.firsts().map(|held| held.since).min()?;
+        let firsts = self.by_writer.values().filter_map(|bundles| bundles.values().next());
+        let oldest = firsts.map(|held| held.since).min()?;
         Some(oldest.max(self.fetched_at) + cx.config().gap_timeout)
     }
 }

@@ -10,6 +10,7 @@
 //! 896).
 
 use crate::spans::Spans;
+use crate::state::State;
 use crate::transfer::TransferRows;
 use crate::{After, BatchId, Path, RequestId, Wait};
 use chinwag_base::limits::{STAGED_BYTES_MAX, STAGED_ENTRIES_MAX};
@@ -35,6 +36,15 @@ pub(crate) struct ReceivedBundle {
     pub(crate) path: Path,
     /// What the bundle follows, as far as its sender has said. A fetched bundle comes without a list.
     pub(crate) after: After,
+}
+
+impl ReceivedBundle {
+    /// Whether this node [has](State::has) all writes that this pushed bundle follows.
+    pub(crate) fn check_past(&mut self, state: &State, backlog: Backlog<'_>) -> bool {
+        let Dot { replica: writer, counter } = self.bundle.first();
+        let has_previous = counter <= 1 || state.has(Dot::new(writer, counter - 1), backlog);
+        has_previous && self.after.check(state, backlog)
+    }
 }
 
 /// The received entries that aren't durable yet. They are committed in the order in which they were queued.

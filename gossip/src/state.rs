@@ -7,7 +7,7 @@ use crate::peer::{Comparison, Peer};
 use crate::queue::Backlog;
 use crate::spans::Spans;
 use crate::versions::{Version, Versions};
-use crate::{After, Member, Refusal, Report, ShortDot, Summary};
+use crate::{Member, Refusal, Report, Summary};
 use chinwag_base::limits::COUNTER_AHEAD_MAX;
 use chinwag_base::{Digest, MemberState, Moment, NodeId, ReplicaId};
 use chinwag_crdt::{Bundle, Change, Clock, Dot, Entry, Integrity, Replica};
@@ -125,27 +125,6 @@ impl State {
     /// disk, or the running state transfer brings it.
     pub(crate) fn has(&self, dot: Dot, backlog: Backlog<'_>) -> bool {
         self.replica.clock().covers(dot) || backlog.dots.contains(dot) || self.is_in_transfer(dot)
-    }
-
-    /// Whether this node [has](State::has) all writes that a pushed bundle follows.
-    pub(crate) fn has_past_of(&self, bundle: &Bundle, after: &After, backlog: Backlog<'_>) -> bool {
-        let Dot { replica: writer, counter } = bundle.first();
-        if counter > 1 && !self.has(Dot::new(writer, counter - 1), backlog) {
-            return false;
-        }
-        match after {
-            After::Writes(dots) => dots.iter().all(|dot| self.has_short(*dot, backlog)),
-            After::Clock(digest) => self.versions.had_recent_digest(*digest),
-        }
-    }
-
-    fn has_short(&self, short: ShortDot, backlog: Backlog<'_>) -> bool {
-        let first = short.lowest_node();
-        let is_covered_by =
-            |clock: &Clock| short.expand(clock.replicas_from(first)).any(|dot| clock.covers(dot));
-        is_covered_by(self.replica.clock())
-            || short.expand(backlog.dots.replicas_from(first)).any(|dot| backlog.dots.contains(dot))
-            || self.replica.session().is_some_and(|session| is_covered_by(&session.clock))
     }
 
     /// The local clock, with the writes of a running state transfer and the `queued` ones.

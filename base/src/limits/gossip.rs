@@ -17,7 +17,7 @@ pub const TREE_FIRST_SENDERS_MAX: usize = 4_096;
 pub const URGENT_REQUESTS_MAX: usize = 3;
 /// Writes that a push names as those that it follows. Each takes about 10 bytes. A writer has more only if
 /// as many members write at the same moment, and it then sends the digest of its clock.
-pub const AFTER_DOTS_MAX: usize = 16;
+pub const AFTER_DOTS_MAX: usize = 128;
 /// Memory for the bundles from one peer that wait for a write that they follow. Further bundles are dropped
 /// without an event, because the fetch that the first one causes brings them too.
 pub const HELD_BYTES_MAX: usize = 1024 * 1024;

@@ -56,8 +56,8 @@ impl Gossip {
             // A bundle that is refused or dropped never enters the clock. So it isn't forwarded, or it could
             // circulate forever.
             let is_forwarded = is_relayed && !was_forwarded && self.replica().would_accept(&bundle);
-            let received = ReceivedBundle { bundle: bundle.clone(), path, after: after.clone() };
-            if !self.state.has_past_of(&bundle, &after, self.commits.backlog()) {
+            let mut received = ReceivedBundle { bundle: bundle.clone(), path, after: after.clone() };
+            if !received.check_past(&self.state, self.commits.backlog()) {
                 if !self.held.hold(from, received, self.cx.now()) {
                     continue;
                 }
@@ -125,8 +125,8 @@ impl Gossip {
     pub(super) fn release_held_bundles(&mut self) {
         loop {
             let backlog = self.commits.backlog();
-            let is_ready = |ReceivedBundle { bundle, after, .. }: &ReceivedBundle| {
-                self.state.has(bundle.first(), backlog) || self.state.has_past_of(bundle, after, backlog)
+            let is_ready = |held: &mut ReceivedBundle| {
+                self.state.has(held.bundle.first(), backlog) || held.check_past(&self.state, backlog)
             };
             let Some((from, received)) = self.held.take_ready(is_ready) else { return };
             if self.is_known(&received.bundle) || self.is_unwanted(&received.bundle) {

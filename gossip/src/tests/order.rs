@@ -145,7 +145,7 @@ fn a_relay_forwards_a_bundle_that_it_holds_and_each_node_keeps_the_order() {
 
 #[test]
 fn a_push_names_only_the_writes_that_no_other_one_follows() {
-    let nodes = AFTER_DOTS_MAX + 4;
+    let nodes = 12;
     let mut world = World::new(nodes, 7);
     world.run(500 * MS);
     let push_bytes = |world: &mut World, writer: usize| {
@@ -162,10 +162,30 @@ fn a_push_names_only_the_writes_that_no_other_one_follows() {
 }
 
 #[test]
+fn a_digest_replaces_a_long_list_only_when_the_receivers_have_that_clock() {
+    const NODES: usize = 12;
+    let mut world = World::new(NODES, 17);
+    world.run(500 * MS);
+    let mut all_write_after = |pause: Duration| {
+        world.run(pause);
+        world.traffic = Traffic::default();
+        for node in 0..NODES {
+            world.write(node, vec![increment(&format!("k{node:02}"), 1)]);
+        }
+        world.run_until(20 * MS, "all have all", |w| w.is_settled());
+        assert_eq!(sent(&world, "want"), 0);
+        world.traffic.longest["push"]
+    };
+    let with_no_dot = all_write_after(Duration::ZERO);
+    assert_eq!(all_write_after(Duration::ZERO), with_no_dot + 9 * (NODES - 1));
+    assert_eq!(all_write_after(500 * MS), with_no_dot + 16);
+}
+
+#[test]
 fn a_list_beyond_the_limit_is_no_valid_message() {
     let decodes = |len: usize| {
         let bytes = codec::encode(&After::Writes(vec![dot(A, 1, 1).into(); len]));
-        codec::decode::<1_000, After>(&bytes).is_ok()
+        codec::decode::<10_000, After>(&bytes).is_ok()
     };
     assert!(decodes(AFTER_DOTS_MAX) && !decodes(AFTER_DOTS_MAX + 1));
 }

@@ -145,11 +145,8 @@ fn the_tree_repairs_itself_around_dead_nodes() {
     world.write(up[5], vec![set("k", "last")]);
     world.run_until(350 * MS, "all that are up have it", |w| have(w, "last"));
     assert!(world.traffic.pulled <= 2, "{:?}", world.traffic);
-    assert_eq!(
-        count_relayed_entries(&world) + world.traffic.pulled,
-        up.len() - 1,
-        "and everything comes once"
-    );
+    // A second copy along the tree would cause a prune, and a node outside the tree a graft.
+    assert_eq!(messages_sent(&world, "prune") + messages_sent(&world, "graft"), 0);
 }
 
 #[test]

@@ -193,7 +193,7 @@ fn limits_of_frames_and_rows_are_those_of_the_first_release() {
         [512, 64 * KIB, 4 * KIB, 8]
     );
     assert_eq!([ENTRY_BYTES_MAX, BUNDLE_BYTES_MAX, ROW_BYTES_MAX], [512 * KIB, 64 * KIB, 4_096 * KIB]);
-    assert_eq!(AFTER_DOTS_MAX, 16);
+    assert_eq!(AFTER_DOTS_MAX, 128);
     assert_eq!([BUNDLE_ENTRIES_MAX, BATCH_OPS_MAX, REMOVED_DOTS_MAX], [64, 1_024, 40_000]);
     assert_eq!(
         [NAME_BYTES_MAX, ADDRESSES_MAX, RECORD_TAGS_MAX, TAG_BYTES_MAX, RANK_MAX],
