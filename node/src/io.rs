@@ -58,8 +58,7 @@ pub enum Input {
         /// The frame's bytes, without the length prefix.
         bytes: Vec<u8>,
     },
-    /// Like [`Input::Frame`], for a frame that [`wire::verify_ahead`](crate::wire::verify_ahead) has
-    /// returned.
+    /// Like [`Input::Frame`], for a frame that another thread has decoded, because that hashes its blob.
     DecodedFrame { from: NodeId, lane: Lane, frame: Box<crate::wire::Frame> },
     /// Bytes of a frame have arrived, and the rest has not. Repeat this input while more arrive, at most
     /// every [`PARTIAL_FRAME_INTERVAL_MS`](chinwag_base::limits::PARTIAL_FRAME_INTERVAL_MS).

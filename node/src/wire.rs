@@ -71,17 +71,6 @@ fn for_version_by(mut bytes: Vec<u8>, version: u16, message_counts: &[(u16, [u8;
     (*message < *counts.get(usize::from(*core))?).then_some(bytes)
 }
 
-/// Does the costly checks of a received frame in advance, off the node's thread.
-///
-/// The node finds the results for signatures in the verifier's cache. Decoding a blob hashes it, so a frame
-/// with a blob is returned, to be passed as [`Input::DecodedFrame`](crate::Input::DecodedFrame).
-/// Other frames stay encoded, because they may take many times their size when decoded.
-pub fn verify_ahead(lane: Lane, bytes: &[u8], verifier: &Verifier, overlay: OverlayId) -> Option<Frame> {
-    let frame = decode(lane, bytes).ok()?;
-    frame.verify(verifier, overlay);
-    frame.blob().is_some().then_some(frame)
-}
-
 /// Whether an encoded frame is of a kind that carries authors' signatures.
 /// Reads only the enum tags, without decoding the frame.
 pub fn may_be_signed(bytes: &[u8]) -> bool {
@@ -124,7 +113,8 @@ impl Frame {
         }
     }
 
-    fn blob(&self) -> Option<&Blob> {
+    /// The blob in this frame, which was hashed when the frame was decoded.
+    pub fn blob(&self) -> Option<&Blob> {
         let Frame::Dht(message) = self else { return None };
         let chinwag_dht::Content::Blob(blob) = &message.record()?.content else { return None };
         Some(blob)

@@ -9,7 +9,7 @@ use super::connection::Peer;
 use chinwag_base::limits::{INBOX_BYTES_MAX, INBOX_FRAMES_MAX, INBOX_PEER_BYTES_MAX};
 use chinwag_base::{Lane, Moment, NodeId, OverlayId};
 use chinwag_crdt::Verifier;
-use chinwag_node::wire;
+use chinwag_node::wire::{self, Frame};
 use chinwag_os::lock;
 use futures::FutureExt;
 use futures::future::BoxFuture;
@@ -31,6 +31,8 @@ const PROBES_IN_A_ROW_MAX: u32 = 64;
 const SMALL_FRAME_BYTES: usize = 4_096;
 /// Threads that check larger frames.
 const VERIFYING_THREADS_MAX: usize = 2;
+/// Signatures in one frame from which a second thread is worth its start.
+const SHARED_SIGNATURES_MIN: usize = 64;
 
 /// An event from the swarm's task, with the peer that it connects or disconnects. The peer's frames are read
 /// once the driver has received its `Connected`, and delivered before its `Disconnected`.
@@ -119,7 +121,7 @@ impl FrameSender {
         }
         let shared = self.0.clone();
         let slot = self.0.verifying.clone().acquire_owned();
-        let verify = move || match wire::verify_ahead(lane, &bytes, &shared.verifier, shared.overlay) {
+        let verify = move || match shared.verify_ahead(lane, &bytes) {
             Some(frame) => NetEvent::DecodedFrame { peer, lane, frame: Box::new(frame), len: bytes.len() },
             None => NetEvent::Frame { peer, lane, bytes },
         };
@@ -141,6 +143,35 @@ impl FrameSender {
             queues.ready.insert(peer);
             self.0.driver.wake();
         }
+    }
+}
+
+impl Shared {
+    /// Does the costly checks of a received frame in advance, off the node's thread.
+    ///
+    /// The node finds the results for signatures in the verifier's cache. Decoding a blob hashes it, so a
+    /// frame with a blob is returned. Other frames stay encoded, because they may take many times their size
+    /// when decoded.
+    fn verify_ahead(&self, lane: Lane, bytes: &[u8]) -> Option<Frame> {
+        let frame = wire::decode(lane, bytes).ok()?;
+        std::thread::scope(|scope| {
+            // A catch-up has one chunk on its way at a time, and most of its time goes into signatures. So
+            // an idle thread checks the second half, which this one then finds in the cache.
+            if let Frame::Gossip(message) = &frame
+                && message.bundles().len() >= SHARED_SIGNATURES_MIN
+                && let Ok(slot) = self.verifying.try_acquire()
+            {
+                let second_half = &message.bundles()[message.bundles().len() / 2..];
+                let verify = move || {
+                    let _slot = slot;
+                    second_half.iter().rev().all(|bundle| self.verifier.verify(bundle, self.overlay))
+                };
+                // If no thread can be started, this one checks all signatures.
+                let _ = std::thread::Builder::new().spawn_scoped(scope, verify);
+            }
+            frame.verify(&self.verifier, self.overlay);
+        });
+        frame.blob().is_some().then_some(frame)
     }
 }
 
