@@ -10,7 +10,7 @@ use chinwag_dht::{Cell, Edit, IndexEntry, Record, RecordKey};
 use chinwag_fuzz::samples::{self, ME, NOW, PEERS, value};
 use chinwag_fuzz::script::{self, START, Step};
 use chinwag_gossip::Input as Gossip;
-use chinwag_gossip::After;
+use chinwag_gossip::{After, LogAnswer, Message, Want};
 use chinwag_membership::Input as Membership;
 use chinwag_node::{Input, Node, Output, wire};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -21,6 +21,7 @@ fn main() {
     let _ = std::fs::remove_dir_all(seeds_dir());
     let scenarios = scenarios();
     write_frame_seeds(&scenarios);
+    write_rare_frame_seeds();
     for (name, (script, _)) in &scenarios {
         write("node", name, script);
     }
@@ -323,6 +324,25 @@ fn write_frame_seeds(scenarios: &[(&'static str, (Vec<u8>, FramesByKind))]) {
     for (kind, bytes) in seen {
         assert!(Lane::ALL.iter().any(|lane| wire::decode(*lane, &bytes).is_ok()), "{kind} doesn't decode");
         write("wire", &kind, &bytes);
+    }
+}
+
+/// The frames of causal delivery that no scenario has, because they need a restart, a cut log or a fork.
+fn write_rare_frame_seeds() {
+    let (entries, _) = samples::entries();
+    let bundles: Vec<_> = entries.into_iter().take(2).map(Into::into).collect();
+    let dot = Dot::new(samples::replica(2), 7);
+    let clock = samples::clock();
+    let messages = [
+        Message::Push { bundles: bundles.clone(), after: After::Clock(clock.digest()) },
+        Message::Relay { bundles: bundles.clone(), after: After::Writes(vec![dot.into()]) },
+        Message::Want(Want { number: 1, clock, position: 3, accepts_gaps: true }),
+        Message::Chunk { number: 1, answer: LogAnswer::Bundles { bundles: bundles.clone(), next: Some(3) } },
+        Message::Chunk { number: 1, answer: LogAnswer::Cut { dot } },
+        Message::Latest { bundles },
+    ];
+    for (n, message) in messages.into_iter().enumerate() {
+        write("wire", &format!("gossip-order-{n}"), &wire::encode(&wire::Frame::Gossip(message)));
     }
 }
 
