@@ -2,7 +2,7 @@
 //! in every order of events with three nodes.
 //!
 //! A simulation draws random runs; a model checker ([stateright](https://docs.rs/stateright)) visits *all* of
-//! them, within the bounds of each model. They run the daemon's own code:
+//! them, within the bounds of each model. All but the last run the daemon's own code:
 //!
 //! - [`rumours`]: accepting and refuting rumours about members ([`chinwag_membership::rumour`]).
 //! - [`deltas`]: applying log entries in any order ([`chinwag_crdt::Replica`]).
@@ -10,6 +10,7 @@
 //! - [`repairs`]: damaged disks, and the waits for their repair ([`chinwag_crdt::Integrity`]).
 //! - [`restores`]: writing the saved keys of a damaged store again ([`chinwag_crdt::restore`]).
 //! - [`access_list`]: evicting members by signed changes ([`chinwag_base::auth::access_list`]).
+//! - [`delivery`]: delivering writes in causal order, by pushes and from logs.
 //!
 //! `cargo test -p chinwag-model` checks one small configuration and one mutant of each model.
 //! `.ci/long models` checks all of them. `--nocapture` prints the numbers of states and the counterexamples.
@@ -21,6 +22,7 @@
 pub mod access_list;
 pub mod cells;
 pub mod check;
+pub mod delivery;
 pub mod deltas;
 pub mod repairs;
 pub mod restores;
