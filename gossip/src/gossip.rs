@@ -219,7 +219,7 @@ impl Core for Gossip {
             Some(self.anti_entropy.next_deadline(&self.cx)),
             self.commits.next_deadline(),
             self.broadcast.next_deadline(),
-            self.held.next_deadline(&self.cx),
+            self.held.next_deadline(),
             self.indirect_agreement.next_deadline(),
             self.traces.next_deadline(),
             self.state.next_backoff_end(),

@@ -5,13 +5,15 @@
 //! whose log has both writes in the right order. So a held bundle is only a shortcut: dropping it loses
 //! nothing.
 //!
-//! Each peer has its own space, and each copy of a bundle is judged by the list that came with it. So a peer
-//! that invents lists takes no room from other peers, and can't hold back their copy of a write.
+//! Each copy of a bundle is judged by the list that came with it, so an invented list can't hold back the
+//! copy from another peer. And each author has its own space, whichever peers relay its bundles, so a member
+//! that invents lists takes no room from the others.
 
 use crate::context::Context;
 use crate::queue::ReceivedBundle;
-use chinwag_base::limits::{HELD_BYTES_MAX, HELD_WRITERS_MAX};
-use chinwag_base::{Moment, NodeId, ReplicaId};
+use chinwag_base::limits::{HELD_BYTES_MAX, HELD_SENDER_BYTES_MAX};
+use chinwag_base::{Moment, NodeId};
+use chinwag_crdt::Dot;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -21,124 +23,143 @@ const HOLD_TIMEOUT: Duration = Duration::from_secs(2);
 
 #[derive(Debug, Default)]
 pub(crate) struct HeldBundles {
-    /// Only the peers that have held bundles.
-    by_sender: BTreeMap<NodeId, Sender>,
+    /// The bundles of each stream by their first dot; never an empty map. A bundle follows the earlier ones
+    /// of its author, so only the first can be ready.
+    streams: BTreeMap<Stream, BTreeMap<Dot, Held>>,
+    bytes_by_author: ByteCounts,
+    bytes_by_sender: ByteCounts,
 }
 
-/// The held bundles from one peer.
-#[derive(Debug, Default)]
-struct Sender {
-    /// Each writer's bundles by their first counter; never an empty map. A bundle follows the earlier ones of
-    /// its writer, so only the first can be ready.
-    by_writer: BTreeMap<ReplicaId, BTreeMap<u64, Held>>,
-    bytes: usize,
-    /// When a fetch from this peer was last due.
-    fetched_at: Moment,
+/// The bundles of one author that one peer has sent.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Stream {
+    pub(crate) sender: NodeId,
+    author: NodeId,
 }
 
 #[derive(Debug)]
 struct Held {
     received: ReceivedBundle,
     since: Moment,
+    /// When to fetch from the sender next.
+    fetch_at: Moment,
 }
 
 /// The memory of a held bundle in bytes.
 fn bytes_of(received: &ReceivedBundle) -> usize {
-    /// A map of its own has room for eleven bundles.
-    const OVERHEAD_BYTES: usize = 12 * size_of::<Held>();
+    /// The nodes of a map may be half empty.
+    const OVERHEAD_BYTES: usize = 2 * size_of::<(Dot, Held)>();
     OVERHEAD_BYTES + received.bundle.memory_bytes() + received.after.weight()
 }
 
 impl HeldBundles {
-    /// Holds a bundle from the peer `from`. Returns false if it is dropped, because that peer's space is full
-    /// or has the bundle already.
-    pub(crate) fn hold(&mut self, from: NodeId, received: ReceivedBundle, now: Moment) -> bool {
-        let sender = self.by_sender.entry(from).or_default();
-        let is_held = sender.insert(Held { received, since: now });
-        if sender.by_writer.is_empty() {
-            self.by_sender.remove(&from);
+    /// Holds a bundle of a member from the peer `sender`. Returns false if the bundle is dropped, because
+    /// there is no room for it, or this peer has sent it before.
+    pub(crate) fn hold(&mut self, cx: &Context, sender: NodeId, received: ReceivedBundle) -> bool {
+        let author = received.bundle.author();
+        let stream = Stream { sender, author };
+        let first = received.bundle.first();
+        let bytes = bytes_of(&received);
+        let is_repeated = self.streams.get(&stream).is_some_and(|bundles| bundles.contains_key(&first));
+        let has_room = self.bytes_by_author.of(author) + bytes <= HELD_BYTES_MAX
+            && self.bytes_by_sender.of(sender) + bytes <= HELD_SENDER_BYTES_MAX;
+        if is_repeated || !has_room {
+            return false;
         }
-        is_held
+        self.bytes_by_author.add(author, bytes);
+        self.bytes_by_sender.add(sender, bytes);
+        let held = Held { received, since: cx.now(), fetch_at: cx.now() + cx.config().gap_timeout };
+        self.streams.entry(stream).or_default().insert(first, held);
+        true
     }
 
-    /// Takes a bundle that needn't wait any more, with its sender.
-    pub(crate) fn take_ready(
+    /// Whether a copy of the bundle that begins with this dot is held.
+    pub(crate) fn contains(&self, first: Dot) -> bool {
+        self.streams.values().any(|bundles| bundles.contains_key(&first))
+    }
+
+    pub(crate) fn streams(&self) -> Vec<Stream> {
+        self.streams.keys().copied().collect()
+    }
+
+    /// Takes the first bundle of `stream`, if it needn't wait any more.
+    pub(crate) fn take_if_ready(
         &mut self,
-        is_ready: impl Fn(&mut ReceivedBundle) -> bool,
-    ) -> Option<(NodeId, ReceivedBundle)> {
-        let mut senders = self.by_sender.iter_mut();
-        let (from, held) = senders.find_map(|(from, sender)| {
-            let held = sender.take_first_where(|held| is_ready(&mut held.received))?;
-            Some((*from, held))
-        })?;
-        if self.by_sender[&from].by_writer.is_empty() {
-            self.by_sender.remove(&from);
-        }
-        Some((from, held.received))
+        stream: Stream,
+        is_ready: impl FnOnce(&mut ReceivedBundle) -> bool,
+    ) -> Option<ReceivedBundle> {
+        self.take_first_if(stream, |held| is_ready(&mut held.received))
     }
 
-    pub(crate) fn next_deadline(&self, cx: &Context) -> Option<Moment> {
-        self.by_sender.values().filter_map(|sender| sender.fetch_due(cx)).min()
+    fn take_first_if(
+        &mut self,
+        stream: Stream,
+        matches: impl FnOnce(&mut Held) -> bool,
+    ) -> Option<ReceivedBundle> {
+        let bundles = self.streams.get_mut(&stream)?;
+        let mut first = bundles.first_entry()?;
+        if !matches(first.get_mut()) {
+            return None;
+        }
+        let received = first.remove().received;
+        if bundles.is_empty() {
+            self.streams.remove(&stream);
+        }
+        self.bytes_by_author.subtract(stream.author, bytes_of(&received));
+        self.bytes_by_sender.subtract(stream.sender, bytes_of(&received));
+        Some(received)
+    }
+
+    pub(crate) fn next_deadline(&self) -> Option<Moment> {
+        let firsts = self.streams.values().filter_map(|bundles| bundles.values().next());
+        firsts.map(|held| held.fetch_at).min()
     }
 
     /// The peers to fetch from now. A peer is named again after each `gap_timeout`, because a relay may not
     /// have the missing write yet, until its bundles are released or have timed out.
     pub(crate) fn take_overdue_senders(&mut self, cx: &Context) -> Vec<NodeId> {
         let mut overdue = Vec::new();
-        for (from, sender) in &mut self.by_sender {
-            if sender.fetch_due(cx).is_some_and(|due| due <= cx.now()) {
-                overdue.push(*from);
-                sender.fetched_at = cx.now();
-                while sender.take_first_where(|held| held.since + HOLD_TIMEOUT <= cx.now()).is_some() {}
+        for stream in self.streams() {
+            while self.take_first_if(stream, |held| held.since + HOLD_TIMEOUT <= cx.now()).is_some() {}
+            let first = self.streams.get_mut(&stream).and_then(|bundles| bundles.values_mut().next());
+            if let Some(held) = first.filter(|held| held.fetch_at <= cx.now()) {
+                held.fetch_at = cx.now() + cx.config().gap_timeout;
+                overdue.push(stream.sender);
             }
         }
-        self.by_sender.retain(|_, sender| !sender.by_writer.is_empty());
+        overdue.dedup();
         overdue
     }
 
     pub(crate) fn on_peer_disconnected(&mut self, peer: NodeId) {
-        self.by_sender.remove(&peer);
+        for stream in self.streams().into_iter().filter(|stream| stream.sender == peer) {
+            while self.take_first_if(stream, |_| true).is_some() {}
+        }
     }
 
-    /// The memory of the bundles of the peer that has the most, in bytes.
+    /// The memory of the bundles of the author that has the most, in bytes.
     pub(crate) fn largest_bytes(&self) -> usize {
-        self.by_sender.values().map(|sender| sender.bytes).max().unwrap_or(0)
+        self.bytes_by_author.0.values().copied().max().unwrap_or(0)
     }
 }
 
-impl Sender {
-    fn insert(&mut self, held: Held) -> bool {
-        let first = held.received.bundle.first();
-        let bytes = bytes_of(&held.received);
-        let has_room = match self.by_writer.get(&first.replica) {
-            Some(bundles) => !bundles.contains_key(&first.counter),
-            None => self.by_writer.len() < HELD_WRITERS_MAX,
+/// A number of bytes for each node that has any.
+#[derive(Debug, Default)]
+struct ByteCounts(BTreeMap<NodeId, usize>);
+
+impl ByteCounts {
+    fn of(&self, node: NodeId) -> usize {
+        self.0.get(&node).copied().unwrap_or(0)
+    }
+
+    fn add(&mut self, node: NodeId, bytes: usize) {
+        *self.0.entry(node).or_default() += bytes;
+    }
+
+    fn subtract(&mut self, node: NodeId, bytes: usize) {
+        match self.of(node) - bytes {
+            0 => self.0.remove(&node),
+            left => self.0.insert(node, left),
         };
-        if !has_room || self.bytes + bytes > HELD_BYTES_MAX {
-            return false;
-        }
-        self.bytes += bytes;
-        self.by_writer.entry(first.replica).or_default().insert(first.counter, held);
-        true
-    }
-
-    /// Takes the first bundle of some writer, if it matches.
-    fn take_first_where(&mut self, matches: impl Fn(&mut Held) -> bool) -> Option<Held> {
-        let (writer, bundles) = self.by_writer.iter_mut().find_map(|(writer, bundles)| {
-            let is_match = matches(bundles.values_mut().next()?);
-            is_match.then_some((*writer, bundles))
-        })?;
-        let (_, held) = bundles.pop_first()?;
-        if bundles.is_empty() {
-            self.by_writer.remove(&writer);
-        }
-        self.bytes -= bytes_of(&held.received);
-        Some(held)
-    }
-
-    fn fetch_due(&self, cx: &Context) -> Option<Moment> {
-        let firsts = self.by_writer.values().filter_map(|bundles| bundles.values().next());
-        let oldest = firsts.map(|held| held.since).min()?;
-        Some(oldest.max(self.fetched_at) + cx.config().gap_timeout)
     }
 }

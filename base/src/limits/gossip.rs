@@ -18,11 +18,11 @@ pub const URGENT_REQUESTS_MAX: usize = 3;
 /// Writes that a push names as those that it follows. Each takes about 10 bytes. A writer has more only if
 /// as many members write at the same moment, and it then sends the digest of its clock.
 pub const AFTER_DOTS_MAX: usize = 128;
-/// Memory for the bundles from one peer that wait for a write that they follow. Further bundles are dropped
+/// Memory for the bundles of one member that wait for a write that they follow. Further bundles are dropped
 /// without an event, because the fetch that the first one causes brings them too.
 pub const HELD_BYTES_MAX: usize = 1024 * 1024;
-/// Writers of those bundles. The first bundle of each is checked after every input.
-pub const HELD_WRITERS_MAX: usize = 128;
+/// Like [`HELD_BYTES_MAX`], for all bundles that one peer has relayed. No single author can fill it.
+pub const HELD_SENDER_BYTES_MAX: usize = 4 * HELD_BYTES_MAX;
 /// Log entries in one chunk (one reply) of an anti-entropy exchange: applying them blocks the node for
 /// about two milliseconds.
 pub const CHUNK_ENTRIES_MAX: usize = 1_024;

@@ -109,7 +109,7 @@ impl Gossip {
         self.commits.queue().bytes() + self.replica().staged_bytes()
     }
 
-    /// The most memory, in bytes, that the bundles of one peer take while they wait for earlier writes.
+    /// The most memory, in bytes, that the bundles of one author take while they wait for earlier writes.
     pub fn held_bytes(&self) -> usize {
         self.held.largest_bytes()
     }

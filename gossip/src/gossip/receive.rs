@@ -1,8 +1,9 @@
-//! The way of a received bundle into the queue for the disk. A pushed one may have to wait for the writes that
-//! it follows. A fetched one never does, because it arrives in the order of its sender's log.
+//! The way of a received bundle into the queue for the disk. A pushed one may have to wait for the writes
+//! that it follows. A fetched one never does, because it arrives in the order of its sender's log.
 
 use super::Gossip;
 use crate::broadcast::acknowledge;
+use crate::held::Stream;
 use crate::pull::FetchedBundles;
 use crate::queue::ReceivedBundle;
 use crate::{After, Path, Refusal};
@@ -49,16 +50,22 @@ impl Gossip {
             if self.is_unwanted(&bundle) {
                 continue;
             }
-            let was_forwarded = self.broadcast.was_forwarded(&bundle);
-            if was_forwarded {
+            let mut received = ReceivedBundle { bundle: bundle.clone(), path, after: after.clone() };
+            let is_ready = received.check_past(&self.state, self.commits.backlog());
+            // If this copy is ready and an earlier one isn't, that one had an invented list. Then the tree
+            // needs this copy, and this connection.
+            let is_duplicate =
+                self.broadcast.was_forwarded(&bundle) && !(is_ready && self.held.contains(first));
+            if is_duplicate {
                 duplicates.push(first);
             }
             // A bundle that is refused or dropped never enters the clock. So it isn't forwarded, or it could
             // circulate forever.
-            let is_forwarded = is_relayed && !was_forwarded && self.replica().would_accept(&bundle);
-            let mut received = ReceivedBundle { bundle: bundle.clone(), path, after: after.clone() };
-            if !received.check_past(&self.state, self.commits.backlog()) {
-                if !self.held.hold(from, received, self.cx.now()) {
+            let is_forwarded = is_relayed && !is_duplicate && self.replica().would_accept(&bundle);
+            if !is_ready {
+                // The space for held bundles is bounded for each author, and a member can make up authors.
+                let is_member = self.state.members().get(bundle.author()).is_some();
+                if !is_member || !self.held.hold(&self.cx, from, received) {
                     continue;
                 }
             } else if !self.enqueue(received) {
@@ -106,8 +113,8 @@ impl Gossip {
                 continue;
             }
             self.catch_up.expect_return(&mut self.cx, &self.state, bundle.author());
-            // If the tree has delivered the bundle since the request, it works without a graft.
-            is_tree_broken |= fetched.is_graft && !self.broadcast.was_forwarded(&bundle);
+            // If the tree had delivered all bundles since the request, it would work without a graft.
+            is_tree_broken |= fetched.is_graft;
             let entries = bundle.entries().len();
             let received = ReceivedBundle { bundle, path: Path::Synced { from }, after: After::default() };
             // A later bundle may follow a dropped one, so it is dropped too, even if it would fit.
@@ -123,20 +130,30 @@ impl Gossip {
 
     /// Queues the held bundles whose past has arrived, and forgets those that have arrived in another way.
     pub(super) fn release_held_bundles(&mut self) {
-        loop {
-            let backlog = self.commits.backlog();
-            let is_ready = |held: &mut ReceivedBundle| {
-                self.state.has(held.bundle.first(), backlog) || held.check_past(&self.state, backlog)
-            };
-            let Some((from, received)) = self.held.take_ready(is_ready) else { return };
-            if self.is_known(&received.bundle) || self.is_unwanted(&received.bundle) {
-                continue;
-            }
-            let entries = received.bundle.entries().len();
-            if !self.enqueue(received) {
-                self.anti_entropy.on_queue_overflow(&mut self.cx, from, entries);
+        // One released bundle may be the last that a bundle of an earlier stream has waited for.
+        let mut has_released = true;
+        while std::mem::take(&mut has_released) {
+            for stream in self.held.streams() {
+                while self.release_first(stream) {
+                    has_released = true;
+                }
             }
         }
+    }
+
+    /// Returns false if the first bundle of `stream` must go on waiting, or there is none.
+    fn release_first(&mut self, stream: Stream) -> bool {
+        let backlog = self.commits.backlog();
+        let is_ready = |held: &mut ReceivedBundle| {
+            self.state.has(held.bundle.first(), backlog) || held.check_past(&self.state, backlog)
+        };
+        let Some(received) = self.held.take_if_ready(stream, is_ready) else { return false };
+        let entries = received.bundle.entries().len();
+        let is_needed = !self.is_known(&received.bundle) && !self.is_unwanted(&received.bundle);
+        if is_needed && !self.enqueue(received) {
+            self.anti_entropy.on_queue_overflow(&mut self.cx, stream.sender, entries);
+        }
+        true
     }
 
     /// Queues a bundle for the disk. Returns false if the queue is full.

@@ -181,6 +181,59 @@ fn a_digest_replaces_a_long_list_only_when_the_receivers_have_that_clock() {
     assert_eq!(all_write_after(500 * MS), with_no_dot + 16);
 }
 
+/// B is connected to all. It relays its own bundles and those of authors that it has made up.
+#[test]
+fn invented_lists_that_honest_members_relay_take_no_room_from_other_authors() {
+    const D: usize = 3;
+    let mut world = World::new(4, 18);
+    world.conditions.latency_us = 1_000..=1_000;
+    world.run(2_000 * MS);
+    world.stop(B);
+    for n in 1..=4_000 {
+        let author = if n % 2 == 0 { B } else { 9 };
+        world.nodes[B].durable.insert(dot(author, 1 + n, 1));
+        let bundles = vec![signed(deletion(dot(author, 1 + n, 1)))];
+        let message = Message::Relay { bundles, after: After::Writes(vec![dot(B, 1, 7).into()]) };
+        world.handle(if n % 4 < 2 { A } else { D }, Input::Message { from: id(B), message });
+    }
+    world.run(10 * MS);
+    assert!((HELD_BYTES_MAX / 2..=HELD_BYTES_MAX).contains(&world.gossip(C).held_bytes()));
+    world.conditions.detours.insert((A, C), 15 * MS);
+    write_for(&mut world, A, D, set("question", "lunch?"));
+    world.write(D, vec![set("answer", "yes")]);
+    world.run(25 * MS);
+    assert_eq!(shown(&world, C), ["question=lunch?", "answer=yes"]);
+}
+
+#[test]
+fn a_relay_forwards_the_true_copy_of_a_write_after_one_with_an_invented_list() {
+    const D: usize = 3;
+    let mut world = World::unconnected(4, 19);
+    world.conditions.latency_us = 1_000..=1_000;
+    world.conditions.fsync_us = 1_000..=1_000;
+    [A, B, D].into_iter().for_each(|node| world.connect(node, C));
+    world.run(2_000 * MS);
+    world.write(A, vec![set("k", "1")]);
+    world.run(MS);
+    let bundles = vec![world.gossip(A).replica().bundle(dot(A, 1, 1)).unwrap().clone()];
+    let message = Message::Relay { bundles, after: After::Writes(vec![dot(B, 7, 7).into()]) };
+    world.handle(C, Input::Message { from: id(B), message });
+    world.run(3 * MS);
+    assert_eq!(shown(&world, D), ["k=1"]);
+}
+
+#[test]
+fn a_silent_peer_does_not_use_up_the_time_for_trying_other_logs() {
+    for seed in 20..26 {
+        let mut world = world_with_a_cut_log(seed);
+        world.join();
+        world.stop(3);
+        [A, B, 3].into_iter().for_each(|node| world.connect(node, C));
+        world.run(4_000 * MS);
+        assert_eq!(shown(&world, C), ["one=v", "two=v", "three=v", "four=v"]);
+    }
+}
+
 #[test]
 fn a_list_beyond_the_limit_is_no_valid_message() {
     let decodes = |len: usize| {
