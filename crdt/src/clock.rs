@@ -3,8 +3,9 @@
 //!
 //! Server-wide clocks (Gonçalves, Almeida, Baquero, Fonte: *DottedDB*, 2017, section IV): one clock for the
 //! whole database instead of one per key. A plain version vector, with one number per writer, claims
-//! everything up to its number. Entries arrive out of order, so it would claim missing entries, which would
-//! then never be requested. Gaps are therefore explicit and close as the missing entries arrive.
+//! everything up to its number. After damage or a state transfer, entries may arrive out of order. It would
+//! then claim missing entries, which would never be requested.
+//! Gaps are therefore explicit and close as the missing entries arrive.
 //!
 //! # Finished generations
 //!
@@ -288,11 +289,11 @@ impl Clock {
         self.tracks().map(|(replica, _)| replica)
     }
 
-    /// Like [`Clock::replicas`], but only those of the node `first` and of the nodes after it.
+    /// The replicas of the node `first` and of the nodes after it. Each node's newest generation is first.
     pub fn replicas_from(&self, first: NodeId) -> impl Iterator<Item = ReplicaId> + '_ {
         let at = self.nodes.partition_point(|(node, _)| *node < first);
         self.nodes[at..].iter().flat_map(|&(node, ref generations)| {
-            generations.iter().map(move |&(generation, _)| ReplicaId { node, generation })
+            generations.iter().rev().map(move |&(generation, _)| ReplicaId { node, generation })
         })
     }
 

@@ -112,9 +112,12 @@ impl ShortDot {
             || state.replica().session().is_some_and(|session| is_in(&session.clock))
     }
 
-    /// The dots that this can stand for, among `writers` that ascend from its lowest possible node id.
+    /// The dots that this can stand for, among `writers` whose nodes ascend from its lowest possible one.
     fn expand(self, writers: impl Iterator<Item = ReplicaId>) -> impl Iterator<Item = Dot> {
+        /// A node may have very many generations. A miss of an old one only costs a fetch.
+        const SEARCHED_GENERATIONS_MAX: usize = 64;
         let of_node = writers.take_while(move |writer| writer.node.as_bytes().starts_with(&self.writer.node));
+        let of_node = of_node.take(SEARCHED_GENERATIONS_MAX);
         let matching = of_node.filter(move |writer| ShortWriter::from(*writer) == self.writer);
         matching.map(move |writer| Dot::new(writer, self.counter))
     }
