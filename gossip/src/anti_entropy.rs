@@ -191,7 +191,7 @@ impl AntiEntropy {
         backlog: Backlog<'_>,
     ) {
         let AntiEntropy { exchanges, pull, transfer, .. } = self;
-        if !pull.is_paused(cx.now()) {
+        if !pull.is_paused() {
             pull.plan(cx, state, backlog);
             transfer.plan(cx, state, |cx| pull.transfer_source(cx, state, backlog));
         }

@@ -271,5 +271,5 @@ pub enum Refusal {
     StaleGeneration,
     /// The message requests too many cells.
     #[error("it asked for too many cells at once")]
-    MalformedWant,
+    TooManyCells,
 }

@@ -39,8 +39,7 @@
 //!
 //! The clock is the duplicate filter: an entry that it covers is a duplicate, and no other record of received
 //! entries is needed. (Scuttlebutt reconciliation, van Renesse et al., LADIS 2008, does the same with version
-//! vectors. Explicit gaps let push and exchange overlap freely, because an entry received out of order
-//! doesn't imply the earlier ones.)
+//! vectors.)
 //!
 //! # Order
 //!

@@ -17,23 +17,23 @@
 //! # Turns
 //!
 //! Two peers would answer with the same bundles, so one peer at a time has the *turn*. It passes to another
-//! peer with missing writes after `turn_timeout`, so that a slow or silent peer can't delay them. An answer
-//! that comes after that is still taken, because this node still has all that its request has claimed.
+//! peer with missing writes at the first answer after `turn_timeout`, or when an answer takes that long, so
+//! that a slow or silent peer can't delay them. A late answer is still taken, because this node still has
+//! all that its request has claimed.
 //!
 //! A write that was announced, or that is held back, is urgent. It is requested at once, without a turn.
 
+mod requests;
 mod server;
 
 pub(crate) use server::{answer_want, latest_bundles};
 
 use crate::backoff::Backoff;
 use crate::context::Context;
-use crate::message::parts;
 use crate::queue::Backlog;
 use crate::state::State;
-use crate::{LogAnswer, Message, Refusal, Want};
-use chinwag_base::limits::{CHUNK_ENTRIES_MAX, CLOCK_PART_BYTES_MAX, URGENT_REQUESTS_MAX};
-use chinwag_base::{Moment, NodeId, ReplicaId};
+use chinwag_base::limits::{CHUNK_ENTRIES_MAX, SLOW_REQUEST_MS_MAX, URGENT_REQUESTS_MAX};
+use chinwag_base::{Moment, NodeId};
 use chinwag_crdt::{Bundle, Clock, Dot};
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -59,8 +59,8 @@ pub(crate) struct Pull {
     /// At most one request is open to each peer.
     requests: BTreeMap<NodeId, Request>,
     next_number: u32,
-    /// How long the last chunk of a long fetch took.
-    chunk_time: Duration,
+    /// During a fetch of several chunks: the sender of the last one, and how long it took.
+    last_chunk: Option<(NodeId, Duration)>,
     /// The end of the last state transfer.
     transferred_at: Option<Moment>,
     refused: Backoff,
@@ -111,11 +111,20 @@ struct Request {
     accepts_gaps: bool,
     /// The writes that this node had when it sent the request.
     had: Clock,
-    /// Whether the request named all of them, and not only the changes since the last report.
-    is_whole: bool,
+    /// How many of them the request has named.
+    named: Named,
     /// A missing write that the peer's clock covers, so that the fetch must not end without it.
     expected: Option<Dot>,
     is_graft: bool,
+}
+
+#[derive(Debug, Clone, Copy)]
+enum Named {
+    /// The changes since the last report.
+    Changes,
+    All,
+    /// As many as fit the request.
+    Some,
 }
 
 /// The result of handling a peer's answer to a request for entries.
@@ -145,6 +154,11 @@ pub(crate) enum Urgency {
     Held,
 }
 
+/// How long the other logs are tried after a cut one. One silent peer's turn doesn't use that up.
+fn other_logs_timeout(cx: &Context) -> Duration {
+    cx.config().turn_timeout + cx.config().round
+}
+
 impl Pull {
     pub(crate) fn new() -> Self {
         Pull {
@@ -152,7 +166,7 @@ impl Pull {
             turn: None,
             requests: BTreeMap::new(),
             next_number: 1,
-            chunk_time: Duration::ZERO,
+            last_chunk: None,
             transferred_at: None,
             refused: Backoff::default(),
             early: Backoff::default(),
@@ -223,7 +237,11 @@ impl Pull {
         }
         match self.next_holder(cx, state, backlog, holder) {
             Some(peer) => self.request_in_turn(cx, state, backlog, peer, cx.now()),
-            None => self.turn = None,
+            None if self.has_open_requests() => self.turn = None,
+            None => {
+                self.turn = None;
+                self.last_chunk = None;
+            }
         }
     }
 
@@ -300,7 +318,10 @@ impl Pull {
         if self.requests.iter().any(is_arriving) {
             return Some(silent_at);
         }
-        Some(silent_at.min(sent_at + timeout.max(2 * self.chunk_time)))
+        // A peer's own slow chunk is no excuse, or it could extend its turn at will.
+        let of_another = self.last_chunk.filter(|(sender, _)| *sender != peer);
+        let allowed = of_another.map_or(timeout, |(_, took)| timeout.max(2 * took));
+        Some(silent_at.min(sent_at + allowed))
     }
 
     /// Picks a peer for a state transfer, if missing entries are in no log any more. The other logs are tried
@@ -316,27 +337,34 @@ impl Pull {
         state: &State,
         backlog: Backlog<'_>,
     ) -> Option<NodeId> {
-        let cut_since = |id: &NodeId| match self.sources.get(id)? {
-            Source::Cut { dot, since } if !state.has(*dot, backlog) => Some(*since),
-            _ => None,
-        };
-        let oldest = self.sources.keys().filter_map(cut_since).min()?;
-        let timeout = if self.is_catching_up() { LONG_FETCH_TIMEOUT } else { cx.config().round };
         let is_reading_logs = self.turn.is_some() || self.has_open_requests();
-        if is_reading_logs && cx.now() < oldest + timeout {
+        let timeout = match is_reading_logs {
+            false => Duration::ZERO,
+            true if self.is_catching_up() => LONG_FETCH_TIMEOUT,
+            true => other_logs_timeout(cx),
+        };
+        let is_due = |id: &NodeId| match self.sources.get(id) {
+            Some(Source::Cut { dot, since }) => *since + timeout <= cx.now() && !state.has(*dot, backlog),
+            _ => false,
+        };
+        if !self.sources.keys().any(is_due) {
             return None;
         }
-        let most_trusted_first = state.transfer_sources().into_iter().map(|(id, _)| id);
-        let useful: Vec<NodeId> = most_trusted_first.filter(|id| cut_since(id).is_some()).collect();
+        let is_cut = |id: &NodeId| matches!(self.sources.get(id), Some(Source::Cut { dot, .. }) if !state.has(*dot, backlog));
+        let sources: Vec<NodeId> = state.transfer_sources().into_iter().map(|(id, _)| id).collect();
+        if !sources.iter().any(is_due) {
+            return None;
+        }
+        let useful: Vec<NodeId> = sources.into_iter().filter(is_cut).collect();
         let is_first = self.transferred_at.is_none_or(|at| cx.now().since(at) >= CONSECUTIVE_TRANSFER_TIME);
-        if is_first || useful.is_empty() {
+        if is_first {
             return useful.first().copied();
         }
         Some(useful[cx.random(useful.len())])
     }
 }
 
-/// Sending requests.
+/// Turns, urgent requests and timers.
 impl Pull {
     fn request_in_turn(
         &mut self,
@@ -352,7 +380,7 @@ impl Pull {
                 request.position > 0
                     || peer.known_clock().count_minus(&request.had) >= CHUNK_ENTRIES_MAX as u64
             });
-        let progress = if is_long { Progress::Long } else { Progress::Short };
+        let progress = if is_long || self.last_chunk.is_some() { Progress::Long } else { Progress::Short };
         self.turn = Some(Turn { peer, began, progress });
     }
 
@@ -365,8 +393,15 @@ impl Pull {
         from: NodeId,
         urgency: Urgency,
     ) -> bool {
-        // During a catch-up every new write is early, and each peer would answer with the same chunk.
-        let is_blocked = self.is_catching_up() || self.is_paused(cx.now()) || !backlog.has_room;
+        // During a catch-up every new write is early, and each peer would answer with the same chunk. So
+        // the peer only applies for a turn.
+        if self.is_catching_up() {
+            if urgency == Urgency::Held {
+                self.read_log_of(from);
+            }
+            return false;
+        }
+        let is_blocked = self.is_paused() || !backlog.has_room;
         // One lost write makes many peers' bundles wait, and the first answer usually releases them all.
         let is_recent = |request: &&Request| cx.now() < request.sent_at + cx.config().graft_timeout;
         let recent = self.requests.values().filter(is_recent).count();
@@ -377,127 +412,10 @@ impl Pull {
         true
     }
 
-    fn request(&mut self, cx: &mut Context, state: &State, backlog: Backlog<'_>, to: NodeId, is_graft: bool) {
-        let Some(peer) = state.peers().get(&to) else { return };
-        let (position, accepts_gaps) = match self.sources.remove(&to) {
-            Some(Source::Reading { position, accepts_gaps }) => (position, accepts_gaps),
-            _ => (0, false),
-        };
-        let had = state.clock_with(backlog.dots);
-        let mut unwanted = had.clone();
-        self.refused.dots().add_to(&mut unwanted);
-        self.early.dots().add_to(&mut unwanted);
-        // The whole clock grows with the overlay's age, so the request omits what the peer knows already.
-        let reported = peer.last_whole_report();
-        let writers: Vec<ReplicaId> = match reported {
-            Some(version) => {
-                let undurable = unwanted.minus(state.replica().clock()).map(|(writer, _)| writer);
-                state.versions().changed_since(version).chain(undurable).collect()
-            }
-            None => unwanted.replicas().collect(),
-        };
-        let clock = parts(&unwanted, &writers, CLOCK_PART_BYTES_MAX).swap_remove(0);
-        let number = self.next_number;
-        self.next_number = number.wrapping_add(1);
-        cx.send(to, Message::Want(Want { number, clock, position, accepts_gaps }));
-        let request = Request {
-            number,
-            sent_at: cx.now(),
-            position,
-            accepts_gaps,
-            had,
-            is_whole: reported.is_none(),
-            expected: self.first_missing(peer.known_clock(), state, backlog).filter(|_| !accepts_gaps),
-            is_graft,
-        };
-        self.requests.insert(to, request);
-    }
-}
-
-/// Handling answers.
-impl Pull {
-    pub(crate) fn on_chunk(
-        &mut self,
-        cx: &mut Context,
-        state: &mut State,
-        backlog: Backlog<'_>,
-        from: NodeId,
-        number: u32,
-        answer: LogAnswer,
-    ) -> ChunkOutcome {
-        let is_open = self.requests.get(&from).is_some_and(|request| request.number == number);
-        let Some(request) = is_open.then(|| self.requests.remove(&from)).flatten() else {
-            // A late answer to an abandoned request is no violation. Its entries are requested again.
-            if number >= self.next_number {
-                cx.refuse(from, Refusal::Unsolicited);
-            }
-            return ChunkOutcome::Ignored;
-        };
-        self.is_due = true;
-        let (bundles, next) = match answer {
-            LogAnswer::Cut { dot } if request.had.covers(dot) || request.accepts_gaps => {
-                return self.on_useless_answer(state, from, &request);
-            }
-            LogAnswer::Cut { dot } => {
-                self.on_cut(state, from, dot, cx.now());
-                return ChunkOutcome::Entries(FetchedBundles::default());
-            }
-            LogAnswer::Bundles { bundles, next } => (bundles, next),
-        };
-        let has_new = bundles.iter().flat_map(|bundle| bundle.dots()).any(|dot| !request.had.covers(dot));
-        let is_omitted = |dot: Dot| {
-            let is_sent = bundles.iter().any(|bundle| bundle.entry(dot).is_some());
-            !is_sent && !state.has(dot, backlog) && !self.is_refused(dot)
-        };
-        match next {
-            Some(position) if has_new => {
-                self.chunk_time = cx.now().since(request.sent_at);
-                self.sources.insert(from, Source::Reading { position, accepts_gaps: request.accepts_gaps });
-            }
-            // This node now has all that the peer had, so its earlier reports are dealt with.
-            None if !request.expected.is_some_and(is_omitted) => _ = self.sources.remove(&from),
-            // The write may be before the position, if its back-off has ended during the fetch.
-            None if has_new || request.position > 0 => _ = self.sources.insert(from, Source::Reported),
-            _ => return self.on_useless_answer(state, from, &request),
-        }
-        ChunkOutcome::Entries(FetchedBundles { bundles, is_graft: request.is_graft })
-    }
-
-    /// Handles an answer that doesn't fit this node's clock. An honest peer may have forgotten the reports
-    /// on which the request relied, so it gets a second request, with the whole clock.
-    fn on_useless_answer(&mut self, state: &mut State, from: NodeId, request: &Request) -> ChunkOutcome {
-        if request.is_whole {
-            return ChunkOutcome::Undelivered;
-        }
-        if let Some(peer) = state.peer_mut(from) {
-            peer.force_full_report();
-        }
-        self.sources.insert(from, Source::Reading { position: 0, accepts_gaps: request.accepts_gaps });
-        ChunkOutcome::Ignored
-    }
-
-    fn on_cut(&mut self, state: &State, from: NodeId, dot: Dot, now: Moment) {
-        // A transfer would not make the clock cover that write either.
-        if !state.replica().can_accept(dot) {
-            self.sources.insert(from, Source::CutWithoutCells { dot });
-            return;
-        }
-        // Just after a reconnection the other peers haven't reported their clocks yet, so all are asked.
-        let is_first = !self.sources.values().any(|source| matches!(source, Source::Cut { .. }));
-        if is_first {
-            for (id, _) in state.live_peers().filter(|(id, _)| !self.requests.contains_key(id)) {
-                let source = self.sources.entry(id).or_insert(FROM_THE_START);
-                if matches!(source, Source::Reported) {
-                    *source = FROM_THE_START;
-                }
-            }
-        }
-        self.sources.insert(from, Source::Cut { dot, since: now });
-    }
-
     /// Handles the timers. Returns the peers whose request has timed out.
     pub(crate) fn on_tick(&mut self, cx: &Context) -> Vec<NodeId> {
         self.is_due = true;
+        self.paused_until.take_if(|until| *until <= cx.now());
         self.refused.expire(cx.now());
         self.early.expire(cx.now());
         let overdue_at = self.turn.and_then(|turn| self.overdue_at(cx, turn.peer));
@@ -510,7 +428,10 @@ impl Pull {
         for (peer, request) in &self.requests {
             if request.timeout(cx, peer) <= cx.now() {
                 // If two chunks at once were too much for the link, the next one gets the link for itself.
-                self.chunk_time = cx.now().since(request.sent_at);
+                let took = cx.now().since(request.sent_at);
+                if took >= Duration::from_millis(SLOW_REQUEST_MS_MAX) {
+                    self.last_chunk = Some((*peer, took));
+                }
                 timed_out.push(*peer);
             }
         }
@@ -530,6 +451,14 @@ impl Pull {
     pub(crate) fn on_clock_report(&mut self, peer: NodeId) {
         self.sources.entry(peer).or_insert(Source::Reported);
         self.is_due = true;
+    }
+
+    /// Gives `peer` a turn soon, even if it isn't known to have missing writes.
+    fn read_log_of(&mut self, peer: NodeId) {
+        let is_unread = matches!(self.sources.get(&peer), None | Some(Source::Reported));
+        if is_unread && !self.requests.contains_key(&peer) {
+            self.sources.insert(peer, FROM_THE_START);
+        }
     }
 
     /// Makes the next call of [`Pull::plan`] look for a peer to ask.
@@ -574,8 +503,7 @@ impl Pull {
         self.paused_until = Some(now + RETRY_DELAY);
     }
 
-    pub(crate) fn is_paused(&mut self, now: Moment) -> bool {
-        self.paused_until = self.paused_until.filter(|until| *until > now);
+    pub(crate) fn is_paused(&self) -> bool {
         self.paused_until.is_some()
     }
 

@@ -77,7 +77,7 @@ fn each_invalid_message_is_refused_with_the_matching_reason() {
     receive(&mut world, Message::WantClock);
     world.run(20 * MS);
     use Refusal::*;
-    assert_eq!(refusals(&world), [Unsolicited, NotAuthor, NotAuthor, BogusClock, BogusClock, MalformedWant]);
+    assert_eq!(refusals(&world), [Unsolicited, NotAuthor, NotAuthor, BogusClock, BogusClock, TooManyCells]);
     // Node 0 skips the one counter that its peer claimed to cover,
     // and ignores the implausible claim of `u64::MAX`.
     let ours = Clock::up_to(dot(0, 1, ours.last(dot(0, 1, 1).replica) + 1));

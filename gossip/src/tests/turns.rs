@@ -60,6 +60,20 @@ fn a_peer_whose_answer_trickles_in_loses_the_turn_too() {
 }
 
 #[test]
+fn a_slow_answer_does_not_earn_its_sender_a_longer_turn() {
+    let mut world = world_with_a_first_request(20_000 * MS);
+    for step in 0..92 {
+        if step == 82 {
+            assert_eq!(count_fetched_from(&world, SLOW), 4);
+            world.connect(FAST, BEHIND);
+        }
+        world.handle(BEHIND, Input::BulkProgress { peer: id(SLOW) });
+        world.run(250 * MS);
+    }
+    assert_eq!(count_fetched_from(&world, FAST), WRITES - 4);
+}
+
+#[test]
 fn a_late_answer_is_still_taken() {
     let mut world = world_with_a_first_request(3_000 * MS);
     world.connect(FAST, BEHIND);

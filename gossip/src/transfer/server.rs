@@ -111,7 +111,7 @@ fn answer_with_cells(
     mut keys: BTreeSet<Key>,
 ) -> Result<Message, Refusal> {
     if ids.len() + keys.len() > REQUESTED_CELLS_MAX {
-        return Err(Refusal::MalformedWant);
+        return Err(Refusal::TooManyCells);
     }
     let (named, all_found) = replica.keys_of(ids);
     keys.extend(named);

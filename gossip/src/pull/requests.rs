@@ -1,0 +1,144 @@
+//! One request for a chunk of a peer's log, and what its answer means for the rest of the fetch.
+
+use super::{ChunkOutcome, FetchedBundles, Named, Pull, Request, Source, other_logs_timeout};
+use crate::context::Context;
+use crate::message::parts;
+use crate::queue::Backlog;
+use crate::state::State;
+use crate::{LogAnswer, Message, Refusal, Want};
+use chinwag_base::limits::CLOCK_PART_BYTES_MAX;
+use chinwag_base::{NodeId, ReplicaId};
+use chinwag_crdt::Dot;
+
+impl Pull {
+    pub(super) fn request(
+        &mut self,
+        cx: &mut Context,
+        state: &State,
+        backlog: Backlog<'_>,
+        to: NodeId,
+        is_graft: bool,
+    ) {
+        let Some(peer) = state.peers().get(&to) else { return };
+        let (position, accepts_gaps) = match self.sources.remove(&to) {
+            Some(Source::Reading { position, accepts_gaps }) => (position, accepts_gaps),
+            _ => (0, false),
+        };
+        let had = state.clock_with(backlog.dots);
+        let mut unwanted = had.clone();
+        self.refused.dots().add_to(&mut unwanted);
+        self.early.dots().add_to(&mut unwanted);
+        // The whole clock grows with the overlay's age, so the request omits what the peer knows already.
+        let reported = peer.last_whole_report();
+        let writers: Vec<ReplicaId> = match reported {
+            Some(version) => {
+                let undurable = unwanted.minus(state.replica().clock()).map(|(writer, _)| writer);
+                state.versions().changed_since(version).chain(undurable).collect()
+            }
+            None => unwanted.replicas().collect(),
+        };
+        let mut parts = parts(&unwanted, &writers, CLOCK_PART_BYTES_MAX);
+        let named = match reported {
+            Some(_) => Named::Changes,
+            None if parts.len() == 1 => Named::All,
+            None => Named::Some,
+        };
+        let clock = parts.swap_remove(0);
+        let number = self.next_number;
+        self.next_number = number.wrapping_add(1);
+        cx.send(to, Message::Want(Want { number, clock, position, accepts_gaps }));
+        let request = Request {
+            number,
+            sent_at: cx.now(),
+            position,
+            accepts_gaps,
+            had,
+            named,
+            expected: self.first_missing(peer.known_clock(), state, backlog).filter(|_| !accepts_gaps),
+            is_graft,
+        };
+        self.requests.insert(to, request);
+    }
+
+    pub(crate) fn on_chunk(
+        &mut self,
+        cx: &mut Context,
+        state: &mut State,
+        backlog: Backlog<'_>,
+        from: NodeId,
+        number: u32,
+        answer: LogAnswer,
+    ) -> ChunkOutcome {
+        let is_open = self.requests.get(&from).is_some_and(|request| request.number == number);
+        let Some(request) = is_open.then(|| self.requests.remove(&from)).flatten() else {
+            // A late answer to an abandoned request is no violation. Its entries are requested again.
+            if number >= self.next_number {
+                cx.refuse(from, Refusal::Unsolicited);
+            }
+            return ChunkOutcome::Ignored;
+        };
+        self.is_due = true;
+        let (bundles, next) = match answer {
+            LogAnswer::Cut { dot } if request.had.covers(dot) || request.accepts_gaps => {
+                return self.on_useless_answer(state, from, &request);
+            }
+            LogAnswer::Cut { dot } => {
+                self.on_cut(cx, state, from, dot);
+                return ChunkOutcome::Entries(FetchedBundles::default());
+            }
+            LogAnswer::Bundles { bundles, next } => (bundles, next),
+        };
+        let has_new = bundles.iter().flat_map(|bundle| bundle.dots()).any(|dot| !request.had.covers(dot));
+        let is_omitted = |dot: Dot| {
+            let is_sent = bundles.iter().any(|bundle| bundle.entry(dot).is_some());
+            !is_sent && !state.has(dot, backlog) && !self.is_refused(dot)
+        };
+        match next {
+            Some(position) if has_new => {
+                self.last_chunk = Some((from, cx.now().since(request.sent_at)));
+                self.sources.insert(from, Source::Reading { position, accepts_gaps: request.accepts_gaps });
+            }
+            None if !request.expected.is_some_and(is_omitted) => {
+                self.last_chunk = None;
+                // This node now has all that the peer had, so its earlier reports are dealt with.
+                if matches!(self.sources.get(&from), Some(Source::Reported)) {
+                    self.sources.remove(&from);
+                }
+            }
+            // The write may be before the position, if its back-off has ended during the fetch.
+            None if has_new || request.position > 0 => _ = self.sources.insert(from, Source::Reported),
+            _ => return self.on_useless_answer(state, from, &request),
+        }
+        ChunkOutcome::Entries(FetchedBundles { bundles, is_graft: request.is_graft })
+    }
+
+    /// Handles an answer that doesn't fit this node's clock. An honest peer may have forgotten the reports
+    /// on which the request relied, so it gets a second request, with the whole clock.
+    fn on_useless_answer(&mut self, state: &mut State, from: NodeId, request: &Request) -> ChunkOutcome {
+        match request.named {
+            Named::All => return ChunkOutcome::Undelivered,
+            // The next exchange reports the whole clock, and starts another fetch.
+            Named::Some => return ChunkOutcome::Ignored,
+            Named::Changes => {}
+        }
+        if let Some(peer) = state.peer_mut(from) {
+            peer.force_full_report();
+        }
+        self.sources.insert(from, Source::Reading { position: 0, accepts_gaps: request.accepts_gaps });
+        ChunkOutcome::Ignored
+    }
+
+    fn on_cut(&mut self, cx: &Context, state: &State, from: NodeId, dot: Dot) {
+        // A transfer would not make the clock cover that write either.
+        if !state.replica().can_accept(dot) {
+            self.sources.insert(from, Source::CutWithoutCells { dot });
+            return;
+        }
+        // Just after a reconnection the other peers haven't reported their clocks yet, so all are asked.
+        let is_recent_cut = |source: &Source| matches!(source, Source::Cut { since, .. } if cx.now() < *since + other_logs_timeout(cx));
+        if !self.sources.values().any(is_recent_cut) {
+            state.live_peers().for_each(|(id, _)| self.read_log_of(id));
+        }
+        self.sources.insert(from, Source::Cut { dot, since: cx.now() });
+    }
+}
