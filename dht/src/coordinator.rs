@@ -276,6 +276,24 @@ impl Coordinator {
         retries.collect::<Vec<_>>().into_iter().for_each(|attempt| self.retry(cx, members, attempt));
     }
 
+    /// Repeats the unanswered requests to the peer. They keep their ids, so the first answer counts,
+    /// whichever connection it arrives on.
+    pub(crate) fn on_connection_replaced(&mut self, cx: &mut Context, members: &Members, peer: NodeId) {
+        for (rpc, attempt) in self.rpcs.clone() {
+            let Some(operation) = self.open.get(&attempt.operation) else { continue };
+            let attempts = operation.attempts();
+            let is_needed = !operation.is_answered() && attempts.is_current(attempt.index);
+            if is_needed
+                && attempts.node(attempt.index) == peer
+                && let Some(timeout) = request_timeout(cx, members, &self.latencies, &peer, operation)
+            {
+                let request = operation.round_kind().request(rpc, attempts.is_pin(attempt.index));
+                let late_at = cx.now() + timeout;
+                self.send(cx, attempt, rpc, late_at, request);
+            }
+        }
+    }
+
     pub(crate) fn on_peer_down(&mut self, peer: NodeId) {
         self.latencies.remove(peer);
         for (number, operation) in &self.open {

@@ -199,6 +199,14 @@ impl Core for Dht {
                 handoff.on_peer_up(cx, members, peer);
                 coordinator.on_peer_up(cx, members, peer);
             }
+            // The peer is still the same process, so its requests and its leave remain valid.
+            Input::ConnectionReplaced { peer } => {
+                if members.is_connected(&peer) {
+                    send_space(cx, members, [peer]);
+                    handoff.on_connection_replaced(cx, members, peer);
+                    coordinator.on_connection_replaced(cx, members, peer);
+                }
+            }
             Input::PeerDown { peer } => {
                 // That a peer is leaving is stored with its connection. It is cleared first, so that the
                 // owners are updated.

@@ -240,6 +240,14 @@ impl Handoff {
         }
     }
 
+    /// Restarts the session with the peer, whose requests may be lost, and repeats the comparison.
+    pub(crate) fn on_connection_replaced(&mut self, cx: &mut Context, members: &Members, peer: NodeId) {
+        if let Some(session) = self.sessions.get_mut(&peer) {
+            session.restart(cx.now());
+        }
+        self.on_peer_up(cx, members, peer);
+    }
+
     pub(crate) fn on_peer_down(&mut self, cx: &mut Context, members: &Members, store: &Store, peer: NodeId) {
         self.offers.remove(&peer);
         self.offers.answer(cx, members, store);

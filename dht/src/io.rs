@@ -83,6 +83,10 @@ pub enum Input {
     PeerUp {
         peer: NodeId,
     },
+    /// Another connection to a connected peer has taken over, so the messages in flight may be lost or late.
+    ConnectionReplaced {
+        peer: NodeId,
+    },
     /// The last connection to a peer closed; open requests to it stay unanswered.
     PeerDown {
         peer: NodeId,

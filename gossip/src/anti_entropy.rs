@@ -365,6 +365,20 @@ impl AntiEntropy {
         self.summaries.send(cx, state, [peer], true);
     }
 
+    /// Begins a new exchange, which finds lost pushes and acknowledgements, and repeats the open requests.
+    pub(crate) fn on_connection_replaced(&mut self, cx: &mut Context, state: &mut State, peer: NodeId) {
+        // The last report may be lost, so the next one can't refer to it.
+        if let Some(peer) = state.peer_mut(peer) {
+            peer.force_full_report();
+        }
+        // The peer hasn't failed, so it gets no back-off, and the transfer resumes at once.
+        let awaits_answer = self.transfer.next_deadline(cx).is_some();
+        if awaits_answer && self.transfer.peer() == Some(peer) {
+            self.transfer.abandon();
+        }
+        self.on_peer_connected(cx, state, peer);
+    }
+
     /// Plans an exchange with a member that only seems to agree after an outage.
     pub(crate) fn plan_confirmation(&mut self, cx: &Context, state: &State, member: NodeId) {
         if state.needs_confirmation(member) {

@@ -141,6 +141,12 @@ impl Core for Gossip {
                     self.anti_entropy.on_peer_connected(cx, state, peer);
                 }
             }
+            Input::ConnectionReplaced { peer } => {
+                if state.peers().contains_key(&peer) {
+                    self.anti_entropy.on_connection_replaced(cx, state, peer);
+                    self.traces.on_connection_replaced(cx, peer);
+                }
+            }
             Input::BulkProgress { peer } => {
                 if state.peers().contains_key(&peer) {
                     cx.activity_mut().record(peer, now);

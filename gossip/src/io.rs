@@ -29,6 +29,11 @@ pub enum Input {
     PeerUp {
         peer: NodeId,
     },
+    /// Another connection to a connected peer has taken over, so the messages in flight may be lost or late.
+    /// The peer is still the same process, and its known clock remains valid.
+    ConnectionReplaced {
+        peer: NodeId,
+    },
     /// The last connection to a peer closed. The peer's clock no longer counts for waits, because the peer
     /// may return with another disk.
     PeerDown {

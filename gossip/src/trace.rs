@@ -182,6 +182,15 @@ impl Traces {
         self.open.insert(self.number, OpenTrace { request, trace, until: cx.now() + REPLY_TIMEOUT });
     }
 
+    /// Asks the peer again in the traces that it hasn't answered.
+    pub(crate) fn on_connection_replaced(&self, cx: &mut Context, peer: NodeId) {
+        for (&number, open) in &self.open {
+            if open.trace.members.get(&peer) == Some(&TraceStatus::Silent) {
+                cx.send(peer, Message::Trace { number, dot: open.trace.dot });
+            }
+        }
+    }
+
     /// Builds the reply to a peer's `Trace` request about the write `dot`.
     pub(crate) fn answer(&self, state: &State, number: u32, dot: Dot) -> Message {
         Message::Traced { number, holds: state.replica().clock().covers(dot), arrival: self.arrival(dot) }

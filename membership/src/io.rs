@@ -24,6 +24,8 @@ pub enum Input {
     /// The route of a peer's connection, reported after `Connected` and when a new connection to the peer
     /// replaces the old one. The default is [`Route::Local`].
     Route { peer: NodeId, route: Route },
+    /// Another connection to a connected peer has taken over, so the messages in flight may be lost or late.
+    ConnectionReplaced { peer: NodeId },
     /// Pings a connected peer out of turn, to measure or to test its path.
     Measure { peer: NodeId },
     /// A network interface of this machine has gained or lost an address.

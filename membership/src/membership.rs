@@ -124,6 +124,8 @@ impl Core for Membership {
                     self.recovery.close_circuits(cx, peer);
                 }
             }
+            // Timers repeat the probes and the comparison of views, but nothing else would repeat a leave.
+            Input::ConnectionReplaced { peer } => self.leaves.announce(cx, peer),
             Input::Measure { peer } => cx.effect(Effect::Ping(peer)),
             Input::NetworkChanged => {
                 self.detector.on_network_changed(cx);

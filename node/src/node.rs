@@ -181,11 +181,9 @@ impl Core for Node {
                     self.outputs.push_back(Output::Close { peer });
                 }
             }
-            // Membership is told the new route instead, because the peer itself has stayed connected.
             Input::ConnectionReplaced { peer } => {
                 if self.admitted.contains(&peer) {
-                    self.peer_down(now, peer);
-                    self.peer_up(now, peer);
+                    self.repeat_requests(now, peer);
                 }
             }
             Input::Disconnected { peer, reason } => {
@@ -442,6 +440,22 @@ impl Node {
             self.gossip.handle(now, chinwag_gossip::Input::PeerUp { peer });
         }
         self.dht.handle(now, chinwag_dht::Input::PeerUp { peer });
+        self.repeat_log_queries(peer);
+    }
+
+    /// Repeats what was in flight on a replaced connection.
+    ///
+    /// Nothing that is known of the peer is dropped, unlike at a disconnect. The peer may have switched a
+    /// moment earlier and repeated its requests already, and after two simultaneous dials it may not switch
+    /// at all.
+    fn repeat_requests(&mut self, now: Moment, peer: NodeId) {
+        self.membership.handle(now, chinwag_membership::Input::ConnectionReplaced { peer });
+        self.gossip.handle(now, chinwag_gossip::Input::ConnectionReplaced { peer });
+        self.dht.handle(now, chinwag_dht::Input::ConnectionReplaced { peer });
+        self.repeat_log_queries(peer);
+    }
+
+    fn repeat_log_queries(&mut self, peer: NodeId) {
         for (request, start) in self.log_queries.requests_to(peer) {
             self.send_log_query(request, peer, start);
         }

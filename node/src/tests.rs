@@ -30,6 +30,7 @@ mod logs;
 mod misbehaviour;
 mod records;
 mod recovery;
+mod replaced_connections;
 mod rights;
 
 const LATENCY: Duration = Duration::from_millis(5);
@@ -46,6 +47,8 @@ struct World {
     root: Keypair,
     links: BTreeSet<(NodeId, NodeId)>,
     latency: Duration,
+    /// While the connections are silent, the frames that wait in them, each with its receiver.
+    stuck_frames: Option<Vec<(NodeId, Input)>>,
     /// The grant that each node shows at admission.
     grants: BTreeMap<NodeId, Grant>,
     replies: BTreeMap<(NodeId, RequestId), Reply>,
@@ -71,6 +74,7 @@ impl World {
             root: Keypair::from_secret([99; 32]),
             links: BTreeSet::new(),
             latency: LATENCY,
+            stuck_frames: None,
             grants: BTreeMap::new(),
             replies: BTreeMap::new(),
             events: Vec::new(),
@@ -272,7 +276,9 @@ impl chinwag_world::World for World {
                     frame => matches!(frame, wire::Frame::Dht(_)),
                 };
                 assert_eq!(wire::may_be_signed(&bytes), may_be_signed);
-                if self.links.contains(&(id, to)) {
+                if let Some(stuck_frames) = &mut self.stuck_frames {
+                    stuck_frames.push((to, Input::Frame { from: id, lane, bytes }));
+                } else if self.links.contains(&(id, to)) {
                     let to = self.hosts.host_of(&to).unwrap();
                     self.hosts.put(self.now() + self.latency, to, (id, lane, bytes));
                 }

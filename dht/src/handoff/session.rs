@@ -112,6 +112,11 @@ impl Session {
         }
     }
 
+    /// Forgets the open requests, and offers the records again. The peer asks only for those that it lacks.
+    pub(super) fn restart(&mut self, now: Moment) {
+        *self = Session::new(self.peer, std::mem::take(&mut self.differing_blobs), now);
+    }
+
     pub(super) fn began(&self) -> Moment {
         self.began
     }

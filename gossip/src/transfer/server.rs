@@ -22,6 +22,9 @@ struct UnsentContext {
     pieces: VecDeque<TransferContext>,
     cells: u64,
     symbols: Vec<Symbol>,
+    /// The number that the request for the next piece must have. A late request from a replaced connection
+    /// would otherwise take a piece, which the peer would then lack without noticing.
+    next_number: u32,
 }
 
 impl CellServer {
@@ -39,7 +42,7 @@ impl CellServer {
         let unsent = self.unsent.remove(&from);
         let (number, unsent) = match request {
             Message::Open { number, symbols } => (number, prepare_context(replica, symbols)),
-            Message::NextPiece { number } => (number, unsent),
+            Message::NextPiece { number } => (number, unsent.filter(|unsent| unsent.next_number == number)),
             Message::MoreSymbols { number, have, first, symbols } => {
                 match more_symbols(replica, have, first, symbols) {
                     Some(symbols) => return Ok(Message::Symbols { number, symbols }),
@@ -57,6 +60,7 @@ impl CellServer {
         let Some(mut unsent) = unsent else { return Ok(cells_unavailable_message(number)) };
         Ok(match unsent.pieces.pop_front() {
             Some(piece) if !unsent.pieces.is_empty() => {
+                unsent.next_number = number.wrapping_add(1);
                 self.unsent.insert(from, unsent);
                 Message::Piece { number, piece }
             }
@@ -85,7 +89,12 @@ fn prepare_context(replica: &Replica, symbols: u32) -> Option<UnsentContext> {
     let pieces = context.into_pieces();
     // The encoding would round a clock with too many gaps down, and a context must not be sent in part.
     let is_exact = pieces.iter().all(|piece| piece.clock.encodes_exactly());
-    is_exact.then(|| UnsentContext { pieces: pieces.into(), cells: replica.cells() as u64, symbols })
+    is_exact.then(|| UnsentContext {
+        pieces: pieces.into(),
+        cells: replica.cells() as u64,
+        symbols,
+        next_number: 0,
+    })
 }
 
 /// Returns the sketch symbols from index `have` on; `None` if the local cells have changed, so that the peer

@@ -109,8 +109,7 @@ impl Connections {
             }
             NetEvent::Rerouted { peer, path } => {
                 reporter.emit(path_event("connection.replaced", peer, path, reporter));
-                // The peer has stayed connected, so the node learns only the new route.
-                return vec![self.on_path(peer, path)];
+                return vec![self.on_path(peer, path), Input::ConnectionReplaced { peer }];
             }
             NetEvent::Moved => {
                 reporter.emit(LogEvent::new(Level::Info, "network.changed"));
