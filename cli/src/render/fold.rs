@@ -3,7 +3,7 @@
 //! Events are folded in *bursts*, which pauses separate. First, events that differ only in their measurements
 //! become one fact. Then facts that differ only in their subject, a key or a member, share a line if the same
 //! members report them. So each member of a line has reported all of it, and the two sides of a cut stay
-//! apart. A member's events about one subject keep their order.
+//! apart. A member's events about one subject keep their order, and so do the writes that it reports.
 
 use chinwag_api::NodeEvent;
 use serde_json::{Map, Value};
@@ -94,8 +94,10 @@ fn add_fact(lines: &mut Vec<Folded>, mut fact: Folded) {
             line.subjects.extend(fact.subjects);
             return line.reports.extend(fact.reports);
         }
-        // A digest doesn't cover the writes after it.
-        if line.must_precede(&fact) || line.claim.contains_key("digest") && fact.claim.contains_key("op") {
+        // A digest doesn't cover the writes after it, and a write may depend on an earlier one to any key.
+        let is_earlier_write = line.is_write() && !line.reporters.is_disjoint(&fact.reporters);
+        let stops_writes = line.claim.contains_key("digest") || is_earlier_write;
+        if line.must_precede(&fact) || stops_writes && fact.is_write() {
             break;
         }
     }
@@ -125,6 +127,10 @@ impl Folded {
             reporters: [member].into(),
             reports: vec![(member, event)],
         }
+    }
+
+    fn is_write(&self) -> bool {
+        self.claim.contains_key("op")
     }
 
     /// Whether a member has reported both, about the same subject or the same state of its own.
@@ -187,7 +193,12 @@ impl Folded {
             Some(field.as_str()) != subject_field(first) && values.all(|other| other == value)
         });
         let mut subjects = self.subjects.clone();
-        subjects.sort();
+        if self.is_write() {
+            // A key that was written repeatedly is counted at the place of its first write.
+            subjects.sort_by_key(|subject| self.subjects.iter().position(|first| first == subject));
+        } else {
+            subjects.sort();
+        }
         let counted = subjects.chunk_by(String::eq).map(|same| match same.len() {
             1 => same[0].clone(),
             count => format!("{}×{count}", same[0]),

@@ -60,6 +60,21 @@ fn a_write_has_one_line_and_a_late_receiver_another() {
 }
 
 #[test]
+fn writes_to_different_keys_keep_their_order() {
+    let received =
+        |key, from| (2, event(0, "write.received", json!({"key": key, "op": "set", "from": from})));
+    let reports = [received("z", "ada"), received("y", "ada"), received("x", "bob"), received("w", "ada")];
+    assert_eq!(
+        texts(&reports),
+        [
+            "write.received z,y op=set from=ada  seen by cleo",
+            "write.received x op=set from=bob  seen by cleo",
+            "write.received w op=set from=ada  seen by cleo"
+        ]
+    );
+}
+
+#[test]
 fn a_line_breaks_between_fields() {
     let event = event(0, "conflict", json!({"key": "a b c", "try": "chinwag keys --conflicts", "n": 1}));
     let text = LogFormat::new(false, false, Some(70)).event("", &event);
