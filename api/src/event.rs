@@ -104,9 +104,13 @@ pub struct Change {
     /// The operation and its result.
     #[serde(flatten)]
     pub what: AppliedOp,
-    /// The writer's name. A removal learned by state transfer names the sending peer, and a value that
-    /// expires, or stops being expired, names this daemon.
+    /// The writer's name. It is empty if the writer is unknown, as for a removal that a state transfer has
+    /// brought. A value that expires, or stops being expired, names this daemon.
     pub origin: String,
+    /// The sending peer, if the change came by a state transfer. Such a change is the result of any number
+    /// of writes, which aren't reported, and it is not in the order of the writes.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub transferred_from: Option<String>,
     /// The time since the write, by the writer's and this daemon's clocks; never negative.
     pub age_ms: u64,
     /// The values that this write replaced, and concurrent values that lost. A long list is truncated.

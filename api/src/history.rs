@@ -130,6 +130,9 @@ pub struct LatestWrite {
     pub cut: bool,
     /// The name of the member that made the write.
     pub origin: String,
+    /// Whether the write came by a state transfer, which has skipped the writes that it replaced.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub transferred: bool,
     /// The number of members known to have the write, including this daemon.
     pub on: u64,
     /// The number of all members, online or not. With `after_ms`, both counts are those of that time.

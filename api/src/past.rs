@@ -28,7 +28,7 @@ pub struct PastWrite {
     /// `set` with its value, or `del`.
     #[serde(flatten)]
     pub what: AppliedOp,
-    /// The writer's name; null for a deletion that a state transfer has brought.
+    /// The writer's name; null if it is unknown, as for a deletion that a state transfer has brought.
     pub origin: Option<String>,
     /// The time of the write, by the writer's clock. Without a writer, the time of its arrival.
     pub at_unix_ms: u64,
@@ -36,6 +36,10 @@ pub struct PastWrite {
     pub current: bool,
     /// Whether the key has, or had, a concurrently written value beside this one.
     pub concurrent: bool,
+    /// Whether a state transfer has ended this value, or has brought this deletion. A transfer brings only
+    /// the result of the writes that this member has missed, so writes after the value may be missing.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub transferred: bool,
 }
 
 /// The reply to `DELETE /v1/past/KEY`.

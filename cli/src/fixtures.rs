@@ -20,6 +20,7 @@ pub(crate) fn change(key: &str, what: AppliedOp, origin: &str) -> Change {
         field: Vec::new(),
         what,
         origin: origin.into(),
+        transferred_from: None,
         age_ms: 0,
         was: vec![],
         concurrent: false,

@@ -153,6 +153,19 @@ impl Cell {
         siblings
     }
 
+    /// Returns [`Change::siblings`](crate::Change::siblings) for the change that has just been made.
+    pub(crate) fn siblings_after(&self, what: &ChangeKind) -> Vec<Value> {
+        let has_met_other_value = matches!(
+            what,
+            ChangeKind::Set { concurrent: true, .. }
+                | ChangeKind::Deleted { kind: Kind::Register, survives: true, .. }
+        );
+        if has_met_other_value && let Some(KeyContent::Register { siblings, .. }) = self.register.read() {
+            return siblings.into_iter().map(|sibling| sibling.value).collect();
+        }
+        Vec::new()
+    }
+
     /// The live dots of a kind.
     pub(crate) fn dots(&self, kind: Kind) -> Dots {
         match kind {
@@ -167,7 +180,7 @@ impl Cell {
 
     /// Merges a write: removes the dots that its entry names, then adds its content. If an earlier entry
     /// already removed this entry's dot (`is_removed`), nothing is added, except to counters, which have
-    /// per-replica sums instead of dots.
+    /// per-replica sums instead of dots. Returns what readers see, which is then only a removal.
     pub(crate) fn apply(&mut self, entry: &Entry, is_removed: bool, delta: &mut CellDelta<'_>) -> ChangeKind {
         let removed = self.remove(&entry.removed, delta);
         if let Effect::Leased { content, lease } = &entry.effect {

@@ -1,10 +1,13 @@
 //! The visible changes of a commit or a received cell: the source of `watch` and of the event for each
 //! applied write.
 
-use crate::{Dot, Hlc, Kind, Sibling};
+use crate::{Dot, Effect, Hlc, Kind, Sibling};
 use chinwag_base::{Key, Value};
 
 /// The effect of one write or transferred cell on what readers see, which may be no effect.
+///
+/// A commit may have many writes to one key, and its changes are reported only after the last one. So a
+/// change describes the cell directly after its own write, and the replica may already differ from that.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Change {
     pub key: Key,
@@ -13,12 +16,63 @@ pub struct Change {
     pub dot: Option<Dot>,
     /// The write's timestamp, by the writer's clock. In a state transfer, only register values have one.
     pub hlc: Option<Hlc>,
-    /// What readers see of the write.
+    /// What the write has done. Readers see that, unless the write is `overwritten`.
     pub what: ChangeKind,
+    /// What readers see instead of `what`, if a later write had arrived first and has overwritten this one.
+    /// The write then adds nothing, but still removes the values that its writer had seen.
+    pub overwritten: Option<Box<ChangeKind>>,
     /// The register's values that the change has removed, but for those with a lease. The winner is last.
     pub replaced: Vec<Sibling>,
+    /// The register's values after the change, the winner first. Empty unless the register has concurrent
+    /// values, or a value has survived a removal.
+    pub siblings: Vec<Value>,
+    /// The kinds that the key has after the change, including those whose lease is over.
+    pub kinds: Vec<Kind>,
     /// Whether this replica made the write.
     pub local: bool,
+}
+
+impl Change {
+    /// A change without a known write, such as the end of a lease.
+    pub fn new(key: Key, what: ChangeKind) -> Self {
+        Change {
+            key,
+            dot: None,
+            hlc: None,
+            what,
+            overwritten: None,
+            replaced: Vec::new(),
+            siblings: Vec::new(),
+            kinds: Vec::new(),
+            local: false,
+        }
+    }
+
+    /// What readers see of the change.
+    pub fn visible(&self) -> &ChangeKind {
+        self.overwritten.as_deref().unwrap_or(&self.what)
+    }
+
+    /// Records that the write with this `effect` was overwritten before it arrived. `what` describes only the
+    /// write's removals so far, which would look like a delete that its writer has never made.
+    pub(crate) fn mark_overwritten(&mut self, effect: &Effect) {
+        let written = match (effect, &self.what) {
+            (Effect::Leased { content, .. }, _) => return self.mark_overwritten(&content.effect()),
+            (Effect::Set { value }, removal) => {
+                let was = match removal {
+                    ChangeKind::Deleted { kind: Kind::Register, was, .. } => was.clone(),
+                    _ => Vec::new(),
+                };
+                ChangeKind::Set { value: value.clone(), was, concurrent: false, shown: false }
+            }
+            (_, ChangeKind::NoEffect) => return,
+            (Effect::Add { element }, _) => ChangeKind::Added { element: element.clone() },
+            (Effect::Enable, _) => ChangeKind::Enabled,
+            (Effect::Delete | Effect::Remove | Effect::Count { .. } | Effect::Reset { .. }, _) => return,
+        };
+        let removal = std::mem::replace(&mut self.what, written);
+        self.overwritten = Some(Box::new(removal));
+    }
 }
 
 /// What a write changed for the readers of a key.
@@ -31,7 +85,8 @@ pub enum ChangeKind {
         was: Vec<Value>,
         /// Whether the register also has concurrently written values.
         concurrent: bool,
-        /// Whether readers now see this value, rather than a concurrent value.
+        /// Whether readers now see this value. If not, it has lost to a `concurrent` value, or else it was
+        /// overwritten before it arrived.
         shown: bool,
     },
     /// Values of a register or elements of a set were removed, or a flag was disabled.

@@ -23,8 +23,8 @@ use crate::staging::Staging;
 use crate::store::CellStore;
 use crate::transfer::Session;
 use crate::{
-    Bundle, Change, ChangeKind, Clock, Dot, Effect, Entry, Hlc, HlcClock, Integrity, KeyContent, Loss, Op,
-    OpError, Outcome, Refusal, Sibling, Signer,
+    Bundle, Change, ChangeKind, Clock, Dot, Effect, Entry, Hlc, HlcClock, Integrity, KeyContent, Kind, Loss,
+    Op, OpError, Outcome, Refusal, Signer,
 };
 use chinwag_base::limits::{
     BATCH_OPS_MAX, ENTRY_BYTES_MAX, GENERATIONS_MAX, STAGED_BYTES_MAX, STAGED_ENTRIES_MAX, STATE_BYTES_MAX,
@@ -316,16 +316,10 @@ impl Replica {
         let (entries, bundles) = std::mem::take(&mut self.staging).into_parts();
         let terms = |clock: &Clock| touched.iter().fold(Digest::EMPTY, |sum, &r| sum + clock.term(r));
         let before = self.clock_digest.get().map(|&digest| digest - terms(&self.clock));
-        let me = self.me;
         let mut changes = Vec::with_capacity(entries.len());
         for entry in entries {
-            let key = entry.key.clone();
-            let dot = entry.dot;
-            let hlc = entry.hlc;
             self.record_removal_of_other_kinds(&entry);
-            let (what, replaced) = self.apply(&entry);
-            let local = dot.replica == me;
-            changes.push(Change { key, dot: Some(dot), hlc: Some(hlc), what, replaced, local });
+            changes.push(self.apply(&entry));
         }
         bundles.into_iter().for_each(|bundle| self.log.push(bundle));
         self.cells.settle();
@@ -344,9 +338,14 @@ impl Replica {
 
     /// Applies an entry to the cells and adds its dot to the clock; does nothing for a duplicate.
     /// The caller must log the entry's bundle and call `CellStore::settle`.
-    /// Returns [`Change::what`] and [`Change::replaced`].
-    fn apply(&mut self, entry: &Entry) -> (ChangeKind, Vec<Sibling>) {
-        let Some(is_first) = self.clock.cover(entry.dot) else { return (ChangeKind::NoEffect, Vec::new()) };
+    fn apply(&mut self, entry: &Entry) -> Change {
+        let mut change = Change {
+            dot: Some(entry.dot),
+            hlc: Some(entry.hlc),
+            local: entry.dot.replica == self.me,
+            ..Change::new(entry.key.clone(), ChangeKind::NoEffect)
+        };
+        let Some(is_first) = self.clock.cover(entry.dot) else { return change };
         self.generations += usize::from(is_first);
         self.protocol_min = self.protocol_min.max(entry.effect.protocol());
         if entry.dot.replica == self.me {
@@ -357,9 +356,18 @@ impl Replica {
             self.cells.add_pending_removal(&self.clock, &entry.key, dot);
         }
         self.cells.alter(&entry.key, |cell, delta| {
-            let replaced = cell.unleased_siblings(|dot| entry.removed.contains(dot));
-            (cell.apply(entry, is_removed, delta), replaced)
-        })
+            change.replaced = cell.unleased_siblings(|dot| entry.removed.contains(dot));
+            change.what = cell.apply(entry, is_removed, delta);
+            change.siblings = cell.siblings_after(&change.what);
+            change.kinds = cell.kinds().collect();
+        });
+        if self.cells.has_live_field(&entry.key) {
+            change.kinds.push(Kind::Map);
+        }
+        if is_removed {
+            change.mark_overwritten(&entry.effect);
+        }
+        change
     }
 }
 

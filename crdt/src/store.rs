@@ -251,6 +251,11 @@ impl CellStore {
         result
     }
 
+    /// Whether a key has a live field, even one whose lease is over.
+    pub(crate) fn has_live_field(&self, key: &Key) -> bool {
+        self.derived.fields > 0 && self.beneath(key).any(|(_, cell)| cell.is_live())
+    }
+
     fn index_conflict(&mut self, key: Key) {
         if self.has_conflict(&key, self.cell(&key)) {
             self.conflicts.insert(key);

@@ -12,7 +12,7 @@ use super::state::rows::{row_at, to_row};
 use chinwag_api::PastWrite;
 use chinwag_base::limits::{PAST_BYTES_MAX, PAST_TTL_MS};
 use chinwag_base::{Key, NodeId, ReservedPrefix, WallTime};
-use chinwag_crdt::Change;
+use chinwag_crdt::{Change, Hlc};
 use chinwag_os::fs::{private_options, rename, sync_dir};
 use chinwag_os::{clock, lock};
 use std::fs::{self, File};
@@ -90,7 +90,8 @@ impl Past {
     }
 
     /// Stores the values that `change` has replaced, unless its key is one of the daemon's own.
-    pub fn record(&self, now: WallTime, change: &Change) {
+    /// `is_transferred` means that a state transfer has brought the change.
+    pub fn record(&self, now: WallTime, change: &Change, is_transferred: bool) {
         if change.replaced.is_empty()
             || !self.0.is_recording
             || ReservedPrefix::of(change.key.as_str()).is_some()
@@ -98,7 +99,7 @@ impl Past {
             return;
         }
         let PastMemory { values, unsaved, unsaved_bytes } = &mut *lock(&self.0.memory);
-        values.record(now, change, |value| {
+        values.record(now, change, is_transferred, |value| {
             if *unsaved_bytes == 0 {
                 self.0.has_unsaved.notify_one();
             }
@@ -109,6 +110,16 @@ impl Past {
 
     /// The earlier values of `key` and their deletions, newest first. `name` names a writer.
     pub fn writes(&self, key: &Key, now: WallTime, name: impl Fn(&NodeId) -> String) -> Vec<PastWrite> {
+        self.timed_writes(key, now, name).into_iter().map(|(_, write)| write).collect()
+    }
+
+    /// Like [`Past::writes`], with the timestamps that order the writes to different keys.
+    pub fn timed_writes(
+        &self,
+        key: &Key,
+        now: WallTime,
+        name: impl Fn(&NodeId) -> String,
+    ) -> Vec<(Hlc, PastWrite)> {
         lock(&self.0.memory).values.writes(key, now, name)
     }
 

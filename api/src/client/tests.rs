@@ -26,6 +26,7 @@ fn change(key: &str) -> Change {
         field: vec![],
         what,
         origin: "a".into(),
+        transferred_from: None,
         age_ms: 0,
         was: vec![],
         concurrent: false,

@@ -90,6 +90,11 @@ impl HistoryArgs {
             ];
             out.table(&columns, &past.writes.iter().map(row).collect::<Vec<_>>(), |_| None)?;
         }
+        if past.writes.iter().any(|write| write.transferred) {
+            out.note(
+                "A state transfer skips the writes that this member has missed, so they aren't listed.",
+            )?;
+        }
         if !past.recording {
             out.note("This daemon keeps no earlier values, because its setting `past` is off.")?;
         }
@@ -126,7 +131,7 @@ fn change_row(change: &KeyChange) -> Vec<String> {
         printable(write.origin.as_deref().unwrap_or(UNKNOWN)).into_owned(),
         write.what.name().to_owned(),
         key_path(&change.key, &change.field),
-        was.unwrap_or_else(|| value(write)),
+        was.unwrap_or_else(|| value(write)) + transfer_note(write),
     ]
 }
 
@@ -139,6 +144,9 @@ fn omissions(found: &KeyChanges, query: &KeyChangesQuery) -> String {
         omitted.push("deleted and replaced values (the setting `past` is off)".to_owned());
     } else if found.cut {
         omitted.push("earlier values that this member no longer keeps".to_owned());
+    }
+    if found.changes.iter().any(|change| change.write.transferred) {
+        omitted.push("writes that a state transfer has skipped".to_owned());
     }
     if query.member.is_some() {
         omitted.push("deletions by an unknown writer".to_owned());
@@ -157,12 +165,14 @@ pub(super) async fn with_deletion(client: &Client, key: &str, field: &[String], 
     let writer = printable(write.origin.as_deref().unwrap_or("another member"));
     // The key may have returned since as a type without a history, so this names the value.
     let of_field = if field.is_empty() { String::new() } else { format!(" of {}", key_path(key, field)) };
+    let value = format!("the value {}{of_field}", quoted_value(was));
+    let reason = if write.transferred {
+        format!("a state transfer removed {value} {}", day_and_time(write.at_unix_ms))
+    } else {
+        format!("{writer} deleted {value} {}", written(write, day_and_time))
+    };
     Failure::new(failure.kind, failure.message)
-        .because(format!(
-            "{writer} deleted the value {}{of_field} {}",
-            quoted_value(was),
-            written(write, day_and_time)
-        ))
+        .because(reason)
         .hint(format!("chinwag history {}", key_arguments(key, field)))
 }
 
@@ -180,13 +190,21 @@ fn value(write: &PastWrite) -> String {
     write.what.value().map(quoted_value).unwrap_or_default() + note
 }
 
+fn transfer_note(write: &PastWrite) -> &'static str {
+    match (write.transferred, write.what.value()) {
+        (false, _) => "",
+        (true, Some(_)) => "  (until a state transfer)",
+        (true, None) => "  (found by a state transfer)",
+    }
+}
+
 fn row(write: &PastWrite) -> Vec<String> {
     vec![
         write.back.map_or_else(|| UNKNOWN.to_owned(), |back| back.to_string()),
         written(write, timestamp),
         printable(write.origin.as_deref().unwrap_or(UNKNOWN)).into_owned(),
         write.what.name().to_owned(),
-        value(write),
+        (value(write) + transfer_note(write)).trim_start().to_owned(),
     ]
 }
 

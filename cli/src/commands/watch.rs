@@ -6,6 +6,7 @@ use super::pattern::PatternArg;
 use crate::context::Context;
 use crate::exit::{Abort, until_output_closed};
 use crate::render::output::{Output, Tone};
+use crate::render::text::UNKNOWN;
 use crate::render::time::timestamp_ms;
 use crate::render::value::{change_value, key_path, quoted_value, summary};
 use chinwag_api::{AppliedOp, Change, Exit, Failure, Kind, Position, WatchItem, WatchQuery};
@@ -188,7 +189,7 @@ impl ColumnWidths {
     fn line(&mut self, change: &Change, at: &str) -> String {
         let key = key_path(&change.key, &change.field);
         let value = change_value(&change.what);
-        let origin = printable(&change.origin);
+        let origin = printable(if change.origin.is_empty() { UNKNOWN } else { &change.origin });
         let grow = |width: &mut usize, text: &str| *width = (*width).max(text.chars().count()).min(Self::MAX);
         grow(&mut self.key, &key);
         grow(&mut self.value, &value);
@@ -207,7 +208,10 @@ impl ColumnWidths {
         });
         let concurrent =
             (change.concurrent && !(is_merge && was.is_some())).then(|| "in conflict".to_owned());
-        let notes: Vec<String> = was.into_iter().chain(concurrent).collect();
+        let transfer = change.transferred_from.as_ref().map(|peer| {
+            format!("by a state transfer from {}, which skips the writes between", printable(peer))
+        });
+        let notes: Vec<String> = was.into_iter().chain(concurrent).chain(transfer).collect();
         if !notes.is_empty() {
             line += &format!("  {}", notes.join("; "));
         }

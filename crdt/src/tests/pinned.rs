@@ -120,9 +120,13 @@ fn digests_and_messages_are_unchanged() {
     world.converge();
     let after: Vec<String> = world.replicas.iter_mut().map(short).collect();
     let digest = world.replicas[0].digest().to_string();
-    // The digest is older than the field `replaced`.
-    let changes = Vec::from_iter(changes.into_iter().map(|change| Change { replaced: Vec::new(), ..change }));
-    let changes = format!("{changes:?}").replace(", replaced: []", "");
+    // The digest is older than the other fields of a change.
+    let describe = |change: &Change| {
+        let Change { key, dot, hlc, local, .. } = change;
+        let what = change.visible();
+        format!("Change {{ key: {key:?}, dot: {dot:?}, hlc: {hlc:?}, what: {what:?}, local: {local} }}")
+    };
+    let changes = format!("[{}]", Vec::from_iter(changes.iter().map(describe)).join(", "));
     let changes_digest = Digest::of("changes", changes.as_bytes()).to_string();
     let entries = Digest::of("entries", &encoded).to_string();
     assert!(pending_removals.iter().sum::<usize>() > 10, "{pending_removals:?}");

@@ -100,6 +100,32 @@ fn deletes_leave_no_tombstones() {
     }
 }
 
+#[test]
+fn a_write_that_was_deleted_before_it_arrived_is_not_reported_as_a_delete() {
+    let leased = |text| with_lease(LeaseDuration::Ms(1_000_000), set("k", text));
+    let was = vec![value("old")];
+    let hidden_set = ChangeKind::Set { value: value("new"), was, concurrent: false, shown: false };
+    for (first, second, expected) in [
+        (set("k", "old"), set("k", "new"), hidden_set.clone()),
+        (leased("old"), leased("new"), hidden_set),
+        (add("k", "same"), add("k", "same"), ChangeKind::Added { element: value("same") }),
+        (enable("k"), enable("k"), ChangeKind::Enabled),
+    ] {
+        let mut world = World::new(2);
+        let first = world.write(0, first).unwrap();
+        let second = world.write(0, second).unwrap();
+        let deletion = world.write(0, delete("k", None)).unwrap();
+        world.deliver(&first, 1);
+        world.deliver(&deletion, 1);
+
+        world.replicas[1].stage_remote((*second).clone(), NOON);
+        let change = world.replicas[1].commit().remove(0);
+        assert_eq!(change.what, expected);
+        assert!(matches!(change.visible(), ChangeKind::Deleted { survives: false, .. }), "{change:?}");
+        assert_eq!(world.replicas[1].get(&key("k")), None);
+    }
+}
+
 /// The reason not to cover removed dots: B removes A before A has arrived, and A had removed Z.
 /// If the clock already covered A, A would be dropped as a duplicate, and Z would stay forever.
 #[test]
@@ -120,7 +146,8 @@ fn an_entry_removed_before_arrival_still_applies_its_removals() {
     assert_eq!(world.replicas[2].pending_removals(), 1);
 
     let seen = deliver_and_get_change(&mut world, &a, 2);
-    assert_eq!(seen, ChangeKind::Deleted { kind: Kind::Register, was: vec![value("z")], survives: true });
+    let was = vec![value("z")];
+    assert_eq!(seen, ChangeKind::Set { value: value("a"), was, concurrent: false, shown: false });
     assert_eq!(world.replicas[2].pending_removals(), 0);
     world.converge();
     for at in 0..3 {
@@ -147,7 +174,11 @@ fn a_pending_removal_applies_within_one_batch() {
     let whats: Vec<ChangeKind> = changes.into_iter().map(|change| change.what).collect();
     assert_eq!(
         whats,
-        [ChangeKind::NoEffect, ChangeKind::NoEffect, ChangeKind::Incremented { by: 1, total: 1 }]
+        [
+            ChangeKind::NoEffect,
+            ChangeKind::Set { value: value("a"), was: vec![], concurrent: false, shown: false },
+            ChangeKind::Incremented { by: 1, total: 1 }
+        ]
     );
 }
 

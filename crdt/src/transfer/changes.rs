@@ -40,13 +40,16 @@ impl CellBeforeMerge {
         removed: &[Part],
         new: &[&Part],
         after: &Cell,
+        is_map: bool,
         changes: &mut Vec<Change>,
     ) {
         let mut replaced = std::mem::take(&mut self.replaced);
         let mut emit = |what, dot: Option<Dot>, hlc: Option<Hlc>| {
             // The first change is the register's, if it has lost a value.
             let replaced = std::mem::take(&mut replaced);
-            changes.push(Change { key: key.clone(), dot, hlc, what, replaced, local: false });
+            let siblings = after.siblings_after(&what);
+            let kinds = after.kinds().chain(is_map.then_some(Kind::Map)).collect();
+            changes.push(Change { dot, hlc, replaced, siblings, kinds, ..Change::new(key.clone(), what) });
         };
         register_changes(removed, new, after, &mut emit);
         self.set_changes(new, after, &mut emit);

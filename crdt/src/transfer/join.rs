@@ -141,7 +141,7 @@ impl CellStore {
             removed.iter().for_each(|part| cell.take(part, delta));
             new.iter().for_each(|part| cell.insert(Part::clone(part), delta));
         });
-        before.changes(key, removed, new, self.cell(key), changes);
+        before.changes(key, removed, new, self.cell(key), self.has_live_field(key), changes);
         // An element or a flag may have one dot whose lease is over and another that readers see.
         // `changes` doesn't report the loss of either dot, so the key is marked for re-reading.
         if !self.lease_index().lease_expired_dots(self.cell(key)).is_empty() {

@@ -589,7 +589,7 @@ impl Driver {
         if let Event::Gossip(Gossip::Applied { change, path, .. }) = event
             && !self.reporter.join_time().is_after(change, *path)
         {
-            self.past.record(wall, change);
+            self.past.record(wall, change, matches!(path, chinwag_gossip::Path::Transferred { .. }));
         }
         self.recorder.on_event(wall, event);
         self.reporter.on_event(clock::now(), wall, event, &self.node);

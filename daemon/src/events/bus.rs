@@ -346,6 +346,7 @@ mod tests {
             field: Vec::new(),
             what: AppliedOp::Set { value: value.into() },
             origin: "alpha".into(),
+            transferred_from: None,
             age_ms: 0,
             was: Vec::new(),
             concurrent: false,

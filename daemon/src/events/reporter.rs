@@ -23,7 +23,7 @@ use chinwag_api::Writes;
 use chinwag_api::event::Level;
 use chinwag_base::limits::LOG_LINES_PER_SECOND_MAX;
 use chinwag_base::{Moment, Name, NodeId, ReservedPrefix, WallTime};
-use chinwag_gossip::{Event as Gossip, Gossip as Replication};
+use chinwag_gossip::{Event as Gossip, Gossip as Replication, Path};
 use chinwag_membership::Event as Membership;
 use chinwag_node::{Event, Node};
 use chinwag_store::state::replaced::file_name;
@@ -137,7 +137,9 @@ impl Reporter {
                     .dot
                     .filter(|_| ReservedPrefix::of(change.key.as_str()).is_none() && !is_before_join)
                 {
-                    changes.iter().for_each(|seen| self.latest.push(dot, seen, &change.what, *age_ms));
+                    // A change without a writer is not this write's own effect.
+                    let written = changes.iter().filter(|seen| !seen.origin.is_empty());
+                    written.for_each(|seen| self.latest.push(dot, seen, &change.what, *age_ms));
                 }
                 self.events.bus().publish_changes(changes);
                 // Without debug logging the event is only counted, because building it takes longer than
@@ -152,7 +154,7 @@ impl Reporter {
                 }
                 // A file or a service is logged by its name, and not by its key.
                 let line = match ReservedPrefix::of(change.key.as_str()) {
-                    Some(ReservedPrefix::Files) => self.records.on_applied(change, replica),
+                    Some(ReservedPrefix::Files) => self.records.on_applied(change, *path, replica),
                     Some(ReservedPrefix::Services) => service_line(change),
                     _ => {
                         return self.writes.on_applied(
@@ -165,8 +167,11 @@ impl Reporter {
                     }
                 };
                 if let Some(line) = line {
-                    let author = author(change, *path).map(|author| self.name(&author));
-                    self.writes.log((now, at), line.with_some("from", author));
+                    // The line of an overwritten write reports a removal, which its author hasn't made.
+                    let author = author(change, *path).filter(|_| change.overwritten.is_none());
+                    let line = line.with_some("from", author.map(|author| self.name(&author)));
+                    let by = matches!(path, Path::Transferred { .. }).then_some("state-transfer");
+                    self.writes.log((now, at), line.with_some("by", by));
                 }
             }
             Event::Gossip(Gossip::VisibilityChanged { key, stored }) => {

@@ -14,7 +14,7 @@ use chinwag_api::past::CHANGES_MAX;
 use chinwag_api::{Failure, KeyChange, KeyChanges, KeyChangesQuery, PastWrite, Pattern};
 use chinwag_base::limits::{PAST_VALUES_MAX, QUERY_STEP_VALUES_MAX};
 use chinwag_base::{Key, WallTime};
-use chinwag_crdt::KeyContent;
+use chinwag_crdt::{Hlc, KeyContent};
 use chinwag_node::Node;
 use chinwag_os::clock;
 use std::collections::BTreeMap;
@@ -74,7 +74,7 @@ async fn scan_earlier_values(
         keys.retain(|key| pattern.matches(key.root_str()));
         let step = engine.query(move |_, reporter, _| {
             for key in keys {
-                selection.add_earlier(&key, &past.writes(&key, clock::wall(), |id| reporter.name(id)));
+                selection.add_earlier(&key, &past.timed_writes(&key, clock::wall(), |id| reporter.name(id)));
             }
             selection
         });
@@ -122,26 +122,31 @@ struct Selection {
     since_unix_ms: u64,
     writer: Option<String>,
     limit: usize,
-    /// By time, and then in the order of the scan, which has the older writes of a key first.
-    newest: BTreeMap<(u64, u64), KeyChange>,
+    /// By timestamp, which is higher than those of all writes that the writer had seen, even within one
+    /// millisecond. Equal ones are in the order of the scan, which has the older writes of a key first.
+    newest: BTreeMap<(Hlc, u64), KeyChange>,
     bytes: usize,
-    /// The time of the newest write that didn't fit. Older ones stay out too, so that the list has no holes.
-    dropped_unix_ms: u64,
+    /// The newest write that didn't fit. Older ones stay out too, so that the list has no holes.
+    dropped: Hlc,
     matches: u64,
     without_history: u64,
     is_cut: bool,
 }
 
 impl Selection {
-    fn add_earlier(&mut self, key: &Key, writes: &[PastWrite]) {
-        let last_kept = writes.iter().filter(|write| write.what.value().is_some()).nth(PAST_VALUES_MAX - 1);
-        self.is_cut |= last_kept.is_some_and(|oldest| oldest.at_unix_ms >= self.since_unix_ms);
+    fn add_earlier(&mut self, key: &Key, writes: &[(Hlc, PastWrite)]) {
+        let mut values = writes.iter().filter(|(_, write)| write.what.value().is_some());
+        let last_kept = values.nth(PAST_VALUES_MAX - 1);
+        self.is_cut |= last_kept.is_some_and(|(_, oldest)| oldest.at_unix_ms >= self.since_unix_ms);
         self.add(key, writes);
     }
 
     fn add_current(&mut self, key: &Key, content: &KeyContent, reporter: &Reporter) {
         match content {
-            KeyContent::Register { siblings, .. } => self.add(key, &current_writes(siblings, reporter)),
+            KeyContent::Register { siblings, .. } => {
+                let timestamps = siblings.iter().map(|sibling| sibling.hlc);
+                self.add(key, &Vec::from_iter(timestamps.zip(current_writes(siblings, reporter))));
+            }
             KeyContent::Conflict(all) => all.iter().for_each(|it| self.add_current(key, it, reporter)),
             KeyContent::Map(fields) => {
                 for (name, content) in fields {
@@ -154,36 +159,37 @@ impl Selection {
     }
 
     /// Adds the `writes` of one key, of which the newest is first.
-    fn add(&mut self, key: &Key, writes: &[PastWrite]) {
-        for (at, write) in writes.iter().enumerate().rev() {
+    fn add(&mut self, key: &Key, writes: &[(Hlc, PastWrite)]) {
+        for (at, (hlc, write)) in writes.iter().enumerate().rev() {
             if write.at_unix_ms < self.since_unix_ms || self.writer.is_some() && write.origin != self.writer {
                 continue;
             }
             self.matches += 1;
             let deleted = writes.get(at + 1).filter(|_| write.what.value().is_none());
-            if write.at_unix_ms >= self.dropped_unix_ms {
-                self.insert(KeyChange {
+            if *hlc >= self.dropped {
+                let change = KeyChange {
                     key: key.root_str().to_owned(),
                     field: key.fields().map(str::to_owned).collect(),
                     write: write.clone(),
-                    was: deleted.and_then(|old| old.what.value().cloned()),
-                });
+                    was: deleted.and_then(|(_, old)| old.what.value().cloned()),
+                };
+                self.insert(*hlc, change);
             }
         }
     }
 
-    fn insert(&mut self, change: KeyChange) {
+    fn insert(&mut self, hlc: Hlc, change: KeyChange) {
         let size = |change: &KeyChange| {
             let value = change.write.what.value().or(change.was.as_ref());
             change.key.len() + value.map_or(0, |value| value.as_bytes().len())
         };
         self.bytes += size(&change);
-        self.newest.insert((change.write.at_unix_ms, self.matches), change);
+        self.newest.insert((hlc, self.matches), change);
         while (self.newest.len() > self.limit || self.bytes > CELLS_PAGE_BYTES_MAX)
-            && let Some((_, oldest)) = self.newest.pop_first()
+            && let Some(((hlc, _), oldest)) = self.newest.pop_first()
         {
             self.bytes -= size(&oldest);
-            self.dropped_unix_ms = oldest.write.at_unix_ms;
+            self.dropped = hlc;
         }
     }
 }

@@ -55,6 +55,7 @@ pub(super) fn current_writes(current: &[Sibling], reporter: &Reporter) -> Vec<Pa
         at_unix_ms: sibling.hlc.millis(),
         current: true,
         concurrent: current.len() > 1,
+        transferred: false,
     };
     current.iter().map(describe).collect()
 }

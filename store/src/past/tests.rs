@@ -23,8 +23,8 @@ fn replace(past: &Past, ms: u64, key: &str, old: &str, new: Option<&str>) {
         None => ChangeKind::Deleted { kind: chinwag_crdt::Kind::Register, was, survives: false },
     };
     let replaced = vec![Sibling { value: value(old), hlc: Hlc::ZERO, dot: Dot::new(ReplicaId::ZERO, 1) }];
-    let change = Change { key: key.parse().unwrap(), dot: None, hlc: None, what, replaced, local: false };
-    past.record(NOON.plus_ms(ms), &change);
+    let change = Change { replaced, ..Change::new(key.parse().unwrap(), what) };
+    past.record(NOON.plus_ms(ms), &change, false);
 }
 
 fn writes(past: &Past, ms: u64, key: &str) -> Vec<String> {
@@ -132,6 +132,29 @@ fn a_damaged_file_loses_only_later_values_and_is_written_anew() {
             assert!(["new", "newa", "newba"].contains(&listed.as_str()), "{listed} at {at}");
         }
     }
+}
+
+#[test]
+fn the_file_keeps_whole_timestamps_and_the_mark_of_a_transfer() {
+    let dir = tempfile::tempdir().unwrap();
+    let past = open(&dir);
+    let value = Value::new(&b"old"[..]).unwrap();
+    let written = Hlc::new(NOON.unix_ms(), u16::MAX - 1);
+    let deleted = Hlc::new(NOON.unix_ms(), u16::MAX);
+    let dot = Dot::new(ReplicaId::ZERO, 1);
+    let what =
+        ChangeKind::Deleted { kind: chinwag_crdt::Kind::Register, was: vec![value.clone()], survives: false };
+    let replaced = vec![Sibling { value, hlc: written, dot }];
+    let key: Key = "k".parse().unwrap();
+    let by_transfer = Change { replaced, ..Change::new(key.clone(), what) };
+    past.record(NOON, &by_transfer, true);
+    past.record(NOON, &Change { dot: Some(dot), hlc: Some(deleted), ..by_transfer }, false);
+    past.close();
+
+    let writes = open(&dir).timed_writes(&key, NOON, NodeId::short);
+    let listed = Vec::from_iter(writes.iter().map(|(hlc, write)| (*hlc, write.transferred)));
+    let arrived = Hlc::new(NOON.unix_ms(), 0);
+    assert_eq!(listed, [(deleted, false), (written, false), (arrived, true), (written, true)]);
 }
 
 /// The file of the first release. Don't change it.

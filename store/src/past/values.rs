@@ -9,7 +9,7 @@
 use chinwag_api::{AppliedOp, PastWrite};
 use chinwag_base::limits::{PAST_BYTES_MAX, PAST_TTL_MS, PAST_VALUES_MAX};
 use chinwag_base::{Key, NodeId, Value, WallTime};
-use chinwag_crdt::{Change, ChangeKind};
+use chinwag_crdt::{Change, ChangeKind, Hlc};
 use serde::{Deserialize, Serialize};
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -27,11 +27,56 @@ pub struct PastValue {
     written: WallTime,
     /// When the value ended here, by this machine's clock.
     replaced: WallTime,
-    is_concurrent: bool,
+    details: Details,
     /// The writer and the time of the deletion that ended it.
     deletion: Option<Box<(Option<NodeId>, WallTime)>>,
     /// The number of other keys that were overwritten before it in the same second.
     earlier_keys: u32,
+}
+
+/// Two flags, and the logical counters of two timestamps, which order the writes of one millisecond.
+///
+/// They share one number because the first format had only the lowest bit here, as a `bool`. The encodings of
+/// both are equal, so a file of that format needs no conversion.
+#[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
+struct Details(u64);
+
+impl Details {
+    const CONCURRENT: u64 = 1;
+    const TRANSFERRED: u64 = 2;
+    const WRITTEN_SHIFT: u32 = 2;
+    const DELETED_SHIFT: u32 = Self::WRITTEN_SHIFT + u16::BITS;
+
+    fn new(is_concurrent: bool, is_transferred: bool, written: Hlc, deleted: Option<Hlc>) -> Self {
+        let mut bits = u64::from(written.logical()) << Self::WRITTEN_SHIFT;
+        if let Some(deleted) = deleted {
+            bits |= u64::from(deleted.logical()) << Self::DELETED_SHIFT;
+        }
+        if is_concurrent {
+            bits |= Self::CONCURRENT;
+        }
+        if is_transferred {
+            bits |= Self::TRANSFERRED;
+        }
+        Details(bits)
+    }
+
+    fn is_concurrent(self) -> bool {
+        self.0 & Self::CONCURRENT != 0
+    }
+
+    /// Whether a state transfer has ended the value.
+    fn is_transferred(self) -> bool {
+        self.0 & Self::TRANSFERRED != 0
+    }
+
+    fn written_logical(self) -> u16 {
+        (self.0 >> Self::WRITTEN_SHIFT) as u16
+    }
+
+    fn deleted_logical(self) -> u16 {
+        (self.0 >> Self::DELETED_SHIFT) as u16
+    }
 }
 
 impl PastValue {
@@ -62,18 +107,33 @@ pub(super) struct PastValues {
 
 impl PastValues {
     /// Stores the values that `change` has replaced, and passes each to `on_stored`.
-    pub(super) fn record(&mut self, now: WallTime, change: &Change, mut on_stored: impl FnMut(&PastValue)) {
-        let (new, is_concurrent) = match &change.what {
-            ChangeKind::Set { value, was, concurrent, .. } => (Some(value), *concurrent || was.len() > 1),
-            ChangeKind::Deleted { was, survives, .. } => (None, *survives || was.len() > 1),
-            _ => (None, false),
+    pub(super) fn record(
+        &mut self,
+        now: WallTime,
+        change: &Change,
+        is_transferred: bool,
+        mut on_stored: impl FnMut(&PastValue),
+    ) {
+        // An overwritten write only completes a deletion by another write, which is unknown.
+        let deleter = change.dot.zip(change.hlc).filter(|_| change.overwritten.is_none());
+        let (new, is_deletion, is_concurrent) = match change.visible() {
+            // The concurrent values of a transfer have replaced the old one, and have never met it.
+            ChangeKind::Set { value, was, concurrent, .. } => {
+                (Some(value), false, *concurrent && !is_transferred || was.len() > 1)
+            }
+            // Without a known delete, the surviving value may be the one that has replaced the old one.
+            ChangeKind::Deleted { was, survives, .. } => {
+                (None, deleter.is_some() || !survives, *survives || was.len() > 1)
+            }
+            _ => (None, true, false),
         };
         // A job that repeats its write would otherwise displace the real changes.
         let mut replaced = change.replaced.iter().filter(|old| Some(&old.value) != new).peekable();
         while let Some(old) = replaced.next() {
-            let deletion = (new.is_none() && replaced.peek().is_none()).then(|| {
-                let at = change.hlc.map_or(now, |hlc| WallTime::from_unix_ms(hlc.millis()));
-                Box::new((change.dot.map(|dot| dot.replica.node), at))
+            let has_deletion = is_deletion && replaced.peek().is_none();
+            let deleted = deleter.filter(|_| has_deletion).map(|(_, hlc)| hlc);
+            let deletion = has_deletion.then(|| {
+                Box::new((deleter.map(|(dot, _)| dot.replica.node), deleted.map_or(now, Hlc::wall)))
             });
             let value = PastValue {
                 key: change.key.clone(),
@@ -81,7 +141,7 @@ impl PastValues {
                 writer: old.dot.replica.node,
                 written: WallTime::from_unix_ms(old.hlc.millis()),
                 replaced: now,
-                is_concurrent,
+                details: Details::new(is_concurrent, is_transferred, old.hlc, deleted),
                 deletion,
                 earlier_keys: self.count_overwrite(&change.key, now),
             };
@@ -171,27 +231,38 @@ impl PastValues {
     }
 
     /// The values of `key` and their deletions, newest first, and without their numbers.
+    /// Each comes with its timestamp.
     pub(super) fn writes(
         &self,
         key: &Key,
         now: WallTime,
         name: impl Fn(&NodeId) -> String,
-    ) -> Vec<PastWrite> {
-        let write = |what, writer: Option<NodeId>, at: WallTime, concurrent| PastWrite {
-            back: None,
-            what,
-            origin: writer.as_ref().map(&name),
-            at_unix_ms: at.unix_ms(),
-            current: false,
-            concurrent,
-        };
+    ) -> Vec<(Hlc, PastWrite)> {
         let mut writes = Vec::new();
         for old in self.keys.get(key).into_iter().flatten().filter(|old| !old.has_expired(now)) {
+            let mut push = |what, writer: Option<NodeId>, at: WallTime, logical, concurrent| {
+                let write = PastWrite {
+                    back: None,
+                    what,
+                    origin: writer.as_ref().map(&name),
+                    at_unix_ms: at.unix_ms(),
+                    current: false,
+                    concurrent,
+                    transferred: old.details.is_transferred(),
+                };
+                writes.push((Hlc::new(at.unix_ms(), logical), write));
+            };
             if let Some((writer, at)) = old.deletion.as_deref() {
-                writes.push(write(AppliedOp::Del {}, *writer, *at, false));
+                push(AppliedOp::Del {}, *writer, *at, old.details.deleted_logical(), false);
             }
             let set = AppliedOp::Set { value: (&old.value).into() };
-            writes.push(write(set, Some(old.writer), old.written, old.is_concurrent));
+            push(
+                set,
+                Some(old.writer),
+                old.written,
+                old.details.written_logical(),
+                old.details.is_concurrent(),
+            );
         }
         writes
     }

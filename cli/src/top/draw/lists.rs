@@ -204,7 +204,8 @@ fn format_write(write: &LatestWrite) -> Vec<Span<'static>> {
         other => format!(" {other}"),
     };
     let value = cut(&value, 200);
-    vec![Span::raw(key), Span::styled(format!("{value} by {}", short(&write.origin)), FAINT)]
+    let transfer = if write.transferred { " (state transfer)" } else { "" };
+    vec![Span::raw(key), Span::styled(format!("{value} by {}{transfer}", short(&write.origin)), FAINT)]
 }
 
 /// Formats how many members have a write, or which members lack it.

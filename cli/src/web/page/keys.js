@@ -223,6 +223,8 @@ function earlier(page, key, version) {
         "td",
         write.back == null ? h("span.muted", "deleted") : h("code", isolated(brief(value(write), 200) || '""')),
         write.concurrent && h("span.muted", " · was in conflict"),
+        write.transferred &&
+          h("span.muted", write.back == null ? " · found by a state transfer" : " · until a state transfer"),
       ),
     );
   const argument = shell(key);
@@ -230,6 +232,8 @@ function earlier(page, key, version) {
     "section.block",
     h("h2", "Earlier values"),
     h("table.past", h("tbody", writes.map(row))),
+    writes.some((write) => write.transferred) &&
+      h("p.muted.note", "A state transfer skips the writes that this member has missed, so they aren't listed."),
     argument && h("p.muted.note", "To print one: ", h("code", isolated(command(page, `get ${argument} --back 1`)))),
   );
 }

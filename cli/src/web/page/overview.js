@@ -91,6 +91,7 @@ function latest(page) {
         h("code", isolated(path)),
         " ",
         h("span.muted", isolated((CHANGES[write.what] ?? (() => write.what))(write)), ` by ${write.origin}`),
+        write.transferred && h("span.muted", " (state transfer)"),
       ),
       h("span.end", replication(write, page.replies.writes.at)),
     );

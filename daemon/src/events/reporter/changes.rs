@@ -4,8 +4,8 @@ use super::hidden::HiddenCells;
 use crate::events::names::Names;
 use chinwag_api::{AppliedOp, Bytes, CellKind, Change, Count};
 use chinwag_base::limits::CHANGE_OLD_VALUES_BYTES_MAX;
-use chinwag_base::{Key, WallTime};
-use chinwag_crdt::{KeyContent, Kind, Replica};
+use chinwag_base::{Key, Value, WallTime};
+use chinwag_crdt::{ChangeKind, KeyContent, Kind, Replica};
 use chinwag_gossip::Path;
 use chinwag_store::convert::cell_kind;
 
@@ -49,8 +49,8 @@ impl ChangeFeed {
     }
 }
 
-/// Converts one change of the replica. A commit becomes visible atomically, so after concurrent writes the
-/// value is the one that `replica` has now.
+/// Converts one change of the replica. `replica` already has the later writes of the same commit, so it only
+/// tells which kinds a lease hides.
 fn convert(
     at: WallTime,
     change: &chinwag_crdt::Change,
@@ -59,7 +59,11 @@ fn convert(
     replica: &Replica,
     names: &Names,
 ) -> Vec<Change> {
-    use chinwag_crdt::ChangeKind as From;
+    use ChangeKind as From;
+    if let Some(removal) = &change.overwritten {
+        let steps = steps_of_overwritten(change, removal);
+        return steps.iter().flat_map(|step| convert(at, step, path, age_ms, replica, names)).collect();
+    }
     let mut was: Vec<Bytes> = Vec::new();
     let mut is_concurrent = false;
     let mut deleted = None;
@@ -71,12 +75,12 @@ fn convert(
         // The written value may have lost to a concurrent one, and a watch must show what a read returns.
         From::Set { value, was: replaced, .. } => {
             is_concurrent = true;
-            vec![winning_value(replica, &change.key, replaced.iter().chain([value]), &mut was)]
+            vec![winning_value(&change.siblings, replaced.iter().chain([value]), &mut was)]
         }
         // A concurrent value has survived the delete, so the key still exists.
         From::Deleted { kind: Kind::Register, was: removed, survives: true } => {
             is_concurrent = true;
-            vec![winning_value(replica, &change.key, removed, &mut was)]
+            vec![winning_value(&change.siblings, removed, &mut was)]
         }
         // Concurrently added elements remain. After a `del`, a client would drop those too.
         From::Deleted { kind: Kind::Set, was: removed, survives: true } => {
@@ -84,14 +88,13 @@ fn convert(
         }
         From::Deleted { kind: Kind::Flag, .. } => vec![AppliedOp::Disable {}],
         From::Deleted { kind, was: removed, .. } => {
-            // A later write of the same commit may have recreated the key, and has its own change.
             deleted = Some(cell_kind(*kind));
             was = removed.iter().map(Bytes::from).collect();
             vec![AppliedOp::Del {}]
         }
         From::Incremented { by, total } => vec![AppliedOp::Incr { by: Count(*by), count: Count(*total) }],
         // Increments that are concurrent with the reset remain.
-        From::Reset { taken, total } if replica.kinds(&change.key).contains(&Kind::Counter) => {
+        From::Reset { taken, total } if change.kinds.contains(&Kind::Counter) => {
             vec![AppliedOp::Incr { by: Count(taken.saturating_neg()), count: Count(*total) }]
         }
         From::Reset { .. } => vec![AppliedOp::Del {}],
@@ -107,13 +110,12 @@ fn convert(
         budget = budget.saturating_sub(value.as_bytes().len());
         fits
     });
-    let origin = match (change.dot, path) {
-        (Some(dot), _) => names.label(&dot.replica.node),
-        // A state transfer doesn't show which write has removed a value, so its sender is named.
-        (None, Path::Transferred { from }) => names.label(&from),
-        (None, _) => String::new(),
-    };
-    let kinds: Vec<CellKind> = replica.kinds(&change.key).into_iter().map(cell_kind).collect();
+    let origin = change.dot.map(|dot| names.label(&dot.replica.node)).unwrap_or_default();
+    let transferred_from =
+        if let Path::Transferred { from } = path { Some(names.label(&from)) } else { None };
+    let mut kinds = replica.kinds(&change.key);
+    kinds.retain(|kind| change.kinds.contains(kind));
+    let kinds: Vec<CellKind> = kinds.into_iter().map(cell_kind).collect();
     let to_change = |what: AppliedOp| Change {
         at_unix_ms: at.unix_ms(),
         key: change.key.root_str().to_owned(),
@@ -125,6 +127,7 @@ fn convert(
             .collect(),
         what,
         origin: origin.clone(),
+        transferred_from: transferred_from.clone(),
         age_ms,
         // Only the first of several changes lists the previous values.
         was: std::mem::take(&mut was),
@@ -134,33 +137,42 @@ fn convert(
     effects.into_iter().map(to_change).collect()
 }
 
-/// The winning value of a register after concurrent writes. The other values are added to `was`.
+/// What a watch shows of a write that was overwritten before it arrived, and has only made this `removal`.
+///
+/// For example, a member has the value 1, and receives the deletion of 2 before the write that has replaced 1
+/// by 2. A client must learn that the key is gone, but the writer of 2 has not deleted it. So the client
+/// receives the set, and then a deletion without a writer.
+fn steps_of_overwritten(change: &chinwag_crdt::Change, removal: &ChangeKind) -> Vec<chinwag_crdt::Change> {
+    let by_writer = |what| chinwag_crdt::Change { what, overwritten: None, ..change.clone() };
+    let by_unknown = |what| chinwag_crdt::Change { dot: None, ..by_writer(what) };
+    match (&change.what, removal) {
+        // This becomes a `merge`, as for a write that has lost to a concurrent one.
+        (_, ChangeKind::Deleted { kind: Kind::Register, survives: true, .. }) => {
+            vec![by_writer(removal.clone())]
+        }
+        (ChangeKind::Set { value, .. }, ChangeKind::Deleted { kind: Kind::Register, .. }) => {
+            let deletion =
+                ChangeKind::Deleted { kind: Kind::Register, was: vec![value.clone()], survives: false };
+            vec![by_writer(change.what.clone()), by_unknown(deletion)]
+        }
+        _ => vec![by_unknown(removal.clone())],
+    }
+}
+
+/// The first of a register's `siblings`, which wins. The others and the `removed` values are added to `was`.
 fn winning_value<'a>(
-    replica: &Replica,
-    key: &Key,
-    removed: impl IntoIterator<Item = &'a chinwag_base::Value>,
+    siblings: &'a [Value],
+    removed: impl IntoIterator<Item = &'a Value>,
     was: &mut Vec<Bytes>,
 ) -> AppliedOp {
-    let reads = match replica.get(key) {
-        Some(KeyContent::Conflict(reads)) => reads,
-        read => read.into_iter().collect(),
-    };
-    let register = reads.into_iter().find_map(|read| match read {
-        KeyContent::Register { value, siblings } => Some((value, siblings)),
-        _ => None,
-    });
-    let (winner, siblings) = register.map_or_else(Default::default, |(value, all)| (Some(value), all));
-    for value in removed.into_iter().cloned().chain(siblings.into_iter().map(|sibling| sibling.value)) {
-        let bytes = Bytes::from(&value);
-        if Some(value) != winner && !was.contains(&bytes) {
+    let winner = siblings.first().expect("a sibling, because the change has met another value");
+    for value in removed.into_iter().chain(siblings) {
+        let bytes = Bytes::from(value);
+        if value != winner && !was.contains(&bytes) {
             was.push(bytes);
         }
     }
-    match winner {
-        Some(value) => AppliedOp::Merge { value: (&value).into() },
-        // A later write of the same commit has deleted the register.
-        None => AppliedOp::Del {},
-    }
+    AppliedOp::Merge { value: winner.into() }
 }
 
 #[cfg(test)]

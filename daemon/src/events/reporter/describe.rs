@@ -198,6 +198,7 @@ impl<'a> Describer<'a> {
                 };
                 let line =
                     line.with("age_ms", *age_ms).with("path", json!(path)).with("op", op(&change.what));
+                let line = line.with_some("overwritten", change.overwritten.is_some().then_some(true));
                 // A log has more readers than the store, so it has values only for the history checkers of
                 // tests.
                 let line = if self.is_private { line.with_effect(&change.what) } else { line };

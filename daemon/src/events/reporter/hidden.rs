@@ -7,7 +7,7 @@
 //! cell, and sends them the difference from it.
 
 use chinwag_base::{Digest, Key, Value};
-use chinwag_crdt::{Change, ChangeKind, KeyContent, Kind, Replica};
+use chinwag_crdt::{Change, ChangeKind, KeyContent, Kind, Replica, Sibling};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// For each cell with values that an expired lease hides, the content that watching clients last received.
@@ -20,25 +20,34 @@ struct SentContent {
     /// The digest of the stored cell when `content` was sent, so that a commit with many entries for the cell
     /// is compared once.
     stored: Digest,
+    /// Whether the stored cell was known to be only a register.
+    is_register: bool,
 }
 
 impl HiddenCells {
     /// The changes to send to watching clients instead of `change`;
     /// `None` if the cell has no values with an expired lease.
     pub(super) fn on_applied(&mut self, change: &Change, replica: &Replica) -> Option<Vec<Change>> {
-        // Counters have no leases.
+        let sent = self.0.get(&change.key)?;
+        // Counters have no leases. The clients may already have the cell's other kinds as they are at the end
+        // of the commit.
         if matches!(change.what, ChangeKind::Incremented { .. } | ChangeKind::Reset { .. }) {
-            return None;
+            return Some(vec![Change { kinds: replica.kinds(&change.key), ..change.clone() }]);
         }
-        if self.0.get(&change.key)?.stored == replica.cell_digest(&change.key) {
+        if sent.stored == replica.cell_digest(&change.key) {
             return Some(Vec::new());
         }
+        if let Some(what) = sent.replacement(change) {
+            let (_, has_hidden) = replica.visible_cell(&change.key);
+            if !has_hidden {
+                // The clients now know the stored cell, so they receive each later write of the commit.
+                self.0.remove(&change.key);
+                return Some(vec![Change { what, ..change.clone() }]);
+            }
+        }
+        let dot = change.dot.filter(|_| change.overwritten.is_none());
         let visible = self.on_visibility_changed(&change.key, &[], replica).into_iter();
-        Some(
-            visible
-                .map(|one| Change { dot: change.dot, hlc: change.hlc, local: change.local, ..one })
-                .collect(),
-        )
+        Some(visible.map(|one| Change { dot, hlc: change.hlc, local: change.local, ..one }).collect())
     }
 
     /// The changes when values of a cell are hidden by an expired lease, or shown again.
@@ -56,20 +65,41 @@ impl HiddenCells {
                 stored.iter().flat_map(|stored| changes_between(Some(stored), content.as_ref())).collect()
             }
         };
+        let siblings = LeasedParts::of(content.as_ref()).siblings;
+        let siblings = Vec::from_iter(siblings.iter().map(|sibling| sibling.value.clone()));
         if has_hidden {
-            self.0.insert(key.clone(), SentContent { content, stored: replica.cell_digest(key) });
+            let is_register = matches!(stored.last(), Some(KeyContent::Register { .. }));
+            self.0
+                .insert(key.clone(), SentContent { content, stored: replica.cell_digest(key), is_register });
         }
-        effects
-            .into_iter()
-            .map(|what| Change {
-                key: key.clone(),
-                dot: None,
-                hlc: None,
-                what,
-                replaced: Vec::new(),
-                local: false,
-            })
-            .collect()
+        let to_change = |what| Change {
+            siblings: siblings.clone(),
+            kinds: replica.kinds(key),
+            ..Change::new(key.clone(), what)
+        };
+        effects.into_iter().map(to_change).collect()
+    }
+}
+
+impl SentContent {
+    /// What the clients see of `change`, if it replaces or deletes all values of the cell.
+    fn replacement(&self, change: &Change) -> Option<ChangeKind> {
+        if !self.is_register || change.overwritten.is_some() {
+            return None;
+        }
+        let was = Vec::from_iter(LeasedParts::of(self.content.as_ref()).value.cloned());
+        match &change.what {
+            ChangeKind::Set { value, concurrent: false, .. } => {
+                Some(ChangeKind::Set { value: value.clone(), was, concurrent: false, shown: true })
+            }
+            ChangeKind::Deleted { kind: Kind::Register, survives: false, .. } if was.is_empty() => {
+                Some(ChangeKind::NoEffect)
+            }
+            ChangeKind::Deleted { kind: Kind::Register, survives: false, .. } => {
+                Some(ChangeKind::Deleted { kind: Kind::Register, was, survives: false })
+            }
+            _ => None,
+        }
     }
 }
 
@@ -85,7 +115,7 @@ fn changes_between(before: Option<&KeyContent>, after: Option<&KeyContent>) -> V
             effects.push(ChangeKind::Set {
                 value: value.clone(),
                 was,
-                concurrent: after.has_siblings,
+                concurrent: after.siblings.len() > 1,
                 shown: true,
             });
         }
@@ -111,7 +141,7 @@ fn changes_between(before: Option<&KeyContent>, after: Option<&KeyContent>) -> V
 #[derive(Default)]
 struct LeasedParts<'a> {
     value: Option<&'a Value>,
-    has_siblings: bool,
+    siblings: &'a [Sibling],
     elements: BTreeSet<&'a Value>,
     is_on: bool,
 }
@@ -127,7 +157,7 @@ impl<'a> LeasedParts<'a> {
             match read {
                 KeyContent::Register { value, siblings } => {
                     parts.value = Some(value);
-                    parts.has_siblings = siblings.len() > 1;
+                    parts.siblings = siblings;
                 }
                 KeyContent::Set(elements) => parts.elements = elements.iter().collect(),
                 KeyContent::Flag => parts.is_on = true,

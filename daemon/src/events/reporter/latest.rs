@@ -40,6 +40,9 @@ impl LatestWrites {
     pub(crate) fn push(&mut self, dot: Dot, change: &Change, written: &ChangeKind, age_ms: u64) {
         // A watch gets the winner among concurrent values, which may be another member's.
         let (what, cut) = truncate_value(match (&change.what, written) {
+            (AppliedOp::Merge { .. }, ChangeKind::Set { value, concurrent: false, .. }) => {
+                AppliedOp::Set { value: value.into() }
+            }
             (AppliedOp::Merge { .. }, ChangeKind::Set { value, .. }) => {
                 AppliedOp::Merge { value: value.into() }
             }
@@ -53,6 +56,7 @@ impl LatestWrites {
             what,
             cut,
             origin: change.origin.clone(),
+            transferred: change.transferred_from.is_some(),
             on: 0,
             of: 0,
             after_ms: None,

@@ -8,9 +8,10 @@ use crate::events::LogEvent;
 use crate::events::names::Names;
 use chinwag_api::event::Level;
 use chinwag_base::limits::LOG_PENDING_MAX;
-use chinwag_base::{FileName, Key, Moment, WallTime};
+use chinwag_base::{FileName, Key, Moment, ReplicaId, WallTime};
 use chinwag_crdt::{Change, ChangeKind, Conflict, KeyContent, Replica};
 use chinwag_dht::{Event, RecordKey};
+use chinwag_gossip::Path;
 use chinwag_node::{Node, files};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -26,6 +27,15 @@ pub(super) struct RecordLog {
     records: BTreeMap<Key, Moment>,
     /// Names of files that have a new version.
     files: BTreeSet<FileName>,
+    last_put: Option<FilePut>,
+}
+
+/// The write that has named a version of a file. The same batch then removes the earlier versions.
+#[derive(Debug)]
+struct FilePut {
+    writer: Option<ReplicaId>,
+    name: FileName,
+    version: Key,
 }
 
 impl RecordLog {
@@ -39,21 +49,30 @@ impl RecordLog {
     }
 
     /// Returns the line for a change of a file's register, if the change puts or removes the file.
-    pub(super) fn on_applied(&mut self, change: &Change, replica: &Replica) -> Option<LogEvent> {
+    pub(super) fn on_applied(&mut self, change: &Change, path: Path, replica: &Replica) -> Option<LogEvent> {
+        let writer = change.dot.map(|dot| dot.replica);
         let named_by = |value| files::named_by(&change.key, value);
-        let (ChangeKind::Set { was, .. } | ChangeKind::Deleted { was, .. }) = &change.what else {
+        let (ChangeKind::Set { was, .. } | ChangeKind::Deleted { was, .. }) = change.visible() else {
             return None;
         };
-        if let ChangeKind::Set { value, .. } = &change.what
+        if let ChangeKind::Set { value, .. } = change.visible()
             && let Some((name, size)) = named_by(value)
         {
             self.files.extend((self.files.len() < LOG_PENDING_MAX).then(|| name.clone()));
             self.has_changed = true;
+            self.last_put = Some(FilePut { writer, name: name.clone(), version: change.key.clone() });
             return Some(file_line(Level::Info, "file.put", &name).with("bytes", size));
         }
         let (name, _) = was.iter().find_map(named_by)?;
-        // A put also removes the versions that it replaces.
-        files::versions(replica, &name).is_empty().then(|| file_line(Level::Info, "file.removed", &name))
+        // A put also removes the versions that it replaces. The replica can't show that, because it may have
+        // later puts and removals of the same commit. But it must serve for changes that arrive out of order.
+        let is_replaced = if matches!(path, Path::Transferred { .. }) || change.overwritten.is_some() {
+            !files::versions(replica, &name).is_empty()
+        } else {
+            let put = self.last_put.as_ref();
+            put.is_some_and(|put| put.writer == writer && put.name == name && put.version != change.key)
+        };
+        (!is_replaced).then(|| file_line(Level::Info, "file.removed", &name))
     }
 
     /// Returns the lines for the conflicts that still exist, if they have settled

@@ -30,6 +30,14 @@ pub(super) enum Priority {
     Normal,
 }
 
+/// How a write has reached this member. A summary counts each kind by itself.
+#[derive(Debug, Clone, Copy)]
+pub(super) enum WriteSource {
+    Local,
+    Received,
+    Transferred,
+}
+
 #[derive(Debug, Default)]
 pub(super) struct Throttle {
     /// The times of the lines that were logged in the last second.
@@ -53,10 +61,13 @@ struct DeferredLines {
 struct Writes {
     local: u64,
     received: u64,
+    transferred: u64,
     authors: BTreeSet<NodeId>,
     keys: Subjects,
     /// The line of the first write, which is logged if no other follows.
     first: Option<LogEvent>,
+    /// The number of other deferred lines that precede the first write.
+    position: usize,
 }
 
 /// Distinct names of keys, files or members. After [`LOG_NAMES_MAX`] names, `…` stands for the rest.
@@ -73,21 +84,29 @@ impl Subjects {
 
 impl Throttle {
     /// Returns the log line of a write if it may be logged now, and otherwise defers it.
-    /// `author` is `None` for a local write.
+    /// `author` is `None` for a local write, and for an unknown writer.
     pub(super) fn write(
         &mut self,
         now: Moment,
         key: &str,
+        source: WriteSource,
         author: Option<NodeId>,
         line: impl FnOnce() -> LogEvent,
     ) -> Option<LogEvent> {
         let Some(deferred) = self.defer(now, Priority::Normal) else { return Some(line()) };
         deferred.convergence = None;
         let writes = &mut deferred.writes;
-        *if author.is_some() { &mut writes.received } else { &mut writes.local } += 1;
+        match source {
+            WriteSource::Local => writes.local += 1,
+            WriteSource::Received => writes.received += 1,
+            WriteSource::Transferred => writes.transferred += 1,
+        }
         writes.authors.extend(author);
         writes.keys.add(key);
-        writes.first.get_or_insert_with(line);
+        if writes.first.is_none() {
+            writes.first = Some(line());
+            writes.position = deferred.others.len();
+        }
         None
     }
 
@@ -177,13 +196,18 @@ impl Throttle {
 impl DeferredLines {
     /// Removes up to `capacity` lines.
     fn take(&mut self, capacity: usize, names: &Names) -> Vec<LogEvent> {
-        let mut lines = Vec::new();
-        if capacity > 0 {
-            lines.extend(std::mem::take(&mut self.writes).into_line(names));
+        if capacity == 0 {
+            return Vec::new();
         }
-        let others = self.others.len().min(capacity - lines.len());
+        let position = self.writes.position;
+        let writes = std::mem::take(&mut self.writes).into_line(names);
+        let mut lines = Vec::new();
+        let others = self.others.len().min(capacity - usize::from(writes.is_some()));
         for (first, Subjects(more)) in self.others.drain(..others) {
             lines.push(first.with_some("more", Some(more).filter(|more| !more.is_empty())));
+        }
+        if let Some(writes) = writes {
+            lines.insert(position.min(others), writes);
         }
         if lines.len() < capacity {
             lines.extend(self.convergence.take());
@@ -194,12 +218,14 @@ impl DeferredLines {
 
 impl Writes {
     fn into_line(self, names: &Names) -> Option<LogEvent> {
-        if self.local + self.received <= 1 {
+        if self.local + self.received + self.transferred <= 1 {
             return self.first;
         }
         let some = |count: u64| Some(count).filter(|count| *count > 0);
         let line = LogEvent::new(Level::Info, "writes").with_some("local", some(self.local));
-        let line = line.with_some("received", some(self.received)).with_names("from", &self.authors, names);
+        let line = line.with_some("received", some(self.received));
+        let line =
+            line.with_some("transferred", some(self.transferred)).with_names("from", &self.authors, names);
         Some(line.with("keys", self.keys.0))
     }
 }
@@ -222,15 +248,19 @@ mod tests {
             assert!(throttle.line(now, Priority::Normal, line("file.put", "name", name)).is_none());
         }
         for key in (0..2 * LOG_NAMES_MAX).map(|n| n.to_string()) {
-            assert!(throttle.write(now, &key, None, || line("write.local", "key", &key)).is_none());
+            assert!(
+                throttle
+                    .write(now, &key, WriteSource::Local, None, || line("write.local", "key", &key))
+                    .is_none()
+            );
         }
         let lines = throttle.close(&Names::default());
         let fields: Vec<_> =
             lines.into_iter().map(|line| line.into_event(WallTime::default()).fields).collect();
         let keys: Vec<String> = (0..LOG_NAMES_MAX).map(|n| n.to_string()).chain(["…".into()]).collect();
         let expected = serde_json::json!([
-            {"local": 2 * LOG_NAMES_MAX, "keys": keys},
             {"name": "one", "more": ["two", "three"], "suppressed": 3},
+            {"local": 2 * LOG_NAMES_MAX, "keys": keys},
         ]);
         assert_eq!(serde_json::json!(fields), expected);
     }
@@ -259,7 +289,7 @@ mod tests {
                         logged.extend(throttle.flush(now, &names).into_iter().map(|line| (now, line)));
                         throttle.line(now, Priority::Urgent, named("sync.done"))
                     }
-                    _ => throttle.write(now, "k", None, || named("write.local")),
+                    _ => throttle.write(now, "k", WriteSource::Local, None, || named("write.local")),
                 };
                 logged.extend(line.map(|line| (now, line)));
             }

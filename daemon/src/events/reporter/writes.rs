@@ -3,8 +3,8 @@
 //! Each write appears once: in its own line, or in a one-second summary under load.
 //! The lines about records and files share the rate limit.
 
-use super::throttle::{Priority, Throttle};
-use super::{LogEvent, arrival_path};
+use super::LogEvent;
+use super::throttle::{Priority, Throttle, WriteSource};
 use crate::events::EventSink;
 use crate::events::names::{Names, key_as_arguments};
 use crate::events::reporter::effect::op;
@@ -58,7 +58,7 @@ impl WriteLog {
         names: &Names,
     ) {
         let adds = matches!(
-            change.what,
+            change.visible(),
             ChangeKind::Set { .. }
                 | ChangeKind::Added { .. }
                 | ChangeKind::Incremented { .. }
@@ -72,14 +72,21 @@ impl WriteLog {
             }
         }
         let author = author(change, path);
-        let name = if author.is_some() { "write.received" } else { "write.local" };
+        let (source, name, sender) = match path {
+            Path::Local => (WriteSource::Local, "write.local", None),
+            Path::Transferred { from } => (WriteSource::Transferred, "write.transferred", Some(from)),
+            _ => (WriteSource::Received, "write.received", None),
+        };
         let line = || {
-            let line = with_key(LogEvent::new(Level::Info, name), &change.key).with("op", op(&change.what));
-            let line = line.with_some("from", author.map(|author| names.label(&author)));
-            line.with_some("delay_ms", author.and(change.hlc).map(|_| age_ms))
+            with_key(LogEvent::new(Level::Info, name), &change.key)
+                .with("op", op(&change.what))
+                .with_some("from", author.map(|author| names.label(&author)))
+                .with_some("delay_ms", author.and(change.hlc).map(|_| age_ms))
+                .with_some("peer", sender.map(|sender| names.label(&sender)))
+                .with_some("overwritten", change.overwritten.is_some().then_some(true))
         };
         self.events.count(name);
-        if let Some(line) = self.throttle.write(now, change.key.root_str(), author, line) {
+        if let Some(line) = self.throttle.write(now, change.key.root_str(), source, author, line) {
             self.events.publish(at, line);
         }
     }
@@ -169,17 +176,17 @@ impl WriteLog {
     }
 }
 
-/// The member that made a write; `None` for a local one.
+/// The member that made a write. `None` for a local one, and for the removals and sums of a state transfer,
+/// which doesn't show their writers.
 pub(super) fn author(change: &Change, path: Path) -> Option<NodeId> {
-    // A state transfer doesn't show which write removed a value.
-    arrival_path(path).1.map(|peer| change.dot.map_or(peer, |dot| dot.replica.node))
+    change.dot.filter(|_| path != Path::Local).map(|dot| dot.replica.node)
 }
 
 /// The line for a write to the key of a service.
 pub(super) fn service_line(change: &Change) -> Option<LogEvent> {
     let line = LogEvent::new(Level::Info, "service.changed")
         .with("name", change.key.root_str().splitn(3, '/').last()?);
-    let status = match &change.what {
+    let status = match change.visible() {
         ChangeKind::Set { value, .. } => {
             let service: Service = serde_json::from_slice(value.as_bytes()).ok()?;
             service.checks.iter().map(|check| check.status).max().unwrap_or(HealthStatus::Passing).as_str()

@@ -92,6 +92,8 @@ impl Checker for Resurrection {
 impl Resurrection {
     fn apply(&mut self, host: Host, key: &Key, what: &ChangeKind, violations: &mut Vec<String>) {
         match what {
+            // The value was overwritten before it arrived, so it doesn't appear.
+            ChangeKind::Set { was, concurrent: false, shown: false, .. } => self.mark_removed(host, key, was),
             ChangeKind::Set { value, was, .. } => {
                 self.check_not_removed(host, key, [value], violations);
                 self.mark_removed(host, key, was);

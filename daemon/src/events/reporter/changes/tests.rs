@@ -161,6 +161,89 @@ fn a_watcher_does_not_keep_a_lease_expired_value_added_and_removed_in_one_commit
     ours.assert_mirrors(changes).unwrap();
 }
 
+fn set(text: &str) -> Op {
+    Op::Set { key: "k".parse().unwrap(), value: CellValue::new(text.as_bytes()).unwrap() }
+}
+
+fn delete() -> Op {
+    Op::Delete { key: "k".parse().unwrap(), kind: None }
+}
+
+impl WatchedReplica {
+    fn write(&mut self, op: Op) -> Entry {
+        self.replica.stage_local(&[op], NOW).unwrap();
+        let entry = (*self.replica.staged()[0]).clone();
+        self.replica.commit();
+        entry
+    }
+
+    /// Applies `entries` in one commit, and describes what a watch receives.
+    fn receive(&mut self, entries: &[&Entry]) -> Vec<String> {
+        for entry in entries {
+            self.replica.stage_remote((*entry).clone(), NOW);
+        }
+        let names = Names::default();
+        let path = Path::Synced { from: entries[0].dot.replica.node };
+        let mut seen = Vec::new();
+        for change in self.replica.commit() {
+            seen.extend(self.feed.on_applied(NOW, &change, path, 0, &self.replica, &names));
+        }
+        for (key, stored) in self.replica.take_keys_hidden_or_shown_by_leases() {
+            seen.extend(self.feed.on_visibility_changed(NOW, &key, &stored, &self.replica, &names));
+        }
+        seen.iter().map(describe).collect()
+    }
+}
+
+fn describe(change: &Change) -> String {
+    let mut words = vec![change.what.name()];
+    words.extend(change.what.value().and_then(Bytes::as_text));
+    words.extend(change.was.first().map(|_| "was"));
+    words.extend(change.was.iter().filter_map(Bytes::as_text));
+    words.extend(change.other_kinds.first().map(|_| "beside another kind"));
+    words.extend(change.origin.is_empty().then_some("by an unknown writer"));
+    words.join(" ")
+}
+
+#[test]
+fn each_write_of_a_commit_is_shown_with_the_state_directly_after_it() {
+    let [mut ada, mut bob, mut watched] = [1, 2, 3].map(WatchedReplica::new);
+    let early = ada.write(set("early"));
+    bob.write(set("draft"));
+    let late = bob.write(set("late"));
+    ada.receive(&[&late]);
+    let settled = ada.write(set("settled"));
+    let deleted = ada.write(delete());
+    let counted = ada.write(Op::Increment { key: "k".parse().unwrap(), by: 1 });
+    let reset = ada.write(delete());
+    let counted_again = ada.write(Op::Increment { key: "k".parse().unwrap(), by: 1 });
+
+    let seen = watched.receive(&[&early, &late, &settled, &deleted, &counted, &reset, &counted_again]);
+    assert_eq!(seen[..2], ["set early", "merge late was early"]);
+    assert!(seen[2].starts_with("set settled was") && !seen[2].contains("beside"), "{seen:?}");
+    assert_eq!(seen[3..], ["del was settled", "incr", "del", "incr"]);
+}
+
+#[test]
+fn each_write_of_a_commit_is_shown_after_a_hidden_value() {
+    let [mut absent, mut watched] = [1, 2].map(WatchedReplica::new);
+    let hidden = absent.write(Op::Leased { term: LeaseDuration::Ephemeral, op: Box::new(set("hidden")) });
+    let one = absent.write(set("one"));
+    let two = absent.write(set("two"));
+    watched.receive(&[&hidden]);
+    assert_eq!(watched.receive(&[&one, &two]), ["set one", "set two was one"]);
+}
+
+#[test]
+fn a_set_that_arrives_after_its_deletion_is_shown_as_a_set() {
+    let [mut writer, mut watched] = [1, 2].map(WatchedReplica::new);
+    let one = writer.write(set("one"));
+    let two = writer.write(set("two"));
+    let deleted = writer.write(delete());
+    assert_eq!(watched.receive(&[&one, &deleted]), ["set one"]);
+    assert_eq!(watched.receive(&[&two]), ["set two was one", "del was two by an unknown writer"]);
+}
+
 const NOW: WallTime = WallTime::from_unix_ms(1_700_000_000_000);
 
 #[derive(Debug, Clone)]
