@@ -17,6 +17,7 @@ mod registers;
 pub mod acknowledged;
 pub mod authorship;
 pub mod bounds;
+pub mod causality;
 pub mod chunks;
 pub mod convergence;
 pub mod counters;
@@ -44,6 +45,7 @@ mod history;
 pub use acknowledged::AcknowledgedWrites;
 pub use authorship::Authorship;
 pub use bounds::Bounds;
+pub use causality::Causality;
 pub use chunks::Chunks;
 pub use convergence::Convergence;
 pub use counters::Counters;
@@ -115,6 +117,7 @@ pub fn all(time_limits: TimeLimits) -> Checkers {
     Checkers::new(vec![
         Box::new(AcknowledgedWrites::default()),
         Box::new(Authorship::default()),
+        Box::new(Causality::default()),
         Box::new(Erasure::default()),
         Box::new(Denial::default()),
         Box::new(Eviction::default()),

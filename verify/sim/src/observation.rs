@@ -7,7 +7,7 @@
 
 use crate::plan::WaitFor;
 use chinwag_base::{Digest, Generation, Incarnation, Key, Moment, Value};
-use chinwag_crdt::{ChangeKind, KeyContent, Op};
+use chinwag_crdt::{ChangeKind, Clock, Dot, KeyContent, Op};
 use chinwag_dht::Id;
 use chinwag_membership::State;
 use serde::{Deserialize, Serialize};
@@ -253,6 +253,33 @@ pub enum Fact {
         /// Whether a client of this node wrote the entry.
         local: bool,
     },
+    /// The same event as `Applied`, with the write and its way, for the checker of causality.
+    Delivered(Delivery),
+    /// A host's disk has exactly these writes. Reported at each start, and after each state transfer.
+    ClockStored {
+        host: Host,
+        clock: Clock,
+    },
+    /// A node stores a part of a state transfer.
+    CellsReceived {
+        host: Host,
+        /// The sender, if it is known.
+        from: Option<Host>,
+        /// The clock of the transfer's context; empty if this part has none, or if it is unknown.
+        clock: Clock,
+    },
+    /// The log of a real daemon may lack events up to here, for example because the daemon was killed.
+    LogInterrupted {
+        host: Host,
+    },
+    /// The process that starts on this host is a hostile member.
+    HostileStarted {
+        host: Host,
+    },
+    /// A hostile member that invents `after` lists has pushed or relayed this write.
+    PastForged {
+        write: Dot,
+    },
     /// A read of one key on a running node.
     KeyRead {
         host: Host,
@@ -393,6 +420,41 @@ pub enum Fact {
         max: u64,
     },
     Ended,
+}
+
+/// A node's event about a key. The deliveries of one host are in the order of that host's events.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Delivery {
+    pub host: Host,
+    pub key: Key,
+    pub what: ChangeKind,
+    /// The write that caused the change; `None` if a state transfer doesn't show it.
+    pub write: Option<Dot>,
+    pub source: Source,
+}
+
+/// The way by which a write has reached a node.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Source {
+    /// The node has made the write.
+    Local,
+    /// The writer has pushed the write, directly or along the tree.
+    Push,
+    /// The node has fetched the write from this peer's log.
+    Fetch(Host),
+    /// This peer has sent the write's effect in a state transfer.
+    Transfer(Host),
+}
+
+impl fmt::Display for Source {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Source::Local => write!(f, "local"),
+            Source::Push => write!(f, "pushed"),
+            Source::Fetch(peer) => write!(f, "fetched from {peer}"),
+            Source::Transfer(peer) => write!(f, "transferred from {peer}"),
+        }
+    }
 }
 
 /// The cause of a process's end.

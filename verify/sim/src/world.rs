@@ -7,6 +7,7 @@
 
 mod circuits;
 mod clients;
+mod deliveries;
 mod disk;
 mod events;
 mod faults;
@@ -505,6 +506,9 @@ impl World {
         }
         machine.disk.commit(first, rows);
         self.archive_durable(host, rows);
+        if rows.contains(&Row::TransferCompleted) {
+            self.report_stored_clock(host);
+        }
         self.count("commits");
         let saved = self.saved.remove(&host).unwrap_or_default();
         let before = self.values_at_risk(host, rows);
@@ -669,6 +673,7 @@ impl World {
             Output::Close { peer } => self.close(host, peer),
             Output::Persist { batch, first, rows, replaced } => {
                 self.track_replaced(host, &replaced);
+                self.on_commit_begun(host, &rows, node);
                 let at = self.now + self.draw_fsync_duration(host);
                 self.machines[host.index()].unsynced = Some((first, rows.clone()));
                 self.queue.put(at, SimEvent::LogWritten { host, process, batch, first, rows });

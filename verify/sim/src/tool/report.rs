@@ -3,6 +3,7 @@
 use crate::args::Args;
 use crate::sweep::SeedResult;
 use chinwag_sim::checkers::Violation;
+use chinwag_sim::checkers::causality::{WRITES_EXEMPT, WRITES_IN_ORDER};
 use chinwag_sim::metrics::{Metrics, Percentiles};
 use chinwag_sim::plan::Plan;
 use chinwag_sim::run::Outcome;
@@ -90,6 +91,16 @@ fn append_metrics(text: &mut String, metrics: &Metrics) {
         "  false deaths {}, false suspicions {}",
         metrics.false_deaths, metrics.false_suspicions
     );
+}
+
+/// Appends how many received writes were judged for their order, and how many were exempt.
+fn append_causality(text: &mut String, checked: &Tally) {
+    let count = |name: &str| checked.get(name).copied().unwrap_or(0);
+    let exempt: u64 = WRITES_EXEMPT.into_iter().map(count).sum();
+    let _ = writeln!(text, "causality: {} {WRITES_IN_ORDER}, {exempt} exempt", count(WRITES_IN_ORDER));
+    for name in WRITES_EXEMPT.into_iter().filter(|name| count(name) > 0) {
+        let _ = writeln!(text, "  {} {name}", count(name));
+    }
 }
 
 fn append_tally(text: &mut String, title: &str, tally: &Tally) {
@@ -215,6 +226,7 @@ impl Summary {
         if let Some(hosts) = Percentiles::of(&self.hosts) {
             let _ = writeln!(text, "hosts: {} in the median, {} at most", hosts.median, hosts.max);
         }
+        append_causality(&mut text, &self.checked);
         for (seed, failed) in &self.failed {
             let _ = writeln!(
                 text,

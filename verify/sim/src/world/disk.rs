@@ -70,6 +70,10 @@ impl Disk {
         self.state.checkpoint(checkpoint.clone(), cut);
     }
 
+    pub(crate) fn clock(&self) -> &Clock {
+        &self.covers
+    }
+
     /// Whether the disk contains the write `dot`, or the effect of that write.
     pub(crate) fn holds(&self, dot: Dot) -> bool {
         self.covers.covers(dot)

@@ -137,6 +137,7 @@ impl World {
                 if let chinwag_crdt::ChangeKind::Set { concurrent: true, .. } = change.what {
                     self.count("concurrent_writes");
                 }
+                self.report_delivery(host, &change, path);
                 let local = path == Path::Local;
                 self.observe(Fact::Applied { host, key: change.key, what: change.what, local });
             }

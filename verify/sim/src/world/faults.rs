@@ -137,6 +137,10 @@ impl World {
         machine.tick_at = None;
         self.count(if before == ProcessState::NotStarted { "starts" } else { "restarts" });
         self.observe(Fact::Started { host });
+        if self.plan.is_hostile(host) {
+            self.observe(Fact::HostileStarted { host });
+        }
+        self.report_stored_clock(host);
         self.machines[host.index()].named.clear();
         if before == ProcessState::Off(Stop::PowerCut) {
             self.reset_stale_connections(host);
@@ -205,6 +209,7 @@ impl World {
         } else if batch.is_some() || !changes.is_empty() {
             self.count("unsynced_writes_lost");
         }
+        self.report_last_writes(host);
         let machine = &mut self.machines[host.index()];
         // The daemon stores the ages of leases and records periodically and at a clean shutdown, so after a
         // crash they may be outdated.

@@ -8,11 +8,12 @@ use super::sim_event::{ConnectionId, ProcessId, SimEvent};
 use crate::observation::{Host, Request, Stop};
 use crate::plan::{Plan, WaitFor};
 use chinwag_base::{Address, Grant, Keypair, Moment, Name, NodeId, OverlayId, Role, WallTime};
-use chinwag_crdt::{Dot, Row};
+use chinwag_crdt::{Dot, Entry, Row};
 use chinwag_dht::{Change, Id};
 use chinwag_gossip::Gossip;
 use chinwag_node::Node;
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use std::time::Duration;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -99,6 +100,8 @@ pub(crate) struct Machine {
     /// Commits in progress, not known to be durable.
     pub(crate) unsynced: Option<(u64, Vec<Row>)>,
     pub(crate) unsynced_records: Vec<(Id, Change)>,
+    /// The own writes in the latest commit, until the node reports them as applied.
+    pub(crate) unreported_writes: Vec<Arc<Entry>>,
 }
 
 /// The root key of every simulated overlay.
@@ -174,6 +177,7 @@ impl Machine {
             handoff_wait: None,
             unsynced: None,
             unsynced_records: Vec::new(),
+            unreported_writes: Vec::new(),
         }
     }
 
