@@ -52,6 +52,7 @@ mod merged_log;
 mod offline;
 mod offline_members;
 mod operations;
+mod order;
 mod past;
 mod paths;
 mod process_env;

@@ -4,11 +4,11 @@
 //! `--log-private`, which adds values and generations. Entries that no checker needs are skipped.
 //! The last entries of a killed process may be missing.
 
-use chinwag_base::{Generation, Incarnation, Moment, Value};
-use chinwag_crdt::{ChangeKind, Kind};
+use chinwag_base::{Digest, Generation, Incarnation, Moment, NodeId, ReplicaId, Value};
+use chinwag_crdt::{ChangeKind, Clock, Dot, Kind};
 use chinwag_harness::LogEvent;
 use chinwag_membership::State;
-use chinwag_sim::observation::{Answer, Fact, Host, Observation};
+use chinwag_sim::observation::{Answer, Delivery, Fact, Host, Observation, Source};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// An observed event (`Fact`) with its time and a tiebreak for equal times,
@@ -90,8 +90,45 @@ pub(crate) struct Reader<'a> {
 }
 
 impl Reader<'_> {
-    /// The fact in a log entry, if a checker needs it.
-    pub(crate) fn read(&self, entry: &LogEvent) -> Option<TimedFact> {
+    /// The facts in a log entry that a checker needs.
+    pub(crate) fn read(&self, entry: &LogEvent) -> Vec<TimedFact> {
+        let facts = self.state_fact(entry).into_iter().chain(self.order_fact(entry));
+        facts.map(|fact| TimedFact { at_unix_ms: entry.at_unix_ms, tiebreak: Tiebreak::Log, fact }).collect()
+    }
+
+    /// The fact for the checker of causality.
+    fn order_fact(&self, entry: &LogEvent) -> Option<Fact> {
+        let host = self.host;
+        match entry.event.as_str() {
+            "write.applied" => {
+                let sender = || (self.host_of)(entry.field("from"));
+                let source = match entry.field("path") {
+                    "local" => Source::Local,
+                    "synced" => Source::Fetch(sender()?),
+                    "transferred" => Source::Transfer(sender()?),
+                    _ => Source::Push,
+                };
+                let key = entry.field("key").parse().ok()?;
+                let what = self.change_kind(entry)?;
+                Some(Fact::Delivered(Delivery {
+                    host,
+                    key,
+                    what,
+                    write: parse_dot(entry.field("dot")),
+                    source,
+                }))
+            }
+            "transfer.progress" | "transfer.done" => Some(Fact::CellsReceived {
+                host,
+                from: (self.host_of)(entry.field("peer")),
+                clock: Clock::new(),
+            }),
+            _ => None,
+        }
+    }
+
+    /// The fact for the other checkers.
+    fn state_fact(&self, entry: &LogEvent) -> Option<Fact> {
         let fact = match entry.event.as_str() {
             "member.joined" | "member.alive" => self.member_fact(entry, State::Alive)?,
             "member.suspect" => self.member_fact(entry, State::Suspect)?,
@@ -108,7 +145,7 @@ impl Reader<'_> {
             },
             _ => return None,
         };
-        Some(TimedFact { at_unix_ms: entry.at_unix_ms, tiebreak: Tiebreak::Log, fact })
+        Some(fact)
     }
 
     fn member_fact(&self, entry: &LogEvent, state: State) -> Option<Fact> {
@@ -163,6 +200,14 @@ impl Reader<'_> {
         let values = entry.fields.get("was").and_then(|was| was.as_array()).into_iter().flatten();
         values.filter_map(|value| Value::new(value.as_str()?.as_bytes()).ok()).collect()
     }
+}
+
+/// A log has only the end of a writer's id, so the hash of the writer's text stands in for the id.
+fn parse_dot(text: &str) -> Option<Dot> {
+    let (writer, counter) = text.rsplit_once(':')?;
+    let hash = Digest::of("writer", writer.as_bytes()).to_bytes();
+    let node = NodeId::from_bytes(std::array::from_fn(|at| hash[at % hash.len()]));
+    Some(Dot::new(ReplicaId { node, generation: Generation::new(0) }, counter.parse().ok()?))
 }
 
 fn bool_field(entry: &LogEvent, field: &str) -> bool {

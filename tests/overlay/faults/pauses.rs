@@ -1,12 +1,13 @@
 //! SIGSTOP and SIGCONT while clients write, as on a suspended laptop or a machine that swaps.
 
-use super::recorder::Recorder;
+use super::recorder::{Recorder, assert_causal_order};
 use super::rng::Rng;
 use super::workload::{Load, check_converged, logged_down_declarations};
 use crate::faults::history::Answer;
 use chinwag_harness::settings::is_long_run;
-use chinwag_harness::{TIMEOUT, TestEnv};
+use chinwag_harness::{Daemon, TIMEOUT, TestEnv, del, set, wait_converged};
 use chinwag_sim::observation::Host;
+use std::cell::Cell;
 use std::time::{Duration, Instant};
 
 /// Maximum length of a pause: long enough for the paused member to be declared down.
@@ -47,4 +48,44 @@ async fn repeated_pauses_lose_no_write_and_no_running_member_is_declared_down() 
     );
     assert!(writes > 0 && pauses > 0);
     assert!(dead.iter().all(|(_, member)| member != "alpha"), "{dead:?}");
+}
+
+/// Reads and writes the keys that all members share, until `is_over`.
+async fn read_and_write(daemon: &Daemon, is_over: &Cell<bool>) {
+    let mut step = 0;
+    while !is_over.get() {
+        step += 1;
+        let key = format!("shared/{}", step % 5);
+        let exists = daemon.get(&key).await.is_ok();
+        let op =
+            if exists && step % 7 == 0 { del(key) } else { set(key, &format!("{}-{step}", daemon.name)) };
+        // A request to a paused daemon may time out, and another member may have deleted the key.
+        let _may_fail = daemon.write(vec![op]).await;
+        tokio::time::sleep(Duration::from_millis(10)).await;
+    }
+}
+
+#[tokio::test]
+#[ignore = "slow"]
+async fn busy_members_that_are_paused_at_random_show_each_write_after_its_past() {
+    let mut rng = Rng::from_env();
+    let env = TestEnv::new();
+    let daemons = env.overlay(["alpha", "beta", "gamma", "delta"]).await;
+    let is_over = Cell::new(false);
+    let pause_at_random = async {
+        let duration = Duration::from_secs(if is_long_run() { 60 } else { 12 });
+        let started = Instant::now();
+        while started.elapsed() < duration {
+            let paused = &daemons[rng.number_below(4) as usize];
+            paused.pause();
+            tokio::time::sleep(Duration::from_millis(rng.number_below(2 * PAUSE_MS_MAX))).await;
+            paused.resume();
+            tokio::time::sleep(Duration::from_millis(rng.number_below(RUN_MS_MAX))).await;
+        }
+        is_over.set(true);
+    };
+    let [alpha, beta, gamma, delta] = daemons.each_ref().map(|daemon| read_and_write(daemon, &is_over));
+    tokio::join!(pause_at_random, alpha, beta, gamma, delta);
+    wait_converged(&daemons.each_ref()).await;
+    assert!(assert_causal_order(&daemons.each_ref()) > 0);
 }

@@ -7,7 +7,8 @@ use chinwag_base::{Digest, Generation, Key, NodeId, ReplicaId, Value};
 use chinwag_crdt::{Dot, Hlc, KeyContent, Op, Sibling};
 use chinwag_harness::{Daemon, TIMEOUT, wait_converged};
 use chinwag_membership::State;
-use chinwag_sim::checkers::{self, TimeLimits};
+use chinwag_sim::checkers::causality::WRITES_IN_ORDER;
+use chinwag_sim::checkers::{self, Causality, Checkers, TimeLimits};
 use chinwag_sim::observation::{Answer, Fact, Host, Request, Stop};
 use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex, MutexGuard};
@@ -89,6 +90,7 @@ impl Recorder {
     /// Records that a daemon has been killed.
     pub(crate) fn record_kill(&self, host: Host) {
         self.record(Fact::Stopped { host, how: Stop::Killed });
+        self.record(Fact::LogInterrupted { host });
     }
 
     /// Records that a daemon is about to be paused.
@@ -149,9 +151,13 @@ impl Recorder {
             "the simulator's checkers saw {}; {removed} answers had no log entry",
             looked_at.join(", ")
         );
-        for required in
-            ["register writes compared", "counters compared", "elements compared", "digests compared"]
-        {
+        for required in [
+            "register writes compared",
+            "counters compared",
+            "elements compared",
+            "digests compared",
+            WRITES_IN_ORDER,
+        ] {
             assert!(checkers.coverage().any(|(what, count)| what == required && count > 0), "no {required}");
         }
     }
@@ -160,7 +166,7 @@ impl Recorder {
     fn logs(daemons: &[&Daemon], host: usize, daemon: &Daemon) -> Vec<TimedFact> {
         let host_of = |name: &str| daemons.iter().position(|d| d.name == name).map(|n| Host(n as u32));
         let reader = log::Reader { host: Host(host as u32), host_of: &host_of };
-        daemon.all_events().iter().filter_map(|entry| reader.read(entry)).collect()
+        daemon.all_events().iter().flat_map(|entry| reader.read(entry)).collect()
     }
 
     async fn record_final_state(&self, daemons: &[&Daemon], host: usize) {
@@ -182,6 +188,18 @@ impl Recorder {
             self.record(Fact::KeyRead { host: at, key, read });
         }
     }
+}
+
+/// Runs only the checker of causality on the logs of all `daemons`, of which none may have been killed.
+/// Returns the number of received writes that it has found in order.
+pub(crate) fn assert_causal_order(daemons: &[&Daemon]) -> u64 {
+    let logs = daemons.iter().enumerate().flat_map(|(host, daemon)| Recorder::logs(daemons, host, daemon));
+    let mut checkers = Checkers::new(vec![Box::new(Causality::default())]);
+    log::sort_by_time(logs.collect()).iter().for_each(|observation| checkers.observe(observation));
+    let violations = checkers.violations();
+    assert!(violations.is_empty(), "{} violations, the first: {:#?}", violations.len(), violations[0]);
+    eprintln!("the checker saw {:?}", Vec::from_iter(checkers.coverage().filter(|(_, count)| *count > 0)));
+    checkers.coverage().filter(|(what, _)| *what == WRITES_IN_ORDER).map(|(_, count)| count).sum()
 }
 
 /// A daemon's value for a key.
