@@ -24,59 +24,16 @@ pub struct PastValue {
     key: Key,
     value: Value,
     writer: NodeId,
-    written: WallTime,
+    written: Hlc,
     /// When the value ended here, by this machine's clock.
     replaced: WallTime,
-    details: Details,
+    is_concurrent: bool,
+    /// Whether a state transfer has ended the value.
+    is_transferred: bool,
     /// The writer and the time of the deletion that ended it.
-    deletion: Option<Box<(Option<NodeId>, WallTime)>>,
+    deletion: Option<Box<(Option<NodeId>, Hlc)>>,
     /// The number of other keys that were overwritten before it in the same second.
     earlier_keys: u32,
-}
-
-/// Two flags, and the logical counters of two timestamps, which order the writes of one millisecond.
-///
-/// They share one number because the first format had only the lowest bit here, as a `bool`. The encodings of
-/// both are equal, so a file of that format needs no conversion.
-#[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
-struct Details(u64);
-
-impl Details {
-    const CONCURRENT: u64 = 1;
-    const TRANSFERRED: u64 = 2;
-    const WRITTEN_SHIFT: u32 = 2;
-    const DELETED_SHIFT: u32 = Self::WRITTEN_SHIFT + u16::BITS;
-
-    fn new(is_concurrent: bool, is_transferred: bool, written: Hlc, deleted: Option<Hlc>) -> Self {
-        let mut bits = u64::from(written.logical()) << Self::WRITTEN_SHIFT;
-        if let Some(deleted) = deleted {
-            bits |= u64::from(deleted.logical()) << Self::DELETED_SHIFT;
-        }
-        if is_concurrent {
-            bits |= Self::CONCURRENT;
-        }
-        if is_transferred {
-            bits |= Self::TRANSFERRED;
-        }
-        Details(bits)
-    }
-
-    fn is_concurrent(self) -> bool {
-        self.0 & Self::CONCURRENT != 0
-    }
-
-    /// Whether a state transfer has ended the value.
-    fn is_transferred(self) -> bool {
-        self.0 & Self::TRANSFERRED != 0
-    }
-
-    fn written_logical(self) -> u16 {
-        (self.0 >> Self::WRITTEN_SHIFT) as u16
-    }
-
-    fn deleted_logical(self) -> u16 {
-        (self.0 >> Self::DELETED_SHIFT) as u16
-    }
 }
 
 impl PastValue {
@@ -131,17 +88,18 @@ impl PastValues {
         let mut replaced = change.replaced.iter().filter(|old| Some(&old.value) != new).peekable();
         while let Some(old) = replaced.next() {
             let has_deletion = is_deletion && replaced.peek().is_none();
-            let deleted = deleter.filter(|_| has_deletion).map(|(_, hlc)| hlc);
-            let deletion = has_deletion.then(|| {
-                Box::new((deleter.map(|(dot, _)| dot.replica.node), deleted.map_or(now, Hlc::wall)))
+            let deletion = has_deletion.then(|| match deleter {
+                Some((dot, hlc)) => Box::new((Some(dot.replica.node), hlc)),
+                None => Box::new((None, Hlc::new(now.unix_ms(), 0))),
             });
             let value = PastValue {
                 key: change.key.clone(),
                 value: old.value.clone(),
                 writer: old.dot.replica.node,
-                written: WallTime::from_unix_ms(old.hlc.millis()),
+                written: old.hlc,
                 replaced: now,
-                details: Details::new(is_concurrent, is_transferred, old.hlc, deleted),
+                is_concurrent,
+                is_transferred,
                 deletion,
                 earlier_keys: self.count_overwrite(&change.key, now),
             };
@@ -240,29 +198,23 @@ impl PastValues {
     ) -> Vec<(Hlc, PastWrite)> {
         let mut writes = Vec::new();
         for old in self.keys.get(key).into_iter().flatten().filter(|old| !old.has_expired(now)) {
-            let mut push = |what, writer: Option<NodeId>, at: WallTime, logical, concurrent| {
+            let mut push = |what, writer: Option<NodeId>, at: Hlc, concurrent| {
                 let write = PastWrite {
                     back: None,
                     what,
                     origin: writer.as_ref().map(&name),
-                    at_unix_ms: at.unix_ms(),
+                    at_unix_ms: at.millis(),
                     current: false,
                     concurrent,
-                    transferred: old.details.is_transferred(),
+                    transferred: old.is_transferred,
                 };
-                writes.push((Hlc::new(at.unix_ms(), logical), write));
+                writes.push((at, write));
             };
             if let Some((writer, at)) = old.deletion.as_deref() {
-                push(AppliedOp::Del {}, *writer, *at, old.details.deleted_logical(), false);
+                push(AppliedOp::Del {}, *writer, *at, false);
             }
             let set = AppliedOp::Set { value: (&old.value).into() };
-            push(
-                set,
-                Some(old.writer),
-                old.written,
-                old.details.written_logical(),
-                old.details.is_concurrent(),
-            );
+            push(set, Some(old.writer), old.written, old.is_concurrent);
         }
         writes
     }
