@@ -195,7 +195,7 @@ impl Folded {
         let mut subjects = self.subjects.clone();
         if self.is_write() {
             // A key that was written repeatedly is counted at the place of its first write.
-            subjects.sort_by_key(|subject| self.subjects.iter().position(|first| first == subject));
+            subjects.sort_by_cached_key(|subject| self.subjects.iter().position(|first| first == subject));
         } else {
             subjects.sort();
         }
