@@ -4,7 +4,8 @@
 //! after handshakes and admission, or, if the process is dead, by its kernel, which refuses over TCP and is
 //! silent over QUIC. A node is informed of the first connection to a peer and of the end of the last one. A
 //! connection from a peer that has restarted, or has lost its end of the last connection, ends that one:
-//! admission shows another instance number.
+//! admission shows another instance number. Any other new connection to a connected peer replaces the one in
+//! use, which is silent or relayed, and both nodes are informed of that.
 
 use super::World;
 use super::machine::{Link, ProcessState};
@@ -166,10 +167,9 @@ impl World {
             self.count("connections_replaced");
             self.replace_connection(self.machines[from.index()].links[&to].connection);
             for (host, peer) in [(from, to), (to, from)] {
-                self.feed(
-                    host,
-                    chinwag_membership::Input::Route { peer: self.id_of(peer), route: Route::Local },
-                );
+                let peer = self.id_of(peer);
+                self.feed(host, Input::ConnectionReplaced { peer });
+                self.feed(host, chinwag_membership::Input::Route { peer, route: Route::Local });
             }
         } else {
             self.connect(from, to, processes, None);

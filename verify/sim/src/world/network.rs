@@ -41,6 +41,8 @@ const RETRIES_LOST_MAX: u32 = 3;
 const FAST_RETRANSMIT_THRESHOLD: u32 = 3;
 /// Maximum delay of the second copy of a datagram.
 const DUPLICATE_DELAY_MAX: Duration = Duration::from_secs(5);
+/// Probability that a stalled stream of a replaced connection never delivers its frames.
+const REPLACED_STREAM_LOSS: f64 = 0.5;
 /// Overhead of a frame: packet header, encryption, length.
 const OVERHEAD_BYTES: u64 = 60;
 const SLICE_TIME: Duration = Duration::from_millis(PARTIAL_FRAME_INTERVAL_MS);
@@ -429,13 +431,16 @@ impl World {
     }
 
     /// Lets a new direct connection take over. The old one delivers its stalled frames at its next
-    /// retransmission, and so after newer frames.
+    /// retransmission, and so after newer frames, or it is closed before that and loses them.
     pub(crate) fn replace_connection(&mut self, id: ConnectionId) {
         let Some(connection) = &mut self.network.connections[id as usize] else { return };
         connection.relay = None;
         for (direction, to) in connection.directions.iter_mut().zip([1, 0]) {
             direction.open = [0; 3];
             for stall in direction.backlog.iter_mut().flat_map(|it| &mut it.stalls).filter_map(Option::take) {
+                if self.rng.random_bool(REPLACED_STREAM_LOSS) {
+                    continue;
+                }
                 for (lane, bytes) in stall.frames {
                     self.queue.put(
                         stall.due.max(direction.last[0]).max(direction.last[lane as usize]),
