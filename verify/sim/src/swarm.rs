@@ -8,6 +8,7 @@
 mod files;
 mod lan;
 mod laptops;
+mod turns;
 
 use crate::observation::{Damage, Host};
 use crate::plan::{
@@ -141,6 +142,9 @@ pub fn draw(seed: u64, overrides: &Overrides) -> Plan {
         builder.partition_in_half(lasts_ms);
     }
     builder.draw_client_ops(overrides);
+    if *overrides == Overrides::default() {
+        turns::draw(&mut plan);
+    }
     if !overrides.quiet {
         draw_hostile(&mut plan);
     }
