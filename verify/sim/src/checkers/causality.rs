@@ -120,7 +120,7 @@ impl Causality {
         self.record(conflict, CONFLICTS_CONFIRMED, |_| CONFLICTS_EXEMPT, violations);
     }
 
-    /// Adds the delivery to the member's history. Returns the verdict on its order, if it is a received write.
+    /// Adds the delivery to the member's history. For a received write, returns the verdict on its order.
     fn apply(&mut self, delivery: &Delivery) -> Option<Verdict> {
         match delivery.source {
             Source::Local => {

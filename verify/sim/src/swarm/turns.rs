@@ -1,8 +1,8 @@
 //! Clients on several hosts that take turns to write, while a host drops out for a few seconds.
 //!
 //! The other writes of a plan are spread evenly, so few of them are in flight together. Here each write
-//! follows the one before it closely, so a member that applies writes in the order of their arrival, or writer
-//! by writer, shows them in the wrong order.
+//! follows the one before it closely, so a member that applies writes in the order of their arrival, or
+//! writer by writer, shows them in the wrong order.
 
 use super::{BEGIN_MS, NOT_EMPTY, PlanBuilder};
 use crate::observation::Host;

@@ -21,7 +21,8 @@ pub(super) fn judge(pasts: &Pasts, delivery: &Delivery) -> Option<Verdict> {
     if pasts.writes_to(key).any(|other| other != dot && is_rival(pasts, *host, other, dot, write)) {
         return Some(Verdict::Correct);
     }
-    Some(match pasts.cause_of_wrong_cell(*host, key) {
+    // A late write meets the values of the writes that follow it.
+    Some(match pasts.cause_of_delay(*host, dot).or(pasts.cause_of_wrong_cell(*host, key)) {
         Some(why) => Verdict::Exempt(why),
         None => Verdict::Violation(format!(
             "{host} reports a conflict of {key} for {}'s write {dot}, but has no concurrent value: {what:?}",

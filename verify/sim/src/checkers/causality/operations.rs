@@ -104,7 +104,8 @@ pub(super) fn judge(pasts: &Pasts, requests: &mut Requests, delivery: &Delivery)
     if is_explained {
         return Some(Verdict::Correct);
     }
-    if depends_on_cell(write.map(|write| &write.what), what)
+    // An entry has its writer's running sum, so an increment includes the earlier ones that the cell lacks.
+    if matches!(what, ChangeKind::Incremented { .. })
         && let Some(why) = pasts.cause_of_wrong_cell(*host, key)
     {
         return Some(Verdict::Exempt(why));
@@ -116,19 +117,6 @@ pub(super) fn judge(pasts: &Pasts, requests: &mut Requests, delivery: &Delivery)
         ),
         None => format!("{host} reports {what:?} of {key}, which no client has requested"),
     }))
-}
-
-/// Whether a cell that lacks earlier writes can turn the operation `made` into `reported`. An increment then
-/// includes the missing increments, and an add or an enable that is already removed only removes what it
-/// replaces. A set is a set in any cell.
-fn depends_on_cell(made: Option<&ChangeKind>, reported: &ChangeKind) -> bool {
-    match reported {
-        ChangeKind::Incremented { .. } => true,
-        ChangeKind::Deleted { kind: Kind::Set | Kind::Flag, .. } => {
-            matches!(made, None | Some(ChangeKind::NoEffect | ChangeKind::Added { .. } | ChangeKind::Enabled))
-        }
-        _ => false,
-    }
 }
 
 /// Whether two members' events describe one operation. What the operation replaced may differ.

@@ -6,7 +6,7 @@
 //! closed.
 
 use super::{Exemption, Verdict};
-use crate::observation::{Damage, Delivery, Host};
+use crate::observation::{Damage, Delivery, Host, Source};
 use chinwag_base::Key;
 use chinwag_crdt::{ChangeKind, Clock, Dot};
 use std::collections::{BTreeMap, BTreeSet};
@@ -52,6 +52,8 @@ struct Member {
     is_damaged: bool,
     /// Whether the member has applied a forged write since its last own write.
     is_misled: bool,
+    /// The latest received write, if it was a hole, and that hole's cause.
+    just_filled: Option<(Dot, Exemption)>,
 }
 
 /// The dots that `clock` covers and `other` doesn't.
@@ -60,11 +62,22 @@ fn difference<'a>(clock: &'a Clock, other: &'a Clock) -> impl Iterator<Item = Do
 }
 
 impl Member {
-    fn depend_on(&mut self, writes: &Clock, cause: Option<Exemption>) {
-        if !self.dependencies.contains_all(writes) {
-            self.dependencies.merge(writes);
-            self.cause = cause;
+    /// Adds the writes in `clock` to the dependencies, and all that these depend on.
+    fn depend_on(&mut self, clock: &Clock, cause: Option<Exemption>, writes: &BTreeMap<Dot, Write>) {
+        let new: Vec<Dot> = difference(clock, &self.dependencies).collect();
+        if new.is_empty() {
+            return;
         }
+        self.cause = cause;
+        self.dependencies.merge(clock);
+        for write in new.iter().filter_map(|dot| writes.get(dot)) {
+            self.depend_on(&write.dependencies, cause, writes);
+        }
+    }
+
+    fn cause_of_hole(&self, dot: Dot) -> Option<Exemption> {
+        let is_hole = self.dependencies.covers(dot) && !self.applied.covers(dot);
+        self.cause.filter(|_| is_hole)
     }
 
     fn apply(&mut self, dot: Dot) {
@@ -89,12 +102,17 @@ impl Pasts {
             self.forged.insert(dot);
         }
         member.apply(dot);
+        // A hostile member's transfer can make a clock cover a write before it is made, without its past.
+        for other in self.members.values_mut().filter(|other| other.dependencies.covers(dot)) {
+            other.depend_on(&write.dependencies, Some(Exemption::Hostile), &self.writes);
+        }
         self.writes.insert(dot, write);
         self.by_key.entry(delivery.key.clone()).or_default().insert(dot);
     }
 
     pub(super) fn on_write_received(&mut self, delivery: &Delivery, dot: Dot, order: &Verdict) {
         let member = self.members.entry(delivery.host).or_default();
+        member.just_filled = member.cause_of_hole(dot).map(|cause| (dot, cause));
         let cause = match order {
             // The past is complete, so new holes can only be those of the writer.
             Verdict::Correct => Some(Exemption::PassedOn),
@@ -105,10 +123,10 @@ impl Pasts {
             Verdict::Violation(_) => None,
         };
         match self.writes.get(&dot) {
-            Some(write) => member.depend_on(&write.dependencies, cause),
+            Some(write) => member.depend_on(&write.dependencies, cause, &self.writes),
             None => _ = self.by_key.entry(delivery.key.clone()).or_default().insert(dot),
         }
-        member.is_misled |= self.forged.covers(dot);
+        member.is_misled |= delivery.source == Source::Push && self.forged.covers(dot);
         member.apply(dot);
     }
 
@@ -120,7 +138,7 @@ impl Pasts {
         self.has_hostile_cells |= from.is_some_and(|from| self.is_hostile(from));
         let member = self.members.entry(host).or_default();
         member.transferred.merge(&writes);
-        member.depend_on(&writes, Some(Exemption::Transfer));
+        member.depend_on(&writes, Some(Exemption::Transfer), &self.writes);
     }
 
     pub(super) fn on_damage(&mut self, host: Host, how: Damage) {
@@ -146,7 +164,7 @@ impl Pasts {
         for dot in new {
             let Some(write) = self.writes.get(&dot) else { continue };
             // Without a transfer or damage, these are the writes of a commit that outlasted its process.
-            member.depend_on(&write.dependencies, member.cause.or(Some(Exemption::PassedOn)));
+            member.depend_on(&write.dependencies, member.cause.or(Some(Exemption::PassedOn)), &self.writes);
             if !member.applied.contains_all(&write.past) {
                 member.out_of_order.insert(dot);
             }
@@ -159,7 +177,7 @@ impl Pasts {
         for member in self.members.values() {
             all.merge(&member.dependencies);
         }
-        self.members.entry(host).or_default().depend_on(&all, Some(Exemption::Unlogged));
+        self.members.entry(host).or_default().depend_on(&all, Some(Exemption::Unlogged), &self.writes);
     }
 
     pub(super) fn mark_hostile(&mut self, host: Host) {
@@ -196,9 +214,13 @@ impl Pasts {
 
     /// The reason for which `host` may lack the write `dot`, if that write is one of its holes.
     pub(super) fn cause_of_hole(&self, host: Host, dot: Dot) -> Option<Exemption> {
-        let member = self.members.get(&host)?;
-        let is_hole = member.dependencies.covers(dot) && !member.applied.covers(dot);
-        member.cause.filter(|_| is_hole)
+        self.members.get(&host)?.cause_of_hole(dot)
+    }
+
+    /// The reason for which `host` has received the write `dot` late, if it has just done so.
+    pub(super) fn cause_of_delay(&self, host: Host, dot: Dot) -> Option<Exemption> {
+        let (filled, cause) = self.members.get(&host)?.just_filled?;
+        (filled == dot).then_some(cause)
     }
 
     pub(super) fn holds_out_of_order(&self, host: Host, dot: Dot) -> bool {
@@ -218,8 +240,8 @@ impl Pasts {
         if self.hostile.is_empty() { Exemption::Unlogged } else { Exemption::Hostile }
     }
 
-    /// The reason, if any, for which the cell of `key` on `host` may differ from what the host's applied writes
-    /// would produce in causal order.
+    /// The reason, if any, for which the cell of `key` on `host` may differ from what the host's applied
+    /// writes would produce in causal order.
     pub(super) fn cause_of_wrong_cell(&self, host: Host, key: &Key) -> Option<Exemption> {
         if self.has_hostile_cells {
             return Some(Exemption::Hostile);

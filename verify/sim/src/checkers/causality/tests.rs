@@ -144,6 +144,15 @@ fn a_hostile_member_exempts_only_what_it_serves_or_lies_about() {
 }
 
 #[test]
+fn a_clock_that_covers_a_write_before_it_is_made_has_holes_in_that_writes_past() {
+    let mut history = vec![Fact::ClockStored { host: Host(2), clock: clock(&[dot(1, 1)]) }];
+    history.extend(two_turns());
+    history.extend(made(1, 2, set("k", "three"), set_change("three", &["two"])));
+    let three = delivered(2, dot(1, 2), set_change("three", &[]), Source::Push);
+    assert_counted(history, [three], exempt(Exemption::Hostile), 1);
+}
+
+#[test]
 fn an_interrupted_log_exempts_only_earlier_writes() {
     let interrupted = Fact::LogInterrupted { host: Host(2) };
     assert_counted(two_turns(), [interrupted.clone(), two(2, Source::Push)], exempt(Exemption::Unlogged), 1);
@@ -191,6 +200,14 @@ fn a_conflict_needs_a_concurrent_write() {
     concurrent.extend(made(1, 1, set("k", "two"), set_change("two", &[])));
     assert_counted(concurrent, conflict(), CONFLICTS_CONFIRMED, 1);
     assert_violation(two_turns(), conflict(), "no concurrent value");
+}
+
+#[test]
+fn a_write_that_fills_a_hole_may_meet_a_later_value() {
+    let mut history = two_turns();
+    history.extend(damaged(1, &[dot(1, 1)]));
+    let late = delivered(1, dot(0, 1), conflicting("one"), Source::Fetch(Host(0)));
+    assert_counted(history, [late], CONFLICTS_EXEMPT, 1);
 }
 
 #[test]
