@@ -117,6 +117,8 @@ pub enum Attack {
     Invent,
     /// Sends expensive requests in bursts.
     Flood,
+    /// Invents what the writes that it relays follow, and serves its log in the wrong order.
+    Reorder,
 }
 
 /// Properties of the network between any two hosts.

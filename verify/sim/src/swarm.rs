@@ -225,12 +225,18 @@ fn draw_hostile(plan: &mut Plan) {
     let mut others: Vec<Host> =
         (1..plan.hosts).map(Host).filter(|host| !plan.never_restarted.contains(host)).collect();
     others.shuffle(&mut rng);
+    // With a stream of its own, this attack leaves the other attacks of the regression seeds as they are.
+    let mut order_rng = ChaCha8Rng::seed_from_u64(plan.seed);
+    order_rng.set_stream(21);
     for host in others.into_iter().take((plan.hosts as usize / 5).max(1)) {
         // Half of them change no values, because each value that they remove excuses a loss.
         let spares_values = *[true, false].choose(&mut rng).expect(NOT_EMPTY);
         let mut attacks: Vec<Attack> = ATTACKS.into_iter().filter(|_| rng.random_bool(0.5)).collect();
         if spares_values {
             attacks.retain(|attack| !matches!(attack, Attack::Erase | Attack::Write | Attack::Invent));
+        }
+        if order_rng.random_bool(0.5) {
+            attacks.push(Attack::Reorder);
         }
         plan.hostile.push(Hostile { host, attacks });
         plan.steps.retain(|step| !step.action.is_client_op() || !step.action.hosts().contains(&host));

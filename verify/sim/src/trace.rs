@@ -5,6 +5,7 @@ use crate::world::World;
 use chinwag_base::NodeId;
 use chinwag_crdt::ChangeKind;
 use chinwag_dht::Message as Dht;
+use chinwag_gossip::LogAnswer;
 use chinwag_gossip::Message as Gossip;
 use chinwag_membership::{Message as Membership, ProbeResult, Update};
 use chinwag_node::wire::{self, Frame};
@@ -124,8 +125,9 @@ fn describe_frame(world: &World, frame: &Frame) -> String {
                 let keys: Vec<&str> = entries.map(|entry| entry.key.as_str()).collect();
                 format!("{} {}", message.name(), keys.join(", "))
             }
-            Gossip::Chunk { .. } => {
-                let bundles = message.bundles();
+            Gossip::Chunk { answer: LogAnswer::Cut { .. }, .. } => "chunk: the log is cut".to_owned(),
+            Gossip::Want(want) if want.accepts_gaps => "want, even from a cut log".to_owned(),
+            Gossip::Chunk { answer: LogAnswer::Bundles { bundles, .. }, .. } => {
                 format!("chunk of {}", bundles.iter().map(|bundle| bundle.entries().len()).sum::<usize>())
             }
             other => other.name().to_owned(),

@@ -474,6 +474,7 @@ impl World {
         self.on_frame_read(connection, 1 - to, lane, bytes.len());
         if self.plan.is_hostile(peer) {
             self.observe(Fact::HostileFrame { host, from: peer });
+            self.report_forged_past(peer, lane, &bytes);
         }
         self.report_chunk_in(host, lane, &bytes);
         let from = self.id_of(peer);

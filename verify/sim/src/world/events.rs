@@ -219,6 +219,7 @@ impl World {
                 limits::STAGED_ENTRIES_MAX + limits::COMMIT_ENTRIES_MAX,
             ),
             ("STAGED_BYTES_MAX", gossip.queued_bytes(), limits::STAGED_BYTES_MAX + limits::COMMIT_BYTES_MAX),
+            ("HELD_BYTES_MAX", gossip.held_bytes(), limits::HELD_BYTES_MAX),
             ("WAITS_MAX", gossip.open_waits(), limits::WAITS_MAX),
             ("log_bytes", gossip.replica().log_bytes(), self.plan.state.log_bytes),
             ("PENDING_REMOVALS_MAX", gossip.replica().pending_removals(), limits::PENDING_REMOVALS_MAX),

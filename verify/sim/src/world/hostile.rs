@@ -10,7 +10,8 @@ use crate::checkers::ttl;
 use crate::interceptor::Interceptor;
 use crate::observation::{Fact, Host, LostWrite, Request};
 use crate::plan::{Attack, Hostile as Plan};
-use chinwag_base::{Generation, Key, Keypair, Lane, NodeId, ReplicaId, Value};
+use chinwag_base::limits::AFTER_DOTS_MAX;
+use chinwag_base::{Digest, Generation, Key, Keypair, Lane, NodeId, ReplicaId, Value};
 use chinwag_crdt::{
     Bundle, Clock, Dot, Dots, Effect, Entry, Hlc, KeyContent, Op, PartId, Replaced, Row, Signer,
     TransferContext,
@@ -18,7 +19,7 @@ use chinwag_crdt::{
 use chinwag_gossip::{After, LogAnswer, Message, Want};
 use chinwag_node::wire::{self, Frame};
 use chinwag_node::{Input, Output};
-use rand::seq::IteratorRandom;
+use rand::seq::{IteratorRandom, SliceRandom};
 use rand::{RngExt, SeedableRng};
 use rand_chacha::ChaCha8Rng;
 use std::collections::{BTreeMap, BTreeSet};
@@ -35,6 +36,11 @@ struct Hostile {
     clock: Clock,
     /// The counter from which the hostile member numbers its writes and requests.
     last: u64,
+    /// The latest bundle that the hostile member has received.
+    received: Option<Arc<Bundle>>,
+    /// For each peer, the latest write that the hostile member has made up for it. A peer holds such a write
+    /// back, because it lacks the writer's previous one, so the write is added to the peer's next fetch.
+    made_up: BTreeMap<NodeId, Arc<Bundle>>,
 }
 
 impl HostileMembers {
@@ -49,6 +55,8 @@ impl HostileMembers {
                 dots: BTreeMap::new(),
                 clock: Clock::default(),
                 last: 0,
+                received: None,
+                made_up: BTreeMap::new(),
             }
         };
         let hostiles: Vec<Hostile> = plans.iter().map(hostile).collect();
@@ -91,6 +99,9 @@ impl Hostile {
             self.clock.insert(entry.dot);
             self.dots.entry(entry.key.clone()).or_default().insert(entry.dot);
         }
+        if let Some(bundle) = message.bundles().last() {
+            self.received = Some(bundle.clone());
+        }
     }
 
     fn has(&mut self, attack: Attack) -> bool {
@@ -101,7 +112,7 @@ impl Hostile {
     fn send(&mut self, to: NodeId, lane: Lane, slot: u8, bytes: Vec<u8>) -> Vec<Output> {
         let mut outputs = match wire::decode(lane, &bytes) {
             Ok(Frame::Gossip(message)) => {
-                self.change(message).into_iter().map(|message| frame(to, message)).collect()
+                self.change(to, message).into_iter().map(|message| frame(to, message)).collect()
             }
             _ => vec![Output::Send { to, lane, slot, bytes }],
         };
@@ -109,26 +120,27 @@ impl Hostile {
             && let Some(attack) = self.attacks.iter().copied().choose(&mut self.rng)
         {
             let messages = self.attack(attack);
+            if let (Attack::Write | Attack::Invent, Some(message)) = (attack, messages.first()) {
+                self.made_up.extend(message.bundles().iter().map(|bundle| (to, bundle.clone())));
+            }
             outputs.extend(messages.into_iter().map(|message| frame(to, message)));
         }
         outputs
     }
 
     /// Returns the message to send instead of `message`; `None` drops the message.
-    fn change(&mut self, mut message: Message) -> Option<Message> {
+    fn change(&mut self, to: NodeId, mut message: Message) -> Option<Message> {
         let is_likely = self.rng.random_bool(0.5);
         let overclaims = self.has(Attack::Overclaim) && self.rng.random_bool(0.2);
         match &mut message {
             Message::Relay { .. } | Message::Push { .. } if self.has(Attack::Omit) && is_likely => {
                 return None;
             }
-            Message::Chunk { answer, .. } if self.has(Attack::Omit) && is_likely => {
-                let first = first_dot(answer).filter(|_| self.rng.random_bool(0.5));
-                *answer = match first {
-                    Some(dot) => LogAnswer::Cut { dot },
-                    None => LogAnswer::Bundles { bundles: Vec::new(), next: None },
-                };
+            Message::Relay { after, .. } | Message::Push { after, .. } if self.has(Attack::Reorder) => {
+                *after = self.invent_after();
             }
+            Message::Chunk { answer, .. } => self.change_answer(to, answer),
+            Message::Want(want) if overclaims => self.overclaim(&mut want.clock),
             Message::Ack { clock } if overclaims => self.overclaim(clock),
             Message::Report(report) if overclaims => self.overclaim(&mut report.clock),
             Message::Context { context: Some(transfer_context), .. } if self.has(Attack::Erase) => {
@@ -140,6 +152,41 @@ impl Hostile {
             _ => {}
         }
         Some(message)
+    }
+
+    /// Changes the answer to a fetch of the peer `to`.
+    fn change_answer(&mut self, to: NodeId, answer: &mut LogAnswer) {
+        let LogAnswer::Bundles { bundles, next } = answer else { return };
+        if self.has(Attack::Reorder) {
+            bundles.shuffle(&mut self.rng);
+        }
+        let omitted = bundles.first().map(|bundle| bundle.first());
+        bundles.extend(self.made_up.remove(&to));
+        if !self.has(Attack::Omit) || self.rng.random_bool(0.5) {
+            return;
+        }
+        match (self.rng.random_range(0..3), omitted) {
+            (0, Some(dot)) => *answer = LogAnswer::Cut { dot },
+            (1, _) => bundles.retain(|_| self.rng.random_bool(0.5)),
+            _ => {
+                bundles.clear();
+                // A position invites the peer to ask again, for ever.
+                *next = self.rng.random_bool(0.5).then_some(self.last);
+            }
+        }
+    }
+
+    /// Returns a false past for a write: none, one that never arrives, or writes that it doesn't follow.
+    fn invent_after(&mut self) -> After {
+        let ahead = match self.rng.random_range(0..4) {
+            0 => return After::default(),
+            1 => return After::Clock(Digest::of("invented clock", &self.last.to_le_bytes())),
+            2 => 1_000_000,
+            _ => 0,
+        };
+        let writers = self.clock.replicas().take(AFTER_DOTS_MAX);
+        let dots = writers.map(|writer| Dot::new(writer, self.clock.last(writer) + ahead));
+        After::Writes(dots.map(Into::into).collect())
     }
 
     /// Extends `clock` with writes that the hostile member lacks, and with some that don't exist yet.
@@ -188,13 +235,18 @@ impl Hostile {
                 )]
             }
             Attack::Flood => {
+                let whole_log = Want { number, clock: Clock::new(), position: 0, accepts_gaps: true };
                 let requests = [
                     Message::Open { number, symbols: 64 },
                     Message::NextSlice { number, after: None },
-                    Message::Want(Want { number, clock: Clock::new(), position: 0, accepts_gaps: true }),
+                    Message::Want(whole_log),
                     Message::WantClock,
                 ];
                 requests.into_iter().cycle().take(8).collect()
+            }
+            Attack::Reorder => {
+                let bundles = self.received.iter().cloned().collect();
+                vec![Message::Relay { bundles, after: self.invent_after() }]
             }
         }
     }
@@ -227,13 +279,6 @@ fn relay_message(bundles: Vec<Arc<Bundle>>) -> Message {
     Message::Relay { bundles, after: After::default() }
 }
 
-fn first_dot(answer: &LogAnswer) -> Option<Dot> {
-    match answer {
-        LogAnswer::Bundles { bundles, .. } => bundles.first().map(|bundle| bundle.first()),
-        LogAnswer::Cut { dot } => Some(*dot),
-    }
-}
-
 fn signed_bundle(author: &Keypair, entry: Entry) -> Arc<Bundle> {
     Signer::new(author.clone(), overlay()).sign(&[Arc::new(entry)]).remove(0)
 }
@@ -248,6 +293,18 @@ impl World {
     pub(crate) fn honest_machines(&self) -> impl Iterator<Item = &Machine> {
         let hosts = self.hosts().filter(|host| !self.plan.is_hostile(*host));
         hosts.map(|host| &self.machines[host.index()])
+    }
+
+    /// Reports the write in a frame of the hostile member `from`, if that member invents `after` lists.
+    pub(super) fn report_forged_past(&mut self, from: Host, lane: Lane, bytes: &[u8]) {
+        let invents = |plan: &Plan| plan.host == from && plan.attacks.contains(&Attack::Reorder);
+        if self.plan.hostile.iter().any(invents)
+            && let Ok(Frame::Gossip(Message::Push { bundles, .. } | Message::Relay { bundles, .. })) =
+                wire::decode(lane, bytes)
+            && let Some(bundle) = bundles.first()
+        {
+            bundle.dots().for_each(|write| self.observe(Fact::PastForged { write }));
+        }
     }
 
     /// Adds the writes in `rows`, which the disk of `host` has just stored, to `World::archive`.
