@@ -1,5 +1,7 @@
 //! Mutants: nodes with one broken rule each, which the checker of that rule must detect.
 
+mod causality;
+
 use crate::interceptor::Interceptor;
 use crate::observation::Host;
 use crate::plan::{
@@ -11,7 +13,7 @@ use crate::world::World;
 use crate::world::machine::{keypair, overlay};
 use chinwag_base::{Generation, Lane, NodeId};
 use chinwag_crdt::{Bundle, Checkpoint, Dot, Dots, Entry, Op, Signer};
-use chinwag_gossip::Message as Gossip;
+use chinwag_gossip::{LogAnswer, Message as Gossip};
 use chinwag_membership::{
     Event as Membership, Message, PingReq, PingReqReply, ProbeResult, Profile, Record, Statement, Update,
 };
@@ -115,7 +117,7 @@ fn bundles_of(message: &mut Gossip) -> Option<&mut Vec<Arc<Bundle>>> {
     match message {
         Gossip::Push { bundles, .. }
         | Gossip::Relay { bundles, .. }
-        | Gossip::Chunk { answer: chinwag_gossip::LogAnswer::Bundles { bundles, .. }, .. } => Some(bundles),
+        | Gossip::Chunk { answer: LogAnswer::Bundles { bundles, .. }, .. } => Some(bundles),
         _ => None,
     }
 }
