@@ -1,6 +1,7 @@
 //! Complete runs: seeds that must pass, repeatable trace hashes, and deliberately buggy nodes (mutants) that
 //! must be detected.
 
+mod causality;
 mod determinism;
 mod files;
 mod lan;
