@@ -135,7 +135,8 @@ impl Exchanges {
     }
 
     /// Postpones each additional exchange by at most a round. The cap guards against a peer that claims many
-    /// entries and delivers few. A peer that has reported is waiting for its turn, so its exchange isn't late.
+    /// entries and delivers few. A peer that has reported only waits for its turn, so its exchange can't
+    /// time out.
     pub(crate) fn postpone(&mut self, cx: &Context) {
         self.postponed_until = cx.now() + cx.config().difference_timeout;
         for exchange in self.open.values_mut().filter(|exchange| exchange.has_reported) {

@@ -272,7 +272,9 @@ impl chinwag_world::World for World {
             Output::Send { to, lane, bytes, .. } => {
                 assert!(bytes.len() <= lane.frame_bytes_max(), "{lane:?}: {} bytes", bytes.len());
                 let may_be_signed = match wire::decode(lane, &bytes).unwrap() {
-                    wire::Frame::Gossip(message) => ["push", "chunk", "relay"].contains(&message.name()),
+                    wire::Frame::Gossip(message) => {
+                        ["push", "chunk", "relay", "latest"].contains(&message.name())
+                    }
                     frame => matches!(frame, wire::Frame::Dht(_)),
                 };
                 assert_eq!(wire::may_be_signed(&bytes), may_be_signed);
