@@ -66,6 +66,7 @@ pub(crate) struct Broadcast {
 struct ReceivedCopies {
     /// The peer that delivered the first copy; `None` for this node's own bundle.
     first: Option<NodeId>,
+    /// Zero for a bundle that a fetch has brought before the tree.
     count: u32,
 }
 
@@ -99,7 +100,9 @@ impl Broadcast {
         after: After,
         from: Option<NodeId>,
     ) {
-        bundles.iter().for_each(|bundle| self.record_first_copy(bundle.first(), from));
+        bundles
+            .iter()
+            .for_each(|bundle| self.record(bundle.first(), ReceivedCopies { first: from, count: 1 }));
         let next: Vec<NodeId> =
             self.eager.iter().copied().filter(|id| Some(*id) != from && state.is_alive(*id)).collect();
         for (bundles, after) in gossip_frames(bundles, after) {
@@ -107,13 +110,13 @@ impl Broadcast {
         }
     }
 
-    fn record_first_copy(&mut self, dot: Dot, from: Option<NodeId>) {
+    fn record(&mut self, dot: Dot, copies: ReceivedCopies) {
         if self.order.len() >= TREE_FIRST_SENDERS_MAX
             && let Some(oldest) = self.order.pop_front()
         {
             self.copies.remove(&oldest);
         }
-        if self.copies.insert(dot, ReceivedCopies { first: from, count: 1 }).is_none() {
+        if self.copies.insert(dot, copies).is_none() {
             self.order.push_back(dot);
         }
     }
@@ -121,7 +124,20 @@ impl Broadcast {
     /// Whether a bundle was already forwarded. If the disk refuses a bundle, only this check stops the bundle
     /// from circulating.
     pub(crate) fn was_forwarded(&self, bundle: &Bundle) -> bool {
-        self.copies.contains_key(&bundle.first())
+        self.copies.get(&bundle.first()).is_some_and(|copies| copies.count > 0)
+    }
+
+    /// Records a bundle that a fetch has brought. A fetch brings all that this node lacks, also bundles that
+    /// are still on their way along the tree, and the nodes behind this one wait for those copies.
+    pub(crate) fn record_fetched(&mut self, bundle: &Bundle) {
+        if !self.was_forwarded(bundle) {
+            self.record(bundle.first(), ReceivedCopies { first: None, count: 0 });
+        }
+    }
+
+    /// Whether this node has fetched the bundle, and must still forward the first copy from the tree.
+    pub(crate) fn has_only_fetched(&self, bundle: &Bundle) -> bool {
+        self.copies.get(&bundle.first()).is_some_and(|copies| copies.count == 0)
     }
 
     /// Acknowledges and announces durable entries: to their writers and senders, and, for entries that travel
@@ -275,6 +291,11 @@ impl Broadcast {
         self.grafts.values().min().copied()
     }
 
+    /// The peer whose announcement of a missing entry has waited longest.
+    pub(crate) fn first_announcer(&self) -> Option<NodeId> {
+        self.grafts.iter().min_by_key(|(_, due)| **due).map(|(id, _)| *id)
+    }
+
     /// Removes and returns the peers whose announced entries are overdue.
     pub(crate) fn take_overdue_announcers(&mut self, now: Moment) -> Vec<NodeId> {
         let overdue = self.grafts.iter().filter(|(_, at)| **at <= now).map(|(id, _)| *id).collect();
@@ -282,7 +303,7 @@ impl Broadcast {
         overdue
     }
 
-    /// Grafts the peer `from` after an entry that it announced had to be fetched,
+    /// Grafts the peer `from` after an entry that it has announced had to be fetched,
     /// so that the peer forwards future entries.
     pub(crate) fn graft_after_fetch(&mut self, cx: &mut Context, state: &State, from: NodeId) {
         self.dual_path_until = Some(cx.now() + cx.config().dual_path_duration);

@@ -115,7 +115,7 @@ struct Request {
     named: Named,
     /// A missing write that the peer's clock covers, so that the fetch must not end without it.
     expected: Option<Dot>,
-    is_graft: bool,
+    urgency: Option<Urgency>,
 }
 
 #[derive(Debug, Clone, Copy)]
@@ -141,8 +141,8 @@ pub(crate) enum ChunkOutcome {
 #[derive(Debug, Default)]
 pub(crate) struct FetchedBundles {
     pub(crate) bundles: Vec<Arc<Bundle>>,
-    /// Whether the entries were requested because they had been announced and didn't arrive along the tree.
-    pub(crate) is_graft: bool,
+    /// Why they were requested without a turn, if they were.
+    pub(crate) urgency: Option<Urgency>,
 }
 
 /// Why a peer is asked without a turn.
@@ -374,7 +374,7 @@ impl Pull {
         peer: NodeId,
         began: Moment,
     ) {
-        self.request(cx, state, backlog, peer, false);
+        self.request(cx, state, backlog, peer, None);
         let is_long =
             self.requests.get(&peer).zip(state.peers().get(&peer)).is_some_and(|(request, peer)| {
                 request.position > 0
@@ -408,7 +408,7 @@ impl Pull {
         if is_blocked || recent >= URGENT_REQUESTS_MAX || !self.may_ask(from, state, backlog) {
             return false;
         }
-        self.request(cx, state, backlog, from, urgency == Urgency::Announced);
+        self.request(cx, state, backlog, from, Some(urgency));
         true
     }
 

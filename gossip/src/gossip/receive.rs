@@ -4,7 +4,7 @@
 use super::Gossip;
 use crate::broadcast::acknowledge;
 use crate::held::Stream;
-use crate::pull::FetchedBundles;
+use crate::pull::{FetchedBundles, Urgency};
 use crate::queue::ReceivedBundle;
 use crate::{After, Path, Refusal};
 use chinwag_base::NodeId;
@@ -36,10 +36,17 @@ impl Gossip {
                 self.cx.refuse(from, why);
                 break;
             }
+            if to_forward.is_empty() {
+                forwarded_after = after.clone();
+            }
             if self.is_known(&bundle) {
                 // The dots are known, but a malicious author may have signed other content for them.
                 self.cx.report_fork(&self.state, &bundle);
-                duplicates.push(first);
+                if is_relayed && self.broadcast.has_only_fetched(&bundle) {
+                    to_forward.push(bundle.clone());
+                } else {
+                    duplicates.push(first);
+                }
                 // No commit follows that would acknowledge these entries, and their writer may be waiting for
                 // that.
                 if bundle.author() == from && self.is_durable(&bundle) {
@@ -50,7 +57,7 @@ impl Gossip {
             if self.is_unwanted(&bundle) {
                 continue;
             }
-            let mut received = ReceivedBundle { bundle: bundle.clone(), path, after: after.clone() };
+            let mut received = ReceivedBundle { bundle: bundle.clone(), path, after };
             let is_ready = received.check_past(&self.state, self.commits.backlog());
             // If this copy is ready and an earlier one isn't, that one had an invented list. Then the tree
             // needs this copy, and this connection.
@@ -74,9 +81,6 @@ impl Gossip {
             }
             has_new = true;
             if is_forwarded {
-                if to_forward.is_empty() {
-                    forwarded_after = after;
-                }
                 to_forward.push(bundle);
             }
         }
@@ -102,7 +106,7 @@ impl Gossip {
 
     /// Queues the bundles that the peer `from` has sent from its log.
     pub(super) fn on_fetched(&mut self, from: NodeId, fetched: FetchedBundles) {
-        let mut is_tree_broken = false;
+        let mut graft = None;
         let mut dropped = 0;
         for bundle in fetched.bundles {
             if self.is_known(&bundle) {
@@ -113,8 +117,18 @@ impl Gossip {
                 continue;
             }
             self.catch_up.expect_return(&mut self.cx, &self.state, bundle.author());
-            // If the tree had delivered all bundles since the request, it would work without a graft.
-            is_tree_broken |= fetched.is_graft;
+            graft = graft.or(match fetched.urgency {
+                Some(Urgency::Announced) => Some(from),
+                // This fetch has repaired a loss before the announcements of the lost bundle were overdue.
+                // The tree still needs the second path that they would have given it.
+                Some(Urgency::Held) if !self.broadcast.was_forwarded(&bundle) => {
+                    self.broadcast.first_announcer()
+                }
+                Some(Urgency::Held) | None => None,
+            });
+            if !self.anti_entropy.is_catching_up() {
+                self.broadcast.record_fetched(&bundle);
+            }
             let entries = bundle.entries().len();
             let received = ReceivedBundle { bundle, path: Path::Synced { from }, after: After::default() };
             // A later bundle may follow a dropped one, so it is dropped too, even if it would fit.
@@ -122,8 +136,8 @@ impl Gossip {
                 dropped += entries;
             }
         }
-        if is_tree_broken {
-            self.broadcast.graft_after_fetch(&mut self.cx, &self.state, from);
+        if let Some(peer) = graft {
+            self.broadcast.graft_after_fetch(&mut self.cx, &self.state, peer);
         }
         self.anti_entropy.on_queue_overflow(&mut self.cx, from, dropped);
     }

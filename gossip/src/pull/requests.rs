@@ -1,6 +1,6 @@
 //! One request for a chunk of a peer's log, and what its answer means for the rest of the fetch.
 
-use super::{ChunkOutcome, FetchedBundles, Named, Pull, Request, Source, other_logs_timeout};
+use super::{ChunkOutcome, FetchedBundles, Named, Pull, Request, Source, Urgency, other_logs_timeout};
 use crate::context::Context;
 use crate::message::parts;
 use crate::queue::Backlog;
@@ -17,7 +17,7 @@ impl Pull {
         state: &State,
         backlog: Backlog<'_>,
         to: NodeId,
-        is_graft: bool,
+        urgency: Option<Urgency>,
     ) {
         let Some(peer) = state.peers().get(&to) else { return };
         let (position, accepts_gaps) = match self.sources.remove(&to) {
@@ -55,7 +55,7 @@ impl Pull {
             had,
             named,
             expected: self.first_missing(peer.known_clock(), state, backlog).filter(|_| !accepts_gaps),
-            is_graft,
+            urgency,
         };
         self.requests.insert(to, request);
     }
@@ -109,7 +109,7 @@ impl Pull {
             None if has_new || request.position > 0 => _ = self.sources.insert(from, Source::Reported),
             _ => return self.on_useless_answer(state, from, &request),
         }
-        ChunkOutcome::Entries(FetchedBundles { bundles, is_graft: request.is_graft })
+        ChunkOutcome::Entries(FetchedBundles { bundles, urgency: request.urgency })
     }
 
     /// Handles an answer that doesn't fit this node's clock. An honest peer may have forgotten the reports

@@ -189,6 +189,33 @@ fn the_tree_delivers_quickly_under_loss_and_recovers_after_it() {
 }
 
 #[test]
+fn a_copy_that_a_fetch_has_overtaken_is_still_forwarded() {
+    let mut world = World::unconnected(3, 11);
+    world.conditions.latency_us = 1_000..=1_000;
+    world.connect(0, 1);
+    world.connect(1, 2);
+    world.run(2_000 * MS);
+    // Node 1 has to fetch the first two writes, and gets the third with them.
+    world.conditions.lossy.insert((0, 1));
+    world.write(0, vec![set("k", "lost")]);
+    world.run(10 * MS);
+    world.conditions.lossy.clear();
+    world.write(0, vec![set("k", "held")]);
+    world.run(10 * MS);
+    world.conditions.lossy.insert((0, 1));
+    world.write(0, vec![set("k", "late")]);
+    let late = dot(0, 1, 3);
+    world.run_until(60 * MS, "it has fetched all", |w| w.gossip(1).replica().clock().covers(late));
+    let bundles = vec![world.gossip(0).replica().bundle(late).unwrap().clone()];
+    world.traffic = Traffic::default();
+    for _ in 0..2 {
+        let message = Message::Relay { bundles: bundles.clone(), after: After::default() };
+        world.handle(1, Input::Message { from: id(0), message });
+    }
+    assert_eq!(messages_sent(&world, "relay"), 1);
+}
+
+#[test]
 fn entries_that_no_disk_accepts_do_not_circulate() {
     let mut world = World::unconnected(4, 6);
     for (a, b) in [(0, 1), (1, 2), (2, 3), (3, 1)] {
