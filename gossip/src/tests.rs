@@ -1,6 +1,7 @@
 //! Scenarios: several replicas in virtual time.
 
 mod catch_up;
+mod cost;
 mod damage;
 mod durable;
 mod expiry;
