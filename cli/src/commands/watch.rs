@@ -201,13 +201,13 @@ impl ColumnWidths {
         let mut line =
             format!("{at}  {name:<5}  {key:<k$}  {value:<v$}  {origin:<o$}  +{} ms", change.age_ms);
         let is_merge = matches!(change.what, AppliedOp::Merge { .. });
-        // A merge shows the winning value, which may differ from the value that has just arrived.
-        let label = if is_merge { "in conflict with" } else { "was" };
+        // A merge shows the winning value, which may differ from the value that has just arrived. Its list
+        // has both the concurrent values and the replaced ones, so the label must fit both.
+        let label = if is_merge { "shown instead of" } else { "was" };
         let was = (!change.was.is_empty()).then(|| {
             format!("{label} {}", change.was.iter().map(quoted_value).collect::<Vec<_>>().join(", "))
         });
-        let concurrent =
-            (change.concurrent && !(is_merge && was.is_some())).then(|| "in conflict".to_owned());
+        let concurrent = change.concurrent.then(|| "in conflict".to_owned());
         let transfer = change.transferred_from.as_ref().map(|peer| {
             format!("by a state transfer from {}, which skips the writes between", printable(peer))
         });
@@ -237,7 +237,7 @@ mod tests {
         let merge = change(AppliedOp::Merge { value: "hi".into() }, &["hello"], true, 63);
         assert_eq!(
             widths.line(&merge, "T"),
-            "T  merge  greeting  \"hi\"     gamma  +63 ms  in conflict with \"hello\""
+            "T  merge  greeting  \"hi\"     gamma  +63 ms  shown instead of \"hello\"; in conflict"
         );
         let incr = change(
             AppliedOp::Incr { by: chinwag_api::Count(2), count: chinwag_api::Count(9) },
