@@ -16,6 +16,8 @@ const PAUSE_MS: u64 = 2_000;
 const BURST_MS_MAX: u64 = 5_000;
 /// The time of a fold grows with the square of this.
 const BURST_EVENTS_MAX: usize = 4_096;
+/// The delay from which a receipt can't be logged before its write, even if the members' clocks differ.
+const LATE_RECEIPT_MS: u64 = 500;
 const LOOK_BACK_LINES: usize = 64;
 /// The time for which a followed log waits for further reporters.
 const HOLD_TIME: Duration = Duration::from_millis(900);
@@ -76,7 +78,10 @@ impl Burst {
 /// Adds a report to the first equal fact after the member's last one about that subject.
 fn add_report(facts: &mut Vec<Folded>, new: Folded) {
     let start = facts.iter().rposition(|fact| fact.must_precede(&new)).map_or(0, |at| at + 1);
-    match facts[start..].iter_mut().find(|fact| fact.subjects == new.subjects && fact.claim == new.claim) {
+    let is_same = |fact: &Folded| {
+        fact.subjects == new.subjects && fact.claim == new.claim && !fact.is_receipt_of_write_before(&new)
+    };
+    match facts[start..].iter_mut().find(|fact| is_same(fact)) {
         Some(fact) => {
             fact.reporters.extend(new.reporters);
             fact.reports.extend(new.reports);
@@ -131,6 +136,14 @@ impl Folded {
 
     fn is_write(&self) -> bool {
         self.claim.contains_key("op")
+    }
+
+    /// Whether this is a late receipt, and `later` is a new write of the same writer. The log has no dots, so
+    /// only the delay tells the two writes apart.
+    fn is_receipt_of_write_before(&self, later: &Folded) -> bool {
+        let (_, first) = &self.reports[0];
+        let delay_ms = first.fields.get("delay_ms").and_then(Value::as_u64);
+        later.reports[0].1.event == "write.local" && delay_ms.is_some_and(|ms| ms >= LATE_RECEIPT_MS)
     }
 
     /// Whether a member has reported both, about the same subject or the same state of its own.

@@ -60,6 +60,17 @@ fn a_write_has_one_line_and_a_late_receiver_another() {
 }
 
 #[test]
+fn a_new_write_is_not_folded_into_the_late_receipt_of_an_earlier_one() {
+    let received = |op, from| {
+        (2, event(0, "write.received", json!({"key": "k", "op": op, "from": from, "delay_ms": 2_900})))
+    };
+    let local = (0, event(600, "write.local", json!({"key": "k", "op": "set"})));
+    let lines = texts(&[received("set", "ada"), received("del", "bob"), local]);
+    assert_eq!(lines.len(), 3);
+    assert_eq!(lines[2], "write.local  k op=set from=ada  seen by ada");
+}
+
+#[test]
 fn writes_to_different_keys_keep_their_order() {
     let received =
         |key, from| (2, event(0, "write.received", json!({"key": key, "op": "set", "from": from})));
