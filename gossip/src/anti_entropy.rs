@@ -355,7 +355,7 @@ fn count_entries(answer: &LogAnswer) -> usize {
 impl AntiEntropy {
     pub(crate) fn on_peer_connected(&mut self, cx: &mut Context, state: &State, peer: NodeId) {
         self.transfer.on_peer_connected(peer);
-        self.pull.abandon(peer);
+        self.pull.on_peer_connected(peer);
         if self.exchanges.on_peer_connected(peer) && !self.pull.has_open_requests() {
             return self.begin_exchange(cx, state, peer);
         }

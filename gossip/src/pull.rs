@@ -159,6 +159,14 @@ fn other_logs_timeout(cx: &Context) -> Duration {
     cx.config().turn_timeout + cx.config().round
 }
 
+/// Whether a member with a longer log may be about to connect, as just after a start. An empty replica
+/// doesn't wait for that, because it has shown nothing that the skipped steps would belong to.
+fn expects_other_logs(state: &State) -> bool {
+    let members = state.members();
+    let is_connecting = |id: NodeId| !state.peers().contains_key(&id);
+    !state.replica().clock().is_empty() && !members.has_partial_mesh() && members.online().any(is_connecting)
+}
+
 impl Pull {
     pub(crate) fn new() -> Self {
         Pull {
@@ -189,6 +197,10 @@ impl Pull {
     /// Whether a fetch of more than one chunk is making progress.
     pub(crate) fn is_catching_up(&self) -> bool {
         self.turn.is_some_and(|turn| turn.progress == Progress::Long)
+    }
+
+    fn has_cut_source(&self) -> bool {
+        self.sources.values().any(|source| matches!(source, Source::Cut { .. }))
     }
 
     pub(crate) fn is_refused(&self, dot: Dot) -> bool {
@@ -337,7 +349,10 @@ impl Pull {
         state: &State,
         backlog: Backlog<'_>,
     ) -> Option<NodeId> {
-        let is_reading_logs = self.turn.is_some() || self.has_open_requests();
+        if !self.has_cut_source() {
+            return None;
+        }
+        let is_reading_logs = self.turn.is_some() || self.has_open_requests() || expects_other_logs(state);
         let timeout = match is_reading_logs {
             false => Duration::ZERO,
             true if self.is_catching_up() => LONG_FETCH_TIMEOUT,
@@ -347,9 +362,6 @@ impl Pull {
             Some(Source::Cut { dot, since }) => *since + timeout <= cx.now() && !state.has(*dot, backlog),
             _ => false,
         };
-        if !self.sources.keys().any(is_due) {
-            return None;
-        }
         let is_cut = |id: &NodeId| matches!(self.sources.get(id), Some(Source::Cut { dot, .. }) if !state.has(*dot, backlog));
         let sources: Vec<NodeId> = state.transfer_sources().into_iter().map(|(id, _)| id).collect();
         if !sources.iter().any(is_due) {
@@ -451,6 +463,14 @@ impl Pull {
     pub(crate) fn on_clock_report(&mut self, peer: NodeId) {
         self.sources.entry(peer).or_insert(Source::Reported);
         self.is_due = true;
+    }
+
+    /// Starts anew with a peer on a new connection. If a log was cut, this peer's log is tried too.
+    pub(crate) fn on_peer_connected(&mut self, peer: NodeId) {
+        self.abandon(peer);
+        if self.has_cut_source() {
+            self.read_log_of(peer);
+        }
     }
 
     /// Gives `peer` a turn soon, even if it isn't known to have missing writes.

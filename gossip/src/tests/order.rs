@@ -324,6 +324,17 @@ fn after_a_cut_log_another_log_is_tried() {
 }
 
 #[test]
+fn a_transfer_waits_for_the_log_of_a_live_member_that_connects_a_moment_later() {
+    let mut world = world_with_a_cut_log(26);
+    write_for(&mut world, C, C, set("own", "v"));
+    world.connect(A, C);
+    world.run(1_500 * MS);
+    world.connect(B, C);
+    settle(&mut world);
+    assert_eq!(shown(&world, C), ["own=v", "one=v", "two=v", "three=v", "four=v"]);
+}
+
+#[test]
 fn the_remainder_of_a_cut_log_comes_by_the_state_transfer_too() {
     let mut world = world_with_a_cut_log(12);
     world.connect(A, C);
