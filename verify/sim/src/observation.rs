@@ -276,6 +276,12 @@ pub enum Fact {
     HostileStarted {
         host: Host,
     },
+    /// A client sent the write of an import. Only the checker of causality follows its keys.
+    ImportRequested {
+        request: Request,
+        host: Host,
+        ops: Arc<[Op]>,
+    },
     /// A hostile member that invents `after` lists has pushed or relayed this write.
     PastForged {
         write: Dot,

@@ -86,7 +86,9 @@ impl Checker for Causality {
 
     fn observe(&mut self, observation: &Observation, violations: &mut Vec<String>) {
         match &observation.fact {
-            Fact::WriteRequested { request, host, ops } => self.requests.insert(*request, *host, ops),
+            Fact::WriteRequested { request, host, ops } | Fact::ImportRequested { request, host, ops } => {
+                self.requests.insert(*request, *host, ops);
+            }
             Fact::WriteAnswered { request, answer: Answer::Refused } => self.requests.remove(*request),
             Fact::Delivered(delivery) => self.on_delivery(delivery, violations),
             Fact::ClockStored { host, clock } => self.pasts.on_clock_stored(*host, clock),

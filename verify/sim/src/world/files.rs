@@ -6,7 +6,7 @@ mod oracle;
 use super::World;
 use super::machine::OpenRequest;
 use super::sim_event::{ProcessId, SimEvent};
-use crate::observation::{Fact, Host};
+use crate::observation::{Fact, Host, Request};
 use crate::plan::FileOp;
 use chinwag_base::limits::{REMOVED_FILE_TTL_MS, SLOW_REQUEST_MS_MAX};
 use chinwag_base::{Blob, FileName, Key, Lane, RequestId, ReservedPrefix, Value};
@@ -137,6 +137,7 @@ impl World {
             value: Value::new(number.to_string().as_bytes()).expect("a value, because it is a few digits"),
         });
         self.count("imports");
+        self.observe(Fact::ImportRequested { request: Request(number), host, ops: ops.as_slice().into() });
         self.write_locally(host, number, ops);
     }
 
