@@ -62,8 +62,10 @@ async fn check_log_after_a_sleep(needs_state_transfer: bool) {
         "file.removed name=old from=ada",
     ];
     wait_for_lines(&bob, &lines).await;
+    // If a log lacks one missing write, the transfer brings the later ones too.
+    let event = if needs_state_transfer { "write.transferred" } else { "write.received" };
     for n in 0..20 {
-        wait_for_lines(&bob, &[&format!(r"(write.received key=|writes .* keys=\S*)k{n:02}")]).await;
+        wait_for_lines(&bob, &[&format!(r"({event} key=|writes .* keys=\S*)k{n:02}")]).await;
     }
     let handoff = r"handoff.done to=bob records=\d+ size=1.4MiB after=";
     wait_for_lines(&ada, &["record.put key=motto", "file.put name=photo size=1.4MiB\n", handoff]).await;
