@@ -412,7 +412,7 @@ impl World {
         let latency =
             Duration::from_micros(self.hosts.rng().random_range(self.conditions.latency_us.clone()));
         let mut at = self.pass_uplink(from, bytes.len()) + self.link_latency(from, to) + latency;
-        at = at + self.conditions.detours.get(&(from, to)).copied().unwrap_or_default();
+        at += self.conditions.detours.get(&(from, to)).copied().unwrap_or_default();
         if lane == Lane::Bulk {
             let last = self.bulk_arrives.entry((from, to)).or_default();
             at = at.max(*last);
