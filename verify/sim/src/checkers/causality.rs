@@ -13,7 +13,7 @@
 //! - `operations`: each reported operation was made by a client or by an expiry, with that kind and value.
 //! - `conflicts`: a reported conflict is between writes of which neither is in the other's past.
 //!
-//! An [`Exemption`] never covers a whole member, only its *holes*: the particular writes that it lacks
+//! An exemption never covers a whole member, only its *holes*: the particular writes that it lacks
 //! because of a state transfer, for example. So a member is judged in full again once its holes are filled.
 //! `pasts` tracks the pasts and the holes.
 
