@@ -67,7 +67,7 @@ pub(crate) enum Effect {
     BeliefChanged(NodeId),
     /// The view has accepted a newer record. `is_new`: the member was unknown.
     RecordAccepted { id: NodeId, is_new: bool },
-    /// The view has accepted the record of a member that is offline.
+    /// The view has accepted a newer record from a peer that doesn't vouch for the member.
     OfflineRecordAccepted(NodeId),
     /// A member has sent its own newer record, which is a sign of life.
     AnnouncedItself(NodeId),

@@ -405,6 +405,13 @@ impl Detector {
         }
     }
 
+    /// Investigates an online member whose newer record has come from a peer that misses it. A running
+    /// investigation begins again, because its evidence and its claim are about the earlier incarnation.
+    pub(crate) fn on_offline_record(&mut self, cx: &mut Context, view: &View, id: NodeId) {
+        self.investigations.close(cx, &id);
+        self.investigate(cx, view, id);
+    }
+
     /// Stops probing a member that is down.
     pub(crate) fn on_down(&mut self, cx: &mut Context, id: NodeId) {
         self.investigations.close(cx, &id);

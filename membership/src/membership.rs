@@ -124,8 +124,11 @@ impl Core for Membership {
                     self.recovery.close_circuits(cx, peer);
                 }
             }
-            // Timers repeat the probes and the comparison of views, but nothing else would repeat a leave.
-            Input::ConnectionReplaced { peer } => self.leaves.announce(cx, peer),
+            // Timers repeat the probes.
+            Input::ConnectionReplaced { peer } => {
+                self.leaves.announce(cx, peer);
+                self.view_sync.on_connection_replaced(&peer);
+            }
             Input::Measure { peer } => cx.effect(Effect::Ping(peer)),
             Input::NetworkChanged => {
                 self.detector.on_network_changed(cx);
@@ -323,6 +326,7 @@ impl Membership {
                 self.broadcasts.remove(&id);
                 self.view_sync.on_record(&id);
                 self.snapshots.on_added(cx, id);
+                detector.on_offline_record(cx, view, id);
                 dialer.plan_redial(cx, view, id);
             }
             Effect::AnnouncedItself(id) => self.on_frame(id),
@@ -358,14 +362,19 @@ impl Membership {
         if stall.unreported() < floor {
             return;
         }
+        let verdict_time = cx.config().usual_curve().silence_at(cx.config().phi_down);
+        // Shorter stalls repeat on an overloaded machine, and would disable the back-off of dials.
+        if !stall.is_sleep() && stall.lasted() < verdict_time {
+            return;
+        }
+        // Any member may have gone meanwhile, and peers may have declared this node down.
+        view.unconfirm_all(cx.now());
         if stall.is_sleep() {
             // Peers and routers have dropped our connections meanwhile, and may not say so.
             deadlines::begin_connecting(cx, view);
             cx.peers().into_iter().for_each(|peer| cx.output(Output::Close { peer }));
             self.dialer.on_network_changed(cx, view, self.detector.links());
-        } else if stall.lasted() >= cx.config().usual_curve().silence_at(cx.config().phi_down) {
-            // Peers may have declared this node down. Shorter stalls repeat on an overloaded machine, and
-            // would disable the back-off.
+        } else {
             self.dialer.reset_backoffs(cx);
         }
     }
@@ -456,7 +465,11 @@ impl Membership {
     fn on_dial_failed(&mut self, peer: NodeId, why: DialFailure) {
         self.dialer.on_failed(&mut self.cx, &self.view, peer, &why);
         if !self.cx.is_connected(&peer) {
-            deadlines::end_connecting(&mut self.view, &peer);
+            // After a waking, dials fail for lack of a route until the Wi-Fi is back. The member would then be
+            // shown as alive, by evidence from before the sleep.
+            if why != DialFailure::Other || !self.view.is_online(&peer) {
+                deadlines::end_connecting(&mut self.view, &peer);
+            }
             self.detector.on_dial_failed(&mut self.cx, &self.view, peer, &why);
             self.nat.on_dial_failed(&mut self.cx, &self.view, peer, &why);
             self.apply_effects();
@@ -580,7 +593,8 @@ impl Membership {
     }
 
     fn piggyback(&mut self, to: NodeId, budget: usize) -> Vec<Update> {
-        self.broadcasts.select(&self.view, to, budget, |id| self.detector.pending_claim(&self.view, id))
+        let pending_claim = |id: &NodeId| self.detector.pending_claim(&self.view, id);
+        self.broadcasts.select(self.cx.now(), &self.view, to, budget, pending_claim)
     }
 
     /// Merges updates into the view, and requests the unknown records that they refer to.

@@ -146,14 +146,20 @@ pub enum ProbeResult {
 /// A gossiped item about one member: its record, its version, or an accusation.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub enum Update {
+    /// The signed record of a member that the sender vouches for: it shows the member as alive or suspect,
+    /// and has had a sign of life since it started or woke up.
     Record(Arc<Record>),
     /// A reference to a member's record. A receiver that lacks the record requests it.
     Version(MemberVersion),
     /// An accusation of a member.
     Claim(Claim),
-    /// The signed record of a member that the sender doesn't know to be alive.
-    /// It proves membership, and is no sign of life.
-    Offline(Arc<Record>),
+    /// The signed record of a member that the sender doesn't vouch for. It proves membership, is no sign of
+    /// life, and is no accusation either.
+    Offline {
+        record: Arc<Record>,
+        /// The seconds for which the member has been offline, as far as the sender knows.
+        offline_s: u32,
+    },
 }
 
 /// A member's id and version, without the signed record or the claim that supports it.
@@ -212,8 +218,8 @@ pub struct Hello {
     /// Digest of the sender's access list. If the receiver's digest differs,
     /// each side sends the other its access changes.
     pub access_list: Digest,
-    /// Whether the sender knows no other live member, or may lack members;
-    /// the sender is then sent the whole view.
+    /// Whether the sender vouches for no other member, as after a start or a sleep, or may lack members.
+    /// The sender is then sent the whole view.
     pub newcomer: bool,
 }
 
@@ -297,7 +303,7 @@ impl Update {
     /// The member that this update is about.
     pub fn id(&self) -> NodeId {
         match self {
-            Update::Record(record) | Update::Offline(record) => record.id(),
+            Update::Record(record) | Update::Offline { record, .. } => record.id(),
             Update::Version(member) => member.id,
             Update::Claim(claim) => claim.id,
         }
@@ -306,7 +312,7 @@ impl Update {
     /// The member's generation, incarnation and state according to this update.
     pub fn version(&self) -> Version {
         match self {
-            Update::Record(record) | Update::Offline(record) => record.version(),
+            Update::Record(record) | Update::Offline { record, .. } => record.version(),
             Update::Version(member) => member.version,
             Update::Claim(claim) => claim.version(),
         }
@@ -315,7 +321,8 @@ impl Update {
     /// Upper bound of the update's encoded size in bytes.
     pub fn weight(&self) -> usize {
         match self {
-            Update::Record(record) | Update::Offline(record) => 1 + record.weight(),
+            Update::Record(record) => 1 + record.weight(),
+            Update::Offline { record, .. } => 1 + record.weight() + 5,
             Update::Version(_) => 1 + VERSION_BYTES,
             Update::Claim(_) => 1 + VERSION_BYTES + 32 + 3,
         }

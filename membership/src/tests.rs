@@ -16,3 +16,4 @@ mod overload;
 mod reach;
 mod scale;
 mod sleep;
+mod vouching;

@@ -80,6 +80,12 @@ impl View {
         self.change_entry(&id, |entries| entries.insert(id, Entry::new(record, role, offline_for, now)));
     }
 
+    /// Stores a verified, newer record of an online member, and leaves the member's state as it is.
+    fn replace_record(&mut self, record: Arc<Record>, now: Moment) {
+        let id = record.id();
+        self.change_entry(&id, |entries| entries.get_mut(&id).map(|entry| entry.replace_record(record, now)));
+    }
+
     /// Makes the subject of a record a former member.
     fn remove(&mut self, record: Arc<Record>) {
         let id = record.id();
@@ -117,6 +123,26 @@ impl View {
             });
         }
         differs
+    }
+
+    /// Records a sign of life of a member that this node hasn't heard of since it started or woke up.
+    fn confirm(&mut self, id: &NodeId, now: Moment) {
+        if self.entries.get(id).is_some_and(Entry::is_unconfirmed) {
+            self.set_unconfirmed(id, false, now);
+        }
+    }
+
+    /// Stops vouching for all other members, because this process hasn't run for a long time.
+    pub(crate) fn unconfirm_all(&mut self, now: Moment) {
+        for id in Vec::from_iter(self.online_peers()) {
+            self.set_unconfirmed(&id, true, now);
+        }
+    }
+
+    fn set_unconfirmed(&mut self, id: &NodeId, is_unconfirmed: bool, now: Moment) {
+        self.change_entry(id, |entries| {
+            entries.get_mut(id).map(|entry| entry.set_unconfirmed(is_unconfirmed, now))
+        });
     }
 
     /// Changes a flag of an entry on which neither the digest nor the rings depend.
@@ -275,6 +301,11 @@ impl View {
     /// The online members other than this node.
     pub(crate) fn online_peers(&self) -> impl Iterator<Item = NodeId> + '_ {
         self.iter().filter(|(id, entry)| **id != self.me && entry.is_online()).map(|(id, _)| *id)
+    }
+
+    /// Whether this node vouches for any member besides itself.
+    pub(crate) fn vouches_for_a_peer(&self) -> bool {
+        self.iter().any(|(id, entry)| *id != self.me && entry.is_vouched_for())
     }
 
     pub(crate) fn records(&self) -> impl Iterator<Item = &Arc<Record>> {

@@ -1,4 +1,5 @@
-//! The time at which this daemon has last seen each member, across restarts. It is only displayed.
+//! The time at which this daemon has last seen each member, across restarts. It is displayed, and it
+//! limits the age of an absence that a peer has reported. No protocol reads it.
 //!
 //! The file `last-seen` is a JSON object with Unix milliseconds by member id. It is never synced, and a
 //! missing or damaged one loses only those times.

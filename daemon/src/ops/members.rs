@@ -12,6 +12,7 @@ use chinwag_base::{Address, Moment, NodeId, PROTOCOL_VERSION, address, tag};
 use chinwag_gossip::PeerView;
 use chinwag_membership::{self as membership, Isolation, Membership, Route};
 use chinwag_node::Node;
+use chinwag_os::clock;
 use std::collections::BTreeMap;
 
 /// Problem kind: this machine seems to have no network.
@@ -157,6 +158,10 @@ pub(super) fn describe(
         Some(Route::Local | Route::Internet) => (Some(Via::Direct), None),
         Some(Route::Relay(relay)) => (Some(Via::Relay), Some(reporter.name(&relay))),
     };
+    let last_seen_unix_ms = reporter.last_seen().unix_ms(&m.id).filter(|_| !m.state.is_online());
+    // The age of an absence may come from a peer that was cut off from the member. `evict --offline-for` acts
+    // on it, so it never exceeds what this daemon has seen itself.
+    let unseen_ms = last_seen_unix_ms.map_or(u64::MAX, |seen| clock::wall().unix_ms().saturating_sub(seen));
     Member {
         name: reporter.name(&m.id),
         id: m.id,
@@ -165,14 +170,14 @@ pub(super) fn describe(
         unverified,
         incompatible: version_problem(node, reporter, gauges, &m.id).is_some(),
         release: node.membership().record_of(&m.id).map(|record| record.statement().release.to_string()),
-        offline_ms: m.offline_for.map(|time| time.as_millis() as u64),
+        offline_ms: m.offline_for.map(|time| unseen_ms.min(time.as_millis() as u64)),
         health,
         phi: observed.then_some(m.phi),
         incarnation: m.incarnation.get(),
         generation: m.generation,
         rtt_ms: m.rtt.map(|rtt| rtt.as_secs_f64() * 1_000.0),
         heard_ms: m.heard.map(|heard| heard.as_millis() as u64),
-        last_seen_unix_ms: reporter.last_seen().unix_ms(&m.id).filter(|_| !m.state.is_online()),
+        last_seen_unix_ms,
         behind: match peer {
             _ if has_our_state => Some(0),
             Some(peer) => peer.behind,

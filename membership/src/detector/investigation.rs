@@ -103,7 +103,7 @@ impl Investigations {
         mut new: Investigation,
     ) {
         let has_capacity = self.open.len() < INVESTIGATIONS_MAX;
-        let lacks_verdict = view.get(&subject).is_some_and(Entry::is_gossiped_online);
+        let lacks_verdict = view.get(&subject).is_some_and(Entry::lacks_verdict);
         if has_capacity && !self.contains(&subject) && lacks_verdict && !view.has_stopped() {
             if view.has_partial_mesh() {
                 new.observers = rings::predecessors(&subject, view.online_peers());

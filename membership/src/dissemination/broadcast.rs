@@ -104,6 +104,7 @@ impl BroadcastQueue {
     /// and counts them as sent.
     pub(crate) fn select(
         &mut self,
+        now: Moment,
         view: &View,
         to: NodeId,
         mut budget: usize,
@@ -134,7 +135,13 @@ impl BroadcastQueue {
             let is_full = entry.state() == State::Stopped || sends < SENDS_WITH_FULL_RECORD;
             let update = match pending_claim(&id).or_else(|| entry.claim()) {
                 Some(claim) => Update::Claim(claim),
-                None if is_full => Update::Record(entry.record().clone()),
+                // The member has gone since its update was queued, which the receiver would take for a sign
+                // of life.
+                None if entry.version_for_peers().is_none() => {
+                    finished.push(id);
+                    continue;
+                }
+                None if is_full => entry.record_update(now),
                 None => Update::Version(MemberVersion { id, version: entry.version() }),
             };
             if update.weight() <= budget {
@@ -161,7 +168,7 @@ impl BroadcastQueue {
         let peers = cx.connections().peers().filter(|id| view.is_online(id) && !is_silent(id)).collect();
         let is_growth = self.spacing > PUSH_INTERVAL_MIN;
         for peer in cx.sample(peers, if is_growth { GROWTH_FANOUT } else { FANOUT }) {
-            let updates = self.select(view, peer, PUSH_BYTES_MAX, &pending_claim);
+            let updates = self.select(cx.now(), view, peer, PUSH_BYTES_MAX, &pending_claim);
             if !updates.is_empty() {
                 cx.send(peer, Lane::Gossip, Message::Updates(updates));
             }

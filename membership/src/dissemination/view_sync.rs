@@ -4,6 +4,10 @@
 //! *parts* (id-prefix ranges), then the versions in the parts that differ, and then send only the records
 //! that one side lacks, so the cost is proportional to the difference. Without this, a large join would leave
 //! a few views incomplete.
+//!
+//! Some differences outlast a reconciliation. For example, one peer has an unverified verdict about a member
+//! that the other still vouches for, and neither may adopt the other's state. So two views that haven't
+//! changed since their last reconciliation are compared again only at growing intervals.
 
 use crate::context::{Context, Effect};
 use crate::event::Event;
@@ -32,6 +36,8 @@ const RECONCILE_INTERVAL: Duration = Duration::from_millis(200);
 /// Number of times that updates in flight may postpone a reconciliation,
 /// so that constant change doesn't prevent it.
 const POSTPONEMENTS_MAX: u8 = 1;
+/// The time between two reconciliations of the same two views doubles up to this.
+const REPEAT_INTERVAL_MAX: Duration = Duration::from_secs(600);
 
 /// Requested records, planned reconciliations, and the state of the exchange with each connected peer.
 #[derive(Debug, Default)]
@@ -50,6 +56,35 @@ struct PeerSyncState {
     last_hello: Moment,
     /// Digest of the peer's view, as last received.
     digest: Option<Digest>,
+    last_attempt: Option<Attempt>,
+}
+
+impl PeerSyncState {
+    fn new(last_hello: Moment) -> Self {
+        PeerSyncState { last_hello, digest: None, last_attempt: None }
+    }
+
+    /// The last reconciliation with the peer, if neither its view nor ours has changed since.
+    fn fruitless_attempt(&self, own_digest: Digest) -> Option<Attempt> {
+        self.last_attempt.filter(|last| last.own_digest == own_digest && last.their_digest == self.digest)
+    }
+
+    fn record_attempt(&mut self, now: Moment, own_digest: Digest) {
+        let repeat_after = match self.fruitless_attempt(own_digest) {
+            Some(last) => (last.repeat_after * 2).min(REPEAT_INTERVAL_MAX),
+            None => RECONCILE_DELAY,
+        };
+        self.last_attempt = Some(Attempt { at: now, repeat_after, own_digest, their_digest: self.digest });
+    }
+}
+
+/// A reconciliation that this node has started, with the digests of both views at that time.
+#[derive(Debug, Clone, Copy)]
+struct Attempt {
+    at: Moment,
+    repeat_after: Duration,
+    own_digest: Digest,
+    their_digest: Option<Digest>,
 }
 
 #[derive(Debug, Clone, Copy)]
@@ -103,12 +138,12 @@ impl ViewSync {
 impl ViewSync {
     pub(crate) fn send_hello(&mut self, cx: &mut Context, view: &View, to: NodeId) {
         let last_hello = cx.now();
-        self.peers.entry(to).or_insert(PeerSyncState { last_hello, digest: None }).last_hello = last_hello;
+        self.peers.entry(to).or_insert(PeerSyncState::new(last_hello)).last_hello = last_hello;
         let hello = Hello {
             record: view.own_record().clone(),
             digest: view.digest(),
             access_list: view.access().digest(),
-            newcomer: view.is_partial() || view.online_peers().next().is_none(),
+            newcomer: view.is_partial() || !view.vouches_for_a_peer(),
         };
         cx.send(to, Lane::Bulk, Message::Hello(hello));
     }
@@ -153,6 +188,13 @@ impl ViewSync {
         merge::view_end(cx, view);
     }
 
+    /// Allows the next reconciliation at once, because the frames of the last one may be lost.
+    pub(crate) fn on_connection_replaced(&mut self, peer: &NodeId) {
+        if let Some(peer) = self.peers.get_mut(peer) {
+            peer.last_attempt = None;
+        }
+    }
+
     pub(crate) fn on_disconnected(&mut self, peer: &NodeId) {
         self.planned.remove(peer);
         self.peers.remove(peer);
@@ -187,7 +229,11 @@ impl ViewSync {
         if digest == view.digest() {
             self.has_finished_exchange = true;
             self.planned.remove(&from);
-        } else if !self.planned.contains_key(&from) {
+            return;
+        }
+        let fruitless = self.peers.get(&from).and_then(|peer| peer.fruitless_attempt(view.digest()));
+        let is_too_soon = fruitless.is_some_and(|last| cx.now() < last.at + last.repeat_after);
+        if !self.planned.contains_key(&from) && !is_too_soon {
             self.plan(cx, view, from, cx.now() + self.delay(view), 0);
         }
     }
@@ -243,6 +289,9 @@ impl ViewSync {
                 self.plan(cx, view, peer, now + self.delay(view), postponements + 1);
                 return Some(peer);
             }
+            if let Some(state) = self.peers.get_mut(&peer) {
+                state.record_attempt(now, digest);
+            }
             cx.event(Event::Diverged { peer, digest });
             send_summary(cx, view, peer);
             break;
@@ -265,9 +314,12 @@ impl ViewSync {
             .filter(|(_, (our, their))| our != their)
             .map(|(part, _)| (part, Vec::new()))
             .collect();
-        for (id, entry) in view.iter().filter(|(_, entry)| !entry.is_not_yet_heard()) {
-            if let Some(part) = differing.get_mut(&part_of(id, summary.bits)) {
-                part.push(MemberVersion { id: *id, version: entry.version() });
+        // The peer sends us the members that we leave out, and so confirms those that it vouches for.
+        for (id, entry) in view.iter() {
+            if let Some(part) = differing.get_mut(&part_of(id, summary.bits))
+                && let Some(version) = entry.version_for_peers()
+            {
+                part.push(MemberVersion { id: *id, version });
             }
         }
         send_parts(cx, from, summary.bits, differing);
@@ -298,7 +350,7 @@ impl ViewSync {
             let is_ours_newer = match theirs.next_if(|their| their.id == *id) {
                 Some(their) => {
                     // An equal version matters only if it confirms a member that we haven't heard yet.
-                    if their.version != entry.version() || entry.is_not_yet_heard() {
+                    if their.version != entry.version() || entry.awaits_confirmation() {
                         to_merge.push(Update::Version(*their));
                     }
                     their.version < entry.version()
@@ -342,7 +394,7 @@ fn send_updates(cx: &mut Context, view: &View, to: NodeId, ids: &[NodeId], kind:
     let mut frame = Vec::new();
     let mut bytes = 0;
     for entry in ids.iter().filter_map(|id| view.get(id)) {
-        let updates = entry.updates();
+        let updates = entry.updates(cx.now());
         let weight: usize = updates.iter().map(Update::weight).sum();
         if bytes + weight > FRAME_BYTES_MAX || frame.len() + updates.len() > UPDATES_PER_FRAME_MAX {
             cx.send(to, Lane::Bulk, kind(std::mem::take(&mut frame)));
@@ -375,7 +427,7 @@ mod tests {
             // been postponed before.
             let digest = Some(if n == 0 { view.digest() } else { stale });
             let (at, postponements) = if n == 22 { (later, POSTPONEMENTS_MAX) } else { (now, 0) };
-            sync.peers.insert(*id, PeerSyncState { last_hello: now, digest });
+            sync.peers.insert(*id, PeerSyncState { digest, ..PeerSyncState::new(now) });
             sync.planned.insert(*id, Reconciliation { at, postponements, own_digest: stale });
         }
         cx.set_now(later);

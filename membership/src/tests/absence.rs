@@ -166,7 +166,7 @@ fn a_member_that_joined_and_went_offline_during_a_partition_is_known_afterwards(
 fn a_verdict_about_a_generation_that_was_never_seen_alive_names_that_generation() {
     let mut network = network_with_two_offline_members(1);
     network.events.clear();
-    network.inject(0, 3, Update::Offline(record(1, 2, 1)));
+    network.inject(0, 3, Update::Offline { record: record(1, 2, 1), offline_s: 0 });
     let verdict = claim(&network, 1, Verdict::Down);
     network.inject(0, 3, verdict);
     let [(_, 0, Event::Down { generation, .. })] = &network.events[..] else {

@@ -96,11 +96,11 @@ fn an_old_record_does_not_revive_a_member() {
 #[test]
 fn an_offline_update_from_a_peer_does_not_mark_a_live_member_offline() {
     let mut network = Network::converged(Profile::Lan, 1, 3, s(5));
-    network.inject(1, 0, Update::Offline(network.record(2)));
-    network.inject(1, 0, Update::Offline(record(2, 1, 9)));
+    network.inject(1, 0, Update::Offline { record: network.record(2), offline_s: 0 });
+    network.inject(1, 0, Update::Offline { record: record(2, 1, 9), offline_s: 0 });
     assert_eq!(network.state(1, 2), Some(MemberState::Alive));
     let forged = Record::sign_statement(&keypair(0), grant(9), statement(9, 1, 1));
-    network.inject(1, 0, Update::Offline(Arc::new(forged)));
+    network.inject(1, 0, Update::Offline { record: Arc::new(forged), offline_s: 0 });
     assert_eq!(network.membership(1).records().count(), 3);
 }
 

@@ -369,6 +369,34 @@ impl Network {
         due.into_iter().for_each(|due| self.execute(n, due));
     }
 
+    /// Closes the lid of `n`: its link goes down, and its process doesn't run.
+    pub(crate) fn close_lid(&mut self, n: usize) {
+        self.partition(&[n], &Vec::from_iter(0..self.nodes.len()));
+        self.pause(n);
+    }
+
+    /// Opens the lid of `n`. Its link stays down until [`Network::restore_link`].
+    pub(crate) fn open_lid(&mut self, n: usize) {
+        let due = self.hosts.resume(n);
+        self.handle(n, Input::Suspended { lasted: self.now().since(self.nodes[n].paused_at) });
+        due.into_iter().for_each(|due| self.execute(n, due));
+    }
+
+    /// Ends the cuts between `n` and all nodes that run.
+    pub(crate) fn restore_link(&mut self, n: usize) {
+        for other in self.running() {
+            self.cut.remove(&(n, other));
+            self.cut.remove(&(other, n));
+        }
+    }
+
+    /// Stops `n` as `chinwag down` does.
+    pub(crate) fn shut_down(&mut self, n: usize) {
+        self.handle(n, Input::Stop);
+        self.run(ms(200));
+        self.kill(n);
+    }
+
     /// Cuts all links between two groups in both directions.
     pub(crate) fn partition(&mut self, left: &[usize], right: &[usize]) {
         for &a in left {

@@ -19,6 +19,14 @@ pub(crate) enum Unverified {
     NotYetHeard,
 }
 
+/// A member had been offline for `lasted` at the time `at`. The absence may have begun before this machine's
+/// clock did, so one `Moment` can't express it.
+#[derive(Debug, Clone, Copy)]
+struct Absence {
+    at: Moment,
+    lasted: Duration,
+}
+
 #[derive(Debug)]
 pub(crate) struct Entry {
     record: Arc<Record>,
@@ -27,14 +35,18 @@ pub(crate) struct Entry {
     /// The member's generation, incarnation and state, as this node gossips them.
     version: Version,
     unverified: Option<Unverified>,
+    /// Whether this node has had no sign of life of the member, its own or a peer's, since it started or woke
+    /// up. Its state may then be hours old.
+    is_unconfirmed: bool,
     /// See [`MemberState::Connecting`]. It hides the other states, and changes nothing within this crate.
     is_connecting: bool,
     /// See [`Member::is_silent`](crate::Member::is_silent).
     is_silent: bool,
     /// Time of the last change while the member was online, or else of the entry's creation.
     since: Moment,
-    /// Time that the member had been offline when the entry was created.
-    offline_before: Duration,
+    /// Present while the member is offline. An unconfirmed member that still counts as online has it too, if
+    /// a peer has reported its absence.
+    absence: Option<Absence>,
     /// The member that raised the accusation, and the phi that it reported.
     accuser: Option<Box<(NodeId, f64)>>,
     /// Digest of id, generation and incarnation. The state is left out, because suspicions are temporary.
@@ -61,13 +73,28 @@ impl Entry {
             role,
             version,
             unverified: is_unheard.then_some(Unverified::NotYetHeard),
+            is_unconfirmed: offline_for.is_some(),
             is_connecting: false,
             is_silent: false,
             since: now,
-            offline_before: offline_for.unwrap_or_default(),
+            absence: (is_unheard || !version.state.is_online())
+                .then(|| Absence { at: now, lasted: offline_for.unwrap_or_default() }),
             accuser: None,
             incarnation_digest: Digest::of("member", &bytes),
         }
+    }
+
+    /// Takes a newer record of a member that stays online, without taking it for a sign of life.
+    pub(super) fn replace_record(&mut self, record: Arc<Record>, now: Moment) {
+        // An accusation ends with its incarnation, so a suspicion goes on as one of our own.
+        let is_suspect = self.last_state() == MemberState::Suspect;
+        *self = Entry {
+            unverified: is_suspect.then_some(Unverified::Suspect),
+            is_unconfirmed: self.is_unconfirmed,
+            is_connecting: self.is_connecting,
+            is_silent: self.is_silent,
+            ..Entry::new(record, self.role, None, now)
+        };
     }
 
     pub(super) fn set_role(&mut self, role: Option<Role>) {
@@ -75,21 +102,37 @@ impl Entry {
     }
 
     pub(super) fn accuse(&mut self, state: State, by: NodeId, phi: f64, now: Moment) {
-        self.restart_offline_time(now);
+        if self.is_online() {
+            self.since = now;
+        }
         self.version.state = state;
         self.accuser = Some(Box::new((by, phi)));
         if state == State::Down || self.unverified == Some(Unverified::Suspect) {
             self.unverified = None;
         }
+        self.update_absence(Duration::ZERO, now);
     }
 
     /// `silent` is the time for which the member counts as offline already.
     pub(super) fn set_unverified(&mut self, unverified: Option<Unverified>, silent: Duration, now: Moment) {
         if self.is_online() {
             self.since = now;
-            self.offline_before = silent;
         }
         self.unverified = unverified;
+        self.update_absence(silent, now);
+    }
+
+    pub(super) fn set_unconfirmed(&mut self, is_unconfirmed: bool, now: Moment) {
+        self.is_unconfirmed = is_unconfirmed;
+        self.update_absence(Duration::ZERO, now);
+    }
+
+    /// Takes a peer's report that the member has been offline for `lasted`. This node knows better if it has
+    /// seen the absence begin, or knows of a longer one.
+    pub(super) fn date_absence(&mut self, lasted: Duration, now: Moment) {
+        if self.is_unconfirmed && lasted > self.absent_for(now) {
+            self.absence = Some(Absence { at: now, lasted });
+        }
     }
 
     pub(super) fn set_connecting(&mut self, is_connecting: bool) {
@@ -100,10 +143,12 @@ impl Entry {
         self.is_silent = is_silent;
     }
 
-    fn restart_offline_time(&mut self, now: Moment) {
-        if self.is_online() {
-            self.since = now;
-            self.offline_before = Duration::ZERO;
+    /// Begins or ends the absence after a change of state. A new absence has lasted for `silent` already.
+    fn update_absence(&mut self, silent: Duration, now: Moment) {
+        if self.is_vouched_for() {
+            self.absence = None;
+        } else if !self.is_online() && self.absence.is_none() {
+            self.absence = Some(Absence { at: now, lasted: silent });
         }
     }
 }
@@ -187,20 +232,46 @@ impl Entry {
         self.last_state() == MemberState::Down
     }
 
-    /// Whether this node gossips that the member is online.
-    pub(crate) fn is_gossiped_online(&self) -> bool {
+    /// Whether this node has had no sign of life of the member since it started or woke up.
+    pub(crate) fn is_unconfirmed(&self) -> bool {
+        self.is_unconfirmed
+    }
+
+    /// Whether this node tells its peers that the member is online. They take that for a sign of life, so an
+    /// unverified verdict ends it, and so does a sleep of this node.
+    pub(crate) fn is_vouched_for(&self) -> bool {
+        self.is_online() && !self.is_unconfirmed
+    }
+
+    /// Whether a peer that vouches for the member would tell this node something new. A verdict of our own
+    /// isn't ended by a peer's word, which may be older: only a probe ends it.
+    pub(crate) fn awaits_confirmation(&self) -> bool {
+        self.is_unconfirmed && self.version.state.is_online() && self.unverified != Some(Unverified::Down)
+    }
+
+    /// Whether an investigation could lead to a verdict that is gossiped.
+    pub(crate) fn lacks_verdict(&self) -> bool {
         self.version.state.is_online() && !self.is_not_yet_heard()
+    }
+
+    /// The member's version, unless it says "online" and this node doesn't vouch for that.
+    pub(crate) fn version_for_peers(&self) -> Option<Version> {
+        (self.is_vouched_for() || !self.version.state.is_online()).then_some(self.version)
     }
 
     /// The time for which the member has been offline; `None` if it is online.
     pub(crate) fn offline_for(&self, now: Moment) -> Option<Duration> {
-        (!self.is_online()).then(|| self.offline_before.saturating_add(now.since(self.since)))
+        (!self.is_online()).then(|| self.absent_for(now))
     }
 
-    /// The entry's summand in the view's digest, which depends on whether the member is online.
+    fn absent_for(&self, now: Moment) -> Duration {
+        self.absence.map_or(Duration::ZERO, |absence| absence.lasted.saturating_add(now.since(absence.at)))
+    }
+
+    /// The entry's summand in the view's digest, which depends on whether this node vouches for the member.
     pub(super) fn digest(&self) -> Digest {
         let digest = self.incarnation_digest;
-        if self.is_gossiped_online() { digest } else { Digest::of("offline member", &digest.to_bytes()) }
+        if self.is_vouched_for() { digest } else { Digest::of("offline member", &digest.to_bytes()) }
     }
 
     /// The pauses that the member advertises.
@@ -225,11 +296,19 @@ impl Entry {
         Claim { id: self.record.id(), generation, incarnation, verdict, by, phi_tenths: (phi * 10.0) as u16 }
     }
 
+    /// The member's record for a peer: as a sign of life only if this node vouches for the member.
+    pub(crate) fn record_update(&self, now: Moment) -> Update {
+        let record = self.record.clone();
+        if self.is_vouched_for() {
+            return Update::Record(record);
+        }
+        let offline_s = u32::try_from(self.absent_for(now).as_secs()).unwrap_or(u32::MAX);
+        Update::Offline { record, offline_s }
+    }
+
     /// The updates that a peer needs to adopt our version of the member's entry.
-    pub(crate) fn updates(&self) -> Vec<Update> {
-        let kind =
-            if self.is_down() && !self.is_gossiped_online() { Update::Offline } else { Update::Record };
-        let mut updates = vec![kind(self.record.clone())];
+    pub(crate) fn updates(&self, now: Moment) -> Vec<Update> {
+        let mut updates = vec![self.record_update(now)];
         updates.extend(self.claim().map(Update::Claim));
         updates
     }

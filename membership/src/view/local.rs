@@ -197,7 +197,7 @@ impl LocalMember {
     ) -> bool {
         match update {
             Update::Version(_) | Update::Claim(_) => self.on_belief(cx, view, from, update.version()),
-            Update::Record(record) | Update::Offline(record) => {
+            Update::Record(record) | Update::Offline { record, .. } => {
                 self.on_record_with_own_key(cx, record);
                 false
             }

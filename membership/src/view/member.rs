@@ -33,7 +33,8 @@ pub struct Member {
     /// Such a state is not gossiped.
     pub unverified: bool,
     /// Time for which the member has been stopped or down, by this node's monotonic clock and summed over
-    /// this node's restarts; `None` if the member is online, or was before it became connecting.
+    /// this node's restarts. If this node has missed the beginning, it may be a peer's figure.
+    /// `None` if the member is online, or was before it became connecting.
     pub offline_for: Option<Duration>,
     pub generation: Generation,
     pub incarnation: Incarnation,

@@ -3,6 +3,9 @@
 //! A record is accepted if it is newer, within bounds and signed by its subject; a claim if it names the
 //! incarnation that we know. A bare version is never accepted, it only causes a request for the record.
 //! [`crate::rumour`] has the rules; this file applies them.
+//!
+//! A record or a bare version is also a sign of life, because its sender *vouches* for the member: see
+//! [`Entry::is_vouched_for`]. All other records travel as [`Update::Offline`], which changes no member's state.
 
 use crate::connect::nat::has_new_public_address;
 use crate::context::{Context, Effect};
@@ -26,7 +29,9 @@ use std::time::Duration;
 pub(crate) fn update(cx: &mut Context, view: &mut View, links: &Links, from: NodeId, update: Update) -> bool {
     match update {
         Update::Record(new) => record(cx, view, from, new),
-        Update::Offline(new) => offline_record(cx, view, from, new),
+        Update::Offline { record, offline_s } => {
+            offline_record(cx, view, links, from, record, Duration::from_secs(offline_s.into()));
+        }
         Update::Version(version) => return bare_version(cx, view, links, from, version),
         Update::Claim(new) => return claim(cx, view, links, from, new),
     }
@@ -39,35 +44,52 @@ pub(crate) fn record(cx: &mut Context, view: &mut View, from: NodeId, record: Ar
     let is_same = |entry: &Entry| entry.version() == record.version() && *entry.record() == record;
     match rumour::on_record(view.version(&id), record.version()) {
         RecordDecision::Stale => {
-            if view.get(&id).is_some_and(|entry| entry.is_not_yet_heard() && is_same(entry)) {
+            if view.get(&id).is_some_and(|entry| entry.awaits_confirmation() && is_same(entry)) {
                 confirm_by_peer(cx, view, id);
             }
         }
         RecordDecision::TooFarAhead => refuse(cx, from, id, RecordError::Jump),
         RecordDecision::Accept => match verify(cx, view, record) {
-            Ok(record) => accept(cx, view, from, record),
+            Ok(record) => accept(cx, view, from, record, None),
             Err(why) => refuse(cx, from, id, why),
         },
     }
 }
 
-/// Accepts the record of a member that is offline for the sender,
-/// without treating the record as a sign of life.
-fn offline_record(cx: &mut Context, view: &mut View, from: NodeId, new: Arc<Record>) {
-    let id = new.id();
-    if rumour::on_record(view.version(&id), new.version()) != RecordDecision::Accept {
-        return;
-    }
-    // We have our own evidence about an online or connected member, so only a claim can make it offline.
-    if view.is_online(&id) || cx.is_connected(&id) {
-        return record(cx, view, from, new);
-    }
-    match verify(cx, view, new) {
-        Ok(new) => {
-            insert(cx, view, new, Some(Duration::ZERO));
-            cx.effect(Effect::OfflineRecordAccepted(id));
+/// Handles the record of a member that the sender doesn't vouch for, and that has been offline for
+/// `offline_for` in the sender's view.
+fn offline_record(
+    cx: &mut Context,
+    view: &mut View,
+    links: &Links,
+    from: NodeId,
+    record: Arc<Record>,
+    offline_for: Duration,
+) {
+    let id = record.id();
+    let version = record.version();
+    // The sender may have been cut off from the member for longer than we were.
+    let unheard_for = links.last_heard(&id).map_or(Duration::MAX, |heard| cx.now().since(heard));
+    let offline_for = offline_for.min(unheard_for);
+    if rumour::on_record(view.version(&id), version) == RecordDecision::Accept {
+        let record = match verify(cx, view, record) {
+            Ok(record) => record,
+            Err(why) => return refuse(cx, from, id, why),
+        };
+        if version.state == State::Stopped {
+            return accept(cx, view, from, record, Some(offline_for));
         }
-        Err(why) => refuse(cx, from, id, why),
+        if view.is_online(&id) {
+            // Only a claim or our own probes make an online member offline.
+            view.replace_record(record, cx.now());
+            access::update_role(cx, view, id, true);
+        } else {
+            insert(cx, view, record, Some(offline_for));
+        }
+        cx.effect(Effect::OfflineRecordAccepted(id));
+    }
+    if view.version(&id).is_some_and(|known| known.is_same_incarnation(&version)) {
+        view.set_flag(&id, |entry| entry.date_absence(offline_for, cx.now()));
     }
 }
 
@@ -121,8 +143,15 @@ fn refuse(cx: &mut Context, from: NodeId, about: NodeId, why: RecordError) {
     }
 }
 
-/// Stores a verified, newer record, and reports what it changes.
-fn accept(cx: &mut Context, view: &mut View, from: NodeId, record: Arc<Record>) {
+/// Stores a verified, newer record, and reports what it changes. `stopped_for` is the age of a shutdown that
+/// a peer has passed on.
+fn accept(
+    cx: &mut Context,
+    view: &mut View,
+    from: NodeId,
+    record: Arc<Record>,
+    stopped_for: Option<Duration>,
+) {
     let id = record.id();
     let version = record.version();
     let statement = record.statement();
@@ -142,7 +171,7 @@ fn accept(cx: &mut Context, view: &mut View, from: NodeId, record: Arc<Record>) 
         cx.output(Output::Close { peer: id });
     }
     let had_name_conflict = view.name_conflict(&id).is_some();
-    insert(cx, view, record.clone(), None);
+    insert(cx, view, record.clone(), stopped_for);
     cx.effect(Effect::RecordAccepted { id, is_new });
     let name = statement.name.clone();
     if version.state == State::Stopped {
@@ -181,7 +210,7 @@ fn bare_version(
     let Some(entry) = view.get(&id).filter(|entry| version.is_same_incarnation(&entry.version())) else {
         return is_wanted;
     };
-    if version >= entry.version() && version.state.is_online() && entry.is_not_yet_heard() {
+    if version >= entry.version() && version.state.is_online() && entry.awaits_confirmation() {
         confirm_by_peer(cx, view, id);
     }
     // Suspicion and death need a claim, a shutdown needs its signed record.
@@ -299,6 +328,7 @@ pub(crate) fn unverified_verdict(
 /// Ends a member's unverified state. A member that was accused by a gossiped claim must refute it instead.
 pub(crate) fn sign_of_life(cx: &mut Context, view: &mut View, id: NodeId) {
     let was_down = view.is_down(&id);
+    view.confirm(&id, cx.now());
     if view.set_unverified(&id, None, Duration::ZERO, cx.now()) {
         report_alive(cx, view, id, Evidence::FrameReceived);
         if was_down {
@@ -311,9 +341,12 @@ pub(crate) fn sign_of_life(cx: &mut Context, view: &mut View, id: NodeId) {
     }
 }
 
-/// Marks a member that this node hasn't heard yet as online, because the member is online in a peer's view.
+/// Confirms a member that this node hasn't heard of since it started or woke up, because a peer vouches for it.
 fn confirm_by_peer(cx: &mut Context, view: &mut View, id: NodeId) {
-    if view.set_unverified(&id, None, Duration::ZERO, cx.now()) {
+    view.confirm(&id, cx.now());
+    // After a sleep the member has kept its state, so only one that is known from disk comes online now.
+    if view.get(&id).is_some_and(Entry::is_not_yet_heard) {
+        view.set_unverified(&id, None, Duration::ZERO, cx.now());
         deadlines::end_connecting(view, &id);
         report_alive(cx, view, id, Evidence::ConfirmedByPeer);
         cx.effect(Effect::Online(id));

@@ -47,7 +47,7 @@ fn is_signed(frame: &Frame) -> bool {
         Frame::Membership(Membership::Hello(hello)) => hello.record.verify(overlay()).is_ok(),
         Frame::Membership(Membership::Updates(updates) | Membership::View(updates)) => {
             updates.iter().all(|update| match update {
-                Update::Record(record) | Update::Offline(record) => record.verify(overlay()).is_ok(),
+                Update::Record(record) | Update::Offline { record, .. } => record.verify(overlay()).is_ok(),
                 Update::Version(_) | Update::Claim(_) => true,
             })
         }

@@ -161,7 +161,7 @@ fn describe_update(world: &World, update: &Update) -> String {
             format!("{} {} {}", name(world, &record.id()), version.state, version.incarnation)
         }
         Update::Version(brief) => format!("{} known", name(world, &brief.id)),
-        Update::Offline(record) => format!("offline member {}", name(world, &record.id())),
+        Update::Offline { record, .. } => format!("offline member {}", name(world, &record.id())),
         Update::Claim(claim) => format!("{} {:?}", name(world, &claim.id), claim.verdict).to_lowercase(),
     }
 }
