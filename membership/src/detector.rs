@@ -55,6 +55,10 @@ const OUTAGE_PERIODS: u32 = 3;
 /// Periods without a ping of any observer after which this node pings its subjects out of turn.
 /// One missing observer leaves a gap of two.
 const UNOBSERVED_PERIODS: f64 = 2.5;
+/// Time after a member has come or gone in which each housekeeping checks the unverified verdicts again.
+const RECHECK_TIME: Duration = Duration::from_secs(60);
+/// The connection to an offline member is closed after this silence, so that the member is dialled again.
+const OFFLINE_CONNECTION_TIMEOUT: Duration = Duration::from_secs(5);
 
 #[derive(Debug)]
 pub(crate) struct Detector {
@@ -67,6 +71,8 @@ pub(crate) struct Detector {
     isolation: IsolationMonitor,
     /// The end of the last stall.
     last_stall: Option<Moment>,
+    /// The time at which a member has last come online or gone offline.
+    rings_changed: Moment,
 }
 
 /// Pings and acks.
@@ -80,6 +86,7 @@ impl Detector {
             indirect_probes: IndirectProbes::default(),
             isolation: IsolationMonitor::new(now),
             last_stall: None,
+            rings_changed: now,
         }
     }
 
@@ -105,6 +112,7 @@ impl Detector {
             cx.set_timer(Timer::Ping(*new), at);
         }
         self.subjects = subjects;
+        self.rings_changed = cx.now();
     }
 
     /// Sends a subject its regular ping.
@@ -442,6 +450,37 @@ impl Detector {
     pub(crate) fn stop(&mut self, cx: &mut Context) {
         self.investigations.close_all(cx);
         self.indirect_probes.clear(cx);
+    }
+}
+
+/// Housekeeping: the states that an event should have ended, in case that event was missed.
+impl Detector {
+    /// Checks the unverified verdicts again.
+    ///
+    /// A check dials the member from here and from its probers, outside the budget of dials. So it is left
+    /// out once nothing has changed for a while and all peers' views equal ours: no peer then vouches for the
+    /// member, and a check could only replace one kind of verdict by the other.
+    pub(crate) fn recheck_verdicts(&mut self, cx: &mut Context, view: &View, do_views_differ: bool) {
+        if do_views_differ || cx.now().since(self.rings_changed) < RECHECK_TIME {
+            self.on_probers_available(cx, view);
+        }
+    }
+
+    /// Investigates the online members whose state nothing else would settle, and closes the silent
+    /// connections of offline ones.
+    pub(crate) fn check_members(&mut self, cx: &mut Context, view: &View) {
+        for (&id, entry) in view.iter() {
+            let is_suspect = entry.last_state() == MemberState::Suspect;
+            if entry.is_unconfirmed() || is_suspect && !cx.is_timer_set(Timer::CheckSuspect(id)) {
+                self.investigate(cx, view, id);
+            }
+            if !entry.is_online() && cx.is_connected(&id) {
+                let is_silent = |heard: Moment| cx.now().since(heard) > OFFLINE_CONNECTION_TIMEOUT;
+                if self.links.last_heard(&id).is_none_or(is_silent) {
+                    cx.output(Output::Close { peer: id });
+                }
+            }
+        }
     }
 }
 

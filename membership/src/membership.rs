@@ -331,7 +331,10 @@ impl Membership {
             }
             Effect::AnnouncedItself(id) => self.on_frame(id),
             Effect::Restored(id) => dialer.plan_now(cx, id),
-            Effect::Online(id) => dialer.plan_first_dial(cx, view, id),
+            Effect::Online(id) => {
+                dialer.plan_first_dial(cx, view, id);
+                detector.on_probers_available(cx, view);
+            }
             Effect::AddressChanged(id) => self.nat.on_address_changed(cx, view, id),
             Effect::FellSilent(id) => detector.on_fell_silent(cx, view, id),
             Effect::Suspected(id) => detector.on_suspected(cx, view, id),
@@ -369,6 +372,8 @@ impl Membership {
         }
         // Any member may have gone meanwhile, and peers may have declared this node down.
         view.unconfirm_all(cx.now());
+        // The housekeeping investigates unconfirmed members, but peers confirm most of them before that.
+        cx.set_timer(Timer::Housekeeping, cx.now() + HOUSEKEEPING_INTERVAL);
         if stall.is_sleep() {
             // Peers and routers have dropped our connections meanwhile, and may not say so.
             deadlines::begin_connecting(cx, view);
@@ -399,12 +404,20 @@ impl Membership {
         self.dialer.schedule(&mut self.cx);
     }
 
+    /// Expires old state, and looks at each state that waits for an event, so that no missed event is final.
     fn run_housekeeping(&mut self) {
         let Membership { cx, view, .. } = self;
         self.snapshots.schedule_offline_time(cx, view);
         self.view_sync.mark_complete_if_digests_match(cx, view, self.local.grant());
         self.detector.expire_silences(cx, view);
         self.local.advertise_pauses(cx, view, self.detector.links().silences().own_stretch(cx));
+        if !view.has_stopped() {
+            self.detector.recheck_verdicts(cx, view, self.view_sync.does_a_view_differ(view));
+            self.detector.check_members(cx, view);
+            self.dialer.plan_missing(cx, view);
+            self.nat.retry_relays(cx, view);
+            self.leaves.repeat(cx, view);
+        }
         nat::connect_assigned_relays(cx, view, cx.me());
         self.apply_effects();
         let Membership { cx, view, .. } = self;

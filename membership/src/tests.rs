@@ -10,6 +10,7 @@ mod hostile;
 mod isolation;
 mod leaving;
 mod lookups;
+mod missed_events;
 mod nat;
 pub(crate) mod network;
 mod overload;

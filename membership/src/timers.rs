@@ -44,7 +44,7 @@ pub(crate) enum Timer {
     Reach,
     /// Take a snapshot of the view for the disk.
     Snapshot,
-    /// Close unused connections, and advertise a shorter stall time.
+    /// Expire old state, and look at each state that waits for an event.
     Housekeeping,
     /// The shutdown announcements have had time to be sent, so the process may exit.
     Shutdown,

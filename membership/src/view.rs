@@ -45,6 +45,8 @@ pub(crate) struct View {
     digest: Digest,
     /// The names of the online members.
     names: BTreeSet<(Name, NodeId)>,
+    /// The members that are down by a verdict that no other member has confirmed.
+    unverified_down: BTreeSet<NodeId>,
     rings: Rings,
     topology: Topology,
     /// Whether a member joined or left the rings since the last query.
@@ -64,6 +66,7 @@ impl View {
             is_partial,
             digest: Digest::EMPTY,
             names: BTreeSet::new(),
+            unverified_down: BTreeSet::new(),
             rings: Rings::new(me),
             topology: Topology::default(),
             rings_changed: false,
@@ -185,7 +188,7 @@ impl View {
         std::mem::take(&mut self.changed)
     }
 
-    /// Changes an entry, and updates the digest, the rings and the names.
+    /// Changes an entry, and updates all that is derived from it.
     fn change_entry<T>(&mut self, id: &NodeId, change: impl FnOnce(&mut BTreeMap<NodeId, Entry>) -> T) {
         let (digest_before, name_before) = self.digest_and_online_name(id);
         change(&mut self.entries);
@@ -193,6 +196,11 @@ impl View {
         self.changed.insert(*id);
         self.digest -= digest_before;
         self.digest += digest;
+        if self.entries.get(id).and_then(Entry::unverified) == Some(Unverified::Down) {
+            self.unverified_down.insert(*id);
+        } else {
+            self.unverified_down.remove(id);
+        }
         if name_before.is_some() != name.is_some() {
             self.rings_changed = true;
             if name.is_some() {
@@ -301,6 +309,11 @@ impl View {
     /// The online members other than this node.
     pub(crate) fn online_peers(&self) -> impl Iterator<Item = NodeId> + '_ {
         self.iter().filter(|(id, entry)| **id != self.me && entry.is_online()).map(|(id, _)| *id)
+    }
+
+    /// The members that are down by a verdict that no other member has confirmed.
+    pub(crate) fn unverified_down(&self) -> impl Iterator<Item = NodeId> + '_ {
+        self.unverified_down.iter().copied()
     }
 
     /// Whether this node vouches for any member besides itself.

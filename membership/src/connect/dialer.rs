@@ -84,6 +84,15 @@ impl Dialer {
         }
     }
 
+    /// Plans a dial of each member that should be connected, and has neither a connection nor a plan.
+    pub(crate) fn plan_missing(&mut self, cx: &Context, view: &View) {
+        for (peer, _) in view.iter() {
+            if *peer != cx.me() && self.plans.get(peer).is_none() {
+                self.plan_first_dial(cx, view, *peer);
+            }
+        }
+    }
+
     pub(crate) fn drop_plan(&mut self, peer: &NodeId) {
         self.plans.remove(peer);
     }

@@ -173,6 +173,16 @@ impl NatTraversal {
         }
     }
 
+    /// Looks for a relay for each online member that needs one and has none. A relay may have returned, and
+    /// the next direct dial, which would look for one too, may be a minute away.
+    pub(crate) fn retry_relays(&self, cx: &mut Context, view: &View) {
+        for peer in view.online_peers() {
+            if !cx.is_connected(&peer) && self.needs_relay(cx, &peer) && view.should_dial(&peer) {
+                self.schedule(cx, peer);
+            }
+        }
+    }
+
     pub(crate) fn on_disconnected(&self, cx: &mut Context, view: &View, peer: NodeId) {
         if self.needs_relay(cx, &peer) && view.is_online(&peer) && view.should_dial(&peer) {
             self.schedule(cx, peer);

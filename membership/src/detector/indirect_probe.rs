@@ -71,10 +71,12 @@ impl IndirectProbes {
         let deadline = cx.now() + if cx.is_connected(&subject) { rto } else { rto * DIAL_TIMEOUT_RTOS };
         let relay = cx.connections().last_relay(&subject);
         let requests = self.0.entry(subject).or_default();
-        // No failed dial ends the probe of a connected or relayed subject,
-        // so a repeated request must not postpone its deadline.
-        let needs_no_dial = relay.is_some() || cx.is_connected(&subject);
-        let earlier = requests.iter().find(|r| r.from == from && needs_no_dial && !r.is_silence_inconclusive);
+        // No failed dial ends the probe of a connected or relayed subject, so a repeated request must not
+        // postpone its deadline. Nor must it for a subject that is down here too: the dial of a host that has
+        // vanished takes longer to fail than the peer's investigation lasts.
+        let keeps_deadline = relay.is_some() || cx.is_connected(&subject) || view.is_down(&subject);
+        let earlier =
+            requests.iter().find(|r| r.from == from && keeps_deadline && !r.is_silence_inconclusive);
         let (received, deadline) = earlier.map_or((cx.now(), deadline), |r| (r.received, r.deadline));
         requests.retain(|request| request.from != from);
         requests.push(OpenPingReq { from, nonce, received, deadline, is_silence_inconclusive });

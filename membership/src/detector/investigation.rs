@@ -128,9 +128,9 @@ impl Investigations {
     /// Investigates the members again that are down by an unverified verdict, if there are probers now.
     /// Other members may have no other observer to learn the verdict from.
     pub(super) fn open_for_unverified(&mut self, cx: &mut Context, view: &View, links: &Links) {
-        for (id, _) in view.iter().filter(|(_, entry)| entry.unverified() == Some(Unverified::Down)) {
-            if self.nacks_needed(cx, view, id) > 0 {
-                self.open(cx, view, links, *id, Investigation::new(cx.now(), 0));
+        for id in view.unverified_down() {
+            if self.nacks_needed(cx, view, &id) > 0 {
+                self.open(cx, view, links, id, Investigation::new(cx.now(), 0));
             }
         }
     }

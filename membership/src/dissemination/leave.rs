@@ -61,6 +61,20 @@ impl PendingLeaves {
         cx.send(peer, Lane::Bulk, message);
     }
 
+    /// Repeats the question for the peers that haven't answered, and the signed leave until a peer has stored
+    /// it. A full send queue drops a frame without ending its connection.
+    pub(crate) fn repeat(&self, cx: &mut Context, view: &View) {
+        let Some(attempt) = &self.own else { return };
+        if view.access().own_removal().is_some() {
+            return;
+        }
+        for peer in cx.peers() {
+            if attempt.leave.is_some() || !attempt.answers.contains_key(&peer) {
+                self.announce(cx, peer);
+            }
+        }
+    }
+
     pub(crate) fn on_ack(&mut self, view: &View, from: NodeId, nonce: u64, is_leaving: bool) {
         if let Some(attempt) = self.own.as_mut().filter(|own| own.nonce == nonce && view.contains(&from)) {
             attempt.answers.insert(from, is_leaving);

@@ -238,6 +238,11 @@ impl ViewSync {
         }
     }
 
+    /// Whether the last digest of any connected peer differs from ours.
+    pub(crate) fn does_a_view_differ(&self, view: &View) -> bool {
+        self.peers.values().any(|peer| peer.digest.is_some_and(|digest| digest != view.digest()))
+    }
+
     /// Records whether members are coming online.
     pub(crate) fn set_overlay_growing(&mut self, is_growing: bool) {
         self.is_overlay_growing = is_growing;

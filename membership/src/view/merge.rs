@@ -333,7 +333,7 @@ pub(crate) fn sign_of_life(cx: &mut Context, view: &mut View, id: NodeId) {
         report_alive(cx, view, id, Evidence::FrameReceived);
         if was_down {
             cx.effect(Effect::BeliefChanged(id));
-            cx.effect(Effect::ProbersAvailable);
+            cx.effect(Effect::Online(id));
         }
     }
     if view.state(&id) == Some(State::Suspect) {
