@@ -115,6 +115,15 @@ impl Client {
         self.get(&format!("{}/{}", paths::EXPLAIN, paths::escape(member)), self.timeout).await
     }
 
+    /// As [`Client::explain`], but the daemon first dials the member if it isn't connected. This is for a
+    /// member that a person has named, and not for polling.
+    ///
+    /// # Errors
+    /// As [`Client::explain`].
+    pub async fn dial_and_explain(&self, member: &str) -> Result<Explanation, Failure> {
+        self.get(&format!("{}/{}?dial=true", paths::EXPLAIN, paths::escape(member)), self.timeout).await
+    }
+
     /// Tests the connectivity between all members.
     ///
     /// # Errors

@@ -4,6 +4,16 @@ use crate::member::{Member, MemberState};
 use crate::status::Problem;
 use serde::{Deserialize, Serialize};
 
+/// The query of `GET /v1/explain/NAME`.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct ExplainQuery {
+    /// Dial the member first if it isn't connected, and wait up to a second for the result. A client that
+    /// polls should leave this off.
+    #[serde(default, deserialize_with = "crate::paths::flag")]
+    pub dial: bool,
+}
+
 /// The reply to `GET /v1/explain/NAME`: a member's state, and the evidence that the answering daemon has for
 /// that state.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
@@ -18,12 +28,27 @@ pub struct Explanation {
     /// The member's recent silences. For the daemon itself, the times at which it has lost all peers at once.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub silences: Option<Silences>,
+    /// This daemon's last dial of the member, if it has failed and the member hasn't connected since.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub failed_dial: Option<FailedDial>,
+    /// Whether this daemon is dialling the member now.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub dialling: bool,
     /// Problems of this daemon that make the reported state unreliable, as in
     /// [`Members::problems`](crate::Members::problems).
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub problems: Vec<Problem>,
     /// Recent evidence, oldest first.
     pub evidence: Vec<EvidenceEntry>,
+}
+
+/// A dial that has failed.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct FailedDial {
+    /// The time since the failure.
+    pub age_ms: u64,
+    /// The reason, as in [`EvidenceKind::NotReached`].
+    pub why: String,
 }
 
 /// The silences after which a member has answered again.

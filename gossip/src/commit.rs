@@ -188,8 +188,8 @@ impl Commits {
         self.waits.count_confirmations(cx, state.members(), peer, holder.known_clock());
     }
 
-    pub(crate) fn awaited_members(&self) -> std::collections::BTreeSet<NodeId> {
-        self.waits.awaited_members()
+    pub(crate) fn awaited_members(&self, state: &State) -> std::collections::BTreeSet<NodeId> {
+        self.waits.awaited_members(state.members())
     }
 
     /// Answers the clients whose wait is satisfied, or has become impossible, after a membership change.

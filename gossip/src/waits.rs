@@ -150,13 +150,18 @@ impl Waits {
             .for_each(|peer| cx.output(Output::Connect { peer }));
     }
 
-    /// The members that keep a wait open.
-    pub(crate) fn awaited_members(&self) -> BTreeSet<NodeId> {
-        self.open
-            .values()
-            .flat_map(|wait| wait.required.as_ref().unwrap_or(&wait.expected))
-            .copied()
-            .collect()
+    /// The members that keep a wait open: the online ones that haven't confirmed its write, and the offline
+    /// ones too if those are too few.
+    pub(crate) fn awaited_members(&self, members: &Members) -> BTreeSet<NodeId> {
+        let mut awaited = BTreeSet::new();
+        for wait in self.open.values() {
+            if wait.can_be_met_by_online(members) {
+                awaited.extend(wait.required.as_ref().unwrap_or(&wait.expected));
+            } else {
+                awaited.extend(wait.unconfirmed(members));
+            }
+        }
+        awaited
     }
 
     /// Removes the wait of a disconnected client.
@@ -217,8 +222,7 @@ impl OpenWait {
             self.required = Some(required);
             self.skipped = skipped;
         }
-        let is_reachable = self.holder_count() + self.expected.len() >= self.needed_holder_count(members);
-        self.ends_early = !is_reachable && !self.has_timeout;
+        self.ends_early = !self.can_be_met_by_online(members) && !self.has_timeout;
         if self.ends_early {
             self.until = self.until.min(now + Duration::from_millis(WAIT_UNREACHABLE_MS));
         }
@@ -272,6 +276,15 @@ impl OpenWait {
         }
     }
 
+    fn can_be_met_by_online(&self, members: &Members) -> bool {
+        self.holder_count() + self.expected.len() >= self.needed_holder_count(members)
+    }
+
+    /// The other members that haven't confirmed the write, online or not.
+    fn unconfirmed(&self, members: &Members) -> impl Iterator<Item = NodeId> {
+        members.others().map(|member| member.node).filter(|id| !self.confirmed.contains(id))
+    }
+
     fn is_met(&self, members: &Members) -> bool {
         self.wait == Wait::Local
             || members.are_known() && self.holder_count() >= self.needed_holder_count(members)
@@ -285,9 +298,7 @@ impl OpenWait {
         let met = self.is_met(members);
         let lacking = match met {
             true => Vec::from_iter(self.skipped.difference(&self.confirmed).copied()),
-            false => {
-                members.others().map(|member| member.node).filter(|id| !self.confirmed.contains(id)).collect()
-            }
+            false => self.unconfirmed(members).collect(),
         };
         Written {
             holders: self.holder_count(),

@@ -280,7 +280,7 @@ impl Detector {
     pub(crate) fn on_dial_failed(&mut self, cx: &mut Context, view: &View, peer: NodeId, why: &DialFailure) {
         self.isolation.on_dial_failed(cx, view, &peer, why);
         if let Some(state) = view.state(&peer) {
-            self.links.set_refused(peer, *why == DialFailure::Refused);
+            self.links.on_dial_failed(cx.now(), peer, why.clone());
             // Logged even for a member that is down: a refusal or a timeout shows whether its process or its
             // machine is gone.
             if state != State::Stopped {
@@ -406,9 +406,7 @@ impl Detector {
         self.links.silences_mut().on_record(cx, view, &id);
         self.investigations.close(cx, &id);
         if view.is_online(&id) {
-            if self.links.is_refused(&id) {
-                self.links.set_refused(id, false);
-            }
+            self.links.forget_failed_dial(&id);
             self.indirect_probes.finish(cx, id, ProbeResult::Alive);
         }
     }

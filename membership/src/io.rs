@@ -54,8 +54,11 @@ pub enum Input {
     /// A peer to dial, from an invite or from discovery.
     Seed { peer: NodeId, addresses: Vec<Address> },
     /// A client has waited for this member since that time.
-    /// If no frame has arrived meanwhile, it is probed out of turn.
+    /// If no frame has arrived meanwhile, it is probed out of turn, or dialled as by [`Input::Wanted`].
     Awaited { peer: NodeId, since: Moment },
+    /// A client's command needs these members, or has named them. Each unconnected one is dialled outside the
+    /// budget of absent members, unless its last dial began less than ten seconds ago.
+    Wanted(Vec<NodeId>),
     /// The driver measured that this process didn't run.
     Stalled {
         /// Duration of the stall.

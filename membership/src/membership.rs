@@ -153,8 +153,15 @@ impl Core for Membership {
             }
             Input::Tags(tags) => self.local.set_tags(cx, view, tags),
             Input::Awaited { peer, since } => {
-                if cx.is_connected(&peer) && self.detector.links().last_heard(&peer) < Some(since) {
+                if !cx.is_connected(&peer) {
+                    self.dialer.dial_for_client(cx, view, self.detector.links(), peer);
+                } else if self.detector.links().last_heard(&peer) < Some(since) {
                     self.detector.investigate(cx, view, peer);
+                }
+            }
+            Input::Wanted(peers) => {
+                for peer in peers {
+                    self.dialer.dial_for_client(cx, view, self.detector.links(), peer);
                 }
             }
             Input::Stalled { lasted } => self.detector.on_stalled(cx, view, lasted, false),
@@ -422,6 +429,7 @@ impl Membership {
         self.apply_effects();
         let Membership { cx, view, .. } = self;
         self.nat.prune(cx, view);
+        self.dialer.prune(cx);
         // Keep all connections during a reach query, because its reports may return over any of them.
         self.mesh
             .close_unused(cx, view, |peer| !self.reach.is_empty() || self.detector.needs_connection_to(peer));

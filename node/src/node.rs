@@ -18,7 +18,7 @@ use chinwag_crdt::{Signer, Verifier};
 use chinwag_dht::Dht;
 use chinwag_gossip::{AbandonReason, Gossip, Message, Wait};
 use chinwag_membership::Membership;
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
 pub struct Node {
@@ -31,7 +31,7 @@ pub struct Node {
     pending_reads: PendingReads,
     log_queries: LogQueries,
     feed: MemberFeed,
-    /// Since when a write may have waited for other members.
+    /// Since when a client may have waited for other members.
     awaited_since: Option<Moment>,
     pins: PinReview,
     /// Number of undecodable or forged frames from each peer since the peer connected.
@@ -47,7 +47,7 @@ pub struct Node {
     peers_before_recovery: Option<BTreeMap<NodeId, Option<Message>>>,
 }
 
-/// Time after which a member that keeps a write waiting is probed.
+/// Time after which a member that keeps a client waiting is probed, or dialled if it is absent.
 /// The turn of its next observer may be seconds away.
 const AWAITED_PROBE_DELAY: Duration = Duration::from_millis(500);
 /// Mixed into gossip's random seed, so that gossip and membership don't draw the same jitter.
@@ -211,7 +211,11 @@ impl Core for Node {
                 }
             }
             Input::Await { request, token, until } => {
-                self.outputs.extend(self.pending_reads.add(self.gossip.replica(), request, token, until));
+                let reply = self.pending_reads.add(self.gossip.replica(), request, token, until);
+                if reply.is_none() {
+                    self.awaited_since.get_or_insert(now);
+                }
+                self.outputs.extend(reply);
             }
             Input::Leave { request, force, until } => self.on_leave_request(now, request, force, until),
             // A write during the handoff would be one more to hand over, and a later one would reach no other
@@ -351,7 +355,9 @@ impl Node {
         let Some(since) = self.awaited_since.take_if(|since| *since + AWAITED_PROBE_DELAY <= now) else {
             return;
         };
-        for peer in self.gossip.awaited_members() {
+        let writers = self.pending_reads.awaited_writers(self.gossip.replica());
+        let awaited: BTreeSet<NodeId> = self.gossip.awaited_members().chain(writers).collect();
+        for peer in awaited {
             self.membership.handle(now, chinwag_membership::Input::Awaited { peer, since });
             self.awaited_since = Some(now);
         }
@@ -405,6 +411,11 @@ impl Node {
             Step::Finish(result) => {
                 if let Ok(Left { is_confirmed: false, .. }) = result {
                     self.membership.handle(now, chinwag_membership::Input::AccessChanges(vec![signed()]));
+                }
+                if let Err(LeaveError::NoSuccessor(_)) = result {
+                    // The leave has failed before any dial. Its repetition should find a member.
+                    let members = self.membership.records().map(|record| record.id()).collect();
+                    self.membership.handle(now, chinwag_membership::Input::Wanted(members));
                 }
                 // After a success, keep the cores in the leaving state, so that peers that ask still learn
                 // that this node is leaving.
@@ -604,7 +615,15 @@ impl Node {
             }
             From::Checkpoint { checkpoint, cut } => Output::Checkpoint { checkpoint, cut },
             From::Reply { request: PinReview::REQUEST, .. } => return,
-            From::Reply { request, reply } => Output::Reply { request, reply: Reply::Gossip(reply) },
+            From::Reply { request, reply } => {
+                // A wait without a timeout ends before any dial. Its repetition should find the members.
+                if let chinwag_gossip::Reply::Written(Ok(written)) = &reply
+                    && !written.met
+                {
+                    self.membership.handle(now, chinwag_membership::Input::Wanted(written.lacking.clone()));
+                }
+                Output::Reply { request, reply: Reply::Gossip(reply) }
+            }
             From::Event(event) => {
                 // Only observers ping a member regularly, so other peers learn of a cut path this way.
                 if let chinwag_gossip::Event::ExchangeAbandoned { peer, why: AbandonReason::Timeout } = event

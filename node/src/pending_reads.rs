@@ -2,7 +2,7 @@
 
 use crate::io::{Output, Reply};
 use chinwag_base::limits::WAITS_MAX;
-use chinwag_base::{Digest, Moment, RequestId};
+use chinwag_base::{Digest, Moment, NodeId, RequestId};
 use chinwag_crdt::{Dot, Replica};
 use std::collections::BTreeMap;
 
@@ -56,6 +56,12 @@ impl PendingReads {
     /// Answers the reads that have timed out.
     pub(crate) fn expire(&mut self, now: Moment) -> Vec<Output> {
         self.answer(false, |read| read.until <= now)
+    }
+
+    /// The writers of the writes that the reads wait for.
+    pub(crate) fn awaited_writers(&self, replica: &Replica) -> impl Iterator<Item = NodeId> {
+        let dots = self.reads.values().flat_map(|read| &read.token);
+        dots.filter(|dot| !replica.clock().covers(**dot)).map(|dot| dot.replica.node)
     }
 
     pub(crate) fn next_deadline(&self) -> Option<Moment> {

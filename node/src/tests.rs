@@ -23,6 +23,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+mod absent_members;
 mod examples;
 mod files;
 mod leave;
@@ -63,6 +64,10 @@ struct World {
     are_disks_full: bool,
     /// Each blob that any node has stored.
     blobs: BTreeMap<chinwag_dht::Id, chinwag_dht::Blob>,
+    /// Whether the dial of a node that isn't running fails at once. Otherwise it gets no answer.
+    fails_dials: bool,
+    /// The target of each such dial.
+    failed_dials: Vec<NodeId>,
     /// When any node has read a page of its log.
     log_reads: Vec<Moment>,
 }
@@ -84,6 +89,8 @@ impl World {
             stored_members: BTreeMap::new(),
             are_disks_full: false,
             blobs: BTreeMap::new(),
+            fails_dials: false,
+            failed_dials: Vec::new(),
             log_reads: Vec::new(),
         }
     }
@@ -325,6 +332,13 @@ impl chinwag_world::World for World {
             }
             Output::Dial { peer, .. } if self.hosts.up().iter().any(|host| self.hosts.id(*host) == peer) => {
                 self.dial(id, peer)
+            }
+            Output::Dial { peer, .. } if self.fails_dials => {
+                self.failed_dials.push(peer);
+                self.input(
+                    id,
+                    Membership::DialFailed { peer, why: chinwag_membership::DialFailure::TimedOut },
+                );
             }
             Output::Reply { request, reply } => {
                 assert!(self.replies.insert((id, request), reply).is_none(), "one reply a request");

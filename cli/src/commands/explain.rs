@@ -3,7 +3,7 @@ mod sync;
 use crate::complete;
 use crate::context::Context;
 use crate::exit::Abort;
-use crate::render::evidence::{conclusion, describe_dated_evidence, latest_incident, learned};
+use crate::render::evidence::{conclusion, describe_dated_evidence, last_dial, latest_incident, learned};
 use crate::render::output::{Output, Tone};
 use crate::render::text::{self, Align};
 use chinwag_api::{Diff, EvidenceEntry, EvidenceKind, Exit, Explanation, Member, MemberState, Schema, human};
@@ -14,7 +14,7 @@ use serde::Serialize;
 ///
 /// The first line is the conclusion. The evidence of the latest incident follows, oldest first: which members
 /// could not reach the member, which were asked to check, and what they found.
-/// Another daemon may have more evidence than this one.
+/// Another daemon may have more evidence than this one. A member that isn't connected is dialled first.
 ///
 /// The last lines show the writes that either side was missing when the two last
 /// compared.
@@ -47,10 +47,13 @@ impl Schema for Explained {
 impl ExplainArgs {
     pub(crate) async fn run(self, context: &mut Context) -> Result<Exit, Abort> {
         let client = context.client()?;
-        let explanation = client.explain(&self.member).await?;
+        let explanation = client.dial_and_explain(&self.member).await?;
         let explained = Explained { sync: sync::compare(&client, &explanation.member).await?, explanation };
         if !context.out.json(&explained)? {
             context.out.line(&conclusion(&explained.explanation))?;
+            if let Some(last_dial) = last_dial(&explained.explanation) {
+                context.out.line(&last_dial)?;
+            }
             if let Some(learned) = learned(&explained.explanation) {
                 context.out.line(&learned)?;
             }

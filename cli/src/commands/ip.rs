@@ -26,7 +26,7 @@ pub(crate) struct IpArgs {
 impl IpArgs {
     pub(crate) async fn run(self, context: &mut Context) -> Result<Exit, Abort> {
         let client = context.client()?;
-        let member = loop {
+        let mut member = loop {
             let found = self.find(&client).await;
             let is_early = match &found {
                 Ok(member) => member.state == MemberState::Connecting,
@@ -37,6 +37,13 @@ impl IpArgs {
             }
             tokio::time::sleep(POLL_INTERVAL).await;
         };
+        if !member.state.is_online() {
+            // The member may be back, perhaps at another address, without having reached this daemon yet.
+            let dialled = client.dial_and_explain(&member.id.to_string()).await?;
+            if dialled.member.state.is_online() {
+                member = self.find(&client).await?;
+            }
+        }
         if !member.direct {
             let message = format!("this machine has no address for {}", member.name);
             let failure = Failure::new(Kind::CheckFailed, message)

@@ -48,6 +48,20 @@ pub(crate) fn conclusion(explained: &Explanation) -> String {
     }
 }
 
+/// Returns a sentence with the age of this daemon's last attempt to reach an offline member. Absent members
+/// take turns, so the conclusion may rest on a dial that is minutes old.
+pub(crate) fn last_dial(explained: &Explanation) -> Option<String> {
+    if explained.member.state.is_online() || explained.member.state == MemberState::Connecting {
+        return None;
+    }
+    let Some(failed) = &explained.failed_dial else {
+        return explained.dialling.then(|| "This daemon is dialling it now.".to_owned());
+    };
+    let age = human::duration_ms(failed.age_ms as f64);
+    let again = if explained.dialling { ", and is dialling it again now" } else { "" };
+    Some(format!("This daemon last failed to reach it {age} ago{again}."))
+}
+
 /// Returns a sentence with what the failure detector has learned, if the member was silent repeatedly.
 pub(crate) fn learned(explained: &Explanation) -> Option<String> {
     let silences = explained.silences.filter(|silences| silences.count > 1)?;

@@ -216,6 +216,8 @@ async fn explain_prints_the_evidence_as_a_table() {
         phi_down: 8.0,
         down_after_ms: None,
         silences: None,
+        failed_dial: None,
+        dialling: false,
         problems: vec![],
         evidence: vec![
             entry(6_300, 2_100, 4, EvidenceKind::Unanswered { rto_ms: 120.0 }),
@@ -233,7 +235,7 @@ async fn explain_prints_the_evidence_as_a_table() {
         ],
     };
     let env = TestEnv::with_daemon(move |request| {
-        assert_eq!(request.path, "/v1/explain/gam%20ma");
+        assert_eq!(request.path, "/v1/explain/gam%20ma?dial=true");
         FakeResponse::ok(&explained)
     });
     let out = "\
@@ -286,8 +288,16 @@ async fn an_explanation_begins_with_its_conclusion() {
         ),
     ] {
         let evidence = [&earlier[..], &[not_reached(why), gone.clone()]].concat();
-        let explained =
-            Explanation { member, phi_down: 8.0, down_after_ms: None, silences: None, problems, evidence };
+        let explained = Explanation {
+            member,
+            phi_down: 8.0,
+            down_after_ms: None,
+            silences: None,
+            failed_dial: None,
+            dialling: false,
+            problems,
+            evidence,
+        };
         let env = TestEnv::with_daemon(move |_| FakeResponse::ok(&explained));
         let result = env.chinwag(&["explain", "cy"]).await;
         assert_eq!(result.out.lines().next(), Some(conclusion));

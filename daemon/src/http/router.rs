@@ -84,7 +84,10 @@ fn member_routes() -> Router<Api> {
             &logs,
             get(async |d: Daemon, Segment(name), Query(q)| json(ops::logs::page(&d, name, q).await)),
         )
-        .route(&explain, get(async |d: Daemon, Segment(name)| json(explain::explain(&d, name).await)))
+        .route(
+            &explain,
+            get(async |d: Daemon, Segment(name), Query(q)| json(explain::explain(&d, name, q).await)),
+        )
         .route(&diff, get(async |d: Daemon, Segment(name)| json(diff::diff(&d, name).await)))
 }
 

@@ -34,6 +34,10 @@ pub(crate) async fn wait(state: &State, query: ConvergenceQuery) -> Result<Conve
         }
         let reply =
             engine.query(move |node, reporter, now| progress(node, reporter, query, since, now)).await?;
+        if !query.online && !reply.missing.is_empty() {
+            let offline = engine.query(|node, _, now| offline_members(node, now)).await?;
+            engine.send(Command::Input(chinwag_membership::Input::Wanted(offline).into()))?;
+        }
         // A damaged member is complete a moment after it agrees with a peer, unless that one is damaged too.
         let is_completing = engine.is_incomplete() && reply.members > 1;
         if reply.met && !is_completing || reply.after_ms >= query.timeout_ms.unwrap_or(CONVERGENCE_WAIT_MS) {
@@ -54,6 +58,14 @@ pub(crate) async fn wait(state: &State, query: ConvergenceQuery) -> Result<Conve
         reply.unavailable.dedup();
     }
     Ok(reply)
+}
+
+fn offline_members(node: &Node, now: Moment) -> Vec<NodeId> {
+    node.membership()
+        .liveness(now)
+        .filter(|member| !member.state.is_online())
+        .map(|member| member.id)
+        .collect()
 }
 
 fn do_keys_differ(node: &Node, since: Moment) -> bool {

@@ -2,16 +2,38 @@
 
 use super::member_name::resolve;
 use super::members::{describe, former_members, isolation_problem, peer_views, version_problem};
-use crate::engine::State;
+use crate::engine::{Command, Engine, State};
 use crate::events::Reporter;
-use chinwag_api::{EvidenceEntry, EvidenceKind, Explanation, Failure, Kind, Member, Silences};
-use chinwag_base::{MemberState, Moment, address};
-use chinwag_membership::{DialFailure, Evidence, LoggedEvidence, ProbeResult};
+use chinwag_api::{
+    EvidenceEntry, EvidenceKind, ExplainQuery, Explanation, FailedDial, Failure, Kind, Member, Silences,
+};
+use chinwag_base::{MemberState, Moment, NodeId, address};
+use chinwag_membership::{DialFailure, Evidence, Input, LoggedEvidence, ProbeResult};
 use chinwag_node::Node;
+use std::time::Duration;
+use tokio::time::{Instant, sleep};
+
+/// The time for which an explanation waits for its dial. A member that can be reached usually answers within
+/// it, whereas the dial of a host that has vanished takes ten seconds to fail.
+const DIAL_WAIT: Duration = Duration::from_secs(1);
+const DIAL_POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 /// Returns the state of the member `name`, and the evidence for it.
-pub(crate) async fn explain(state: &State, name: String) -> Result<Explanation, Failure> {
+pub(crate) async fn explain(
+    state: &State,
+    name: String,
+    query: ExplainQuery,
+) -> Result<Explanation, Failure> {
     let engine = state.member_engine().await?;
+    if query.dial {
+        let name = name.clone();
+        // An unknown name gets its error below.
+        if let Ok(member) =
+            engine.query(move |node, reporter, now| resolve(node, reporter, now, &name)).await?
+        {
+            dial(&engine, member.id).await?;
+        }
+    }
     let gauges = engine.gauges();
     let explain = move |node: &Node, reporter: &Reporter, now: Moment| {
         let id = match resolve(node, reporter, now, &name) {
@@ -26,6 +48,22 @@ pub(crate) async fn explain(state: &State, name: String) -> Result<Explanation, 
         Ok(explanation)
     };
     engine.query(explain).await?
+}
+
+/// Dials a member that isn't connected, and waits for the result, for [`DIAL_WAIT`] at most.
+async fn dial(engine: &Engine, id: NodeId) -> Result<(), Failure> {
+    engine.send(Command::Input(Input::Wanted(vec![id]).into()))?;
+    let is_undecided = move |node: &Node, _: &Reporter, _| {
+        let membership = node.membership();
+        // A member that was down counts as alive only with its refutation, a moment after it has connected.
+        let is_returning = membership.is_connected(&id) && membership.state(&id) == Some(MemberState::Down);
+        membership.is_dialling(&id) || is_returning
+    };
+    let deadline = Instant::now() + DIAL_WAIT;
+    while engine.query(is_undecided).await? && Instant::now() < deadline {
+        sleep(DIAL_POLL_INTERVAL).await;
+    }
+    Ok(())
 }
 
 fn no_longer_a_member(node: &Node, name: &str) -> Option<Failure> {
@@ -48,7 +86,22 @@ fn with_evidence(node: &Node, reporter: &Reporter, now: Moment, member: Member) 
         mean_ms: it.mean.as_millis() as u64,
     });
     let down_after_ms = Some(membership.down_after(&member.id).as_millis() as u64);
-    Explanation { phi_down: membership.phi_down(), down_after_ms, silences, problems, evidence, member }
+    let failed_dial = membership.last_failed_dial(&member.id).map(|(at, why)| FailedDial {
+        age_ms: now.since(*at).as_millis() as u64,
+        why: dial_failure_name(why).to_owned(),
+    });
+    let dialling = membership.is_dialling(&member.id);
+    let phi_down = membership.phi_down();
+    Explanation { phi_down, down_after_ms, silences, failed_dial, dialling, problems, evidence, member }
+}
+
+fn dial_failure_name(why: &DialFailure) -> &'static str {
+    match why {
+        DialFailure::Refused => "refused",
+        DialFailure::TimedOut => "timed_out",
+        DialFailure::Denied(_) => "denied",
+        DialFailure::Busy | DialFailure::Other => "other",
+    }
 }
 
 fn describe_evidence(reporter: &Reporter, now: Moment, entry: &LoggedEvidence) -> EvidenceEntry {
@@ -56,15 +109,7 @@ fn describe_evidence(reporter: &Reporter, now: Moment, entry: &LoggedEvidence) -
     let what = match &entry.evidence {
         Evidence::PingTimeout { rto } => EvidenceKind::Unanswered { rto_ms: rto.as_secs_f64() * 1_000.0 },
         Evidence::ConnectionLost => EvidenceKind::Broken,
-        Evidence::DialFailed(why) => EvidenceKind::NotReached {
-            why: match why {
-                DialFailure::Refused => "refused",
-                DialFailure::TimedOut => "timed_out",
-                DialFailure::Denied(_) => "denied",
-                DialFailure::Busy | DialFailure::Other => "other",
-            }
-            .to_owned(),
-        },
+        Evidence::DialFailed(why) => EvidenceKind::NotReached { why: dial_failure_name(why).to_owned() },
         Evidence::IndirectProbesSent(ids) => {
             EvidenceKind::ProbeRequested { members: ids.iter().map(|id| reporter.name(id)).collect() }
         }

@@ -107,6 +107,7 @@ pub(crate) async fn grant(state: &State, request: GrantRequest) -> Result<GrantR
             .hint(format!("chinwag evict {name}, and then chinwag invite")));
     }
     engine.send(Command::Input(Input::AccessChanges(access_changes).into()))?;
+    engine.send(Command::Input(Input::Wanted(vec![id]).into()))?;
     engine
         .persist_members(&format!("the change for {name} applies, but this machine could not store it"))
         .await?;

@@ -94,9 +94,9 @@ impl Gossip {
         diff::diff(&self.state, peer)
     }
 
-    /// The members that keep a write waiting.
+    /// The members that keep a write waiting, with offline ones if the online ones are too few.
     pub fn awaited_members(&self) -> impl Iterator<Item = NodeId> + use<> {
-        self.commits.awaited_members().into_iter()
+        self.commits.awaited_members(&self.state).into_iter()
     }
 
     /// Entries waiting for the disk, including the batch being written.

@@ -4,9 +4,13 @@
 //! of failures only the most recently seen member keeps its own back-off. The others take turns, which costs
 //! the same for any number of them. That delays few reunions: a returning member dials by itself, and one
 //! success dials all.
+//!
+//! The budget is for idle time. A client that waits for a member dials it at once: see
+//! [`Input::Wanted`](crate::Input::Wanted).
 
 use crate::context::Context;
 use crate::view::View;
+use crate::view::version::State;
 use chinwag_base::{Moment, NodeId};
 use std::time::Duration;
 
@@ -20,14 +24,18 @@ const LONG_ABSENCE_TURNS_MIN: u64 = 8;
 /// with it, and only the relay accepts dials.
 const PUBLIC_MEMBER_LEAD: Duration = Duration::from_secs(60);
 
-/// The time of the next dial of `peer`; `None` if it is online or the most recently seen offline member.
+/// The time of the next dial of `peer`; `None` if it is online, or the offline member that keeps its back-off.
 pub(super) fn next_turn(cx: &Context, view: &View, peer: &NodeId) -> Option<Moment> {
     let is_long = |offline: Duration| offline >= cx.config().long_absence;
     let mut absent: Vec<(NodeId, Duration)> =
         view.iter().filter_map(|(id, entry)| Some((*id, entry.offline_for(cx.now())?))).collect();
-    absent.sort_by_cached_key(|(id, offline)| match view.is_publicly_reachable(id) {
-        true => *offline,
-        false => offline.saturating_add(PUBLIC_MEMBER_LEAD),
+    absent.sort_by_cached_key(|(id, offline)| {
+        if view.is_publicly_reachable(id) {
+            return (false, *offline);
+        }
+        // A member that has stopped dials at its own start, so it comes after those that may only be cut off.
+        let has_stopped = view.state(id) == Some(State::Stopped);
+        (has_stopped, offline.saturating_add(PUBLIC_MEMBER_LEAD))
     });
     let waiting = if is_long(absent.first()?.1) { &absent[..] } else { &absent[1..] };
     let turn = waiting.iter().position(|(id, _)| id == peer)?;

@@ -4,7 +4,7 @@
 //! back-off from one second to one minute. Members that are down or stopped are dialled too, so a healed
 //! partition or a reopened laptop rejoins by itself, also if its own dials don't get through. After a minute
 //! they share a budget: see [`absent`].
-//! Dials for the failure detector ignore the plan. First dials are paced: see [`pace`](super::pace).
+//! Dials for the failure detector and for a waiting client ignore the plan. First dials are paced: see [`pace`](super::pace).
 
 use crate::connect::absent;
 use crate::connect::connections::Route;
@@ -39,9 +39,11 @@ const DIAL_TIMEOUT: Duration = Duration::from_secs(10);
 const SEEDS_MAX: usize = 64;
 /// Concurrent dials for investigations and indirect probes, in addition to the limit for planned dials.
 const URGENT_DIALS_MAX: usize = INVESTIGATIONS_MAX;
-/// A lookup starts no dial while this many are running, so that the failure detector always has room for its
-/// own.
-const LOOKUP_DIALS_MAX: usize = URGENT_DIALS_MAX / 2;
+/// Lookups and clients start no dial while this many are running, so that the failure detector always has room
+/// for its own.
+const ON_DEMAND_DIALS_MAX: usize = URGENT_DIALS_MAX / 2;
+/// A client causes no dial of a member within this time after its last one, because scripts repeat commands.
+const CLIENT_DIAL_INTERVAL: Duration = Duration::from_secs(10);
 
 /// When a peer is dialled next, and how many dials in a row have failed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -55,6 +57,8 @@ pub(crate) struct Dialer {
     plans: PriorityMap<NodeId, PlannedDial>,
     /// The start of each running dial.
     running: BTreeMap<NodeId, Moment>,
+    /// The start of each peer's last dial, until [`CLIENT_DIAL_INTERVAL`] has passed.
+    recent: BTreeMap<NodeId, Moment>,
     seeds: BTreeMap<NodeId, Vec<Address>>,
     pace: DialPace,
 }
@@ -139,6 +143,10 @@ impl Dialer {
         self.seeds.remove(peer);
     }
 
+    pub(crate) fn prune(&mut self, cx: &Context) {
+        self.recent.retain(|_, started| cx.now().since(*started) < CLIENT_DIAL_INTERVAL);
+    }
+
     /// Records whether the overlay has grown. Call it after the rings have changed.
     pub(crate) fn on_rings_changed(&mut self, cx: &Context, view: &View) {
         self.pace.on_online_count(cx.now(), view.online_count());
@@ -196,6 +204,17 @@ impl Dialer {
         }
     }
 
+    /// See [`Input::Wanted`](crate::Input::Wanted).
+    pub(crate) fn dial_for_client(&mut self, cx: &mut Context, view: &View, links: &Links, peer: NodeId) {
+        // In a partial mesh, the protocols themselves ask for the online members that they need.
+        let is_missing = view.contains(&peer) && view.should_dial(&peer) && !cx.is_connected(&peer);
+        let is_too_soon =
+            self.recent.get(&peer).is_some_and(|started| cx.now().since(*started) < CLIENT_DIAL_INTERVAL);
+        if is_missing && !is_too_soon && self.running.len() < ON_DEMAND_DIALS_MAX && !view.has_stopped() {
+            self.dial(cx, view, links, peer);
+        }
+    }
+
     /// See [`Input::LookupDial`](crate::Input::LookupDial).
     /// A stranger gets no plan, so its failed dial is never repeated.
     pub(crate) fn dial_for_lookup(
@@ -206,7 +225,7 @@ impl Dialer {
         peer: NodeId,
         mut addresses: Vec<Address>,
     ) {
-        if self.running.len() >= LOOKUP_DIALS_MAX || cx.is_connected(&peer) || view.has_stopped() {
+        if self.running.len() >= ON_DEMAND_DIALS_MAX || cx.is_connected(&peer) || view.has_stopped() {
             return;
         }
         match view.get(&peer) {
@@ -269,6 +288,7 @@ impl Dialer {
         }
         cx.effect(Effect::TraverseNat(peer));
         self.running.insert(peer, cx.now());
+        self.recent.insert(peer, cx.now());
         if let Some(plan) = self.plans.get(&peer) {
             // The dial's outcome sets the time of the next dial;
             // until then no further dial of this peer must become due.

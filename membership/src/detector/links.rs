@@ -4,6 +4,7 @@ use crate::context::Context;
 use crate::detector::estimate::{LossRate, RoundTrip};
 use crate::detector::silences::Silences;
 use crate::detector::stall::Stall;
+use crate::io::DialFailure;
 use crate::timers::Timer;
 use chinwag_base::{Moment, NodeId};
 use std::collections::{BTreeMap, VecDeque};
@@ -34,8 +35,8 @@ struct Link {
     sequence: u64,
     /// Pings without an ack: sequence and time, oldest first.
     unanswered: VecDeque<(u64, Moment)>,
-    /// Whether the peer's host refused the last dial: its process has ended.
-    is_refused: bool,
+    /// The time and the reason of the last dial's failure, until the peer connects.
+    failed_dial: Option<(Moment, DialFailure)>,
 }
 
 /// Measurements of the paths to all peers. Only the detector changes them; other components read them.
@@ -134,7 +135,7 @@ impl Links {
     pub(super) fn on_connected(&mut self, peer: NodeId) {
         let link = self.links.entry(peer).or_default();
         link.unanswered.clear();
-        link.is_refused = false;
+        link.failed_dial = None;
         link.last_belief_sent = None;
         link.shortest_rtt = None;
     }
@@ -144,8 +145,15 @@ impl Links {
         self.links.values_mut().for_each(|link| link.shortest_rtt = None);
     }
 
-    pub(super) fn set_refused(&mut self, peer: NodeId, is_refused: bool) {
-        self.links.entry(peer).or_default().is_refused = is_refused;
+    pub(super) fn on_dial_failed(&mut self, now: Moment, peer: NodeId, why: DialFailure) {
+        self.links.entry(peer).or_default().failed_dial = Some((now, why));
+    }
+
+    /// Forgets a failed dial, because the peer has been running since.
+    pub(super) fn forget_failed_dial(&mut self, peer: &NodeId) {
+        if let Some(link) = self.links.get_mut(peer) {
+            link.failed_dial = None;
+        }
     }
 
     pub(super) fn forget_pings(&mut self, peer: &NodeId) {
@@ -253,7 +261,11 @@ impl Links {
 
     /// Whether the peer's host refused the last dial: the peer's process has ended.
     pub(super) fn is_refused(&self, peer: &NodeId) -> bool {
-        self.links.get(peer).is_some_and(|link| link.is_refused)
+        matches!(self.failed_dial(peer), Some((_, DialFailure::Refused)))
+    }
+
+    pub(crate) fn failed_dial(&self, peer: &NodeId) -> Option<&(Moment, DialFailure)> {
+        self.links.get(peer)?.failed_dial.as_ref()
     }
 
     pub(crate) fn silences(&self) -> &Silences {

@@ -5,6 +5,7 @@ use crate::connect::connections::Route;
 use crate::detector::isolation::Isolation;
 use crate::detector::phi::SilenceSummary;
 use crate::evidence::LoggedEvidence;
+use crate::io::DialFailure;
 use crate::timers::Timer;
 use crate::view::entry::Entry;
 use crate::view::member::{Liveness, Member};
@@ -135,6 +136,11 @@ impl Membership {
 
     pub fn is_dialling(&self, peer: &NodeId) -> bool {
         self.dialer.is_running(peer)
+    }
+
+    /// The time at which the last dial of an unconnected member has failed, and the reason.
+    pub fn last_failed_dial(&self, peer: &NodeId) -> Option<&(Moment, DialFailure)> {
+        self.detector.links().failed_dial(peer)
     }
 
     /// Whether this node dials `peer` by itself, even if no other protocol needs the connection.

@@ -445,3 +445,32 @@ fn a_repeated_discovery_and_a_return_cost_one_dial_of_each_absent_member() {
     let dials = network.dialled.iter().filter(|(_, to)| *to != 9).count();
     assert!(dials <= 2 * 8 + 8, "{dials}");
 }
+
+#[test]
+fn a_member_that_a_client_wants_is_dialled_once_in_ten_seconds() {
+    let inputs: [fn(NodeId, Moment) -> Input; 2] =
+        [|peer, _| Input::Wanted(vec![peer]), |peer, since| Input::Awaited { peer, since }];
+    for input in inputs {
+        let mut network = alone_among_ten();
+        for _ in 0..60 {
+            network.handle(0, input(network.id(4), network.now()));
+            network.run(ms(500));
+        }
+        let times = Vec::from_iter(network.dialled.iter().filter(|(_, to)| *to == 4).map(|(at, _)| *at));
+        assert_eq!(times.len(), 3, "{times:?}");
+    }
+}
+
+#[test]
+fn a_member_that_has_stopped_leaves_the_frequent_dials_to_one_that_may_be_cut_off() {
+    let mut network = Network::converged(Profile::Lan, 1, 10, s(10));
+    (3..10).for_each(|n| network.shut_down(n));
+    network.unplug(1);
+    network.run(s(15));
+    network.shut_down(2);
+    network.run(s(120));
+    network.dialled.clear();
+    network.run(s(1_200));
+    let dials = |to| network.dialled.iter().filter(|(_, dialled)| *dialled == to).count();
+    assert!(dials(1) >= 1_200 / 81 && dials(2) <= 3, "{} and {}", dials(1), dials(2));
+}

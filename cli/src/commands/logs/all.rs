@@ -85,7 +85,7 @@ impl<'a> MergedLog<'a> {
         }
         let mut selected = Vec::new();
         for name in &args.member {
-            selected.push(client.explain(name).await?.member.id);
+            selected.push(client.dial_and_explain(name).await?.member.id);
         }
         let started_unix_ms = now_unix_ms();
         // A member doesn't know which of its events the filters will leave.
