@@ -2,7 +2,7 @@
 //!
 //! The observer with the shortest allowance decides, and a new observer has no history. So each member
 //! advertises what it has measured itself. The value is the mean of an exponential distribution, which the
-//! observer clamps. That leaves zero and the lowest bit free to name the cause.
+//! observer clamps. That leaves two bits free: the lowest names the cause, and the highest reports a sleep.
 
 use crate::detector::phi::{MEMORY, PhiCurve, STRETCH_MAX};
 use chinwag_base::Moment;
@@ -10,50 +10,53 @@ use std::time::Duration;
 
 /// A measured mean is rounded up to a multiple of this, so that few dropouts need a new record.
 const STEP_MS: u32 = 50;
+const DROPOUTS_BIT: u32 = 1;
+const SLEEP_BIT: u32 = 1 << 31;
 
+/// The pauses that a member expects of itself, in the encoding of its record.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Pauses {
-    /// The process stalls, with this mean. That also delays a suspicion, because refutations would add to
-    /// the machine's load. An even number.
-    Stalls(Duration),
-    /// The link drops out, and needs the allowance of stalls with this mean. An odd number.
-    Dropouts(Duration),
-    /// The silence that has just ended was a sleep, which says nothing about the next one. Zero.
-    Sleep,
-}
+pub(crate) struct Pauses(u32);
 
 impl Pauses {
-    pub(crate) fn from_millis(millis: u32) -> Self {
-        let mean = Duration::from_millis(millis.into());
-        match millis {
-            0 => Pauses::Sleep,
-            _ if millis.is_multiple_of(2) => Pauses::Stalls(mean),
-            _ => Pauses::Dropouts(mean),
-        }
+    /// The process stalls, with this mean. That also delays a suspicion, because refutations would add to
+    /// the machine's load.
+    pub(crate) fn stalls(mean: Duration) -> Self {
+        Pauses(mean.as_millis() as u32 & !DROPOUTS_BIT)
     }
 
-    pub(crate) fn to_millis(self) -> u32 {
-        match self {
-            Pauses::Sleep => 0,
-            Pauses::Stalls(mean) => mean.as_millis() as u32 & !1,
-            Pauses::Dropouts(mean) => (mean.as_millis() as u32).next_multiple_of(STEP_MS) | 1,
-        }
+    /// The link drops out, and needs the allowance of stalls with this mean.
+    pub(crate) fn dropouts(mean: Duration) -> Self {
+        Pauses((mean.as_millis() as u32).next_multiple_of(STEP_MS) | DROPOUTS_BIT)
+    }
+
+    /// Adds that the silence which has just ended was a sleep, and so says nothing about the next one.
+    pub(crate) fn after_sleep(self) -> Self {
+        Pauses(self.0 | SLEEP_BIT)
+    }
+
+    pub(crate) fn decode(stall_mean_ms: u32) -> Self {
+        Pauses(stall_mean_ms)
+    }
+
+    pub(crate) fn encode(self) -> u32 {
+        self.0
+    }
+
+    pub(crate) fn has_slept(self) -> bool {
+        self.0 & SLEEP_BIT != 0
     }
 
     /// The mean, within the bounds of a profile whose own is `floor`.
     pub(crate) fn mean(self, floor: Duration) -> Duration {
-        match self {
-            Pauses::Stalls(mean) | Pauses::Dropouts(mean) => mean.clamp(floor, floor * STRETCH_MAX),
-            Pauses::Sleep => floor,
-        }
+        Duration::from_millis((self.0 & !SLEEP_BIT).into()).clamp(floor, floor * STRETCH_MAX)
     }
 
     pub(crate) fn curve(self, floor: Duration) -> PhiCurve {
         let curve = PhiCurve::exponential(self.mean(floor));
-        match self {
-            Pauses::Dropouts(_) => PhiCurve::exponential(floor).stretched_to(curve.allowance()),
-            Pauses::Stalls(_) | Pauses::Sleep => curve,
+        if self.0 & DROPOUTS_BIT == 0 {
+            return curve;
         }
+        PhiCurve::exponential(floor).stretched_to(curve.allowance())
     }
 }
 
@@ -107,11 +110,12 @@ mod tests {
     #[test]
     fn dropouts_and_stalls_with_one_mean_differ_only_in_the_time_of_the_suspicion() {
         let silences_ms = |pauses: Pauses| {
-            let curve = Pauses::from_millis(pauses.to_millis()).curve(ms(300));
+            let curve = pauses.curve(ms(300));
             [1.0, 8.0].map(|phi| curve.silence_at(phi).as_millis())
         };
-        assert_eq!(silences_ms(Pauses::Stalls(ms(900))), [2_072, 16_578]);
-        assert_eq!(silences_ms(Pauses::Dropouts(ms(880))), [690, 16_578]);
-        assert_eq!(silences_ms(Pauses::Sleep), [690, 5_526]);
+        assert_eq!(silences_ms(Pauses::stalls(ms(900))), [2_072, 16_578]);
+        assert_eq!(silences_ms(Pauses::dropouts(ms(880))), [690, 16_578]);
+        assert_eq!(silences_ms(Pauses::dropouts(ms(880)).after_sleep()), [690, 16_578]);
+        assert_eq!(silences_ms(Pauses::stalls(ms(300)).after_sleep()), [690, 5_526]);
     }
 }

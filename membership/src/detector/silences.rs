@@ -5,7 +5,6 @@
 //! enters this node's own history, which applies to all peers and is advertised.
 
 use crate::context::{Context, Effect};
-use crate::detector::pauses::Pauses;
 use crate::detector::phi::{History, PhiCurve, STRETCH_MAX, SilenceSummary};
 use crate::event::Event;
 use crate::view::View;
@@ -83,7 +82,7 @@ impl Silences {
         let Some(((generation, history), entry)) = self.peers.get_mut(id).zip(view.get(id)) else { return };
         let current = entry.version().generation;
         let has_restarted = std::mem::replace(generation, current) != current;
-        if has_restarted || entry.state() == State::Stopped || entry.pauses() == Pauses::Sleep {
+        if has_restarted || entry.state() == State::Stopped || entry.pauses().has_slept() {
             history.on_absence(cx.now(), RECORD_DELAY_MAX);
             self.own.on_absence(cx.now(), RECORD_DELAY_MAX);
         }

@@ -182,7 +182,7 @@ impl Membership {
     /// The mean length of this process's stalls (pauses), which it advertises so that the members that ping
     /// it wait longer.
     pub fn stall_mean(&self) -> Duration {
-        self.local.stall_mean().max(self.cx.config().profile.stall_floor())
+        self.local.pauses().mean(self.cx.config().profile.stall_floor())
     }
 
     /// The recent silences of a member; for this node, the times at which it has lost all peers at once.

@@ -115,3 +115,26 @@ fn sleeps_restarts_long_silences_and_partial_cuts_teach_nothing() {
         );
     }
 }
+
+/// Closes the laptop's lid for `time`. Its Wi-Fi returns `wifi_delay` after the waking.
+fn sleep(network: &mut Network, time: Duration, wifi_delay: Duration) {
+    network.close_lid(LAPTOP);
+    network.run(time);
+    network.open_lid(LAPTOP);
+    network.run(wifi_delay);
+    network.cut.clear();
+    network.run(s(25));
+    assert!(network.is_complete(), "{}", network.describe());
+}
+
+#[test]
+fn a_laptop_that_advertises_dropouts_still_advertises_its_sleeps() {
+    let mut network = after_four_dropouts(4);
+    let learned = network.membership(0).silences(&network.id(LAPTOP)).unwrap();
+    let allowance = down_after(&network, LAPTOP, LAPTOP);
+    for _ in 0..3 {
+        sleep(&mut network, s(5), s(0));
+    }
+    assert_eq!(network.membership(0).silences(&network.id(LAPTOP)), Some(learned));
+    assert_eq!(down_after(&network, 0, LAPTOP), allowance);
+}

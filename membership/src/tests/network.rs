@@ -2,6 +2,7 @@
 //! and faults.
 
 use crate::context::Context;
+use crate::detector::pauses::Pauses;
 use crate::view::access::Access;
 use crate::view::{View, merge};
 use crate::{
@@ -59,7 +60,13 @@ pub(crate) fn identity(n: usize, generation: u64) -> Identity {
 pub(crate) fn record(n: usize, generation: u64, incarnation: u64) -> Arc<Record> {
     let me = identity(n, generation);
     let incarnation = Incarnation::new(incarnation);
-    Arc::new(Record::sign(&Config::new(overlay()), &me, incarnation, AnnouncedState::Alive, ms(300)))
+    Arc::new(Record::sign(
+        &Config::new(overlay()),
+        &me,
+        incarnation,
+        AnnouncedState::Alive,
+        Pauses::stalls(ms(300)),
+    ))
 }
 
 /// The context and the view of node 0, connected to `count - 1` live members, for tests of single components.

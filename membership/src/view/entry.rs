@@ -276,7 +276,7 @@ impl Entry {
 
     /// The pauses that the member advertises.
     pub(crate) fn pauses(&self) -> Pauses {
-        Pauses::from_millis(self.record.statement().stall_mean_ms)
+        Pauses::decode(self.record.statement().stall_mean_ms)
     }
 
     /// The accusation of this member, if any.

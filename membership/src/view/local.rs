@@ -27,8 +27,6 @@ const SHUTDOWN_PEERS_MAX: usize = 16;
 const SHUTDOWN_DELAY: Duration = Duration::from_millis(100);
 /// Minimum time between refutations. An honest accuser of the new incarnation needs longer than this anyway.
 const REFUTATION_INTERVAL: Duration = Duration::from_millis(300);
-/// The least time for which a short sleep is advertised, so that all observers learn of it.
-const SLEEP_NOTICE: Duration = Duration::from_secs(5);
 
 /// This node's own identity and state, from which its record is signed.
 #[derive(Debug)]
@@ -40,8 +38,8 @@ pub(crate) struct LocalMember {
     /// The factor by which the dropouts of our link stretch our allowance.
     dropout_stretch: f64,
     sleep_notice_until: Moment,
-    /// The mean stall in our newest record.
-    stall_mean: Duration,
+    /// The pauses in our newest record.
+    pauses: Pauses,
     last_refutation: Option<Moment>,
     /// The accused incarnation that hasn't been refuted yet.
     accused: Option<Incarnation>,
@@ -61,7 +59,7 @@ impl LocalMember {
             stalls: Stalls::default(),
             dropout_stretch: 1.0,
             sleep_notice_until: Moment::ZERO,
-            stall_mean: Duration::ZERO,
+            pauses: Pauses::stalls(Duration::ZERO),
             last_refutation: None,
             accused: None,
             is_known_to_peers: false,
@@ -71,8 +69,8 @@ impl LocalMember {
 
     /// Signs our record at the current incarnation, and puts it into the view.
     pub(crate) fn publish(&mut self, cx: &mut Context, view: &mut View) {
-        self.stall_mean = self.mean_to_advertise(cx);
-        let record = Record::sign(cx.config(), &self.identity, self.incarnation, self.state, self.stall_mean);
+        self.pauses = self.pauses_to_advertise(cx);
+        let record = Record::sign(cx.config(), &self.identity, self.incarnation, self.state, self.pauses);
         merge::insert(cx, view, Arc::new(record), None);
         cx.effect(Effect::BeliefChanged(cx.me()));
     }
@@ -128,8 +126,10 @@ impl LocalMember {
         if is_sleep {
             self.stalls.on_sleep();
             // Observers recognise a longer sleep by its length. They may notice a silence some periods late.
-            if lasted <= cx.config().usual_curve().allowance() * (STRETCH_MAX + 1) && !view.has_stopped() {
-                self.sleep_notice_until = cx.now() + SLEEP_NOTICE;
+            let recognised = cx.config().usual_curve().allowance() * (STRETCH_MAX + 1);
+            if lasted <= recognised && !view.has_stopped() {
+                // The Wi-Fi may take seconds to return, so the notice stays until the silence is that long.
+                self.sleep_notice_until = cx.now() + recognised;
                 self.publish_next(cx, view);
             }
         } else if lasted >= cx.config().usual_curve().silence_at(cx.config().phi_suspect) {
@@ -141,24 +141,20 @@ impl LocalMember {
     /// Publishes a new record if our stalls or dropouts need another allowance.
     pub(crate) fn advertise_pauses(&mut self, cx: &mut Context, view: &mut View, dropout_stretch: f64) {
         self.dropout_stretch = dropout_stretch;
-        if self.mean_to_advertise(cx) != self.stall_mean && !view.has_stopped() {
+        if self.pauses_to_advertise(cx) != self.pauses && !view.has_stopped() {
             self.publish_next(cx, view);
         }
     }
 
-    fn mean_to_advertise(&self, cx: &Context) -> Duration {
+    fn pauses_to_advertise(&self, cx: &Context) -> Pauses {
         let floor = cx.config().profile.stall_floor();
         let stalls = self.stalls.mean(cx.now(), floor);
-        let pauses = if stalls > floor {
-            Pauses::Stalls(stalls)
-        } else if self.dropout_stretch > 1.0 {
-            Pauses::Dropouts(floor.mul_f64(self.dropout_stretch))
-        } else if cx.now() < self.sleep_notice_until {
-            Pauses::Sleep
+        let pauses = if stalls <= floor && self.dropout_stretch > 1.0 {
+            Pauses::dropouts(floor.mul_f64(self.dropout_stretch))
         } else {
-            Pauses::Stalls(floor)
+            Pauses::stalls(stalls)
         };
-        Duration::from_millis(pauses.to_millis().into())
+        if cx.now() < self.sleep_notice_until { pauses.after_sleep() } else { pauses }
     }
 
     /// Announces the shutdown to our observers and some other peers.
@@ -295,9 +291,9 @@ impl LocalMember {
         &self.identity.grant
     }
 
-    /// The mean length of this process's stalls, as advertised to its observers.
-    pub(crate) fn stall_mean(&self) -> Duration {
-        self.stall_mean
+    /// The pauses that this node advertises to its observers.
+    pub(crate) fn pauses(&self) -> Pauses {
+        self.pauses
     }
 
     pub(crate) fn sign_leave(&self, at: WallTime) -> Arc<AccessChange> {

@@ -8,6 +8,7 @@
 //! A new fact about a member is a tag whose name begins with `_`.
 
 use crate::config::{Config, Identity};
+use crate::detector::pauses::Pauses;
 use crate::view::version::{State, Version};
 use chinwag_base::limits::ADDRESSES_MAX;
 use chinwag_base::{
@@ -16,7 +17,6 @@ use chinwag_base::{
 };
 use chinwag_base::{codec, tag};
 use serde::{Deserialize, Serialize};
-use std::time::Duration;
 
 /// Higher incarnations are refused. At one per millisecond,
 /// a process would need nine thousand years to get there.
@@ -50,7 +50,7 @@ pub struct Statement {
     /// Tags, for people and tools.
     pub tags: Tags,
     /// Mean length of the subject's stalls in milliseconds; observers allow that much more time.
-    /// An odd value stands for dropouts of its link, and zero for a sleep that has just ended.
+    /// An odd value stands for dropouts of its link, and the highest bit for a sleep that has just ended.
     pub stall_mean_ms: u32,
     /// The oldest and the newest wire protocol that the subject supports.
     pub protocols: (u16, u16),
@@ -107,7 +107,7 @@ impl Record {
         me: &Identity,
         incarnation: Incarnation,
         state: AnnouncedState,
-        stall_mean: Duration,
+        pauses: Pauses,
     ) -> Self {
         Self::sign_statement(
             &me.keypair,
@@ -122,7 +122,7 @@ impl Record {
                 addresses: me.addresses.clone(),
                 host: me.host.clone(),
                 tags: me.tags.clone(),
-                stall_mean_ms: u32::try_from(stall_mean.as_millis()).unwrap_or(u32::MAX),
+                stall_mean_ms: pauses.encode(),
                 protocols: config.protocols,
                 release: Release::current(),
             },
