@@ -28,6 +28,9 @@ pub struct Explanation {
     /// The member's recent silences. For the daemon itself, the times at which it has lost all peers at once.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub silences: Option<Silences>,
+    /// The times at which this daemon has lost all peers at once. They lengthen `down_after_ms` for all members.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub own_silences: Option<Silences>,
     /// This daemon's last dial of the member, if it has failed and the member hasn't connected since.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub failed_dial: Option<FailedDial>,
@@ -60,6 +63,9 @@ pub struct Silences {
     pub within_ms: u64,
     /// Their mean length.
     pub mean_ms: u64,
+    /// Whether no third member could show if the member or this machine was at fault.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub either_end: bool,
 }
 
 /// One observation of the failure detector. Consecutive equal observations are merged into one entry.

@@ -217,7 +217,7 @@ impl Detector {
     }
 
     /// Records a frame from `peer` as evidence that the peer and our own network work.
-    pub(crate) fn on_frame(&mut self, cx: &mut Context, peer: NodeId) {
+    pub(crate) fn on_frame(&mut self, cx: &mut Context, view: &View, peer: NodeId) {
         if self.links.total_silence(cx.now()) >= cx.period() * OUTAGE_PERIODS {
             self.indirect_probes.clear(cx);
             self.investigations.on_outage(cx);
@@ -226,8 +226,7 @@ impl Detector {
         if self.investigations.contains(&peer) {
             cx.log_evidence(peer, Evidence::FrameReceived);
         }
-        self.links.on_frame(cx.now(), &peer);
-        self.links.silences_mut().on_frame(cx, peer, self.investigations.subjects());
+        self.links.on_frame(cx, view, peer);
     }
 }
 
@@ -384,7 +383,7 @@ impl Detector {
 impl Detector {
     /// Begins to measure the silence of a member that has become suspect.
     pub(crate) fn on_fell_silent(&mut self, cx: &mut Context, view: &View, id: NodeId) {
-        self.links.silences_mut().on_suspicion(cx, view, id);
+        self.links.on_suspicion(cx, view, id);
     }
 
     pub(crate) fn expire_silences(&mut self, cx: &mut Context, view: &View) {
@@ -498,7 +497,7 @@ impl Detector {
         self.last_stall = Some(cx.now());
         self.isolation.on_stalled(cx, view, &self.links, stall.unreported());
         self.links.on_stalled(cx, stall);
-        if stall.lasted() < cx.period() {
+        if stall.lasted() < cx.period() && !stall.is_sleep() {
             // A busy machine stalls again and again, and would never reach a verdict if it began anew each
             // time.
             self.indirect_probes.on_short_stall();
@@ -506,7 +505,7 @@ impl Detector {
             self.links.reset_pings(cx);
         } else {
             self.discard_evidence(cx, &Evidence::LocalStall);
-            self.links.silences_mut().on_stalled();
+            self.links.silences_mut().on_stalled(cx, stall.is_sleep());
         }
         cx.effect(Effect::Stalled(stall));
     }

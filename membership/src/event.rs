@@ -37,7 +37,8 @@ pub enum Event {
         /// Too few indirect probers have confirmed the verdict, so it is not gossiped.
         unverified: bool,
     },
-    /// A member, or this node, has fallen silent repeatedly. Reported once, before a suspicion.
+    /// A member, the link to it, or this node has fallen silent repeatedly: see [`SilenceSummary::owner`].
+    /// Reported once, before a suspicion.
     LinkUnstable {
         id: NodeId,
         silences: SilenceSummary,

@@ -499,7 +499,7 @@ impl Membership {
 
     /// Handles any frame from a peer as a sign of life.
     fn on_frame(&mut self, peer: NodeId) {
-        self.detector.on_frame(&mut self.cx, peer);
+        self.detector.on_frame(&mut self.cx, &self.view, peer);
         self.recovery.end(&mut self.cx, peer);
         self.apply_effects();
         self.on_alive(peer);

@@ -1,7 +1,7 @@
 //! Explains a member's state from the failure detector's evidence, for `chinwag explain` and `chinwag top`.
 
 use super::{text, time};
-use chinwag_api::{EvidenceEntry, EvidenceKind, Explanation, Member, MemberState, human};
+use chinwag_api::{EvidenceEntry, EvidenceKind, Explanation, Member, MemberState, Silences, human};
 use chinwag_base::key::printable;
 
 /// Returns a sentence with the member's state, and with its cause as far as the evidence shows it.
@@ -62,16 +62,34 @@ pub(crate) fn last_dial(explained: &Explanation) -> Option<String> {
     Some(format!("This daemon last failed to reach it {age} ago{again}."))
 }
 
-/// Returns a sentence with what the failure detector has learned, if the member was silent repeatedly.
+/// Returns what the failure detector has learned from repeated silences, and whose they were.
 pub(crate) fn learned(explained: &Explanation) -> Option<String> {
-    let silences = explained.silences.filter(|silences| silences.count > 1)?;
-    Some(format!(
-        "It was silent {} times in {} min, for {} on average; down after {}.",
-        silences.count,
-        silences.within_ms / 60_000,
-        human::duration_ms(silences.mean_ms as f64),
-        human::duration_ms(explained.down_after_ms? as f64)
-    ))
+    let repeated = |silences: Option<Silences>| silences.filter(|silences| silences.count > 1);
+    let name = printable(&explained.member.name);
+    let mut sentences = Vec::new();
+    if let Some(silences) = repeated(explained.silences) {
+        let times = format_silences(silences);
+        sentences.push(if explained.member.is_self {
+            format!("It lost all its peers at once {times}.")
+        } else if silences.either_end {
+            format!("The link to it was silent {times}; the cause may be at either end.")
+        } else {
+            format!("It was silent {times}.")
+        });
+    }
+    if let Some(silences) = repeated(explained.own_silences) {
+        sentences.push(format!("This machine lost all its peers at once {}.", format_silences(silences)));
+    }
+    if sentences.is_empty() {
+        return None;
+    }
+    let down_after = human::duration_ms(explained.down_after_ms? as f64);
+    Some(format!("{} So {name} is down only after {down_after} of silence.", sentences.join(" ")))
+}
+
+fn format_silences(silences: Silences) -> String {
+    let mean = human::duration_ms(silences.mean_ms as f64);
+    format!("{} times in {} min, for {mean} on average", silences.count, silences.within_ms / 60_000)
 }
 
 /// Returns the evidence since the member last became silent. For a live member it starts at the last outage,

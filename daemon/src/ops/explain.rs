@@ -8,7 +8,9 @@ use chinwag_api::{
     EvidenceEntry, EvidenceKind, ExplainQuery, Explanation, FailedDial, Failure, Kind, Member, Silences,
 };
 use chinwag_base::{MemberState, Moment, NodeId, address};
-use chinwag_membership::{DialFailure, Evidence, Input, LoggedEvidence, ProbeResult};
+use chinwag_membership::{
+    DialFailure, Evidence, Input, LoggedEvidence, ProbeResult, SilenceOwner, SilenceSummary,
+};
 use chinwag_node::Node;
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
@@ -80,11 +82,9 @@ fn with_evidence(node: &Node, reporter: &Reporter, now: Moment, member: Member) 
     // so isolation doesn't explain its state.
     let is_local = address::is_here(&member.addresses, &membership.record().statement().addresses);
     let problems = isolation_problem(node, reporter, now).filter(|_| !is_local).into_iter().collect();
-    let silences = membership.silences(&member.id).map(|it| Silences {
-        count: it.count,
-        within_ms: it.within.as_millis() as u64,
-        mean_ms: it.mean.as_millis() as u64,
-    });
+    let silences = membership.silences(&member.id).map(describe_silences);
+    let own_silences =
+        membership.silences(&membership.me()).filter(|_| !member.is_self).map(describe_silences);
     let down_after_ms = Some(membership.down_after(&member.id).as_millis() as u64);
     let failed_dial = membership.last_failed_dial(&member.id).map(|(at, why)| FailedDial {
         age_ms: now.since(*at).as_millis() as u64,
@@ -92,7 +92,26 @@ fn with_evidence(node: &Node, reporter: &Reporter, now: Moment, member: Member) 
     });
     let dialling = membership.is_dialling(&member.id);
     let phi_down = membership.phi_down();
-    Explanation { phi_down, down_after_ms, silences, failed_dial, dialling, problems, evidence, member }
+    Explanation {
+        phi_down,
+        down_after_ms,
+        silences,
+        own_silences,
+        failed_dial,
+        dialling,
+        problems,
+        evidence,
+        member,
+    }
+}
+
+fn describe_silences(silences: SilenceSummary) -> Silences {
+    Silences {
+        count: silences.count,
+        within_ms: silences.within.as_millis() as u64,
+        mean_ms: silences.mean.as_millis() as u64,
+        either_end: silences.owner == SilenceOwner::Link,
+    }
 }
 
 fn dial_failure_name(why: &DialFailure) -> &'static str {

@@ -405,10 +405,6 @@ impl Investigations {
         self.open.contains_key(subject)
     }
 
-    pub(super) fn subjects(&self) -> impl Iterator<Item = NodeId> + '_ {
-        self.open.keys().copied()
-    }
-
     pub(super) fn claim(&self, subject: &NodeId) -> Option<PendingClaim> {
         self.claims.get(subject).copied()
     }

@@ -87,7 +87,7 @@ impl IsolationMonitor {
 }
 
 /// Whether a member runs on another machine.
-fn is_remote(cx: &Context, view: &View, id: &NodeId) -> bool {
+pub(super) fn is_remote(cx: &Context, view: &View, id: &NodeId) -> bool {
     *id != cx.me()
         && view.get(id).is_some_and(|entry| !address::is_here(entry.addresses(), view.own_addresses()))
 }

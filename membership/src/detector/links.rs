@@ -6,6 +6,7 @@ use crate::detector::silences::Silences;
 use crate::detector::stall::Stall;
 use crate::io::DialFailure;
 use crate::timers::Timer;
+use crate::view::View;
 use chinwag_base::{Moment, NodeId};
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
@@ -106,11 +107,26 @@ impl Links {
         Some(first)
     }
 
-    pub(super) fn on_frame(&mut self, now: Moment, peer: &NodeId) {
-        self.silent_since = None;
-        if let Some(link) = self.links.get_mut(peer) {
-            link.last_heard = Some(now);
+    pub(super) fn on_frame(&mut self, cx: &mut Context, view: &View, peer: NodeId) {
+        if self.silences.awaits_a_witness() {
+            self.update_silences(|silences, links| silences.on_frame(cx, view, links, peer));
         }
+        self.silent_since = None;
+        if let Some(link) = self.links.get_mut(&peer) {
+            link.last_heard = Some(cx.now());
+        }
+    }
+
+    /// Begins to measure the silence of a member that has become suspect.
+    pub(super) fn on_suspicion(&mut self, cx: &mut Context, view: &View, id: NodeId) {
+        self.update_silences(|silences, links| silences.on_suspicion(cx, view, links, id));
+    }
+
+    /// Lets the silences change while they read the other measurements.
+    fn update_silences(&mut self, update: impl FnOnce(&mut Silences, &Links)) {
+        let mut silences = std::mem::take(&mut self.silences);
+        update(&mut silences, self);
+        self.silences = silences;
     }
 
     /// Records that an indirect probe has reached `peer`. Our overdue pings to the peer then count as lost.
@@ -249,6 +265,11 @@ impl Links {
     /// Time of the last timeout of a ping, if no frame has arrived since.
     pub(super) fn overdue_since(&self, peer: &NodeId) -> Option<Moment> {
         self.links.get(peer).and_then(|link| link.last_timeout.filter(|at| Some(*at) > link.last_heard))
+    }
+
+    /// All peers that are [overdue](Links::is_overdue), each with the time of its last timeout.
+    pub(super) fn overdue_peers(&self) -> impl Iterator<Item = (NodeId, Moment)> {
+        self.links.keys().filter_map(|peer| Some((*peer, self.overdue_since(peer)?)))
     }
 
     /// Whether a peer has answered the ping that was sent at this time.

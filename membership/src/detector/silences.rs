@@ -1,11 +1,21 @@
-//! Measures the silences from which [`phi`](super::phi) learns.
+//! Measures the silences from which [`phi`](super::phi) learns, and decides whose they are.
 //!
 //! A silence lasts from the probes that lead to a suspicion until the next sign of life, so members that
-//! don't observe the suspect learn too. If several peers and no frame at all were missed, the silence also
-//! enters this node's own history, which applies to all peers and is advertised.
+//! don't observe the suspect learn too. When a laptop's Wi-Fi drops out, all its peers fall silent for it, and
+//! none of them is at fault. So each silence gets one owner, by what the other [`paths`] did meanwhile:
+//!
+//! | what happened | the owner | what learns from it |
+//! |---|---|---|
+//! | either end had just woken up, and its Wi-Fi may not have been back | none | nothing |
+//! | two or more paths were silent, and none spoke | this machine | our own history, which is advertised |
+//! | another path spoke | the member | the member's history |
+//! | there is no other path | the link, which may mean either end | the member's history |
+
+mod paths;
 
 use crate::context::{Context, Effect};
-use crate::detector::phi::{History, PhiCurve, STRETCH_MAX, SilenceSummary};
+use crate::detector::links::Links;
+use crate::detector::phi::{History, PhiCurve, STRETCH_MAX, SilenceOwner, SilenceSummary};
 use crate::event::Event;
 use crate::view::View;
 use crate::view::version::State;
@@ -15,30 +25,97 @@ use std::time::Duration;
 
 /// The time after a member's first frame within which its record shows a restart or a sleep.
 const RECORD_DELAY_MAX: Duration = Duration::from_secs(3);
+/// A suspicion within this time after a waking is put down to the waking.
+const WAKING_TIME: Duration = Duration::from_secs(10);
+/// Members that are pinged at a suspicion if no other path has spoken, to find out whether any would.
+const WITNESS_PINGS: usize = 2;
 
 #[derive(Debug, Default)]
 pub(crate) struct Silences {
-    /// The time of the suspicion of each member that is still silent.
-    suspected: BTreeMap<NodeId, Moment>,
-    /// The process of each member at its last suspicion, and the member's history.
-    peers: BTreeMap<NodeId, (Generation, History)>,
+    /// The members that are still silent, except for those whose silence is ours or was discarded.
+    open: BTreeMap<NodeId, OpenSilence>,
+    /// The members that have been silent for too long to learn from.
+    absent: BTreeSet<NodeId>,
+    peers: BTreeMap<NodeId, Peer>,
     own: History,
-    /// Arrival of the last frame from any peer.
-    last_frame: Moment,
+    /// The end of this machine's last sleep.
+    woke: Option<Moment>,
+    /// The end of this machine's last dropout.
+    reconnected: Option<Moment>,
     /// The members, perhaps with this node, whose links were reported as unstable.
     unstable: BTreeSet<NodeId>,
 }
 
+#[derive(Debug, Clone, Copy)]
+struct OpenSilence {
+    suspected: Moment,
+    witness: Witness,
+}
+
+/// What the other paths have shown about an open silence.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Witness {
+    /// No other path has spoken yet.
+    Awaited,
+    /// Another path spoke at this time.
+    Spoke(Moment),
+    /// The first other path to speak had been silent too.
+    WasSilent,
+}
+
+/// What is known about a member that has been silent or absent recently.
+#[derive(Debug)]
+struct Peer {
+    /// The member's process at its last suspicion.
+    generation: Generation,
+    history: History,
+    /// The end of its last sleep, restart or other long absence.
+    returned: Option<Moment>,
+}
+
+impl Peer {
+    /// Discards the silences that have ended within `recent`, because they were an absence.
+    fn on_absence(&mut self, now: Moment, recent: Duration) {
+        self.history.on_absence(now, recent);
+        self.returned = Some(now);
+    }
+}
+
 /// Measuring.
 impl Silences {
-    /// Begins a silence, and reports an unstable link if it is not the first or second.
-    pub(super) fn on_suspicion(&mut self, cx: &mut Context, view: &View, id: NodeId) {
+    /// Begins a silence, and reports the links that have been silent repeatedly before.
+    pub(super) fn on_suspicion(&mut self, cx: &mut Context, view: &View, links: &Links, id: NodeId) {
         let Some(version) = view.version(&id) else { return };
-        self.suspected.entry(id).or_insert(cx.now());
-        let (generation, history) = self.peers.entry(id).or_insert((version.generation, History::default()));
-        *generation = version.generation;
-        let (id, history) = if self.own.repeats() { (cx.me(), &self.own) } else { (id, &*history) };
-        if let Some(silences) = history.summary().filter(|_| history.repeats())
+        let generation = version.generation;
+        let peer =
+            self.peers.entry(id).or_insert(Peer { generation, history: History::default(), returned: None });
+        peer.generation = generation;
+        if is_within(cx, self.woke, WAKING_TIME) || is_within(cx, peer.returned, WAKING_TIME) {
+            return;
+        }
+        self.report_if_unstable(cx, view, cx.me());
+        self.report_if_unstable(cx, view, id);
+        // TCP's back-off keeps some connections silent for seconds after a dropout of ours has ended.
+        let is_own_dropout =
+            is_within(cx, self.reconnected, longest_learned(cx)) && links.last_heard(&id) < self.reconnected;
+        if is_own_dropout || self.open.contains_key(&id) {
+            return;
+        }
+        let witness = match paths::last_witness_frame(cx, view, links, &id) {
+            Some(heard) if cx.now().since(heard) < overlap(cx) => Witness::Spoke(heard),
+            _ => Witness::Awaited,
+        };
+        if witness == Witness::Awaited && !links.is_overloaded(cx) {
+            let witnesses = paths::connected_witnesses(cx, view, &id);
+            for witness in cx.sample(witnesses, WITNESS_PINGS) {
+                cx.effect(Effect::Ping(witness));
+            }
+        }
+        self.open.insert(id, OpenSilence { suspected: cx.now(), witness });
+    }
+
+    fn report_if_unstable(&mut self, cx: &mut Context, view: &View, id: NodeId) {
+        if let Some(silences) = self.summary(cx, &id).filter(|silences| silences.count > 1)
             && self.unstable.insert(id)
         {
             let down_after = self.curve(cx, view, &id).silence_at(cx.config().phi_down);
@@ -46,60 +123,104 @@ impl Silences {
         }
     }
 
-    /// Records a dropout of this node's own link, if the frame from `peer` ends one.
-    pub(super) fn on_frame(
-        &mut self,
-        cx: &mut Context,
-        peer: NodeId,
-        investigated: impl Iterator<Item = NodeId>,
-    ) {
-        let last_frame = std::mem::replace(&mut self.last_frame, cx.now());
-        if cx.now().since(last_frame) < cx.config().profile.stall_floor() {
-            return;
+    /// Takes a frame from `from` as evidence about the open silences. `links` must not know of it yet.
+    pub(super) fn on_frame(&mut self, cx: &mut Context, view: &View, links: &Links, from: NodeId) {
+        let undecided = self.open.iter().filter(|(id, silence)| {
+            silence.witness == Witness::Awaited && paths::crosses_our_link_like(cx, view, &from, id)
+        });
+        let undecided: BTreeMap<NodeId, Moment> =
+            undecided.map(|(id, silence)| (*id, silence.suspected)).collect();
+        let Some((first_id, first_suspected)) = undecided.iter().min_by_key(|(_, at)| **at) else { return };
+        let is_since_first = |at: Moment| at + overlap(cx) > *first_suspected;
+
+        // A member with a silence that is decided already has a reason of its own.
+        let overdue =
+            links.overdue_peers().filter(|(id, at)| is_since_first(*at) && !self.open.contains_key(id));
+        let silent = undecided.keys().copied().chain(overdue.map(|(id, _)| id));
+        let silent_paths: BTreeSet<NodeId> = silent.map(|id| paths::path_to(cx, &id)).collect();
+        let was_silent = silent_paths.contains(&paths::path_to(cx, &from));
+        let has_any_spoken = links
+            .last_heard_by_peer()
+            .any(|(id, heard)| is_since_first(heard) && paths::crosses_our_link_like(cx, view, id, first_id));
+        if was_silent && silent_paths.len() > 1 && !has_any_spoken {
+            self.open.retain(|id, _| !undecided.contains_key(id));
+            return self.on_own_dropout(cx, *first_suspected);
         }
-        let since_then = self.suspected.iter().filter(|(_, at)| **at > last_frame);
-        let Some(first) = since_then.clone().map(|(_, at)| *at).min() else { return };
-        let missed: BTreeSet<NodeId> = since_then.map(|(id, _)| *id).chain(investigated).collect();
-        // With one peer, the fault may as well be the peer's.
-        if missed.len() > 1 && missed.contains(&peer) {
-            record(cx, &mut self.own, first);
-            cx.effect(Effect::OwnDropout);
+
+        let was_sender_silent = undecided.contains_key(&from) || links.is_overdue(&from);
+        let witness = if was_sender_silent { Witness::WasSilent } else { Witness::Spoke(cx.now()) };
+        for (id, silence) in &mut self.open {
+            if undecided.contains_key(id) && paths::can_witness(cx, view, &from, id) {
+                silence.witness = witness;
+            }
         }
+    }
+
+    fn on_own_dropout(&mut self, cx: &mut Context, suspected: Moment) {
+        match learned_length(cx, suspected) {
+            Some(lasted) => self.own.record(cx.now(), lasted, SilenceOwner::Member),
+            None => self.own.on_absence(cx.now(), Duration::ZERO),
+        }
+        self.reconnected = Some(cx.now());
+        cx.effect(Effect::OwnDropout);
     }
 
     /// Ends the silence of a member.
     pub(super) fn on_alive(&mut self, cx: &Context, id: &NodeId) {
-        if let Some(suspected) = self.suspected.remove(id)
-            && let Some((_, history)) = self.peers.get_mut(id)
-        {
-            record(cx, history, suspected);
+        let Some(peer) = self.peers.get_mut(id) else { return };
+        if self.absent.remove(id) {
+            peer.on_absence(cx.now(), Duration::ZERO);
+        }
+        let Some(silence) = self.open.remove(id) else { return };
+        // At the end of a dropout of ours, the paths return one after the other. So a witness counts only if
+        // the member has stayed silent for long enough to be suspected again.
+        let owner = match silence.witness {
+            Witness::Spoke(at) if cx.now().since(at) >= suspicion_time(cx) => SilenceOwner::Member,
+            Witness::Spoke(_) | Witness::Awaited | Witness::WasSilent => SilenceOwner::Link,
+        };
+        match learned_length(cx, silence.suspected) {
+            Some(lasted) => peer.history.record(cx.now(), lasted, owner),
+            None => peer.on_absence(cx.now(), Duration::ZERO),
         }
     }
 
     /// Ends the silence of a member that has signed a newer record, and discards it after a restart or sleep.
     pub(super) fn on_record(&mut self, cx: &Context, view: &View, id: &NodeId) {
         self.on_alive(cx, id);
-        let Some(((generation, history), entry)) = self.peers.get_mut(id).zip(view.get(id)) else { return };
+        let Some((peer, entry)) = self.peers.get_mut(id).zip(view.get(id)) else { return };
         let current = entry.version().generation;
-        let has_restarted = std::mem::replace(generation, current) != current;
+        let has_restarted = std::mem::replace(&mut peer.generation, current) != current;
         if has_restarted || entry.state() == State::Stopped || entry.pauses().has_slept() {
-            history.on_absence(cx.now(), RECORD_DELAY_MAX);
+            peer.on_absence(cx.now(), RECORD_DELAY_MAX);
             self.own.on_absence(cx.now(), RECORD_DELAY_MAX);
         }
     }
 
     /// Discards the open silences, because this process has missed their ends.
-    pub(super) fn on_stalled(&mut self) {
-        self.suspected.clear();
+    pub(super) fn on_stalled(&mut self, cx: &Context, is_sleep: bool) {
+        self.open.clear();
+        if is_sleep {
+            self.woke = Some(cx.now());
+        }
     }
 
     /// Forgets old silences, and reports the links that have had none since.
     pub(super) fn expire(&mut self, cx: &mut Context, view: &View) {
         self.own.expire(cx.now());
-        self.suspected.retain(|id, _| view.contains(id));
-        self.peers.retain(|id, (_, history)| {
-            history.expire(cx.now());
-            history.summary().is_some() || self.suspected.contains_key(id)
+        self.absent.retain(|id| view.contains(id));
+        self.open.retain(|id, silence| {
+            let is_too_long = learned_length(cx, silence.suspected).is_none();
+            if is_too_long {
+                self.absent.insert(*id);
+            }
+            !is_too_long
+        });
+        self.peers.retain(|id, peer| {
+            peer.history.expire(cx.now());
+            peer.history.summary().is_some()
+                || self.open.contains_key(id)
+                || self.absent.contains(id)
+                || is_within(cx, peer.returned, WAKING_TIME)
         });
         self.unstable.retain(|id| view.contains(id));
         let is_steady = |id: &NodeId| view.is_online(id) && self.summary(cx, id).is_none();
@@ -117,7 +238,7 @@ impl Silences {
         let usual = cx.config().usual_curve();
         let floor = cx.config().profile.stall_floor();
         let advertised = view.get(id).map_or(usual, |entry| entry.pauses().curve(floor));
-        let histories = self.peers.get(id).map(|(_, history)| history).into_iter().chain([&self.own]);
+        let histories = self.peers.get(id).map(|peer| &peer.history).into_iter().chain([&self.own]);
         histories
             .map(|history| history.allowance(cx.now(), usual.allowance()))
             .fold(advertised, PhiCurve::stretched_to)
@@ -130,21 +251,41 @@ impl Silences {
     }
 
     pub(crate) fn summary(&self, cx: &Context, id: &NodeId) -> Option<SilenceSummary> {
-        if *id == cx.me() { self.own.summary() } else { self.peers.get(id)?.1.summary() }
+        if *id == cx.me() { self.own.summary() } else { self.peers.get(id)?.history.summary() }
     }
 
     pub(crate) fn is_unstable(&self, id: &NodeId) -> bool {
         self.unstable.contains(id)
     }
+
+    /// Whether any open silence still waits for another path to speak.
+    pub(super) fn awaits_a_witness(&self) -> bool {
+        self.open.values().any(|silence| silence.witness == Witness::Awaited)
+    }
 }
 
-/// Records a silence that ends now, unless no allowance would have covered it.
-fn record(cx: &Context, history: &mut History, suspected: Moment) {
-    let usual = cx.config().usual_curve();
-    let lasted = usual.silence_at(cx.config().phi_suspect) + cx.now().since(suspected);
-    if lasted <= usual.allowance() * STRETCH_MAX {
-        history.record(cx.now(), lasted);
-    } else {
-        history.on_absence(cx.now(), Duration::ZERO);
-    }
+/// The time from the beginning of a silence to its suspicion.
+fn suspicion_time(cx: &Context) -> Duration {
+    cx.config().usual_curve().silence_at(cx.config().phi_suspect)
+}
+
+/// A frame that arrived at most this long before a suspicion was sent during the silence. An earlier one may
+/// have been under way when the silence began.
+fn overlap(cx: &Context) -> Duration {
+    suspicion_time(cx) / 2
+}
+
+/// The longest silence that any allowance would cover.
+fn longest_learned(cx: &Context) -> Duration {
+    cx.config().usual_curve().allowance() * STRETCH_MAX
+}
+
+/// The length of a silence that ends now; `None` if it was too long to learn from.
+fn learned_length(cx: &Context, suspected: Moment) -> Option<Duration> {
+    let lasted = suspicion_time(cx) + cx.now().since(suspected);
+    (lasted <= longest_learned(cx)).then_some(lasted)
+}
+
+fn is_within(cx: &Context, event: Option<Moment>, time: Duration) -> bool {
+    event.is_some_and(|at| cx.now().since(at) < time)
 }

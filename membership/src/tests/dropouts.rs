@@ -1,7 +1,7 @@
 //! A laptop whose link drops out again and again: what phi learns, and what it must not learn.
 
 use crate::tests::network::{Network, World, ms, s};
-use crate::{Event, Input, Profile};
+use crate::{Event, Input, Profile, SilenceOwner};
 use chinwag_base::MemberState;
 use std::time::Duration;
 
@@ -137,4 +137,109 @@ fn a_laptop_that_advertises_dropouts_still_advertises_its_sleeps() {
     }
     assert_eq!(network.membership(0).silences(&network.id(LAPTOP)), Some(learned));
     assert_eq!(down_after(&network, 0, LAPTOP), allowance);
+}
+
+/// The members whose links node `n` has reported as unstable, each with the owner of the silences.
+fn reports(network: &Network, n: usize) -> Vec<(usize, SilenceOwner)> {
+    let mut reports = Vec::new();
+    for (_, by, event) in &network.events {
+        if let Event::LinkUnstable { id, silences, .. } = event
+            && *by == n
+        {
+            reports.push((network.hosts.host_of(id).unwrap(), silences.owner));
+        }
+    }
+    reports.sort_by_key(|(member, _)| *member);
+    reports
+}
+
+/// The members other than itself that node `n` holds responsible for silences.
+fn blamed(network: &Network, n: usize) -> Vec<usize> {
+    let owner = |of: usize| Some(network.membership(n).silences(&network.id(of))?.owner);
+    (0..network.nodes.len()).filter(|of| *of != n && owner(*of) == Some(SilenceOwner::Member)).collect()
+}
+
+#[test]
+fn the_dropouts_of_a_laptop_are_its_own_for_itself_and_for_all_others() {
+    for count in [3, 4, 12] {
+        for (seed, lasts) in [2_500, 3_300, 4_000, 7_000].into_iter().enumerate() {
+            let mut network = Network::converged(Profile::Lan, seed as u64, count, s(10));
+            (0..8).for_each(|_| drop_out(&mut network, ms(lasts)));
+            assert_eq!(blamed(&network, LAPTOP), [0; 0], "{count} members, {lasts} ms");
+            assert_eq!(blamed(&network, 0), [LAPTOP], "{count} members, {lasts} ms");
+            assert!(reports(&network, LAPTOP).contains(&(LAPTOP, SilenceOwner::Member)));
+        }
+    }
+}
+
+#[test]
+fn with_one_path_the_silences_belong_to_the_link() {
+    let network = after_four_dropouts(2);
+    assert_eq!(reports(&network, 0), [(LAPTOP, SilenceOwner::Link)]);
+    assert_eq!(reports(&network, LAPTOP), [(0, SilenceOwner::Link)]);
+    assert!(down_after(&network, 0, LAPTOP) > 10 && down_after(&network, LAPTOP, 0) > 10);
+}
+
+#[test]
+fn the_dropouts_of_a_relay_are_not_blamed_on_the_members_at_its_ends() {
+    // The laptop relays between nodes 0 and 2. With a fourth member, node 0 has a second path.
+    for (count, owner) in [(3, SilenceOwner::Link), (4, SilenceOwner::Member)] {
+        let mut network = Network::converged(Profile::Lan, 1, count, s(10));
+        let cut_apart = |network: &mut Network| network.partition(&[2], &[0, 3][..count - 2]);
+        cut_apart(&mut network);
+        network.run(s(60));
+        for _ in 0..4 {
+            network.partition(&[LAPTOP], &network.running());
+            network.run(s(4));
+            network.cut.clear();
+            cut_apart(&mut network);
+            network.run(s(15));
+        }
+        assert_eq!(reports(&network, 0), [(LAPTOP, owner), (2, SilenceOwner::Link)]);
+        assert_eq!(network.membership(2).silences(&network.id(2)), None, "all its peers share one path");
+    }
+}
+
+#[test]
+fn a_member_on_the_laptop_itself_is_no_witness_for_its_wifi() {
+    let mut network = Network::converged(Profile::Lan, 1, 3, s(10));
+    network.handle(2, Input::Addresses(network.record(LAPTOP).statement().addresses.clone()));
+    network.run(s(5));
+    for _ in 0..4 {
+        network.partition(&[LAPTOP, 2], &[0]);
+        network.run(s(4));
+        network.cut.clear();
+        network.run(s(15));
+    }
+    assert_eq!(reports(&network, LAPTOP), [(0, SilenceOwner::Link)]);
+}
+
+#[test]
+fn a_wifi_that_returns_late_after_each_waking_teaches_neither_end_anything() {
+    for count in [2, 3] {
+        for (sleep_s, wifi_s) in [(32, 3), (5, 3), (3, 8), (100, 6)] {
+            let mut network = Network::converged(Profile::Lan, 1, count, s(10));
+            for _ in 0..4 {
+                sleep(&mut network, s(sleep_s), s(wifi_s));
+            }
+            for n in 0..count {
+                let is_known = |of: usize| network.membership(n).silences(&network.id(of)).is_some();
+                assert!(!(0..count).any(is_known), "node {n} of {count}, {sleep_s} s and {wifi_s} s");
+            }
+        }
+    }
+}
+
+#[test]
+fn a_dropout_just_after_a_members_waking_teaches_its_observers_nothing() {
+    let mut network = Network::converged(Profile::Lan, 1, 3, s(10));
+    for _ in 0..4 {
+        network.close_lid(LAPTOP);
+        network.run(s(60));
+        network.cut.clear();
+        network.open_lid(LAPTOP);
+        network.run(s(1));
+        drop_out(&mut network, s(3));
+        assert_eq!(network.membership(0).silences(&network.id(LAPTOP)), None);
+    }
 }

@@ -8,7 +8,7 @@ use chinwag_api::event::Level;
 use chinwag_base::{Generation, Incarnation, NodeId};
 use chinwag_dht::Event as Record;
 use chinwag_gossip::{Event as Gossip, Path};
-use chinwag_membership::Event as Membership;
+use chinwag_membership::{Event as Membership, SilenceOwner};
 use chinwag_node::Event;
 use chinwag_store::convert::dot_text;
 use serde_json::{Value, json};
@@ -125,6 +125,7 @@ impl<'a> Describer<'a> {
                 .with_some("unverified", unverified.then_some(true)),
             Membership::LinkUnstable { id, silences, down_after } => {
                 LogEvent::about(Level::Warn, "link.unstable", id, self.names)
+                    .with_some("end", (silences.owner == SilenceOwner::Link).then_some("either"))
                     .with("count", silences.count)
                     .with("mean_ms", millis(&silences.mean))
                     .with("down_after_ms", millis(down_after))

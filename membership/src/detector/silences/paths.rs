@@ -1,0 +1,53 @@
+//! Which peers can show that a member's silence is its own.
+//!
+//! A *path* is a direct connection, with all the peers that are relayed over it. A frame from a *witness*
+//! proves that everything between this node and the silent member works, except for the member's own link.
+
+use crate::context::Context;
+use crate::detector::isolation::is_remote;
+use crate::detector::links::Links;
+use crate::view::View;
+use chinwag_base::{Moment, NodeId};
+
+/// Names the path to a member by the peer at its end: the member's relay, or else the member itself.
+pub(super) fn path_to(cx: &Context, id: &NodeId) -> NodeId {
+    cx.connections().last_relay(id).unwrap_or(*id)
+}
+
+/// Whether the frames of `peer` need this machine's network link if those of `member` do. A peer on this
+/// machine keeps answering while the Wi-Fi is out.
+pub(super) fn crosses_our_link_like(cx: &Context, view: &View, peer: &NodeId, member: &NodeId) -> bool {
+    is_remote(cx, view, peer) || !is_remote(cx, view, member)
+}
+
+/// Whether a frame from `peer` would show that the silence of `member` is that member's own.
+pub(super) fn can_witness(cx: &Context, view: &View, peer: &NodeId, member: &NodeId) -> bool {
+    let path = path_to(cx, peer);
+    match cx.connections().last_relay(member) {
+        // Any other path leaves open whether the relay has dropped out.
+        Some(relay) => path == relay && peer != member,
+        None => path != *member && crosses_our_link_like(cx, view, peer, member),
+    }
+}
+
+/// The arrival of the last frame from any witness of `member`.
+pub(super) fn last_witness_frame(
+    cx: &Context,
+    view: &View,
+    links: &Links,
+    member: &NodeId,
+) -> Option<Moment> {
+    let mut last = None;
+    for (peer, heard) in links.last_heard_by_peer() {
+        if Some(heard) > last && can_witness(cx, view, peer, member) {
+            last = Some(heard);
+        }
+    }
+    last
+}
+
+/// The witnesses of `member` that can be pinged, and are expected to answer.
+pub(super) fn connected_witnesses(cx: &Context, view: &View, member: &NodeId) -> Vec<NodeId> {
+    let peers = cx.connections().peers();
+    peers.filter(|peer| view.is_alive(peer) && can_witness(cx, view, peer, member)).collect()
+}
