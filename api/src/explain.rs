@@ -96,7 +96,8 @@ pub enum EvidenceKind {
     Broken,
     /// No connection to the member could be opened.
     NotReached {
-        /// The reason: `refused`, `timed_out`, `denied` or `other`.
+        /// The reason: `refused`, `timed_out`, `denied`, `busy`, `wrong_peer` (another node answered at its
+        /// address) or `other`.
         why: String,
     },
     /// Other members were asked for an indirect probe.

@@ -121,7 +121,9 @@ pub enum DialFailure {
     Denied(String),
     /// The peer answered, and has no capacity for a connection now.
     Busy,
-    /// Anything else: no address, no route, our own limit, a wrong key.
+    /// Another node answered at the peer's address, which the router may have given to another machine.
+    WrongPeer,
+    /// Anything else: no address, no route, our own limit.
     Other,
 }
 

@@ -177,6 +177,8 @@ pub(crate) fn describe_evidence(what: &EvidenceKind) -> String {
             "refused" => "nothing listens at its address".into(),
             "timed_out" => "its address does not answer".into(),
             "denied" => "refused to admit this daemon".into(),
+            "busy" => "had no capacity for a connection".into(),
+            "wrong_peer" => "another daemon answers at its address".into(),
             _ => "could not be dialled".into(),
         },
         EvidenceKind::ProbeRequested { members } => {

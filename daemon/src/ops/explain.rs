@@ -119,7 +119,9 @@ fn dial_failure_name(why: &DialFailure) -> &'static str {
         DialFailure::Refused => "refused",
         DialFailure::TimedOut => "timed_out",
         DialFailure::Denied(_) => "denied",
-        DialFailure::Busy | DialFailure::Other => "other",
+        DialFailure::Busy => "busy",
+        DialFailure::WrongPeer => "wrong_peer",
+        DialFailure::Other => "other",
     }
 }
 

@@ -120,3 +120,14 @@ fn views_that_no_exchange_can_make_equal_are_compared_rarely() {
     network.run(s(1_200));
     assert!((2..=2 * 2).contains(&reconciliations(&network)), "{}", reconciliations(&network));
 }
+
+#[test]
+fn another_peer_at_the_address_of_a_member_counts_as_a_failed_probe() {
+    let mut network = Network::converged(Profile::Lan, 1, 3, s(10));
+    for n in [SERVER, EARLY] {
+        network.incompatible.insert((n, SLEEPER), crate::DialFailure::WrongPeer);
+        network.perform(n, crate::Output::Close { peer: network.id(SLEEPER) });
+    }
+    network.wait_for(s(8), |network| network.state(SERVER, SLEEPER) == Some(MemberState::Down));
+    assert!(!network.belief(SERVER, SLEEPER).unwrap().unverified);
+}

@@ -15,6 +15,8 @@ const NOT_REACHED = {
   refused: "nothing listens at its address",
   timed_out: "its address does not answer",
   denied: "refused to admit this daemon",
+  busy: "had no capacity for a connection",
+  wrong_peer: "another daemon answers at its address",
 };
 const FOUND = {
   alive: "got an answer from it",

@@ -347,6 +347,7 @@ fn dial_failure(why: DialFailure) -> chinwag_membership::DialFailure {
         DialFailure::Denied(_) | DialFailure::Evicted(_) => To::Denied(why.to_string()),
         // A live peer also resets when its handshake queue is full, so only the next dial can show a crash.
         DialFailure::Reset => To::Busy,
-        DialFailure::WrongPeer(_) | DialFailure::NoAddress | DialFailure::Other(_) => To::Other,
+        DialFailure::WrongPeer(_) => To::WrongPeer,
+        DialFailure::NoAddress | DialFailure::Other(_) => To::Other,
     }
 }
