@@ -96,7 +96,8 @@ pub enum EvidenceKind {
     Broken,
     /// No connection to the member could be opened.
     NotReached {
-        /// The reason: `refused`, `timed_out`, `denied`, `busy`, `wrong_peer` (another node answered at its
+        /// The reason: `refused` (by its host), `rejected` (by its host, or by a captive portal or a firewall),
+        /// `timed_out`, `denied`, `busy`, `wrong_peer` (another node answered at its
         /// address) or `other`.
         why: String,
     },

@@ -18,7 +18,7 @@ pub struct Members {
     /// cut off; `silent` means that either this machine is cut off or the unresponsive members are down.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub problems: Vec<Problem>,
-    /// The fraction of this daemon's pings to live members that fail.
+    /// The fraction of this daemon's pings to live members that fail, as phi uses it: from 0.01 to 0.5.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub probe_loss: Option<f64>,
 }

@@ -275,6 +275,11 @@ impl Detector {
         false
     }
 
+    /// Whether a refused dial of `peer` can only have come from that peer's host.
+    pub(crate) fn is_refusal_conclusive(&self, cx: &Context, view: &View, peer: &NodeId) -> bool {
+        self.isolation.is_refusal_conclusive(cx, view, &self.links, peer)
+    }
+
     /// Handles a failed dial as evidence about `peer` and about our own network.
     pub(crate) fn on_dial_failed(&mut self, cx: &mut Context, view: &View, peer: NodeId, why: &DialFailure) {
         self.isolation.on_dial_failed(cx, view, &peer, why);
@@ -289,7 +294,9 @@ impl Detector {
         self.indirect_probes.on_dial_failed(cx, peer, why);
         // A handshake can fail after a prober has closed the investigation, and a new one would dial again at
         // once, in a loop.
-        if self.is_investigating(&peer) || matches!(why, DialFailure::Refused | DialFailure::TimedOut) {
+        if self.is_investigating(&peer)
+            || matches!(why, DialFailure::Refused | DialFailure::Rejected | DialFailure::TimedOut)
+        {
             self.on_probe_failed(cx, view, peer, cx.now());
         }
     }
@@ -496,6 +503,9 @@ impl Detector {
         let Some(stall) = stall else { return };
         self.last_stall = Some(cx.now());
         self.isolation.on_stalled(cx, view, &self.links, stall.unreported());
+        if stall.is_sleep() {
+            self.isolation.on_network_changed(cx);
+        }
         self.links.on_stalled(cx, stall);
         if stall.lasted() < cx.period() && !stall.is_sleep() {
             // A busy machine stalls again and again, and would never reach a verdict if it began anew each
@@ -514,6 +524,7 @@ impl Detector {
         // Pings may have been lost on the old network, which is no evidence against their receivers.
         self.discard_evidence(cx, &Evidence::LocalOutage);
         self.links.on_network_changed();
+        self.isolation.on_network_changed(cx);
     }
 
     /// Discards all evidence and restarts the investigations, because the silence was this node's fault.

@@ -116,6 +116,9 @@ pub enum DisconnectCause {
 pub enum DialFailure {
     /// The host refused: connection refused, port unreachable, or reset at once. No address timed out.
     Refused,
+    /// The connection was refused, but perhaps by a captive portal or a firewall of this machine's network.
+    /// Membership turns [`DialFailure::Refused`] into this until a member has answered across that network.
+    Rejected,
     TimedOut,
     /// The peer answered and doesn't admit us.
     Denied(String),

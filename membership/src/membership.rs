@@ -483,7 +483,10 @@ impl Membership {
         }
     }
 
-    fn on_dial_failed(&mut self, peer: NodeId, why: DialFailure) {
+    fn on_dial_failed(&mut self, peer: NodeId, mut why: DialFailure) {
+        if why == DialFailure::Refused && !self.detector.is_refusal_conclusive(&self.cx, &self.view, &peer) {
+            why = DialFailure::Rejected;
+        }
         self.dialer.on_failed(&mut self.cx, &self.view, peer, &why);
         if !self.cx.is_connected(&peer) {
             // After a waking, dials fail for lack of a route until the Wi-Fi is back. The member would then be

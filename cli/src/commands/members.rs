@@ -141,9 +141,10 @@ impl MembersArgs {
             context.out.note(&note)?;
         }
         if let Some(loss) = members.probe_loss.filter(|_| self.long) {
-            context
-                .out
-                .note(&format!("{:.1} % of this daemon's pings to live members fail.", loss * 100.0))?;
+            context.out.note(&format!(
+                "φ assumes that {:.1} % of this daemon's pings fail: the measured share, from 1 % to 50 %.",
+                loss * 100.0
+            ))?;
         }
         if let Some(name) = only_admin.filter(|_| self.long || self.all) {
             let appoint = context.out.localize_hint("chinwag grant NAME --role admin");

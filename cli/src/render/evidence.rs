@@ -15,6 +15,7 @@ pub(crate) fn conclusion(explained: &Explanation) -> String {
     if let Some(version) = problems.iter().find(|problem| problem.kind == "version") {
         return text::problem(version) + ".";
     }
+    let cause = cause(latest_incident(evidence));
     match member.state {
         _ if member.is_self => format!("{name} is this daemon."),
         MemberState::Stopped => {
@@ -23,17 +24,31 @@ pub(crate) fn conclusion(explained: &Explanation) -> String {
         _ if is_offline => {
             let last = last_seen(member).map(|when| format!("; it was last heard {when}"));
             let last = last.unwrap_or_default();
-            format!("This machine seems to be offline, so it is not known whether {name} runs{last}.")
+            let place = if cause == SilenceCause::Rejected {
+                "behind a captive portal or a firewall"
+            } else {
+                "offline"
+            };
+            format!("This machine seems to be {place}, so it is not known whether {name} runs{last}.")
         }
         MemberState::Connecting => {
             format!("This daemon has just started or woken up, and is dialling {name}.")
         }
         MemberState::Alive => format!("{name} is alive{heard}.{phi}"),
         MemberState::Suspect => suspicion(member).unwrap_or_default() + &phi,
-        MemberState::Down => match cause(latest_incident(evidence)) {
+        MemberState::Down => match cause {
             SilenceCause::NoDaemon => format!(
                 "{name} is down{heard}: its machine answers, but no daemon runs there (stopped or crashed)."
             ),
+            SilenceCause::Rejected => format!(
+                "{name} is down{heard}: connections to it are refused. Its daemon is not running, or a captive portal or a firewall is in the way."
+            ),
+            SilenceCause::WrongPeer => {
+                format!("{name} is down{heard}: another daemon answers at its last address.")
+            }
+            SilenceCause::Denied => {
+                format!("{name} counts as down{heard}: it runs, but refuses to admit this daemon.")
+            }
             // Without a third member, the daemon can't determine whether the member or this machine is cut
             // off.
             SilenceCause::NoAnswer if member.unverified => format!(
@@ -111,11 +126,17 @@ fn is_recovery(entry: &EvidenceEntry) -> bool {
     matches!(entry.what, EvidenceKind::Answered | EvidenceKind::Alive { .. } | EvidenceKind::ReportedAlive)
 }
 
-/// The likely cause of a member's silence.
-#[derive(Debug, PartialEq, Eq)]
+/// The likely cause of a member's silence. Of two equally recent findings, the earlier variant says more.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum SilenceCause {
     /// The machine refuses connections to the daemon's port.
     NoDaemon,
+    /// Connections are refused, and no member has answered across this network yet.
+    Rejected,
+    /// Another node answers at the member's address.
+    WrongPeer,
+    /// The member doesn't admit this daemon.
+    Denied,
     /// Nothing answers at the member's address.
     NoAnswer,
     /// The member was not dialled yet. Unanswered pings don't distinguish a dead process from a dead machine.
@@ -126,22 +147,24 @@ fn cause(incident: &[EvidenceEntry]) -> SilenceCause {
     let is_void =
         |entry: &EvidenceEntry| matches!(entry.what, EvidenceKind::LocalStall | EvidenceKind::Offline);
     let incident = &incident[incident.iter().rposition(is_void).map_or(0, |void| void + 1)..];
-    let latest = |is: fn(&EvidenceKind) -> bool| {
-        incident.iter().filter(|entry| is(&entry.what)).map(|entry| entry.last_ms).min()
-    };
-    let refused = latest(|what| match what {
-        EvidenceKind::NotReached { why } => why == "refused",
-        EvidenceKind::ProbeResult { found, .. } => found == "refused",
-        _ => false,
-    });
-    let timed_out = latest(|what| matches!(what, EvidenceKind::NotReached { why } if why == "timed_out"));
-    match (refused, timed_out) {
-        // A refused connection proves that the machine runs; only a later dial that timed out overrides that.
-        (Some(refused), timed_out) if timed_out.is_none_or(|timed_out| refused <= timed_out) => {
-            SilenceCause::NoDaemon
-        }
-        (_, Some(_)) => SilenceCause::NoAnswer,
-        _ => SilenceCause::Unknown,
+    // The latest finding counts: a machine that has refused connections may have been switched off since.
+    let findings = incident.iter().filter_map(|entry| Some((entry.last_ms, finding(&entry.what)?)));
+    findings.min().map_or(SilenceCause::Unknown, |(_, cause)| cause)
+}
+
+/// The cause that one dial has shown, of this daemon or of a prober.
+fn finding(what: &EvidenceKind) -> Option<SilenceCause> {
+    match what {
+        EvidenceKind::NotReached { why } => match why.as_str() {
+            "refused" => Some(SilenceCause::NoDaemon),
+            "rejected" => Some(SilenceCause::Rejected),
+            "wrong_peer" => Some(SilenceCause::WrongPeer),
+            "denied" => Some(SilenceCause::Denied),
+            "timed_out" => Some(SilenceCause::NoAnswer),
+            _ => None,
+        },
+        EvidenceKind::ProbeResult { found, .. } if found == "refused" => Some(SilenceCause::NoDaemon),
+        _ => None,
     }
 }
 
@@ -165,8 +188,12 @@ pub(crate) fn describe_dated_evidence(member: &Member, entry: &EvidenceEntry) ->
 }
 
 fn format_last_heard(member: &Member) -> String {
-    let ago = last_seen(member).map(|when| format!(", heard {when}"));
-    ago.unwrap_or_else(|| ", according to other members".into())
+    match last_seen(member) {
+        Some(when) => format!(", heard {when}"),
+        // A member that is known only from the disk is down without any other member having said so.
+        None if member.state == MemberState::Down => ", and this daemon has never heard it".into(),
+        None => ", according to other members".into(),
+    }
 }
 
 pub(crate) fn describe_evidence(what: &EvidenceKind) -> String {
@@ -175,6 +202,7 @@ pub(crate) fn describe_evidence(what: &EvidenceKind) -> String {
         EvidenceKind::Broken => "the connection broke".into(),
         EvidenceKind::NotReached { why } => match why.as_str() {
             "refused" => "nothing listens at its address".into(),
+            "rejected" => "the connection was refused, by its machine or by this network".into(),
             "timed_out" => "its address does not answer".into(),
             "denied" => "refused to admit this daemon".into(),
             "busy" => "had no capacity for a connection".into(),
@@ -280,6 +308,13 @@ mod tests {
             SilenceCause::Unknown
         );
         assert_eq!(cause(&[down_entry(1)]), SilenceCause::Unknown);
+        for (why, expected) in [
+            ("rejected", SilenceCause::Rejected),
+            ("wrong_peer", SilenceCause::WrongPeer),
+            ("denied", SilenceCause::Denied),
+        ] {
+            assert_eq!(cause(&[not_reached_entry(9, "refused"), not_reached_entry(1, why)]), expected);
+        }
     }
 
     #[test]

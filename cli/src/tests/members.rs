@@ -157,7 +157,10 @@ gamma  down           –       –  127.0.0.1:7171  –    –  role=db x=\\u{1
     );
     let more = env.chinwag(&["members", "-l", "--state", "down"]).await;
     assert!(more.out.lines().nth(1).unwrap().contains("1  9c1fa07e  21 ms  300 ms"), "{}", more.out);
-    assert_eq!(more.err, "2.0 % of this daemon's pings to live members fail.\n");
+    assert_eq!(
+        more.err,
+        "φ assumes that 2.0 % of this daemon's pings fail: the measured share, from 1 % to 50 %.\n"
+    );
 }
 
 #[tokio::test]
@@ -268,6 +271,18 @@ async fn an_explanation_begins_with_its_conclusion() {
             vec![],
             "refused",
             "cy is down, heard 2.1 s ago: its machine answers, but no daemon runs there (stopped or crashed).",
+        ),
+        (
+            down.clone(),
+            vec![],
+            "rejected",
+            "cy is down, heard 2.1 s ago: connections to it are refused. Its daemon is not running, or a captive portal or a firewall is in the way.",
+        ),
+        (
+            down.clone(),
+            vec![offline.clone()],
+            "rejected",
+            "This machine seems to be behind a captive portal or a firewall, so it is not known whether cy runs; it was last heard 2.1 s ago.",
         ),
         (
             down,

@@ -117,6 +117,7 @@ fn describe_silences(silences: SilenceSummary) -> Silences {
 fn dial_failure_name(why: &DialFailure) -> &'static str {
     match why {
         DialFailure::Refused => "refused",
+        DialFailure::Rejected => "rejected",
         DialFailure::TimedOut => "timed_out",
         DialFailure::Denied(_) => "denied",
         DialFailure::Busy => "busy",

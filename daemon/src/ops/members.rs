@@ -79,26 +79,32 @@ pub(super) fn former_members(membership: &Membership) -> Vec<FormerMember> {
 
 /// Returns a problem if no member on another machine responds.
 pub(crate) fn isolation_problem(node: &Node, reporter: &Reporter, now: Moment) -> Option<Problem> {
-    let Isolation { silent, is_offline, missed, first } = node.membership().isolation(now)?;
+    let Isolation { silent, is_offline, is_rejected, missed, first } = node.membership().isolation(now)?;
     let silent = human::duration(silent);
-    let (kind, message) = match (is_offline, missed) {
-        (true, _) => (
-            OFFLINE_PROBLEM,
-            format!("this machine seems to be offline: no member has answered for {silent}"),
-        ),
-        (false, 1) => {
-            let name = reporter.name(&first);
-            (
-                SILENT_PROBLEM,
-                format!("{name} has not answered for {silent}: it is down, or this machine is offline"),
+    let name = reporter.name(&first);
+    let message = match (is_rejected, is_offline, missed) {
+        (false, true, _) => format!("this machine seems to be offline: no member has answered for {silent}"),
+        (false, false, 1) => {
+            format!("{name} has not answered for {silent}: it is down, or this machine is offline")
+        }
+        (false, false, _) => {
+            format!(
+                "{missed} members have not answered for {silent}: they are down, or this machine is offline"
             )
         }
-        (false, n) => {
-            let they = "they are down, or this machine is offline";
-            (SILENT_PROBLEM, format!("{n} members have not answered for {silent}: {they}"))
-        }
+        (true, true, _) => format!(
+            "this machine seems to be behind a captive portal or a firewall: all connections to members are refused, and none has answered for {silent}"
+        ),
+        (true, false, 1) => format!(
+            "connections to {name} are refused: its daemon is not running, or a captive portal or a firewall is in the way"
+        ),
+        (true, false, _) => format!(
+            "connections to {missed} members are refused: their daemons are not running, or a captive portal or a firewall is in the way"
+        ),
     };
-    Some(Problem { kind: kind.into(), message, hint: None })
+    let kind = if is_offline { OFFLINE_PROBLEM } else { SILENT_PROBLEM };
+    let hint = is_rejected.then(|| "if this network needs a login, open any web page".to_owned());
+    Some(Problem { kind: kind.into(), message, hint })
 }
 
 /// Returns a problem if a member has no protocol version in common with this node, by its last greeting or

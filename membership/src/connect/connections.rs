@@ -93,7 +93,7 @@ impl Connections {
     }
 
     /// The route of the open or the last connection to a peer.
-    pub(super) fn last_route(&self, peer: &NodeId) -> Route {
+    pub(crate) fn last_route(&self, peer: &NodeId) -> Route {
         self.routes.get(peer).copied().unwrap_or(Route::Local)
     }
 

@@ -111,7 +111,9 @@ impl IndirectProbes {
             DialFailure::Refused => self.finish(cx, subject, ProbeResult::Refused),
             // A process that denies admission runs, but it can neither confirm writes nor own records.
             DialFailure::Denied(_) => self.finish(cx, subject, ProbeResult::Silent),
-            DialFailure::TimedOut | DialFailure::WrongPeer => self.finish(cx, subject, ProbeResult::Silent),
+            DialFailure::TimedOut | DialFailure::Rejected | DialFailure::WrongPeer => {
+                self.finish(cx, subject, ProbeResult::Silent)
+            }
             // Local limits and missing routes are no evidence about the peer.
             DialFailure::Busy | DialFailure::Other => {
                 self.0.remove(&subject);

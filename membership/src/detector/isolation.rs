@@ -4,7 +4,11 @@
 //! `investigation`). The silence of *every* member on another machine is evidence about this node too. It
 //! ends with a frame from one of them, or with a refused connection, which proves that the network works.
 //! Members on the same machine don't count, since they are reachable without a network.
+//!
+//! A captive portal refuses connections too, in the name of every host behind it. So after a start, a sleep
+//! or a change of network, a refusal proves nothing until some member has answered across that network.
 
+use crate::connect::connections::Route;
 use crate::context::Context;
 use crate::detector::links::Links;
 use crate::io::DialFailure;
@@ -26,6 +30,8 @@ pub struct Isolation {
     /// Whether this machine is the cause: several members fell silent at once, or it has only loopback
     /// addresses. Otherwise the members may as well be down.
     pub is_offline: bool,
+    /// Whether all their dials are refused, which a captive portal or a firewall does too.
+    pub is_rejected: bool,
     /// Number of members that should answer.
     pub missed: usize,
     /// The member with the lowest id among those that should answer.
@@ -36,11 +42,40 @@ pub struct Isolation {
 pub(super) struct IsolationMonitor {
     /// The last proof that the network works, apart from received frames; at first, the start of the process.
     contact: Moment,
+    /// The last time at which this machine may have entered another network.
+    network_changed: Moment,
 }
 
 impl IsolationMonitor {
     pub(super) fn new(now: Moment) -> Self {
-        IsolationMonitor { contact: now }
+        IsolationMonitor { contact: now, network_changed: now }
+    }
+
+    pub(super) fn on_network_changed(&mut self, cx: &Context) {
+        self.network_changed = cx.now();
+    }
+
+    /// Whether a refused dial of `peer` can only have come from that peer's host, because this network has
+    /// carried frames of a member that is as far away.
+    pub(super) fn is_refusal_conclusive(
+        &self,
+        cx: &Context,
+        view: &View,
+        links: &Links,
+        peer: &NodeId,
+    ) -> bool {
+        if !is_remote(cx, view, peer) {
+            return true;
+        }
+        let route = |id: &NodeId| cx.connections().last_route(id);
+        // Two laptops behind one portal still reach each other.
+        let is_beyond_lan = route(peer) == Route::Internet
+            || links.last_heard(peer).is_none() && view.is_publicly_reachable(peer);
+        links.last_heard_by_peer().any(|(id, heard)| {
+            heard > self.network_changed
+                && is_remote(cx, view, id)
+                && (!is_beyond_lan || route(id) == Route::Internet)
+        })
     }
 
     /// Records a refused or denied dial of a remote peer as proof that the network works.
@@ -76,7 +111,9 @@ impl IsolationMonitor {
         // Docker's bridge keeps its address while the machine is offline.
         let is_local = |at: &Address| at.is_loopback() || at.network() == address::Network::Bridge;
         let is_offline = view.own_addresses().iter().all(is_local) || fell_silent.count() > 1;
-        Some(Isolation { silent, is_offline, missed: missed.len(), first })
+        let is_rejected =
+            missed.iter().all(|id| matches!(links.failed_dial(id), Some((_, DialFailure::Rejected))));
+        Some(Isolation { silent, is_offline, is_rejected, missed: missed.len(), first })
     }
 
     fn last_contact(&self, cx: &Context, view: &View, links: &Links) -> Moment {

@@ -1,7 +1,7 @@
 //! A machine that is cut off reports isolation, and a machine whose peers have crashed does not.
 
-use crate::tests::network::{Network, World, ms, s};
-use crate::{Input, Isolation, Profile};
+use crate::tests::network::{Nat, Network, World, ms, s};
+use crate::{DialFailure, Input, Isolation, Profile};
 use chinwag_base::Address;
 
 impl Network {
@@ -78,4 +78,57 @@ fn a_machine_that_slept_is_not_offline_when_it_wakes() {
         network.run(ms(200));
         assert_eq!(network.isolation(0), None, "it reconnects at once");
     }
+}
+
+fn last_failure(network: &Network, n: usize, of: usize) -> DialFailure {
+    network.membership(n).last_failed_dial(&network.id(of)).expect("a dial has failed").1.clone()
+}
+
+#[test]
+fn refusals_in_a_network_in_which_no_member_has_answered_prove_no_crash() {
+    let arrivals: [fn(&mut Network); 3] = [
+        |network| network.handle(0, Input::NetworkChanged),
+        |network| network.handle(0, Input::Suspended { lasted: s(600) }),
+        |network| {
+            network.kill(0);
+            network.restart(0, 0);
+        },
+    ];
+    for arrive in arrivals {
+        let mut network = converged_network(3);
+        network.partition(&[0], &[1, 2]);
+        network.behind_portal.insert(0);
+        network.run(ms(100));
+        arrive(&mut network);
+        network.run(s(25));
+        assert_eq!(
+            [1, 2].map(|of| last_failure(&network, 0, of)),
+            [DialFailure::Rejected, DialFailure::Rejected]
+        );
+        assert!(network.isolation(0).is_some_and(|it| it.is_rejected && it.missed == 2));
+
+        // The guest logs in. Now a refusal proves a crash again.
+        network.cut.clear();
+        network.wait_for(s(60), Network::is_complete);
+        network.run(s(2));
+        network.kill(2);
+        network.run(s(2));
+        assert_eq!(last_failure(&network, 0, 2), DialFailure::Refused);
+    }
+}
+
+#[test]
+fn a_second_laptop_behind_the_same_portal_proves_nothing_about_a_server() {
+    let mut network = Network::new(Profile::Lan, 1);
+    network.nats = [(1, Nat::Easy), (2, Nat::Easy)].into();
+    let mut network = network.grow(3, s(10));
+    network.partition(&[0], &[1, 2]);
+    network.behind_portal.extend([1, 2]);
+    network.run(ms(100));
+    for (n, other) in [(1, 2), (2, 1)] {
+        network.handle(n, Input::NetworkChanged);
+        network.handle(n, Input::Route { peer: network.id(other), route: crate::Route::Local });
+    }
+    network.run(s(25));
+    assert_eq!(last_failure(&network, 1, 0), DialFailure::Rejected);
 }

@@ -133,6 +133,8 @@ pub(crate) struct Network {
     pub(crate) loss: f64,
     /// Directed links that are cut.
     pub(crate) cut: BTreeSet<(usize, usize)>,
+    /// The nodes behind a captive portal, which refuses each dial across a cut link.
+    pub(crate) behind_portal: BTreeSet<usize>,
     /// Pairs of nodes, the lower first, whose handshakes fail at their end, as for releases without a common
     /// protocol version.
     pub(crate) incompatible: BTreeMap<(usize, usize), DialFailure>,
@@ -169,6 +171,7 @@ impl Network {
             admins: BTreeSet::new(),
             loss: 0.0,
             cut: BTreeSet::new(),
+            behind_portal: BTreeSet::new(),
             incompatible: BTreeMap::new(),
             nats: BTreeMap::new(),
             relays: BTreeMap::new(),
@@ -427,6 +430,9 @@ impl Network {
             self.dialled.push((self.now(), peer));
         }
         let reachable = !self.cut.contains(&(n, peer)) && !self.cut.contains(&(peer, n));
+        if !reachable && self.behind_portal.contains(&n) {
+            return self.post_failure(n, peer, ms(2), DialFailure::Refused);
+        }
         if self.nodes[peer].is_unplugged || !reachable || !self.passes_nat(n, peer) {
             return self.post_failure(n, peer, s(5), DialFailure::TimedOut);
         }

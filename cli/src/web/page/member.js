@@ -13,6 +13,7 @@ const back = { href: "#/", words: "Members" };
 
 const NOT_REACHED = {
   refused: "nothing listens at its address",
+  rejected: "the connection was refused, by its machine or by this network",
   timed_out: "its address does not answer",
   denied: "refused to admit this daemon",
   busy: "had no capacity for a connection",

@@ -19,7 +19,7 @@ pub(super) fn isolation_finding(isolation: Problem) -> Finding {
         true => format!("check the cable, the Wi-Fi and the VPN: {}", chinwag_os::hints::SHOW_ADDRESSES),
         false => "ping the other machine; on it: `chinwag status`".to_owned(),
     };
-    Finding::info(&isolation.kind, isolation.message, hint)
+    Finding::info(&isolation.kind, isolation.message, isolation.hint.unwrap_or(hint))
 }
 
 /// Reports a peer's `health` tag.
