@@ -39,6 +39,7 @@ mod files;
 mod folders;
 mod full_disk;
 mod healing;
+mod household;
 mod internet;
 mod interop;
 mod kademlia;
