@@ -15,7 +15,8 @@
 //!   with NACKs from distinct members. So two members detect as fast as ten, and a node that was itself cut
 //!   off accuses no member.
 //! - Phi is `-log10(p^n + S(t))`, from the measured loss, the subject's history of silences and the
-//!   pauses that it advertises (`phi`).
+//!   pauses that it advertises (`phi`). Each silence has one owner: the subject, this machine or the link
+//!   (`silences`).
 //! - A refused connection is evidence of a dead process: the host answers that nothing listens, which it
 //!   doesn't do for a suspended one. A killed process is down within a second;
 //!   a suspended one gets the full time.
@@ -27,6 +28,8 @@
 //! - Only a member's own signature can announce, change or retire it, or refute an accusation (`record`,
 //!   `local`).
 //! - [`rumour`] decides which records and claims are accepted, as pure functions; `merge` applies them.
+//! - A peer takes a record for a sign of life, so this node sends it as such only for a member that it
+//!   *vouches* for: one that it shows as online, and has heard of since its start or sleep (`entry`).
 //! - Other protocols and clients see one [`MemberState`](chinwag_base::MemberState), and wait three seconds
 //!   for a member that is connecting or suspect (`deadlines`).
 //! - A node is a member until an admin signs its eviction or it signs its leave (`access`).
@@ -40,7 +43,7 @@
 //! - A small overlay is a full mesh; in a large one each member has about 2K + 8 connections
 //!   (`view/topology`, `mesh`).
 //! - An offline member is redialled after one second to one minute (`dialer`), and then within a budget
-//!   (`absent`). On reconnecting it learns of the verdict and refutes it.
+//!   (`absent`), or when a client wants it. On reconnecting it learns of the verdict and refutes it.
 //! - A silent connection is replaced, or closed if only its path is cut (`recovery`).
 //! - A member behind a NAT or a cut path is reached by hole punching or through a relay (`nat`).
 //! - An operator's reach query asks every member which others it hears (`reach`).
