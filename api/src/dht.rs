@@ -30,7 +30,7 @@ pub struct DhtWrite {
     /// online if absent.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub wait: Option<Wait>,
-    /// The timeout for the quorum.
+    /// The timeout for the quorum. If it is given, `wait` awaits offline members too.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub timeout_ms: Option<u64>,
     /// Whether the reply lists the members that were asked.
@@ -138,7 +138,7 @@ pub struct DhtCellQuery {
     /// List the members that were asked.
     #[serde(default, deserialize_with = "crate::paths::flag", skip_serializing_if = "std::ops::Not::not")]
     pub trace: bool,
-    /// The timeout for the quorum.
+    /// The timeout for the quorum. If it is given, `quorum` awaits offline members too.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub timeout_ms: Option<u64>,
     /// Find the owners by a Kademlia lookup, even if the member list is complete.
@@ -265,10 +265,10 @@ pub struct DhtBlobQuery {
     /// The ttl of the blob; it never expires if absent.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ttl_ms: Option<u64>,
-    /// As [`DhtWrite::wait`], but the blob is refused if too few members are online.
+    /// As [`DhtWrite::wait`], but without a timeout the blob is refused if too few members are online.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub wait: Option<Wait>,
-    /// The timeout for the quorum.
+    /// The timeout for the quorum. If it is given, `wait` awaits offline members too.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub timeout_ms: Option<u64>,
     /// Find the owners by a Kademlia lookup, even if the member list is complete.

@@ -43,7 +43,8 @@ pub struct FilePutQuery {
     /// The owners that must store each chunk; if absent, a majority of those that are online and have room.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub wait: Option<Wait>,
-    /// The timeout for each chunk; [`CHUNK_TIMEOUT_MS`] if absent.
+    /// The timeout for each chunk; [`CHUNK_TIMEOUT_MS`] if absent. If it is given, `wait` awaits offline
+    /// members too.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub timeout_ms: Option<u64>,
     /// The approximate length of a body without a `Content-Length`, so that a file that doesn't fit is

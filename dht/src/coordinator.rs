@@ -178,10 +178,18 @@ impl Coordinator {
     /// Handles a disconnected client: the operation continues, because owners may already hold the record,
     /// but there is no reply.
     pub(crate) fn cancel(&mut self, request: RequestId) {
-        if let Some(operation) = self.requests.remove(&request).and_then(|number| self.open.get_mut(&number))
-        {
-            operation.take_origin();
+        let Some(number) = self.requests.remove(&request) else { return };
+        if let Some(operation) = self.open.get_mut(&number) {
+            operation.cancel();
+            self.steps.push(Step::Advance(number));
         }
+    }
+
+    /// See [`Dht::awaited_members`](crate::Dht::awaited_members).
+    pub(crate) fn awaited_members(&self, members: &Members) -> BTreeSet<NodeId> {
+        let operations = self.requests.values().filter_map(|number| self.open.get(number));
+        let awaited = operations.flat_map(|operation| operation.awaited_members(members));
+        awaited.filter(|node| *node != members.me()).collect()
     }
 
     pub(crate) fn open_requests(&self) -> usize {
@@ -318,7 +326,8 @@ impl Coordinator {
         }
     }
 
-    /// Counts the quorums again, because they may have waited for a member that is now offline or silent.
+    /// Counts the quorums again, because they may have waited for a member that is now offline, silent or
+    /// back.
     pub(crate) fn on_members_changed(&mut self) {
         self.open.keys().for_each(|number| self.steps.push(Step::Advance(*number)));
     }
@@ -488,6 +497,11 @@ impl Coordinator {
 
     fn advance(&mut self, cx: &mut Context, members: &Members, number: u64) {
         let Some(operation) = self.open.get_mut(&number) else { return };
+        let returned = operation.rank_returned_members(cx, members);
+        if returned > 0 {
+            (0..returned).for_each(|_| self.steps.push(Step::AskNext(number)));
+            return self.steps.push(Step::Advance(number));
+        }
         match operation.advance(cx, members, &mut self.writer) {
             NextAction::Wait => {}
             NextAction::AskAnother => self.steps.push(Step::AskNext(number)),

@@ -134,6 +134,12 @@ impl Dht {
         self.coordinator.open_requests()
     }
 
+    /// The members that keep a client's request waiting: those that were asked and haven't answered, and the
+    /// offline ones if a [`Quorum`](crate::Quorum) can't be met without their return.
+    pub fn awaited_members(&self) -> impl Iterator<Item = NodeId> + use<> {
+        self.coordinator.awaited_members(&self.members).into_iter()
+    }
+
     /// Number of unfinished digest comparisons and handoffs, and of records that wait for their owners.
     pub fn pending_handoffs(&self) -> usize {
         self.handoff.pending_count()

@@ -6,6 +6,7 @@ use crate::event::Event;
 use crate::message::{Message, Refusal};
 use crate::owner::{Change, StoreLimits};
 use crate::pins::{CollectionMode, PinStates};
+use crate::quorum::Quorum;
 use crate::receptions::Reception;
 use crate::record::{Record, RecordError, RecordKey};
 use chinwag_base::{Blob, BlobHash, DiskError, Key, MemberState, Moment, NodeId, Role, WallTime};
@@ -198,8 +199,8 @@ pub enum Input {
 
 /// A client's operation on one record.
 ///
-/// A put doesn't wait for members that go offline or fall silent,
-/// so it may be stored on fewer than its quorum.
+/// Without a [`Quorum`], it needs a majority of the online owners, and doesn't wait for those that go offline
+/// or fall silent.
 #[derive(Debug, Clone, PartialEq)]
 pub enum RecordOp {
     Put {
@@ -207,16 +208,16 @@ pub enum RecordOp {
         edit: Edit,
         /// When the new value expires; `None` for never.
         expires: Option<WallTime>,
-        /// Number of owners that must store the record durably before the reply; `None` for a majority.
-        quorum: Option<usize>,
+        /// The owners that must store the record durably before the reply.
+        quorum: Option<Quorum>,
     },
     /// Store a blob under its hash.
     PutBlob {
         bytes: Blob,
         /// The blob's expiry; `None` for never.
         expires: Option<WallTime>,
-        /// Number of owners that must store the record durably before the reply; `None` for a majority.
-        quorum: Option<usize>,
+        /// The owners that must store the record durably before the reply.
+        quorum: Option<Quorum>,
     },
     /// Store a blob of a file under its hash, until `pin` is released.
     /// An owner that has the blob adds the pin to it.
@@ -227,15 +228,13 @@ pub enum RecordOp {
         /// Whether the owners may have the blob from an earlier put. They are then sent the pin, and the
         /// bytes only on request. That also happens if this node has the blob.
         may_be_stored: bool,
-        /// Number of owners that must store the blob and the pin durably before the reply;
-        /// `None` for a majority.
-        quorum: Option<usize>,
+        /// The owners that must store the blob and the pin durably before the reply.
+        quorum: Option<Quorum>,
     },
     Get {
         key: RecordKey,
-        /// Number of owners of a cell that must answer; `None` for a majority.
-        /// For a blob, one holder is enough.
-        quorum: Option<usize>,
+        /// The owners of a cell that must answer. For a blob, one holder is enough.
+        quorum: Option<Quorum>,
     },
     /// Ask every owner for the digest of its copy.
     Find { key: RecordKey },
@@ -355,14 +354,14 @@ pub enum DhtError {
     /// This node has been removed, or has no overlay. Nothing was done.
     #[error("this node is not a member of an overlay, so it cannot put records")]
     NoRole,
-    /// The requested quorum exceeds the number of owners. Nothing was done.
+    /// The requested quorum exceeds the number of owners, offline ones included. Nothing was done.
     #[error("{asked} owners were asked for, and there are {owners}")]
     Quorum {
         /// The requested quorum.
         asked: usize,
         owners: usize,
     },
-    /// Too few owners answered in time.
+    /// Too few owners answered in time, or too few are online for a quorum that awaits no offline member.
     #[error("{answered} of the {needed} owners needed have answered in time")]
     Timeout { answered: usize, needed: usize },
     /// So many owners refused that the remaining owners can't form a quorum.

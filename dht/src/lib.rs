@@ -39,10 +39,11 @@
 //!   join.
 //! - **Handoff**. Each pair of owners compares one sum of digests after a change of the membership, and
 //!   regularly; only if the sums differ do they list their records (`handoff.rs`).
-//! - **Offline members** stay members, but own nothing and count in no quorum, so one of two laptops can work
-//!   alone. They may hold any record, so a "not found" names them ([`Reply::unasked`]).
-//! - **Suspects** still own their records, and are asked. Once one has been silent for three seconds, no
-//!   quorum waits for it, except a read that would otherwise find nothing.
+//! - **Offline members** stay members, but own nothing and don't count in the default quorum, so one of two
+//!   laptops can work alone. They may hold any record, so a "not found" names them ([`Reply::unasked`]).
+//! - **Suspects** still own their records, and are asked. Once one has been silent for three seconds, the
+//!   default quorum no longer waits for it, except in a read that would otherwise find nothing.
+//! - **A chosen quorum** ([`Quorum`]) counts offline and silent members, and can wait for their return.
 //! - **Full members** keep their blobs, and the next members store new ones in their place (`space.rs`).
 //!   The blobs of an offline member are copied only after a day (`members/owners.rs`).
 //! - **Slow links**. A chunk crosses one once: far owners fetch it from each other (`members/distances.rs`),
@@ -103,6 +104,7 @@ mod message;
 mod owner;
 mod pins;
 mod placement;
+mod quorum;
 mod receptions;
 mod record;
 mod space;
@@ -122,6 +124,7 @@ pub use message::{GetResult, Message, OfferedRecords, PutResult, Refusal, RpcId,
 pub use owner::{Ages, Change, PutError, ScrubProgress, Store, StoreLimits, Usage};
 pub use pins::{CollectionMode, PinState, PinStates, PinnedBlob, Pins};
 pub use placement::OWNERS_DEFAULT;
+pub use quorum::Quorum;
 pub use receptions::Reception;
 pub use record::{Content, Record, RecordError, RecordKey, ValidRecord};
 pub use space::{BlobDisk, Space};

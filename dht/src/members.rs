@@ -189,7 +189,7 @@ impl Members {
             && !self.peers.get(node).is_some_and(|peer| peer.is_leaving)
     }
 
-    /// Whether a quorum waits for this member.
+    /// Whether a quorum that may shrink waits for this member.
     pub(crate) fn is_awaited(&self, node: &NodeId) -> bool {
         self.can_own(node) && !self.get(node).is_some_and(|member| member.is_silent)
     }

@@ -6,6 +6,7 @@ mod handoff;
 mod handoff_check;
 mod operations;
 mod pins;
+mod quorums;
 mod random_faults;
 mod regressions;
 mod slow_links;

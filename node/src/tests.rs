@@ -593,7 +593,7 @@ fn a_dht_record_is_readable_on_every_node_and_an_evicted_node_cannot_write_recor
         key: "k".parse().unwrap(),
         edit: Edit::Set(value.clone()),
         expires: None,
-        quorum: Some(3),
+        quorum: Some(chinwag_dht::Quorum::of(3)),
     };
     let reply = world.request_record_op(ids[0], put.clone());
     assert!(matches!(reply.result, Ok(Outcome::Stored { holders: 3, owners: 3, .. })), "{reply:?}");

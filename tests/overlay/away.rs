@@ -66,7 +66,7 @@ async fn wait_for_path(daemon: &Daemon, text: &str) {
     eventually_with_timeout(Duration::from_secs(75), &format!("a connection to {text}"), has_path).await;
 }
 
-fn limit_rate(machine: &Namespace, rate: &str) {
+pub(crate) fn limit_rate(machine: &Namespace, rate: &str) {
     machine.ip(&["link", "set", "eth0", "gso_max_segs", "1"]).unwrap();
     machine.run(&format!("tc qdisc add dev eth0 root tbf rate {rate} burst 4k latency 1s")).unwrap();
 }

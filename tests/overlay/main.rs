@@ -73,3 +73,4 @@ mod state;
 mod store;
 mod unauthenticated;
 mod updates;
+mod waits;

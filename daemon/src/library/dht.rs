@@ -42,6 +42,7 @@ impl<'a> Dht<'a> {
     }
 
     /// Waits this long for the owners of each record. The default is eight seconds.
+    /// With a timeout, [`wait`](Self::wait) awaits offline members too.
     pub fn timeout(mut self, timeout: Duration) -> Self {
         self.options.timeout_ms = Some(to_ms(timeout));
         self

@@ -37,6 +37,7 @@ impl<'a> Files<'a> {
     }
 
     /// Waits this long for each chunk. The default is a minute.
+    /// With a timeout, [`wait`](Self::wait) awaits offline members too.
     pub fn timeout(mut self, timeout: Duration) -> Self {
         self.options.timeout_ms = Some(to_ms(timeout));
         self
@@ -46,8 +47,8 @@ impl<'a> Files<'a> {
     /// name. A put that is cancelled keeps nothing.
     ///
     /// # Errors
-    /// `storage` if the file doesn't fit; `refused` if too few members are online for [`wait`](Self::wait);
-    /// `no_overlay`; `bad_request` if `name` is a path or looks like a hash.
+    /// `storage` if the file doesn't fit; `refused` if too few members are online for a [`wait`](Self::wait)
+    /// without a timeout; `no_overlay`; `bad_request` if `name` is a path or looks like a hash.
     pub async fn put(self, name: &str, mut reader: impl AsyncRead + Unpin) -> Result<FileStored> {
         let mut put = Put::begin(self.state, name, self.options).await?;
         let mut buffer = vec![0; CHUNK_BYTES];

@@ -18,7 +18,7 @@ use chinwag_base::hex::HexError;
 use chinwag_base::limits::{BLOB_BYTES_MAX, SCAN_RECORDS_MAX};
 use chinwag_base::{Key, WallTime};
 use chinwag_crdt::Dot;
-use chinwag_dht::{Content, DhtError, Edit, Outcome, Record, RecordKey, RecordOp};
+use chinwag_dht::{Content, DhtError, Edit, Outcome, Quorum, Record, RecordKey, RecordOp};
 use chinwag_os::clock;
 use chinwag_os::hints::quote;
 use chinwag_store::convert::content;
@@ -49,10 +49,12 @@ pub(crate) async fn write(state: &State, request: DhtWrite) -> Result<DhtWritten
     let routing =
         Routing::start(&engine, RecordKey::Cell(key.clone()), request.lookup, request.timeout_ms).await?;
     let owners = Owners::of(&engine, RecordKey::Cell(key.clone())).await?;
-    let ask = RecordOp::Put { key, edit, expires, quorum: owners.quorum(request.wait)? };
+    let ask = RecordOp::Put { key, edit, expires, quorum: owners.quorum(request.wait, request.timeout_ms)? };
     let replies = ask_routed(&engine, ask, routing).await?;
+    // Members may have returned, or gone offline, during the wait.
+    let owners = Owners::of(&engine, replies.key.clone()).await?;
     let (changed, holders, met) = match replies.stored() {
-        Ok((holders, has_quorum)) => (true, holders, has_quorum && owners.is_met(request.wait, holders)),
+        Ok((holders, has_quorum)) => (true, holders, has_quorum),
         // The key to delete is absent, and all members that may hold it were asked.
         Err(failure) if failure.kind == Kind::NoSuchKey => (false, 0, true),
         Err(failure) => return Err(failure),
@@ -77,7 +79,8 @@ pub(crate) async fn cell(state: &State, key: &str, query: DhtCellQuery) -> Resul
     let engine = state.member_engine().await?;
     let key = parse_key(key)?;
     let record_key = RecordKey::Cell(key.clone());
-    let ask = RecordOp::Get { key: record_key.clone(), quorum: query.quorum.map(|n| n as usize) };
+    let quorum = query.quorum.map(|n| Quorum::of(n as usize).awaiting_offline(query.timeout_ms.is_some()));
+    let ask = RecordOp::Get { key: record_key.clone(), quorum };
     let routing = Routing::start(&engine, record_key, query.lookup, query.timeout_ms).await?;
     let replies = ask_routed(&engine, ask, routing).await?;
     let found = match replies.outcome()? {
@@ -181,10 +184,11 @@ pub(crate) async fn put_blob(state: &State, bytes: &[u8], query: DhtBlobQuery) -
     let hash = blob.hash();
     let routing = Routing::start(&engine, RecordKey::Blob(hash), query.lookup, query.timeout_ms).await?;
     let owners = Owners::of(&engine, RecordKey::Blob(hash)).await?;
-    let ask = RecordOp::PutBlob { bytes: blob, expires, quorum: owners.quorum_for_blob(query.wait)? };
+    let quorum = owners.quorum_for_blob(query.wait, query.timeout_ms)?;
+    let ask = RecordOp::PutBlob { bytes: blob, expires, quorum };
     let replies = ask_routed(&engine, ask, routing).await?;
     let (holders, has_quorum) = replies.stored()?;
-    if !has_quorum || !owners.is_met(query.wait, holders) {
+    if !has_quorum {
         let holders = owners.stored_count(holders);
         let message = format!("the blob {hash} is saved, but on {holders} of {} owners", owners.full_count());
         return Err(

@@ -80,6 +80,13 @@ pub(crate) async fn commit(
     }
 }
 
+/// An operation that changes nothing, because its key can't exist. Its wait is for all writes that this
+/// daemon has.
+pub(crate) fn no_change() -> Op {
+    let key = ReservedPrefix::Services.as_str().parse().expect("a key, because it is a prefix of keys");
+    Op::IfPresent { op: Box::new(Op::Delete { key, kind: None }) }
+}
+
 /// Adds the members to upgrade to the failure of a write that needs a newer protocol.
 fn name_older_members(failure: Failure) -> impl FnOnce(&Node, &Reporter, Moment) -> Failure {
     |node, reporter, _| {

@@ -42,6 +42,10 @@ impl Attempts {
         Attempts { started_at: now, owners, entries: Vec::new(), round_start: 0 }
     }
 
+    pub(super) fn set_owners(&mut self, owners: usize) {
+        self.owners = owners;
+    }
+
     pub(super) fn start_round(&mut self) {
         self.round_start = self.entries.len();
     }
@@ -255,6 +259,15 @@ impl Attempts {
         round
             .filter(|(_, attempt)| attempt.status == AttemptStatus::Unreachable)
             .map(|(index, attempt)| (index, attempt.node))
+    }
+
+    /// The members that were asked, or would be if they were connected, and haven't answered.
+    pub(super) fn unanswered_members(&self) -> impl Iterator<Item = NodeId> + '_ {
+        self.round().iter().filter(|entry| entry.trace.took.is_none()).map(|entry| entry.trace.node)
+    }
+
+    pub(super) fn has_answered(&self, node: &NodeId) -> bool {
+        self.round().iter().any(|entry| entry.trace.node == *node && entry.trace.took.is_some())
     }
 
     /// The owners that are late or unreachable, or have refused.

@@ -11,6 +11,7 @@ use crate::io::{AttemptStatus, DhtError, Outcome, Reply, RequestId};
 use crate::members::Members;
 use crate::message::Refusal;
 use crate::pins::Pins;
+use crate::quorum::Quorum;
 use crate::record::{Content, Record, RecordKey, RecordKind};
 use chinwag_base::limits::{OWNERS_MAX, RECORD_OVERHEAD_BYTES};
 use chinwag_base::{MemberState, Moment, NodeId, WallTime};
@@ -57,7 +58,7 @@ pub(super) struct Operation {
     work: RoundKind,
     id: Id,
     deadline: Moment,
-    /// All members that may be asked, nearest first.
+    /// All members that may be asked, nearest first, and then those that have come online since the start.
     ranking: Vec<NodeId>,
     /// The members of the ranking that have no room for blobs.
     /// The members after them may hold the blob in their place.
@@ -68,7 +69,7 @@ pub(super) struct Operation {
     /// Whether a get sends its result to the owners that lack it.
     may_repair: bool,
     /// The quorum that the client has chosen; `None` for a majority of the owners that are online.
-    chosen_quorum: Option<usize>,
+    chosen_quorum: Option<Quorum>,
     attempts: Attempts,
     /// When the operation is closed; set once its client was answered.
     close_at: Option<Moment>,
@@ -82,7 +83,7 @@ impl Operation {
         members: &Members,
         origin: Origin,
         work: RoundKind,
-        quorum: Option<usize>,
+        quorum: Option<Quorum>,
         until: Moment,
     ) -> Result<Self, DhtError> {
         let id = work.key().id();
@@ -91,8 +92,10 @@ impl Operation {
             Origin::Pin(pin) => Vec::from_iter(pin.holder),
             Origin::Client(_) | Origin::BlobRepair { .. } => members.ranking(&id, kind, OWNERS_MAX),
         };
+        let awaits_owner =
+            quorum.is_some_and(Quorum::awaits_offline) && members.unavailable_owners(kind).next().is_some();
         // Members are online, but none of them stores blobs.
-        if work.is_put() && ranking.is_empty() && members.placement().len() > 0 {
+        if work.is_put() && ranking.is_empty() && members.placement().len() > 0 && !awaits_owner {
             return Err(DhtError::Refused { why: Refusal::Full });
         }
         let full = ranking
@@ -101,8 +104,11 @@ impl Operation {
             .filter(|node| kind == RecordKind::Blob && members.is_full(node))
             .collect();
         let owners = cx.config().owners.clamp(1, ranking.len().max(1));
-        if let Some(asked) = quorum.filter(|quorum| *quorum > owners || *quorum == 0) {
-            return Err(DhtError::Quorum { asked, owners });
+        if let Some(quorum) = quorum {
+            let owners = members.full_owner_count(kind).max(1);
+            if let Some(asked) = quorum.fixed_size(owners).filter(|asked| *asked > owners || *asked == 0) {
+                return Err(DhtError::Quorum { asked, owners });
+            }
         }
         Ok(Operation {
             origin: Some(origin),
@@ -165,6 +171,12 @@ impl Operation {
     pub(super) fn take_origin(&mut self) -> Option<Origin> {
         self.origin.take()
     }
+
+    /// Forgets the client and its quorum, which could keep the record in memory for hours.
+    pub(super) fn cancel(&mut self) {
+        self.origin = None;
+        self.chosen_quorum = None;
+    }
 }
 
 /// Asking members.
@@ -222,6 +234,21 @@ impl Operation {
         std::mem::take(&mut self.deferred_owners)
     }
 
+    /// Adds the members that have come online to the ranking, if the quorum counts them.
+    /// Returns their number.
+    pub(super) fn rank_returned_members(&mut self, cx: &Context, members: &Members) -> usize {
+        if self.is_answered() || self.fixed_quorum(members).is_none() {
+            return 0;
+        }
+        let mut returned = members.ranking(&self.id, self.work.key().kind(), OWNERS_MAX);
+        returned.retain(|node| !self.ranking.contains(node));
+        returned.truncate(OWNERS_MAX - self.ranking.len());
+        self.ranking.extend(&returned);
+        self.owners = cx.config().owners.clamp(1, self.ranking.len().max(1));
+        self.attempts.set_owners(self.owners);
+        returned.len()
+    }
+
     pub(super) fn next_member(&self) -> Option<NodeId> {
         // An answered put may have released its record, so it isn't sent to further members.
         if self.is_answered() && self.work.is_put() {
@@ -261,14 +288,46 @@ impl Operation {
 
 /// Quorums.
 impl Operation {
-    /// The answers that are needed now: the chosen quorum or a majority, but none from a member that is
-    /// offline or silent.
+    /// The answers that the client's reply needs.
     fn quorum(&self, members: &Members) -> usize {
+        self.fixed_quorum(members).unwrap_or_else(|| self.shrunk_quorum(members))
+    }
+
+    /// The size of a quorum that never shrinks. It follows the member list, so an eviction lowers `all`.
+    fn fixed_quorum(&self, members: &Members) -> Option<usize> {
+        self.chosen_quorum?.fixed_size(members.full_owner_count(self.work.key().kind()))
+    }
+
+    /// The quorum without the members that are offline or silent. It suffices for a round that leads to
+    /// another one, so that a write stands on the members that answer even if its quorum is never met.
+    fn shrunk_quorum(&self, members: &Members) -> usize {
         let awaited = self.ranking.iter().filter(|node| members.is_awaited(node)).count().max(1);
-        match self.chosen_quorum {
-            Some(quorum) if matches!(self.work, RoundKind::Get { then: None, .. }) => quorum,
-            chosen => chosen.unwrap_or_else(|| self.majority(members)).min(awaited),
+        let wanted = match self.chosen_quorum {
+            Some(_) => self.fixed_quorum(members).unwrap_or(self.owners),
+            None => self.majority(members),
+        };
+        wanted.min(awaited)
+    }
+
+    fn awaits_offline(&self) -> bool {
+        self.chosen_quorum.is_some_and(Quorum::awaits_offline)
+    }
+
+    /// The answers of this round that count towards the quorum.
+    fn confirmations(&self) -> usize {
+        if self.work.is_put() { self.attempts.count(&AttemptStatus::Stored) } else { self.attempts.votes() }
+    }
+
+    /// The members whose answer the client still waits for. Offline ones are among them only if the
+    /// quorum awaits them, and the online ones can't meet it.
+    pub(super) fn awaited_members(&self, members: &Members) -> BTreeSet<NodeId> {
+        let unanswered = self.attempts.unanswered_members();
+        let mut awaited: BTreeSet<NodeId> = unanswered.filter(|node| members.can_own(node)).collect();
+        if self.awaits_offline() && self.confirmations() + awaited.len() < self.quorum(members) {
+            let has_answered = |node: &NodeId| self.attempts.has_answered(node);
+            awaited.extend(members.unavailable_owners(self.work.key().kind()).filter(|it| !has_answered(it)));
         }
+        awaited
     }
 
     /// More than half of the owners that are online, and have room for a put.
@@ -317,8 +376,8 @@ impl Operation {
 
     fn advance_put(&mut self, cx: &Context, members: &Members, writer: &mut CellWriter) -> NextAction {
         let holders = self.attempts.count(&AttemptStatus::Stored);
-        if holders < self.quorum(members) {
-            return self.next_without_quorum();
+        if holders < self.shrunk_quorum(members) {
+            return self.next_without_quorum(members);
         }
         let RoundKind::Put { record, retry, siblings, .. } = &mut self.work else { return NextAction::Wait };
         let key = record.key.clone();
@@ -332,12 +391,19 @@ impl Operation {
         {
             return self.start_put_round(record);
         }
+        if holders < self.quorum(members) {
+            return self.next_without_absent_members(members);
+        }
         NextAction::Finish(Ok(Outcome::Stored { key, holders, owners: self.owners }))
     }
 
     fn advance_cell_get(&mut self, cx: &Context, members: &Members, writer: &mut CellWriter) -> NextAction {
-        if self.attempts.votes() < self.quorum(members) {
-            return self.next_without_quorum();
+        if self.attempts.votes() < self.shrunk_quorum(members) {
+            return self.next_without_quorum(members);
+        }
+        let has_quorum = self.attempts.votes() >= self.quorum(members);
+        if !has_quorum && matches!(self.work, RoundKind::Get { then: None, .. }) {
+            return self.next_without_absent_members(members);
         }
         // "Not found" is final only once all members that are on time or connecting have answered.
         // A minority doesn't report it before the verdict about the others.
@@ -360,7 +426,9 @@ impl Operation {
         // Without their answers a miss is inconclusive.
         let may_answer = |node: &NodeId| self.attempts.unanswered_requests_to(*node).next().is_some();
         let unasked = self.unasked(members, &result);
-        let must_wait = unasked.iter().any(|node| members.is_awaited(node) && may_answer(node));
+        let is_late = unasked.iter().any(|node| members.is_awaited(node) && may_answer(node));
+        // A delete has found nothing, and an absent member of its quorum may have the record.
+        let must_wait = is_late || !unasked.is_empty() && !has_quorum && self.awaits_offline();
         if must_wait && cx.now() < self.deadline { NextAction::Wait } else { NextAction::Finish(result) }
     }
 
@@ -381,7 +449,7 @@ impl Operation {
         } else if answers == self.attempts.asked_count() || answers > 0 && !self.attempts.expects_answers() {
             NextAction::Finish(Ok(Outcome::Found(None)))
         } else {
-            self.next_without_quorum()
+            self.next_without_quorum(members)
         }
     }
 
@@ -392,25 +460,38 @@ impl Operation {
     }
 
     /// Waits for more answers, asks a stand-in, or fails after a refusal.
-    fn next_without_quorum(&self) -> NextAction {
+    fn next_without_quorum(&self, members: &Members) -> NextAction {
         if self.attempts.expects_answers() {
-            NextAction::Wait
-        } else if self.next_member().is_some() {
-            NextAction::AskAnother
-        } else {
-            // Without a refusal, an unreachable member may still connect before the deadline.
-            self.attempts
-                .first_refusal()
-                .map_or(NextAction::Wait, |why| NextAction::Finish(Err(DhtError::Refused { why })))
+            return NextAction::Wait;
         }
+        if self.next_member().is_some() {
+            return NextAction::AskAnother;
+        }
+        // Without a refusal, an unreachable member may still connect before the deadline.
+        let Some(why) = self.attempts.first_refusal() else { return NextAction::Wait };
+        let possible = self.confirmations() + self.awaited_members(members).len();
+        match self.fixed_quorum(members) {
+            Some(needed) if needed <= possible => NextAction::Wait,
+            _ => NextAction::Finish(Err(DhtError::Refused { why })),
+        }
+    }
+
+    /// The action once only offline or silent members are missing from a quorum that never shrinks.
+    fn next_without_absent_members(&self, members: &Members) -> NextAction {
+        let possible = self.confirmations() + self.awaited_members(members).len();
+        if possible < self.quorum(members) && !self.awaits_offline() && self.next_member().is_none() {
+            return NextAction::Finish(self.timeout_result(members));
+        }
+        self.next_without_quorum(members)
     }
 
     /// The result at the deadline, without a quorum.
     fn timeout_result(&self, members: &Members) -> Result<Outcome, DhtError> {
         let (answered, needed) = match &self.work {
             RoundKind::Find { .. } => return Ok(Outcome::Traced),
-            RoundKind::Put { .. } => (self.attempts.count(&AttemptStatus::Stored), self.quorum(members)),
-            RoundKind::Get { key: RecordKey::Cell(_), .. } => (self.attempts.votes(), self.quorum(members)),
+            RoundKind::Put { .. } | RoundKind::Get { key: RecordKey::Cell(_), .. } => {
+                (self.confirmations(), self.quorum(members))
+            }
             RoundKind::Get { key: RecordKey::Blob(_), .. } => {
                 (self.attempts.answers(), self.attempts.asked_count())
             }

@@ -14,6 +14,7 @@ use crate::context::Context;
 use crate::distance::Id;
 use crate::io::{DhtError, RecordOp};
 use crate::owner::Store;
+use crate::quorum::Quorum;
 use crate::record::{Record, RecordKey};
 use chinwag_base::Key;
 use chinwag_crdt::{Dot, HlcClock};
@@ -36,7 +37,7 @@ impl CellWriter {
         cx: &Context,
         store: &Store,
         op: RecordOp,
-    ) -> Result<(RoundKind, Option<usize>), DhtError> {
+    ) -> Result<(RoundKind, Option<Quorum>), DhtError> {
         Ok(match op {
             RecordOp::Put { key, edit, expires, quorum } => {
                 (self.plan_put(cx, store, key, (edit, expires))?, quorum)

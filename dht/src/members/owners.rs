@@ -54,8 +54,13 @@ impl Members {
 
     /// Number of owners that a record has while every member is online.
     pub(crate) fn full_owner_count(&self, kind: RecordKind) -> usize {
-        let unavailable = self.unavailable_members().filter(|node| self.stores(node, kind));
-        self.owners_per_record.min(self.online_owner_count(kind) + unavailable.count())
+        let online = self.online_owner_count(kind);
+        online + self.unavailable_owners(kind).take(self.owners_per_record - online).count()
+    }
+
+    /// The members that are offline or leaving, and would otherwise store this kind of record.
+    pub(crate) fn unavailable_owners(&self, kind: RecordKind) -> impl Iterator<Item = NodeId> + '_ {
+        self.unavailable_members().filter(move |node| self.stores(node, kind))
     }
 
     fn stores(&self, node: &NodeId, kind: RecordKind) -> bool {

@@ -3,7 +3,8 @@
 use super::world::*;
 use crate::testing::{NOW, node};
 use crate::{
-    BlobHash, CellError, Config, DhtError, Edit, Event, Outcome, RecordKey, RecordOp, Refusal, RequestId,
+    BlobHash, CellError, Config, DhtError, Edit, Event, Outcome, Quorum, RecordKey, RecordOp, Refusal,
+    RequestId,
 };
 use chinwag_base::{MemberState, WallTime};
 
@@ -81,7 +82,8 @@ fn a_stopped_member_lowers_default_quorums_but_not_explicit_ones() {
     let mut world = World::with_nodes(2);
     world.put(1, "motto", "hello");
     world.hang(2);
-    let ops = [get("motto"), put("k", "v"), RecordOp::Get { key: cell("motto"), quorum: Some(2) }];
+    let ops =
+        [get("motto"), put("k", "v"), RecordOp::Get { key: cell("motto"), quorum: Some(Quorum::of(2)) }];
     let requests = ops.map(|op| world.submit(1, op));
     world.run(ms(1_000));
     world.stop(2);

@@ -2,7 +2,7 @@
 
 use super::world::*;
 use crate::testing::{NOW, node};
-use crate::{Blob, Config, Edit, HandoffProgress, Input, Member, RecordKey, RecordOp, StoreLimits};
+use crate::{Blob, Config, Edit, HandoffProgress, Input, Member, Quorum, RecordKey, RecordOp, StoreLimits};
 use chinwag_base::{Moment, Role};
 use std::time::Duration;
 
@@ -44,7 +44,7 @@ fn wait(world: &mut World, n: u8, full: &[u8]) {
 }
 
 fn put_blob(world: &mut World, through: u8, byte: u8) -> RecordKey {
-    let put = RecordOp::PutBlob { bytes: [byte].into(), expires: None, quorum: Some(1) };
+    let put = RecordOp::PutBlob { bytes: [byte].into(), expires: None, quorum: Some(Quorum::of(1)) };
     assert!(world.execute_op(through, put).0.result.is_ok());
     RecordKey::Blob(Blob::from([byte]).hash())
 }
@@ -55,7 +55,11 @@ fn put_unnoticed(world: &mut World) -> [RecordKey; 2] {
     let key = "k".parse().unwrap();
     let edit = Edit::Set(value("v"));
     assert!(
-        world.execute_op(1, RecordOp::Put { key, edit, expires: None, quorum: Some(1) }).0.result.is_ok()
+        world
+            .execute_op(1, RecordOp::Put { key, edit, expires: None, quorum: Some(Quorum::of(1)) })
+            .0
+            .result
+            .is_ok()
     );
     let blob = put_blob(world, 1, 0);
     world.run(ms(20_000));
@@ -151,7 +155,7 @@ fn a_wait_lasts_while_a_member_is_silent_or_two_owners_are_not_connected() {
 fn a_wait_reaches_the_members_of_a_partial_mesh_through_their_peers() {
     let mut world = new_world(5, 2);
     world.loss = 1.0;
-    let put = |byte| RecordOp::PutBlob { bytes: [byte].into(), expires: None, quorum: Some(1) };
+    let put = |byte| RecordOp::PutBlob { bytes: [byte].into(), expires: None, quorum: Some(Quorum::of(1)) };
     let is_of_1_and_2 = |world: &World, key| matches!(world.owners(&key)[..], [1, 2] | [2, 1]);
     let key_of = |byte| RecordKey::Blob(Blob::from([byte]).hash());
     let byte = (0..=255).find(|byte| is_of_1_and_2(&world, key_of(*byte))).unwrap();

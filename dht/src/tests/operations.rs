@@ -3,7 +3,7 @@
 use super::world::*;
 use crate::testing::node;
 use crate::{
-    AttemptStatus, BlobHash, CellError, DhtError, Edit, Event, Outcome, RecordKey, RecordOp, Refusal,
+    AttemptStatus, BlobHash, CellError, DhtError, Edit, Event, Outcome, Quorum, RecordKey, RecordOp, Refusal,
 };
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -298,7 +298,7 @@ fn a_put_succeeds_while_a_quorum_has_disk_space() {
 #[test]
 fn invalid_requests_are_refused() {
     let mut world = World::with_nodes(3);
-    let quorum = |quorum| RecordOp::Get { key: cell("k"), quorum: Some(quorum) };
+    let quorum = |quorum| RecordOp::Get { key: cell("k"), quorum: Some(Quorum::of(quorum)) };
     assert_eq!(world.execute_op(1, quorum(4)).0.result, Err(DhtError::Quorum { asked: 4, owners: 3 }));
     assert_eq!(world.execute_op(1, quorum(0)).0.result, Err(DhtError::Quorum { asked: 0, owners: 3 }));
     let (reply, _) = world.execute_op(1, blob(&vec![0; chinwag_base::limits::BLOB_BYTES_MAX + 1]));

@@ -3,7 +3,8 @@
 use super::world::*;
 use crate::testing::{NOW, node, replica};
 use crate::{
-    Blob, Config, Input, PinState, PinStates, PutError, Record, RecordKey, RecordOp, Store, StoreLimits,
+    Blob, Config, Input, PinState, PinStates, PutError, Quorum, Record, RecordKey, RecordOp, Store,
+    StoreLimits,
 };
 use chinwag_base::limits::BLOB_PINS_MAX;
 use chinwag_crdt::{Clock, Dot};
@@ -217,7 +218,7 @@ fn put_again(world: &mut World, text: &str, counter: u64, quorum: usize) -> usiz
         bytes: text.as_bytes().into(),
         pin: pin(counter),
         may_be_stored: true,
-        quorum: Some(quorum),
+        quorum: Some(Quorum::of(quorum)),
     };
     world.execute_op(1, put);
     world.run(ms(500));

@@ -325,7 +325,11 @@ fn the_later_of_two_sequential_puts_wins_despite_clock_skew() {
 #[test]
 fn a_repeated_put_with_a_quorum_of_one_sends_no_empty_record() {
     let mut world = World::with_nodes(3);
-    let put = |quorum| RecordOp::PutBlob { bytes: (*b"photo").into(), expires: None, quorum: Some(quorum) };
+    let put = |quorum| RecordOp::PutBlob {
+        bytes: (*b"photo").into(),
+        expires: None,
+        quorum: Some(crate::Quorum::of(quorum)),
+    };
     assert!(world.execute_op(1, put(3)).0.result.is_ok());
     for n in 1..=3 {
         assert!(world.execute_op(n, put(3)).0.result.is_ok());

@@ -16,6 +16,7 @@ fn key(n: u8) -> RecordKey {
 }
 
 fn put_blob(world: &mut World, through: u8, n: u8, quorum: Option<usize>) -> Reply {
+    let quorum = quorum.map(crate::Quorum::of);
     let reply = world.execute_op(through, RecordOp::PutBlob { bytes: [n].into(), expires: None, quorum }).0;
     world.run(ms(200));
     reply

@@ -239,11 +239,19 @@ impl World {
 
     /// Sends a request to node `n`, with a time limit of five seconds.
     pub(super) fn submit(&mut self, n: u8, op: RecordOp) -> RequestId {
+        self.submit_for(n, op, ms(5_000))
+    }
+
+    pub(super) fn submit_for(&mut self, n: u8, op: RecordOp, timeout: Duration) -> RequestId {
         self.requests += 1;
         let request = RequestId(self.requests);
-        let until = self.now() + ms(5_000);
+        let until = self.now() + timeout;
         self.handle(host(n), Input::Request { request, op, until });
         request
+    }
+
+    pub(super) fn cancel(&mut self, n: u8, request: RequestId) {
+        self.handle(host(n), Input::Cancel { request });
     }
 
     pub(super) fn take_reply(&mut self, request: RequestId) -> Option<Reply> {

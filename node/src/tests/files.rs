@@ -5,7 +5,7 @@ use crate::LeaveError;
 use crate::files::{self, FileVersion, Upload};
 use chinwag_base::{Blob, FileName, ReplicaId};
 use chinwag_crdt::{Clock, Replica};
-use chinwag_dht::{IndexEntry, Record, RecordOp};
+use chinwag_dht::{IndexEntry, Quorum, Record, RecordOp};
 
 const DAY_MS: u64 = 24 * 3_600 * 1_000;
 
@@ -36,7 +36,12 @@ impl World {
     fn upload_chunk(&mut self, id: NodeId, bytes: Blob) -> Upload {
         let nonce = self.now().as_millis();
         let upload = Upload::new(name(), nonce, self.write_batch(id, Upload::begin(&name(), nonce)).unwrap());
-        let put = RecordOp::PutChunk { bytes, pin: upload.pin(), may_be_stored: false, quorum: Some(1) };
+        let put = RecordOp::PutChunk {
+            bytes,
+            pin: upload.pin(),
+            may_be_stored: false,
+            quorum: Some(Quorum::of(1)),
+        };
         assert!(self.request_record_op(id, put).result.is_ok());
         upload
     }
@@ -317,7 +322,7 @@ impl World {
                 bytes: (*blob).clone(),
                 pin: upload.pin(),
                 may_be_stored: false,
-                quorum: Some(1),
+                quorum: Some(Quorum::of(1)),
             };
             assert!(self.request_record_op(id, put).result.is_ok());
         }

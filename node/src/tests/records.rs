@@ -3,7 +3,9 @@
 use super::*;
 use chinwag_base::{Key, ReplicaId, Value};
 use chinwag_crdt::Hlc;
-use chinwag_dht::{Cell, Edit, GetResult, Message, Outcome, PutResult, Record, RecordKey, RecordOp, RpcId};
+use chinwag_dht::{
+    Cell, Edit, GetResult, Message, Outcome, PutResult, Quorum, Record, RecordKey, RecordOp, RpcId,
+};
 
 fn key() -> Key {
     "k".parse().unwrap()
@@ -39,7 +41,7 @@ impl World {
 #[test]
 fn dht_changes_without_a_valid_signature_are_refused_even_from_an_owner() {
     let (mut world, a, b) = pair();
-    let put = RecordOp::Put { key: key(), edit: write("by a"), expires: None, quorum: Some(2) };
+    let put = RecordOp::Put { key: key(), edit: write("by a"), expires: None, quorum: Some(Quorum::of(2)) };
     assert!(world.request_record_op(a, put).result.is_ok());
     let stored = world.read_cell(a).unwrap();
     let dot = |node| Dot::new(ReplicaId { node, generation: Generation::new(1) }, 99);

@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::logs::{Cursor, PageStart};
-use chinwag_dht::{Edit, RecordOp};
+use chinwag_dht::{Edit, Quorum, RecordOp};
 use chinwag_gossip::{Event as GossipEvent, TraceStatus};
 
 const REQUEST: RequestId = RequestId(1);
@@ -88,7 +88,8 @@ fn a_put_to_the_dht_reaches_its_quorum() {
     for switch in switches(4) {
         let (mut world, a, b) = pair();
         let edit = Edit::Set(b"v".to_vec().try_into().unwrap());
-        let op = RecordOp::Put { key: "k".parse().unwrap(), edit, expires: None, quorum: Some(2) };
+        let op =
+            RecordOp::Put { key: "k".parse().unwrap(), edit, expires: None, quorum: Some(Quorum::of(2)) };
         let until = world.now() + Duration::from_secs(5);
         world.interrupt([a, b], switch, |world| world.input(a, Dht::Request { request: REQUEST, op, until }));
         let reply = world.replies.get(&(a, REQUEST));
@@ -146,7 +147,8 @@ fn a_leave_hands_over_its_records_and_is_confirmed() {
     for switch in switches(10) {
         let (mut world, a, b) = pair();
         let edit = Edit::Set(b"v".to_vec().try_into().unwrap());
-        let put = RecordOp::Put { key: "k".parse().unwrap(), edit, expires: None, quorum: Some(2) };
+        let put =
+            RecordOp::Put { key: "k".parse().unwrap(), edit, expires: None, quorum: Some(Quorum::of(2)) };
         assert!(world.request_record_op(a, put).result.is_ok());
         let leave = Input::Leave { request: REQUEST, force: false, until: None };
         world.interrupt([a, b], switch, |world| world.input(a, leave));

@@ -6,7 +6,7 @@ use chinwag_base::limits::BLOB_PINS_MAX;
 use chinwag_base::{Core, Lane, Moment, NodeId, RequestId, codec};
 use chinwag_crdt::{Dot, Dots, Hlc};
 use chinwag_dht::Input as Dht;
-use chinwag_dht::{Cell, Edit, IndexEntry, Record, RecordKey};
+use chinwag_dht::{Cell, Edit, IndexEntry, Quorum, Record, RecordKey};
 use chinwag_fuzz::samples::{self, ME, NOW, PEERS, value};
 use chinwag_fuzz::script::{self, START, Step};
 use chinwag_gossip::Input as Gossip;
@@ -225,9 +225,14 @@ impl Scenario {
         let until = self.now + Duration::from_secs(2);
         let key = || "r3".parse().expect("a key");
         let ops = [
-            RecordOp::Put { key: key(), edit: Edit::Set(value("theirs")), expires: None, quorum: Some(3) },
-            RecordOp::PutBlob { bytes: b"a blob"[..].into(), expires: None, quorum: Some(2) },
-            RecordOp::Get { key: RecordKey::Cell(key()), quorum: Some(3) },
+            RecordOp::Put {
+                key: key(),
+                edit: Edit::Set(value("theirs")),
+                expires: None,
+                quorum: Some(Quorum::of(3)),
+            },
+            RecordOp::PutBlob { bytes: b"a blob"[..].into(), expires: None, quorum: Some(Quorum::of(2)) },
+            RecordOp::Get { key: RecordKey::Cell(key()), quorum: Some(Quorum::of(3)) },
             RecordOp::Find { key: RecordKey::Cell(key()) },
         ];
         for (n, op) in ops.into_iter().enumerate() {

@@ -364,7 +364,8 @@ impl World {
     fn dht_request(&mut self, kind: u8, key: u8, quorum: u8) {
         let key: chinwag_base::Key = format!("r{}", key % 4).parse().expect("a key");
         let value = samples::value(&format!("v{}", kind / 8));
-        let quorum = (quorum != 0).then_some(usize::from(quorum % 8));
+        let quorum = (quorum != 0)
+            .then(|| chinwag_dht::Quorum::of(usize::from(quorum % 8)).awaiting_offline(quorum > 127));
         let named = key.clone();
         let put = |edit| RecordOp::Put { key: named, edit, expires: None, quorum };
         let op = match kind % 8 {

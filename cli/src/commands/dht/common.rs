@@ -18,7 +18,10 @@ pub(super) struct WaitArgs {
     /// `all` and `majority` count offline members too; `online` does not.
     #[arg(long, value_name = "N|all|majority|online")]
     wait: Option<Wait>,
-    /// Wait at most this long for the online owners, such as 30s or 5m [default: 8s]
+    /// Wait at most this long, such as 30s or 5m [default: 8s]
+    ///
+    /// With --timeout, --wait also waits for offline members to return. Without it, --wait gives up at once
+    /// if too few members are online.
     #[arg(long, value_name = "TIME", value_parser = duration::timeout)]
     timeout: Option<Duration>,
 }

@@ -24,6 +24,8 @@ pub(super) struct GetArgs {
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..))]
     quorum: Option<u32>,
     /// Wait at most this long, such as 30s or 5m [default: 8s]
+    ///
+    /// With --timeout, --quorum also waits for offline members to return.
     #[arg(long, value_name = "TIME", value_parser = timeout)]
     timeout: Option<Duration>,
     /// Print the exact bytes on a terminal too

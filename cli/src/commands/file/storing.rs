@@ -22,6 +22,9 @@ pub(super) struct StoreArgs {
     #[arg(long, value_name = "N|all|majority|online")]
     wait: Option<Wait>,
     /// Wait at most this long for one chunk, such as 30s or 5m [default: 1m]
+    ///
+    /// With --timeout, --wait also waits for offline members to return. Without it, --wait gives up at once
+    /// if too few members are online.
     #[arg(long, value_name = "TIME", value_parser = duration::timeout)]
     timeout: Option<Duration>,
 }

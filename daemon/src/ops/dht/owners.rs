@@ -5,7 +5,7 @@
 
 use crate::engine::Engine;
 use chinwag_api::{Failure, Kind, Wait};
-use chinwag_dht::RecordKey;
+use chinwag_dht::{Quorum, RecordKey};
 
 pub(in crate::ops) struct Owners {
     online: usize,
@@ -43,53 +43,56 @@ impl Owners {
         self.offline
     }
 
-    /// Returns the quorum for `wait`, which is at most the online owners. `None` is the DHT's default, a
-    /// majority of those.
+    /// Returns the quorum for `wait`. `None` is the DHT's default, a majority of the online owners.
+    /// As for a replicated key, offline members are awaited only if the client has given a timeout.
     ///
     /// # Errors
     /// `bad_request` if `wait` exceeds the owners that a record can have.
-    pub(in crate::ops) fn quorum(&self, wait: Option<Wait>) -> Result<Option<usize>, Failure> {
-        let Some(needed) = wait.map(|wait| self.needed(wait)) else { return Ok(None) };
-        if needed > self.full {
+    pub(in crate::ops) fn quorum(
+        &self,
+        wait: Option<Wait>,
+        timeout_ms: Option<u64>,
+    ) -> Result<Option<Quorum>, Failure> {
+        if let Some(needed) = self.needed(wait).filter(|needed| *needed > self.full) {
             let message = format!("cannot wait for {needed} owners: a record has {}", self.full);
             let failure = Failure::new(Kind::BadRequest, message).because("nothing was written");
             return Err(failure.hint("--wait all, or --wait majority"));
         }
-        Ok(Some(needed.min(self.online).max(1)))
+        Ok(wait.map(|wait| quorum_of(wait).awaiting_offline(timeout_ms.is_some())))
     }
 
-    /// Like [`quorum`](Self::quorum), but refuses a `wait` that too few online owners could meet.
-    /// A file has many blobs, and so fails at its first blob instead of after its last.
-    pub(in crate::ops) fn quorum_for_blob(&self, wait: Option<Wait>) -> Result<Option<usize>, Failure> {
-        let quorum = self.quorum(wait)?;
-        if !self.can_meet(wait) {
+    /// Like [`quorum`](Self::quorum), but without a timeout it refuses a `wait` that too few online owners
+    /// could meet. A file has many blobs, and so fails at its first blob instead of after its last.
+    pub(in crate::ops) fn quorum_for_blob(
+        &self,
+        wait: Option<Wait>,
+        timeout_ms: Option<u64>,
+    ) -> Result<Option<Quorum>, Failure> {
+        let quorum = self.quorum(wait, timeout_ms)?;
+        if timeout_ms.is_none() && self.needed(wait).is_some_and(|needed| needed > self.online) {
             return Err(Failure::new(Kind::Refused, "too few members are online to meet --wait")
                 .because(format!("offline: {}", self.offline.join(", ")))
-                .hint("--wait online"));
+                .hint("--wait online, or --timeout TIME to wait for their return"));
         }
         Ok(quorum)
     }
 
-    /// Whether enough owners are online to meet `wait`.
-    fn can_meet(&self, wait: Option<Wait>) -> bool {
-        wait.is_none_or(|wait| self.needed(wait) <= self.online)
+    /// The number of holders that meets `wait`; `None` if that depends on the members that answer.
+    pub(in crate::ops) fn needed(&self, wait: Option<Wait>) -> Option<usize> {
+        // If no member stores blobs, the DHT refuses the put, and says why.
+        quorum_of(wait?).fixed_size(self.full).filter(|_| self.full > 0)
     }
+}
 
-    /// Whether this many holders meet `wait`. The DHT itself decides which members `online` waits for.
-    pub(in crate::ops) fn is_met(&self, wait: Option<Wait>, holders: usize) -> bool {
-        wait.is_none_or(|wait| wait == Wait::Online || self.needed(wait) <= holders)
-    }
-
-    fn needed(&self, wait: Wait) -> usize {
-        #[warn(clippy::wildcard_enum_match_arm)]
-        match wait {
-            Wait::All => self.full,
-            Wait::Majority => self.full / 2 + 1,
-            Wait::Online => self.online,
-            Wait::Members(n) => n as usize,
-            // The strictest rule, so that no wait is reported as met too early.
-            _ => self.full,
-        }
+fn quorum_of(wait: Wait) -> Quorum {
+    #[warn(clippy::wildcard_enum_match_arm)]
+    match wait {
+        Wait::All => Quorum::ALL,
+        Wait::Majority => Quorum::MAJORITY,
+        Wait::Online => Quorum::ONLINE,
+        Wait::Members(n) => Quorum::of((n as usize).max(1)),
+        // The strictest rule, so that no wait is reported as met too early.
+        _ => Quorum::ALL,
     }
 }
 
@@ -100,16 +103,18 @@ mod tests {
     #[test]
     fn all_and_majority_count_offline_owners() {
         let owners = Owners { online: 2, full: 5, offline: Vec::new() };
-        for (wait, quorum, can_meet) in [
-            (None, None, true),
-            (Some(Wait::Members(1)), Some(1), true),
-            (Some(Wait::Online), Some(2), true),
-            (Some(Wait::Majority), Some(2), false),
-            (Some(Wait::All), Some(2), false),
+        for (wait, needed, is_refused) in [
+            (None, None, false),
+            (Some(Wait::Members(1)), Some(1), false),
+            (Some(Wait::Online), None, false),
+            (Some(Wait::Majority), Some(3), true),
+            (Some(Wait::All), Some(5), true),
         ] {
-            assert_eq!((owners.quorum(wait), owners.can_meet(wait)), (Ok(quorum), can_meet), "{wait:?}");
+            assert_eq!(owners.needed(wait), needed, "{wait:?}");
+            assert_eq!(owners.quorum_for_blob(wait, None).is_err(), is_refused, "{wait:?}");
+            assert!(owners.quorum_for_blob(wait, Some(1_000)).is_ok(), "{wait:?} with a timeout");
         }
-        assert_eq!(owners.quorum(Some(Wait::Members(6))).unwrap_err().kind, Kind::BadRequest);
+        assert_eq!(owners.quorum(Some(Wait::Members(6)), None).unwrap_err().kind, Kind::BadRequest);
     }
 
     #[test]

@@ -108,7 +108,7 @@ impl OwnerReplies {
 
     /// The number of members that have stored a put, and whether they are the quorum.
     /// A put that any member has stored stands.
-    pub(super) fn stored(&self) -> Result<(usize, bool), Failure> {
+    pub(in crate::ops) fn stored(&self) -> Result<(usize, bool), Failure> {
         let holders = self.trace.iter().filter(|asked| asked.response == DhtResponse::Stored);
         match (self.outcome(), holders.map(|asked| asked.id).collect::<BTreeSet<_>>().len()) {
             (Ok(Outcome::Stored { holders, .. }), _) => Ok((holders, true)),

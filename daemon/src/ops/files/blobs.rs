@@ -15,6 +15,7 @@ use chinwag_dht::{Content, DhtError, Input, Outcome, Record, RecordKey, RecordOp
 use chinwag_node::{Node, files};
 use chinwag_store::disk;
 use std::collections::BTreeSet;
+use std::pin::pin;
 use std::time::{Duration, Instant};
 
 /// The attempts for one blob while its owners are busy.
@@ -25,7 +26,7 @@ const FIRST_RETRY_DELAY: Duration = Duration::from_millis(100);
 pub(super) enum StoreResult {
     /// The blob is durable on `copies` members. The members in `refusing` had no room, and those in `silent`
     /// weren't waited for. `sent_bytes` is 0 if no other member lacked the blob.
-    Stored { copies: usize, sent_bytes: usize, refusing: Vec<String>, silent: Vec<String> },
+    Stored { copies: usize, is_wait_met: bool, sent_bytes: usize, refusing: Vec<String>, silent: Vec<String> },
     /// Too few members have room. These have none.
     Full(BTreeSet<String>),
 }
@@ -50,7 +51,7 @@ pub(super) async fn store(
     let key = RecordKey::Blob(blob.hash());
     let quorum = match query.wait {
         None => None,
-        wait => Owners::of(&engine, key.clone()).await?.quorum_for_blob(wait)?,
+        wait => Owners::of(&engine, key.clone()).await?.quorum_for_blob(wait, query.timeout_ms)?,
     };
     let len = blob.len();
     let put = RecordOp::PutChunk { bytes: blob, pin, may_be_stored, quorum };
@@ -63,9 +64,14 @@ pub(super) async fn store(
     if matches!(replies.result, Err(DhtError::Refused { why: Refusal::Full })) {
         return Ok(StoreResult::Full(refusing.into_iter().collect()));
     }
-    let Outcome::Stored { holders, .. } = replies.outcome()? else { unreachable!("a put is stored") };
+    // Like a write, a file stands although its wait is not met.
+    let has_missed_wait = quorum.is_some() && matches!(replies.result, Err(DhtError::Timeout { .. }));
+    if !has_missed_wait {
+        replies.outcome()?;
+    }
+    let (copies, is_wait_met) = replies.stored()?;
     let sent_bytes = if replies.has_sent_record { len } else { 0 };
-    Ok(StoreResult::Stored { copies: holders, sent_bytes, refusing, silent: replies.silent })
+    Ok(StoreResult::Stored { copies, is_wait_met, sent_bytes, refusing, silent: replies.silent })
 }
 
 /// Fetches a blob from any member that holds it.
@@ -136,8 +142,7 @@ pub(super) async fn holders(engine: &Engine, hash: BlobHash) -> Result<Vec<Strin
     ask_owners(engine, RecordOp::Find { key: key.clone() }, key, None).await?.holders()
 }
 
-/// Like [`ask_owners`], within the daemon's limit for chunks in flight. Repeats a request that was refused as
-/// busy, and once a request that timed out.
+/// Like [`ask_repeatedly`], within the daemon's limit for chunks in flight.
 async fn ask(
     state: &State,
     engine: &Engine,
@@ -145,17 +150,34 @@ async fn ask(
     key: RecordKey,
     timeout_ms: Option<u64>,
 ) -> Result<OwnerReplies, Failure> {
-    let _slot = state.locks().file_chunks.take().await;
+    let slot = state.locks().file_chunks.take().await;
+    let mut asked = pin!(ask_repeatedly(engine, op, key, timeout_ms));
+    if let Ok(replies) = tokio::time::timeout(Duration::from_millis(CHUNK_TIMEOUT_MS), &mut asked).await {
+        return replies;
+    }
+    // A put may wait for an offline member for hours, and must not hold up other transfers meanwhile.
+    drop(slot);
+    asked.await
+}
+
+/// Like [`ask_owners`], but repeats a request that was refused as busy, and once a request that has exceeded
+/// the default timeout.
+async fn ask_repeatedly(
+    engine: &Engine,
+    op: RecordOp,
+    key: RecordKey,
+    timeout_ms: Option<u64>,
+) -> Result<OwnerReplies, Failure> {
+    let mut may_repeat_timeout = timeout_ms.is_none();
     let timeout_ms = timeout_ms.or(Some(CHUNK_TIMEOUT_MS));
     let mut delay = FIRST_RETRY_DELAY;
-    let mut has_timed_out = false;
     for _ in 1..ATTEMPTS_MAX {
         let replies = ask_owners(engine, op.clone(), key.clone(), timeout_ms).await;
         match replies.as_ref().map(|replies| &replies.result) {
             Err(Failure { kind: Kind::Busy, .. })
             | Ok(Err(DhtError::Busy { .. } | DhtError::Refused { why: Refusal::Busy | Refusal::Leaving })) => {
             }
-            Ok(Err(DhtError::Timeout { .. })) if !has_timed_out => has_timed_out = true,
+            Ok(Err(DhtError::Timeout { .. })) if may_repeat_timeout => may_repeat_timeout = false,
             _ => return replies,
         }
         tokio::time::sleep(delay).await;

@@ -7,7 +7,7 @@ use crate::engine::State;
 use crate::ops::dht::owners::Owners;
 use crate::ops::reader;
 use crate::ops::secrets;
-use crate::ops::write::{commit, summarize_members};
+use crate::ops::write::{commit, no_change, summarize_members};
 use chinwag_api::file::cut::{Cuts, Cutter};
 use chinwag_api::file::manifest::{Child, ManifestError};
 use chinwag_api::file::tree::TreeBuilder;
@@ -43,6 +43,8 @@ pub(crate) struct Put {
     len: u64,
     sent_bytes: u64,
     fewest_copies: usize,
+    /// Whether each chunk so far has met the client's wait.
+    is_wait_met: bool,
     full_members: BTreeSet<String>,
     silent_members: BTreeSet<String>,
     started: Instant,
@@ -83,6 +85,7 @@ impl Put {
             len: 0,
             sent_bytes: 0,
             fewest_copies: usize::MAX,
+            is_wait_met: true,
             full_members: BTreeSet::new(),
             silent_members: BTreeSet::new(),
             started,
@@ -133,7 +136,8 @@ impl Put {
         }
         let state = self.state.clone();
         let pin = self.pin.upload.pin();
-        let query = self.query;
+        // One unmet wait decides the result, so the remaining chunks needn't time out too.
+        let query = FilePutQuery { wait: self.query.wait.filter(|_| self.is_wait_met), ..self.query };
         let is_repeat = self.is_repeat;
         self.stores.start(async move { blobs::store(&state, blob, pin, is_repeat, query).await });
         self.pin.keeps_chunks = true;
@@ -144,7 +148,8 @@ impl Put {
     async fn await_oldest(&mut self) -> Result<bool, Failure> {
         match self.stores.next().await? {
             None => Ok(false),
-            Some(StoreResult::Stored { copies, sent_bytes, refusing, silent }) => {
+            Some(StoreResult::Stored { copies, is_wait_met, sent_bytes, refusing, silent }) => {
+                self.is_wait_met &= is_wait_met;
                 self.sent_bytes += sent_bytes as u64;
                 self.fewest_copies = self.fewest_copies.min(copies);
                 self.full_members.extend(refusing);
@@ -195,19 +200,22 @@ impl Put {
         });
         let (ops, replaced, replaced_put_by) = planned.await?;
         let expires = ttl_ms.map(|ms| clock::wall().plus_ms(ms).unix_ms());
-        let timeout = self.query.timeout_ms.map_or(NAME_TIMEOUT, Duration::from_millis);
+        let timeout = self.query.timeout_ms.map(Duration::from_millis);
         // The name waits for the online members even without --wait, so that a command that follows on one of
         // them finds the file.
-        let written =
-            commit(&self.state, ops, Wait::Online, Some(timeout)).await.map_err(explain_ended_upload)?;
+        let named = commit(&self.state, ops, Wait::Online, timeout.or(Some(NAME_TIMEOUT))).await;
+        let mut written = named.map_err(explain_ended_upload)?;
         // From here on an error must not release the chunks.
         self.pin.is_named = true;
+        let needed = owners.needed(self.query.wait);
+        if let Some(needed) = needed.filter(|needed| self.is_wait_met && written.holders < *needed) {
+            let rest = timeout.map(|timeout| timeout.saturating_sub(written.after));
+            written = commit(&self.state, vec![no_change()], Wait::Count(needed), rest).await?;
+        }
         // A file is only as safe as its least copied part, and that includes its name.
-        let holders = self.fewest_copies.min(written.holders);
-        let copies = owners.stored_count(holders);
-        if !owners.is_met(self.query.wait, holders)
-            || self.query.wait == Some(chinwag_api::Wait::Online) && !written.met
-        {
+        let copies = owners.stored_count(self.fewest_copies.min(written.holders));
+        let has_name_met_wait = needed.map_or(written.met, |needed| written.holders >= needed);
+        if self.query.wait.is_some() && !(self.is_wait_met && has_name_met_wait) {
             let message =
                 format!("{} is saved, but on {copies} of {} members", self.name, owners.full_count());
             return Err(Failure::new(Kind::WaitNotMet, message)
