@@ -190,8 +190,11 @@ impl NatTraversal {
     }
 
     fn needs_relay(&self, cx: &Context, peer: &NodeId) -> bool {
-        cx.connections().last_relay(peer).is_some()
-            || self.peers.get(peer).is_some_and(|traversal| traversal.direct != DirectPath::Untried)
+        cx.connections().last_relay(peer).is_some() || self.has_direct_path_failed(peer)
+    }
+
+    pub(crate) fn has_direct_path_failed(&self, peer: &NodeId) -> bool {
+        self.peers.get(peer).is_some_and(|traversal| traversal.direct != DirectPath::Untried)
     }
 
     fn set_route(&mut self, cx: &mut Context, peer: NodeId, route: Route) {

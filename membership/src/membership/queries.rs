@@ -148,6 +148,12 @@ impl Membership {
         self.view.should_dial(peer)
     }
 
+    /// Whether, since the last direct connection to `peer`, a dial has failed while the peer was alive, or
+    /// that connection was cut.
+    pub fn has_direct_path_failed(&self, peer: &NodeId) -> bool {
+        self.nat.has_direct_path_failed(peer)
+    }
+
     /// The route of the open connection to a peer.
     pub fn route(&self, peer: &NodeId) -> Option<Route> {
         self.cx.connections().route(peer)
