@@ -96,7 +96,8 @@ pub struct Status {
     pub dht: Option<DhtStatus>,
     /// The addresses on which the daemon listens for members.
     pub addresses: Vec<Address>,
-    /// Reachability from other networks; absent if the daemon listens on loopback only.
+    /// Reachability from other networks; absent if the daemon listens on loopback only, and lacks no
+    /// connection.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reach: Option<Reachability>,
     /// The status of the Kademlia gateway; absent unless the daemon runs with `--open`.
@@ -132,7 +133,7 @@ pub struct OfflineMember {
 pub struct Reachability {
     /// The kind of NAT or firewall that the daemon is behind.
     pub kind: ReachKind,
-    /// A description, which names the members that need a relay.
+    /// A description, which names the live members that are relayed or have no connection.
     pub message: String,
 }
 
@@ -148,7 +149,7 @@ pub enum ReachKind {
     EasyNat,
     /// The daemon is behind a NAT that changes ports, which defeats hole punching.
     HardNat,
-    /// All of the daemon's connections across the internet use TCP, so UDP seems to be blocked.
+    /// All of the daemon's connections across the internet use TCP, so UDP may be blocked at one end.
     NoUdp,
     /// Unknown: no member is connected across the internet.
     Local,

@@ -12,12 +12,16 @@ const BOB: usize = 1;
 const CLEO: usize = 2;
 const PRIVATE: [&str; 3] = ["192.168.77.1", "192.168.77.2", "192.168.77.3"];
 
-async fn start_three(env: &TestEnv, lan: &Lan, addresses: [&str; 3]) -> [Daemon; 3] {
+fn set_addresses(lan: &Lan, addresses: [&str; 3]) {
     for (machine, address) in addresses.into_iter().enumerate() {
         lan.machines[machine].run("ip -6 addr flush dev eth0").unwrap();
         lan.address(machine, &format!("{address}/24"));
         lan.machines[machine].run("ip route add default dev eth0").unwrap();
     }
+}
+
+async fn start_three(env: &TestEnv, lan: &Lan, addresses: [&str; 3]) -> [Daemon; 3] {
+    set_addresses(lan, addresses);
     let ada = start(env, lan.command_prefix(0), "ada", None, &[]).await;
     let bob = start(env, lan.command_prefix(BOB), "bob", Some(&ada), &[]).await;
     let cleo = start(env, lan.command_prefix(CLEO), "cleo", Some(&ada), &[]).await;
@@ -88,6 +92,27 @@ async fn isolated_clients_of_a_wifi_are_relayed_by_a_wired_member() {
     let [_ada, bob, cleo] = start_three(&env, &lan, PRIVATE).await;
     wait_for_route(&bob, &cleo, Some("ada")).await;
     assert_cleo_can_use_bob(&env).await;
+}
+
+#[tokio::test]
+async fn a_live_member_that_no_member_relays_is_named_by_status_and_doctor() {
+    let Some(lan) = Lan::new(3) else { return };
+    lan.isolate(BOB);
+    lan.isolate(CLEO);
+    let env = TestEnv::new();
+    set_addresses(&lan, PRIVATE);
+    let ada = start(&env, lan.command_prefix(0), "ada", None, &["--relay=off"]).await;
+    let _bob = start(&env, lan.command_prefix(BOB), "bob", Some(&ada), &[]).await;
+    let join = ["--join", &ada.invite().await];
+    let _cleo = env.start_under(&lan.command_prefix(CLEO), "cleo", &["--mdns=off"], &join).await;
+    for (command, expected) in [("status", "no connection to cleo"), ("doctor", "cleo: it is alive, but")] {
+        eventually_with_timeout(Duration::from_secs(90), "bob names cleo", async || {
+            let output = env.run(&format!("-n bob {command}")).await;
+            ensure(output.out.contains(expected), || format!("{output:?}"))
+        })
+        .await;
+    }
+    assert!(!env.run("-n ada status").await.out.contains("no connection"));
 }
 
 #[tokio::test]

@@ -48,9 +48,8 @@ pub struct ExternalAddresses {
     observations: BTreeMap<NodeId, (Address, Moment)>,
     observed: Vec<Address>,
     next_change: Moment,
-    /// Whether a peer has connected from the internet while this node had a public address that needs no hole
-    /// punching.
-    was_reached: bool,
+    /// The [open address](Self::open_address) at the time of the last connection from the internet.
+    reached_at: Option<SocketAddr>,
 }
 
 impl ExternalAddresses {
@@ -91,7 +90,7 @@ impl ExternalAddresses {
 
     /// Records that a peer has connected to this node from the internet.
     pub fn record_inbound_connection(&mut self) {
-        self.was_reached |= self.open_address().is_some();
+        self.reached_at = self.open_address();
     }
 
     /// Sets the addresses of the announced DNS name. Loopback is dropped, as `--announce` refuses it: many
@@ -119,7 +118,7 @@ impl ExternalAddresses {
             }
             now < *until
         });
-        self.was_reached &= self.open_address().is_some();
+        self.reached_at = self.reached_at.filter(|at| self.open_address() == Some(*at));
         let observed: Vec<Address> =
             [true, false].into_iter().flat_map(|is_v4| self.choose_observed_addresses(is_v4)).collect();
         if observed != self.observed && (now >= self.next_change || self.observed.is_empty()) {
@@ -216,6 +215,11 @@ impl ExternalAddresses {
         addresses.iter().any(|at| at.network() == Network::Public && !is_ours(at))
     }
 
+    /// The number of peers that see this node's QUIC port through a NAT.
+    pub(super) fn nat_observers(&self) -> usize {
+        self.translated_addresses().filter(|at| at.transport == Transport::Quic).count()
+    }
+
     pub(super) fn kind(&self) -> ReachKind {
         let is_quic = |at: &Address| at.transport == Transport::Quic;
         let keeps_port = |at: Address| self.quic_port(at.socket.is_ipv4()) == Some(at.socket.port());
@@ -225,7 +229,7 @@ impl ExternalAddresses {
             [(at, peers), ..] => peers > 1 || keeps_port(at),
         };
         match self.open_address() {
-            Some(_) if self.was_reached => ReachKind::Open,
+            Some(at) if self.reached_at == Some(at) => ReachKind::Open,
             Some(_) => ReachKind::Public,
             None if self.observations.is_empty() => ReachKind::Local,
             None if !self.observations.values().any(|(at, _)| is_quic(at)) => ReachKind::NoUdp,
@@ -341,6 +345,16 @@ mod tests {
             external.set_mapping(Mapping::Granted("PCP", vec![quic(mapped)]));
             assert_eq!(external.open_address().is_some(), is_open, "{mapped}");
         }
+    }
+
+    #[test]
+    fn a_new_public_address_is_not_open_until_a_peer_has_connected_to_it() {
+        let mut external = ExternalAddresses::default();
+        external.set_listening(vec![quic("203.0.113.1:7171")]);
+        external.record_inbound_connection();
+        assert_eq!(external.kind(), ReachKind::Open);
+        external.set_listening(vec![quic("203.0.113.2:7171")]);
+        assert_eq!(external.kind(), ReachKind::Public);
     }
 
     #[test]

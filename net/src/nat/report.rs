@@ -10,16 +10,21 @@ use std::collections::BTreeMap;
 
 /// Maximum number of names in one list.
 const LISTED_NAMES_MAX: usize = 3;
+const SERVER_HINT: &str = "run one member on a host with a public address, without --relay off";
+const LAN_HINT: &str =
+    "for direct connections, check the Wi-Fi's client isolation, the firewalls and the VPN";
 
 /// This machine's external addresses, and the members without a direct connection.
 pub struct NatReport {
     external_addresses: ExternalAddresses,
     /// The names of relayed members, by the name of their relay.
     relayed: BTreeMap<String, Vec<String>>,
-    /// Live members in other networks that no dial reaches.
-    unreachable: Vec<String>,
-    /// Whether a member in another network is down.
-    has_down_member: bool,
+    /// Live members that a dial has failed to reach, and that no relay has connected.
+    unconnected: Vec<String>,
+    /// Whether one of these is in another network.
+    has_remote_unconnected: bool,
+    /// The members in other networks that are down.
+    remote_down: Vec<String>,
     /// Whether a live member has a public address that needs no hole punching.
     has_open_member: bool,
 }
@@ -34,8 +39,9 @@ impl NatReport {
         let mut report = NatReport {
             external_addresses,
             relayed: BTreeMap::new(),
-            unreachable: Vec::new(),
-            has_down_member: false,
+            unconnected: Vec::new(),
+            has_remote_unconnected: false,
+            remote_down: Vec::new(),
             has_open_member: false,
         };
         let membership = node.membership();
@@ -43,73 +49,123 @@ impl NatReport {
             let name = name_of(&member.id);
             report.has_open_member |=
                 member.state.is_online() && member.addresses.iter().any(Address::is_open);
-            match membership.route(&member.id) {
-                Some(Route::Relay(relay)) => report.relayed.entry(name_of(&relay)).or_default().push(name),
-                None if report.external_addresses.is_remote(&member.addresses) => match member.state {
-                    MemberState::Alive if membership.should_dial(&member.id) => report.unreachable.push(name),
-                    state => report.has_down_member |= state == MemberState::Down,
-                },
+            let is_remote = report.external_addresses.is_remote(&member.addresses);
+            // A mesh fills lazily, and a partial one never does, so a missing connection alone is no fault.
+            let has_failed =
+                membership.should_dial(&member.id) && membership.has_direct_path_failed(&member.id);
+            match (membership.route(&member.id), member.state) {
+                (Some(Route::Relay(relay)), _) => {
+                    report.relayed.entry(name_of(&relay)).or_default().push(name)
+                }
+                (None, MemberState::Alive) if has_failed => {
+                    report.unconnected.push(name);
+                    report.has_remote_unconnected |= is_remote;
+                }
+                (None, MemberState::Down) if is_remote => report.remote_down.push(name),
                 _ => {}
             }
         }
         report
     }
 
-    /// Describes how other members can reach this machine. `None` for a daemon that listens on loopback only.
+    /// Describes how other members can reach this machine. `None` for a daemon that has no address but
+    /// loopback, unless it lacks a connection.
     pub fn reachability(&self) -> Option<Reachability> {
-        if self.external_addresses.listening().iter().all(Address::is_loopback) {
+        if self.external_addresses.listening().iter().all(Address::is_loopback) && self.unconnected.is_empty()
+        {
             return None;
         }
-        let kind = self.external_addresses.kind();
-        let open = self.external_addresses.open_address().map(|at| at.to_string()).unwrap_or_default();
-        let mut parts = vec![match kind {
-            ReachKind::Open => format!("open: others connect to {open}"),
-            ReachKind::Public => format!("public address {open}; no member has connected to it yet"),
-            ReachKind::EasyNat => "behind a NAT that opens when both sides dial".into(),
-            ReachKind::HardNat => "behind a hard NAT, which changes ports".into(),
-            ReachKind::NoUdp => "TCP only: UDP seems to be blocked here".into(),
-            ReachKind::Local => "local network, which is enough for members in it".into(),
-        }];
+        let mut parts = vec![self.describe_kind()];
         parts.extend(match self.external_addresses.mapping() {
             Mapping::NotRequested => None,
             Mapping::Refused => Some("the router maps no port".into()),
             Mapping::Granted(..) if self.external_addresses.mapped_addresses().next().is_none() => {
-                Some("the router maps a port, but is behind a second NAT".into())
+                Some("the router maps a port, but seems to be behind a second NAT".into())
             }
             Mapping::Granted(protocol, _) => Some(format!("port mapped by {protocol}")),
         });
         parts.extend(
             self.relayed.iter().map(|(relay, names)| format!("{} through {relay}", format_names(names))),
         );
-        if !self.unreachable.is_empty() {
-            parts.push(format!("no connection to {}", format_names(&self.unreachable)));
+        if !self.unconnected.is_empty() {
+            parts.push(format!("no connection to {}", format_names(&self.unconnected)));
         }
-        Some(Reachability { kind, message: parts.join(" · ") })
+        Some(Reachability { kind: self.external_addresses.kind(), message: parts.join(" · ") })
+    }
+
+    /// The members report only the address at which they see this machine. That shows how a NAT maps ports,
+    /// but not what it lets in, or at which end UDP is blocked.
+    fn describe_kind(&self) -> String {
+        let open = self.external_addresses.open_address().map(|at| at.to_string()).unwrap_or_default();
+        let observers = self.external_addresses.nat_observers();
+        match self.external_addresses.kind() {
+            ReachKind::Open => format!("open: others connect to {open}"),
+            ReachKind::Public => {
+                format!("public address {open}; no member has connected to it from the internet yet")
+            }
+            ReachKind::EasyNat if observers == 0 => {
+                "no NAT was seen: members see this machine's address".into()
+            }
+            ReachKind::EasyNat => "behind a NAT that should open when both sides dial".into(),
+            ReachKind::HardNat if observers == 1 => {
+                "behind a NAT that changes ports, maybe a hard one".into()
+            }
+            ReachKind::HardNat => "behind a hard NAT, which changes ports".into(),
+            ReachKind::NoUdp => "TCP only: UDP may be blocked here or at the other end".into(),
+            ReachKind::Local if self.relayed.is_empty() && self.unconnected.is_empty() => {
+                "local network, which is enough for members in it".into()
+            }
+            ReachKind::Local => "local network".into(),
+        }
     }
 
     pub fn finding(&self) -> Option<Finding> {
         let Reachability { kind, message } = self.reachability()?;
+        let has_open_address = self.has_open_member || self.external_addresses.open_address().is_some();
+        let finding = if !self.unconnected.is_empty() {
+            self.unconnected_finding(&message)
+        } else if !self.remote_down.is_empty() && !has_open_address {
+            // Such a member is far more often asleep than awake behind a NAT.
+            let down = format_names(&self.remote_down);
+            let message = format!("{message} · no live member has a public address, which {down} may need");
+            Finding::info("reach", message, SERVER_HINT)
+        } else if self.relayed.is_empty() {
+            return Some(Finding::good("reach", message));
+        } else {
+            // Relayed connections work, only more slowly.
+            Finding::good("reach", message)
+        };
+        Some(self.direct_connection_hints(kind).into_iter().fold(finding, Finding::hint))
+    }
+
+    /// The warning about live members without a connection. `message` names them.
+    fn unconnected_finding(&self, message: &str) -> Finding {
+        let they_are = if self.unconnected.len() == 1 { "it is" } else { "they are" };
+        let message = format!("{message}: {they_are} alive, but neither a dial nor a relay has got through");
+        let hint = match self.has_remote_unconnected {
+            true => SERVER_HINT,
+            false => "run a member that reaches both machines, without --relay off",
+        };
+        Finding::warning("reach", message, hint)
+    }
+
+    fn direct_connection_hints(&self, kind: ReachKind) -> Vec<String> {
         let port = self.external_addresses.quic_port(true).unwrap_or(PORT);
-        let server = "run one member on a host with a public address, without --relay off";
-        let is_open = self.external_addresses.open_address().is_some();
-        let finding =
-            if !self.unreachable.is_empty() || self.has_down_member && !self.has_open_member && !is_open {
-                Finding::warning("reach", format!("{message} · no member relays"), server)
-            } else if self.relayed.is_empty() {
-                return Some(Finding::good("reach", message));
-            } else {
-                // Relayed connections work, only more slowly.
-                Finding::good("reach", message)
-            };
-        Some(match kind {
-            ReachKind::Open | ReachKind::NoUdp => finding,
-            ReachKind::Public => finding.hint(format!("allow UDP and TCP port {port} in this machine's firewall")),
-            ReachKind::Local if self.unreachable.is_empty() && !self.has_down_member => finding
-                .hint("for direct connections, check the Wi-Fi's client isolation, the firewalls and the VPN"),
-            ReachKind::EasyNat | ReachKind::HardNat | ReachKind::Local => finding
-                .hint("for direct connections, switch on PCP or UPnP in the router")
-                .hint(format!("forward UDP and TCP port {port} to this machine, then: chinwag config set announce ROUTER_IP_OR_NAME:{port}")),
-        })
+        let is_only_local = !self.has_remote_unconnected && !self.unconnected.is_empty();
+        let lacks_remote = self.has_remote_unconnected || !self.remote_down.is_empty();
+        if is_only_local || kind == ReachKind::Local && !lacks_remote {
+            return vec![LAN_HINT.into()];
+        }
+        match kind {
+            ReachKind::Open | ReachKind::NoUdp => Vec::new(),
+            ReachKind::Public => vec![format!("allow UDP and TCP port {port} in this machine's firewall")],
+            ReachKind::EasyNat | ReachKind::HardNat | ReachKind::Local => vec![
+                "for direct connections, switch on PCP or UPnP in the router".into(),
+                format!(
+                    "forward UDP and TCP port {port} to this machine, then: chinwag config set announce ROUTER_IP_OR_NAME:{port}"
+                ),
+            ],
+        }
     }
 }
 
@@ -118,4 +174,59 @@ fn format_names(names: &[String]) -> String {
     names.sort();
     let more = names.split_off(LISTED_NAMES_MAX.min(names.len())).len();
     if more == 0 { names.join(", ") } else { format!("{} and {more} more", names.join(", ")) }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use chinwag_api::CheckStatus;
+
+    /// The report of a machine in a LAN, which members on the internet see at these addresses.
+    fn seen_at(observations: &[&str]) -> NatReport {
+        let mut external_addresses = ExternalAddresses::default();
+        let listening = ["/ip4/192.168.1.2/udp/7171/quic-v1", "/ip6/2001:db8::2/udp/7171/quic-v1"];
+        external_addresses.set_listening(listening.map(|at| at.parse().unwrap()).to_vec());
+        for (by, at) in (1..).zip(observations) {
+            external_addresses.observe(Moment::ZERO, NodeId::from_bytes([by; 32]), at.parse().unwrap());
+        }
+        NatReport {
+            external_addresses,
+            relayed: BTreeMap::new(),
+            unconnected: Vec::new(),
+            has_remote_unconnected: false,
+            remote_down: Vec::new(),
+            has_open_member: false,
+        }
+    }
+
+    #[test]
+    fn a_live_member_without_a_connection_is_a_warning_on_a_lan() {
+        let finding = NatReport { unconnected: vec!["cleo".into()], ..seen_at(&[]) }.finding().unwrap();
+        assert_eq!(finding.status, CheckStatus::Warning);
+        assert!(finding.message.starts_with("local network · no connection to cleo: it is"), "{finding:?}");
+        assert_eq!(finding.tries[1..], [LAN_HINT]);
+    }
+
+    #[test]
+    fn a_member_that_is_down_in_another_network_needs_no_action() {
+        let finding = NatReport { remote_down: vec!["cleo".into()], ..seen_at(&[]) }.finding().unwrap();
+        assert_eq!(finding.status, CheckStatus::Info);
+        assert!(finding.message.ends_with("which cleo may need"), "{finding:?}");
+    }
+
+    #[test]
+    fn a_nat_is_described_by_what_the_members_have_seen() {
+        let one = "/ip4/203.0.113.9/udp/40001/quic-v1";
+        let other = "/ip4/203.0.113.9/udp/40002/quic-v1";
+        for (observations, expected) in [
+            (&[one][..], "maybe a hard one"),
+            (&[one, other], "behind a hard NAT"),
+            (&[one, one], "should open when both sides dial"),
+            (&["/ip6/2001:db8::2/udp/7171/quic-v1"], "no NAT was seen"),
+            (&["/ip4/203.0.113.9/tcp/40001"], "here or at the other end"),
+        ] {
+            let message = seen_at(observations).reachability().unwrap().message;
+            assert!(message.contains(expected), "{observations:?}: {message}");
+        }
+    }
 }

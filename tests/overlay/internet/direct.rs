@@ -34,7 +34,7 @@ async fn members_behind_nats_reconnect_without_a_public_member() {
     let mut cyn = net.join("cyn", 2, &ada, &[]).await;
     wait_connected(&[&ada, &bob, &cyn], &[DIRECT]).await;
     wait_for_reach_status(&ada, "open: others connect to 203.0.113.1:7171").await;
-    wait_for_reach_status(&bob, "behind a NAT that opens when both sides dial").await;
+    wait_for_reach_status(&bob, "behind a NAT that should open when both sides dial").await;
     ada.run("grant bob --role admin").await.exits(0);
     let invite = eventually("bob may invite", async || {
         let output = bob.run("invite").await;

@@ -38,10 +38,10 @@ async fn relay_carries_records_and_files_past_hard_nats_and_udp_blocks() {
 
     wait_for_reach_status(
         &bob,
-        "behind a hard NAT, which changes ports · the router maps no port · cyn, dan through ada",
+        "changes ports, maybe a hard one · the router maps no port · cyn, dan through ada",
     )
     .await;
-    wait_for_reach_status(&dan, "UDP seems to be blocked").await;
+    wait_for_reach_status(&dan, "UDP may be blocked").await;
     let members = bob.run("members").await.exits(0).out;
     let is_relayed = |row: &str| row.contains(" 203.0.113.3:") && row.ends_with(" ada");
     assert!(members.contains(" VIA\n") && members.lines().any(is_relayed), "{members}");
@@ -181,7 +181,7 @@ async fn doctor_reports_a_missing_relay() {
     let cyn = net.join("cyn", 2, &ada, &[]).await;
     wait_for_reach_status(&cyn, "the router maps no port · no connection to bob").await;
     let doctor = bob.run("doctor").await.out;
-    assert!(doctor.contains("changes ports · no connection to cyn · no member relays"), "{doctor}");
+    assert!(doctor.contains("a hard one · no connection to cyn: it is alive, but neither"), "{doctor}");
     // State still replicates through ada.
     under_load(&[&bob, &cyn], 10, async {}).await;
 }
