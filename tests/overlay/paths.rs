@@ -67,10 +67,15 @@ async fn cut_and_restore(addresses: [&str; 3], cuts: &[(usize, usize)]) {
     assert!(!is_machine_idle() || cut_at.elapsed() < Duration::from_secs(15));
     wait_for_route(&bob, &cleo, Some("ada")).await;
     assert_cleo_can_use_bob(&env).await;
+    cleo.wait_for_events("connection.relayed", 1).await;
 
     cuts.iter().for_each(|(machine, _)| lan.machines[*machine].run("nft flush ruleset").unwrap());
     wait_for_route(&bob, &cleo, None).await;
     bob.write_everywhere(vec![set("after", "cut")]).await;
+    cleo.wait_for_events("connection.direct", 1).await;
+    let log = env.run("-n cleo logs").await.exits(0).out;
+    let lines: Vec<&str> = log.lines().filter(|line| line.contains("connection.")).collect();
+    assert!(matches!(lines[..], [relayed, _] if relayed.contains("bob") && relayed.contains("ada")), "{log}");
 }
 
 #[tokio::test]

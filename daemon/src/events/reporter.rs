@@ -7,6 +7,7 @@ mod effect;
 mod hidden;
 mod latest;
 mod records;
+mod routes;
 mod throttle;
 mod warnings;
 mod writes;
@@ -30,6 +31,7 @@ use chinwag_store::state::replaced::file_name;
 use describe::{Describer, WRITE_APPLIED};
 use latest::LatestWrites;
 use records::RecordLog;
+use routes::RouteLog;
 use std::time::Duration;
 use warnings::WarningResolver;
 use writes::{WriteLog, author, service_line};
@@ -47,6 +49,7 @@ pub(crate) struct Reporter {
     last_seen: LastSeen,
     writes: WriteLog,
     records: RecordLog,
+    routes: RouteLog,
     join_time: JoinTime,
     /// Whether events include values and generations, which the history checkers of tests need.
     /// A generation would help an attacker to guess a short value from two digests.
@@ -68,6 +71,7 @@ impl Reporter {
             last_seen: LastSeen::default(),
             writes,
             records: RecordLog::default(),
+            routes: RouteLog::default(),
             join_time: JoinTime::default(),
             is_private,
         }
@@ -220,12 +224,15 @@ impl Reporter {
         }
     }
 
-    /// Logs the conflicts of records and files, and the ends of warnings.
+    /// Logs the conflicts of records and files, the ends of warnings, and changes of routes.
     pub(crate) fn on_second(&mut self, now: Moment, at: WallTime, node: &Node) {
         self.last_seen.sample(now, at, node.membership());
         let open = self.events.open_warnings().into_iter();
         let ends = open.filter_map(|warning| self.warnings.line(at, warning, node, &self.names));
         ends.take(LOG_LINES_PER_SECOND_MAX).for_each(|line| self.events.emit_at(at, line));
+        for line in self.routes.lines(node.membership(), &self.names) {
+            self.events.emit_at(at, line);
+        }
         let lines = self.records.flush((Some(now), at), node, &self.names);
         lines.into_iter().for_each(|line| self.writes.log((now, at), line));
     }

@@ -11,6 +11,8 @@ use chinwag_api::event::Level;
 const EVENTS: &[&str] = &[
     "clock.ahead",
     "conflict",
+    "connection.direct",
+    "connection.relayed",
     "converged",
     "daemon.started",
     "daemon.stopped",
@@ -82,7 +84,7 @@ pub(super) const ENDS_OF_WARNINGS: &[&str] = &[
 const FIELDS: &str = "after_ms ahead_ms also away_ms blobs by bytes cells check count delay_ms digest field from id key \
     keys lasted_ms local lost members missing more name of op others overwritten peer phi received records \
     release role sent service shown silent_ms status suppressed they_lack to took_ms types unverified we_lack \
-    down_after_ms mean_ms end time cause finished found first second transferred";
+    down_after_ms mean_ms end time cause finished found first second transferred relay";
 /// The fields of all other warnings and errors.
 const WARNING_FIELDS: &str = "author kinds peer private suppressed time";
 
