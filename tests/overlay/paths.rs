@@ -44,7 +44,11 @@ async fn assert_cleo_can_use_bob(env: &TestEnv) {
     for command in ["set note hello --wait all", "dht put note hello", "file put film --wait all"] {
         env.run(&format!("-n cleo {command}")).await.exits(0);
     }
-    for (command, expected) in [("logs --member bob", "note"), ("doctor", "bob through ada")] {
+    for (command, expected) in [
+        ("logs --member bob", "note"),
+        ("doctor", "bob through ada"),
+        ("explain bob", "It is connected through the relay ada."),
+    ] {
         let output = env.run(&format!("-n cleo {command}")).await.out;
         assert!(output.contains(expected), "{output}");
     }

@@ -7,6 +7,7 @@ use crate::render::evidence::{conclusion, describe_dated_evidence, last_dial, la
 use crate::render::output::{Output, Tone};
 use crate::render::text::{self, Align};
 use chinwag_api::{Diff, EvidenceEntry, EvidenceKind, Exit, Explanation, Member, MemberState, Schema, human};
+use chinwag_base::key::printable;
 use clap::builder::NonEmptyStringValueParser;
 use serde::Serialize;
 
@@ -53,6 +54,9 @@ impl ExplainArgs {
             context.out.line(&conclusion(&explained.explanation))?;
             if let Some(last_dial) = last_dial(&explained.explanation) {
                 context.out.line(&last_dial)?;
+            }
+            if let Some(relay) = &explained.explanation.member.relay {
+                context.out.line(&format!("It is connected through the relay {}.", printable(relay)))?;
             }
             if let Some(learned) = learned(&explained.explanation) {
                 context.out.line(&learned)?;
