@@ -128,8 +128,10 @@ async fn examine_node(state: &State) -> Result<Vec<Finding>, Failure> {
         findings.extend(ports::local_network_finding());
     }
     let is_alone = isolation.is_some() || stats.members.online() == 1;
+    let mut connected = names.clone();
+    connected.retain(|id, _| gauges.connections.contains_key(id));
     // If no member answers, one finding says so, in place of findings about single members.
-    if let Some(isolation) = isolation {
+    let clock = if let Some(isolation) = isolation {
         let is_offline = isolation.kind == OFFLINE_PROBLEM;
         findings.push(members::isolation_finding(isolation));
         findings.extend(ports::listener_findings(&addresses).await);
@@ -141,20 +143,25 @@ async fn examine_node(state: &State) -> Result<Vec<Finding>, Failure> {
             // and their hints would mislead.
             return Ok(findings);
         }
+        clocks::examine(&engine, &BTreeMap::new()).await
     } else {
         findings.extend(peers.iter().filter_map(members::health_tag_finding));
         findings.extend(members::down_members_finding(&peers));
-        let (listen, udp) =
-            tokio::join!(ports::listener_findings(&addresses), ports::udp_findings(&peers, &gauges));
+        let (listen, udp, clock) = tokio::join!(
+            ports::listener_findings(&addresses),
+            ports::udp_findings(&peers, &gauges),
+            clocks::examine(&engine, &connected)
+        );
         findings.extend(listen);
         findings.push(ports::inbound_connection_finding(&addresses, &gauges, &names));
         findings.push(members::connections_finding(&peers, &gauges));
         findings.extend(members::stuck_exchanges(&gauges, &names));
         findings.extend(udp);
-    }
+        clock
+    };
     findings.extend(nat.finding().map(|finding| super::as_info_if(is_alone, finding)));
     findings.extend(mdns::examine(state.config().mdns, &mdns_status(state, &gauges)));
-    findings.push(clock_finding(&engine, &names));
+    findings.push(clock);
     Ok(findings)
 }
 
@@ -196,13 +203,6 @@ fn mdns_status(state: &State, gauges: &Gauges) -> MdnsStatus {
         !gauges.connections.contains_key(peer) && now.since(*heard) < ANNOUNCEMENT_TTL
     });
     lan
-}
-
-fn clock_finding(engine: &Engine, names: &BTreeMap<NodeId, String>) -> Finding {
-    let name = |id: NodeId| names.get(&id).cloned().unwrap_or_else(|| id.short());
-    let offsets = engine.clocks().offsets(clock::now(), clock::wall());
-    let named: Vec<_> = offsets.into_iter().map(|(id, difference)| (name(id), difference)).collect();
-    clocks::compare(&named)
 }
 
 #[cfg(test)]

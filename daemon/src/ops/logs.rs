@@ -5,8 +5,8 @@ use super::members::summarize;
 use crate::engine::{Engine, State};
 use crate::events::{Reporter, shared};
 use chinwag_api::{Failure, Kind, LogPage, LogQuery, NodeEvent, ReachMember};
-use chinwag_base::WallTime;
 use chinwag_base::limits::WAIT_DEFAULT_MS;
+use chinwag_base::{NodeId, WallTime};
 use chinwag_node::logs::{Cursor, EventPage, PageStart, TooManyQueries};
 use chinwag_node::{Input, Node, Reply};
 use chinwag_os::clock;
@@ -36,6 +36,16 @@ pub(crate) async fn page(state: &State, name: String, query: LogQuery) -> Result
     let joined_at = state.data_dir().joined_at();
     page.events.retain(|event| event.at_unix_ms >= joined_at.unix_ms());
     Ok(page)
+}
+
+/// Reads the clock of a connected member anew, by asking for an empty page.
+pub(crate) async fn read_clock(engine: &Engine, member: NodeId) {
+    let start = PageStart::Past { age_ms_max: 0, tail: 0, tail_age_ms: 0 };
+    let asked = clock::now();
+    let reply = engine.call(move |request| Input::QueryLog { request, member, start }).await;
+    if let Ok(Reply::Log(Ok(page))) = reply {
+        engine.clocks().correct(member, page.read_at, asked, (clock::now(), clock::wall()));
+    }
 }
 
 fn start_of(query: &LogQuery, now: WallTime) -> Result<PageStart, Failure> {

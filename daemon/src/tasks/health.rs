@@ -51,7 +51,10 @@ pub(super) async fn update_tag(state: Arc<State>) {
     let mut current = None;
     loop {
         next_check().await;
-        let tag = health_tag(&state.problems().await).or_else(|| is_clock_off(&state).then_some("clock_off"));
+        let mut tag = health_tag(&state.problems().await);
+        if tag.is_none() && is_clock_off(&state).await {
+            tag = Some("clock_off");
+        }
         if tag != current && state.set_health_tag(tag).await.is_ok() {
             current = tag;
         }
@@ -72,11 +75,9 @@ async fn next_check() {
 
 /// Whether the local clock differs from all other members' clocks. The daemon still works then, so this is
 /// not a [`Problem`].
-fn is_clock_off(state: &State) -> bool {
-    state.try_engine().is_some_and(|engine| {
-        let differences = engine.clocks().offsets(clock::now(), clock::wall());
-        clocks::is_local_clock_off(&differences.into_values().collect::<Vec<_>>())
-    })
+async fn is_clock_off(state: &State) -> bool {
+    let Some(engine) = state.try_engine() else { return false };
+    clocks::is_local_clock_off(&engine).await
 }
 
 /// Queries the free space of a directory on one lasting thread, so that a check starts no thread.

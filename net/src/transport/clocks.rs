@@ -6,8 +6,8 @@
 //! listener doesn't know how long the dialler's message took,
 //! and underestimates the dialler's clock by that time.
 //!
-//! One reading per connection is enough to find a clock that is wrong. A page of a member's log has its time
-//! too, and corrects the reading.
+//! So only the dialler's reading can show that a clock is wrong. A page of a member's log has its time too.
+//! It corrects a reading, and gives the listener's one a known error.
 
 use chinwag_base::limits::CONNECTIONS_MAX;
 use chinwag_base::{Moment, NodeId, WallTime};
@@ -98,9 +98,9 @@ impl PeerClocks {
         let least = ms_ahead(theirs, wall);
         // Both wall clocks are rounded to milliseconds.
         let most = least.saturating_add_unsigned(took_ms + 2);
-        let earlier = lock(&self.0).get(&peer).map(|kept| offset(kept, now, wall).ahead_ms);
-        let ahead_ms = earlier.unwrap_or(least).clamp(least, most);
-        if earlier != Some(ahead_ms) {
+        let earlier = lock(&self.0).get(&peer).map(|kept| offset(kept, now, wall));
+        let ahead_ms = earlier.map_or(least, |earlier| earlier.ahead_ms).clamp(least, most);
+        if earlier.is_none_or(|earlier| earlier.ahead_ms != ahead_ms || earlier.error_ms.is_none()) {
             self.insert(peer, ClockReading { ahead_ms, error_ms: Some(took_ms), at: wall }, now);
         }
         ahead_ms
@@ -160,6 +160,18 @@ mod tests {
         assert_eq!(correct(2_000, 67_000, 7_010), 59_990, "the query waited for 5 s");
         assert_eq!(correct(8_000, 68_010, 13_000), 59_990, "the answer did");
         assert_eq!(correct(14_000, 14_010, 14_020), 12);
+    }
+
+    #[test]
+    fn a_round_trip_bounds_the_error_of_a_one_way_reading() {
+        let clocks = PeerClocks::default();
+        let peer = NodeId::from_bytes([1; 32]);
+        let at = |ms| (Moment::from_millis(ms), wall_time(ms));
+        // The clocks agree, and each message takes 1.5 s.
+        clocks.insert(peer, ClockReading::one_way(wall_time(0), wall_time(1_500)), at(1_500).0);
+        clocks.correct(peer, wall_time(3_500), at(2_000).0, at(5_000));
+        let offset = clocks.offsets(at(5_000).0, at(5_000).1)[&peer];
+        assert_eq!((offset.ahead_ms, offset.error_ms), (-1_500, Some(3_000)));
     }
 
     #[test]
