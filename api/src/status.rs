@@ -122,6 +122,9 @@ pub struct OfflineMember {
     pub name: String,
     /// The member's state.
     pub state: crate::MemberState,
+    /// Whether no other member has confirmed that it is down.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub unverified: bool,
     /// The time at which this daemon has last seen it.
     pub last_seen_unix_ms: Option<u64>,
     /// The writes that it hasn't confirmed.

@@ -87,7 +87,7 @@ async fn check_counts(env: &TestEnv, ada: &Daemon) {
     assert_shows("-n ada trace shared", 0, &["offline, but has it"]).await;
     let doctor = env.run("-n ada doctor").await;
     assert!(doctor.out.contains("1 of 3 members online; 2 writes may be only on this machine"), "{doctor:?}");
-    assert!(doctor.out.contains("all other members are shut down"), "{doctor:?}");
+    assert!(doctor.out.contains("all other members were shut down"), "{doctor:?}");
 
     // The web page displays these API replies.
     assert_eq!(ada.client.members().await.unwrap().members.len(), 3);

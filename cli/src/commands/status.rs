@@ -4,7 +4,7 @@ use crate::render::output::{Output, Tone};
 use crate::render::summary::format_receiving;
 use crate::render::{text, time};
 use chinwag_api::status::CONFLICTS_COUNTED_MAX;
-use chinwag_api::{DhtStatus, Exit, Gossip, OfflineMember, Status, SyncCount, human};
+use chinwag_api::{DhtStatus, Exit, Gossip, MemberState, OfflineMember, Status, SyncCount, human};
 use chinwag_base::Address;
 use chinwag_base::key::printable;
 
@@ -77,9 +77,13 @@ fn lines(status: &Status, health: &str, out: &Output) -> Vec<String> {
     lines
 }
 
+fn is_offline(status: &Status) -> bool {
+    status.problems.iter().any(|problem| problem.kind == "offline")
+}
+
 fn members_line(status: &Status) -> String {
     // An offline daemon hears no member, so its counts and φ say nothing about the others.
-    if status.problems.iter().any(|problem| problem.kind == "offline") {
+    if is_offline(status) {
         return format!("members  {} · state unknown while this machine is offline", status.in_sync.of);
     }
     let counts = &status.members;
@@ -98,7 +102,11 @@ fn members_line(status: &Status) -> String {
 }
 
 fn offline_line(member: &OfflineMember) -> String {
-    let mut parts = vec![format!("{} is {}", printable(&member.name), member.state)];
+    let name = printable(&member.name);
+    let mut parts = vec![match member.state {
+        MemberState::Down if member.unverified => format!("{name} does not answer"),
+        state => format!("{name} is {state}"),
+    }];
     parts.extend(member.last_seen_unix_ms.map(|at| format!("last seen {}", time::past_moment(at))));
     parts.extend(
         member.behind.filter(|writes| *writes > 0).map(|writes| text::count(writes, "unconfirmed write")),
@@ -195,7 +203,9 @@ fn sync_state(status: &Status) -> String {
         return "no other members to sync with".to_owned();
     }
     let mut parts = Vec::new();
-    if online < of {
+    if is_offline(status) {
+        parts.push("not synced while offline".to_owned());
+    } else if online < of {
         parts.push(format!("{online} of {of} online"));
     }
     if online > 1 {
@@ -213,6 +223,22 @@ fn sync_state(status: &Status) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_member_is_called_down_only_if_another_one_has_confirmed_that() {
+        let line = |unverified| {
+            let state = MemberState::Down;
+            let bob = OfflineMember {
+                name: "bob".into(),
+                state,
+                unverified,
+                last_seen_unix_ms: None,
+                behind: None,
+            };
+            offline_line(&bob).trim().to_owned()
+        };
+        assert_eq!([false, true].map(line), ["bob is down", "bob does not answer"]);
+    }
 
     #[test]
     fn loopback_addresses_are_shown_only_if_there_are_no_others() {

@@ -220,7 +220,7 @@ fn disk_findings(dir: &Path) -> Vec<Finding> {
             let message = format!("{} free", human::size(free));
             findings.push(match free {
                 _ if free < FREE_BYTES_BAD => {
-                    Finding::bad("space", format!("{message}: writes will be refused"), free_space_hint)
+                    Finding::bad("space", format!("{message}: writes may soon be refused"), free_space_hint)
                 }
                 _ if free < FREE_BYTES_WARNING => Finding::warning("space", message, free_space_hint),
                 _ => Finding::good("space", message),
@@ -242,7 +242,7 @@ fn disk_findings(dir: &Path) -> Vec<Finding> {
                 "stop other programs that keep the disk busy, or use a faster one: --data DIR",
             )
         }
-        Ok(median) => Finding::good("disk", format!("syncs 4 KiB within {}", human::duration(median))),
+        Ok(median) => Finding::good("disk", format!("syncs 4 KiB in about {}", human::duration(median))),
         Err(error) => {
             let message = format!("{} cannot be written: {error}", dir.display());
             let hint = match error.kind() {

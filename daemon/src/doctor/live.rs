@@ -9,7 +9,7 @@ use super::clocks;
 use crate::engine::{Engine, Gauges, State, health};
 use crate::events::Reporter;
 use crate::ops::grants::eviction_problems;
-use crate::ops::members::{OFFLINE_PROBLEM, isolation_problem, version_problem};
+use crate::ops::members::{OFFLINE_PROBLEM, is_unverified, isolation_problem, version_problem};
 use crate::ops::status::NodeStats;
 use chinwag_api::status::CONFLICTS_COUNTED_MAX;
 use chinwag_api::{Failure, Finding};
@@ -30,8 +30,13 @@ const LISTED_PEERS_MAX: usize = 3;
 struct Peer {
     id: NodeId,
     name: String,
-    is_down: bool,
-    is_stopped: bool,
+    state: MemberState,
+    /// See [`is_unverified`].
+    is_unverified: bool,
+    /// The smoothed round-trip time.
+    rtt: Option<Duration>,
+    /// The time since the peer's last frame.
+    heard: Option<Duration>,
     addresses: Vec<Address>,
     /// The peer's `health` tag, which the peer sets while it has a problem.
     health: Option<String>,
@@ -116,11 +121,9 @@ async fn examine_node(state: &State) -> Result<Vec<Finding>, Failure> {
     let ids = names.keys().copied().collect();
     findings.extend(version_and_eviction_findings(&engine, gauges.clone(), ids).await?);
     let stats = NodeStats::query(&engine).await?;
-    findings.extend(members::online_count_finding(
-        stats.members.online(),
-        stats.in_sync.of,
-        stats.unreplicated_writes,
-    ));
+    let is_offline = isolation.as_ref().is_some_and(|problem| problem.kind == OFFLINE_PROBLEM);
+    let online = (!is_offline).then(|| stats.members.online());
+    findings.extend(members::online_count_finding(online, stats.in_sync.of, stats.unreplicated_writes));
     findings.extend(conflicts_finding(stats.conflicts));
     findings.extend(engine.udp_fault().map(ports::udp_fault_finding));
     if gauges.connections.is_empty() {
@@ -132,7 +135,6 @@ async fn examine_node(state: &State) -> Result<Vec<Finding>, Failure> {
     connected.retain(|id, _| gauges.connections.contains_key(id));
     // If no member answers, one finding says so, in place of findings about single members.
     let clock = if let Some(isolation) = isolation {
-        let is_offline = isolation.kind == OFFLINE_PROBLEM;
         findings.push(members::isolation_finding(isolation));
         findings.extend(ports::listener_findings(&addresses).await);
         if gauges.connections.is_empty() {
@@ -146,7 +148,7 @@ async fn examine_node(state: &State) -> Result<Vec<Finding>, Failure> {
         clocks::examine(&engine, &BTreeMap::new()).await
     } else {
         findings.extend(peers.iter().filter_map(members::health_tag_finding));
-        findings.extend(members::down_members_finding(&peers));
+        findings.extend(members::down_members_findings(&peers));
         let (listen, udp, clock) = tokio::join!(
             ports::listener_findings(&addresses),
             ports::udp_findings(&peers, &gauges),
@@ -155,12 +157,12 @@ async fn examine_node(state: &State) -> Result<Vec<Finding>, Failure> {
         findings.extend(listen);
         findings.push(ports::inbound_connection_finding(&addresses, &gauges, &names));
         findings.push(members::connections_finding(&peers, &gauges));
-        findings.extend(members::stuck_exchanges(&gauges, &names));
+        findings.extend(members::stuck_exchanges(&peers, &gauges));
         findings.extend(udp);
         clock
     };
     findings.extend(nat.finding().map(|finding| super::as_info_if(is_alone, finding)));
-    findings.extend(mdns::examine(state.config().mdns, &mdns_status(state, &gauges)));
+    findings.extend(mdns::examine(state.config().mdns, &mdns_status(state, &peers, &gauges)));
     findings.push(clock);
     Ok(findings)
 }
@@ -171,8 +173,10 @@ fn other_members(node: &Node, reporter: &Reporter, now: Moment) -> Vec<Peer> {
     let peers = members.map(|member| Peer {
         id: member.id,
         name: reporter.name(&member.id),
-        is_down: member.state == MemberState::Down,
-        is_stopped: member.state == MemberState::Stopped,
+        state: member.state,
+        is_unverified: is_unverified(node, &member),
+        rtt: member.rtt,
+        heard: member.heard,
         // The tag of an offline member may be long out of date.
         health: member.tags.get(tag::HEALTH).filter(|_| member.state.is_online()).cloned(),
         addresses: member.addresses,
@@ -194,20 +198,50 @@ async fn version_and_eviction_findings(
     Ok(problems.map(|it| Finding::bad(&it.kind, it.message, it.hint.unwrap_or_default())).collect())
 }
 
-/// The status of mDNS. A member stops counting as unreachable once it is connected, or its last announcement
-/// is stale.
-fn mdns_status(state: &State, gauges: &Gauges) -> MdnsStatus {
+/// The status of mDNS. A member stops counting as unreachable once it is connected or was heard after its
+/// last announcement, or that announcement is stale.
+fn mdns_status(state: &State, peers: &[Peer], gauges: &Gauges) -> MdnsStatus {
     let mut lan = lock(state.mdns_status()).clone();
     let now = clock::now();
-    lan.retain_unreachable(|(peer, heard)| {
-        !gauges.connections.contains_key(peer) && now.since(*heard) < ANNOUNCEMENT_TTL
+    lan.retain_unreachable(|(id, announced)| {
+        let heard = peers.iter().find(|peer| peer.id == *id).and_then(|peer| peer.heard);
+        !gauges.connections.contains_key(id) && is_announcement_current(now.since(*announced), heard)
     });
     lan
+}
+
+/// A laptop that has announced itself, has connected and has then gone to sleep was not unreachable.
+fn is_announcement_current(age: Duration, heard: Option<Duration>) -> bool {
+    age < ANNOUNCEMENT_TTL && heard.is_none_or(|heard| heard > age)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    impl Peer {
+        pub(super) fn example(name: &str, state: MemberState) -> Self {
+            Peer {
+                id: NodeId::from_bytes([name.as_bytes()[0]; 32]),
+                name: name.into(),
+                state,
+                is_unverified: false,
+                rtt: None,
+                heard: None,
+                addresses: Vec::new(),
+                health: None,
+            }
+        }
+    }
+
+    #[test]
+    fn an_announcement_no_longer_counts_once_its_member_was_heard() {
+        let minutes = |count: u64| Duration::from_secs(count * 60);
+        assert!(is_announcement_current(minutes(3), None));
+        assert!(is_announcement_current(minutes(3), Some(minutes(60))));
+        assert!(!is_announcement_current(minutes(3), Some(minutes(1))));
+        assert!(!is_announcement_current(minutes(12), None));
+    }
 
     #[test]
     fn conflicts_need_attention() {

@@ -18,42 +18,45 @@ const FULL_DATAGRAM_V4_BYTES: usize = 1_472;
 const FULL_DATAGRAM_V6_BYTES: usize = 1_452;
 const RESERVED_VERSION: [u8; 4] = [0x0a, 0x1a, 0x2a, 0x3a];
 const CONNECTION_ID_BYTES: usize = 8;
-/// How often a probe is sent, because a single datagram may be lost.
-const PROBE_ATTEMPTS: u32 = 2;
-/// The timeout for a probe's reply. It exceeds any round-trip time at which the overlay is usable.
-const REPLY_TIMEOUT: Duration = Duration::from_millis(700);
+/// How often a probe is sent. If a fifth of the packets is lost each way, all fail once in 3,500 times.
+const PROBE_ATTEMPTS: u32 = 8;
+const PROBE_INTERVAL: Duration = Duration::from_millis(150);
 
 /// Sends the smallest valid probe, and returns the round-trip time; `None` without a reply.
-pub(super) async fn probe(to: SocketAddr) -> io::Result<Option<Duration>> {
-    probe_with_size(DATAGRAM_BYTES, to).await
+/// `rtt` is the round-trip time that is expected.
+pub(super) async fn probe(to: SocketAddr, rtt: Duration) -> io::Result<Option<Duration>> {
+    probe_with_size(DATAGRAM_BYTES, to, rtt).await
 }
 
 /// Probes with a packet of 1,500 bytes. If an interface or a router reports a smaller MTU, the kernel
 /// fragments it. So a missing reply means that the path silently drops large packets.
-pub(super) async fn probe_full_size(to: SocketAddr) -> io::Result<Option<Duration>> {
-    probe_with_size(if to.is_ipv4() { FULL_DATAGRAM_V4_BYTES } else { FULL_DATAGRAM_V6_BYTES }, to).await
+pub(super) async fn probe_full_size(to: SocketAddr, rtt: Duration) -> io::Result<Option<Duration>> {
+    probe_with_size(if to.is_ipv4() { FULL_DATAGRAM_V4_BYTES } else { FULL_DATAGRAM_V6_BYTES }, to, rtt).await
 }
 
-async fn probe_with_size(datagram_bytes: usize, to: SocketAddr) -> io::Result<Option<Duration>> {
+async fn probe_with_size(bytes: usize, to: SocketAddr, rtt: Duration) -> io::Result<Option<Duration>> {
     let any: IpAddr = if to.is_ipv4() { Ipv4Addr::UNSPECIFIED.into() } else { Ipv6Addr::UNSPECIFIED.into() };
     let socket = UdpSocket::bind((any, 0)).await?;
     socket.connect(to).await?;
-    let source_id: [u8; CONNECTION_ID_BYTES] = rand::random();
-    let datagram = probe_datagram(&source_id, &rand::random(), datagram_bytes);
-    for _ in 0..PROBE_ATTEMPTS {
-        let started = Instant::now();
+    // Each attempt has an id of its own, so that a late reply is timed correctly.
+    let mut sent = Vec::new();
+    for attempt in 1..=PROBE_ATTEMPTS {
+        let source_id: [u8; CONNECTION_ID_BYTES] = rand::random();
+        sent.push((source_id, Instant::now()));
         // A closed port makes either `send` or `recv` fail.
         let answered = async {
-            socket.send(&datagram).await?;
+            socket.send(&probe_datagram(&source_id, &rand::random(), bytes)).await?;
             let mut buffer = [0; DATAGRAM_BYTES];
             loop {
                 let len = socket.recv(&mut buffer).await?;
-                if is_version_negotiation(&buffer[..len], &source_id) {
-                    return io::Result::Ok(started.elapsed());
+                if let Some((_, at)) = sent.iter().find(|(id, _)| is_version_negotiation(&buffer[..len], id))
+                {
+                    return io::Result::Ok(at.elapsed());
                 }
             }
         };
-        match timeout(REPLY_TIMEOUT, answered).await {
+        let wait = if attempt < PROBE_ATTEMPTS { PROBE_INTERVAL } else { PROBE_INTERVAL + rtt * 2 };
+        match timeout(wait, answered).await {
             Ok(Ok(rtt)) => return Ok(Some(rtt)),
             Ok(Err(error)) if error.kind() == io::ErrorKind::ConnectionRefused => return Ok(None),
             Ok(Err(error)) => return Err(error),
@@ -108,10 +111,28 @@ mod tests {
             answer.extend_from_slice(&[0, 0, 0, 0, 1]);
             server.send_to(&answer, from).await.unwrap();
         };
-        let (rtt, ()) = tokio::join!(probe(to), serve);
+        let (rtt, ()) = tokio::join!(probe(to, Duration::ZERO), serve);
         assert!(rtt.unwrap().is_some());
-        assert_eq!(probe(to).await.unwrap(), None, "a silent socket");
+        assert_eq!(probe(to, Duration::ZERO).await.unwrap(), None, "a silent socket");
         drop(server);
-        assert_eq!(probe(to).await.unwrap(), None, "a closed port");
+        assert_eq!(probe(to, Duration::ZERO).await.unwrap(), None, "a closed port");
+    }
+
+    #[tokio::test]
+    async fn a_probe_outlasts_lost_packets_and_a_long_round_trip() {
+        let server = UdpSocket::bind("127.0.0.1:0").await.unwrap();
+        let delay = Duration::from_millis(900);
+        let answer_only_the_last = async {
+            let mut buffer = [0; 2_000];
+            for _ in 1..PROBE_ATTEMPTS {
+                server.recv_from(&mut buffer).await.unwrap();
+            }
+            let (_, from) = server.recv_from(&mut buffer).await.unwrap();
+            tokio::time::sleep(delay).await;
+            server.send_to(&[&[0x80, 0, 0, 0, 0, 8], &buffer[15..23]].concat(), from).await.unwrap();
+        };
+        // The margin is for a loaded machine.
+        let (rtt, ()) = tokio::join!(probe(server.local_addr().unwrap(), delay * 10), answer_only_the_last);
+        assert!(rtt.unwrap() >= Some(delay));
     }
 }

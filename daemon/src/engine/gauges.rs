@@ -32,7 +32,7 @@ pub(crate) struct Gauges {
     pub(crate) rates: Option<Rates>,
     /// The route and address of each peer's connection.
     pub(crate) connections: BTreeMap<NodeId, Path>,
-    /// Anti-entropy exchanges that timed out since the last complete one, by peer.
+    /// Anti-entropy exchanges that timed out on the present connection since the last complete one, by peer.
     /// Bounded by the number of members.
     pub(crate) stuck_exchanges: BTreeMap<NodeId, u32>,
     /// The connected members with which sync makes no progress: each member's name,

@@ -308,9 +308,12 @@ pub(super) fn loss_problem(loss: &Loss, hint: impl FnOnce() -> String) -> Option
 /// The problem of stalled anti-entropy, given each peer's name and the time since its last progress.
 fn sync_stuck_problem(peers: &[(String, Duration)]) -> Option<Problem> {
     let (name, lasted) = peers.iter().max_by_key(|(_, lasted)| *lasted)?;
-    let others = if peers.len() > 1 { format!(" and {} more", peers.len() - 1) } else { String::new() };
+    let others = match peers.len() - 1 {
+        0 => String::new(),
+        more => format!("; it is stuck with {more} more too"),
+    };
     let message =
-        format!("the sync with {name}{others} has made no progress for {}", human::duration(*lasted));
+        format!("the sync with {name} has made no progress for {}{others}", human::duration(*lasted));
     let hint = format!("chinwag explain {name}    and {}", on_member(name, "chinwag doctor"));
     Some(Problem::new(ProblemKind::Sync, message, hint))
 }
@@ -350,7 +353,8 @@ mod tests {
         assert_eq!(sync_stuck_problem(&[]), None);
         let peers = [("bob", 61), ("cleo", 90)].map(|(name, s)| (name.to_owned(), Duration::from_secs(s)));
         let problem = sync_stuck_problem(&peers).unwrap();
-        assert!(problem.message.starts_with("the sync with cleo and 1 more has made no progress for "));
+        assert!(problem.message.starts_with("the sync with cleo has made no progress for "));
+        assert!(problem.message.ends_with("; it is stuck with 1 more too"));
         assert_eq!(health_tag(&[problem]), Some("sync_stuck"));
     }
 

@@ -156,9 +156,7 @@ pub(super) fn describe(
     }
     // The daemon's own tag becomes a field. That of an offline member may be long out of date.
     let health = m.tags.remove(tag::HEALTH).filter(|_| m.state.is_online());
-    // A member that is known only from the members file doesn't count as unverified once a peer is connected,
-    // because that peer would have reported the member alive.
-    let unverified = m.unverified && (m.heard.is_some() || connections.is_empty());
+    let unverified = is_unverified(node, &m);
     let (via, relay) = match node.membership().route(&m.id) {
         None => (None, None),
         Some(Route::Local | Route::Internet) => (Some(Via::Direct), None),
@@ -206,6 +204,13 @@ pub(super) fn describe(
         suspected_by: m.suspected_by.iter().map(|id| reporter.name(id)).collect(),
         down_in_ms: m.down_in.map(|d| d.as_millis() as u64),
     }
+}
+
+/// Whether a member is suspect or down although no other member has confirmed that.
+pub(crate) fn is_unverified(node: &Node, member: &membership::Member) -> bool {
+    // A member that is known only from the members file doesn't count as unverified once a peer is connected,
+    // because that peer would have reported the member alive.
+    member.unverified && (member.heard.is_some() || node.membership().connected().next().is_none())
 }
 
 /// Returns the address of the member's connection, or else the first of `announced`.

@@ -32,6 +32,10 @@ fn finding(member: Option<&str>, host: &HostAddress, answer: Result<Vec<Address>
         Ok(addresses) => {
             Finding::good("dns", format!("{subject} resolves to {}", format_sockets(&addresses)))
         }
+        // A slow link delays the resolver too.
+        Err(why @ (LookupError::TimedOut | LookupError::Busy)) => {
+            Finding::unknown("dns", format!("{subject} was not checked: {why}"))
+        }
         Err(why) => {
             let place = member.map(|member| format!(" on {member}")).unwrap_or_default();
             Finding::warning(
@@ -41,5 +45,19 @@ fn finding(member: Option<&str>, host: &HostAddress, answer: Result<Vec<Address>
             )
             .hint(format!("correct the name{place}: chinwag config set announce NAME"))
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use chinwag_api::CheckStatus;
+
+    #[test]
+    fn only_an_answer_of_the_resolver_shows_that_a_name_is_wrong() {
+        let host = HostAddress { name: "home.example.org".parse().unwrap(), port: 7171 };
+        let status = |why| finding(Some("ada"), &host, Err(why)).status;
+        assert_eq!(status(LookupError::Failed("no such name".into())), CheckStatus::Warning);
+        assert_eq!([LookupError::TimedOut, LookupError::Busy].map(status), [CheckStatus::Unknown; 2]);
     }
 }

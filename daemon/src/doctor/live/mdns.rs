@@ -50,7 +50,11 @@ fn examine_interface(link: &LinkStatus) -> Finding {
         );
     }
     match others {
-        0 => Finding::good("multicast", format!("works on {ip}; no other member has been heard there")),
+        0 if *sent == 0 => Finding::unknown("multicast", format!("nothing has been sent on {ip} yet")),
+        0 => Finding::good(
+            "multicast",
+            format!("this machine hears itself on {ip}; no other member has been heard there"),
+        ),
         _ => Finding::good(
             "multicast",
             format!("works on {ip}; {others} announcements of other members were heard"),
@@ -88,7 +92,7 @@ mod tests {
         ]);
         assert_eq!(
             statuses(true, &all),
-            [CheckStatus::Good, CheckStatus::Warning, CheckStatus::Warning, CheckStatus::Good]
+            [CheckStatus::Good, CheckStatus::Warning, CheckStatus::Warning, CheckStatus::Unknown]
         );
         assert_eq!(statuses(false, &all), [CheckStatus::Unknown]);
         assert_eq!(statuses(true, &MdnsStatus::default()), [CheckStatus::Unknown]);

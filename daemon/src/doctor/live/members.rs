@@ -6,7 +6,7 @@ use crate::ops::join::format_sockets;
 use crate::ops::members::OFFLINE_PROBLEM;
 use chinwag_api::{CheckStatus, Finding, Problem, on_member};
 use chinwag_base::address::Transport;
-use chinwag_base::{Address, NodeId};
+use chinwag_base::{Address, MemberState, NodeId};
 use std::collections::BTreeMap;
 
 /// The consecutive anti-entropy timeouts with one peer from which the doctor reports that peer.
@@ -33,31 +33,44 @@ pub(super) fn health_tag_finding(peer: &Peer) -> Option<Finding> {
 }
 
 /// Counts the online members if some are offline, and the writes that exist on this machine alone.
-pub(super) fn online_count_finding(online: u64, all: u64, unreplicated: u64) -> Option<Finding> {
-    let counted = format!("{online} of {all} members online");
+/// `online` is `None` while this machine is offline.
+pub(super) fn online_count_finding(online: Option<u64>, all: u64, unreplicated: u64) -> Option<Finding> {
+    let counted = match online {
+        Some(online) if online >= all => return None,
+        Some(online) => format!("{online} of {all} members online"),
+        None => "it is not known which members are online".to_owned(),
+    };
     let writes = if unreplicated == 1 { "write" } else { "writes" };
-    (online < all).then(|| match unreplicated {
-        0 => Finding::good("online", counted),
-        _ => Finding::info(
-            "online",
-            format!("{counted}; {unreplicated} {writes} may be only on this machine"),
-            "start another member, which then receives a copy",
-        ),
+    let unreplicated_message = format!("{counted}; {unreplicated} {writes} may be only on this machine");
+    Some(match (online, unreplicated) {
+        (Some(_), 0) => Finding::good("online", counted),
+        (Some(_), _) => {
+            Finding::info("online", unreplicated_message, "start another member, which then receives a copy")
+        }
+        (None, 0) => Finding::unknown("online", counted),
+        (None, _) => Finding::new("online", CheckStatus::Info, unreplicated_message),
     })
 }
 
-/// Lists the members that are down.
-pub(super) fn down_members_finding(peers: &[Peer]) -> Option<Finding> {
-    let names: Vec<&str> = peers.iter().filter(|peer| peer.is_down).map(|peer| peer.name.as_str()).collect();
-    let named = &names[..names.len().min(LISTED_PEERS_MAX)];
-    let message = match (named, names.len() - named.len()) {
-        ([], _) => return None,
-        ([one], _) => format!("{one} is down"),
-        (_, 0) => format!("{} are down", named.join(", ")),
-        (_, more) => format!("{} and {more} more are down", named.join(", ")),
+/// Lists the members that are down, and apart from them those that only this machine has found silent.
+pub(super) fn down_members_findings(peers: &[Peer]) -> impl Iterator<Item = Finding> {
+    let finding = move |(is_unverified, singular, plural): (bool, &str, &str)| {
+        let down = peers.iter().filter(|peer| peer.state == MemberState::Down);
+        let down = down.filter(|peer| peer.is_unverified == is_unverified);
+        let names: Vec<&str> = down.map(|peer| peer.name.as_str()).collect();
+        let named = &names[..names.len().min(LISTED_PEERS_MAX)];
+        let message = match (named, names.len() - named.len()) {
+            ([], _) => return None,
+            ([one], _) => format!("{one} {singular}"),
+            (_, 0) => format!("{} {plural}", named.join(", ")),
+            (_, more) => format!("{} and {more} more {plural}", named.join(", ")),
+        };
+        let finding = Finding::new("down", CheckStatus::Info, message);
+        Some(named.iter().fold(finding, |finding, name| finding.hint(format!("chinwag explain {name}"))))
     };
-    let finding = Finding::new("down", CheckStatus::Info, message);
-    Some(named.iter().fold(finding, |finding, name| finding.hint(format!("chinwag explain {name}"))))
+    [(false, "is down", "are down"), (true, "does not answer", "do not answer")]
+        .into_iter()
+        .filter_map(finding)
 }
 
 /// Counts the connections by transport, or explains why there is none.
@@ -66,8 +79,9 @@ pub(super) fn connections_finding(peers: &[Peer], gauges: &Gauges) -> Finding {
         return Finding::unknown("members", "there is no other member yet").hint("chinwag invite");
     }
     let connections = &gauges.connections;
-    if connections.is_empty() && peers.iter().all(|peer| peer.is_stopped) {
-        let message = "all other members are shut down, so new writes are only on this machine";
+    if connections.is_empty() && peers.iter().all(|peer| peer.state == MemberState::Stopped) {
+        let message =
+            "all other members were shut down when last heard of, so new writes are only on this machine";
         return Finding::info("members", message, on_member("one of them", "chinwag up"));
     }
     if connections.is_empty() {
@@ -100,18 +114,17 @@ pub(super) fn connections_finding(peers: &[Peer], gauges: &Gauges) -> Finding {
 }
 
 /// Lists the connected members that acknowledge probes, but whose anti-entropy exchanges keep timing out.
-pub(super) fn stuck_exchanges(gauges: &Gauges, names: &BTreeMap<NodeId, String>) -> Option<Finding> {
-    let stuck = gauges.stuck_exchanges.iter();
-    let stuck: Vec<String> = stuck
-        .filter(|(peer, count)| **count >= EXCHANGE_TIMEOUTS_MIN && gauges.connections.contains_key(peer))
-        .map(|(peer, count)| {
-            let name = names.get(peer).cloned().unwrap_or_else(|| peer.short());
-            format!("{name} ({count} exchanges in a row timed out)")
-        })
-        .take(LISTED_PEERS_MAX)
-        .collect();
+pub(super) fn stuck_exchanges(peers: &[Peer], gauges: &Gauges) -> Option<Finding> {
+    let describe = |peer: &Peer| {
+        let count = gauges.stuck_exchanges.get(&peer.id).filter(|count| **count >= EXCHANGE_TIMEOUTS_MIN)?;
+        Some(format!("{} ({count} in a row)", peer.name))
+    };
+    // The exchanges with a laptop that has just been closed time out too.
+    let answering = peers.iter().filter(|peer| peer.state == MemberState::Alive);
+    let connected = answering.filter(|peer| gauges.connections.contains_key(&peer.id));
+    let stuck: Vec<String> = connected.filter_map(describe).take(LISTED_PEERS_MAX).collect();
     (!stuck.is_empty()).then(|| {
-        let message = format!("connected, but no state arrives from {}", stuck.join(", "));
+        let message = format!("connected, but comparisons of the state time out with {}", stuck.join(", "));
         let hint = "`chinwag doctor` there: a slow disk, a busy machine or a network that drops packets";
         Finding::warning("state", message, hint)
     })
@@ -129,34 +142,51 @@ pub(super) fn fork_findings(gauges: &Gauges, names: &BTreeMap<NodeId, String>) -
 #[cfg(test)]
 mod tests {
     use super::*;
+    use chinwag_membership::Route;
+    use chinwag_net::transport::Path;
 
     #[test]
     fn the_count_of_online_members_names_unreplicated_writes() {
-        assert_eq!(online_count_finding(3, 3, 5), None);
-        assert_eq!(online_count_finding(1, 3, 0), Some(Finding::good("online", "1 of 3 members online")));
-        let alone = online_count_finding(1, 3, 1).unwrap();
+        assert_eq!(online_count_finding(Some(3), 3, 5), None);
+        assert_eq!(
+            online_count_finding(Some(1), 3, 0),
+            Some(Finding::good("online", "1 of 3 members online"))
+        );
+        let alone = online_count_finding(Some(1), 3, 1).unwrap();
         assert_eq!(alone.status, CheckStatus::Info);
         assert_eq!(alone.message, "1 of 3 members online; 1 write may be only on this machine");
+        assert_eq!(online_count_finding(None, 3, 0).unwrap().status, CheckStatus::Unknown);
     }
 
     #[test]
     fn down_members_are_named() {
-        let peer = |name: &str, is_down| Peer {
-            is_stopped: false,
-            id: NodeId::from_bytes([3; 32]),
-            name: name.into(),
-            is_down,
-            addresses: Vec::new(),
-            health: None,
-        };
-        assert_eq!(down_members_finding(&[peer("ada", false)]), None);
-        let one = Finding::info("down", "cy is down", "chinwag explain cy");
-        assert_eq!(down_members_finding(&[peer("ada", false), peer("cy", true)]), Some(one));
-        let many = down_members_finding(&["a", "b", "c", "d", "e"].map(|name| peer(name, true))).unwrap();
+        let findings = |peers: &[Peer]| Vec::from_iter(down_members_findings(peers));
+        let down = |name: &str| Peer::example(name, MemberState::Down);
+        assert_eq!(findings(&[Peer::example("ada", MemberState::Alive)]), []);
+        assert_eq!(
+            findings(&[Peer { is_unverified: true, ..down("bob") }, down("cy")]),
+            [
+                Finding::info("down", "cy is down", "chinwag explain cy"),
+                Finding::info("down", "bob does not answer", "chinwag explain bob")
+            ]
+        );
+        let many = &findings(&["a", "b", "c", "d", "e"].map(down))[0];
         assert_eq!(
             (many.message.as_str(), many.tries.len()),
             ("a, b, c and 2 more are down", LISTED_PEERS_MAX)
         );
+    }
+
+    #[test]
+    fn timeouts_of_exchanges_are_reported_only_for_a_member_that_answers_pings() {
+        let mut bob = Peer::example("bob", MemberState::Alive);
+        let mut gauges = Gauges::default();
+        gauges.connections.insert(bob.id, Path { route: Route::Local, address: None, dialled: true });
+        gauges.stuck_exchanges.insert(bob.id, 2);
+        let finding = stuck_exchanges(std::slice::from_ref(&bob), &gauges).unwrap();
+        assert!(finding.message.ends_with("bob (2 in a row)"), "{finding:?}");
+        bob.state = MemberState::Suspect;
+        assert_eq!(stuck_exchanges(&[bob], &gauges), None);
     }
 
     #[test]

@@ -6,7 +6,7 @@ use crate::engine::gauges::Gauges;
 use chinwag_api::{Finding, human, on_member};
 use chinwag_base::address::Transport;
 use chinwag_base::limits::ADDRESSES_MAX;
-use chinwag_base::{Address, NodeId};
+use chinwag_base::{Address, MemberState, NodeId};
 use chinwag_os::hints;
 use futures::future::join_all;
 use std::collections::{BTreeMap, BTreeSet};
@@ -20,6 +20,8 @@ use tokio::time::timeout;
 const PROBED_PEERS_MAX: usize = 8;
 /// Timeout for a connection from this machine to itself.
 const CONNECT_TIMEOUT: Duration = Duration::from_millis(700);
+/// A peer with a longer round trip isn't probed, because `chinwag doctor` would time out first.
+const PROBED_ROUND_TRIP_MAX: Duration = Duration::from_secs(1);
 
 /// Connects to each listen address from this machine.
 pub(super) async fn listener_findings(addresses: &[Address]) -> Vec<Finding> {
@@ -42,7 +44,7 @@ pub(super) async fn listener_findings(addresses: &[Address]) -> Vec<Finding> {
         true => Finding::good("listen", format!("{} answer on this machine", sockets.join(", "))),
         false => Finding::bad(
             "listen",
-            format!("{} accept no connections, not even from this machine", closed.join(", ")),
+            format!("{} gave no answer to a connection from this machine", closed.join(", ")),
             format!("check the packet filter of this machine: {}", hints::SHOW_FIREWALL),
         ),
     }]
@@ -53,7 +55,7 @@ async fn accepts_connections(address: &Address) -> bool {
         Transport::Tcp => {
             matches!(timeout(CONNECT_TIMEOUT, TcpStream::connect(address.socket)).await, Ok(Ok(_)))
         }
-        Transport::Quic => matches!(quic::probe(address.socket).await, Ok(Some(_))),
+        Transport::Quic => matches!(quic::probe(address.socket, Duration::ZERO).await, Ok(Some(_))),
     }
 }
 
@@ -74,7 +76,8 @@ pub(super) fn local_network_finding() -> Option<Finding> {
     Some(Finding::unknown("privacy", message).hint(hints::ALLOW_LOCAL_NETWORK?))
 }
 
-/// Looks for an inbound connection from another machine, the only proof that the port is reachable.
+/// Looks for an inbound connection from another machine, the only sign that the port is reachable. It proves
+/// nothing about other machines, because a firewall may have let it in as the answer to a dial.
 pub(super) fn inbound_connection_finding(
     addresses: &[Address],
     gauges: &Gauges,
@@ -85,12 +88,12 @@ pub(super) fn inbound_connection_finding(
     let mut inbound = inbound.filter_map(|(id, path)| Some((id, path.address?.socket.ip())));
     if let Some((id, ip)) = inbound.find(|(_, ip)| !is_local(*ip)) {
         let name = names.get(id).cloned().unwrap_or_else(|| id.short());
-        return Finding::good("port", format!("other machines can connect: {name} did from {ip}"));
+        return Finding::good("port", format!("{name} has connected to this machine from {ip}"));
     }
     if addresses.iter().all(Address::is_loopback) {
         return Finding::unknown("port", "it listens on no address that other machines can connect to");
     }
-    let message = "not checked: no other machine has connected to this one lately";
+    let message = "not checked: no other machine has dialled one of the direct connections";
     Finding::unknown("port", message)
         .hint(on_member("a member that shows this one as down", "chinwag doctor"))
 }
@@ -99,8 +102,8 @@ pub(super) fn inbound_connection_finding(
 pub(super) async fn udp_findings(peers: &[Peer], gauges: &Gauges) -> Vec<Finding> {
     let targets: Vec<(&Peer, Address, SocketAddr)> = peers
         .iter()
-        // The connection to a killed process can outlive it for some seconds.
-        .filter(|peer| !peer.is_down && !peer.is_stopped)
+        // The connection to a killed process, or to a closed laptop, outlives it for some seconds.
+        .filter(|peer| peer.state == MemberState::Alive && peer.rtt <= Some(PROBED_ROUND_TRIP_MAX))
         .filter_map(|peer| {
             let connected = gauges.connections.get(&peer.id)?.address?;
             // A NAT drops the probe, because its source port differs from the connection's.
@@ -112,26 +115,32 @@ pub(super) async fn udp_findings(peers: &[Peer], gauges: &Gauges) -> Vec<Finding
         .take(PROBED_PEERS_MAX)
         .collect();
     if targets.is_empty() {
-        return vec![Finding::unknown("udp", "not checked: no connected member has an open QUIC port")];
+        let message = "not checked: no connected member has an open QUIC port and answers within a second";
+        return vec![Finding::unknown("udp", message)];
     }
-    let answers = join_all(targets.iter().map(|(_, _, to)| quic::probe(*to))).await;
+    let probes = targets.iter().map(|(peer, _, to)| quic::probe(*to, peer.rtt.unwrap_or_default()));
+    let answers = join_all(probes).await;
     let mut reached = Vec::new();
     let mut findings = Vec::new();
     for ((peer, connected, to), answer) in targets.iter().zip(answers) {
         let name = &peer.name;
-        let why = match answer {
+        let result = match answer {
             Ok(Some(rtt)) => {
                 reached.push((name.as_str(), *to, rtt));
                 continue;
             }
-            Ok(None) => "does not answer".to_owned(),
-            Err(error) => format!("cannot be reached ({error})"),
+            // The connection shows that UDP works. A firewall that admits only answers drops the probe.
+            _ if connected.transport == Transport::Quic => {
+                findings.push(Finding::good("udp", format!("{name} is connected by QUIC")));
+                continue;
+            }
+            Ok(None) => "gave no answer".to_owned(),
+            Err(error) => format!("could not be probed ({error})"),
         };
-        let transport = if connected.transport == Transport::Tcp { "TCP" } else { "QUIC" };
-        findings.push(Finding::warning(
+        findings.push(Finding::info(
             "udp",
-            format!("{name} {why} over UDP at {to}, and is connected by {transport}"),
-            format!("allow UDP port {} in the packet filters of both machines", to.port()),
+            format!("{name} is connected by TCP; its UDP port {to} {result}"),
+            format!("for QUIC, allow UDP port {} in the packet filters of both machines", to.port()),
         ));
     }
     if let Some((.., slowest)) = reached.iter().max_by_key(|(.., rtt)| *rtt) {
@@ -147,7 +156,8 @@ pub(super) async fn udp_findings(peers: &[Peer], gauges: &Gauges) -> Vec<Finding
 
 /// Finds MTU black holes. The finding needs no action, because chinwag's own packets are small enough.
 async fn large_packets_finding(reached: &[(&str, SocketAddr, Duration)]) -> Option<Finding> {
-    let answers = join_all(reached.iter().map(|(_, to, _)| quic::probe_full_size(*to))).await;
+    let reached: Vec<_> = reached.iter().filter(|(.., rtt)| *rtt <= PROBED_ROUND_TRIP_MAX).collect();
+    let answers = join_all(reached.iter().map(|(_, to, rtt)| quic::probe_full_size(*to, *rtt))).await;
     let lost = reached.iter().zip(answers).filter(|(_, answer)| matches!(answer, Ok(None)));
     let names: Vec<&str> = lost.map(|((name, ..), _)| *name).collect();
     (!names.is_empty()).then(|| {
@@ -171,6 +181,30 @@ fn quic_port(peer: &Peer, connected: &Address) -> Option<SocketAddr> {
 mod tests {
     use super::*;
     use chinwag_api::CheckStatus;
+    use chinwag_membership::Route;
+    use chinwag_net::transport::Path;
+
+    #[tokio::test]
+    async fn an_unanswered_probe_is_no_fault_of_a_connection_that_works() {
+        let closed = std::net::UdpSocket::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
+        for (transport, state, rtt_ms, expected) in [
+            (Transport::Quic, MemberState::Alive, 1, CheckStatus::Good),
+            (Transport::Tcp, MemberState::Alive, 1, CheckStatus::Info),
+            (Transport::Tcp, MemberState::Alive, 3_000, CheckStatus::Unknown),
+            (Transport::Tcp, MemberState::Suspect, 1, CheckStatus::Unknown),
+        ] {
+            let bob = Peer {
+                addresses: vec![Address::new(Transport::Quic, closed)],
+                rtt: Some(Duration::from_millis(rtt_ms)),
+                ..Peer::example("bob", state)
+            };
+            let address = Some(Address::new(transport, closed));
+            let mut gauges = Gauges::default();
+            gauges.connections.insert(bob.id, Path { route: Route::Local, address, dialled: true });
+            let findings = udp_findings(&[bob], &gauges).await;
+            assert!(matches!(&findings[..], [one] if one.status == expected), "{findings:?}");
+        }
+    }
 
     #[tokio::test]
     async fn a_closed_listen_port_is_reported() {

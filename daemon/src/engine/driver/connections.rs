@@ -170,6 +170,8 @@ impl Connections {
     fn on_path(&mut self, peer: NodeId, path: Path) -> Input {
         let source = path.address.and_then(|to| chinwag_net::transport::source_for(to.socket.ip()));
         lock(&self.gauges).connections.insert(peer, path);
+        // The timeouts of an earlier connection say nothing about this one.
+        lock(&self.gauges).stuck_exchanges.remove(&peer);
         self.reroutes.on_path(peer, path);
         if path.route == Route::Internet && !path.dialled {
             lock(&self.external_addresses).record_inbound_connection();
