@@ -17,6 +17,10 @@ pub struct Reach {
     /// The members that were not asked, because they are down or stopped.
     #[serde(default)]
     pub down: Vec<ReachMember>,
+    /// The live members whose round trip from this daemon is too long for the test. Their silence during it
+    /// proves nothing, so it is in neither `missing` nor an answer's `unreachable`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub slow: Vec<ReachMember>,
 }
 
 /// The answer of one member.
@@ -65,9 +69,9 @@ pub struct UnreachableMember {
 #[serde(rename_all = "snake_case")]
 #[non_exhaustive]
 pub enum ReachFailure {
-    /// The two members are connected, but no message arrives from the unreachable member.
+    /// The two members are connected, but no message of the unreachable member arrived during the test.
     Silent,
-    /// No connection to the unreachable member could be opened.
+    /// No connection to the unreachable member was opened during the test.
     Unconnected,
     /// The reporting member has declared the unreachable member down.
     Down,

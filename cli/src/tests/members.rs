@@ -341,6 +341,7 @@ async fn reach_lists_the_pairs_that_cannot_connect() {
         answers: vec![answer("alpha", 1, vec![]), answer("beta", 2, vec![])],
         missing: vec![],
         down: vec![],
+        slow: vec![],
     };
     let gone = |name: &str| ReachMember { name: name.into(), id: id(9), state: MemberState::Down };
     let alone = Reach { answers: vec![answer("alpha", 1, vec![])], down: vec![gone("eta")], ..well.clone() };
@@ -367,14 +368,24 @@ async fn reach_lists_the_pairs_that_cannot_connect() {
         ],
         missing: vec![ReachMember { name: "delta".into(), id: id(4), state: MemberState::Suspect }],
         down: (0..9).map(|n| gone(&format!("eta-{n}"))).collect(),
+        slow: vec![],
     };
-    let replies = Mutex::new(vec![ill.clone(), ill, alone, well]);
+    let far = ReachMember { name: "gamma".into(), id: id(3), state: MemberState::Alive };
+    let slow = Reach { slow: vec![far], ..well.clone() };
+    let mut partial = well.clone();
+    partial.answers[0].reachable = 0;
+    let replies = Mutex::new(vec![ill.clone(), ill, alone, partial, slow, well]);
     let env = TestEnv::with_daemon(move |request| {
         assert_eq!(request.path, "/v1/reach");
         FakeResponse::ok(&replies.lock().unwrap().pop().unwrap())
     });
-    let out = "2 of 2 members answered within 12 ms, and all reach each other.\n";
-    assert_eq!(env.chinwag(&["doctor", "--reach"]).await, output(0, out, ""));
+    for out in [
+        "2 of 2 members answered within 12 ms, and all reach each other.\n",
+        "2 of 3 members answered within 12 ms. A round trip to gamma takes too long for this test.\n",
+        "2 of 2 members answered within 12 ms, and each reaches those that it is connected to.\n",
+    ] {
+        assert_eq!(env.chinwag(&["doctor", "--reach"]).await, output(0, out, ""));
+    }
     assert_eq!(
         env.chinwag(&["doctor", "--reach"]).await,
         output(0, "There is no other member to ask. eta is offline and was not asked.\n", "")
@@ -382,12 +393,12 @@ async fn reach_lists_the_pairs_that_cannot_connect() {
     let out = "\
 3 of 13 members answered within 4.0 s. 9 members are offline and were not asked: eta-0 to eta-8.
 MEMBER  WHAT
-delta   no answer, suspect; 2 members do not reach it
+delta   no answer, suspect; 2 members did not hear it
 FROM   TO          WHAT
 gamma  be\\u{1b}ta  be\\u{1b}ta has declared gamma down
-…      be\\u{1b}ta  1,200 more members that it does not reach
-alpha  gamma       connected, but gamma receives nothing
-gamma  beta        no connection can be opened
+…      be\\u{1b}ta  1,200 more members that it did not hear
+alpha  gamma       connected, but gamma received nothing during the test
+gamma  beta        no connection opened during the test
 ";
     assert_eq!(env.chinwag(&["doctor", "--reach"]).await, output(1, out, ""));
     let json = env.chinwag(&["doctor", "--reach", "--json"]).await;

@@ -35,7 +35,9 @@ pub(super) async fn run(context: &mut Context, client: &Client) -> Result<Exit, 
 fn summary(reach: &Reach, exit: Exit) -> String {
     let answers = reach.answers.len();
     let after = human::duration_ms(reach.after_ms);
-    let all = answers + reach.missing.len() + reach.down.len();
+    let has_answered = |member: &&ReachMember| reach.answers.iter().any(|answer| answer.id == member.id);
+    let late = reach.slow.iter().filter(|member| !has_answered(member)).count();
+    let all = answers + late + reach.missing.len() + reach.down.len();
     let down: Vec<String> = reach.down.iter().map(|member| printable(&member.name).into_owned()).collect();
     let down = match down.as_slice() {
         [] => String::new(),
@@ -51,8 +53,19 @@ fn summary(reach: &Reach, exit: Exit) -> String {
     if all - reach.down.len() == 1 {
         return format!("There is no other member to ask.{down}");
     }
-    let well = if exit == Exit::Yes { ", and all reach each other" } else { "" };
-    format!("{answers} of {} answered within {after}{well}.{down}", count(all as u64, "member"))
+    // In a large overlay a member pings only some of the others.
+    let is_full_mesh = reach.answers.iter().all(|answer| answer.reachable as usize + 1 >= answers);
+    let slow: Vec<String> = reach.slow.iter().map(|member| printable(&member.name).into_owned()).collect();
+    let result = if !slow.is_empty() {
+        format!(". A round trip to {} takes too long for this test", text::names(&slow))
+    } else if exit != Exit::Yes {
+        String::new()
+    } else if is_full_mesh {
+        ", and all reach each other".to_owned()
+    } else {
+        ", and each reaches those that it is connected to".to_owned()
+    };
+    format!("{answers} of {} answered within {after}{result}.{down}", count(all as u64, "member"))
 }
 
 /// Returns a table row for each member that did not answer.
@@ -65,10 +78,10 @@ fn silent_member_rows(reach: &Reach) -> Vec<Vec<String>> {
         let state = if member.state == MemberState::Suspect { ", suspect" } else { "" };
         // In a large overlay only some members are connected to the silent member.
         let heard = match failing {
-            n if n == all => "; no member reaches it".to_owned(),
+            n if n == all => "; no member heard it".to_owned(),
             0 => "; no other member reports it as unreachable".to_owned(),
-            1 => "; 1 member does not reach it".to_owned(),
-            n => format!("; {n} members do not reach it"),
+            1 => "; 1 member did not hear it".to_owned(),
+            n => format!("; {n} members did not hear it"),
         };
         vec![printable(&member.name).into_owned(), format!("no answer{state}{heard}")]
     };
@@ -85,9 +98,11 @@ fn unreachable_pair_rows(reach: &Reach) -> Vec<Vec<String>> {
             let of = printable(&unreachable.name).into_owned();
             rows.push(match unreachable.why {
                 ReachFailure::Silent => {
-                    vec![of, by.clone(), format!("connected, but {by} receives nothing")]
+                    vec![of, by.clone(), format!("connected, but {by} received nothing during the test")]
                 }
-                ReachFailure::Unconnected => vec![by.clone(), of, "no connection can be opened".to_owned()],
+                ReachFailure::Unconnected => {
+                    vec![by.clone(), of, "no connection opened during the test".to_owned()]
+                }
                 ReachFailure::Down => vec![of.clone(), by.clone(), format!("{by} has declared {of} down")],
                 _ => {
                     vec![of, by.clone(), "unknown reason; is this program older than the daemon?".to_owned()]
@@ -95,7 +110,7 @@ fn unreachable_pair_rows(reach: &Reach) -> Vec<Vec<String>> {
             });
         }
         if answer.more > 0 {
-            let more = format!("{} more members that it does not reach", text::thousands(answer.more.into()));
+            let more = format!("{} more members that it did not hear", text::thousands(answer.more.into()));
             rows.push(vec!["…".to_owned(), by, more]);
         }
     }

@@ -182,7 +182,7 @@ fn key(canvas: &mut Canvas<'_>, model: &Model, cell: &Cell, first: usize, last: 
 pub(super) fn reach(canvas: &mut Canvas<'_>, model: &Model, first: usize, last: usize) {
     let asked = "Asking all members…";
     let Some(Detail::Reach(reach)) = detail_or_placeholder(canvas, model, first, asked) else { return };
-    let Reach { answers, missing, down, after_ms } = reach;
+    let Reach { answers, missing, down, slow, after_ms } = reach;
     let has_answered = |id| answers.iter().any(|answer| answer.id == id);
     let cannot_reach = |by: usize, to: usize| {
         answers[by].unreachable.iter().any(|unreachable| unreachable.id == answers[to].id)
@@ -203,6 +203,9 @@ pub(super) fn reach(canvas: &mut Canvas<'_>, model: &Model, first: usize, last: 
     };
     // The heading names one finding. Broken pairs come first, then members that do not answer.
     let heading = match (&pairs[..], missing.len()) {
+        ([], 0) if !slow.is_empty() => {
+            format!("A round trip to {} takes too long for this test.", names(slow))
+        }
         ([], 0) if answers.len() < 2 => "There is no other member to ask.".into(),
         ([], 0) if !down.is_empty() => {
             format!("{} of {} members reach each other.", answers.len(), answers.len() + down.len())

@@ -8,6 +8,9 @@ const MEMBERS_MAX = 24;
 
 const are = (names) => (names.length === 1 ? "is" : "are");
 
+/** The members whose round trip is too long for the test. */
+const slowNames = (reach) => (reach.slow ?? []).map((member) => member.name);
+
 /** Pairs of members that have answered, where the first does not hear the second. */
 function unreachablePairs(reach) {
   const answered = new Set(reach.answers.map((answer) => answer.name));
@@ -28,6 +31,8 @@ function conclusion(reach, broken) {
   }
   if (missing.length > 3) return `${missing.length} of ${all} members don't answer.`;
   if (missing.length) return `${list(missing)} ${missing.length === 1 ? "doesn't" : "don't"} answer.`;
+  const slow = slowNames(reach);
+  if (slow.length) return `A round trip to ${list(slow)} takes too long for this test.`;
   if (reach.answers.length === 1) return "There is no other member to ask.";
   return `${reach.down.length ? `${reach.answers.length} of ${all}` : "All"} members reach each other.`;
 }
@@ -48,6 +53,7 @@ function details(reach, broken) {
 /** The connectivity matrix: a row is the receiver, a column the sender. */
 function matrix(reach, broken) {
   const [silent, down] = [reach.missing, reach.down].map((members) => new Set(members.map((member) => member.name)));
+  const slow = new Set(slowNames(reach));
   const unheard = new Set(broken.map((pair) => pair.join(" ")));
   const faulty = new Set([...silent, ...down, ...broken.flat()]);
   let names = [...reach.answers, ...reach.missing, ...reach.down].map((member) => member.name);
@@ -58,6 +64,7 @@ function matrix(reach, broken) {
     for (const name of [a, b]) {
       if (down.has(name)) return ["none", "–", `${name} is down`];
       if (silent.has(name)) return ["none", "–", `${name} did not answer`];
+      if (slow.has(name)) return ["none", "–", `${name} is too slow for this test`];
     }
     return unheard.has(`${a} ${b}`) ? ["deaf", "no", `${a} doesn't hear ${b}`] : ["hears", "yes", `${a} hears ${b}`];
   };
