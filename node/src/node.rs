@@ -327,6 +327,9 @@ impl Node {
         if is_check {
             self.review_pins(now);
         }
+        if matches!(input, chinwag_dht::Input::Request { .. }) {
+            self.awaited_since.get_or_insert(now);
+        }
         self.dht.handle(now, input);
     }
 
@@ -359,6 +362,12 @@ impl Node {
         let awaited: BTreeSet<NodeId> = self.gossip.awaited_members().chain(writers).collect();
         for peer in awaited {
             self.membership.handle(now, chinwag_membership::Input::Awaited { peer, since });
+            self.awaited_since = Some(now);
+        }
+        // A connected owner may take long for a chunk, so the DHT's members are only dialled, and not probed.
+        let owners = Vec::from_iter(self.dht.awaited_members());
+        if !owners.is_empty() {
+            self.membership.handle(now, chinwag_membership::Input::Wanted(owners));
             self.awaited_since = Some(now);
         }
     }

@@ -48,7 +48,7 @@ pub(crate) async fn write(state: &State, request: DhtWrite) -> Result<DhtWritten
     let expires = expiry_after(request.ttl_ms)?;
     let routing =
         Routing::start(&engine, RecordKey::Cell(key.clone()), request.lookup, request.timeout_ms).await?;
-    let owners = Owners::of(&engine, RecordKey::Cell(key.clone())).await?;
+    let owners = Owners::for_write(&engine, RecordKey::Cell(key.clone()), request.wait).await?;
     let ask = RecordOp::Put { key, edit, expires, quorum: owners.quorum(request.wait, request.timeout_ms)? };
     let replies = ask_routed(&engine, ask, routing).await?;
     // Members may have returned, or gone offline, during the wait.
@@ -183,7 +183,7 @@ pub(crate) async fn put_blob(state: &State, bytes: &[u8], query: DhtBlobQuery) -
     let blob = chinwag_dht::Blob::from(bytes);
     let hash = blob.hash();
     let routing = Routing::start(&engine, RecordKey::Blob(hash), query.lookup, query.timeout_ms).await?;
-    let owners = Owners::of(&engine, RecordKey::Blob(hash)).await?;
+    let owners = Owners::for_write(&engine, RecordKey::Blob(hash), query.wait).await?;
     let quorum = owners.quorum_for_blob(query.wait, query.timeout_ms)?;
     let ask = RecordOp::PutBlob { bytes: blob, expires, quorum };
     let replies = ask_routed(&engine, ask, routing).await?;

@@ -23,7 +23,7 @@ fn world_with_an_absent_member() -> (World, NodeId, NodeId) {
 }
 
 fn write(wait: Wait, wait_until: Option<Moment>) -> Input {
-    let ops = vec![Op::set("note".parse().unwrap(), "hello")];
+    let ops = vec![set("note", "hello")];
     Gossip::Write { request: RequestId(1), ops, wait, wait_until }.into()
 }
 
@@ -61,4 +61,17 @@ fn a_wait_that_fails_at_once_dials_the_member_that_it_lacks() {
     world.run(Duration::from_millis(100));
     assert!(world.replies.contains_key(&(a, RequestId(1))));
     assert_eq!(world.failed_dials, [absent]);
+}
+
+#[test]
+fn a_put_dials_an_absent_owner_only_if_its_quorum_needs_that_owner() {
+    let all = chinwag_dht::Quorum::ALL.awaiting_offline(true);
+    for (quorum, expected) in [(Some(all), 6..=10), (None, 0..=4)] {
+        let (mut world, a, _) = world_with_an_absent_member();
+        let edit = chinwag_dht::Edit::Set(chinwag_base::Value::new("hello".as_bytes()).unwrap());
+        let op = chinwag_dht::RecordOp::Put { key: "note".parse().unwrap(), edit, expires: None, quorum };
+        world.input(a, Dht::Request { request: RequestId(1), op, until: world.now() + MINUTE });
+        world.run(MINUTE);
+        assert!(expected.contains(&world.failed_dials.len()), "{quorum:?}: {}", world.failed_dials.len());
+    }
 }

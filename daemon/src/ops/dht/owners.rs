@@ -3,7 +3,7 @@
 //! Only online members own records. But `all` and `majority` count offline members too, as they do for
 //! replicated keys, so that neither is met by a single machine that is cut off from the others.
 
-use crate::engine::Engine;
+use crate::engine::{Command, Engine};
 use chinwag_api::{Failure, Kind, Wait};
 use chinwag_dht::{Quorum, RecordKey};
 
@@ -27,6 +27,21 @@ impl Owners {
             Owners { online, full, offline }
         });
         Ok(owners.await?)
+    }
+
+    /// Like [`of`](Self::of), for a write. If its `wait` needs offline members, they are dialled: without a
+    /// timeout the write ends before any dial, but its repetition should find them.
+    pub(in crate::ops) async fn for_write(
+        engine: &Engine,
+        key: RecordKey,
+        wait: Option<Wait>,
+    ) -> Result<Self, Failure> {
+        let owners = Self::of(engine, key).await?;
+        if owners.needed(wait).is_some_and(|needed| needed > owners.online) {
+            let offline = engine.query(|node, _, _| node.dht().unavailable_members().collect()).await?;
+            engine.send(Command::Input(chinwag_membership::Input::Wanted(offline).into()))?;
+        }
+        Ok(owners)
     }
 
     pub(in crate::ops) fn full_count(&self) -> u64 {

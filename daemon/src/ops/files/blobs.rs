@@ -51,7 +51,9 @@ pub(super) async fn store(
     let key = RecordKey::Blob(blob.hash());
     let quorum = match query.wait {
         None => None,
-        wait => Owners::of(&engine, key.clone()).await?.quorum_for_blob(wait, query.timeout_ms)?,
+        wait => {
+            Owners::for_write(&engine, key.clone(), wait).await?.quorum_for_blob(wait, query.timeout_ms)?
+        }
     };
     let len = blob.len();
     let put = RecordOp::PutChunk { bytes: blob, pin, may_be_stored, quorum };
