@@ -85,11 +85,11 @@ pub(crate) fn isolation_problem(node: &Node, reporter: &Reporter, now: Moment) -
     let message = match (is_rejected, is_offline, missed) {
         (false, true, _) => format!("this machine seems to be offline: no member has answered for {silent}"),
         (false, false, 1) => {
-            format!("{name} has not answered for {silent}: it is down, or this machine is offline")
+            format!("{name} has not answered for at least {silent}: it is down, or this machine is offline")
         }
         (false, false, _) => {
             format!(
-                "{missed} members have not answered for {silent}: they are down, or this machine is offline"
+                "{missed} members have not answered for at least {silent}: they are down, or this machine is offline"
             )
         }
         (true, true, _) => format!(

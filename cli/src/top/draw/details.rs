@@ -207,6 +207,10 @@ pub(super) fn reach(canvas: &mut Canvas<'_>, model: &Model, first: usize, last: 
             format!("A round trip to {} takes too long for this test.", names(slow))
         }
         ([], 0) if answers.len() < 2 => "There is no other member to ask.".into(),
+        // In a large overlay a member pings only some of the others.
+        ([], 0) if answers.iter().any(|answer| answer.reachable as usize + 1 < answers.len()) => {
+            "Each member reaches those that it is connected to.".into()
+        }
         ([], 0) if !down.is_empty() => {
             format!("{} of {} members reach each other.", answers.len(), answers.len() + down.len())
         }

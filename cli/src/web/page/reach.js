@@ -34,6 +34,9 @@ function conclusion(reach, broken) {
   const slow = slowNames(reach);
   if (slow.length) return `A round trip to ${list(slow)} takes too long for this test.`;
   if (reach.answers.length === 1) return "There is no other member to ask.";
+  // In a large overlay a member pings only some of the others.
+  const isFullMesh = reach.answers.every((answer) => answer.reachable + 1 >= reach.answers.length);
+  if (!isFullMesh) return "Each member reaches those that it is connected to.";
   return `${reach.down.length ? `${reach.answers.length} of ${all}` : "All"} members reach each other.`;
 }
 
