@@ -28,7 +28,8 @@ pub struct Explanation {
     /// The member's recent silences. For the daemon itself, the times at which it has lost all peers at once.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub silences: Option<Silences>,
-    /// The times at which this daemon has lost all peers at once. They lengthen `down_after_ms` for all members.
+    /// The times at which this daemon has lost all peers at once. They lengthen `down_after_ms` for all
+    /// members.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub own_silences: Option<Silences>,
     /// This daemon's last dial of the member, if it has failed and the member hasn't connected since.
@@ -96,9 +97,9 @@ pub enum EvidenceKind {
     Broken,
     /// No connection to the member could be opened.
     NotReached {
-        /// The reason: `refused` (by its host), `rejected` (by its host, or by a captive portal or a firewall),
-        /// `timed_out`, `denied`, `busy`, `wrong_peer` (another node answered at its
-        /// address) or `other`.
+        /// The reason: `refused` (by its host), `rejected` (by its host, or by a captive portal or a
+        /// firewall), `timed_out`, `denied`, `busy`, `wrong_peer` (another node answered at its address) or
+        /// `other`.
         why: String,
     },
     /// Other members were asked for an indirect probe.

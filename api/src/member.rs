@@ -97,7 +97,8 @@ pub struct Member {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub release: Option<String>,
     /// The time that the member has been down or stopped while this daemon ran, summed over restarts, or a
-    /// peer's figure if this daemon has missed the beginning; absent if it is online. For the date, see `last_seen_unix_ms`.
+    /// peer's figure if this daemon has missed the beginning; absent if it is online. For the date, see
+    /// `last_seen_unix_ms`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub offline_ms: Option<u64>,
     /// A problem that the member reports about itself, such as `disk_full`.

@@ -489,8 +489,8 @@ impl Membership {
         }
         self.dialer.on_failed(&mut self.cx, &self.view, peer, &why);
         if !self.cx.is_connected(&peer) {
-            // After a waking, dials fail for lack of a route until the Wi-Fi is back. The member would then be
-            // shown as alive, by evidence from before the sleep.
+            // After a waking, dials fail for lack of a route until the Wi-Fi is back. The member would then
+            // be shown as alive, by evidence from before the sleep.
             if why != DialFailure::Other || !self.view.is_online(&peer) {
                 deadlines::end_connecting(&mut self.view, &peer);
             }

@@ -24,7 +24,8 @@ const LONG_ABSENCE_TURNS_MIN: u64 = 8;
 /// with it, and only the relay accepts dials.
 const PUBLIC_MEMBER_LEAD: Duration = Duration::from_secs(60);
 
-/// The time of the next dial of `peer`; `None` if it is online, or the offline member that keeps its back-off.
+/// The time of the next dial of `peer`; `None` if it is online, or the offline member that keeps its
+/// back-off.
 pub(super) fn next_turn(cx: &Context, view: &View, peer: &NodeId) -> Option<Moment> {
     let is_long = |offline: Duration| offline >= cx.config().long_absence;
     let mut absent: Vec<(NodeId, Duration)> =

@@ -4,7 +4,8 @@
 //! back-off from one second to one minute. Members that are down or stopped are dialled too, so a healed
 //! partition or a reopened laptop rejoins by itself, also if its own dials don't get through. After a minute
 //! they share a budget: see [`absent`].
-//! Dials for the failure detector and for a waiting client ignore the plan. First dials are paced: see [`pace`](super::pace).
+//! Dials for the failure detector and for a waiting client ignore the plan. First dials are paced: see
+//! [`pace`](super::pace).
 
 use crate::connect::absent;
 use crate::connect::connections::Route;
@@ -39,8 +40,8 @@ const DIAL_TIMEOUT: Duration = Duration::from_secs(10);
 const SEEDS_MAX: usize = 64;
 /// Concurrent dials for investigations and indirect probes, in addition to the limit for planned dials.
 const URGENT_DIALS_MAX: usize = INVESTIGATIONS_MAX;
-/// Lookups and clients start no dial while this many are running, so that the failure detector always has room
-/// for its own.
+/// Lookups and clients start no dial while this many are running, so that the failure detector always has
+/// room for its own.
 const ON_DEMAND_DIALS_MAX: usize = URGENT_DIALS_MAX / 2;
 /// A client causes no dial of a member within this time after its last one, because scripts repeat commands.
 const CLIENT_DIAL_INTERVAL: Duration = Duration::from_secs(10);

@@ -1,8 +1,8 @@
 //! Measures the silences from which [`phi`](super::phi) learns, and decides whose they are.
 //!
 //! A silence lasts from the probes that lead to a suspicion until the next sign of life, so members that
-//! don't observe the suspect learn too. When a laptop's Wi-Fi drops out, all its peers fall silent for it, and
-//! none of them is at fault. So each silence gets one owner, by what the other [`paths`] did meanwhile:
+//! don't observe the suspect learn too. When a laptop's Wi-Fi drops out, all its peers fall silent for it,
+//! and none of them is at fault. So each silence gets one owner, by what the other [`paths`] did meanwhile:
 //!
 //! | what happened | the owner | what learns from it |
 //! |---|---|---|

@@ -5,7 +5,8 @@
 //! [`crate::rumour`] has the rules; this file applies them.
 //!
 //! A record or a bare version is also a sign of life, because its sender *vouches* for the member: see
-//! [`Entry::is_vouched_for`]. All other records travel as [`Update::Offline`], which changes no member's state.
+//! [`Entry::is_vouched_for`]. All other records travel as [`Update::Offline`], which changes no member's
+//! state.
 
 use crate::connect::nat::has_new_public_address;
 use crate::context::{Context, Effect};
@@ -341,7 +342,8 @@ pub(crate) fn sign_of_life(cx: &mut Context, view: &mut View, id: NodeId) {
     }
 }
 
-/// Confirms a member that this node hasn't heard of since it started or woke up, because a peer vouches for it.
+/// Confirms a member that this node hasn't heard of since it started or woke up, because a peer vouches for
+/// it.
 fn confirm_by_peer(cx: &mut Context, view: &mut View, id: NodeId) {
     view.confirm(&id, cx.now());
     // After a sleep the member has kept its state, so only one that is known from disk comes online now.
