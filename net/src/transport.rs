@@ -39,6 +39,7 @@ mod host;
 mod inbox;
 mod links;
 mod listening;
+mod quic;
 mod redeem;
 mod relay;
 mod relay_stream;
@@ -51,6 +52,7 @@ mod tests;
 pub use clocks::{ClockOffset, PeerClocks};
 pub use event::{DialFailure, DisconnectReason, NetEvent, Path};
 pub use inbox::Inbox;
+pub use quic::wait_until_released;
 pub use redeem::{RedeemError, Redeemed, identify, redeem};
 
 pub use address::source_for;

@@ -36,6 +36,7 @@ mod eviction;
 mod failures;
 mod faults;
 mod files;
+mod first_connections;
 mod folders;
 mod full_disk;
 mod healing;

@@ -314,7 +314,9 @@ impl State {
     ) -> Result<T, Failure> {
         let mut slot = self.engine.write().await;
         slot.take().ok_or_else(stopping)?.stop(StopMode::Stop).await;
-        self.addresses.send_replace(Vec::new());
+        let listened = self.addresses.send_replace(Vec::new());
+        // Otherwise the new engine would find its port taken, and move to another one.
+        chinwag_net::transport::wait_until_released(&listened).await;
         let changed = self.with_data_dir(change).await;
         let failure = match self.start_engine(seed.filter(|_| changed.is_ok())).await {
             Ok(engine) => {

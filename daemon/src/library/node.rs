@@ -52,7 +52,7 @@ impl Node {
     /// The node stays a member, and can start again.
     pub async fn stop(self) {
         // If archiving fails after a client's leave request, the next start reports that the node has left.
-        let _ = self.handle.shut_down(StopMode::Stop).await;
+        let _ = self.shut_down().await;
     }
 
     /// Hands over the data that only this node has, leaves the overlay permanently, erases the node's key,
@@ -62,7 +62,15 @@ impl Node {
     /// If the handoff fails or doesn't finish within `timeout`. The node is stopped then, and still a member.
     pub async fn leave(self, timeout: Duration) -> Result<()> {
         let left = ops::leave::leave(self.state(), false, Some(timeout)).await.map(drop);
-        left.and(self.handle.shut_down(StopMode::Stop).await)
+        left.and(self.shut_down().await)
+    }
+
+    /// Stops the node and waits until its port is free, because the program may start another one there.
+    async fn shut_down(self) -> Result<()> {
+        let listened = self.state().addresses();
+        let stopped = self.handle.shut_down(StopMode::Stop).await;
+        chinwag_net::transport::wait_until_released(&listened).await;
+        stopped
     }
 
     /// Waits until the node fails, or until a client of [its API](Builder::serve_api) requests a stop.

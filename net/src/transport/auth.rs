@@ -15,7 +15,6 @@ use super::exchange::{self, Handshake, Outcome};
 use super::inbox::{EventSender, QueuedEvent};
 use super::{DIAL_MS_MAX, DialFailure, HANDSHAKE_MS_MAX, NetEvent};
 use chinwag_base::NodeId;
-use chinwag_base::address::Transport as Kind;
 use chinwag_base::limits::{
     ADMISSION_LINGER_MS, ADMISSION_MS_MAX, ADMISSIONS_MAX, CONNECTIONS_MAX, MEMBERS_MAX,
 };
@@ -23,7 +22,7 @@ use chinwag_os::{clock, lock};
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use libp2p::core::muxing::StreamMuxerBox;
-use libp2p::core::transport::{Boxed, DialOpts, ListenerId, PortUse, TransportError, TransportEvent};
+use libp2p::core::transport::{Boxed, DialOpts, ListenerId, TransportError, TransportEvent};
 use libp2p::{Multiaddr, PeerId, Transport};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::io;
@@ -304,13 +303,8 @@ impl Transport for AuthTransport {
     fn dial(
         &mut self,
         addr: Multiaddr,
-        mut opts: DialOpts,
+        opts: DialOpts,
     ) -> Result<Self::Dial, TransportError<AuthTransportError>> {
-        // A dial from the listening port opens a NAT for the peer's dial to that port. TCP always dials from
-        // a new port: two dials between the same ports would be one connection with two diallers and no
-        // listener.
-        let opens_nat = from_multiaddr(&addr).is_some_and(|to| to.transport == Kind::Quic && to.is_public());
-        opts.port_use = if opens_nat { PortUse::Reuse } else { PortUse::New };
         let base = Arc::downgrade(&self.base);
         let slot = self.shared.dial_plans.take(&addr);
         let shared = self.shared.clone();

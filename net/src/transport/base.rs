@@ -1,6 +1,7 @@
 //! The base transports: TCP, QUIC and relay circuits, encrypted and multiplexed, but without admission.
 
 use super::backpressure::{WithBackpressure, limit_unsent_bytes};
+use super::quic::Quic;
 use super::relay::Circuits;
 use super::segments::SmallSegmentTcp;
 use super::{HANDSHAKE_MS_MAX, NetworkError, QUIC_IDLE_MS_MAX, QUIC_KEEP_ALIVE_MS};
@@ -95,7 +96,7 @@ fn tcp_and_quic(
     config.max_concurrent_stream_limit = quic_streams_max as u32;
     config.max_stream_data = QUIC_STREAM_WINDOW_BYTES;
     config.max_connection_data = QUIC_CONNECTION_WINDOW_BYTES;
-    let quic = quic::tokio::Transport::new(config)
+    let quic = Quic::new(config)
         .map_err(|error| IoErrorAsSource(quic_to_io_error(error)))
         .map(|(peer, muxer), _| (peer, StreamMuxerBox::new(muxer)));
     Ok(tcp.or_transport(quic).map(|either, _| either.into_inner()).boxed())

@@ -326,3 +326,14 @@ async fn a_tcp_reset_fails_the_dial_without_waiting_for_quic() {
     let why = DialFailure::Reset;
     assert_eq!(node.next().await, NetEvent::DialFailed { peer: key(2).id(), why });
 }
+
+#[tokio::test]
+async fn a_quic_port_is_free_again_once_its_connections_have_drained() {
+    let [_, quic] = both_transports(fixed_port());
+    let mut a = Node::start(1, &[&quic]).await;
+    let mut b = Node::start(2, &[]).await;
+    connect(&mut b, &mut a).await;
+    a.network.shutdown().await;
+    crate::transport::wait_until_released(&a.addresses).await;
+    assert_eq!(Node::start(1, &[&quic]).await.addresses, a.addresses);
+}

@@ -1,0 +1,88 @@
+//! First connections succeed where lasting ones survive. Skipped without root.
+
+use crate::lan::Lan;
+use chinwag_harness::settings::has_programs;
+use chinwag_harness::{Daemon, TestEnv, ensure, eventually_with_timeout, wait_converged};
+use std::time::Duration;
+
+const PATIENCE: Duration = Duration::from_secs(90);
+/// The usual firewall of a laptop, which admits only answers and mDNS.
+const FIREWALL: &str = "nft table inet laptop {
+    chain arriving {
+        type filter hook input priority filter; policy drop;
+        iif lo accept; ct state established,related accept; udp dport 5353 accept;
+    };
+}";
+
+/// A switch whose machine `n` has only the address 192.168.77.`n + 1`.
+fn home_network(machines: usize) -> Option<Lan> {
+    let lan = Lan::new(machines)?;
+    for (n, machine) in lan.machines.iter().enumerate() {
+        machine.run("ip -6 addr flush dev eth0").unwrap();
+        lan.address(n, &format!("192.168.77.{}/24", n + 1));
+        machine.run("ip route add default dev eth0").unwrap();
+    }
+    Some(lan)
+}
+
+async fn wait_for_connection(daemon: &Daemon, peer: &str) {
+    eventually_with_timeout(PATIENCE, &format!("{} is connected to {peer}", daemon.name), async || {
+        let member = daemon.member(peer).await.ok_or("no such member")?;
+        ensure(member.via.is_some(), || format!("{member:?}"))
+    })
+    .await;
+}
+
+/// Two laptops that have joined, switched on their firewalls, and started again.
+struct FirewalledLaptops {
+    ada: Daemon,
+    bob: Daemon,
+    /// One for each laptop, so that they share no runtime directory.
+    envs: [TestEnv; 2],
+    _lan: Lan,
+}
+
+impl FirewalledLaptops {
+    /// In the `--listen` addresses, `N` stands for the laptop's number. 10.8.`N`.1 leads to no other machine.
+    async fn start(listen: &[&str]) -> Option<Self> {
+        let lan = home_network(2).filter(|_| has_programs(&["nft"]))?;
+        let envs = [TestEnv::new(), TestEnv::new()];
+        let start = async |n: usize, name: &str, first_start_flags: &[&str]| {
+            lan.machines[n].run(&format!("ip addr add 10.8.{}.1/32 dev lo", n + 1)).unwrap();
+            let own = listen.iter().map(|at| format!("--listen={}", at.replace('N', &(n + 1).to_string())));
+            let flags: Vec<String> = own.chain(["--port-mapping=off".to_owned()]).collect();
+            let flags: Vec<&str> = flags.iter().map(String::as_str).collect();
+            envs[n].start_under(&lan.command_prefix(n), name, &flags, first_start_flags).await
+        };
+        let mut ada = start(0, "ada", &["--init", "home"]).await;
+        let mut bob = start(1, "bob", &["--join", &ada.invite().await]).await;
+        wait_converged(&[&ada, &bob]).await;
+        for laptop in [&mut bob, &mut ada] {
+            laptop.terminate();
+            laptop.wait_exit().await;
+        }
+        lan.machines.iter().for_each(|machine| machine.run(FIREWALL).unwrap());
+        ada.restart().await;
+        bob.restart().await;
+        Some(FirewalledLaptops { ada, bob, envs, _lan: lan })
+    }
+
+    async fn assert_connected(&self) {
+        wait_for_connection(&self.ada, "bob").await;
+        self.envs[1].run("set note hello --wait all --timeout 50s").await.exits(0);
+    }
+}
+
+#[tokio::test]
+async fn two_laptops_whose_firewalls_admit_only_answers_connect() {
+    let Some(laptops) = FirewalledLaptops::start(&[]).await else { return };
+    laptops.assert_connected().await;
+}
+
+#[tokio::test]
+async fn firewalled_laptops_with_several_listen_addresses_connect() {
+    let listen =
+        ["127.0.0.1:7171", "10.8.N.1:7171", "10.8.N.1:7172", "192.168.77.N:7171", "192.168.77.N:7172"];
+    let Some(laptops) = FirewalledLaptops::start(&listen).await else { return };
+    laptops.assert_connected().await;
+}
