@@ -218,7 +218,10 @@ impl Client {
     /// # Errors
     /// `has_overlay`, an `invite_*`, or a transport error.
     pub async fn join(&self, request: &JoinRequest) -> Result<JoinReply, Failure> {
-        self.post(paths::JOIN, request, self.timeout_for(request.timeout_ms)).await
+        // The request's timeout is for reaching the inviter. Then the daemon connects and waits for the keys.
+        const SYNC_TIMEOUT: Duration = Duration::from_secs(60);
+        self.post(paths::JOIN, request, self.timeout_for(request.timeout_ms).saturating_add(SYNC_TIMEOUT))
+            .await
     }
 
     /// Makes the daemon hand over its data to other members, leave the overlay and exit; the daemon replies

@@ -33,6 +33,7 @@ mod connection_manager;
 mod dialling;
 mod event;
 pub mod exchange;
+mod first_answer;
 pub mod frame;
 mod handler;
 mod host;
@@ -81,12 +82,13 @@ use tokio::sync::{Semaphore, mpsc, oneshot};
 const LISTEN_MS_MAX: u64 = 3_000;
 /// Timeout for the encryption handshake of an incoming connection, before admission.
 const HANDSHAKE_MS_MAX: u64 = 5_000;
-/// Timeout for dialling one address, including admission.
-const DIAL_MS_MAX: u64 = 5_000;
+/// Timeout for the first answer of a dialled host, and then for that of its process. A dial that has both
+/// goes on for up to [`DIAL_MS_MAX`](chinwag_base::limits::DIAL_MS_MAX).
+const ANSWER_MS_MAX: u64 = 5_000;
 /// The delay between dials to different addresses of one peer.
 const DIAL_STAGGER_MS: u64 = 250;
-/// Timeout for opening the lanes of an admitted connection.
-const OPEN_LANES_MS_MAX: u64 = 5_000;
+/// Timeout for opening the lanes of an admitted connection, the last part of a dial.
+const OPEN_LANES_MS_MAX: u64 = 10_000;
 /// Delay before a replaced connection closes, so that the other end can finish opening the new one.
 const RETIRE_DELAY_MS: u64 = 1_000;
 /// Timeout for a retired (replaced) connection to deliver its last frames: a few megabytes on a slow line.
@@ -94,7 +96,7 @@ const DRAIN_MS_MAX: u64 = 30_000;
 /// Timeout for a graceful close: queued frames are written, and the peer reads them and closes.
 const CLOSE_MS_MAX: u64 = 500;
 /// Connections established within this time of each other count as dialled at the same time.
-const SIMULTANEOUS_DIAL_WINDOW_MS: u64 = 2 * DIAL_MS_MAX;
+const SIMULTANEOUS_DIAL_WINDOW_MS: u64 = 2 * ANSWER_MS_MAX;
 /// QUIC's idle timeout. QUIC reports no resets, so the timeout must not be much longer than SWIM's suspicion
 /// timeout.
 const QUIC_IDLE_MS_MAX: u32 = 8_000;

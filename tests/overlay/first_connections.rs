@@ -1,8 +1,9 @@
 //! First connections succeed where lasting ones survive. Skipped without root.
 
+use crate::faults::net::{NAMES, Net};
 use crate::lan::Lan;
 use chinwag_harness::settings::has_programs;
-use chinwag_harness::{Daemon, TestEnv, ensure, eventually_with_timeout, wait_converged};
+use chinwag_harness::{Daemon, TestEnv, ensure, eventually_with_timeout, set, wait_converged};
 use std::time::Duration;
 
 const PATIENCE: Duration = Duration::from_secs(90);
@@ -85,4 +86,28 @@ async fn firewalled_laptops_with_several_listen_addresses_connect() {
         ["127.0.0.1:7171", "10.8.N.1:7171", "10.8.N.1:7172", "192.168.77.N:7171", "192.168.77.N:7172"];
     let Some(laptops) = FirewalledLaptops::start(&listen).await else { return };
     laptops.assert_connected().await;
+}
+
+#[tokio::test]
+#[ignore = "slow"]
+async fn members_join_and_connect_over_a_link_with_a_round_trip_of_three_seconds() {
+    let Some(net) = Net::new(1) else { return };
+    net.change_all(|link| link.delay = Duration::from_millis(1_500));
+    let inviter_env = TestEnv::new();
+    let inviter = net.start(&inviter_env, 0, &["--init", "home"]).await;
+    let joins_and_returns = async |machine: usize| {
+        let env = TestEnv::new();
+        let mut daemon = net.start(&env, machine, &[]).await;
+        env.run(&format!("join {}", inviter.invite().await)).await.exits(0);
+        daemon.kill_9();
+        daemon.restart().await;
+        wait_for_connection(&daemon, NAMES[0]).await;
+        daemon.write(vec![set(NAMES[machine], "hello")]).await.unwrap();
+        eventually_with_timeout(PATIENCE, "the write arrives", async || {
+            inviter.get(NAMES[machine]).await.map_err(|failure| failure.to_string())
+        })
+        .await;
+    };
+    // One machine listens by TCP and the other by QUIC.
+    tokio::join!(joins_and_returns(1), joins_and_returns(3));
 }

@@ -14,6 +14,9 @@ pub const BULK_FRAME_BYTES_MAX: usize = 1024 * 1024;
 pub const ADMISSION_BYTES_MAX: usize = 64 * 1024;
 /// Time limit for admission, the handshake in which a new connection's peer proves that it is a member.
 pub const ADMISSION_MS_MAX: u64 = 5_000;
+/// Time for a dial of one address that answers, until the connection carries frames. That takes up to six
+/// round trips, and a connection survives a congested link on which each takes three seconds.
+pub const DIAL_MS_MAX: u64 = 30_000;
 /// Connections in the admission exchange at the same time.
 pub const ADMISSIONS_MAX: usize = 32;
 /// Time for which a refused connection stays open, so that the peer receives the refusal.

@@ -19,6 +19,7 @@ use crate::engine::authorizer::stored_exclusion;
 use crate::events::{EventSink, LogEvent, Reporter};
 use chinwag_api::event::Level;
 use chinwag_api::{Failure, Inviter, JoinReply, JoinRequest, Kind, Unsent, text_file};
+use chinwag_base::limits::DIAL_MS_MAX;
 use chinwag_base::{Address, Invite, Moment, Name, NodeId};
 use chinwag_crdt::Clock;
 use chinwag_node::Node;
@@ -109,7 +110,10 @@ impl Join<'_> {
     /// A slow sync doesn't fail the join.
     async fn finish(&self, inviter: NodeId, address: Address) -> Result<JoinReply, Failure> {
         let engine = self.state.engine().await?;
-        if engine.await_receipts(move |_| vec![inviter], SYNC_TIMEOUT).await? != (1, 1) {
+        // The member's own connection and the receipt take about three times the round trips that the invite
+        // has taken, which matters on a slow link.
+        let round_trips = (3 * self.started.elapsed()).min(Duration::from_millis(DIAL_MS_MAX));
+        if engine.await_receipts(move |_| vec![inviter], SYNC_TIMEOUT + round_trips).await? != (1, 1) {
             return Err(Failure::new(
                 Kind::Timeout,
                 "the inviter has not confirmed that it has stored this member",

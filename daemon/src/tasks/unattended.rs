@@ -38,8 +38,8 @@ const RETRY_INTERVAL: Duration = Duration::from_secs(5);
 /// Addresses change one by one, so the invite is written this long after a change.
 const DEBOUNCE: Duration = Duration::from_millis(200);
 const POLL_INTERVAL: Duration = Duration::from_secs(5);
-/// Time for the inviter to answer at one of its addresses.
-const IDENTIFY_TIMEOUT: Duration = Duration::from_secs(5);
+/// Time for the inviter to answer at one of its addresses: two round trips of a congested link.
+const IDENTIFY_TIMEOUT: Duration = Duration::from_secs(10);
 /// The longest interval between attempts to reach the inviter.
 const BACKOFF_MAX: Duration = Duration::from_secs(300);
 

@@ -4,7 +4,7 @@
 //! don't have to search nested transport errors.
 
 use super::CONNECTIONS_INBOUND_MAX;
-use super::address::{from_multiaddr, peer_of, to_node, without_peer};
+use super::address::{from_multiaddr, peer_of, relay_of, to_node, without_peer};
 use super::admission::{Admission, RefusalReason};
 use super::admission_queue::AdmissionQueue;
 use super::base::{Muxed, innermost_io_error};
@@ -13,10 +13,10 @@ use super::close_timeout::CloseTimeout;
 use super::dialling::{DialPlans, DialSlot};
 use super::exchange::{self, Handshake, Outcome};
 use super::inbox::{EventSender, QueuedEvent};
-use super::{DIAL_MS_MAX, DialFailure, HANDSHAKE_MS_MAX, NetEvent};
+use super::{ANSWER_MS_MAX, DialFailure, HANDSHAKE_MS_MAX, NetEvent, OPEN_LANES_MS_MAX};
 use chinwag_base::NodeId;
 use chinwag_base::limits::{
-    ADMISSION_LINGER_MS, ADMISSION_MS_MAX, ADMISSIONS_MAX, CONNECTIONS_MAX, MEMBERS_MAX,
+    ADMISSION_LINGER_MS, ADMISSION_MS_MAX, ADMISSIONS_MAX, CONNECTIONS_MAX, DIAL_MS_MAX, MEMBERS_MAX,
 };
 use chinwag_os::{clock, lock};
 use futures::FutureExt;
@@ -254,6 +254,13 @@ impl Shared {
     }
 }
 
+/// The time for the encryption handshake of a connection that comes `from` this address.
+fn handshake_timeout(from: &Multiaddr) -> Duration {
+    // A circuit arrives here a round trip before its dialler's first bytes. Only members can open one.
+    let round_trips = if relay_of(from).is_some() { 2 } else { 1 };
+    Duration::from_millis(round_trips * HANDSHAKE_MS_MAX)
+}
+
 /// Starts a dial of `to` on the base transport, without admission.
 pub(super) fn connect(
     transport: &Weak<Mutex<Boxed<Muxed>>>,
@@ -312,12 +319,14 @@ impl Transport for AuthTransport {
             let expected = peer_of(&addr);
             let attempt = async {
                 if let Some(peer) = expected.as_ref().and_then(to_node) {
-                    shared.wait_while_cut(&peer).await;
+                    let healed = timeout(Duration::from_millis(ANSWER_MS_MAX), shared.wait_while_cut(&peer));
+                    healed.await.map_err(|_| DialFailure::TimedOut)?;
                 }
                 let (peer, muxer) = connect(&base, addr.clone(), opts)?.await?;
                 shared.authenticate_outbound(expected, peer, muxer, addr).await
             };
-            let limit = Duration::from_millis(DIAL_MS_MAX);
+            // The base transport gives up much sooner if the address doesn't answer.
+            let limit = Duration::from_millis(DIAL_MS_MAX - OPEN_LANES_MS_MAX);
             let attempt = async { timeout(limit, attempt).await.unwrap_or(Err(DialFailure::TimedOut)) };
             Ok(DialSlot::run(slot, attempt).await?)
         }
@@ -340,7 +349,7 @@ impl Transport for AuthTransport {
                         return Err(DialFailure::Denied(RefusalReason::Busy).into());
                     };
                     let authenticate = async {
-                        let (peer, muxer) = timeout(Duration::from_millis(HANDSHAKE_MS_MAX), upgrade)
+                        let (peer, muxer) = timeout(handshake_timeout(&from), upgrade)
                             .await
                             .map_err(|_| DialFailure::TimedOut)??;
                         shared.clone().authenticate_inbound(peer, muxer, from.clone()).await

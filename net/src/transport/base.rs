@@ -1,10 +1,11 @@
 //! The base transports: TCP, QUIC and relay circuits, encrypted and multiplexed, but without admission.
 
 use super::backpressure::{WithBackpressure, limit_unsent_bytes};
+use super::first_answer::FirstAnswer;
 use super::quic::Quic;
 use super::relay::Circuits;
 use super::segments::SmallSegmentTcp;
-use super::{HANDSHAKE_MS_MAX, NetworkError, QUIC_IDLE_MS_MAX, QUIC_KEEP_ALIVE_MS};
+use super::{ANSWER_MS_MAX, HANDSHAKE_MS_MAX, NetworkError, QUIC_IDLE_MS_MAX, QUIC_KEEP_ALIVE_MS};
 use super::{QUIC_CONNECTION_WINDOW_BYTES, QUIC_STREAM_WINDOW_BYTES, STREAMS_MAX};
 use chinwag_base::Keypair;
 use chinwag_base::limits::{CIRCUITS_PER_QUIC_MAX, CIRCUITS_PER_TCP_MAX};
@@ -20,6 +21,7 @@ use std::time::Duration;
 
 /// Bytes that one system call reads from a TCP connection. Noise asks for 8 KiB at a time.
 const READ_BUFFER_BYTES: usize = 64 * 1024;
+const ANSWER_TIMEOUT: Duration = Duration::from_millis(ANSWER_MS_MAX);
 
 /// An encrypted and multiplexed connection, with the peer's proven identity.
 pub(super) type Muxed = (PeerId, StreamMuxerBox);
@@ -31,9 +33,18 @@ pub(crate) fn libp2p_keypair(keypair: &Keypair) -> Result<identity::Keypair, Net
 }
 
 /// TCP and QUIC with encryption and multiplexing, but without admission.
-pub(super) fn base_transport(keypair: &Keypair) -> Result<Boxed<Muxed>, NetworkError> {
+/// A TCP dial waits `answer_timeout` for the host, and as long for the first bytes of the process.
+pub(super) fn base_transport(
+    keypair: &Keypair,
+    answer_timeout: Duration,
+) -> Result<Boxed<Muxed>, NetworkError> {
     // Yamux's limit counts the substreams of both ends together; QUIC's limit applies to each end separately.
-    tcp_and_quic(keypair, STREAMS_MAX + 2 * CIRCUITS_PER_TCP_MAX, STREAMS_MAX + CIRCUITS_PER_QUIC_MAX)
+    tcp_and_quic(
+        keypair,
+        STREAMS_MAX + 2 * CIRCUITS_PER_TCP_MAX,
+        STREAMS_MAX + CIRCUITS_PER_QUIC_MAX,
+        answer_timeout,
+    )
 }
 
 /// [`base_transport`] with at most `streams_max` substreams per connection.
@@ -41,7 +52,7 @@ pub(crate) fn transport_with_stream_limit(
     keypair: &Keypair,
     streams_max: usize,
 ) -> Result<Boxed<Muxed>, NetworkError> {
-    tcp_and_quic(keypair, streams_max, streams_max)
+    tcp_and_quic(keypair, streams_max, streams_max, ANSWER_TIMEOUT)
 }
 
 /// [`base_transport`] combined with the transport for relayed connections (circuits).
@@ -49,10 +60,10 @@ pub(super) fn transport_with_circuits(
     keypair: &Keypair,
     circuits: Circuits,
 ) -> Result<Boxed<Muxed>, NetworkError> {
-    let circuits = with_noise_and_yamux(circuits, &libp2p_keypair(keypair)?, STREAMS_MAX)?;
+    let circuits = with_noise_and_yamux(circuits, &libp2p_keypair(keypair)?, STREAMS_MAX, ANSWER_TIMEOUT)?;
     Ok(circuits
         .map_err(IoErrorAsSource)
-        .or_transport(base_transport(keypair)?.map_err(IoErrorAsSource))
+        .or_transport(base_transport(keypair, ANSWER_TIMEOUT)?.map_err(IoErrorAsSource))
         .map(|either, _| either.into_inner())
         .boxed())
 }
@@ -62,6 +73,7 @@ fn with_noise_and_yamux<T>(
     streams: T,
     keypair: &identity::Keypair,
     streams_max: usize,
+    answer_timeout: Duration,
 ) -> Result<Boxed<Muxed>, NetworkError>
 where
     T: Transport<Error = io::Error, Dial: Send, ListenerUpgrade: Send> + Send + Unpin + 'static,
@@ -71,6 +83,7 @@ where
     let mut yamux = yamux::Config::default();
     yamux.set_max_num_streams(streams_max);
     Ok(streams
+        .map(move |stream, _| FirstAnswer::within(answer_timeout, stream))
         .map_err(IoErrorAsSource)
         .upgrade(Version::V1Lazy)
         .authenticate(noise)
@@ -82,14 +95,16 @@ fn tcp_and_quic(
     keypair: &Keypair,
     tcp_streams_max: usize,
     quic_streams_max: usize,
+    answer_timeout: Duration,
 ) -> Result<Boxed<Muxed>, NetworkError> {
     let keypair = libp2p_keypair(keypair)?;
-    let tcp = SmallSegmentTcp::new().map(|stream, _| {
+    let tcp = SmallSegmentTcp::new(answer_timeout).map(|stream, _| {
         limit_unsent_bytes(&stream);
         BufReader::with_capacity(READ_BUFFER_BYTES, stream)
     });
-    let tcp = with_noise_and_yamux(tcp, &keypair, tcp_streams_max)?.map_err(IoErrorAsSource);
+    let tcp = with_noise_and_yamux(tcp, &keypair, tcp_streams_max, answer_timeout)?.map_err(IoErrorAsSource);
     let mut config = quic::Config::new(&keypair);
+    // The first answer to a dial completes the handshake.
     config.handshake_timeout = Duration::from_millis(HANDSHAKE_MS_MAX);
     config.max_idle_timeout = QUIC_IDLE_MS_MAX;
     config.keep_alive_interval = Duration::from_millis(QUIC_KEEP_ALIVE_MS);

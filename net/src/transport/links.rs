@@ -9,7 +9,7 @@ use super::connection::{CloseMode, Connection, Peer};
 use super::exchange::Handshake;
 use super::frame::{TRUNCATED, is_timeout};
 use super::inbox::QueuedEvent;
-use super::{DIAL_MS_MAX, DisconnectReason, NetEvent, Path, SIMULTANEOUS_DIAL_WINDOW_MS};
+use super::{ANSWER_MS_MAX, DisconnectReason, NetEvent, Path, SIMULTANEOUS_DIAL_WINDOW_MS};
 use chinwag_base::NodeId;
 use chinwag_base::limits::CONNECTIONS_PER_PEER_MAX;
 use libp2p::swarm::{ConnectionError, ConnectionId};
@@ -53,9 +53,9 @@ impl Link {
     }
 
     /// Whether both ends would prefer a connection that this node dials now. Within the window of
-    /// simultaneous dials, the peer's may win. The margin is for the time that a dial takes.
+    /// simultaneous dials, the peer's may win. The margin is for the time that a dial usually takes.
     pub(super) fn can_be_replaced(&self) -> bool {
-        let window = Duration::from_millis(SIMULTANEOUS_DIAL_WINDOW_MS + DIAL_MS_MAX);
+        let window = Duration::from_millis(SIMULTANEOUS_DIAL_WINDOW_MS + ANSWER_MS_MAX);
         self.path.dialled || !self.path.is_direct() || self.established.elapsed() > window
     }
 

@@ -30,7 +30,7 @@ const RESOLVE_AGAIN_AFTER_MS: [u64; 3] = [250, 1_000, 2_000];
 /// The first and the longest delay before a busy inviter is tried again.
 const BUSY_DELAY_MIN: Duration = Duration::from_millis(200);
 const BUSY_DELAY_MAX: Duration = Duration::from_secs(2);
-/// Time for QUIC after TCP was refused. It delays the error if no daemon runs there.
+/// Time for QUIC after TCP was refused, besides its round trips. It delays the error if no daemon runs there.
 const QUIC_AFTER_REFUSAL_TIMEOUT: Duration = Duration::from_millis(1_500);
 
 /// Why redeeming an invite failed. The joiner can always try again: if the inviter's reply was lost, the same
@@ -199,12 +199,15 @@ async fn first_answer<'a, T>(
     limit: Duration,
     request: impl Fn(NodeId, StreamMuxerBox) -> BoxFuture<'a, Result<T, RedeemError>>,
 ) -> Result<(T, Address), RedeemError> {
+    let started = Instant::now();
     let answer = first_answer_from_addresses(keypair, addresses, limit, &request).await;
     let quic = remote_quic(addresses, &[]);
     if quic.is_empty() || !matches!(answer, Err(RedeemError::Failed(DialFailure::Refused))) {
         return answer;
     }
-    match first_answer_from_addresses(keypair, &quic, limit.min(QUIC_AFTER_REFUSAL_TIMEOUT), &request).await {
+    // The refusal has taken one round trip, and QUIC's handshake and the request take two.
+    let limit = limit.min(QUIC_AFTER_REFUSAL_TIMEOUT + 2 * started.elapsed());
+    match first_answer_from_addresses(keypair, &quic, limit, &request).await {
         Err(RedeemError::Failed(DialFailure::TimedOut | DialFailure::Other(_))) => answer,
         by_quic => by_quic,
     }
@@ -220,7 +223,7 @@ async fn first_answer_from_addresses<'a, T>(
     limit: Duration,
     request: impl Fn(NodeId, StreamMuxerBox) -> BoxFuture<'a, Result<T, RedeemError>>,
 ) -> Result<(T, Address), RedeemError> {
-    let transport = Arc::new(Mutex::new(base_transport(keypair)?));
+    let transport = Arc::new(Mutex::new(base_transport(keypair, limit)?));
     let mut tries = FuturesUnordered::new();
     let order = dial_order(addresses, &[]);
     for (&address, slot) in order.iter().zip(DialSlot::for_each(&order)) {

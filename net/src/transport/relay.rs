@@ -12,9 +12,9 @@
 //! as a TCP connection, so the relay can neither read nor change what it copies. Only members have
 //! connections to a relay, so it needs no reservations. It refuses a circuit by closing the substream.
 
-use super::ConnectedPeers;
 use super::address::{circuit_multiaddr, peer_of, relay_of, to_node};
 use super::relay_stream::{RelayStream, RelayStreamKind};
+use super::{ANSWER_MS_MAX, ConnectedPeers};
 use chinwag_base::NodeId;
 use chinwag_base::limits::{ADMISSIONS_MAX, CIRCUITS_MAX};
 use chinwag_os::lock;
@@ -30,8 +30,8 @@ use std::time::Duration;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 use tokio::time::timeout;
 
-/// Timeout for opening a circuit, which takes three round trips.
-const OPEN_TIMEOUT: Duration = Duration::from_secs(3);
+/// Timeout for each of the three round trips that open a circuit.
+const ROUND_TRIP_TIMEOUT: Duration = Duration::from_millis(ANSWER_MS_MAX);
 /// Timeout for the relay's write to one end of a circuit. Meanwhile unread data fills the flow-control window
 /// that the other end shares with its lanes.
 const STALL_MAX: Duration = Duration::from_secs(10);
@@ -83,13 +83,10 @@ async fn serve(
     mut dialler: RelayStream,
     _permit: OwnedSemaphorePermit,
 ) -> io::Result<()> {
-    let opening = async {
-        let mut id = [0; 32];
-        dialler.read_exact(&mut id).await?;
-        let target = open(&connected_peers, NodeId::from_bytes(id), RelayStreamKind::ToTarget).await?;
-        send(&mut dialler, &[1]).await.map(|()| target)
-    };
-    let target = timeout(OPEN_TIMEOUT, opening).await??;
+    let mut id = [0; 32];
+    timeout(ROUND_TRIP_TIMEOUT, dialler.read_exact(&mut id)).await??;
+    let target = open(&connected_peers, NodeId::from_bytes(id), RelayStreamKind::ToTarget).await?;
+    timeout(STALL_MAX, send(&mut dialler, &[1])).await??;
     let (from_dialler, to_dialler) = dialler.split();
     let (from_target, to_target) = target.split();
     tokio::select! {
@@ -120,7 +117,7 @@ async fn open(
 ) -> io::Result<RelayStream> {
     let peer = lock(connected_peers).get(&to).cloned();
     let stream = peer.and_then(|peer| peer.open_relay_stream(kind)).ok_or(io::ErrorKind::NotConnected)?;
-    stream.await.map_err(|_| io::ErrorKind::NotConnected.into())
+    timeout(ROUND_TRIP_TIMEOUT, stream).await?.map_err(|_| io::ErrorKind::NotConnected.into())
 }
 
 impl Transport for Circuits {
@@ -146,9 +143,11 @@ impl Transport for Circuits {
         let opening = async move {
             let mut stream = open(&connected_peers, relay, RelayStreamKind::ToRelay).await?;
             send(&mut stream, target.as_bytes()).await?;
-            stream.read_exact(&mut [0]).await.map(|()| stream)
+            // The relay answers after its own round trip to the target.
+            timeout(2 * ROUND_TRIP_TIMEOUT, stream.read_exact(&mut [0])).await??;
+            Ok(stream)
         };
-        Ok(async { timeout(OPEN_TIMEOUT, opening).await? }.boxed())
+        Ok(opening.boxed())
     }
 
     fn poll(

@@ -32,11 +32,14 @@ const SEGMENT_BYTES_MAX: u32 = 1_188;
 const SYN_INTERVAL: Duration = Duration::from_millis(500);
 
 /// libp2p's TCP transport with a small maximum segment size on dials.
-pub(super) struct SmallSegmentTcp(Tcp);
+pub(super) struct SmallSegmentTcp {
+    tcp: Tcp,
+    connect_timeout: Duration,
+}
 
 impl SmallSegmentTcp {
-    pub(super) fn new() -> Self {
-        SmallSegmentTcp(Tcp::new(libp2p::tcp::Config::new().nodelay(true)))
+    pub(super) fn new(connect_timeout: Duration) -> Self {
+        SmallSegmentTcp { tcp: Tcp::new(libp2p::tcp::Config::new().nodelay(true)), connect_timeout }
     }
 }
 
@@ -47,16 +50,19 @@ impl Transport for SmallSegmentTcp {
     type Dial = BoxFuture<'static, io::Result<TcpStream>>;
 
     fn listen_on(&mut self, id: ListenerId, address: Multiaddr) -> Result<(), TransportError<io::Error>> {
-        self.0.listen_on(id, address)
+        self.tcp.listen_on(id, address)
     }
 
     fn remove_listener(&mut self, id: ListenerId) -> bool {
-        self.0.remove_listener(id)
+        self.tcp.remove_listener(id)
     }
 
     fn dial(&mut self, address: Multiaddr, _: DialOpts) -> Result<Self::Dial, TransportError<io::Error>> {
         match from_multiaddr(&address).filter(|to| to.transport == Kind::Tcp && to.socket.port() != 0) {
-            Some(to) => Ok(connect_without_backoff(to.socket).boxed()),
+            Some(to) => {
+                let limit = self.connect_timeout;
+                Ok(async move { timeout(limit, connect_without_backoff(to.socket)).await? }.boxed())
+            }
             None => Err(TransportError::MultiaddrNotSupported(address)),
         }
     }
@@ -65,7 +71,7 @@ impl Transport for SmallSegmentTcp {
         mut self: Pin<&mut Self>,
         cx: &mut Context<'_>,
     ) -> Poll<TransportEvent<Self::ListenerUpgrade, io::Error>> {
-        Pin::new(&mut self.0).poll(cx)
+        Pin::new(&mut self.tcp).poll(cx)
     }
 }
 
@@ -106,7 +112,7 @@ mod tests {
 
     #[tokio::test]
     async fn both_ends_disable_nagles_algorithm() {
-        let mut listener = SmallSegmentTcp::new().boxed();
+        let mut listener = SmallSegmentTcp::new(Duration::MAX).boxed();
         listener.listen_on(ListenerId::next(), "/ip4/127.0.0.1/tcp/0".parse().unwrap()).unwrap();
         let address = listener.select_next_some().await.into_new_address().unwrap();
         let dialled = connect(from_multiaddr(&address).unwrap().socket).await.unwrap();

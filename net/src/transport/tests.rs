@@ -6,4 +6,5 @@ mod frames;
 mod harness;
 mod lookups;
 mod relays;
+mod slow_links;
 mod unauthenticated;

@@ -290,7 +290,7 @@ pub(super) struct RawPeer {
 impl RawPeer {
     /// Opens a connection that is encrypted and multiplexed, and skips admission.
     pub(super) async fn connect(seed: u8, address: Address) -> RawPeer {
-        let mut transport = base_transport(&key(seed)).unwrap();
+        let mut transport = base_transport(&key(seed), TIMEOUT).unwrap();
         let opts = DialOpts { role: Endpoint::Dialer, port_use: PortUse::New };
         let dial = transport.dial(to_multiaddr(&address), opts).unwrap();
         let (_, muxer) = timeout(TIMEOUT, dial).await.expect("in time").expect("connected");
