@@ -138,7 +138,7 @@ impl Detector {
     }
 
     /// Investigates a subject or a connecting member that is still unconnected.
-    /// The dial of a host that has vanished would take ten seconds to fail.
+    /// The dial of a host that has vanished would take five seconds to fail.
     pub(crate) fn on_slow_dial(&mut self, cx: &mut Context, view: &View, id: NodeId) {
         let is_connecting = view.get(&id).is_some_and(Entry::is_connecting);
         if self.links.is_overloaded(cx) && !is_connecting {

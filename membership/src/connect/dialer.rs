@@ -18,7 +18,7 @@ use crate::priority_map::PriorityMap;
 use crate::timers::Timer;
 use crate::view::View;
 use crate::view::entry::Entry;
-use chinwag_base::limits::{ADDRESSES_MAX, DIALS_MAX, INVESTIGATIONS_MAX};
+use chinwag_base::limits::{ADDRESSES_MAX, DIAL_MS_MAX, DIALS_MAX, INVESTIGATIONS_MAX};
 use chinwag_base::{Address, Moment, NodeId};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -32,10 +32,13 @@ const BACKOFF_REMOVED_MAX: Duration = Duration::from_secs(600);
 /// Maximum concurrent dials to long-absent members, so that these dials don't use up the dial limit at the
 /// expense of members that may be back.
 const LONG_ABSENT_DIALS_MAX: usize = 2;
+/// Longest wait of a long-absent member for its place among those dials.
+const LONG_ABSENT_RETRY_MAX: Duration = Duration::from_secs(10);
 /// Of two members that discover each other, the one with the larger id waits this long for the other's dial.
 const TIE_BREAK_DELAY: Duration = Duration::from_millis(500);
-/// A dial without a result after this time counts as failed.
-const DIAL_TIMEOUT: Duration = Duration::from_secs(10);
+/// A dial without a result after this time counts as failed. The transport reports each result sooner, even
+/// for the last of a member's addresses, which it dials a few seconds after the first.
+const DIAL_TIMEOUT: Duration = Duration::from_millis(DIAL_MS_MAX + 5_000);
 /// Maximum number of peers that are known only from invites and discovery.
 const SEEDS_MAX: usize = 64;
 /// Concurrent dials for investigations and indirect probes, in addition to the limit for planned dials.
@@ -179,8 +182,10 @@ impl Dialer {
                     PlannedDial { due: cx.random_deadline(delay, delay + DIAL_SPACING / 2), failures },
                 );
             } else if self.is_long_absent(cx, view, &peer) && absent_dials() >= LONG_ABSENT_DIALS_MAX {
-                self.plans
-                    .set(peer, PlannedDial { due: cx.random_deadline(BACKOFF_MIN, DIAL_TIMEOUT), failures });
+                self.plans.set(
+                    peer,
+                    PlannedDial { due: cx.random_deadline(BACKOFF_MIN, LONG_ABSENT_RETRY_MAX), failures },
+                );
             } else {
                 self.plans.set(peer, PlannedDial { due: cx.now() + BACKOFF_MAX, failures });
                 if self.is_paced(cx, view, &peer) {

@@ -2,9 +2,10 @@
 
 use crate::tests::network::{Network, World, identity, keypair, ms, root, s};
 use crate::*;
-use chinwag_base::limits::INVESTIGATIONS_MAX;
+use chinwag_base::limits::{DIAL_MS_MAX, INVESTIGATIONS_MAX};
 use chinwag_base::{AccessChange, Core, Grant, MemberState, Removal, Role, WallTime};
 use std::sync::Arc;
+use std::time::Duration;
 
 /// Asks node `n` to dial node `peer` for a lookup, and returns whether it dials.
 fn dial_for_lookup(network: &mut Network, n: usize, peer: usize) -> bool {
@@ -61,7 +62,8 @@ fn dials_of_strangers_are_bounded_and_never_repeated() {
     let mut network = Network::converged(Profile::Lan, 1, 2, s(5));
     let dialled = (100..200).filter(|n| dial_for_lookup(&mut network, 0, *n)).count();
     assert_eq!(dialled, INVESTIGATIONS_MAX / 2);
-    network.run(s(11));
+    // This network reports no result of such a dial, so the dialer gives it up by itself.
+    network.run(Duration::from_millis(DIAL_MS_MAX) + s(6));
     for _ in 0..100 {
         network.run(s(1));
         assert!(!network.membership(0).is_dialling(&keypair(100).id()));
