@@ -1,5 +1,6 @@
 //! First connections succeed where lasting ones survive. Skipped without root.
 
+use crate::away::start;
 use crate::faults::net::{NAMES, Net};
 use crate::lan::Lan;
 use chinwag_harness::settings::has_programs;
@@ -110,4 +111,28 @@ async fn members_join_and_connect_over_a_link_with_a_round_trip_of_three_seconds
     };
     // One machine listens by TCP and the other by QUIC.
     tokio::join!(joins_and_returns(1), joins_and_returns(3));
+}
+
+#[tokio::test]
+#[ignore = "slow"]
+async fn a_class_on_a_wifi_that_isolates_its_clients_works_through_one_wired_member() {
+    const PUPILS: usize = 20;
+    let Some(lan) = home_network(1 + PUPILS) else { return };
+    let env = TestEnv::new();
+    let wired = start(&env, lan.command_prefix(0), "pi", None, &[]).await;
+    let mut pupils = Vec::new();
+    for n in 1..=PUPILS {
+        lan.isolate(n);
+        let env = TestEnv::new();
+        let flags = ["--mdns=off", "--port-mapping=off"];
+        let join = ["--join", &wired.invite().await];
+        pupils
+            .push((env.start_under(&lan.command_prefix(n), &format!("pupil{n}"), &flags, &join).await, env));
+    }
+    for (pupil, env) in &pupils {
+        for (other, _) in pupils.iter().filter(|(other, _)| other.name != pupil.name) {
+            wait_for_connection(pupil, &other.name).await;
+        }
+        env.run(&format!("set {} here --wait all --timeout 50s", pupil.name)).await.exits(0);
+    }
 }

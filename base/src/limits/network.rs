@@ -37,7 +37,8 @@ pub const CIRCUITS_MAX: usize = 256;
 /// Circuits that each end may open on one QUIC connection, so that one member can't take all of a relay.
 pub const CIRCUITS_PER_QUIC_MAX: usize = 32;
 /// Circuits that each end may open on one TCP connection. Fewer, because each substream that Yamux allows
-/// lets an unauthenticated peer fill 256 KiB before admission.
+/// lets an unauthenticated peer fill 256 KiB before admission. A connection that uses half of them moves to
+/// QUIC.
 pub const CIRCUITS_PER_TCP_MAX: usize = 8;
 /// Gossip frames queued for a slow peer. When the queue is full, its oldest frame is dropped.
 pub const GOSSIP_QUEUE_FRAMES_MAX: usize = 256;

@@ -32,6 +32,8 @@ pub(super) type RelayStreamRequest = (RelayStreamKind, oneshot::Sender<RelayStre
 pub(super) struct Connection {
     /// Pending requests to open relay streams, at most one for each circuit that is being dialled or relayed.
     relay_streams: Mutex<Vec<RelayStreamRequest>>,
+    /// See [`Network::is_crowded`](super::Network::is_crowded).
+    is_crowded: AtomicBool,
     close_mode: Mutex<CloseMode>,
     /// Set once all lanes are open.
     peer: OnceLock<Arc<Peer>>,
@@ -54,6 +56,10 @@ impl Connection {
     /// The next relay stream to open.
     pub(super) fn pop_relay_request(&self) -> Option<RelayStreamRequest> {
         lock(&self.relay_streams).pop()
+    }
+
+    pub(super) fn set_crowded(&self) {
+        self.is_crowded.store(true, Ordering::Relaxed);
     }
 
     pub(super) fn close(&self, how: CloseMode) {
@@ -174,6 +180,10 @@ impl Peer {
         lock(&connection.relay_streams).push((kind, sender));
         connection.task.wake();
         Some(stream)
+    }
+
+    pub(super) fn is_crowded(&self) -> bool {
+        self.active_connection().is_some_and(|used| used.is_crowded.load(Ordering::Relaxed))
     }
 
     fn active_connection(&self) -> Option<Arc<Connection>> {

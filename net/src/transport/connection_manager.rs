@@ -115,7 +115,13 @@ impl ConnectionManager {
     }
 
     /// See [`Network::reroute`](super::Network::reroute).
-    pub(super) fn reroute(&mut self, peer: NodeId, addresses: &[Address], is_far: bool, host: &mut Host) {
+    pub(super) fn reroute(
+        &mut self,
+        peer: NodeId,
+        addresses: &[Address],
+        prefers_quic: bool,
+        host: &mut Host,
+    ) {
         let Some(link) = self.peers.get(&peer).and_then(Links::only).filter(|link| link.can_be_replaced())
         else {
             return;
@@ -125,7 +131,7 @@ impl ConnectionManager {
         let path = link.path();
         let has_new_route = path.address.and_then(|to| source_for(to.socket.ip())) != link.source();
         let better =
-            better_addresses(CurrentPath { path, has_new_route, is_far }, addresses, &self.own, host);
+            better_addresses(CurrentPath { path, has_new_route, prefers_quic }, addresses, &self.own, host);
         self.start_extra_dial(peer, &better);
     }
 

@@ -198,9 +198,19 @@ impl Handler {
             return Some((Substream::Lane(lane), OpeningSubstream::Lane(lane)));
         }
         std::iter::from_fn(|| self.connection.pop_relay_request()).find_map(|(kind, reply)| {
-            let permit = self.outbound_permits.clone().try_acquire_owned().ok()?;
+            let permit = self.take_permit(&self.outbound_permits)?;
             Some((Substream::RelayStream(kind), OpeningSubstream::RelayStream(reply, permit)))
         })
+    }
+
+    /// Takes the permit for a relay stream. The connection counts as crowded while some are still left, so
+    /// that it can be replaced before it refuses a circuit.
+    fn take_permit(&self, permits: &Arc<Semaphore>) -> Option<OwnedSemaphorePermit> {
+        let permit = permits.clone().try_acquire_owned().ok()?;
+        if permits.available_permits() <= CIRCUITS_PER_TCP_MAX / 2 {
+            self.connection.set_crowded();
+        }
+        Some(permit)
     }
 
     fn on_lane_opened(&mut self, lane: Lane, stream: Stream) {
@@ -382,7 +392,7 @@ impl ConnectionHandler for Handler {
             ConnectionEvent::FullyNegotiatedInbound(accepted) => match accepted.protocol {
                 (Substream::Lane(lane), stream) => self.on_lane_opened(lane, stream),
                 (Substream::RelayStream(kind), stream) => {
-                    if let Ok(permit) = self.inbound_permits.clone().try_acquire_owned() {
+                    if let Some(permit) = self.take_permit(&self.inbound_permits) {
                         self.relay.accept(self.peer, kind, RelayStream::new(stream, permit));
                     }
                 }

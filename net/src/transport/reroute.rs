@@ -6,6 +6,7 @@
 //! - This machine's LAN, instead of a VPN, the internet or a relay.
 //! - The same address from another interface, if the system now routes there: the laptop was docked.
 //! - QUIC instead of TCP on a long path, where a lost packet of a chunk would stall pings and writes too.
+//!   Likewise between a relay and a member with many circuits, of which TCP allows only a few.
 
 use super::Path;
 use super::dialling::dial_order;
@@ -19,7 +20,7 @@ pub(super) struct CurrentPath {
     pub(super) path: Path,
     /// Whether the system would now reach the peer from another local address.
     pub(super) has_new_route: bool,
-    pub(super) is_far: bool,
+    pub(super) prefers_quic: bool,
 }
 
 /// Those of a peer's `announced` addresses that are better than the `current` path, in the order in which to
@@ -39,7 +40,7 @@ pub(super) fn better_addresses(
     let is_better = |at: &Address| match used_ip == Some(at.socket.ip()) {
         true if current.has_new_route => true,
         true => {
-            current.is_far
+            current.prefers_quic
                 && at.transport == Transport::Quic
                 && used.is_some_and(|used| used.transport == Transport::Tcp)
         }
@@ -65,12 +66,12 @@ mod tests {
     }
 
     /// A laptop in a VPN, whose default route has the source `home`, is connected to a server at `used`.
-    fn better(home: &str, used: Option<Address>, has_new_route: bool, is_far: bool) -> Vec<Address> {
+    fn better(home: &str, used: Option<Address>, has_new_route: bool, prefers_quic: bool) -> Vec<Address> {
         let host = Host::with_defaults(vec![home.parse().unwrap()]);
         let path = Path { route: Route::Local, address: used, dialled: true };
         let server = both_transports(&["10.8.0.1", "192.168.1.1", "2001:db8::1", "100.64.0.1"]);
         better_addresses(
-            CurrentPath { path, has_new_route, is_far },
+            CurrentPath { path, has_new_route, prefers_quic },
             &server,
             &both_transports(&[home, "10.8.0.2"]),
             &host,

@@ -36,7 +36,7 @@ pub(super) enum Command {
     Dial(NodeId, Vec<Address>),
     Redial(NodeId, Vec<Address>),
     DialThrough(NodeId, Vec<NodeId>),
-    Reroute { peer: NodeId, addresses: Vec<Address>, is_far: bool },
+    Reroute { peer: NodeId, addresses: Vec<Address>, prefers_quic: bool },
     Listen(Vec<Address>),
     SetContacts(kad::Contacts),
     Buckets(oneshot::Sender<Vec<kad::KBucket>>),
@@ -152,8 +152,8 @@ impl Task {
                     Some(Command::DialThrough(peer, relays)) => {
                         self.swarm.behaviour_mut().connections.dial_through(peer, &relays)
                     }
-                    Some(Command::Reroute { peer, addresses, is_far }) => {
-                        self.swarm.behaviour_mut().connections.reroute(peer, &addresses, is_far, &mut self.host)
+                    Some(Command::Reroute { peer, addresses, prefers_quic }) => {
+                        self.swarm.behaviour_mut().connections.reroute(peer, &addresses, prefers_quic, &mut self.host)
                     }
                     Some(Command::Listen(addresses)) => Listening::add(&mut self.swarm, &addresses),
                     Some(Command::SetContacts(contacts)) => {

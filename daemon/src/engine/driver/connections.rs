@@ -190,10 +190,12 @@ impl Connections {
     ) -> Vec<Membership> {
         let Some((network, _)) = &self.transport else { return Vec::new() };
         let mut pings = Vec::new();
-        for (peer, step) in self.reroutes.poll(now, membership) {
+        for (peer, step) in self.reroutes.poll(now, membership, network) {
             match step {
                 RerouteStep::Ping => pings.push(Membership::Measure { peer }),
-                RerouteStep::Dial { addresses, is_far } => network.reroute(peer, addresses, is_far),
+                RerouteStep::Dial { addresses, prefers_quic } => {
+                    network.reroute(peer, addresses, prefers_quic)
+                }
             }
         }
         pings

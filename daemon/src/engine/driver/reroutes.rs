@@ -1,6 +1,7 @@
 //! When to look for a better path to each connected peer. The transport decides which addresses are better.
 //!
-//! A search begins with a connection, and again when it leaves a relay or either machine has other addresses.
+//! A search begins with a connection, and again when it leaves a relay, when either machine has other
+//! addresses, or when a TCP connection becomes crowded with circuits.
 //! It has a few attempts, because a new network takes a while to work, and then ends, so that two ends that
 //! disagree don't move their connection back and forth.
 
@@ -9,7 +10,7 @@ use chinwag_base::limits::DIALS_MAX;
 use chinwag_base::rtt::NEAR_ROUND_TRIP_MAX;
 use chinwag_base::{Address, Moment, NodeId};
 use chinwag_membership::Membership;
-use chinwag_net::transport::Path;
+use chinwag_net::transport::{Network, Path};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -28,6 +29,7 @@ struct PathSearch {
     attempts: usize,
     due: Moment,
     is_tcp: bool,
+    is_crowded: bool,
     /// Whether any direct connection would replace this one, because it is relayed or silent.
     is_provisional: bool,
     /// The pings that were sent on this path.
@@ -37,7 +39,7 @@ struct PathSearch {
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum RerouteStep {
     Ping,
-    Dial { addresses: Vec<Address>, is_far: bool },
+    Dial { addresses: Vec<Address>, prefers_quic: bool },
 }
 
 impl Reroutes {
@@ -68,9 +70,15 @@ impl Reroutes {
     }
 
     /// The steps that are due, as many as the transport dials at once. Call it every second.
-    pub(super) fn poll(&mut self, now: Moment, membership: &Membership) -> Vec<(NodeId, RerouteStep)> {
+    pub(super) fn poll(
+        &mut self,
+        now: Moment,
+        membership: &Membership,
+        network: &Network,
+    ) -> Vec<(NodeId, RerouteStep)> {
         let steps = self.0.iter_mut().filter_map(|(peer, search)| {
             let addresses = &membership.record_of(peer)?.statement().addresses;
+            search.set_crowded(search.is_tcp && network.is_crowded(peer));
             Some((*peer, search.poll(now, addresses, membership.shortest_round_trip(peer))?))
         });
         steps.take(DIALS_MAX).collect()
@@ -82,6 +90,13 @@ impl PathSearch {
         self.attempts = 0;
         self.due = Moment::ZERO;
         self.pings = 0;
+    }
+
+    fn set_crowded(&mut self, is_crowded: bool) {
+        if is_crowded && !self.is_crowded {
+            self.restart();
+        }
+        self.is_crowded = is_crowded;
     }
 
     fn poll(
@@ -98,7 +113,7 @@ impl PathSearch {
             return None;
         }
         let is_far = shortest_rtt.is_none_or(|rtt| rtt > NEAR_ROUND_TRIP_MAX);
-        if self.is_tcp && is_far && self.pings < PINGS {
+        if self.is_tcp && is_far && !self.is_crowded && self.pings < PINGS {
             self.pings += 1;
             return Some(RerouteStep::Ping);
         }
@@ -107,7 +122,7 @@ impl PathSearch {
         }
         self.due = now + Duration::from_secs(DELAYS_S.get(self.attempts).copied().unwrap_or_default());
         self.attempts += 1;
-        Some(RerouteStep::Dial { addresses: addresses.to_vec(), is_far })
+        Some(RerouteStep::Dial { addresses: addresses.to_vec(), prefers_quic: is_far || self.is_crowded })
     }
 }
 
@@ -135,5 +150,17 @@ mod tests {
         assert_eq!(run(&mut search, "/ip4/10.8.0.1/tcp/7", 80), [vec![0, 1, 2], vec![3, 8, 23, 53, 173]]);
         assert_eq!(run(&mut search, "/ip4/10.8.0.1/tcp/7", 80), [[0; 0]; 2]);
         assert_eq!(run(&mut search, "/ip4/192.168.1.1/tcp/7", 2), [vec![], vec![0, 5, 20, 50, 170]]);
+    }
+
+    #[test]
+    fn a_crowded_tcp_connection_moves_to_quic_at_once() {
+        let addresses = vec!["/ip4/192.168.1.1/udp/7/quic-v1".parse().unwrap()];
+        let mut search = PathSearch { is_tcp: true, ..PathSearch::default() };
+        let mut poll = |is_crowded| {
+            search.set_crowded(is_crowded);
+            search.poll(Moment::ZERO, &addresses, Some(Duration::from_millis(2)))
+        };
+        let dial = |prefers_quic| Some(RerouteStep::Dial { addresses: addresses.clone(), prefers_quic });
+        assert_eq!([false, false, true, true].map(&mut poll), [dial(false), None, dial(true), None]);
     }
 }

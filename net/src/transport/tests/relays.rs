@@ -153,6 +153,30 @@ async fn circuits_need_admission_and_are_limited_per_connection() {
 }
 
 #[tokio::test]
+async fn a_crowded_tcp_connection_is_replaced_by_quic_and_keeps_its_circuits() {
+    let mut relay = Node::start(1, &[TCP, QUIC]).await;
+    let mut client = Node::start(2, &[]).await;
+    connect(&mut client, &mut relay).await;
+    let mut targets = Vec::new();
+    for n in 0..CIRCUITS_PER_TCP_MAX + 1 {
+        if n == CIRCUITS_PER_TCP_MAX / 2 {
+            assert!(client.network.is_crowded(&relay.id) && relay.network.is_crowded(&client.id));
+            client.network.reroute(relay.id, relay.addresses.clone(), true);
+            client.wait_for_event(|event| matches!(event, NetEvent::Rerouted { .. }).then_some(())).await;
+        }
+        assert!(n >= CIRCUITS_PER_TCP_MAX / 2 || !client.network.is_crowded(&relay.id));
+        let mut target = Node::start(10 + n as u8, &[]).await;
+        connect(&mut target, &mut relay).await;
+        connect_through(&mut client, &mut target, &[&relay]).await;
+        targets.push(target);
+    }
+    for target in &mut targets {
+        client.network.send(target.id, Lane::Probe, 0, vec![1]).unwrap();
+        assert_eq!(target.frame().await.0, client.id);
+    }
+}
+
+#[tokio::test]
 async fn a_replaced_connection_to_a_relay_stays_open_until_its_circuit_ends() {
     let (target, relay) = pair(TCP).await;
     let mut first = RawPeer::connect_and_authenticate(8, relay.addresses[0]).await;
