@@ -596,6 +596,9 @@ impl Membership {
     }
 
     fn on_ack(&mut self, from: NodeId, ack: Ack) {
+        if let Some(sent) = self.detector.links().ping_sent_at(&from, ack.sequence) {
+            self.reach.on_ack(&mut self.cx, &self.view, from, sent);
+        }
         self.detector.on_ack(&mut self.cx, from, ack.sequence, ack.next_ms);
         if self.on_belief(from, ack.belief) {
             self.local.send_record(&mut self.cx, &self.view, from);

@@ -11,6 +11,10 @@
 //! combining the reports distinguishes a path that is cut one way from one cut both ways. Reports are
 //! information for people: no decision uses them. The pings of a query are ordinary ones, and a failed one
 //! may open an investigation as usual. Forwarding members could alter a report, because it isn't signed.
+//!
+//! A frame that was under way when the query began says nothing about its path now. So a peer counts as heard
+//! only by a frame that it has sent later: the query itself, the ack of a ping that was sent since, or any
+//! frame that arrives after [`IN_FLIGHT_MAX`].
 
 use crate::context::{Context, Effect};
 use crate::io::{Output, ReachResult, Reply};
@@ -31,6 +35,9 @@ const PING_INTERVAL: Duration = Duration::from_millis(150);
 /// Time after which a member reports the peers from which it has received no frame.
 /// At 20 % loss each way, all of these pings fail once in twenty thousand times.
 pub(crate) const LISTEN_TIMEOUT: Duration = Duration::from_millis(1_500);
+/// Time for which arriving frames may be older than the query. On a congested link an ack takes longer than
+/// [`LISTEN_TIMEOUT`], so after this time other frames must count too.
+const IN_FLIGHT_MAX: Duration = Duration::from_millis(750);
 /// Time for which the origin waits for reports: twice `LISTEN_TIMEOUT` plus the travel time.
 pub(crate) const QUERY_TIMEOUT: Duration = Duration::from_secs(4);
 /// Number of peers through which a report is sent back to the query's origin.
@@ -49,9 +56,9 @@ struct TrackedQuery {
     next_ping: Moment,
     /// The peers from which the query arrived, in order. Empty for our own query.
     via: Vec<NodeId>,
-    /// Number of expected peers from which a frame has arrived since the query started.
+    /// Number of expected peers that have been heard since the query started.
     heard: u32,
-    /// Expected peers from which no frame has arrived yet. Empty once this node's report is sent.
+    /// Expected peers that haven't been heard yet. Empty once this node's report is sent.
     silent: BTreeSet<NodeId>,
     /// Our report, once sent.
     report: Option<ReachReport>,
@@ -72,6 +79,13 @@ impl TrackedQuery {
     fn next_deadline(&self) -> Moment {
         let end = self.started + if self.own.is_some() { QUERY_TIMEOUT } else { QUERY_TTL };
         if self.report.is_some() { end } else { self.next_ping.min(self.started + LISTEN_TIMEOUT) }
+    }
+
+    /// Returns whether `peer` was the last silent one.
+    fn hear(&mut self, peer: NodeId) -> bool {
+        let was_silent = self.silent.remove(&peer);
+        self.heard += u32::from(was_silent);
+        was_silent && self.silent.is_empty()
     }
 
     fn take_report(&mut self, cx: &Context, view: &View) -> ReachReport {
@@ -101,17 +115,21 @@ impl ReachQueries {
     }
 
     pub(crate) fn on_query(&mut self, cx: &mut Context, view: &View, from: NodeId, query: ReachQuery) {
-        if query.origin == cx.me() {
-            return;
-        }
+        let is_own = query.origin == cx.me();
         if let Some(tracked) = self.find(query) {
-            if tracked.via.len() < RETURN_PATHS && !tracked.via.contains(&from) {
+            if !is_own && tracked.via.len() < RETURN_PATHS && !tracked.via.contains(&from) {
                 tracked.via.push(from);
                 if let Some(report) = tracked.report.clone() {
                     send_report(cx, from, query, report);
                 }
             }
-        } else if view.is_online(&query.origin) && !view.has_stopped() && self.has_capacity_for(query.origin)
+            if tracked.hear(from) {
+                self.send_due_reports(cx, view);
+            }
+        } else if !is_own
+            && view.is_online(&query.origin)
+            && !view.has_stopped()
+            && self.has_capacity_for(query.origin)
         {
             self.track(cx, view, Some(from), query, None);
         }
@@ -135,12 +153,21 @@ impl ReachQueries {
         }
     }
 
-    /// Records a frame from `peer` in all open queries, so that the peer counts as heard.
+    /// Counts `peer` as heard in the queries that are too old for its frame to have been under way.
     pub(crate) fn on_frame(&mut self, cx: &mut Context, view: &View, peer: NodeId) {
+        let now = cx.now();
+        self.hear(cx, view, peer, |started| now.since(started) >= IN_FLIGHT_MAX);
+    }
+
+    /// Counts `peer` as heard in the queries that had started when the acknowledged ping was sent.
+    pub(crate) fn on_ack(&mut self, cx: &mut Context, view: &View, peer: NodeId, ping_sent: Moment) {
+        self.hear(cx, view, peer, |started| started <= ping_sent);
+    }
+
+    fn hear(&mut self, cx: &mut Context, view: &View, peer: NodeId, is_after: impl Fn(Moment) -> bool) {
         let mut is_complete = false;
-        for tracked in self.0.iter_mut().filter(|tracked| tracked.report.is_none()) {
-            tracked.heard += u32::from(tracked.silent.remove(&peer));
-            is_complete |= tracked.silent.is_empty();
+        for tracked in self.0.iter_mut().filter(|tracked| is_after(tracked.started)) {
+            is_complete |= tracked.hear(peer);
         }
         if is_complete {
             self.send_due_reports(cx, view);
@@ -177,7 +204,8 @@ impl ReachQueries {
         query: ReachQuery,
         own: Option<OwnQuery>,
     ) {
-        for to in cx.peers().into_iter().filter(|to| Some(*to) != via && *to != query.origin) {
+        // The origin gets its query back, so that it hears this node even if its own pings are lost.
+        for to in cx.peers().into_iter().filter(|to| Some(*to) != via) {
             cx.send(to, Lane::Bulk, Message::ReachQuery(query));
         }
         let mut silent: BTreeSet<NodeId> =

@@ -245,6 +245,12 @@ impl Links {
         self.links.iter().filter_map(|(id, link)| Some((id, link.last_heard?)))
     }
 
+    /// The time at which an unanswered ping was sent.
+    pub(crate) fn ping_sent_at(&self, peer: &NodeId, sequence: u64) -> Option<Moment> {
+        let unanswered = &self.links.get(peer)?.unanswered;
+        unanswered.iter().find(|(other, _)| *other == sequence).map(|(_, sent)| *sent)
+    }
+
     /// Whether a ping was sent to this peer since its last frame. Other members may have reached it.
     pub(crate) fn is_unanswered(&self, peer: &NodeId) -> bool {
         self.links.get(peer).is_some_and(|link| {

@@ -107,6 +107,37 @@ fn a_reach_query_from_either_end_of_a_cut_link_reports_the_cut() {
 }
 
 #[test]
+fn frames_that_were_under_way_at_a_cut_do_not_hide_it() {
+    for asker in [0, 2, 4] {
+        let mut network = Network::converged(Profile::Lan, 1, 6, s(20));
+        network.latency_us = 20_000..20_001;
+        // At the cut, an ack and a ping of node 2 are on their way to node 4, and they are slow.
+        network.handle(4, Input::Measure { peer: network.id(2) });
+        network.run(ms(10));
+        network.latency_us = 200_000..200_001;
+        network.run(ms(15));
+        network.handle(2, Input::Measure { peer: network.id(4) });
+        network.latency_us = 20_000..20_001;
+        network.cut.insert((2, 4));
+        let result = reach(&mut network, asker);
+        assert_eq!(unreachable_pairs(&network, &result), [(4, 2, UnreachableReason::Silent)], "node {asker}");
+    }
+}
+
+#[test]
+fn a_peer_whose_bytes_arrive_is_heard_although_its_acks_do_not() {
+    let mut network = Network::converged(Profile::Lan, 1, 2, s(20));
+    network.cut.insert((1, 0));
+    network.handle(0, Input::Reach { request: RequestId(7) });
+    for _ in 0..20 {
+        network.run(ms(250));
+        network.handle(0, Input::FrameReceived { peer: network.id(1) });
+    }
+    let (_, _, result) = network.reach_results.pop().unwrap();
+    assert_eq!(unreachable_pairs(&network, &result.unwrap()), []);
+}
+
+#[test]
 fn repeated_reach_queries_all_succeed() {
     let mut network = Network::converged(Profile::Lan, 1, 5, s(20));
     for request in (0..40).map(RequestId) {
