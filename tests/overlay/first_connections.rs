@@ -90,6 +90,18 @@ async fn firewalled_laptops_with_several_listen_addresses_connect() {
 }
 
 #[tokio::test]
+async fn doctor_names_the_member_and_the_firewall_if_two_laptops_cannot_connect() {
+    let Some(laptops) = FirewalledLaptops::start(&["/ip4/0.0.0.0/tcp/7171"]).await else { return };
+    let finding = eventually_with_timeout(PATIENCE, "bob has dialled ada in vain", async || {
+        let findings = laptops.bob.client.doctor().await.unwrap().findings;
+        findings.iter().find(|it| it.check == "firewall").cloned().ok_or_else(|| format!("{findings:?}"))
+    })
+    .await;
+    assert!(finding.status.needs_action() && finding.message.starts_with("ada announced"), "{finding:?}");
+    assert_eq!(finding.tries[0], "allow TCP and UDP port 7171 in the firewall of ada");
+}
+
+#[tokio::test]
 #[ignore = "slow"]
 async fn members_join_and_connect_over_a_link_with_a_round_trip_of_three_seconds() {
     let Some(net) = Net::new(1) else { return };

@@ -130,6 +130,8 @@ async fn examine_node(state: &State) -> Result<Vec<Finding>, Failure> {
         // A denied permission looks like unreachable hosts, so it is named whenever no member is connected.
         findings.extend(ports::local_network_finding());
     }
+    let lan = mdns_status(state, &peers, &gauges);
+    findings.extend(mdns::unreachable_findings(&engine, &lan, &gauges).await?);
     let is_alone = isolation.is_some() || stats.members.online() == 1;
     let mut connected = names.clone();
     connected.retain(|id, _| gauges.connections.contains_key(id));
@@ -162,7 +164,7 @@ async fn examine_node(state: &State) -> Result<Vec<Finding>, Failure> {
         clock
     };
     findings.extend(nat.finding().map(|finding| super::as_info_if(is_alone, finding)));
-    findings.extend(mdns::examine(state.config().mdns, &mdns_status(state, &peers, &gauges)));
+    findings.extend(mdns::examine(state.config().mdns, &lan));
     findings.push(clock);
     Ok(findings)
 }

@@ -1,11 +1,15 @@
 //! Checks discovery on the local network.
 
 use super::LISTED_PEERS_MAX;
-use chinwag_api::Finding;
+use crate::engine::{Engine, Gauges};
+use chinwag_api::{Failure, Finding, human};
+use chinwag_base::{Address, NodeId};
+use chinwag_net::PORT;
 use chinwag_net::mdns::{LinkStatus, MdnsStatus};
-use chinwag_os::hints::enable_multicast;
+use chinwag_os::hints::{SHOW_FIREWALL, enable_multicast};
+use std::time::Duration;
 
-/// Returns one finding per interface, and one for members that announce themselves but can't be dialed.
+/// Returns one finding per interface.
 pub(super) fn examine(is_enabled: bool, status: &MdnsStatus) -> Vec<Finding> {
     if !is_enabled {
         return vec![Finding::unknown(
@@ -17,22 +21,59 @@ pub(super) fn examine(is_enabled: bool, status: &MdnsStatus) -> Vec<Finding> {
         let message = "not used: it listens on loopback only, or no interface has an address";
         return vec![Finding::unknown("multicast", message)];
     }
-    let mut findings: Vec<Finding> = status.links().iter().map(examine_interface).collect();
-    if !status.unreachable().is_empty() {
-        let peers: Vec<String> =
-            status.unreachable().iter().take(LISTED_PEERS_MAX).map(|(peer, _)| peer.short()).collect();
-        let message = format!(
-            "{} members announce themselves on the local network, but no connection to them can be opened: {}",
-            status.unreachable().len(),
-            peers.join(", ")
-        );
-        findings.push(Finding::warning(
-            "multicast",
-            message,
-            "`chinwag doctor` on those machines; --log chinwag=debug logs each attempt here",
-        ));
+    status.links().iter().map(examine_interface).collect()
+}
+
+/// Names the peers that announce themselves, but can't be dialled.
+pub(super) async fn unreachable_findings(
+    engine: &Engine,
+    status: &MdnsStatus,
+    gauges: &Gauges,
+) -> Result<Vec<Finding>, Failure> {
+    let mut unreachable = status.unreachable().to_vec();
+    // Such a peer has answered, and has a finding of its own.
+    unreachable.retain(|(peer, _)| !gauges.refused_versions.contains_key(peer));
+    let findings = engine.query(move |node, reporter, now| {
+        let mut findings = Vec::new();
+        let mut strangers = Vec::new();
+        for (peer, announced) in unreachable {
+            let age = now.since(announced);
+            match node.membership().member(now, &peer) {
+                Some(member) => {
+                    findings.push(firewall_finding(&reporter.name(&peer), &member.addresses, age))
+                }
+                None => strangers.push(peer),
+            }
+        }
+        findings.truncate(LISTED_PEERS_MAX);
+        findings.extend(strangers_finding(&strangers));
+        findings
+    });
+    Ok(findings.await?)
+}
+
+fn firewall_finding(name: &str, addresses: &[Address], announced_ago: Duration) -> Finding {
+    let port = addresses.iter().find(|at| !at.is_loopback()).map_or(PORT, |at| at.socket.port());
+    let message = format!(
+        "{name} announced itself on the local network {} ago, but dials to it fail, probably at a firewall",
+        human::duration(announced_ago)
+    );
+    Finding::warning("firewall", message, format!("allow TCP and UDP port {port} in the firewall of {name}"))
+        .hint(format!("check the firewall of this machine: {SHOW_FIREWALL}"))
+}
+
+/// A peer that isn't in the list of members may be a new one, but also one that was evicted and is refused.
+fn strangers_finding(strangers: &[NodeId]) -> Option<Finding> {
+    if strangers.is_empty() {
+        return None;
     }
-    findings
+    let ids: Vec<String> = strangers.iter().take(LISTED_PEERS_MAX).map(NodeId::short).collect();
+    let message = format!(
+        "unknown peers announce this overlay on the local network, but no connection to them can be opened: {}",
+        ids.join(", ")
+    );
+    let hint = "`chinwag doctor` on those machines; --log chinwag=debug logs each attempt here";
+    Some(Finding::warning("multicast", message, hint))
 }
 
 fn examine_interface(link: &LinkStatus) -> Finding {
@@ -66,7 +107,6 @@ fn examine_interface(link: &LinkStatus) -> Finding {
 mod tests {
     use super::*;
     use chinwag_api::CheckStatus;
-    use chinwag_base::{Moment, NodeId};
     use std::net::IpAddr;
 
     #[test]
@@ -96,10 +136,5 @@ mod tests {
         );
         assert_eq!(statuses(false, &all), [CheckStatus::Unknown]);
         assert_eq!(statuses(true, &MdnsStatus::default()), [CheckStatus::Unknown]);
-        let unconnected = MdnsStatus::new(
-            vec![link(1, 1, 5, None)],
-            vec![(NodeId::from_bytes([3; 32]), Moment::from_millis(0))],
-        );
-        assert_eq!(statuses(true, &unconnected), [CheckStatus::Good, CheckStatus::Warning]);
     }
 }
