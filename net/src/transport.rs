@@ -251,7 +251,7 @@ impl Network {
         self.shared.set_cut(peers);
     }
 
-    /// Also listens on these addresses, as far as they can be bound.
+    /// Also listens on these addresses, as soon as they can be bound.
     /// Returns false if too many requests are queued.
     pub fn listen(&self, addresses: Vec<Address>) -> bool {
         self.commands.try_send(Command::Listen(addresses)).is_ok()

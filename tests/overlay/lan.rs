@@ -238,6 +238,26 @@ async fn find_each_other_after_moving(before: [&str; 2], after: [&str; 2]) {
     .await;
 }
 
+#[tokio::test]
+async fn the_address_of_a_default_route_that_appears_later_is_announced_first() {
+    let Some(lan) = Lan::new(1) else { return };
+    lan.address(0, "10.73.0.1/24");
+    lan.machines[0].run("ip addr add 192.168.1.7/24 dev eth0").unwrap();
+    let env = TestEnv::new();
+    let alpha = env.start_under(&lan.command_prefix(0), "alpha", &["--mdns=off"], &["--init", "home"]).await;
+    let wait_until_first = async |ip: &str| {
+        eventually(&format!("{ip} comes first"), async || {
+            let addresses = alpha.status().await.addresses;
+            ensure(addresses[0].socket.ip().to_string() == ip, || format!("{addresses:?}"))
+        })
+        .await
+    };
+    for (ip, router) in [("192.168.1.7", "192.168.1.1"), ("10.73.0.1", "10.73.0.254")] {
+        lan.machines[0].run(&format!("ip route replace default via {router}")).unwrap();
+        wait_until_first(ip).await;
+    }
+}
+
 /// A daemon that listens on loopback has no socket for multicast at all.
 #[tokio::test]
 async fn daemon_on_loopback_does_not_use_mdns() {

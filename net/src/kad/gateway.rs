@@ -25,6 +25,8 @@ use tokio::sync::{mpsc, watch};
 
 /// Timeout for the encryption handshake.
 const HANDSHAKE_MS_MAX: u64 = 5_000;
+/// Interval at which failed listeners are opened again.
+const REOPEN_INTERVAL: Duration = Duration::from_secs(30);
 
 /// A running gateway. It stops on [`KadGateway::close`] or when dropped.
 pub struct KadGateway {
@@ -87,7 +89,7 @@ impl KadGateway {
         Ok((gateway, task.run(to_add, stopped)))
     }
 
-    /// Also listens on these addresses, as far as they can be bound.
+    /// Also listens on these addresses, as soon as they can be bound.
     /// Returns false if too many requests are queued.
     pub fn listen(&self, addresses: Vec<Address>) -> bool {
         self.added.try_send(addresses).is_ok()
@@ -138,10 +140,12 @@ fn swarm(keypair: &Keypair, store: ReadOnlyStore) -> Result<Swarm<Behaviour>, St
 
 impl Task {
     async fn run(mut self, mut to_add: mpsc::Receiver<Vec<Address>>, mut stopped: watch::Receiver<bool>) {
+        let mut reopen = tokio::time::interval(REOPEN_INTERVAL);
         loop {
             tokio::select! {
                 event = self.swarm.select_next_some() => self.on_event(event),
-                Some(addresses) = to_add.recv() => Listening::add(&mut self.swarm, &addresses),
+                Some(addresses) = to_add.recv() => lock(&self.shared.listening).add(&mut self.swarm, &addresses),
+                _ = reopen.tick() => lock(&self.shared.listening).open_missing(&mut self.swarm),
                 // Also resolves when the handle is dropped.
                 _ = stopped.wait_for(|stop| *stop) => return,
             }

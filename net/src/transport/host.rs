@@ -39,6 +39,11 @@ impl Host {
         }
     }
 
+    /// The addresses of all interfaces.
+    pub(super) fn ips(&self) -> Vec<IpAddr> {
+        self.interfaces.iter().map(|address| address.ip).collect()
+    }
+
     /// A host whose default routes have these source addresses, and that has no known interfaces.
     pub fn with_defaults(defaults: Vec<IpAddr>) -> Self {
         Host { defaults, ..Host::default() }
@@ -90,7 +95,8 @@ impl Host {
     }
 }
 
-fn default_sources() -> Vec<IpAddr> {
+/// The source addresses of the default routes. Unlike a list of the interfaces, this costs next to nothing.
+pub(super) fn default_sources() -> Vec<IpAddr> {
     PROBE_TARGETS.into_iter().filter_map(source_for).collect()
 }
 

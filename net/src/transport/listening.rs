@@ -7,16 +7,23 @@ use chinwag_base::Address;
 use chinwag_base::address::Transport;
 use futures::StreamExt;
 use libp2p::Multiaddr;
-use libp2p::core::transport::TransportError;
+use libp2p::core::transport::{ListenerId, TransportError};
 use libp2p::swarm::{NetworkBehaviour, Swarm, SwarmEvent};
 use std::collections::{BTreeSet, HashMap};
 use std::io;
+use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 use tokio::time::timeout;
 
-/// The listening addresses, with those of the interfaces in place of `0.0.0.0` and `::`.
 #[derive(Default)]
-pub(crate) struct Listening(BTreeSet<Address>);
+pub(crate) struct Listening {
+    /// The listening addresses, with those of the interfaces in place of `0.0.0.0` and `::`.
+    addresses: BTreeSet<Address>,
+    /// The address to which each open listener is bound.
+    listeners: HashMap<ListenerId, Address>,
+    /// The addresses whose listener has failed, or could not be opened.
+    missing: BTreeSet<Address>,
+}
 
 impl Listening {
     /// Binds all addresses. The error has the first address that can't be bound, and the system's error.
@@ -32,7 +39,7 @@ impl Listening {
             let listener = swarm.listen_on(to_multiaddr(address));
             unbound.insert(listener.map_err(|error| (*address, system_error(error)))?, *address);
         }
-        let mut listening = Listening::default();
+        let mut listening = Listening { listeners: unbound.clone(), ..Listening::default() };
         let bound = async {
             while !unbound.is_empty() {
                 let event = swarm.select_next_some().await;
@@ -52,20 +59,50 @@ impl Listening {
     }
 
     /// Adds listeners to a running swarm, whose events report their addresses.
-    pub(crate) fn add<B: NetworkBehaviour>(swarm: &mut Swarm<B>, addresses: &[Address]) {
-        addresses.iter().for_each(|address| drop(swarm.listen_on(to_multiaddr(address))));
+    pub(crate) fn add<B: NetworkBehaviour>(&mut self, swarm: &mut Swarm<B>, addresses: &[Address]) {
+        self.missing.extend(addresses);
+        self.open_missing(swarm);
+    }
+
+    /// Tries to open the listeners that are missing. Call it every few seconds.
+    pub(crate) fn open_missing<B: NetworkBehaviour>(&mut self, swarm: &mut Swarm<B>) {
+        for address in std::mem::take(&mut self.missing) {
+            match check_free(&address).ok().and_then(|()| swarm.listen_on(to_multiaddr(&address)).ok()) {
+                Some(listener) => drop(self.listeners.insert(listener, address)),
+                None => drop(self.missing.insert(address)),
+            }
+        }
+    }
+
+    /// Sets the addresses of the listeners on `0.0.0.0` and `::` from a list of all interfaces' addresses.
+    /// The listeners report each change themselves, but the system drops such reports in a burst.
+    pub(crate) fn set_interfaces(&mut self, ips: &[IpAddr]) {
+        for wildcard in self.listeners.values().filter(|at| at.socket.ip().is_unspecified()) {
+            let with_ip = |ip| Address::new(wildcard.transport, SocketAddr::new(ip, wildcard.socket.port()));
+            let is_same_family = |ip: &IpAddr| ip.is_ipv4() == wildcard.socket.is_ipv4();
+            self.addresses.retain(|at| !is_same_family(&at.socket.ip()) || *at != with_ip(at.socket.ip()));
+            self.addresses.extend(ips.iter().copied().filter(is_same_family).map(with_ip));
+        }
     }
 
     pub(crate) fn addresses(&self) -> impl Iterator<Item = Address> {
-        self.0.iter().copied()
+        self.addresses.iter().copied()
     }
 
     /// Applies an event of the swarm. Returns whether the addresses have changed.
     pub(crate) fn on_swarm_event<E>(&mut self, event: &SwarmEvent<E>) -> bool {
         match event {
-            SwarmEvent::NewListenAddr { address, .. } => self.0.extend(from_multiaddr(address)),
+            SwarmEvent::NewListenAddr { listener_id, address } => {
+                let Some(address) = from_multiaddr(address) else { return false };
+                self.addresses.insert(address);
+                // The system has chosen the port if it was 0.
+                self.listeners.entry(*listener_id).and_modify(|at| at.socket.set_port(address.socket.port()));
+            }
             SwarmEvent::ExpiredListenAddr { address, .. } => self.remove(std::slice::from_ref(address)),
-            SwarmEvent::ListenerClosed { addresses, .. } => self.remove(addresses),
+            SwarmEvent::ListenerClosed { listener_id, addresses, .. } => {
+                self.remove(addresses);
+                self.missing.extend(self.listeners.remove(listener_id));
+            }
             _ => return false,
         }
         true
@@ -81,7 +118,7 @@ impl Listening {
     }
 
     fn remove(&mut self, addresses: &[Multiaddr]) {
-        self.0.retain(|address| !addresses.contains(&to_multiaddr(address)));
+        self.addresses.retain(|address| !addresses.contains(&to_multiaddr(address)));
     }
 }
 
@@ -100,4 +137,20 @@ fn check_free(address: &Address) -> io::Result<()> {
         return Ok(());
     }
     chinwag_os::net::check_tcp_port_free(address.socket)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_list_of_interfaces_corrects_the_addresses_of_wildcard_listeners() {
+        let parse = |text: &str| text.parse::<Address>().unwrap();
+        let bound = ["/ip4/0.0.0.0/tcp/7", "/ip4/10.8.0.2/tcp/8"].map(|at| (ListenerId::next(), parse(at)));
+        let addresses = ["/ip4/192.168.1.7/tcp/7", "/ip4/10.8.0.2/tcp/8"].map(parse).into();
+        let mut listening = Listening { addresses, listeners: bound.into(), missing: BTreeSet::new() };
+        listening.set_interfaces(&["10.0.0.5", "fd00::5"].map(|ip| ip.parse().unwrap()));
+        let expected = ["/ip4/10.0.0.5/tcp/7", "/ip4/10.8.0.2/tcp/8"].map(parse);
+        assert_eq!(Vec::from_iter(listening.addresses()), expected);
+    }
 }

@@ -4,7 +4,7 @@ use super::address::{from_multiaddr, to_node};
 use super::auth::{AuthTransport, Shared};
 use super::base::{libp2p_keypair, transport_with_circuits};
 use super::connection_manager::ConnectionManager;
-use super::host::Host;
+use super::host::{Host, default_sources};
 use super::inbox::{EventSender, FrameSender};
 use super::listening::Listening;
 use super::{AGENT, CLOSE_MS_MAX, ConnectedPeers, NetEvent, NetworkConfig, NetworkError, STREAMS_MAX, relay};
@@ -19,13 +19,14 @@ use futures::StreamExt;
 use libp2p::swarm::{NetworkBehaviour, Swarm, SwarmEvent};
 use libp2p::{PeerId, Transport, identify, swarm};
 use std::collections::BTreeSet;
+use std::net::IpAddr;
 use std::num::NonZeroU8;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::{Instant, sleep, sleep_until};
 
-/// Interval at which the task reports progress to the health check.
+/// Interval at which the task reports progress to the health check, and does its housekeeping.
 const HEARTBEAT_INTERVAL: Duration = Duration::from_millis(TASK_STUCK_MS / 2);
 /// Delay between a change of addresses and new dials: an interface gets its routes a moment after its
 /// address.
@@ -59,6 +60,10 @@ pub(super) struct Task {
     events: EventSender,
     listening: Listening,
     host: Host,
+    /// The addresses of the last [`NetEvent::Listening`].
+    announced: Vec<Address>,
+    /// The source addresses of the default routes at the last housekeeping.
+    default_sources: Vec<IpAddr>,
     routing_table: kad::RoutingTable,
     lookups: kad::Lookups,
     kad_stats: Arc<Mutex<kad::KadStats>>,
@@ -112,6 +117,8 @@ impl Task {
             events,
             listening,
             host: Host::default(),
+            announced: Vec::new(),
+            default_sources: default_sources(),
             routing_table: kad::RoutingTable::new(config.bucket_size),
             lookups: kad::Lookups::new(me, kad_stats.clone()),
             kad_stats,
@@ -125,7 +132,7 @@ impl Task {
     fn report_listening(&mut self) {
         let all: Vec<Address> = self.listening.addresses().collect();
         self.host.refresh(&all);
-        let announced = self.host.to_announce(&all);
+        self.announced = self.host.to_announce(&all);
         let connections = &mut self.swarm.behaviour_mut().connections;
         let after = routable_addresses(&all);
         let before = routable_addresses(&connections.replace_own_addresses(all));
@@ -134,7 +141,30 @@ impl Task {
             self.move_due = Some(Instant::now() + ROUTE_DELAY);
         }
         // `Listening` is emitted after the disconnects that the change of addresses has caused.
-        connections.emit((NetEvent::Listening(announced), None));
+        connections.emit((NetEvent::Listening(self.announced.clone()), None));
+    }
+
+    /// Looks for the changes that no event has reported, or whose handling has failed.
+    fn housekeeping(&mut self) {
+        self.listening.open_missing(&mut self.swarm);
+        // A new default route has no event, although it changes the order of our addresses. It also shows
+        // that this machine has moved, if the event of its new address was lost.
+        let sources = default_sources();
+        if sources == self.default_sources {
+            return;
+        }
+        let host = Host::read();
+        let ips = host.ips();
+        // Every machine has loopback, so an empty list means that the system's call has failed.
+        if ips.is_empty() {
+            return;
+        }
+        self.default_sources = sources;
+        self.host = host;
+        self.listening.set_interfaces(&ips);
+        if self.host.to_announce(&Vec::from_iter(self.listening.addresses())) != self.announced {
+            self.report_listening();
+        }
     }
 
     /// Runs until shutdown, or until all handles or the inbox are dropped.
@@ -155,7 +185,7 @@ impl Task {
                     Some(Command::Reroute { peer, addresses, prefers_quic }) => {
                         self.swarm.behaviour_mut().connections.reroute(peer, &addresses, prefers_quic, &mut self.host)
                     }
-                    Some(Command::Listen(addresses)) => Listening::add(&mut self.swarm, &addresses),
+                    Some(Command::Listen(addresses)) => self.listening.add(&mut self.swarm, &addresses),
                     Some(Command::SetContacts(contacts)) => {
                         let members = self.routing_table.update(&mut self.swarm.behaviour_mut().kad, contacts);
                         lock(&self.kad_stats).bucket_members = members;
@@ -177,6 +207,7 @@ impl Task {
                 }
                 () = heartbeat.until(next_heartbeat) => {
                     progress.begin(TASK_STUCK_MS);
+                    self.housekeeping();
                     next_heartbeat = clock::next_tick(clock::now(), HEARTBEAT_INTERVAL);
                 }
                 () = events.closed() => break None,

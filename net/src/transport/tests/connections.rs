@@ -337,3 +337,17 @@ async fn a_quic_port_is_free_again_once_its_connections_have_drained() {
     crate::transport::wait_until_released(&a.addresses).await;
     assert_eq!(Node::start(1, &[&quic]).await.addresses, a.addresses);
 }
+
+/// Runs in real time, because the housekeeping doesn't use tokio's clock.
+#[tokio::test]
+async fn a_listener_whose_port_was_taken_is_opened_later() {
+    let [tcp, _] = both_transports(fixed_port());
+    let address: Address = tcp.parse().unwrap();
+    let taken = std::net::TcpListener::bind(address.socket).unwrap();
+    let mut node = Node::start(1, &[]).await;
+    assert!(node.network.listen(vec![address]));
+    // Commands are handled in order, so the first attempt has failed once this one is answered.
+    node.network.buckets().await.unwrap();
+    drop(taken);
+    assert_eq!(node.next().await, NetEvent::Listening(vec![address]));
+}
