@@ -2,8 +2,9 @@
 //!
 //! A search begins with a connection, and again when it leaves a relay, when either machine has other
 //! addresses, or when a TCP connection becomes crowded with circuits.
-//! It has a few attempts, because a new network takes a while to work, and then ends, so that two ends that
-//! disagree don't move their connection back and forth.
+//! Its first attempts are close together, because a new network takes a while to work. Later ones are rare,
+//! so that two ends that disagree seldom move their connection. They never end, because a better path can
+//! begin to work without any event, for example when a firewall is opened.
 
 use chinwag_base::address::Transport;
 use chinwag_base::limits::DIALS_MAX;
@@ -14,8 +15,8 @@ use chinwag_net::transport::{Network, Path};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// Seconds from each attempt to the next.
-const DELAYS_S: [u64; 4] = [5, 15, 30, 120];
+/// Seconds from each attempt to the next. The last delay repeats.
+const DELAYS_S: [u64; 5] = [5, 15, 30, 120, 600];
 /// Further pings before a path counts as far. The first one of a connection is often slow on a LAN too.
 const PINGS: u8 = 3;
 
@@ -26,6 +27,7 @@ pub(super) struct Reroutes(BTreeMap<NodeId, PathSearch>);
 struct PathSearch {
     /// The peer's addresses when the search began.
     addresses: Vec<Address>,
+    /// Index into [`DELAYS_S`].
     attempts: usize,
     due: Moment,
     is_tcp: bool,
@@ -109,9 +111,6 @@ impl PathSearch {
             self.addresses = addresses.to_vec();
             self.restart();
         }
-        if self.attempts > DELAYS_S.len() {
-            return None;
-        }
         let is_far = shortest_rtt.is_none_or(|rtt| rtt > NEAR_ROUND_TRIP_MAX);
         if self.is_tcp && is_far && !self.is_crowded && self.pings < PINGS {
             self.pings += 1;
@@ -120,8 +119,8 @@ impl PathSearch {
         if now < self.due {
             return None;
         }
-        self.due = now + Duration::from_secs(DELAYS_S.get(self.attempts).copied().unwrap_or_default());
-        self.attempts += 1;
+        self.due = now + Duration::from_secs(DELAYS_S[self.attempts]);
+        self.attempts = (self.attempts + 1).min(DELAYS_S.len() - 1);
         Some(RerouteStep::Dial { addresses: addresses.to_vec(), prefers_quic: is_far || self.is_crowded })
     }
 }
@@ -130,10 +129,10 @@ impl PathSearch {
 mod tests {
     use super::*;
 
-    /// The seconds of the pings and of the dials within an hour.
+    /// The seconds of the pings and of the dials within half an hour.
     fn run(search: &mut PathSearch, address: &str, rtt_ms: u64) -> [Vec<u64>; 2] {
         let mut seconds = [Vec::new(), Vec::new()];
-        for second in 0..3_600 {
+        for second in 0..1_800 {
             let now = Moment::from_millis(second * 1_000);
             if let Some(step) =
                 search.poll(now, &[address.parse().unwrap()], Some(Duration::from_millis(rtt_ms)))
@@ -145,11 +144,12 @@ mod tests {
     }
 
     #[test]
-    fn a_search_ends_after_five_attempts_and_begins_again_for_a_new_address() {
+    fn a_search_slows_down_and_begins_again_for_a_new_address() {
         let mut search = PathSearch { is_tcp: true, ..PathSearch::default() };
-        assert_eq!(run(&mut search, "/ip4/10.8.0.1/tcp/7", 80), [vec![0, 1, 2], vec![3, 8, 23, 53, 173]]);
-        assert_eq!(run(&mut search, "/ip4/10.8.0.1/tcp/7", 80), [[0; 0]; 2]);
-        assert_eq!(run(&mut search, "/ip4/192.168.1.1/tcp/7", 2), [vec![], vec![0, 5, 20, 50, 170]]);
+        let far = run(&mut search, "/ip4/10.8.0.1/tcp/7", 80);
+        assert_eq!(far, [vec![0, 1, 2], vec![3, 8, 23, 53, 173, 773, 1_373]]);
+        let near = run(&mut search, "/ip4/192.168.1.1/tcp/7", 2);
+        assert_eq!(near, [vec![], vec![0, 5, 20, 50, 170, 770, 1_370]]);
     }
 
     #[test]
