@@ -129,6 +129,10 @@ impl Task {
                 let interval = (first.lifetime() / 2).clamp(RENEW_INTERVAL_MIN, REQUEST_INTERVAL_MAX);
                 let _elapsed = timeout(interval, self.moved.notified()).await;
                 self.renew().await;
+                if !self.ports.is_empty() {
+                    // The request for one transport may have been lost, or a listener may have opened since.
+                    let _has_ports = self.request().await;
+                }
             }
             lock(&self.external_addresses).set_mapping(Mapping::NotRequested);
         }
@@ -138,7 +142,7 @@ impl Task {
         lock(&self.external_addresses).listening().to_vec()
     }
 
-    /// Maps the listening ports on the router's network. Fails if none is mapped.
+    /// Maps the listening ports on the router's network that aren't mapped yet. Fails if none is mapped.
     async fn request(&mut self) -> Result<(), String> {
         let router = spawn_blocking(default_gateway)
             .await
@@ -146,9 +150,11 @@ impl Task {
             .flatten()
             .ok_or("this machine has no default route to a router")?;
         let source = source_for(router.into());
-        let internal = self.listening().into_iter().filter(|own| Some(own.socket.ip()) == source);
+        let mut internal = self.listening();
+        internal.retain(|own| Some(own.socket.ip()) == source);
+        internal.retain(|own| self.ports.iter().all(|port| port.internal() != *own));
         let mut why = "the daemon doesn't listen on the router's network".to_owned();
-        for result in join_all(internal.map(|own| MappedPort::request(router, own))).await {
+        for result in join_all(internal.into_iter().map(|own| MappedPort::request(router, own))).await {
             match result {
                 Ok(port) => {
                     (self.notify)(Notification::PortMapped {
