@@ -3,9 +3,10 @@
 //! Discovery runs only with `--mdns` on, in an overlay, and with a listener beyond loopback.
 //! Otherwise it has no socket.
 
-use crate::engine::{Engine, State};
+use crate::engine::{Command, Engine, State};
 use crate::events::notifier;
 use chinwag_base::{Address, NodeId};
+use chinwag_membership::Input;
 use chinwag_net::mdns::{self, Discovery, PeerStatus};
 use std::sync::Arc;
 use tokio::sync::watch;
@@ -55,9 +56,21 @@ async fn discover(
                     && let Some(addresses) = discovery.addresses_to_dial(&announced, status)
                 {
                     engine.seed(announced.peer, addresses);
+                    dial_if_offline(engine, announced.peer).await;
                 }
             }
         }
+    }
+}
+
+/// Dials an offline member outside the budget of absent members, even if its addresses aren't new. Two
+/// members behind firewalls connect only if both dial at about the same time, and their turns in that budget
+/// may never coincide. Their announcements do, because both answer the same query.
+async fn dial_if_offline(engine: &Engine, peer: NodeId) {
+    let state = engine.query(move |node, _, _| node.membership().state(&peer)).await;
+    if state.is_ok_and(|state| state.is_some_and(|state| !state.is_online())) {
+        // If the queue is full, the member announces itself again.
+        let _full = engine.send(Command::Input(Input::Wanted(vec![peer]).into()));
     }
 }
 
