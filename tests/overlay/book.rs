@@ -26,7 +26,7 @@ const NOT_RUN: [(&str, usize); 13] = [
     ("not run: it would need a malicious member", 1),
     ("not run: it would need a member that goes", 2),
     ("not run: the book plays the like of it", 1),
-    ("not run: the simulator is a program of its own", 4),
+    ("not run: the simulator is a program of its own", 5),
     ("not run: what it finds depends on the machine", 4),
 ];
 /// Minimum number of commands, so that a parser that finds none fails the test.

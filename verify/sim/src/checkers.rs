@@ -5,12 +5,15 @@
 //! and a checker must detect every one of them.
 
 mod bit_set;
+mod blame;
 mod dropouts;
 mod exemptions;
+mod false_life;
 mod faults;
 mod lan;
 mod ledger;
 mod neighbours;
+mod paths;
 mod reads;
 mod registers;
 
@@ -33,6 +36,7 @@ pub mod majority;
 mod reach;
 pub mod records;
 pub mod resurrection;
+pub mod reunion;
 pub mod set_full;
 pub mod sleep;
 pub mod slow_links;
@@ -68,11 +72,18 @@ pub use tokens::Tokens;
 pub use ttl::Ttl;
 
 use crate::observation::Observation;
-use crate::plan::Plan;
+use crate::plan::{Action, Plan};
 use chinwag_base::Moment;
 use serde::Serialize;
 use std::any::Any;
 use std::time::Duration;
+
+/// The largest overlay in which every member connects to all others.
+pub const FULL_MESH_HOSTS_MAX: u32 = 64;
+
+/// The checkers of [`Checkers::with_member_checkers`], each with the name of the count of its applications.
+pub const MEMBER_CHECKERS: [(&str, &str); 3] =
+    [("false-life", false_life::APPLIED), ("reunion", reunion::APPLIED), ("blame", blame::APPLIED)];
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct Violation {
@@ -164,6 +175,25 @@ impl Checkers {
         if let Some(lan) = lan::Lan::of(plan) {
             self.all.push(Box::new(dropouts::Dropouts::new(lan.clone())));
             self.all.push(Box::new(neighbours::Neighbours::new(lan)));
+        }
+        self
+    }
+
+    /// Adds the checkers that compare what the nodes say about members with what has really happened. They
+    /// need facts that only the simulator reports.
+    #[must_use]
+    pub fn with_member_checkers(mut self, plan: &Plan) -> Self {
+        if plan.hosts > FULL_MESH_HOSTS_MAX {
+            return self;
+        }
+        let verdict_time_max = crate::run::verdict_time_max(plan);
+        self.all.push(Box::new(false_life::FalseLife::new(verdict_time_max)));
+        if !plan.has_unreliable_links() {
+            let has_bad_disks =
+                plan.has(|it| matches!(it, Action::FullDisk { .. } | Action::SlowDisk { .. }));
+            let checks_writes = !has_bad_disks && plan.hostile.is_empty();
+            self.all.push(Box::new(reunion::Reunion::new(plan.hosts, checks_writes)));
+            self.all.push(Box::new(blame::Blame::new(verdict_time_max)));
         }
         self
     }

@@ -15,7 +15,7 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// A machine of a run, by number. Number, key and address stay the same across restarts.
+/// A machine of a run, by number. Number and key stay the same across restarts.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct Host(pub u32);
@@ -156,6 +156,26 @@ pub enum Fact {
         from: Host,
         to: Host,
     },
+    /// A host's own link failed. The resulting cuts are reported too.
+    Unplugged {
+        host: Host,
+    },
+    Plugged {
+        host: Host,
+    },
+    /// A host's address changed, and it lost its connections.
+    Moved {
+        host: Host,
+    },
+    /// A Wi-Fi, a NAT or a firewall drops these dials during the whole run.
+    DialsBlocked {
+        from: Host,
+        to: Host,
+    },
+    /// A connection of a host was reset, or its process was asked to stop or to leave.
+    Disturbed {
+        host: Host,
+    },
     /// No further fault happens from here on: all links are restored, all pauses over, all disks have space,
     /// and every process that is to run was started.
     Healed,
@@ -179,6 +199,14 @@ pub enum Fact {
     FullWaitBegan {
         request: Request,
         host: Host,
+    },
+    /// A wait for all members ended.
+    FullWaitEnded {
+        request: Request,
+        /// Whether the client gave a timeout. Otherwise it doesn't wait for offline members.
+        has_timeout: bool,
+        /// The members that haven't confirmed the write, as reported by the node.
+        lacking: Vec<Host>,
     },
     /// The client was answered. A request without an answer, because the process died,
     /// may or may not have taken effect.
@@ -400,6 +428,21 @@ pub enum Fact {
         /// Whether the member is considered suspect or down without confirmation by other members.
         /// Such a state isn't gossiped.
         unverified: bool,
+    },
+    /// The other members that a node shows as alive. Repeated every second.
+    PeersShown {
+        host: Host,
+        alive: Vec<Host>,
+    },
+    /// Within the last second, a node has counted a silence against a member, which may be itself.
+    SilenceBlamed {
+        host: Host,
+        about: Host,
+    },
+    /// A node warned that the link of a member, which may be itself, is unstable.
+    LinkBlamed {
+        host: Host,
+        about: Host,
     },
     /// A node dropped a member from its member list.
     MemberRemoved {

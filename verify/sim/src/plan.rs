@@ -4,8 +4,10 @@
 //! file, read by people, and reduced step by step while it still fails ([`crate::shrink`]).
 
 mod files;
+mod household;
 
 pub use files::{FileOp, FilePlan};
+pub use household::HouseholdPlan;
 
 use crate::observation::{Damage, Host};
 use chinwag_membership::Profile;
@@ -49,6 +51,9 @@ pub struct Plan {
     /// Hosts that join late or with a limited grant, and the startup delay of processes.
     #[serde(default)]
     pub laptops: LaptopPlan,
+    /// The obstacles between the hosts; `None` if each host can dial all others.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub household: Option<HouseholdPlan>,
     /// The settings for files; `None` for the daemon's.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub files: Option<FilePlan>,
@@ -313,6 +318,31 @@ pub enum Action {
     Resume {
         host: Host,
     },
+    /// Resumes a paused process, which learns that its machine was suspended.
+    Wake {
+        host: Host,
+    },
+    /// The host's own link fails, which cuts it off from all others.
+    Unplug {
+        host: Host,
+    },
+    /// The host's own link works again, or its portal lets it pass.
+    Plug {
+        host: Host,
+    },
+    /// The host gets a new address, and loses its connections.
+    Move {
+        host: Host,
+    },
+    /// Each of two hosts moves to the other's address.
+    SwapAddresses {
+        one: Host,
+        other: Host,
+    },
+    /// The host moves to a network whose portal refuses all its dials, until it is plugged.
+    Portal {
+        host: Host,
+    },
     /// Cuts a link in one direction.
     Cut {
         from: Host,
@@ -426,8 +456,18 @@ impl Plan {
             network.latency_us.1 + network.distance_us <= 5_000 && network.bytes_per_second.is_none();
         let is_plain = self.hostile.is_empty()
             && self.laptops == LaptopPlan::default()
+            && self.household.is_none()
             && self.disk == DiskPlan::default();
         self.profile == Profile::Lan && network.loss == 0.0 && is_fast && is_plain
+    }
+
+    /// Whether packets are lost at random, wait for a slow link, or arrive again seconds later. The faults
+    /// then don't determine when a member is silent.
+    pub fn has_unreliable_links(&self) -> bool {
+        self.network.loss > 0.0
+            || self.network.bytes_per_second.is_some()
+            || self.network.transport == Transport::Datagrams && self.network.duplicates > 0.0
+            || self.has(|action| matches!(action, Action::Loss { .. }))
     }
 
     /// Whether `host` runs a hostile member.
@@ -509,6 +549,11 @@ impl Action {
             | Action::Snapshot { host }
             | Action::Pause { host }
             | Action::Resume { host }
+            | Action::Wake { host }
+            | Action::Unplug { host }
+            | Action::Plug { host }
+            | Action::Move { host }
+            | Action::Portal { host }
             | Action::Clock { host, .. }
             | Action::SlowDisk { host, .. }
             | Action::FullDisk { host }
@@ -518,7 +563,7 @@ impl Action {
             | Action::GoodDisk { host } => vec![*host],
             Action::DamageChunks { host, spared } => vec![*host, *spared],
             Action::Cut { from, to } | Action::Restore { from, to } => vec![*from, *to],
-            Action::Reset { one, other } => vec![*one, *other],
+            Action::Reset { one, other } | Action::SwapAddresses { one, other } => vec![*one, *other],
             Action::Partition { side } => side.clone(),
             Action::EvictDeputy | Action::RestoreAll | Action::Loss { .. } | Action::Skip { .. } => {
                 Vec::new()

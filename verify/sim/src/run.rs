@@ -1,5 +1,6 @@
 //! Runs a plan to its end with all checkers.
 
+use crate::checkers::reunion::idle_budget_time;
 use crate::checkers::{Checkers, TimeLimits, Violation};
 use crate::metrics::{Metrics, PropagationRecorder};
 use crate::observation::Observation;
@@ -75,7 +76,9 @@ pub fn run_in(world: World) -> Outcome {
 
 /// Runs a world to its end, and calls `on_step` after each event with the resulting observations.
 pub fn run_observed(mut world: World, on_step: &mut dyn FnMut(&World, &[Observation])) -> Outcome {
-    let mut checkers = crate::checkers::all(time_limits(world.plan())).with_lan_checkers(world.plan());
+    let plan = world.plan();
+    let mut checkers =
+        crate::checkers::all(time_limits(plan)).with_lan_checkers(plan).with_member_checkers(plan);
     let mut recorder = PropagationRecorder::default();
     let mut observations: Vec<Observation> = Vec::new();
     while world.step() {
@@ -164,13 +167,27 @@ pub fn time_limits(plan: &Plan) -> TimeLimits {
     } else {
         Duration::ZERO
     };
+    // In a household a laptop may have been cut off for so long that it dials the server only in turns.
+    let turns = if plan.household.is_some() { idle_budget_time(plan.hosts) } else { Duration::ZERO };
     const ROUND: Duration = Duration::from_millis(1_200);
     TimeLimits {
         crash_known: Duration::from_secs(45 * slow),
         // A stream stalled by a cut is retried up to a minute later.
-        meshed: Duration::from_secs(if cuts { 140 } else { 75 }),
+        meshed: Duration::from_secs(if cuts { 140 } else { 75 }) + turns,
         is_clean_lan: plan.is_plain_lan() && !has_other_faults,
         converged: 3 * ROUND + 3 * retries + 8 * Duration::from_micros(plan.disk.fsync_us.1) + data + cells,
         grace_period: Duration::from_secs(45 * slow),
     }
+}
+
+/// The longest time from a member's last sign of life until an observer declares it down.
+pub fn verdict_time_max(plan: &Plan) -> Duration {
+    /// Phi 8 is reached after this multiple of the mean stall.
+    const MEANS_AT_PHI_8: f64 = 8.0 * std::f64::consts::LN_10;
+    /// Repeated stalls or dropouts stretch the allowance by this factor at most.
+    const STRETCH_MAX: u32 = 3;
+    /// The periods until a probe has failed, if the member's other observers are gone too.
+    const FIRST_PROBE_PERIODS: u32 = 4;
+    let allowance = plan.profile.stall_floor().mul_f64(MEANS_AT_PHI_8) * STRETCH_MAX;
+    allowance + plan.profile.period() * FIRST_PROBE_PERIODS
 }

@@ -210,6 +210,7 @@ impl Player {
             never_restarted: Vec::new(),
             hostile: Vec::new(),
             laptops: LaptopPlan::default(),
+            household: None,
             files: None,
             steps: Vec::new(),
         };

@@ -55,6 +55,9 @@ fn smallest_failing_plan(plan: &Plan, fails: &mut dyn FnMut(&Plan) -> bool) -> P
         candidate.never_restarted.retain(|host| host.0 < last);
         candidate.hostile.retain(|hostile| hostile.host.0 < last);
         candidate.laptops.retain_hosts_below(last);
+        if let Some(household) = &mut candidate.household {
+            household.retain_hosts_below(last);
+        }
         if !attempt(&mut best, candidate, fails) {
             break;
         }

@@ -6,6 +6,7 @@
 //! and the properties of network and clients.
 
 mod files;
+mod households;
 mod lan;
 mod laptops;
 mod turns;
@@ -42,6 +43,8 @@ pub struct Overrides {
     /// Whether the clients put and remove files.
     /// Such plans are drawn differently, and ignore `partition_ms` and `laptops`.
     pub files: bool,
+    /// Whether every seed draws a household. Such plans ignore all other overrides.
+    pub households: bool,
 }
 
 /// The kinds of fault that a seed may draw.
@@ -77,6 +80,9 @@ const FAULT_KINDS: [FaultKind; 12] = [
 ];
 
 pub fn draw(seed: u64, overrides: &Overrides) -> Plan {
+    if overrides.households || households::is_drawn_by(seed) && *overrides == Overrides::default() {
+        return households::draw(seed);
+    }
     if overrides.files {
         return files::draw(seed, overrides);
     }
@@ -128,6 +134,7 @@ pub fn draw(seed: u64, overrides: &Overrides) -> Plan {
         never_restarted: Vec::new(),
         hostile: Vec::new(),
         laptops: LaptopPlan::default(),
+        household: None,
         files: None,
         steps: Vec::new(),
     };

@@ -4,6 +4,7 @@
 mod causality;
 mod determinism;
 mod files;
+mod households;
 mod lan;
 mod laptops;
 mod mutants;

@@ -71,6 +71,9 @@ pub(crate) fn describe_input(world: &World, host: Host, input: &Input) -> Option
         Input::Membership(chinwag_membership::Input::Stalled { lasted }) => {
             Some(format!("{host} did not run for {} ms", lasted.as_millis()))
         }
+        Input::Membership(chinwag_membership::Input::Suspended { lasted }) => {
+            Some(format!("{host} slept for {} ms", lasted.as_millis()))
+        }
         Input::Gossip(chinwag_gossip::Input::PersistFailed { why, .. }) => {
             Some(format!("{host} disk: {why}"))
         }
@@ -251,6 +254,8 @@ pub(crate) fn describe_fact(fact: &Fact) -> Option<String> {
         Fact::ProbesStalled { from, to, .. } => format!("-- loss stalls the probes {from} -> {to}"),
         Fact::Cut { from, to } => format!("-- {from} -> {to} is cut"),
         Fact::Restored { from, to } => format!("-- {from} -> {to} is restored"),
+        Fact::Moved { host } => format!("-- {host} gets another address"),
+        Fact::SilenceBlamed { host, about } => format!("{host} has counted a silence against {about}"),
         Fact::Healed => "-- all faults have ended".to_owned(),
         Fact::Meshed => "-- all hosts see each other alive".to_owned(),
         Fact::WriteRequested { host, ops, .. } => {

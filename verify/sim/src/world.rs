@@ -15,6 +15,7 @@ pub(crate) mod files;
 mod finish;
 mod handoff_wait;
 mod hostile;
+mod household;
 mod links;
 mod losses;
 pub(crate) mod machine;
@@ -24,6 +25,7 @@ mod oracle;
 mod record_values;
 mod sim_event;
 mod time;
+mod views;
 
 pub use network::Traffic;
 
@@ -173,6 +175,7 @@ impl World {
             }
         }
         world.queue.put(Moment::ZERO + world.plan.heal(), SimEvent::Heal);
+        world.report_blocked_dials();
         world
     }
 
@@ -452,6 +455,7 @@ impl World {
             self.read_lost_keys(host);
             self.measure(host);
             self.compare_with_peers(host);
+            self.report_view(host);
             self.poll_handoff_wait(host);
         }
     }
@@ -668,8 +672,8 @@ impl World {
     fn output(&mut self, host: Host, process: ProcessId, output: Output, node: &mut Node) {
         match output {
             Output::Send { to, lane, slot, bytes } => self.send(host, to, lane, slot, bytes, node),
-            Output::Dial { peer, .. } => self.dial(host, peer),
-            Output::Redial { peer, .. } => self.redial(host, peer),
+            Output::Dial { peer, addresses } => self.dial(host, peer, &addresses),
+            Output::Redial { peer, addresses } => self.redial(host, peer, &addresses),
             Output::DialThrough { peer, relays } => self.dial_through(host, peer, &relays),
             Output::Close { peer } => self.close(host, peer),
             Output::Persist { batch, first, rows, replaced } => {

@@ -40,6 +40,8 @@ pub(super) struct Exemptions {
     cut_until: Option<Moment>,
     /// Until when loss stalls the probes, by sender and receiver.
     probes_stalled_until: BTreeMap<(Host, Host), Moment>,
+    /// The dials that a Wi-Fi, a NAT or a firewall drops.
+    blocked_dials: BTreeSet<(Host, Host)>,
     stalls: BTreeMap<Host, Stalls>,
     /// Number of pauses that the advertised stall time covers.
     tolerated_pauses: u64,
@@ -70,6 +72,7 @@ impl Exemptions {
             disturbed: BTreeSet::new(),
             cut_until: None,
             probes_stalled_until: BTreeMap::new(),
+            blocked_dials: BTreeSet::new(),
             stalls: BTreeMap::new(),
             tolerated_pauses: 0,
         }
@@ -117,6 +120,7 @@ impl Exemptions {
             Fact::ProbesStalled { from, to, lasts } => {
                 self.probes_stalled_until.insert((*from, *to), now + *lasts);
             }
+            Fact::DialsBlocked { from, to } => _ = self.blocked_dials.insert((*from, *to)),
             _ => {}
         }
         self.faults.observe(observation);
@@ -135,6 +139,18 @@ impl Exemptions {
             || alone && self.probes_stalled_until.get(&(about, host)).is_some_and(|until| now <= *until)
             || is_disturbed(about) && !self.is_tolerated(about, now)
             || self.faults.is_cut(now, self.grace_period) && self.may_be_cut_off(host, about, alone)
+            || alone && self.may_have_lost_relay(now, host, about)
+    }
+
+    /// Whether the two hosts can't dial each other, and a host that both can dial had a recent fault.
+    fn may_have_lost_relay(&self, now: Moment, host: Host, about: Host) -> bool {
+        let is_blocked = |from, to| self.blocked_dials.contains(&(from, to));
+        let has_failed = |relay: Host| {
+            self.faults.had_recent_fault(relay, now, self.grace_period) || self.cut_from.contains_key(&relay)
+        };
+        let mut relays =
+            self.stalls.keys().copied().filter(|it| !is_blocked(host, *it) && !is_blocked(about, *it));
+        is_blocked(host, about) && is_blocked(about, host) && relays.any(has_failed)
     }
 
     fn may_be_cut_off(&self, host: Host, about: Host, alone: bool) -> bool {
@@ -214,6 +230,16 @@ mod tests {
         assert!(!is_excused(&cuts, 4_501, false));
         let later = [&cuts[..], &[(5_000, cut(1, 2))]].concat();
         assert!(!is_excused(&later, 5_100, false), "the other cut is forgotten");
+    }
+
+    #[test]
+    fn a_failed_relay_excuses_only_a_verdict_by_silence_alone_between_hosts_that_need_one() {
+        let blocked = |from, to| (0, Fact::DialsBlocked { from: Host(from), to: Host(to) });
+        let history = [blocked(0, 1), blocked(1, 0), (2_000, host_killed(2))];
+        assert!(is_excused(&history, 2_500, true));
+        assert!(!is_excused(&history, 2_501, true));
+        assert!(!is_excused(&history, 2_500, false));
+        assert!(!is_excused(&history[1..], 2_500, true), "one of them can dial");
     }
 
     #[test]

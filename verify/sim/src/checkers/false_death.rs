@@ -7,6 +7,7 @@
 //! - the member was cut off from two hosts or more, or, for a belief by silence alone, from the observer; or
 //!   it was disturbed while other links were cut, which delays updates;
 //! - for a belief by silence alone, repeated loss of one packet stalls the member's probes to the observer;
+//! - for a belief by silence alone, the two can't dial each other, and a possible relay recently had a fault;
 //! - the observer or the member is or recently was paused, or its process recently started or ended, so that
 //!   the verdict refers to the previous process.
 //!   A stall covered by the member's advertised stall time is no exemption.

@@ -95,6 +95,10 @@ pub(crate) fn host_resumed(host: u32) -> Fact {
     Fact::Resumed { host: Host(host) }
 }
 
+pub(crate) fn host_unplugged(host: u32) -> Fact {
+    Fact::Unplugged { host: Host(host) }
+}
+
 pub(crate) fn cut(from: u32, to: u32) -> Fact {
     Fact::Cut { from: Host(from), to: Host(to) }
 }

@@ -21,7 +21,7 @@ impl Lan {
             Action::Kill { .. } | Action::PowerCut { .. } | Action::Start { damage: None, .. } => false,
             action => !action.is_client_op(),
         });
-        (plan.is_plain_lan() && plan.hosts <= 64 && !has_other_faults)
+        (plan.is_plain_lan() && plan.hosts <= super::FULL_MESH_HOSTS_MAX && !has_other_faults)
             .then(|| Lan { hosts: plan.hosts, ..Lan::default() })
     }
 

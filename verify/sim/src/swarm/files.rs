@@ -39,6 +39,7 @@ pub(super) fn draw(seed: u64, overrides: &Overrides) -> Plan {
         never_restarted: Vec::new(),
         hostile: Vec::new(),
         laptops: LaptopPlan::default(),
+        household: None,
         files: Some(FilePlan {
             owners: rng.random_range(2..=3),
             chunks_max: rng.random_bool(0.2).then(|| rng.random_range(8..16)),

@@ -49,6 +49,7 @@ pub(super) fn draw(seed: u64, fault: LanFault) -> Plan {
         never_restarted: Vec::new(),
         hostile: Vec::new(),
         laptops: LaptopPlan::default(),
+        household: None,
         files: None,
         steps: Vec::new(),
     };

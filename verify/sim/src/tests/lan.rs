@@ -25,7 +25,7 @@ fn dropouts(count: u64, lasts_ms: u64) -> Plan {
 }
 
 /// A mutant that drops these outputs.
-struct Drops(fn(&Output) -> bool);
+pub(super) struct Drops(pub(super) fn(&Output) -> bool);
 
 impl Interceptor for Drops {
     fn output(&mut self, _: Host, output: Output) -> Vec<Output> {

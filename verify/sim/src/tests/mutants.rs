@@ -61,6 +61,7 @@ fn busy_plan(seed: u64) -> Plan {
         never_restarted: Vec::new(),
         hostile: Vec::new(),
         laptops: LaptopPlan::default(),
+        household: None,
         files: None,
         steps,
     }

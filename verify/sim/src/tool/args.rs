@@ -51,8 +51,11 @@ pub(crate) struct Args {
     /// Let the clients put, remove and restore files, on a few hosts; --writes counts these operations
     #[arg(long, conflicts_with_all = ["partition", "laptops"])]
     pub(crate) files: bool,
+    /// Draw only households: a server, and laptops that sleep, stop, move and need it as their relay
+    #[arg(long, conflicts_with_all = ["nodes", "loss", "partition", "writes", "duration", "profile", "transport", "quiet", "laptops", "files"])]
+    pub(crate) households: bool,
     /// Run the plan in this TOML file instead of drawing one
-    #[arg(long, value_name = "FILE", conflicts_with_all = ["seed", "seeds", "nodes", "loss", "partition", "writes", "duration", "profile", "transport", "quiet", "laptops", "files"])]
+    #[arg(long, value_name = "FILE", conflicts_with_all = ["seed", "seeds", "nodes", "loss", "partition", "writes", "duration", "profile", "transport", "quiet", "laptops", "files", "households"])]
     pub(crate) scenario: Option<PathBuf>,
     /// Write the plan of the first seed to this TOML file, without running it
     #[arg(long, value_name = "FILE")]
@@ -97,6 +100,7 @@ impl Args {
             quiet: self.quiet,
             laptops: self.laptops,
             files: self.files,
+            households: self.households,
         }
     }
 
@@ -113,6 +117,7 @@ impl Args {
         words.extend(self.quiet.then(|| "--quiet".to_owned()));
         words.extend(self.laptops.map(|laptops| format!("--laptops {laptops}")));
         words.extend(self.files.then(|| "--files".to_owned()));
+        words.extend(self.households.then(|| "--households".to_owned()));
         format!("cargo run --release -p chinwag-sim -- {} --trace", words.join(" "))
     }
 }

@@ -2,8 +2,8 @@
 
 use crate::args::Args;
 use crate::sweep::SeedResult;
-use chinwag_sim::checkers::Violation;
 use chinwag_sim::checkers::causality::{WRITES_EXEMPT, WRITES_IN_ORDER};
+use chinwag_sim::checkers::{MEMBER_CHECKERS, Violation};
 use chinwag_sim::metrics::{Metrics, Percentiles};
 use chinwag_sim::plan::Plan;
 use chinwag_sim::run::Outcome;
@@ -152,6 +152,8 @@ pub(crate) struct Summary {
     metrics: Metrics,
     exercised: Tally,
     checked: Tally,
+    /// For each count in `checked`, the number of seeds in which it was above zero.
+    seeds_checked: Tally,
     hosts: Vec<u64>,
     took: Duration,
     /// Total time of all runs, summed over the cores.
@@ -171,6 +173,7 @@ impl Summary {
             metrics: Metrics::default(),
             exercised: Tally::new(),
             checked: Tally::new(),
+            seeds_checked: Tally::new(),
             hosts: Vec::new(),
             took,
             cpu_time: Duration::ZERO,
@@ -193,6 +196,9 @@ impl Summary {
                 for (name, count) in from {
                     *into.entry(name).or_default() += count;
                 }
+            }
+            for (name, count) in &outcome.checked {
+                *summary.seeds_checked.entry(name).or_default() += u64::from(*count > 0);
             }
             summary.hosts.extend(outcome.exercised.get("starts"));
             summary.cpu_time += *took;
@@ -227,6 +233,7 @@ impl Summary {
             let _ = writeln!(text, "hosts: {} in the median, {} at most", hosts.median, hosts.max);
         }
         append_causality(&mut text, &self.checked);
+        self.append_member_checkers(&mut text);
         for (seed, failed) in &self.failed {
             let _ = writeln!(
                 text,
@@ -243,6 +250,17 @@ impl Summary {
         append_tally(&mut text, "exercised", &self.exercised);
         append_tally(&mut text, "checked", &self.checked);
         text
+    }
+
+    /// Appends how often the checkers applied that need a particular scene.
+    fn append_member_checkers(&self, text: &mut String) {
+        for (checker, name) in MEMBER_CHECKERS {
+            let times = self.checked.get(name).unwrap_or(&0);
+            let seeds = self.seeds_checked.get(name).unwrap_or(&0);
+            let failed =
+                self.failed.iter().filter(|(_, all)| all.iter().any(|it| it.checker == checker)).count();
+            let _ = writeln!(text, "{checker}: applied in {seeds} seeds, failed in {failed}; {times} {name}");
+        }
     }
 
     pub(crate) fn to_json(&self, args: &Args) -> String {
@@ -267,6 +285,7 @@ impl Summary {
             "metrics": metrics_to_json(&self.metrics),
             "exercised": self.exercised,
             "checked": self.checked,
+            "seeds_checked": self.seeds_checked,
         })
         .to_string()
     }

@@ -81,10 +81,8 @@ impl World {
             WaitFor::Online => Wait::Online,
             WaitFor::All => Wait::All,
         };
-        // Every second client gives no timeout, so its wait ends as soon as too few members are online to
-        // satisfy it.
         let wait_until =
-            (wait != Wait::Local && number.is_multiple_of(2)).then(|| self.moment_of(host) + WAIT_TIMEOUT);
+            (wait != Wait::Local && has_timeout(request)).then(|| self.moment_of(host) + WAIT_TIMEOUT);
         self.feed(host, chinwag_gossip::Input::Write { request: RequestId(number), ops, wait, wait_until });
     }
 
@@ -95,6 +93,10 @@ impl World {
             (OpenRequest::Write(request, wait), Reply::Gossip(Written(Ok(written)))) => {
                 if written.met {
                     self.on_wait_met(host, request, wait, &written.token);
+                }
+                if wait == WaitFor::All {
+                    let lacking = written.lacking.iter().filter_map(|id| self.host_of(id)).collect();
+                    self.observe(Fact::FullWaitEnded { request, has_timeout: has_timeout(request), lacking });
                 }
                 self.on_acknowledged(request, &written)
             }
@@ -246,6 +248,11 @@ impl World {
         let until = self.moment_of(host) + timeout;
         self.feed(host, chinwag_dht::Input::Request { request: RequestId(number), op, until });
     }
+}
+
+/// Every second client gives no timeout, so its wait ends as soon as too few members are online for it.
+fn has_timeout(request: Request) -> bool {
+    request.0.is_multiple_of(2)
 }
 
 /// Whether the node's causal clock covers all dots of `token`.

@@ -6,7 +6,7 @@ use crate::trace::LineKind;
 use chinwag_base::limits;
 use chinwag_base::{Generation, Incarnation, NodeId};
 use chinwag_gossip::Path;
-use chinwag_membership::State;
+use chinwag_membership::{SilenceOwner, State};
 use chinwag_node::{Event, Node};
 
 impl World {
@@ -78,7 +78,12 @@ impl World {
                     self.observe(Fact::EvictionUnsettled { host, about });
                 }
             }
-            E::LinkUnstable { .. } => self.count("links_unstable"),
+            E::LinkUnstable { id, silences, .. } => {
+                self.count("links_unstable");
+                if let Some(about) = self.host_of(&id).filter(|_| silences.owner == SilenceOwner::Member) {
+                    self.observe(Fact::LinkBlamed { host, about });
+                }
+            }
             E::LinkSteady { .. } => self.count("links_steady_again"),
             E::Granted { .. } => self.count("grants"),
             E::SelfRefuted { .. } => self.count("refutations"),

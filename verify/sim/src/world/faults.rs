@@ -3,6 +3,7 @@
 use super::disk::Disk;
 use super::machine::{ProcessState, overlay};
 use super::sim_event::SimEvent;
+use super::time::Pause;
 use super::{World, clients};
 use crate::observation::{Damage, Fact, Host, LostWrite, Stop};
 use crate::plan::{Action, FilePlan, StatePlan, Transport};
@@ -25,7 +26,10 @@ impl World {
             Action::Import { host } => self.import(host),
             Action::Kill { host } => self.stop(host, Stop::Killed),
             Action::PowerCut { host } => self.stop(host, Stop::PowerCut),
-            Action::Stop { host } => self.feed(host, chinwag_membership::Input::Stop),
+            Action::Stop { host } => {
+                self.observe(Fact::Disturbed { host });
+                self.feed(host, chinwag_membership::Input::Stop);
+            }
             Action::Leave { host, force } => self.leave(host, force),
             Action::DeleteRecord { host, record } => self.delete_record(host, record),
             Action::Skip { ms } => self.skip(std::time::Duration::from_millis(ms)),
@@ -36,7 +40,13 @@ impl World {
             Action::Start { host, damage } => self.start(host, damage),
             Action::Snapshot { host } => self.machines[host.index()].disk.take_snapshot(),
             Action::Pause { host } => self.pause(host),
-            Action::Resume { host } => self.resume(host),
+            Action::Resume { host } => self.resume(host, Pause::Stall),
+            Action::Wake { host } => self.resume(host, Pause::Suspend),
+            Action::Unplug { host } => self.unplug(host),
+            Action::Plug { host } => self.plug(host),
+            Action::Move { host } => self.move_to_new_address(host),
+            Action::SwapAddresses { one, other } => self.swap_addresses(one, other),
+            Action::Portal { host } => self.enter_portal(host),
             Action::Cut { from, to } => self.cut(from, to),
             Action::Restore { from, to } => self.restore(from, to),
             Action::Partition { side } => self.partition(&side),
@@ -133,6 +143,7 @@ impl World {
         machine.state = ProcessState::Running;
         machine.process = process;
         machine.shown.clear();
+        machine.silences.clear();
         machine.restarted = (before != ProcessState::NotStarted).then_some(self.now);
         machine.tick_at = None;
         self.count(if before == ProcessState::NotStarted { "starts" } else { "restarts" });
@@ -282,10 +293,10 @@ impl World {
         }
     }
 
-    pub(crate) fn resume(&mut self, host: Host) {
+    fn resume(&mut self, host: Host, pause: Pause) {
         if matches!(self.machines[host.index()].state, ProcessState::Paused(_)) {
             self.observe(Fact::Resumed { host });
-            self.wake(host);
+            self.wake(host, pause);
         }
     }
 
@@ -308,6 +319,9 @@ impl World {
 
     fn partition(&mut self, side: &[Host]) {
         self.count("partitions");
+        if let [host] = side {
+            return self.unplug(*host);
+        }
         let side: BTreeSet<Host> = side.iter().copied().collect();
         let others: Vec<Host> = self.hosts().filter(|host| !side.contains(host)).collect();
         for one in &side {
@@ -321,11 +335,16 @@ impl World {
     pub(crate) fn restore_all(&mut self) {
         let cuts: Vec<(Host, Host)> = self.network.cuts.keys().copied().collect();
         cuts.into_iter().for_each(|(from, to)| self.restore(from, to));
+        for host in self.network.unplugged.clone() {
+            self.plug(host);
+        }
     }
 
     fn reset(&mut self, one: Host, other: Host) {
         let Some(link) = self.machines[one.index()].links.get(&other).copied() else { return };
         self.count("resets");
+        self.observe(Fact::Disturbed { host: one });
+        self.observe(Fact::Disturbed { host: other });
         for to in [0, 1] {
             self.notify_closed(link.connection, to, DisconnectCause::Reset);
         }
@@ -425,7 +444,7 @@ impl World {
         self.restore_all();
         self.network.loss = self.plan.network.loss;
         for host in self.hosts() {
-            self.resume(host);
+            self.resume(host, Pause::Stall);
             self.set_metered(host, false);
             let disk = &mut self.machines[host.index()].disk;
             disk.full = false;

@@ -3,7 +3,7 @@
 use super::World;
 use super::machine::OpenRequest;
 use super::sim_event::SimEvent;
-use crate::checkers::ttl;
+use crate::checkers::{FULL_MESH_HOSTS_MAX, ttl};
 use crate::observation::{Fact, Host};
 use crate::plan::{Action, PlannedOp};
 use chinwag_base::{Digest, Key, MemberState, Moment};
@@ -66,7 +66,7 @@ impl World {
                 if self.is_fully_connected() {
                     self.observe(Fact::Meshed);
                     self.enter(Stage::Converge);
-                } else if in_stage > MESH_TIMEOUT {
+                } else if in_stage > MESH_TIMEOUT && in_stage > crate::run::time_limits(&self.plan).meshed {
                     self.enter(Stage::Converge);
                 }
             }
@@ -138,11 +138,9 @@ impl World {
     }
 
     /// Whether every running host considers exactly the running hosts alive, and has a working direct
-    /// connection to each of these hosts.
+    /// connection to each of these hosts, or a relayed one where no dial passes. Without a full mesh, only
+    /// the digests of the views are compared.
     fn is_fully_connected(&self) -> bool {
-        /// With more hosts than this, only the digests of the views are compared,
-        /// and no full mesh is required.
-        const FULL_MESH_HOSTS_MAX: usize = 64;
         let running = self.running_hosts();
         let mut digests = BTreeSet::new();
         for host in &running {
@@ -152,7 +150,7 @@ impl World {
             if node.membership().alive_peers().count() + 1 != running.len() || digests.len() > 1 {
                 return false;
             }
-            if running.len() <= FULL_MESH_HOSTS_MAX {
+            if running.len() <= FULL_MESH_HOSTS_MAX as usize {
                 let local = self.moment_of(*host);
                 let knows = |other: &Host| {
                     let is_alive = node
@@ -162,7 +160,7 @@ impl World {
                     let link = machine.links.get(other);
                     is_alive
                         && (other == host
-                            || self.is_direct(*host, *other)
+                            || (self.is_direct(*host, *other) || self.may_need_relay(*host, *other))
                                 && link.is_some_and(|link| !self.network.is_stalled(link.connection)))
                 };
                 if !running.iter().all(knows) {

@@ -12,8 +12,8 @@ use super::machine::{Link, ProcessState};
 use super::sim_event::{ConnectionId, ProcessId, SimEvent};
 use crate::observation::{Host, Stop};
 use crate::plan::Transport;
-use chinwag_base::{Core, limits::CONNECTIONS_INBOUND_MAX};
-use chinwag_base::{Lane, NodeId};
+use chinwag_base::limits::CONNECTIONS_INBOUND_MAX;
+use chinwag_base::{Address, Core, Lane, NodeId};
 use chinwag_membership::{DialFailure, DisconnectCause, Route};
 use chinwag_node::{Input, Node};
 use std::time::Duration;
@@ -65,7 +65,7 @@ impl World {
         }
     }
 
-    pub(crate) fn dial(&mut self, from: Host, peer: NodeId) {
+    pub(crate) fn dial(&mut self, from: Host, peer: NodeId, addresses: &[Address]) {
         self.dials += 1;
         self.count("dials");
         let dial = self.dials;
@@ -75,17 +75,19 @@ impl World {
             return;
         };
         self.machines[from.index()].dials.insert(to, dial);
-        let at = self.now + self.latency(from, to);
-        self.queue.put(at, SimEvent::Dialled { from, to, dial, attempt: 0 });
+        if !self.misdirect_dial(from, to, dial, addresses) {
+            let at = self.now + self.latency(from, to);
+            self.queue.put(at, SimEvent::Dialled { from, to, dial, attempt: 0 });
+        }
         let fails = SimEvent::DialFailed { host: from, process, peer: to, dial, why: DialFailure::TimedOut };
         self.queue.put(self.now + DIAL_TIMEOUT, fails);
     }
 
     /// Dials a peer whose connection is silent. As in the daemon, only TCP needs that.
-    pub(crate) fn redial(&mut self, from: Host, peer: NodeId) {
+    pub(crate) fn redial(&mut self, from: Host, peer: NodeId, addresses: &[Address]) {
         let is_dialling = |to| self.machines[from.index()].dials.contains_key(&to);
         if self.plan.network.transport == Transport::Tcp && !self.host_of(&peer).is_some_and(is_dialling) {
-            self.dial(from, peer);
+            self.dial(from, peer, addresses);
         }
     }
 
@@ -95,7 +97,7 @@ impl World {
             return;
         }
         let lost = self.network.loss > 0.0 && rand::RngExt::random_bool(&mut self.rng, self.network.loss);
-        let passes = !lost && !self.network.is_cut(from, to) && !self.network.is_cut(to, from);
+        let passes = !lost && self.dial_passes(from, to);
         let retry = |world: &mut World| {
             let is_tcp = world.plan.network.transport == Transport::Tcp;
             let delays: &[Duration] = if is_tcp { &SYN_RETRY_DELAYS } else { &DIAL_RETRY_DELAYS };
@@ -169,7 +171,7 @@ impl World {
             for (host, peer) in [(from, to), (to, from)] {
                 let peer = self.id_of(peer);
                 self.feed(host, Input::ConnectionReplaced { peer });
-                self.feed(host, chinwag_membership::Input::Route { peer, route: Route::Local });
+                self.feed(host, chinwag_membership::Input::Route { peer, route: self.direct_route() });
             }
         } else {
             self.connect(from, to, processes, None);
@@ -186,7 +188,7 @@ impl World {
     ) -> ConnectionId {
         self.count("connections");
         let connection = self.network.open([from, to], [processes.0, processes.1], relay);
-        let route = relay.map_or(Route::Local, |relay| Route::Relay(self.id_of(relay)));
+        let route = relay.map_or(self.direct_route(), |relay| Route::Relay(self.id_of(relay)));
         let mut inputs = Vec::new();
         for (end, host, peer, peer_process) in [(0, from, to, processes.1), (1, to, from, processes.0)] {
             let link = Link { connection, end, peer_process };

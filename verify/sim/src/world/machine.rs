@@ -11,6 +11,7 @@ use chinwag_base::{Address, Grant, Keypair, Moment, Name, NodeId, OverlayId, Rol
 use chinwag_crdt::{Dot, Entry, Row};
 use chinwag_dht::{Change, Id};
 use chinwag_gossip::Gossip;
+use chinwag_membership::SilenceSummary;
 use chinwag_node::Node;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -71,6 +72,8 @@ pub(crate) struct Machine {
     pub(crate) process: ProcessId,
     /// The hosts that the current process has ever listed as members.
     pub(crate) shown: BTreeSet<Host>,
+    /// The silences that the current process last showed for each member.
+    pub(crate) silences: BTreeMap<Host, SilenceSummary>,
     /// Set once the node has left the overlay. When the process then ends, the key and the disk are erased.
     pub(crate) left: Option<Leaving>,
     /// When the current process started; `None` for the host's first process.
@@ -147,19 +150,18 @@ impl Machine {
         let grant = first_grant(host);
         let newcomer = plan.laptops.newcomers.iter().find(|newcomer| newcomer.host == host);
         let named = newcomer.and_then(|newcomer| newcomer.name_of).unwrap_or(host);
-        let octets = (host.0 + 1).to_be_bytes();
-        let ip = core::net::Ipv4Addr::new(10, octets[1], octets[2], octets[3]);
         Machine {
             id: keypair.id(),
             keypair,
             grant,
             name: named.to_string().parse().expect("a name, because it is a letter and a number"),
-            address: Address::new(chinwag_base::address::Transport::Tcp, (ip, 7171).into()),
+            address: super::household::address_of(plan, host, host.0 + 1),
             state: ProcessState::NotStarted,
             node: None,
             pending_recovery: None,
             process: 0,
             shown: BTreeSet::new(),
+            silences: BTreeMap::new(),
             left: None,
             restarted: None,
             disk: Disk::default(),

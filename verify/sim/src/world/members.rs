@@ -114,6 +114,7 @@ impl World {
         if self.serving_node(host).is_none() || !self.removed.insert(host) {
             return self.count("clients_without_a_daemon");
         }
+        self.observe(Fact::Disturbed { host });
         let number = self.next_request();
         let leaving = Leaving { is_forced: force, disks_lost: self.disks_lost };
         self.machines[host.index()].open.insert(number, OpenRequest::Leave(leaving));

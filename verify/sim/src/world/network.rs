@@ -25,7 +25,7 @@ use chinwag_base::limits::PARTIAL_FRAME_INTERVAL_MS;
 use chinwag_base::{Lane, Moment};
 use chinwag_node::lanes::{BulkFull, LaneQueues};
 use rand::RngExt;
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
 /// Receive window of a lane in bytes: yamux's default.
@@ -99,6 +99,12 @@ pub(crate) struct Network {
     pub(crate) vacant: Vec<ConnectionId>,
     /// Directed links that are cut, and since when.
     pub(crate) cuts: BTreeMap<(Host, Host), Moment>,
+    /// The hosts whose own link is down. All their links are among the cuts.
+    pub(crate) unplugged: BTreeSet<Host>,
+    /// The unplugged hosts whose dials a portal refuses.
+    pub(crate) behind_portal: BTreeSet<Host>,
+    /// Number of addresses that were assigned after the start of the run.
+    pub(crate) new_addresses: u32,
     pub(crate) loss: f64,
 }
 

@@ -11,6 +11,15 @@ use chinwag_membership::DisconnectCause;
 use rand::RngExt;
 use std::time::Duration;
 
+/// The cause of a pause, as the process measures it.
+#[derive(Debug, Clone, Copy)]
+pub(super) enum Pause {
+    /// Only the length of the pause is known.
+    Stall,
+    /// The clocks show that the machine was suspended.
+    Suspend,
+}
+
 impl World {
     /// Advances every machine's clocks by `time`, and ends all connections.
     pub(crate) fn skip(&mut self, time: Duration) {
@@ -27,7 +36,7 @@ impl World {
                 .into_iter()
                 .for_each(|link| self.on_lost(link.connection, link.end, DisconnectCause::TimedOut));
         }
-        sleepers.into_iter().for_each(|host| self.wake(host));
+        sleepers.into_iter().for_each(|host| self.wake(host, Pause::Stall));
     }
 
     /// Suspends a running process. Its inputs are queued.
@@ -39,10 +48,14 @@ impl World {
 
     /// Resumes a process. The node receives the duration of its stall and the queued frames, in either order,
     /// and runs its timers after that.
-    pub(super) fn wake(&mut self, host: Host) {
+    pub(super) fn wake(&mut self, host: Host, pause: Pause) {
         let ProcessState::Paused(since) = self.machines[host.index()].state else { return };
         self.machines[host.index()].state = ProcessState::Running;
-        let stalled = chinwag_membership::Input::Stalled { lasted: self.moment_of(host).since(since) };
+        let lasted = self.moment_of(host).since(since);
+        let stalled = match pause {
+            Pause::Stall => chinwag_membership::Input::Stalled { lasted },
+            Pause::Suspend => chinwag_membership::Input::Suspended { lasted },
+        };
         let first = self.rng.random_bool(0.5);
         if first {
             self.feed(host, stalled.clone());

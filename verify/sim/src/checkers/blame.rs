@@ -1,0 +1,159 @@
+//! A member is blamed for a silence only if its link or its process had a fault.
+//!
+//! A node *blames* a member by counting a silence against it, as `explain` shows, or by warning that its link
+//! is unstable. For example, if a laptop's Wi-Fi drops out, the laptop must not blame the wired server, and
+//! if a relay drops out, no member may blame the laptops behind it.
+//!
+//! A silence that the node puts down to the link between the two, without naming an end, blames no member.
+//!
+//! A node may also blame itself if all peers to which it has a direct path had a fault, because it can't tell
+//! that from a fault of its own link. An eviction counts as a fault of the evicted member, which all peers
+//! shut out.
+
+use super::Checker;
+use super::paths::{Paths, is_fault};
+use crate::observation::{Fact, Host, Observation};
+use chinwag_base::Moment;
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+/// The name of the count of the silences and warnings that were judged.
+pub(super) const APPLIED: &str = "silences that were blamed on a member";
+
+/// A warning is about the silences of this time.
+const MEMORY: Duration = Duration::from_secs(610);
+
+#[derive(Debug)]
+pub(super) struct Blame {
+    /// A longer silence is an absence, and isn't counted.
+    silence_max: Duration,
+    paths: Paths,
+    evicted: BTreeSet<Host>,
+    /// The last time at which each host had a fault, as of `counted_until`.
+    last_faults: BTreeMap<Host, Moment>,
+    counted_until: Moment,
+    applied: u64,
+}
+
+impl Blame {
+    pub(super) fn new(silence_max: Duration) -> Self {
+        Blame {
+            silence_max,
+            paths: Paths::default(),
+            evicted: BTreeSet::new(),
+            last_faults: BTreeMap::new(),
+            counted_until: Moment::ZERO,
+            applied: 0,
+        }
+    }
+
+    fn pass_until(&mut self, now: Moment) {
+        if std::mem::replace(&mut self.counted_until, now) < now {
+            self.last_faults.extend(self.paths.faulty_hosts().into_iter().map(|host| (host, now)));
+        }
+    }
+
+    /// Whether a fault `within` the recent past allows `host` to blame `about`.
+    fn is_justified(&mut self, host: Host, about: Host, now: Moment, within: Duration) -> bool {
+        self.pass_until(now);
+        self.applied += 1;
+        let had_fault = |it: Host| self.last_faults.get(&it).is_some_and(|at| now.since(*at) <= within);
+        let mut peers = self.paths.hosts().filter(|it| *it != host && !self.paths.are_kept_apart(host, *it));
+        had_fault(about) || self.evicted.contains(&about) || host == about && peers.all(had_fault)
+    }
+}
+
+impl Checker for Blame {
+    fn name(&self) -> &'static str {
+        "blame"
+    }
+
+    fn observe(&mut self, observation: &Observation, violations: &mut Vec<String>) {
+        let now = observation.at;
+        if is_fault(&observation.fact) {
+            self.pass_until(now);
+        }
+        self.paths.observe(&observation.fact);
+        match observation.fact {
+            Fact::Moved { host } | Fact::Disturbed { host } => _ = self.last_faults.insert(host, now),
+            Fact::Evicted { about, .. } => _ = self.evicted.insert(about),
+            Fact::SilenceBlamed { host, about } if !self.is_justified(host, about, now, self.silence_max) => {
+                violations
+                    .push(format!("{host} blamed {about} for a silence, but its link and process worked"));
+            }
+            Fact::LinkBlamed { host, about } if !self.is_justified(host, about, now, MEMORY) => {
+                violations
+                    .push(format!("{host} warned of the link of {about}, but its link and process worked"));
+            }
+            _ => {}
+        }
+    }
+
+    fn coverage(&self) -> Vec<(&'static str, u64)> {
+        vec![(APPLIED, self.applied)]
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::history::*;
+    use super::*;
+
+    /// The number of violations if `history` happens to three hosts, and `blame` follows at `ms`. The longest
+    /// silence is one second.
+    fn violations(history: &[(u64, Fact)], ms: u64, blame: Fact) -> usize {
+        let started = [0, 1, 2].map(|host| (0, host_started(host)));
+        let history = started.into_iter().chain(history.iter().cloned()).chain([(ms, blame)]);
+        run_checker(&mut Blame::new(Duration::from_secs(1)), history).len()
+    }
+
+    fn blames(host: u32, about: u32) -> Fact {
+        Fact::SilenceBlamed { host: Host(host), about: Host(about) }
+    }
+
+    /// The link of host 0 is down from 1 s to 2 s.
+    fn dropout() -> Vec<(u64, Fact)> {
+        let down = [host_unplugged(0), cut(0, 1), cut(0, 2)];
+        let up = [Fact::Plugged { host: Host(0) }, link_restored(0, 1), link_restored(0, 2)];
+        down.map(|fact| (1_000, fact)).into_iter().chain(up.map(|fact| (2_000, fact))).collect()
+    }
+
+    #[test]
+    fn a_dropout_may_be_blamed_only_on_its_host_and_only_for_a_while() {
+        assert_eq!(violations(&dropout(), 3_000, blames(1, 0)), 0);
+        assert_eq!(violations(&dropout(), 3_000, blames(0, 0)), 0);
+        assert_eq!(violations(&dropout(), 3_000, blames(0, 1)), 1);
+        assert_eq!(violations(&dropout(), 3_001, blames(1, 0)), 1);
+    }
+
+    #[test]
+    fn a_warning_may_come_minutes_after_the_silences() {
+        let warns = |host, about| Fact::LinkBlamed { host: Host(host), about: Host(about) };
+        assert_eq!(violations(&dropout(), 300_000, warns(1, 0)), 0);
+        assert_eq!(violations(&dropout(), 300_000, warns(0, 1)), 1);
+        assert_eq!(violations(&dropout(), 700_000, warns(1, 0)), 1);
+    }
+
+    #[test]
+    fn a_node_may_blame_itself_only_if_all_its_direct_peers_were_silent() {
+        assert_eq!(violations(&dropout(), 2_500, blames(1, 1)), 1);
+        assert_eq!(violations(&[&[(500, host_paused(2))], &dropout()[..]].concat(), 2_500, blames(1, 1)), 0);
+        let isolated =
+            [(1, 2), (2, 1)].map(|(from, to)| (0, Fact::DialsBlocked { from: Host(from), to: Host(to) }));
+        let relay_drops_out = [&isolated[..], &dropout()].concat();
+        assert_eq!(violations(&relay_drops_out, 2_500, blames(1, 1)), 0);
+        assert_eq!(violations(&relay_drops_out, 2_500, blames(1, 2)), 1);
+    }
+
+    #[test]
+    fn an_evicted_member_may_be_blamed() {
+        let history = [(1_000, Fact::Evicted { host: Host(0), about: Host(1) })];
+        assert_eq!([0, 1].map(|about| violations(&history, 9_000, blames(1, about))), [1, 0]);
+    }
+
+    #[test]
+    fn a_cut_path_may_be_blamed_on_either_end() {
+        let history = [(1_000, cut(0, 1))];
+        assert_eq!([0, 1, 2].map(|about| violations(&history, 9_000, blames(0, about))), [0, 0, 1]);
+    }
+}
