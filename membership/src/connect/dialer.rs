@@ -82,14 +82,19 @@ impl Dialer {
         }
     }
 
-    /// Plans a dial of a member that has gone offline or lost its connection.
+    /// Plans a dial of a member that has gone offline or lost its connection, and restarts its back-off. An
+    /// investigation dials in each round, so its failures would otherwise use up the back-off within seconds.
     pub(crate) fn plan_redial(&mut self, cx: &mut Context, view: &View, peer: NodeId) {
-        if self.should_retry(view, &peer) && !cx.is_connected(&peer) && !self.is_running(&peer) {
-            self.plans.set(
-                peer,
-                PlannedDial { due: cx.random_deadline(BACKOFF_MIN, BACKOFF_MIN * 2), failures: 0 },
-            );
+        if !self.should_retry(view, &peer) || cx.is_connected(&peer) {
+            return;
         }
+        let due = if self.is_running(&peer) {
+            // The outcome of that dial sets the time of the next one.
+            cx.now() + BACKOFF_MAX
+        } else {
+            cx.random_deadline(BACKOFF_MIN, BACKOFF_MIN * 2)
+        };
+        self.plans.set(peer, PlannedDial { due, failures: 0 });
     }
 
     /// Plans a dial of each member that should be connected, and has neither a connection nor a plan.

@@ -1,8 +1,8 @@
 //! A machine that is cut off reports isolation, and a machine whose peers have crashed does not.
 
 use crate::tests::network::{Nat, Network, World, ms, s};
-use crate::{DialFailure, Input, Isolation, Profile};
-use chinwag_base::Address;
+use crate::{DialFailure, DisconnectCause, Input, Isolation, Profile};
+use chinwag_base::{Address, MemberState};
 
 impl Network {
     fn isolation(&self, n: usize) -> Option<Isolation> {
@@ -131,4 +131,25 @@ fn a_second_laptop_behind_the_same_portal_proves_nothing_about_a_server() {
     }
     network.run(s(25));
     assert_eq!(last_failure(&network, 1, 0), DialFailure::Rejected);
+}
+
+#[test]
+fn the_rejected_dials_of_an_investigation_do_not_use_up_the_backoff() {
+    for seed in 0..10 {
+        let mut network = Network::converged(Profile::Lan, seed, 2, s(10));
+        network.partition(&[0], &[1]);
+        network.behind_portal.insert(0);
+        let peer = network.id(1);
+        network.handle(0, Input::Disconnected { peer, reason: DisconnectCause::Local });
+        network.handle(0, Input::NetworkChanged);
+        network.wait_for(s(5), |network| network.belief(0, 1).unwrap().phi > 1.0);
+
+        // The portal stops answering, so a dial is running at the verdict.
+        network.run(s(3));
+        network.behind_portal.clear();
+        network.wait_for(s(5), |network| network.state(0, 1) == Some(MemberState::Down));
+        assert!(network.membership(0).is_dialling(&peer));
+        network.dialled.clear();
+        network.wait_for(s(8), |network| !network.dialled.is_empty());
+    }
 }
