@@ -83,6 +83,11 @@ impl Connections {
         self.open.iter().map(|(peer, connection)| (*peer, *connection))
     }
 
+    /// The time since which a peer has been connected without an interruption.
+    pub(crate) fn opened(&self, peer: &NodeId) -> Option<Moment> {
+        self.open.get(peer).map(|connection| connection.opened)
+    }
+
     /// Whether a peer is connected without a relay.
     pub(crate) fn is_direct(&self, peer: &NodeId) -> bool {
         self.contains(peer) && self.last_relay(peer).is_none()

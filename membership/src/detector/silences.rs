@@ -106,7 +106,7 @@ impl Silences {
             _ => Witness::Awaited,
         };
         if witness == Witness::Awaited && !links.is_overloaded(cx) {
-            let witnesses = paths::connected_witnesses(cx, view, &id);
+            let witnesses = paths::connected_witnesses(cx, view, links, &id);
             for witness in cx.sample(witnesses, WITNESS_PINGS) {
                 cx.effect(Effect::Ping(witness));
             }
@@ -150,7 +150,7 @@ impl Silences {
         let was_sender_silent = undecided.contains_key(&from) || links.is_overdue(&from);
         let witness = if was_sender_silent { Witness::WasSilent } else { Witness::Spoke(cx.now()) };
         for (id, silence) in &mut self.open {
-            if undecided.contains_key(id) && paths::can_witness(cx, view, &from, id) {
+            if undecided.contains_key(id) && paths::can_witness(cx, view, links, &from, id) {
                 silence.witness = witness;
             }
         }

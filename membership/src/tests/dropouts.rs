@@ -201,6 +201,26 @@ fn the_dropouts_of_a_relay_are_not_blamed_on_the_members_at_its_ends() {
 }
 
 #[test]
+fn a_member_that_finds_its_rebooted_relay_late_is_not_blamed() {
+    const RELAY: usize = 1;
+    let mut network = Network::converged(Profile::Lan, 1, 3, s(10));
+    network.partition(&[0], &[2]);
+    network.run(s(60));
+    network.shut_down(RELAY);
+    network.partition(&[RELAY], &[2]);
+    network.run(s(7));
+    network.restart(RELAY, RELAY);
+    network.run(s(2));
+    assert_eq!(network.state(0, RELAY), Some(MemberState::Alive));
+
+    network.cut.clear();
+    network.partition(&[0], &[2]);
+    network.wait_for(s(10), Network::is_complete);
+    let silences = network.membership(0).silences(&network.id(2));
+    assert_eq!(silences.map(|silences| silences.owner), Some(SilenceOwner::Link));
+}
+
+#[test]
 fn a_member_on_the_laptop_itself_is_no_witness_for_its_wifi() {
     let mut network = Network::converged(Profile::Lan, 1, 3, s(10));
     network.handle(2, Input::Addresses(network.record(LAPTOP).statement().addresses.clone()));

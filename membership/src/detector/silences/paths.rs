@@ -21,8 +21,13 @@ pub(super) fn crosses_our_link_like(cx: &Context, view: &View, peer: &NodeId, me
 }
 
 /// Whether a frame from `peer` would show that the silence of `member` is that member's own.
-pub(super) fn can_witness(cx: &Context, view: &View, peer: &NodeId, member: &NodeId) -> bool {
+pub(super) fn can_witness(cx: &Context, view: &View, links: &Links, peer: &NodeId, member: &NodeId) -> bool {
     let path = path_to(cx, peer);
+    // A path that has opened during the silence says nothing about its beginning. For example, a relay answers
+    // again after its reboot, seconds before the members behind it have found it.
+    if links.last_heard(member).is_some_and(|heard| cx.connections().opened(&path) > Some(heard)) {
+        return false;
+    }
     match cx.connections().last_relay(member) {
         // Any other path leaves open whether the relay has dropped out.
         Some(relay) => path == relay && peer != member,
@@ -39,7 +44,7 @@ pub(super) fn last_witness_frame(
 ) -> Option<Moment> {
     let mut last = None;
     for (peer, heard) in links.last_heard_by_peer() {
-        if Some(heard) > last && can_witness(cx, view, peer, member) {
+        if Some(heard) > last && can_witness(cx, view, links, peer, member) {
             last = Some(heard);
         }
     }
@@ -47,7 +52,7 @@ pub(super) fn last_witness_frame(
 }
 
 /// The witnesses of `member` that can be pinged, and are expected to answer.
-pub(super) fn connected_witnesses(cx: &Context, view: &View, member: &NodeId) -> Vec<NodeId> {
+pub(super) fn connected_witnesses(cx: &Context, view: &View, links: &Links, member: &NodeId) -> Vec<NodeId> {
     let peers = cx.connections().peers();
-    peers.filter(|peer| view.is_alive(peer) && can_witness(cx, view, peer, member)).collect()
+    peers.filter(|peer| view.is_alive(peer) && can_witness(cx, view, links, peer, member)).collect()
 }
