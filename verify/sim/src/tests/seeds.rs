@@ -77,6 +77,12 @@ const LAPTOP_REGRESSIONS: [(u64, &str); 16] = [
     (71200427, "the run ended before the round that deletes the expired value of an absent writer"),
 ];
 
+/// Seeds of households that have failed in the past, each with the cause.
+const HOUSEHOLD_REGRESSIONS: [(u64, &str); 2] = [
+    (80000295, "a rebooted relay counted as a witness against a laptop that found it a second later"),
+    (80000311, "the dials of an investigation behind a portal used up the back-off"),
+];
+
 #[test]
 fn a_small_overlay_with_faults_passes_all_checkers() {
     let small = Overrides {
@@ -128,6 +134,15 @@ fn the_first_seeds_and_all_regression_seeds_pass() {
         meaningful += usize::from(outcome.is_meaningful());
     }
     assert!(meaningful >= 8, "only {meaningful} seeds had faults, writes and several hosts");
+}
+
+#[test]
+#[ignore = "slow"]
+fn all_regression_seeds_of_households_pass() {
+    for (seed, _) in HOUSEHOLD_REGRESSIONS {
+        let outcome = run(&draw(seed, &Overrides { households: true, ..Overrides::default() }));
+        assert!(outcome.failed.is_empty(), "seed {seed}: {:#?}", outcome.failed);
+    }
 }
 
 #[test]
