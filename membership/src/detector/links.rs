@@ -113,6 +113,9 @@ impl Links {
         }
         self.silent_since = None;
         if let Some(link) = self.links.get_mut(&peer) {
+            if let Some((_, sent)) = link.unanswered.iter().find(|(_, sent)| Some(*sent) > link.last_heard) {
+                self.silences.on_frame_after_ping(cx, *sent + link.rtt.smoothed().unwrap_or_default());
+            }
             link.last_heard = Some(cx.now());
         }
     }

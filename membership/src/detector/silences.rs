@@ -42,6 +42,8 @@ pub(crate) struct Silences {
     woke: Option<Moment>,
     /// The end of this machine's last dropout.
     reconnected: Option<Moment>,
+    /// When a silent path has last answered. That may have ended a dropout of ours, unnoticed.
+    path_returned: Option<Moment>,
     /// The members, perhaps with this node, whose links were reported as unstable.
     unstable: BTreeSet<NodeId>,
 }
@@ -96,12 +98,12 @@ impl Silences {
         self.report_if_unstable(cx, view, cx.me());
         self.report_if_unstable(cx, view, id);
         // TCP's back-off keeps some connections silent for seconds after a dropout of ours has ended.
-        let is_own_dropout =
-            is_within(cx, self.reconnected, longest_learned(cx)) && links.last_heard(&id) < self.reconnected;
-        if is_own_dropout || self.open.contains_key(&id) {
+        let began_before = |end| is_within(cx, end, longest_learned(cx)) && links.last_heard(&id) < end;
+        if began_before(self.reconnected) || self.open.contains_key(&id) {
             return;
         }
         let witness = match paths::last_witness_frame(cx, view, links, &id) {
+            _ if began_before(self.path_returned) => Witness::WasSilent,
             Some(heard) if cx.now().since(heard) < overlap(cx) => Witness::Spoke(heard),
             _ => Witness::Awaited,
         };
@@ -153,6 +155,15 @@ impl Silences {
             if undecided.contains_key(id) && paths::can_witness(cx, view, links, &from, id) {
                 silence.witness = witness;
             }
+        }
+    }
+
+    /// Records the first frame of a peer since a ping whose ack was expected at `due`. The ping's timeout
+    /// would be no measure, because earlier dropouts have lengthened it.
+    pub(super) fn on_frame_after_ping(&mut self, cx: &Context, due: Moment) {
+        // A busy machine delays its acks by less.
+        if cx.now().since(due) >= overlap(cx) {
+            self.path_returned = Some(cx.now());
         }
     }
 

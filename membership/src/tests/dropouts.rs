@@ -173,6 +173,28 @@ fn the_dropouts_of_a_laptop_are_its_own_for_itself_and_for_all_others() {
 }
 
 #[test]
+fn a_path_that_returns_late_from_the_laptops_dropout_is_not_blamed() {
+    for seed in 0..10 {
+        let mut network = Network::converged(Profile::Lan, seed, 3, s(10));
+        network.partition(&[LAPTOP], &[0, 2]);
+        let suspect = |network: &Network| {
+            [0, 2].into_iter().find(|of| network.state(LAPTOP, *of) == Some(MemberState::Suspect))
+        };
+        network.wait_for(s(5), |network| suspect(network).is_some());
+
+        // The dropout ends, perhaps before a ping on the other path is overdue. That path keeps backing off.
+        let peer = network.id(suspect(&network).unwrap());
+        for _ in 0..30 {
+            network.handle(LAPTOP, Input::FrameReceived { peer });
+            network.run(ms(100));
+        }
+        network.cut.clear();
+        network.wait_for(s(5), Network::is_complete);
+        assert_eq!(blamed(&network, LAPTOP), [0; 0], "seed {seed}");
+    }
+}
+
+#[test]
 fn with_one_path_the_silences_belong_to_the_link() {
     let network = after_four_dropouts(2);
     assert_eq!(reports(&network, 0), [(LAPTOP, SilenceOwner::Link)]);

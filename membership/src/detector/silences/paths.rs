@@ -23,8 +23,8 @@ pub(super) fn crosses_our_link_like(cx: &Context, view: &View, peer: &NodeId, me
 /// Whether a frame from `peer` would show that the silence of `member` is that member's own.
 pub(super) fn can_witness(cx: &Context, view: &View, links: &Links, peer: &NodeId, member: &NodeId) -> bool {
     let path = path_to(cx, peer);
-    // A path that has opened during the silence says nothing about its beginning. For example, a relay answers
-    // again after its reboot, seconds before the members behind it have found it.
+    // A path that has opened during the silence says nothing about its beginning. For example, a relay
+    // answers again after its reboot, seconds before the members behind it have found it.
     if links.last_heard(member).is_some_and(|heard| cx.connections().opened(&path) > Some(heard)) {
         return false;
     }
