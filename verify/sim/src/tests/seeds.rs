@@ -78,9 +78,10 @@ const LAPTOP_REGRESSIONS: [(u64, &str); 16] = [
 ];
 
 /// Seeds of households that have failed in the past, each with the cause.
-const HOUSEHOLD_REGRESSIONS: [(u64, &str); 2] = [
+const HOUSEHOLD_REGRESSIONS: [(u64, &str); 3] = [
     (80000295, "a rebooted relay counted as a witness against a laptop that found it a second later"),
     (80000311, "the dials of an investigation behind a portal used up the back-off"),
+    (80002131, "a dropout ended before the first suspicion, and the slowest path owned the silence"),
 ];
 
 #[test]
@@ -186,5 +187,13 @@ fn a_damaged_host_becomes_complete_beside_unsettled_writers() {
 #[ignore = "slow"]
 fn many_hosts_converge_under_heavy_loss() {
     let outcome = run(&draw(7001390, &Overrides::default()));
+    assert!(outcome.failed.is_empty(), "{:#?}", outcome.failed);
+}
+
+/// A dropout ends before a second path is overdue, and the stream of that path keeps backing off.
+#[test]
+#[ignore = "slow"]
+fn the_seed_of_a_path_that_returns_late_from_a_dropout_passes() {
+    let outcome = run(&draw(80010087, &Overrides::default()));
     assert!(outcome.failed.is_empty(), "{:#?}", outcome.failed);
 }
