@@ -112,6 +112,10 @@ impl Core for Membership {
                     self.on_timer(timer);
                 }
             }
+            // A frame that has waited during a sleep may be hours old, so it is no sign of life, neither of
+            // its sender nor of the members that it names. The next connection compares the views anyway.
+            Input::Message { from: peer, .. } | Input::FrameReceived { peer }
+                if cx.connections().is_stale(&peer) => {}
             Input::Message { from, message } => self.on_message(from, message),
             Input::FrameReceived { peer } => self.on_frame(peer),
             Input::Connected { peer } => self.on_connected(peer),
@@ -126,6 +130,7 @@ impl Core for Membership {
             }
             // Timers repeat the probes.
             Input::ConnectionReplaced { peer } => {
+                cx.connections_mut().set_stale(peer, false);
                 self.leaves.announce(cx, peer);
                 self.view_sync.on_connection_replaced(&peer);
             }
@@ -384,7 +389,10 @@ impl Membership {
         if stall.is_sleep() {
             // Peers and routers have dropped our connections meanwhile, and may not say so.
             deadlines::begin_connecting(cx, view);
-            cx.peers().into_iter().for_each(|peer| cx.output(Output::Close { peer }));
+            for peer in cx.peers() {
+                cx.connections_mut().set_stale(peer, true);
+                cx.output(Output::Close { peer });
+            }
             self.dialer.on_network_changed(cx, view, self.detector.links());
         } else {
             self.dialer.reset_backoffs(cx);

@@ -21,6 +21,8 @@ pub(crate) struct Connection {
     pub(crate) is_outbound: bool,
     /// The peer's process, once its hello has arrived.
     generation: Option<Generation>,
+    /// Whether this machine has slept since the connection opened.
+    is_stale: bool,
 }
 
 #[derive(Debug, Default)]
@@ -33,11 +35,21 @@ pub(crate) struct Connections {
 
 impl Connections {
     pub(crate) fn insert(&mut self, peer: NodeId, opened: Moment, is_outbound: bool) {
-        self.open.insert(peer, Connection { opened, is_outbound, generation: None });
+        self.open.insert(peer, Connection { opened, is_outbound, generation: None, is_stale: false });
     }
 
     pub(crate) fn set_generation(&mut self, peer: NodeId, generation: Generation) {
         self.open.entry(peer).and_modify(|connection| connection.generation = Some(generation));
+    }
+
+    /// Marks the open connection to `peer` as one from before a sleep, or as a new one in its place.
+    pub(crate) fn set_stale(&mut self, peer: NodeId, is_stale: bool) {
+        self.open.entry(peer).and_modify(|connection| connection.is_stale = is_stale);
+    }
+
+    /// Whether the frames of `peer` may have waited in their connection while this machine slept.
+    pub(crate) fn is_stale(&self, peer: &NodeId) -> bool {
+        self.open.get(peer).is_some_and(|connection| connection.is_stale)
     }
 
     /// Whether the open connection to `peer` leads to a process of this generation.

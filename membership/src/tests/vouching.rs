@@ -2,7 +2,7 @@
 
 use crate::tests::network::{Network, World, ms, record, s};
 use crate::{Event, Profile, Update};
-use chinwag_base::MemberState;
+use chinwag_base::{Core, MemberState};
 
 const SERVER: usize = 0;
 const EARLY: usize = 1;
@@ -130,4 +130,19 @@ fn another_peer_at_the_address_of_a_member_counts_as_a_failed_probe() {
     }
     network.wait_for(s(8), |network| network.state(SERVER, SLEEPER) == Some(MemberState::Down));
     assert!(!network.belief(SERVER, SLEEPER).unwrap().unverified);
+}
+
+#[test]
+fn a_frame_that_has_waited_during_a_sleep_is_no_sign_of_life() {
+    let mut network = Network::converged(Profile::Lan, 1, 3, s(10));
+    let from = network.id(SERVER);
+    let morning = network.now() + s(NIGHT_S);
+    let laptop = network.membership_mut(SLEEPER);
+    laptop.handle(morning, crate::Input::Suspended { lasted: s(NIGHT_S) });
+    let digest = laptop.digest();
+    let message = crate::Message::Updates(vec![Update::Record(record(EARLY, 1, 1))]);
+    laptop.handle(morning, crate::Input::Message { from, message });
+    laptop.handle(morning, crate::Input::FrameReceived { peer: from });
+    assert_eq!(laptop.digest(), digest, "it vouches for no further member");
+    assert!(laptop.member(morning, &from).unwrap().heard >= Some(s(NIGHT_S)));
 }
