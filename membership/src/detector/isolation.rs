@@ -68,13 +68,12 @@ impl IsolationMonitor {
             return true;
         }
         let route = |id: &NodeId| cx.connections().last_route(id);
-        // Two laptops behind one portal still reach each other.
-        let is_beyond_lan = route(peer) == Route::Internet
-            || links.last_heard(peer).is_none() && view.is_publicly_reachable(peer);
+        // Two laptops behind one portal still reach each other, so a neighbour proves only this network.
+        let is_neighbour = route(peer) != Route::Internet && is_in_our_subnet(view, peer);
         links.last_heard_by_peer().any(|(id, heard)| {
-            heard > self.network_changed
-                && is_remote(cx, view, id)
-                && (!is_beyond_lan || route(id) == Route::Internet)
+            let is_as_far =
+                id == peer || route(id) == Route::Internet || is_neighbour && is_remote(cx, view, id);
+            heard > self.network_changed && is_as_far
         })
     }
 
@@ -108,9 +107,7 @@ impl IsolationMonitor {
         let first = *missed.first()?;
         // A member that was not heard since the start may have been down before.
         let fell_silent = missed.iter().filter(|id| links.last_heard(id).is_some());
-        // Docker's bridge keeps its address while the machine is offline.
-        let is_local = |at: &Address| at.is_loopback() || at.network() == address::Network::Bridge;
-        let is_offline = view.own_addresses().iter().all(is_local) || fell_silent.count() > 1;
+        let is_offline = view.own_addresses().iter().all(is_without_network) || fell_silent.count() > 1;
         let is_rejected =
             missed.iter().all(|id| matches!(links.failed_dial(id), Some((_, DialFailure::Rejected))));
         Some(Isolation { silent, is_offline, is_rejected, missed: missed.len(), first })
@@ -127,4 +124,18 @@ impl IsolationMonitor {
 pub(super) fn is_remote(cx: &Context, view: &View, id: &NodeId) -> bool {
     *id != cx.me()
         && view.get(id).is_some_and(|entry| !address::is_here(entry.addresses(), view.own_addresses()))
+}
+
+/// Whether a member has an address in a subnet of this machine.
+fn is_in_our_subnet(view: &View, id: &NodeId) -> bool {
+    let Some(entry) = view.get(id) else { return false };
+    let is_shared = |own: &Address| {
+        entry.addresses().iter().any(|theirs| address::is_same_subnet(own.socket.ip(), theirs.socket.ip()))
+    };
+    view.own_addresses().iter().filter(|own| !is_without_network(own)).any(is_shared)
+}
+
+/// Whether this machine has an address even while it is offline, as loopback and Docker's bridge do.
+fn is_without_network(own: &Address) -> bool {
+    own.is_loopback() || own.network() == address::Network::Bridge
 }

@@ -153,3 +153,17 @@ fn the_rejected_dials_of_an_investigation_do_not_use_up_the_backoff() {
         network.wait_for(s(8), |network| !network.dialled.is_empty());
     }
 }
+
+#[test]
+fn two_laptops_in_a_hotel_prove_nothing_about_the_server_at_home() {
+    let mut network = converged_network(3);
+    network.partition(&[0], &[1, 2]);
+    network.behind_portal.extend([1, 2]);
+    network.run(ms(100));
+    for n in [1, 2] {
+        network.handle(n, Input::Addresses(vec![format!("/ip4/192.168.9.{n}/tcp/7171").parse().unwrap()]));
+        network.handle(n, Input::NetworkChanged);
+    }
+    network.run(s(25));
+    assert_eq!(last_failure(&network, 1, 0), DialFailure::Rejected);
+}
