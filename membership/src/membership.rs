@@ -427,7 +427,8 @@ impl Membership {
         self.detector.expire_silences(cx, view);
         self.local.advertise_pauses(cx, view, self.detector.links().silences().own_stretch(cx));
         if !view.has_stopped() {
-            self.detector.recheck_verdicts(cx, view, self.view_sync.does_a_view_differ(view));
+            let do_views_differ = self.view_sync.has_seen_a_difference(cx, HOUSEKEEPING_INTERVAL);
+            self.detector.recheck_verdicts(cx, view, do_views_differ);
             self.detector.check_members(cx, view);
             self.dialer.plan_missing(cx, view);
             self.nat.retry_relays(cx, view);

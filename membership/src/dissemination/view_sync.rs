@@ -56,12 +56,14 @@ struct PeerSyncState {
     last_hello: Moment,
     /// Digest of the peer's view, as last received.
     digest: Option<Digest>,
+    /// The last time at which the peer has sent a digest that differed from ours.
+    last_difference: Option<Moment>,
     last_attempt: Option<Attempt>,
 }
 
 impl PeerSyncState {
     fn new(last_hello: Moment) -> Self {
-        PeerSyncState { last_hello, digest: None, last_attempt: None }
+        PeerSyncState { last_hello, digest: None, last_difference: None, last_attempt: None }
     }
 
     /// The last reconciliation with the peer, if neither its view nor ours has changed since.
@@ -231,6 +233,9 @@ impl ViewSync {
             self.planned.remove(&from);
             return;
         }
+        if let Some(peer) = self.peers.get_mut(&from) {
+            peer.last_difference = Some(cx.now());
+        }
         let fruitless = self.peers.get(&from).and_then(|peer| peer.fruitless_attempt(view.digest()));
         let is_too_soon = fruitless.is_some_and(|last| cx.now() < last.at + last.repeat_after);
         if !self.planned.contains_key(&from) && !is_too_soon {
@@ -238,9 +243,10 @@ impl ViewSync {
         }
     }
 
-    /// Whether the last digest of any connected peer differs from ours.
-    pub(crate) fn does_a_view_differ(&self, view: &View) -> bool {
-        self.peers.values().any(|peer| peer.digest.is_some_and(|digest| digest != view.digest()))
+    /// Whether any peer has shown a view that differs from ours within this time. An older digest says
+    /// nothing, because in a larger overlay some peers never ping each other.
+    pub(crate) fn has_seen_a_difference(&self, cx: &Context, within: Duration) -> bool {
+        self.peers.values().filter_map(|peer| peer.last_difference).any(|at| cx.now().since(at) < within)
     }
 
     /// Records whether members are coming online.

@@ -64,18 +64,19 @@ fn a_verdict_without_probers_is_verified_when_one_comes_online() {
 
 #[test]
 fn a_verdict_that_no_prober_can_verify_costs_no_dials_beyond_the_budget() {
-    let mut network = Network::converged(Profile::Lan, 1, 4, s(10));
-    // Nodes 0 and 1 reach node 3 only through node 2. Both vanish, so the silence of node 3 proves nothing.
-    network.partition(&[0, 1], &[3]);
-    network.run(s(30));
+    // Among so many members, some peers never ping each other, and so keep an outdated digest.
+    let mut network = Network::converged(Profile::Lan, 1, 12, s(10));
+    // All others reach node 3 only through node 2. Both vanish, so the silence of node 3 proves nothing.
+    network.partition(&Vec::from_iter((0..12).filter(|n| *n != 2)), &[3]);
+    network.run(s(90));
     network.unplug(2);
     network.unplug(3);
-    network.run(s(300));
+    network.run(s(150));
     assert!(network.belief(0, 3).unwrap().unverified);
     network.dialled.clear();
-    network.run(s(1_200));
+    network.run(s(180));
     let dials = network.dialled.iter().filter(|(_, to)| *to == 3).count();
-    assert!(dials <= 1_200 / 45, "{dials}");
+    assert!(dials <= 180 / 45, "{dials}");
 }
 
 #[test]
