@@ -36,6 +36,9 @@ const RECONCILE_INTERVAL: Duration = Duration::from_millis(200);
 /// Number of times that updates in flight may postpone a reconciliation,
 /// so that constant change doesn't prevent it.
 const POSTPONEMENTS_MAX: u8 = 1;
+/// With more unconfirmed members than this, a new peer is asked about none: their records would cost more
+/// than the handshake, on each connection of a large overlay that starts again.
+const UNCONFIRMED_REQUESTS_MAX: usize = 16;
 /// The time between two reconciliations of the same two views doubles up to this.
 const REPEAT_INTERVAL_MAX: Duration = Duration::from_secs(600);
 
@@ -147,7 +150,11 @@ impl ViewSync {
             access_list: view.access().digest(),
             newcomer: view.is_partial() || !view.vouches_for_a_peer(),
         };
+        let is_newcomer = hello.newcomer;
         cx.send(to, Lane::Bulk, Message::Hello(hello));
+        if !is_newcomer {
+            ask_about_unconfirmed(cx, view, to);
+        }
     }
 
     /// Answers a `Hello` whose record has been merged.
@@ -375,6 +382,17 @@ impl ViewSync {
         to_merge.extend(theirs.map(|their| Update::Version(*their)));
         send_updates(cx, view, from, &to_send, Message::Updates);
         to_merge
+    }
+}
+
+/// Asks a new peer about the members that this node hasn't heard of since its start or sleep. The first peer,
+/// which has sent its whole view, may have slept too. And digests don't show that another peer knows when an
+/// absence began.
+fn ask_about_unconfirmed(cx: &mut Context, view: &View, peer: NodeId) {
+    let unconfirmed = view.iter().filter(|(id, entry)| entry.is_unconfirmed() && **id != peer);
+    let ids: Vec<NodeId> = unconfirmed.map(|(id, _)| *id).take(UNCONFIRMED_REQUESTS_MAX + 1).collect();
+    if (1..=UNCONFIRMED_REQUESTS_MAX).contains(&ids.len()) {
+        cx.send(peer, Lane::Gossip, Message::Want(ids));
     }
 }
 

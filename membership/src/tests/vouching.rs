@@ -146,3 +146,20 @@ fn a_frame_that_has_waited_during_a_sleep_is_no_sign_of_life() {
     assert_eq!(laptop.digest(), digest, "it vouches for no further member");
     assert!(laptop.member(morning, &from).unwrap().heard >= Some(s(NIGHT_S)));
 }
+
+#[test]
+fn two_laptops_that_meet_first_still_learn_the_age_of_an_absence_from_the_server() {
+    const GONE: usize = 3;
+    let mut network = Network::converged(Profile::Lan, 1, 4, s(10));
+    network.shut_down(EARLY);
+    network.shut_down(SLEEPER);
+    network.unplug(GONE);
+    network.run(s(NIGHT_S));
+    network.partition(&[SERVER], &[EARLY, SLEEPER]);
+    network.restart(EARLY, EARLY);
+    network.restart(SLEEPER, SLEEPER);
+    network.run(s(2));
+    network.cut.clear();
+    network.run(s(15));
+    assert!(offline_s(&network, EARLY, GONE) >= NIGHT_S && offline_s(&network, SLEEPER, GONE) >= NIGHT_S);
+}
