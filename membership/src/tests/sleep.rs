@@ -155,7 +155,9 @@ fn the_connection_to_a_process_is_closed_when_a_peer_reports_its_successor() {
     network.inject(0, 2, Update::Record(record(1, version.generation.get(), version.incarnation.get() + 1)));
     network.run(ms(10));
     assert!(network.membership(0).is_connected(&network.id(1)));
-    network.inject(0, 2, Update::Record(record(1, version.generation.get() + 1, 0)));
+    let successor = record(1, version.generation.get() + 1, 0);
+    network.inject(0, 2, Update::Record(successor.clone()));
+    network.inject(2, 0, Update::Offline { record: successor, offline_s: 0 });
     network.run(ms(10));
-    assert!(!network.membership(0).is_connected(&network.id(1)));
+    assert!([0, 2].iter().all(|n| !network.membership(*n).is_connected(&network.id(1))));
 }

@@ -17,7 +17,7 @@ use crate::evidence::Evidence;
 use crate::io::Output;
 use crate::message::{Claim, MemberVersion, Update};
 use crate::view::entry::{Entry, Unverified};
-use crate::view::record::{Record, RecordError};
+use crate::view::record::{Record, RecordError, Statement};
 use crate::view::rumour::{self, ClaimDecision, RecordDecision};
 use crate::view::snapshots::StoredMember;
 use crate::view::version::{State, Version};
@@ -82,8 +82,11 @@ fn offline_record(
         }
         if view.is_online(&id) {
             // Only a claim or our own probes make an online member offline.
-            view.replace_record(record, cx.now());
+            let changes = Changes::of(view, &record);
+            close_ended_connection(cx, view, &record);
+            view.replace_record(record.clone(), cx.now());
             access::update_role(cx, view, id, true);
+            changes.report(cx, view, &record);
         } else {
             insert(cx, view, record, Some(offline_for));
         }
@@ -155,45 +158,70 @@ fn accept(
 ) {
     let id = record.id();
     let version = record.version();
-    let statement = record.statement();
     let known = view.get(&id);
     let is_new = known.is_none();
     let was_alive = known.is_some_and(|entry| {
         entry.last_state() == MemberState::Alive && entry.version().generation == version.generation
     });
-    let has_new_tags =
-        known.map_or(!statement.tags.is_empty(), |entry| entry.record().statement().tags != statement.tags);
-    let has_moved =
-        known.is_some_and(|entry| has_new_public_address(entry.addresses(), &statement.addresses));
-    // After a power cut the connection to the member's last process stays half-open, and requests would wait
-    // for its timeout.
-    let ended = known.map(|entry| entry.version().generation).filter(|last| *last != version.generation);
-    if ended.is_some_and(|ended| cx.connections().leads_to(&id, ended)) {
-        cx.output(Output::Close { peer: id });
-    }
-    let had_name_conflict = view.name_conflict(&id).is_some();
+    let changes = Changes::of(view, &record);
+    close_ended_connection(cx, view, &record);
     insert(cx, view, record.clone(), stopped_for);
     cx.effect(Effect::RecordAccepted { id, is_new });
-    let name = statement.name.clone();
     if version.state == State::Stopped {
         cx.log_evidence(id, Evidence::Stopped);
-        return cx.event(Event::Stopped { id, name });
+        return cx.event(Event::Stopped { id, name: record.statement().name.clone() });
     }
     if !was_alive {
         report_alive(cx, view, id, Evidence::Alive(version.incarnation));
         cx.effect(Effect::Online(id));
     }
-    if has_moved {
-        cx.effect(Effect::AddressChanged(id));
-    }
-    if has_new_tags {
-        cx.event(Event::Tagged { id, name: name.clone(), tags: statement.tags.clone() });
-    }
-    if let Some(second) = view.name_conflict(&id).filter(|_| !had_name_conflict) {
-        cx.event(Event::NameConflict { name, first: id, second });
-    }
+    changes.report(cx, view, &record);
     if from == id {
         cx.effect(Effect::AnnouncedItself(id));
+    }
+}
+
+/// Closes the connection to a member's last process. After a power cut it stays half-open, and requests would
+/// wait for its timeout.
+fn close_ended_connection(cx: &mut Context, view: &View, newer: &Record) {
+    let peer = newer.id();
+    let Some(Version { generation, .. }) = view.version(&peer) else { return };
+    if generation != newer.version().generation && cx.connections().leads_to(&peer, generation) {
+        cx.output(Output::Close { peer });
+    }
+}
+
+/// What the newer record of an online member changes, apart from the member's state.
+struct Changes {
+    has_moved: bool,
+    has_new_tags: bool,
+    had_name_conflict: bool,
+}
+
+impl Changes {
+    /// Compares a record with the view, which must not contain it yet.
+    fn of(view: &View, record: &Record) -> Self {
+        let known = view.get(&record.id());
+        let Statement { addresses, tags, .. } = record.statement();
+        Changes {
+            has_moved: known.is_some_and(|entry| has_new_public_address(entry.addresses(), addresses)),
+            has_new_tags: known.map_or(!tags.is_empty(), |entry| entry.record().statement().tags != *tags),
+            had_name_conflict: view.name_conflict(&record.id()).is_some(),
+        }
+    }
+
+    fn report(self, cx: &mut Context, view: &View, record: &Record) {
+        let id = record.id();
+        let Statement { name, tags, .. } = record.statement();
+        if self.has_moved {
+            cx.effect(Effect::AddressChanged(id));
+        }
+        if self.has_new_tags {
+            cx.event(Event::Tagged { id, name: name.clone(), tags: tags.clone() });
+        }
+        if let Some(second) = view.name_conflict(&id).filter(|_| !self.had_name_conflict) {
+            cx.event(Event::NameConflict { name: name.clone(), first: id, second });
+        }
     }
 }
 
