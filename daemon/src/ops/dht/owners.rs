@@ -3,7 +3,8 @@
 //! Only online members own records. But `all` and `majority` count offline members too, as they do for
 //! replicated keys, so that neither is met by a single machine that is cut off from the others.
 
-use crate::engine::{Command, Engine};
+use super::request::dial_offline_members;
+use crate::engine::Engine;
 use chinwag_api::{Failure, Kind, Wait};
 use chinwag_dht::{Quorum, RecordKey};
 
@@ -38,8 +39,7 @@ impl Owners {
     ) -> Result<Self, Failure> {
         let owners = Self::of(engine, key).await?;
         if owners.needed(wait).is_some_and(|needed| needed > owners.online) {
-            let offline = engine.query(|node, _, _| node.dht().unavailable_members().collect()).await?;
-            engine.send(Command::Input(chinwag_membership::Input::Wanted(offline).into()))?;
+            dial_offline_members(engine).await?;
         }
         Ok(owners)
     }

@@ -1,7 +1,7 @@
 //! Sends one request to the owners of a record, and converts their replies.
 
 use super::lookup::Routing;
-use crate::engine::Engine;
+use crate::engine::{Command, Engine};
 use crate::events::Reporter;
 use chinwag_api::{DhtLookup, DhtResponse, DhtTraceEntry, Failure, Kind};
 use chinwag_base::{MemberState, Moment, NodeId};
@@ -45,10 +45,15 @@ pub(super) async fn ask_routed(
     ask: RecordOp,
     mut routing: Routing,
 ) -> Result<OwnerReplies, Failure> {
+    let is_find = matches!(ask, RecordOp::Find { .. });
     let mut reply = send(engine, ask.clone(), routing.deadline()).await?;
     // A removal that misses has written nothing, so it can be repeated like a get.
     if is_miss(&reply) && routing.look_up_after_miss(engine).await? {
         reply = send(engine, ask, routing.deadline()).await?;
+    }
+    // A repetition should find the members that were missing. Lists and dashboards only find, and dial none.
+    if !is_find && (!reply.unasked.is_empty() || matches!(reply.result, Err(DhtError::Timeout { .. }))) {
+        dial_offline_members(engine).await?;
     }
     let after_ms = routing.elapsed().as_secs_f64() * 1_000.0;
     let (key, lookup) = routing.into_parts();
@@ -77,6 +82,13 @@ pub(super) async fn ask_routed(
         }
     });
     Ok(replies.await?)
+}
+
+/// Dials the offline members outside their budget, because a client's request has needed them.
+pub(super) async fn dial_offline_members(engine: &Engine) -> Result<(), Failure> {
+    let offline = engine.query(|node, _, _| node.dht().unavailable_members().collect()).await?;
+    engine.send(Command::Input(chinwag_membership::Input::Wanted(offline).into()))?;
+    Ok(())
 }
 
 async fn send(engine: &Engine, op: RecordOp, until: Moment) -> Result<chinwag_dht::Reply, Failure> {
