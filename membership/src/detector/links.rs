@@ -319,6 +319,12 @@ impl Links {
         self.were_reset_within(cx, cx.config().profile.rto_initial())
     }
 
+    /// Whether the frames that arrive from `peer` now may have waited during a local stall or outage. Those
+    /// of a connection that has opened since are new.
+    pub(crate) fn may_have_queued_frames(&self, cx: &Context, peer: &NodeId) -> bool {
+        self.are_missing_acks_inconclusive(cx) && cx.connections().opened(peer) < self.last_reset
+    }
+
     /// Whether a local stall or outage has ended within this time.
     pub(super) fn were_reset_within(&self, cx: &Context, time: Duration) -> bool {
         self.last_reset.is_some_and(|at| cx.now().since(at) < time)

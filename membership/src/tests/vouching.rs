@@ -163,3 +163,16 @@ fn two_laptops_that_meet_first_still_learn_the_age_of_an_absence_from_the_server
     network.run(s(15));
     assert!(offline_s(&network, EARLY, GONE) >= NIGHT_S && offline_s(&network, SLEEPER, GONE) >= NIGHT_S);
 }
+
+#[test]
+fn a_laptop_that_wakes_up_takes_over_the_verdicts_of_the_night_at_once() {
+    let mut network = Network::on_loopback(1, 4, s(10));
+    network.close_lid(SLEEPER);
+    network.run(s(20));
+    network.unplug(EARLY);
+    network.run(s(60));
+    network.restore_link(SLEEPER);
+    network.open_lid(SLEEPER);
+    network.run(ms(200));
+    assert!(offline_s(&network, SLEEPER, EARLY) >= 50);
+}

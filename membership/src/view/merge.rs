@@ -255,9 +255,9 @@ fn claim(cx: &mut Context, view: &mut View, links: &Links, from: NodeId, claim: 
         ClaimDecision::Ignore => return false,
         ClaimDecision::RequestRecord => return true,
         ClaimDecision::Accept if reject_accusation_if_heard(cx, links, from, id, state) => return false,
-        // The claim was queued while we stalled, and may have been refuted since.
-        // If it still stands, the next digest exchange delivers it again.
-        ClaimDecision::Accept if state == State::Down && links.are_missing_acks_inconclusive(cx) => {
+        // The claim may have been queued while we stalled, and refuted since. If it still stands, the next
+        // digest exchange delivers it again, or the housekeeping investigates the member.
+        ClaimDecision::Accept if state == State::Down && links.may_have_queued_frames(cx, &from) => {
             return false;
         }
         ClaimDecision::Accept => {}
