@@ -147,6 +147,11 @@ impl History {
         self.0.retain(|silence| now.since(silence.ended) < MEMORY);
     }
 
+    /// The end of the latest silence.
+    pub(crate) fn last_end(&self) -> Option<Moment> {
+        self.0.back().map(|silence| silence.ended)
+    }
+
     fn repeats(&self) -> bool {
         self.0.len() > 1
     }

@@ -95,6 +95,10 @@ impl Silences {
         if is_within(cx, self.woke, WAKING_TIME) || is_within(cx, peer.returned, WAKING_TIME) {
             return;
         }
+        // A peer's word has ended the silence, but our own ping is still stuck. It must not count twice.
+        if is_within(cx, peer.history.last_end(), suspicion_time(cx)) {
+            return;
+        }
         self.report_if_unstable(cx, view, cx.me());
         self.report_if_unstable(cx, view, id);
         // TCP's back-off keeps some connections silent for seconds after a dropout of ours has ended.

@@ -285,3 +285,26 @@ fn a_dropout_just_after_a_members_waking_teaches_its_observers_nothing() {
         assert_eq!(network.membership(0).silences(&network.id(LAPTOP)), None);
     }
 }
+
+#[test]
+fn a_suspicion_that_follows_the_end_of_a_silence_at_once_is_no_second_silence() {
+    let mut network = Network::converged(Profile::Lan, 1, 3, s(10));
+    network.partition(&[LAPTOP], &[0, 2]);
+    network.run(s(3));
+    // The refutation arrives through a third member, and a late claim about it right behind.
+    let refutation = crate::tests::network::record(LAPTOP, 1, 2);
+    let claim = crate::Claim {
+        id: refutation.id(),
+        generation: refutation.version().generation,
+        incarnation: refutation.version().incarnation,
+        verdict: crate::Verdict::Suspect,
+        by: network.id(2),
+        phi_tenths: 10,
+    };
+    network.inject(0, 2, crate::Update::Record(refutation));
+    network.inject(0, 2, crate::Update::Claim(claim));
+    assert_eq!(network.state(0, LAPTOP), Some(MemberState::Suspect));
+    network.cut.clear();
+    network.run(s(3));
+    assert_eq!(network.membership(0).silences(&network.id(LAPTOP)).map(|it| it.count), Some(1));
+}
