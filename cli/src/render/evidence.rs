@@ -49,9 +49,9 @@ pub(crate) fn conclusion(explained: &Explanation) -> String {
             SilenceCause::Denied => {
                 format!("{name} counts as down{heard}: it runs, but refuses to admit this daemon.")
             }
-            // Without a third member, the daemon can't determine whether the member or this machine is cut
+            // While no member answers, the daemon can't determine whether the member or this machine is cut
             // off.
-            SilenceCause::NoAnswer if member.unverified => format!(
+            SilenceCause::NoAnswer if member.unverified && !problems.is_empty() => format!(
                 "{name} is down{heard}: nothing answers at its address, and no other member could check. It is switched off, asleep or without network, its daemon hangs, or this machine is offline."
             ),
             SilenceCause::NoAnswer => format!(
@@ -63,10 +63,15 @@ pub(crate) fn conclusion(explained: &Explanation) -> String {
     }
 }
 
-/// Returns a sentence with the age of this daemon's last attempt to reach an offline member. Absent members
-/// take turns, so the conclusion may rest on a dial that is minutes old.
+/// Returns a sentence with the age of this daemon's last attempt to reach a member without a connection.
+/// Absent members take turns, so the conclusion may rest on a dial that is minutes old.
 pub(crate) fn last_dial(explained: &Explanation) -> Option<String> {
-    if explained.member.state.is_online() || explained.member.state == MemberState::Connecting {
+    let Member { state, via, .. } = &explained.member;
+    if *state == MemberState::Alive && via.is_none() {
+        let age = human::duration_ms(explained.failed_dial.as_ref()?.age_ms as f64);
+        return Some(format!("This daemon has no connection to it, and last failed to reach it {age} ago."));
+    }
+    if state.is_online() || *state == MemberState::Connecting {
         return None;
     }
     let Some(failed) = &explained.failed_dial else {
