@@ -25,7 +25,9 @@ pub(super) fn can_witness(cx: &Context, view: &View, links: &Links, peer: &NodeI
     let path = path_to(cx, peer);
     // A path that has opened during the silence says nothing about its beginning. For example, a relay
     // answers again after its reboot, seconds before the members behind it have found it.
-    if links.last_heard(member).is_some_and(|heard| cx.connections().opened(&path) > Some(heard)) {
+    // A closed path carries no frames. It is the last route of a peer that has just connected in another way.
+    let Some(opened) = cx.connections().opened(&path) else { return false };
+    if links.last_heard(member).is_some_and(|heard| opened > heard) {
         return false;
     }
     match cx.connections().last_relay(member) {
