@@ -112,10 +112,10 @@ impl Links {
             self.update_silences(|silences, links| silences.on_frame(cx, view, links, peer));
         }
         self.silent_since = None;
+        if let Some(due) = self.ack_due(&peer) {
+            self.silences.on_frame_after_ping(cx, due);
+        }
         if let Some(link) = self.links.get_mut(&peer) {
-            if let Some((_, sent)) = link.unanswered.iter().find(|(_, sent)| Some(*sent) > link.last_heard) {
-                self.silences.on_frame_after_ping(cx, *sent + link.rtt.smoothed().unwrap_or_default());
-            }
             link.last_heard = Some(cx.now());
         }
     }
@@ -274,6 +274,13 @@ impl Links {
     /// Time of the last timeout of a ping, if no frame has arrived since.
     pub(super) fn overdue_since(&self, peer: &NodeId) -> Option<Moment> {
         self.links.get(peer).and_then(|link| link.last_timeout.filter(|at| Some(*at) > link.last_heard))
+    }
+
+    /// The time at which the ack of the first ping since a peer's last frame was expected.
+    pub(super) fn ack_due(&self, peer: &NodeId) -> Option<Moment> {
+        let link = self.links.get(peer)?;
+        let (_, sent) = link.unanswered.iter().find(|(_, sent)| Some(*sent) > link.last_heard)?;
+        Some(*sent + link.rtt.smoothed().unwrap_or_default())
     }
 
     /// All peers that are [overdue](Links::is_overdue), each with the time of its last timeout.

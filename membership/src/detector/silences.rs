@@ -153,7 +153,9 @@ impl Silences {
             return self.on_own_dropout(cx, *first_suspected);
         }
 
-        let was_sender_silent = undecided.contains_key(&from) || links.is_overdue(&from);
+        let is_sender_late =
+            links.is_overdue(&from) || links.ack_due(&from).is_some_and(|due| is_late(cx, due));
+        let was_sender_silent = undecided.contains_key(&from) || is_sender_late;
         let witness = if was_sender_silent { Witness::WasSilent } else { Witness::Spoke(cx.now()) };
         for (id, silence) in &mut self.open {
             if undecided.contains_key(id) && paths::can_witness(cx, view, links, &from, id) {
@@ -162,11 +164,9 @@ impl Silences {
         }
     }
 
-    /// Records the first frame of a peer since a ping whose ack was expected at `due`. The ping's timeout
-    /// would be no measure, because earlier dropouts have lengthened it.
+    /// Records the first frame of a peer since a ping whose ack was expected at `due`.
     pub(super) fn on_frame_after_ping(&mut self, cx: &Context, due: Moment) {
-        // A busy machine delays its acks by less.
-        if cx.now().since(due) >= overlap(cx) {
+        if is_late(cx, due) {
             self.path_returned = Some(cx.now());
         }
     }
@@ -288,6 +288,12 @@ fn suspicion_time(cx: &Context) -> Duration {
 /// have been under way when the silence began.
 fn overlap(cx: &Context) -> Duration {
     suspicion_time(cx) / 2
+}
+
+/// Whether an ack that was expected at `due` shows a silent path. A busy machine delays its acks by less. The
+/// ping's timeout would be no measure, because earlier dropouts have lengthened it.
+fn is_late(cx: &Context, due: Moment) -> bool {
+    cx.now().since(due) >= overlap(cx)
 }
 
 /// The longest silence that any allowance would cover.
