@@ -61,7 +61,7 @@ struct PeerSyncState {
     digest: Option<Digest>,
     /// The last time at which the peer has sent a digest that differed from ours.
     last_difference: Option<Moment>,
-    last_attempt: Option<Attempt>,
+    last_attempt: Option<ReconciliationAttempt>,
 }
 
 impl PeerSyncState {
@@ -70,7 +70,7 @@ impl PeerSyncState {
     }
 
     /// The last reconciliation with the peer, if neither its view nor ours has changed since.
-    fn fruitless_attempt(&self, own_digest: Digest) -> Option<Attempt> {
+    fn fruitless_attempt(&self, own_digest: Digest) -> Option<ReconciliationAttempt> {
         self.last_attempt.filter(|last| last.own_digest == own_digest && last.their_digest == self.digest)
     }
 
@@ -79,13 +79,14 @@ impl PeerSyncState {
             Some(last) => (last.repeat_after * 2).min(REPEAT_INTERVAL_MAX),
             None => RECONCILE_DELAY,
         };
-        self.last_attempt = Some(Attempt { at: now, repeat_after, own_digest, their_digest: self.digest });
+        self.last_attempt =
+            Some(ReconciliationAttempt { at: now, repeat_after, own_digest, their_digest: self.digest });
     }
 }
 
 /// A reconciliation that this node has started, with the digests of both views at that time.
 #[derive(Debug, Clone, Copy)]
-struct Attempt {
+struct ReconciliationAttempt {
     at: Moment,
     repeat_after: Duration,
     own_digest: Digest,

@@ -82,7 +82,7 @@ fn offline_record(
         }
         if view.is_online(&id) {
             // Only a claim or our own probes make an online member offline.
-            let changes = Changes::of(view, &record);
+            let changes = RecordChanges::of(view, &record);
             close_ended_connection(cx, view, &record);
             view.replace_record(record.clone(), cx.now());
             access::update_role(cx, view, id, true);
@@ -163,7 +163,7 @@ fn accept(
     let was_alive = known.is_some_and(|entry| {
         entry.last_state() == MemberState::Alive && entry.version().generation == version.generation
     });
-    let changes = Changes::of(view, &record);
+    let changes = RecordChanges::of(view, &record);
     close_ended_connection(cx, view, &record);
     insert(cx, view, record.clone(), stopped_for);
     cx.effect(Effect::RecordAccepted { id, is_new });
@@ -192,18 +192,18 @@ fn close_ended_connection(cx: &mut Context, view: &View, newer: &Record) {
 }
 
 /// What the newer record of an online member changes, apart from the member's state.
-struct Changes {
+struct RecordChanges {
     has_moved: bool,
     has_new_tags: bool,
     had_name_conflict: bool,
 }
 
-impl Changes {
+impl RecordChanges {
     /// Compares a record with the view, which must not contain it yet.
     fn of(view: &View, record: &Record) -> Self {
         let known = view.get(&record.id());
         let Statement { addresses, tags, .. } = record.statement();
-        Changes {
+        RecordChanges {
             has_moved: known.is_some_and(|entry| has_new_public_address(entry.addresses(), addresses)),
             has_new_tags: known.map_or(!tags.is_empty(), |entry| entry.record().statement().tags != *tags),
             had_name_conflict: view.name_conflict(&record.id()).is_some(),
