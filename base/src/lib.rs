@@ -26,6 +26,7 @@ pub mod rtt;
 pub mod tag;
 pub mod time;
 pub mod version;
+pub mod zip215;
 
 pub use address::Address;
 pub use auth::access_list::{AccessChange, AccessList};

@@ -123,7 +123,7 @@ impl Frame {
     /// Whether the authors of all entries and records in the frame have signed them for this overlay.
     pub fn verify(&self, verifier: &Verifier, overlay: OverlayId) -> bool {
         match self {
-            Frame::Gossip(message) => message.bundles().iter().all(|bundle| verifier.verify(bundle, overlay)),
+            Frame::Gossip(message) => verifier.verify_all(message.bundles(), overlay),
             Frame::Dht(message) => message.record().is_none_or(|record| record.verify(verifier, overlay)),
             Frame::Membership(_) | Frame::Log(_) => true,
         }

@@ -30,7 +30,7 @@ const ALLOWED_DEPENDENCIES: [(&str, &[&str]); 17] = [
 
 /// Third-party crates that a pure crate may depend on. None has I/O, a clock or threads, and none uses
 /// entropy except through calls that the source rules forbid.
-const PURE_DEPENDENCIES: [&str; 14] = [
+const PURE_DEPENDENCIES: [&str; 15] = [
     "base64",
     "bincode",
     "blake3",
@@ -39,6 +39,7 @@ const PURE_DEPENDENCIES: [&str; 14] = [
     "data-encoding",
     "derive_more",
     "ed25519-dalek",
+    "ed25519-zebra",
     "rand",
     "rand_chacha",
     "serde",

@@ -55,6 +55,9 @@ pub const BUNDLE_BYTES_MAX: usize = GOSSIP_FRAME_BYTES_MAX / 2;
 /// Valid signatures in the verifier's cache, 32 bytes each. Enough for two minutes at 500 commits a second,
 /// or for several of the DHT's largest sets.
 pub const VERIFIED_SIGNATURES_MAX: usize = 65_536;
+/// Signatures that are checked as one batch. A larger batch saves little more, and a frame with a forged
+/// signature costs the driver one failed batch.
+pub const SIGNATURE_BATCH_MAX: usize = 512;
 /// Operations in one client request.
 pub const BATCH_OPS_MAX: usize = 1_024;
 /// Gaps (ranges of missing dots) per replica in a vector clock. An entry that would open another gap is

@@ -8,7 +8,7 @@ use super::NetEvent;
 use super::connection::Peer;
 use chinwag_base::limits::{INBOX_BYTES_MAX, INBOX_FRAMES_MAX, INBOX_PEER_BYTES_MAX};
 use chinwag_base::{Lane, Moment, NodeId, OverlayId};
-use chinwag_crdt::Verifier;
+use chinwag_crdt::{Bundle, Verifier};
 use chinwag_node::wire::{self, Frame};
 use chinwag_os::lock;
 use futures::FutureExt;
@@ -154,24 +154,33 @@ impl Shared {
     /// when decoded.
     fn verify_ahead(&self, lane: Lane, bytes: &[u8]) -> Option<Frame> {
         let frame = wire::decode(lane, bytes).ok()?;
+        match &frame {
+            Frame::Gossip(message) => self.verify_side_by_side(message.bundles()),
+            _ => _ = frame.verify(&self.verifier, self.overlay),
+        }
+        frame.blob().is_some().then_some(frame)
+    }
+
+    /// A catch-up has one chunk on its way at a time, and much of its time goes into signatures. So an idle
+    /// thread checks the second half of the bundles.
+    fn verify_side_by_side(&self, bundles: &[Arc<Bundle>]) {
         std::thread::scope(|scope| {
-            // A catch-up has one chunk on its way at a time, and most of its time goes into signatures. So
-            // an idle thread checks the second half, which this one then finds in the cache.
-            if let Frame::Gossip(message) = &frame
-                && message.bundles().len() >= SHARED_SIGNATURES_MIN
+            let mut own_share = bundles;
+            if bundles.len() >= SHARED_SIGNATURES_MIN
                 && let Ok(slot) = self.verifying.try_acquire()
             {
-                let second_half = &message.bundles()[message.bundles().len() / 2..];
+                let (first_half, second_half) = bundles.split_at(bundles.len() / 2);
                 let verify = move || {
                     let _slot = slot;
-                    second_half.iter().rev().all(|bundle| self.verifier.verify(bundle, self.overlay))
+                    self.verifier.verify_all(second_half, self.overlay)
                 };
                 // If no thread can be started, this one checks all signatures.
-                let _ = std::thread::Builder::new().spawn_scoped(scope, verify);
+                if std::thread::Builder::new().spawn_scoped(scope, verify).is_ok() {
+                    own_share = first_half;
+                }
             }
-            frame.verify(&self.verifier, self.overlay);
+            self.verifier.verify_all(own_share, self.overlay);
         });
-        frame.blob().is_some().then_some(frame)
     }
 }
 
