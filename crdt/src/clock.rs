@@ -255,6 +255,21 @@ impl Clock {
         })
     }
 
+    /// The clock of the dots covered here but not by `other`. It shares the nodes that `other` doesn't name.
+    pub fn without(&self, other: &Clock) -> Clock {
+        let mut nodes = GenerationsByNode::new();
+        for (node, ours) in &*self.nodes {
+            let Ok(at) = search_node(&other.nodes, *node) else {
+                nodes.push((*node, ours.clone()));
+                continue;
+            };
+            for (replica, range) in generations_minus(*node, ours, Some(&other.nodes[at].1)) {
+                track_mut(&mut nodes, replica).insert(*range.start(), *range.end());
+            }
+        }
+        Clock { nodes: Arc::new(nodes) }
+    }
+
     /// Number of dots covered here but not by `other`.
     pub fn count_minus(&self, other: &Clock) -> u64 {
         self.minus(other).fold(0, |n: u64, (_, range)| n.saturating_add(range.end() - range.start() + 1))

@@ -7,7 +7,7 @@
 //! | `cells` | key, 0, 1, 2 … | key and index again, and some parts of the key's cell |
 //! | `checkpoint` | name, 0, 1, 2 … | the checkpoint's metadata, twice: see `tables` |
 //! | `invites` | the secret's key | the invite's role, expiry and joiners |
-//! | `acknowledged` | 0, 1, 2 … | a member's id, and a part of its last acknowledged clock |
+//! | `acknowledged` | 0, 1, 2 … | a part of the union of the members' last acknowledged clocks, or of what one member lacks |
 //! | `unreadable` | 0, 1, 2 … | only in a [salvaged](crate::salvaged) store: a key whose row was damaged |
 //!
 //! A row is a CRC-32 and the encoded value. A commit appends all queued entries to the log with one fsync,

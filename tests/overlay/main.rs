@@ -15,6 +15,7 @@
 
 mod addresses;
 mod admission;
+mod age;
 mod as_root;
 mod autostart;
 mod away;

@@ -114,6 +114,8 @@ fn minus_returns_the_missing_dots_as_ranges() {
     let two = replica_id(2);
     assert_eq!(lacking, [(one, 1..=1), (one, 3..=4), (one, 8..=8), (two, 3..=3)]);
     assert_eq!(ours.count_minus(&theirs), 5);
+    assert_eq!(ours.without(&theirs), clock_of(&[(1, 1), (1, 3), (1, 4), (1, 8), (2, 3)]));
+    assert_eq!(ours.without(&ours), Clock::new());
     assert_eq!(ours.only([two, replica_id(9)]), clock_of(&[(2, 3)]));
     let whole = decode(&encode(vec![(one, u64::MAX, Vec::<(u64, u64)>::new())])).unwrap();
     assert_eq!(whole.count_minus(&Clock::new()), u64::MAX);
