@@ -10,12 +10,15 @@
 //!
 //! Three replicas, one key, and the set of all entries ever sent. It only grows, and each entry stays
 //! deliverable to every replica. This models delay, duplication and reordering; a loss is a delivery that
-//! never happens. An entry is sent once it is durable. The first replica's clock is an hour ahead.
+//! never happens. An entry is sent once its commit can no longer be refused. The first replica's clock is an
+//! hour ahead.
 //!
 //! # Actions
 //!
 //! A replica writes; receives an entry, even one that it has or wrote itself; commits or aborts its staged
-//! entries; restarts from its log, possibly with a disk that was rolled back by one entry.
+//! entries; restarts from its log, possibly with a disk that was rolled back by one entry. Before a commit,
+//! the disk may report the staged entries as *written*. They are sent then, and only the commit or a restart
+//! can follow. That restart is a power cut, which loses entries that other replicas may have.
 //! With [`Bounds::is_atomic`], writes and received entries are durable at once.
 //!
 //! # Properties
@@ -92,6 +95,8 @@ pub struct ModelState {
     pub replicas: [SnapshotId; 3],
     /// All entries sent.
     pub network: BTreeSet<WriteId>,
+    /// For each replica, whether the fsync of its staged entries is running.
+    pub is_written: [bool; 3],
     /// Writes so far.
     pub writes: u8,
     /// Crashes so far.
@@ -136,24 +141,39 @@ impl<R: Rules> Model for Replicas<R> {
 
     fn init_states(&self) -> Vec<ModelState> {
         let replicas = [0, 1, 2].map(|at| self.cache.initial(at));
-        vec![ModelState { replicas, network: BTreeSet::new(), writes: 0, crashes: 0, aborts: 0 }]
+        vec![ModelState {
+            replicas,
+            network: BTreeSet::new(),
+            is_written: [false; 3],
+            writes: 0,
+            crashes: 0,
+            aborts: 0,
+        }]
     }
 
     fn actions(&self, run: &ModelState, actions: &mut Vec<Action>) {
         for at in 0..3 {
             let mut push = |step| actions.push(Action { at, step });
+            if run.crashes < self.bounds.crashes {
+                [false, true].into_iter().for_each(|is_disk_old| push(Step::Crash { is_disk_old }));
+            }
+            if !self.bounds.is_atomic {
+                push(Step::Commit);
+            }
+            // Writes and received entries wait for the next batch, and the disk can't refuse this one.
+            if run.is_written[at] {
+                continue;
+            }
             if run.writes < self.bounds.writes {
                 self.bounds.ops.iter().for_each(|op| push(Step::Local(*op)));
             }
             run.network.iter().for_each(|id| push(Step::Remote(*id)));
-            if !self.bounds.is_atomic {
-                push(Step::Commit);
+            // The step changes nothing unless an entry is new to the network.
+            if self.cache.snapshot(run.replicas[at]).staged.iter().any(|id| !run.network.contains(id)) {
+                push(Step::Written);
             }
             if run.aborts < self.bounds.aborts {
                 push(Step::Abort);
-            }
-            if run.crashes < self.bounds.crashes {
-                [false, true].into_iter().for_each(|is_disk_old| push(Step::Crash { is_disk_old }));
             }
         }
     }
@@ -165,9 +185,10 @@ impl<R: Rules> Model for Replicas<R> {
             Step::Local(_) => run.writes += 1,
             Step::Crash { .. } => run.crashes += 1,
             Step::Abort => run.aborts += 1,
-            Step::Recover(_) | Step::Remote(_) | Step::Commit => {}
+            Step::Recover(_) | Step::Remote(_) | Step::Written | Step::Commit => {}
         }
-        if self.rules.sends_staged_entries() {
+        run.is_written[at] = step == Step::Written;
+        if run.is_written[at] || self.rules.sends_staged_entries() {
             run.network.extend(&self.cache.snapshot(after).staged);
         }
         if self.bounds.is_atomic && matches!(step, Step::Local(_) | Step::Remote(_)) {
@@ -183,7 +204,9 @@ impl<R: Rules> Model for Replicas<R> {
             Step::Recover(id) => format!("replica {at} recovers {}", self.cache.describe(*id)),
             Step::Remote(id) => format!("replica {at} receives {}", self.cache.describe(*id)),
             Step::Local(op) => format!("replica {at} writes {op:?}"),
-            Step::Commit | Step::Abort | Step::Crash { .. } => format!("replica {at}: {step:?}"),
+            Step::Written | Step::Commit | Step::Abort | Step::Crash { .. } => {
+                format!("replica {at}: {step:?}")
+            }
         }
     }
 

@@ -40,6 +40,8 @@ const CRASH: Bounds = Bounds { writes: 2, crashes: 1, ..REGISTER };
 const COUNTER_CRASH: Bounds = Bounds { writes: 2, crashes: 1, ..COUNTER };
 /// A process ends with staged entries.
 const STAGED_CRASH: Bounds = Bounds { ops: &[ClientOp::Set], aborts: 0, crashes: 1, ..STAGED };
+/// The power fails after an entry was sent, and before its fsync has ended.
+const COUNTER_POWER_CUT: Bounds = Bounds { ops: COUNTER.ops, ..STAGED_CRASH };
 
 fn counterexample(rules: impl Rules, bounds: Bounds, property: &'static str) -> String {
     refute(Replicas::new(rules, bounds), property)
@@ -83,6 +85,12 @@ fn entries_in_any_order_converge_across_restarts() {
     println!("crash: {}", explore(Replicas::new(Correct, CRASH), 2_000));
     println!("counter and crash: {}", explore(Replicas::new(Correct, COUNTER_CRASH), 1_700));
     println!("staged and crash: {}", explore(Replicas::new(Correct, STAGED_CRASH), 150_000));
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_counter_is_exact_after_a_power_cut_between_a_send_and_its_fsync() {
+    println!("counter and power cut: {}", explore(Replicas::new(Correct, COUNTER_POWER_CUT), 150_000));
 }
 
 #[test]

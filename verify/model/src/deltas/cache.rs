@@ -23,6 +23,8 @@ pub enum Step {
     Local(ClientOp),
     /// A received entry is staged.
     Remote(WriteId),
+    /// The disk has taken the staged entries, and their fsync runs.
+    Written,
     /// The staged entries become durable.
     Commit,
     /// The staged entries certainly didn't become durable.
@@ -141,6 +143,7 @@ impl<R: Rules> StateCache<R> {
             Step::Recover(_) => return None,
             Step::Local(op) => staged.push(self.write(tables, snapshot, op)?),
             Step::Remote(id) => staged.extend((!staged.contains(&id)).then_some(id)),
+            Step::Written => {}
             Step::Commit if staged.is_empty() => return None,
             Step::Commit => {
                 let new: Vec<WriteId> = staged.drain(..).filter(|id| !committed.contains(id)).collect();
@@ -214,7 +217,7 @@ impl<R: Rules> StateCache<R> {
                     replica.abort();
                     waiting.clear();
                 }
-                Step::Crash { .. } => {}
+                Step::Written | Step::Crash { .. } => {}
             }
         }
         Some((replica, arrived, has_refused))

@@ -70,7 +70,7 @@ impl Rules for RemovesUnseenValues {
     }
 }
 
-/// Entries are sent when they are staged.
+/// Entries are sent when they are staged, before the disk has reported them as written.
 #[derive(Debug, Clone, Copy)]
 pub struct SendsStagedEntries;
 

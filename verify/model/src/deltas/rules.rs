@@ -21,7 +21,7 @@ pub trait Rules: Clone + Send + Sync + 'static {
         replica.get(key)
     }
 
-    /// Whether entries are sent before they are durable.
+    /// Whether entries are sent while the disk can still refuse them.
     fn sends_staged_entries(&self) -> bool {
         false
     }
