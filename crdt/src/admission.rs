@@ -51,7 +51,8 @@ impl Replica {
         if entry.dot.replica == self.me() {
             return Err(Refusal::OwnReplicaId);
         }
-        // Staged writes haven't left this process, so no peer can have seen them.
+        // Peers receive a write only once its commit has begun, and nothing is staged during a commit. So no
+        // peer can have seen a write that the clock doesn't cover.
         let seen = entry.highest_seen_counter(self.me());
         if seen > 0 && seen > self.clock().last(self.me()) {
             return Err(Refusal::FromOurFuture { counter: seen });

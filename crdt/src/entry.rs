@@ -251,7 +251,7 @@ impl Entry {
     }
 
     /// The highest counter of `replica` that this entry claims to have seen.
-    pub(crate) fn highest_seen_counter(&self, replica: ReplicaId) -> u64 {
+    pub fn highest_seen_counter(&self, replica: ReplicaId) -> u64 {
         let baseline = match &self.effect {
             Effect::Reset { baselines } => baselines.get(&replica).map(|baseline| baseline.last),
             _ => None,

@@ -80,7 +80,7 @@ impl Broadcast {
         self.unproductive += 1;
     }
 
-    /// Sends this node's own durable entries of one commit, which follow `after`.
+    /// Sends this node's own entries of one commit, which follow `after`.
     pub(crate) fn push(&mut self, cx: &mut Context, state: &State, own: Vec<Arc<Bundle>>, after: After) {
         if !can_push_to_all_members(cx, state) {
             return self.forward(cx, state, own, after, None);

@@ -1,5 +1,5 @@
 //! The commit path: writes and received entries are queued, staged and written to disk, one batch at a time.
-//! Only then does `gossip` make them visible, acknowledge them and send them to peers.
+//! Only then does `gossip` make them visible and acknowledge them.
 
 use crate::context::Context;
 use crate::queue::{Backlog, Batch, CommitDelay, Queue, ReceivedBundle, Write};
@@ -13,7 +13,8 @@ use chinwag_base::limits::{
     UNTHROTTLED_GENERATIONS_MAX,
 };
 use chinwag_base::{Key, Moment, NodeId};
-use chinwag_crdt::{Dot, Refusal, Replica, Row, Staged};
+use chinwag_crdt::{Bundle, Dot, Refusal, Replica, Row, Staged};
+use std::sync::Arc;
 use std::time::Duration;
 
 /// Group-commit delay: how long the next commit waits for clients that were just answered.
@@ -341,6 +342,26 @@ impl Commits {
 
     pub(crate) fn take_refused(&mut self) -> Vec<(Dot, Refusal)> {
         std::mem::take(&mut self.refused)
+    }
+
+    /// Returns the own bundles of the batch `id` that may be pushed while its fsync runs.
+    ///
+    /// After a power cut such a bundle may return from a peer, when the next process has written without it.
+    /// A write with a condition must not do that, because the next process may have granted the same
+    /// condition to another client. So its batch is pushed only once it is durable.
+    pub(crate) fn take_early_push(&mut self, cx: &Context, id: BatchId) -> Vec<Arc<Bundle>> {
+        let Some(batch) = self.in_flight.as_mut().filter(|batch| batch.id == id) else { return Vec::new() };
+        if batch.is_pushed || batch.has_condition() {
+            return Vec::new();
+        }
+        let own = batch.own_bundles(cx.me());
+        batch.is_pushed = !own.is_empty();
+        own
+    }
+
+    /// Whether peers may have own writes that aren't durable here yet.
+    pub(crate) fn has_early_push(&self) -> bool {
+        self.in_flight.as_ref().is_some_and(|batch| batch.is_pushed)
     }
 
     /// Takes the in-flight batch `id`, after the disk has reported its success or failure.

@@ -14,6 +14,7 @@ use crate::checkpoints::Checkpoints;
 use crate::commit::Commits;
 use crate::completion::Completion;
 use crate::context::Context;
+use crate::deferred::DeferredMessages;
 use crate::held::HeldBundles;
 use crate::indirect_agreement::IndirectAgreement;
 use crate::peer::Peer;
@@ -23,8 +24,9 @@ use crate::stuck::StuckSyncDetector;
 use crate::trace::Traces;
 use crate::{BatchId, Config, Event, Input, Member, Message, Output, Path, Recovered, WriteError, expiry};
 use chinwag_base::{Core, Digest, DiskError, Lane, MemberState, Moment, NodeId, ReplicaId, WallTime};
-use chinwag_crdt::{Change, LeaseAges, Replica, Signer};
+use chinwag_crdt::{Bundle, Change, LeaseAges, Replica, Signer};
 use std::collections::BTreeSet;
+use std::sync::Arc;
 use std::time::Duration;
 
 /// The replica of one node, and its protocol with other replicas. See the crate documentation.
@@ -39,6 +41,7 @@ pub struct Gossip {
     broadcast: Broadcast,
     frontier: Frontier,
     held: HeldBundles,
+    deferred: DeferredMessages,
     anti_entropy: AntiEntropy,
     agreement: Agreement,
     indirect_agreement: IndirectAgreement,
@@ -80,6 +83,7 @@ impl Gossip {
             broadcast: Broadcast::default(),
             frontier: Frontier::new(replica, state.versions()),
             held: HeldBundles::default(),
+            deferred: DeferredMessages::default(),
             anti_entropy: AntiEntropy::new(&mut cx),
             agreement,
             indirect_agreement: IndirectAgreement::default(),
@@ -133,6 +137,7 @@ impl Core for Gossip {
                     // Nothing is kept from an earlier connection, because the peer may have returned with
                     // another disk.
                     state.connect(peer, Peer::default());
+                    self.deferred.on_peer_disconnected(peer);
                     self.indirect_agreement.on_peer_disconnected(peer);
                     self.completion.on_peer_disconnected(peer);
                     self.agreement.on_member_reachable(cx.now());
@@ -158,6 +163,7 @@ impl Core for Gossip {
                 if state.disconnect(peer) {
                     self.broadcast.on_peer_disconnected(peer);
                     self.held.on_peer_disconnected(peer);
+                    self.deferred.on_peer_disconnected(peer);
                     self.indirect_agreement.on_peer_disconnected(peer);
                     self.completion.on_peer_disconnected(peer);
                     self.anti_entropy.on_peer_disconnected(cx, state, peer);
@@ -195,6 +201,10 @@ impl Core for Gossip {
             Input::AcceptLoss => self.end_loss(true),
             Input::ForgetLoss => state.integrity_mut().forget_loss(),
             Input::Cancel { request } => self.commits.cancel(request),
+            Input::Written { batch } => {
+                let own = self.commits.take_early_push(cx, batch);
+                self.push_own(own);
+            }
             Input::Persisted { batch } => {
                 if let Some(batch) = self.commits.take_in_flight_batch(batch) {
                     self.on_durable(batch);
@@ -239,6 +249,7 @@ impl Gossip {
     /// Runs the follow-up work of all components after an input,
     /// in the order in which they produce work for each other.
     fn run_follow_up_work(&mut self) {
+        self.release_deferred_messages();
         self.propagate_peer_updates();
         self.release_held_bundles();
         self.commit();
@@ -386,12 +397,37 @@ impl Gossip {
         }
     }
 
+    /// Whether a message must wait for the running fsync: see `deferred`.
+    fn must_defer(&self, from: NodeId, message: &Message) -> bool {
+        if !self.commits.has_early_push() {
+            return false;
+        }
+        let me = self.cx.me();
+        self.deferred.has_messages_of(from)
+            || message.highest_counter_of(me) > self.replica().clock().last(me)
+    }
+
+    fn release_deferred_messages(&mut self) {
+        if !self.commits.has_early_push() {
+            for (from, message) in self.deferred.take() {
+                self.on_message(from, message);
+            }
+        }
+    }
+
     fn on_message(&mut self, from: NodeId, message: Message) {
-        let Gossip { cx, state, .. } = self;
-        if !state.peers().contains_key(&from) {
+        if !self.state.peers().contains_key(&from) {
             // The frame arrived after its connection closed, and the peer's state was already dropped.
             return;
         }
+        if self.must_defer(from, &message) {
+            let entries = message.bundles().iter().map(|bundle| bundle.entries().len()).sum();
+            if !self.deferred.push(from, message) {
+                self.anti_entropy.on_queue_overflow(&mut self.cx, from, entries);
+            }
+            return;
+        }
+        let Gossip { cx, state, .. } = self;
         self.catch_up.on_message(cx, state, from);
         match message {
             Message::Push { bundles, after } => {
@@ -429,6 +465,15 @@ impl Gossip {
 
 /// Completed commits.
 impl Gossip {
+    /// Pushes the own bundles of a batch. Call this before the batch is committed, because they follow only
+    /// what was committed before.
+    fn push_own(&mut self, own: Vec<Arc<Bundle>>) {
+        if !own.is_empty() {
+            let after = self.frontier.take(self.state.replica(), self.agreement.online_peers_agree());
+            self.broadcast.push(&mut self.cx, &self.state, own, after);
+        }
+    }
+
     /// Commits a durable batch: applies its entries, sends and acknowledges them to peers,
     /// and answers its clients.
     fn on_durable(&mut self, mut batch: Batch) {
@@ -444,10 +489,10 @@ impl Gossip {
             }
             return;
         }
-        let own = batch.bundles.iter().filter(|bundle| bundle.first().replica == cx.me());
-        let own: Vec<_> = own.cloned().collect();
-        let are_in_sync = self.agreement.online_peers_agree();
-        let after = (!own.is_empty()).then(|| self.frontier.take(state.replica(), are_in_sync));
+        if !batch.is_pushed {
+            self.push_own(batch.own_bundles(self.cx.me()));
+        }
+        let Gossip { cx, state, .. } = self;
         let changes = state.commit(&batch.bundles);
         for (writer, after) in &batch.received {
             self.frontier.on_applied(state, *writer, after);
@@ -462,10 +507,6 @@ impl Gossip {
             self.on_change_applied(change, path);
         }
         let Gossip { cx, state, broadcast, .. } = self;
-        // Push before answering the clients, since an answer may wait for the acknowledgement of the push.
-        if let Some(after) = after {
-            broadcast.push(cx, state, own, after);
-        }
         broadcast.announce(cx, state, &batch.bundles, |dot| batch.paths.get(&dot).copied());
         self.commits.answer_clients(cx, state, batch);
         state.replica_mut().cut_log_to(cx.config().log_bytes_max);

@@ -94,11 +94,16 @@ pub enum Input {
     Cancel {
         request: RequestId,
     },
+    /// The disk has taken a batch, and its fsync is running. From now on the batch must become durable, or
+    /// the process must end, because its own writes are sent to the peers. This input is optional.
+    Written {
+        batch: BatchId,
+    },
     Persisted {
         batch: BatchId,
     },
-    /// A batch is certainly *not* durable. If the driver can't tell whether the batch is durable, it must end
-    /// the process instead.
+    /// A batch is certainly *not* durable, so its dots are used again. This must not follow `Written`. If the
+    /// driver can't tell whether the batch is durable, it must end the process instead.
     PersistFailed {
         batch: BatchId,
         why: DiskError,

@@ -7,21 +7,25 @@
 //!
 //! Client writes and received entries share a bounded queue. Whenever the disk is free, the whole queue
 //! becomes one batch (group commit), which is staged in the replica, invisible to readers, and emitted as
-//! [`Output::Persist`]. Once durable, the batch is committed in one step: made visible, acknowledged, and
-//! sent to peers. If the disk write fails, the state is unchanged and the batch's clients receive an error.
+//! [`Output::Persist`]. Once durable, the batch is committed in one step: made visible and acknowledged.
+//! If the disk write fails, the state is unchanged and the batch's clients receive an error.
 //! An invalid operation fails only its own request. After several clients were answered together, the next
 //! batch waits a moment, so that their next writes share a batch again.
 //!
-//! *Only durable writes are claimed* in acknowledgements, clocks and digests, and our own writes are sent
-//! only when durable. That makes an acknowledgement from a peer worth waiting for ([`Wait`]).
-//! Entries of other writers are forwarded at once.
+//! *Only durable writes are claimed* in acknowledgements, clocks and digests. That makes an acknowledgement
+//! from a peer worth waiting for ([`Wait`]).
+//!
+//! A write that waits for a peer needs two fsyncs, one here and one there. They run side by side, because the
+//! write is sent as soon as the local disk can no longer refuse it ([`Input::Written`]). It must not be sent
+//! earlier, because a refused batch leaves its dots to the next one. A batch with a condition is sent only
+//! once it is durable. Entries of other writers are forwarded at once.
 //!
 //! # Dissemination: from one node to all
 //!
 //! Demers et al., *Epidemic algorithms for replicated database maintenance* (PODC 1987), distinguish *rumor
 //! mongering*, which is fast and may fail, from *anti-entropy*, which is slow and reliable. Here:
 //!
-//! - **Push.** A durable write is sent at once to all peers on the gossip lane, which may drop it. They
+//! - **Push.** A write is sent at once to all peers on the gossip lane, which may drop it. They
 //!   acknowledge it when it is durable there. If not all members are one hop away, or there are many, it
 //!   travels along a self-repairing tree (`broadcast`).
 //! - **Summaries.** Shortly after a change, a node sends its peers the digests of its clock and its state.
@@ -96,6 +100,7 @@
 //! | `Broadcast` | the tree on which new entries travel | | `broadcast.rs` |
 //! | `Frontier` | the writes that the next own write follows | | `after.rs` |
 //! | `HeldBundles` | pushed bundles that wait for a write that they follow | | `held.rs` |
+//! | `DeferredMessages` | messages that name an own write whose fsync is running | | `deferred.rs` |
 //! | `Agreement` | which members are in sync, and since when one lacks a write | `State`: records the clock of a peer in sync | `agreement.rs` |
 //! | `IndirectAgreement` | in a partial mesh, the peers' bitmaps of members in sync | `State`: records those members | `indirect_agreement.rs` |
 //! | `Completion` | how far an incomplete replica has caught up | | `completion.rs` |
@@ -124,6 +129,7 @@ mod commit;
 mod completion;
 mod config;
 mod context;
+mod deferred;
 mod diff;
 mod event;
 mod exchange;

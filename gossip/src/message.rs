@@ -4,7 +4,7 @@ use crate::{After, AgreementBitmap, Arrival};
 use chinwag_base::limits::{AFTER_DOTS_MAX, CHUNK_BYTES_MAX, CHUNK_ENTRIES_MAX, CLOCK_PART_BYTES_MAX};
 use chinwag_base::{Digest, Key, Lane, ReplicaId};
 use chinwag_crdt::clock::compact;
-use chinwag_crdt::{Bundle, CellId, Clock, Cursor, Dot, Slice, Symbol, TransferContext, packed};
+use chinwag_crdt::{Bundle, CellId, Clock, Cursor, Dot, Part, Slice, Symbol, TransferContext, packed};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -35,7 +35,7 @@ impl Summary {
 /// and the message fits one frame of that lane.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub enum Message {
-    /// Gossip lane: entries written by the sender, as soon as they are durable.
+    /// Gossip lane: entries written by the sender, as soon as its disk can no longer refuse them.
     Push {
         #[serde(with = "packed::bundles")]
         bundles: Vec<Arc<Bundle>>,
@@ -336,6 +336,53 @@ impl Message {
         }
     }
 
+    /// The highest counter of `writer` that the message carries, covers or removes; 0 if there is none.
+    ///
+    /// Digests and the list [`After`] don't count. A receiver that lacks a write behind them doesn't
+    /// refuse the message: it compares clocks, or holds the bundle back.
+    pub(crate) fn highest_counter_of(&self, writer: ReplicaId) -> u64 {
+        match self {
+            Message::Ack { clock } => clock.last(writer),
+            Message::Report(report) => report.clock.last(writer),
+            Message::Want(want) => want.clock.last(writer),
+            Message::Trace { dot, .. } | Message::Chunk { answer: LogAnswer::Cut { dot }, .. } => {
+                highest_counter([*dot], writer)
+            }
+            Message::Push { bundles, .. }
+            | Message::Relay { bundles, .. }
+            | Message::Chunk { answer: LogAnswer::Bundles { bundles, .. }, .. }
+            | Message::Latest { bundles } => {
+                let entries = bundles.iter().flat_map(|bundle| bundle.entries());
+                let seen = entries.map(|entry| entry.highest_seen_counter(writer)).max().unwrap_or(0);
+                seen.max(highest_counter(bundles.iter().flat_map(|bundle| bundle.dots()), writer))
+            }
+            Message::Context { context: Some(context), .. } | Message::Piece { piece: context, .. } => {
+                let removed = context.pending_removals.iter().map(|(dot, _)| *dot);
+                let reset = context.baselines.iter().map(|(_, replica, run)| Dot::new(*replica, run.last));
+                context.clock.last(writer).max(highest_counter(removed.chain(reset), writer))
+            }
+            Message::Slice { slice, .. } => {
+                let parts = slice.cells.iter().flat_map(|(_, parts)| parts);
+                highest_counter(parts.map(Part::newest), writer)
+            }
+            Message::Summary { .. }
+            | Message::Compare { .. }
+            | Message::Same { .. }
+            | Message::WantClock
+            | Message::Open { .. }
+            | Message::Context { context: None, .. }
+            | Message::Cells { .. }
+            | Message::NextSlice { .. }
+            | Message::Traced { .. }
+            | Message::Prune
+            | Message::Graft
+            | Message::MoreSymbols { .. }
+            | Message::Symbols { .. }
+            | Message::NextPiece { .. }
+            | Message::Agreeing { .. } => 0,
+        }
+    }
+
     /// The message's name, for logs and metrics.
     pub fn name(&self) -> &'static str {
         match self {
@@ -366,6 +413,10 @@ impl Message {
             Message::Traced { .. } => "traced",
         }
     }
+}
+
+fn highest_counter(dots: impl IntoIterator<Item = Dot>, writer: ReplicaId) -> u64 {
+    dots.into_iter().filter(|dot| dot.replica == writer).map(|dot| dot.counter).max().unwrap_or(0)
 }
 
 /// Space for everything in a frame besides the bundles: tag, lengths, the node's envelope, and [`After`].

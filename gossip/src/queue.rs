@@ -216,6 +216,8 @@ pub(crate) struct Batch {
     pub(crate) received: Vec<(ReplicaId, After)>,
     /// Rows of a state transfer. The batch then contains nothing else.
     pub(crate) transferred: Option<TransferRows>,
+    /// Whether this node's own bundles were pushed while the fsync ran.
+    pub(crate) is_pushed: bool,
 }
 
 impl Batch {
@@ -230,6 +232,17 @@ impl Batch {
             paths: BTreeMap::new(),
             received: Vec::new(),
             transferred: None,
+            is_pushed: false,
         }
+    }
+
+    /// The bundles of the writer `me`.
+    pub(crate) fn own_bundles(&self, me: ReplicaId) -> Vec<Arc<Bundle>> {
+        self.bundles.iter().filter(|bundle| bundle.first().replica == me).cloned().collect()
+    }
+
+    /// Whether one of the clients' writes has a condition.
+    pub(crate) fn has_condition(&self) -> bool {
+        self.writes.iter().flat_map(|(write, _)| &write.ops).any(Op::has_condition)
     }
 }

@@ -354,8 +354,8 @@ impl State {
     }
 
     fn check_clock(&mut self, clock: &Clock) -> Result<(), Refusal> {
-        // No peer can have a write of this node that isn't durable locally,
-        // because writes are sent only once durable.
+        // No correct peer covers a write of this process that isn't durable here. It may have received the
+        // write before the fsync ended, but then its message has waited for that end.
         let me = self.replica.me();
         let claimed = clock.last(me);
         if claimed <= self.replica.clock().last(me) {

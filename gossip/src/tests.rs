@@ -4,6 +4,7 @@ mod catch_up;
 mod cost;
 mod damage;
 mod durable;
+mod early_push;
 mod expiry;
 mod heal;
 mod hostile;

@@ -23,6 +23,13 @@ pub const AFTER_DOTS_MAX: usize = 128;
 pub const HELD_BYTES_MAX: usize = 1024 * 1024;
 /// Like [`HELD_BYTES_MAX`], for all bundles that one peer has relayed. No single author can fill it.
 pub const HELD_SENDER_BYTES_MAX: usize = 4 * HELD_BYTES_MAX;
+/// Messages of one peer that wait for this node's fsync, because the first of them names a write of that
+/// fsync. A busy peer sends about a hundred in that time. Further ones are dropped, as if they were lost.
+pub const DEFERRED_MESSAGES_MAX: usize = 1_024;
+/// Encoded bytes of those messages. Below the limit another one is taken, whatever its size.
+pub const DEFERRED_PEER_BYTES_MAX: usize = 1024 * 1024;
+/// Like [`DEFERRED_PEER_BYTES_MAX`], for all peers together.
+pub const DEFERRED_BYTES_MAX: usize = 16 * DEFERRED_PEER_BYTES_MAX;
 /// Log entries in one chunk (one reply) of an anti-entropy exchange: applying them blocks the node for
 /// about two milliseconds.
 pub const CHUNK_ENTRIES_MAX: usize = 1_024;

@@ -94,7 +94,7 @@ impl Gossip {
             acknowledge(cx, state, from, to_acknowledge);
         }
         // Plumtree: a connection that delivers first joins the tree, and one that only repeats is pruned. The
-        // entries are forwarded before they are durable here, because their writer has stored them.
+        // entries are forwarded before they are durable here, because their writer's disk has taken them.
         if !to_forward.is_empty() {
             broadcast.on_first_delivery(cx, state, from);
             broadcast.forward(cx, state, to_forward, forwarded_after, Some(from));

@@ -1,7 +1,7 @@
 //! Tests of the counts of writes received and sent when members reconnect.
 
 use super::world::*;
-use crate::{Convergence, Event, Input, Message, Summary};
+use crate::{Convergence, Event, Input, Message, Path, Summary};
 use chinwag_base::MemberState;
 use std::time::Duration;
 
@@ -101,7 +101,12 @@ fn a_return_over_the_old_connection_is_a_catch_up_and_converges_once() {
         world.run(3 * SECOND);
 
         for node in 0..2 {
-            let expected = (writes != [0, 0]).then_some((1, writes[1 - node], writes[node]));
+            // A member that has slept pushes its writes, and a delayed push may beat the fetch.
+            let is_push = |(_, at, event): &&(_, usize, Event)| {
+                *at == node && matches!(event, Event::Applied { path: Path::Pushed { .. }, .. })
+            };
+            let pushed = world.events.iter().filter(is_push).count() as u64;
+            let expected = (writes != [0, 0]).then_some((1, writes[1 - node] - pushed, writes[node]));
             assert_eq!(catch_ups(&world, node), Vec::from_iter(expected), "seed {seed}");
         }
         assert_eq!(world.count(|event| matches!(event, Event::Converged { .. })), 2, "seed {seed}");

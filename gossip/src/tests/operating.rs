@@ -55,7 +55,7 @@ fn a_trace_shows_how_and_when_a_write_arrived() {
         let durable = arrival.durable.unwrap();
         assert!((1..=5).contains(&(durable.unix_ms() - arrival.arrived.unix_ms())), "a disk's time");
     }
-    assert!(own.durable.unwrap() <= relayed.arrived, "what is not durable does not leave");
+    assert!(own.arrived <= relayed.arrived && relayed.durable.unwrap() <= synced.arrived);
 }
 
 #[test]

@@ -120,7 +120,8 @@ fn the_first_push_after_a_restart_is_applied_at_once_by_a_node_in_sync() {
     world.connect_all();
     world.run(10 * MS);
     world.write(A, vec![set("door", "2")]);
-    assert_eq!(world.run_until(1_000 * MS, "all have it", |w| w.is_settled()), 3 * MS);
+    // The write to the journal, one hop, and the receiver's fsync.
+    assert_eq!(world.run_until(1_000 * MS, "all have it", |w| w.is_settled()), MS / 10 + 2 * MS);
 }
 
 #[test]

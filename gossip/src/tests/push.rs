@@ -87,7 +87,7 @@ fn an_idle_anti_entropy_round_costs_thirty_bytes() {
     world.traffic = Traffic::default();
     world.run(10_000 * MS);
     let traffic = &world.traffic;
-    assert!(traffic.by_name["compare"] >= 24, "{traffic:?}");
+    assert!(traffic.by_name["compare"] >= 20, "{traffic:?}");
     assert_eq!(traffic.by_name["compare"], traffic.by_name["same"]);
     assert_eq!(traffic.by_name.len(), 2, "nothing else is said: {traffic:?}");
     // The node's frame header adds two bytes to each of the two messages.

@@ -105,8 +105,8 @@ fn forwarding_does_not_wait_for_the_disk() {
     world.conditions.fsync_us = 40_000..=40_000;
     world.write(0, vec![set("k", "v")]);
     let took = world.run_until(500 * MS, "the far end has it", |w| w.is_settled());
-    // The total is the writer's fsync, seven hops, and the last node's fsync.
-    assert_eq!(took, 87 * MS);
+    // The total is the writer's write, which takes a tenth of its commit, seven hops, and the last commit.
+    assert_eq!(took, 51 * MS);
 }
 
 #[test]

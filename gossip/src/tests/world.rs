@@ -72,6 +72,9 @@ pub(super) enum SimEvent {
         to: usize,
         connection: u64,
     },
+    Written {
+        batch: BatchId,
+    },
     Fsynced {
         batch: BatchId,
     },
@@ -89,6 +92,10 @@ pub(super) struct Node {
     pub(super) durable: Clock,
     transfer_clock: Clock,
     in_flight: Option<(BatchId, u64, Vec<Row>)>,
+    /// Whether the disk can no longer refuse the batch in flight.
+    is_written: bool,
+    /// All writes that the disk has ever taken, also if a power cut has lost them.
+    ever_written: Clock,
     pub(super) disk_is_full: bool,
     /// The values saved before a state transfer deleted or overwrote them.
     pub(super) replaced: Vec<Replaced>,
@@ -239,6 +246,7 @@ impl World {
         self.hosts.stop(node);
         let state = &mut self.nodes[node];
         let in_flight = state.in_flight.take();
+        state.is_written = false;
         if at_disk_survives && let Some((_, first, rows)) = in_flight {
             state.persist(first, &rows);
         }
@@ -435,16 +443,16 @@ impl World {
         let durable = &self.nodes[from].durable;
         let mut dots = message.bundles().iter().flat_map(|bundle| bundle.dots());
         match message {
-            Message::Push { .. } | Message::Chunk { .. } | Message::Latest { .. } => {
+            Message::Chunk { .. } | Message::Latest { .. } => {
                 assert!(dots.all(|dot| durable.covers(dot)), "an entry left before it was durable");
             }
-            // A relayed entry may not be durable at the forwarding node yet,
-            // but must be durable at its author.
-            Message::Relay { .. } => {
+            // A relayed entry may not be durable at the forwarding node yet, but its author's disk must have
+            // taken it.
+            Message::Push { .. } | Message::Relay { .. } => {
                 for dot in dots {
-                    let is_durable = self.nodes.iter().any(|node| node.durable.covers(dot));
-                    assert!(is_durable, "an entry left before it was durable");
-                    assert!(dot.replica.node != id(from) || durable.covers(dot));
+                    let has_taken = |node: &Node| node.durable.covers(dot) || node.ever_written.covers(dot);
+                    assert!(self.nodes.iter().any(has_taken), "an entry left before it was written");
+                    assert!(dot.replica != self.gossip(from).replica().me() || has_taken(&self.nodes[from]));
                 }
             }
             Message::Prune | Message::Graft | Message::Agreeing { .. } => {}
@@ -574,7 +582,10 @@ impl chinwag_world::World for World {
                 let limit = 2 * ENTRY_BYTES_MAX;
                 assert!(rows.iter().all(|row| codec::encode(row).len() <= limit), "a row has a bound");
                 state.in_flight = Some((batch, first, rows));
-                self.hosts.put_after(self.conditions.fsync_us.clone(), node, SimEvent::Fsynced { batch });
+                let fsync =
+                    Duration::from_micros(self.hosts.rng().random_range(self.conditions.fsync_us.clone()));
+                self.hosts.put(now + fsync / 10, node, SimEvent::Written { batch });
+                self.hosts.put(now + fsync, node, SimEvent::Fsynced { batch });
             }
             Output::Checkpoint { checkpoint, cut } => {
                 let done = SimEvent::Checkpointed { checkpoint, cut };
@@ -610,11 +621,26 @@ impl chinwag_world::World for World {
                     self.handle(node, Input::SendRefused { to: id(to), lane: Lane::Bulk });
                 }
             }
+            SimEvent::Written { batch } => {
+                let state = &mut self.nodes[node];
+                let (_, _, rows) = state.in_flight.as_ref().expect("a batch is at the disk");
+                if state.disk_is_full {
+                    return;
+                }
+                for row in rows {
+                    if let Row::Bundle(bundle) = row {
+                        bundle.dots().for_each(|dot| _ = state.ever_written.insert(dot));
+                    }
+                }
+                state.is_written = true;
+                self.handle(node, Input::Written { batch });
+            }
             SimEvent::Fsynced { batch } => {
                 let state = &mut self.nodes[node];
                 let (in_flight, first, rows) = state.in_flight.take().expect("a batch is at the disk");
                 assert_eq!(in_flight, batch);
-                if state.disk_is_full {
+                let is_written = std::mem::take(&mut state.is_written);
+                if state.disk_is_full && !is_written {
                     return self.handle(node, Input::PersistFailed { batch, why: why() });
                 }
                 state.persist(first, &rows);

@@ -140,9 +140,16 @@ impl Journal {
     /// them, or if the file has been deleted, replaced or truncated:
     /// then the journal certainly doesn't contain them.
     ///
+    /// Calls `on_written` between the write and the fsync. After that call it never returns false.
+    ///
     /// # Errors
     /// If a write or fsync fails so that it is unknown whether the rows are on disk.
-    pub(super) fn append(&mut self, first: u64, rows: &[Row]) -> Result<bool, redb::Error> {
+    pub(super) fn append(
+        &mut self,
+        first: u64,
+        rows: &[Row],
+        on_written: impl FnOnce(),
+    ) -> Result<bool, redb::Error> {
         let Content { id, end, rows: existing, .. } = &mut self.content;
         if id_and_len(&self.path).ok() != Some(self.identity) {
             return Ok(false);
@@ -161,6 +168,7 @@ impl Journal {
             let is_absent = is_disk_full(&error) && Batch::from_block(&found, &[*id]).is_none();
             return if is_absent { Ok(false) } else { Err(error) };
         }
+        on_written();
         self.file.sync_data()?;
         *end += block.len();
         existing.extend((first..).zip(rows.iter().cloned()));

@@ -19,6 +19,10 @@ use tokio::sync::{mpsc, oneshot};
 /// An event from the writer thread to the driver.
 #[derive(Debug)]
 pub enum StorageEvent {
+    /// The journal has taken the batch, and its fsync is running. `Persisted` or `Fatal` follows, and never
+    /// `Failed`. A batch that goes to the database has no such event, because a full disk can refuse a
+    /// transaction until its last write.
+    Written(BatchId),
     /// The batch is durable.
     Persisted(BatchId),
     /// The batch is certainly not on disk.

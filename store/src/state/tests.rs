@@ -34,6 +34,14 @@ pub(super) fn start(
     (storage, jobs.start(store).unwrap(), stored)
 }
 
+/// The writer's next event other than `Written`.
+pub(super) async fn next_result(events: &mut mpsc::UnboundedReceiver<StorageEvent>) -> Option<StorageEvent> {
+    match events.recv().await {
+        Some(StorageEvent::Written(_)) => events.recv().await,
+        other => other,
+    }
+}
+
 /// A store that has been opened and loaded, with the recovered state.
 #[derive(Debug)]
 pub(super) struct Loaded {
@@ -96,7 +104,9 @@ async fn commit_from(mut first: u64, store: StateFiles, batches: Vec<Vec<Arc<Ent
     for (i, batch) in batches.into_iter().enumerate() {
         storage.commit(BatchId(i as u64), first, rows(&batch), Vec::new());
         first += batch.len() as u64;
-        assert!(matches!(stored.recv().await, Some(StorageEvent::Persisted(BatchId(b))) if b == i as u64));
+        assert!(
+            matches!(next_result(&mut stored).await, Some(StorageEvent::Persisted(BatchId(b))) if b == i as u64)
+        );
     }
     drop(storage);
     thread.join().unwrap();
@@ -300,7 +310,7 @@ async fn a_state_transfers_clock_larger_than_one_row_is_recovered() {
 
     let (storage, thread, mut stored) = start(open(&path, NOW, 1).unwrap().store);
     storage.commit(BatchId(1), 1, rows.clone(), Vec::new());
-    assert!(matches!(stored.recv().await, Some(StorageEvent::Persisted(_))));
+    assert!(matches!(next_result(&mut stored).await, Some(StorageEvent::Persisted(_))));
     storage.checkpoint(Box::new(checkpoint), 0);
     assert!(matches!(stored.recv().await, Some(StorageEvent::Checkpointed)));
     drop(storage);
@@ -439,7 +449,7 @@ async fn compaction_on_a_full_disk_fails_without_losing_data() {
     faults.is_full.store(false, std::sync::atomic::Ordering::SeqCst);
     let position = complex_replica().position();
     storage.commit(BatchId(7), position + 1, rows(&entries(3)), Vec::new());
-    assert!(matches!(stored.recv().await, Some(StorageEvent::Persisted(BatchId(7)))));
+    assert!(matches!(next_result(&mut stored).await, Some(StorageEvent::Persisted(BatchId(7)))));
     drop(storage);
     thread.join().unwrap();
     let found = examine(&path).unwrap().unwrap();
@@ -477,7 +487,7 @@ async fn a_hanging_write_is_reported_as_stuck() {
         assert_eq!(storage.progress().stuck(), None, "it may take a while");
         assert!(storage.progress().stuck_at(soon()).is_some());
     }
-    assert!(matches!(stored.recv().await, Some(StorageEvent::Persisted(BatchId(7)))));
+    assert!(matches!(next_result(&mut stored).await, Some(StorageEvent::Persisted(BatchId(7)))));
     while storage.progress().idle().is_none() {
         std::thread::yield_now();
     }

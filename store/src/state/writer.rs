@@ -5,6 +5,7 @@
 
 use super::database::{META, catch_damage, reopen_database, verify};
 use super::invites::{self, JoinerProof, RedeemOutcome};
+use super::journal::Journal;
 use super::storage::{Job, StorageEvent};
 use super::{
     CACHE_BYTES, CommitMetrics, Compacted, Snapshot, StateFiles, acknowledged, confirmed, journal, replaced,
@@ -15,7 +16,8 @@ use crate::export::ExportFile;
 use crate::missing::is_missing_or_empty;
 use chinwag_base::limits::{COMMIT_ENTRIES_MAX, COMMIT_STUCK_MS, COMPACTION_STUCK_MS};
 use chinwag_base::{DiskError, DiskErrorKind};
-use chinwag_crdt::Checkpoint;
+use chinwag_crdt::{Checkpoint, Row};
+use chinwag_gossip::BatchId;
 use chinwag_os::{Progress, clock};
 use redb::{CompactionError, CompactionMode, Database, ReadableDatabase, ReadableTable as _};
 use std::path::Path;
@@ -196,8 +198,8 @@ impl Writer {
         if self.store.db.is_none() {
             return Ok(Err(disk::damaged(CLOSED)));
         }
-        if let [Job::Commit { first, rows, .. }] = jobs
-            && self.store.journal.append(*first, rows).map_err(disk::from_redb)?
+        if let [Job::Commit { batch, first, rows, .. }] = jobs
+            && append(&mut self.store.journal, *batch, *first, rows, &self.events)?
         {
             return Ok(Ok(()));
         }
@@ -264,8 +266,7 @@ impl Writer {
                 let started = Instant::now();
                 match &job {
                     Job::Commit { batch, first, rows, replaced }
-                        if replaced.is_empty()
-                            && journal.append(*first, rows).map_err(disk::from_redb)? =>
+                        if replaced.is_empty() && append(journal, *batch, *first, rows, events)? =>
                     {
                         metrics.commit(started.elapsed(), job.writes());
                         let _ = events.send(StorageEvent::Persisted(*batch));
@@ -395,6 +396,19 @@ impl Writer {
     }
 }
 
+/// Appends a batch to the journal, and reports it as written before the fsync. Returns false if the batch
+/// needs the database. An error means that the content of the disk is unknown.
+fn append(
+    journal: &mut Journal,
+    batch: BatchId,
+    first: u64,
+    rows: &[Row],
+    events: &mpsc::UnboundedSender<StorageEvent>,
+) -> Result<bool, DiskError> {
+    let report = || drop(events.send(StorageEvent::Written(batch)));
+    journal.append(first, rows, report).map_err(disk::from_redb)
+}
+
 fn write_checkpoint(db: &Database, checkpoint: &Checkpoint, cut: u64, id: u64) -> Result<(), redb::Error> {
     let mut txn = db.begin_write()?;
     txn.set_quick_repair(true);
@@ -410,7 +424,6 @@ mod tests {
     use super::*;
     use chinwag_base::ReplicaId;
     use chinwag_crdt::Replica;
-    use chinwag_gossip::BatchId;
     use std::sync::atomic::Ordering::SeqCst;
 
     /// Commits one row, starts its checkpoint, and commits two more rows while the checkpoint hangs. Then
@@ -425,7 +438,9 @@ mod tests {
         let hang = faults.checkpoint_hangs.lock().unwrap();
         for (position, row) in (1..).zip(rows(&entries)) {
             storage.commit(BatchId(position), position, vec![row.clone()], Vec::new());
-            assert!(matches!(events.blocking_recv(), Some(StorageEvent::Persisted(id)) if id.0 == position));
+            let mut results = std::iter::from_fn(|| events.blocking_recv());
+            let result = results.find(|event| !matches!(event, StorageEvent::Written(_)));
+            assert!(matches!(result, Some(StorageEvent::Persisted(id)) if id.0 == position));
             if position == 1 {
                 replica.replay(position, row);
                 storage.checkpoint(Box::new(replica.checkpoint()), 0);

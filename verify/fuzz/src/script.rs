@@ -416,6 +416,10 @@ impl World {
                 self.sent.truncate(ECHOES_MAX);
                 None
             }
+            Output::Persist { batch, .. } if self.disk == Disk::Slow => {
+                self.waiting.push(Gossip::Persisted { batch }.into());
+                Some(Gossip::Written { batch }.into())
+            }
             Output::Persist { batch, .. } => {
                 let why = DiskError::new(DiskErrorKind::Full, "no space");
                 self.complete(Gossip::Persisted { batch }, Gossip::PersistFailed { batch, why })

@@ -104,6 +104,7 @@ impl Disks {
         node: &Node,
     ) -> Result<Option<Gossip>, String> {
         Ok(match result {
+            StorageEvent::Written(batch) => Some(Gossip::Written { batch }),
             StorageEvent::Persisted(batch) => {
                 lock(&self.gauges).storage_fault = None;
                 Some(Gossip::Persisted { batch })

@@ -4,7 +4,7 @@
 use super::*;
 use crate::state::faulty::{Faults, alter};
 use crate::state::tests::{
-    NOW, complex_replica, entries, faulty_store, logged, open, rows, start, temp_store,
+    NOW, complex_replica, entries, faulty_store, logged, next_result, open, rows, start, temp_store,
 };
 use crate::state::{StorageEvent, examine, read_replica};
 use chinwag_gossip::BatchId;
@@ -30,7 +30,7 @@ fn numbered(rows: &[Row]) -> Log {
 fn append_and_crash(path: &Path, first: u64, rows: &[Row]) {
     let mut store = open(path, NOW, 1).unwrap().store;
     for (position, row) in (first..).zip(rows.chunks(1)) {
-        assert!(store.journal.append(position, row).unwrap());
+        assert!(store.journal.append(position, row, || {}).unwrap());
     }
 }
 
@@ -168,7 +168,7 @@ async fn a_commit_restores_the_rows_of_a_deleted_or_truncated_journal() {
         corrupt(path_of(&path)).unwrap();
         for len in 3..=4 {
             storage.commit(BatchId(1), len as u64, all[len - 1..len].to_vec(), Vec::new());
-            assert!(matches!(stored.recv().await, Some(StorageEvent::Persisted(_))));
+            assert!(matches!(next_result(&mut stored).await, Some(StorageEvent::Persisted(_))));
             assert_eq!(log_after_crash(&path), all[..len]);
         }
     }
@@ -204,6 +204,10 @@ async fn a_commit_takes_one_fsync_until_the_journal_is_full() {
     for (len, row) in (1..).zip(&all) {
         faults.syncs.store(0, SeqCst);
         storage.commit(BatchId(1), len as u64, vec![row.clone()], Vec::new());
+        // A commit that goes to the database isn't reported as written.
+        if len % 4 != 0 {
+            assert!(matches!(stored.recv().await, Some(StorageEvent::Written(_))));
+        }
         assert!(matches!(stored.recv().await, Some(StorageEvent::Persisted(_))));
         assert_eq!(faults.syncs.load(SeqCst) == 1, len % 4 != 0, "commit {len}");
         assert_eq!(log_after_crash(&path), all[..len]);
@@ -234,7 +238,7 @@ async fn a_batch_fails_on_a_full_disk_and_earlier_batches_survive() {
     assert_eq!(log_after_crash(&path), all[..2]);
     faults.is_full.store(false, SeqCst);
     storage.commit(BatchId(2), 3, all[2..3].to_vec(), Vec::new());
-    assert!(matches!(stored.recv().await, Some(StorageEvent::Persisted(_))));
+    assert!(matches!(next_result(&mut stored).await, Some(StorageEvent::Persisted(_))));
     assert_eq!(log_after_crash(&path), all[..3]);
 }
 
@@ -245,5 +249,6 @@ async fn a_failed_fsync_ends_the_process_even_on_a_full_disk() {
     let (storage, _thread, mut stored) = start(faulty_store(&path, &faults));
     faults.is_full_at_sync.store(true, SeqCst);
     storage.commit(BatchId(1), 1, rows(&entries(1)), Vec::new());
+    assert!(matches!(stored.recv().await, Some(StorageEvent::Written(_))));
     assert!(matches!(stored.recv().await, Some(StorageEvent::Fatal(_))));
 }
