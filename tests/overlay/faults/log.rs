@@ -41,10 +41,36 @@ impl TimedFact {
 pub(crate) fn sort_by_time(mut facts: Vec<TimedFact>) -> Vec<Observation> {
     facts.sort_by_key(|it| (it.at_unix_ms, it.tiebreak));
     let first = facts.first().map_or(0, |it| it.at_unix_ms);
-    facts
+    let observations = facts
         .into_iter()
         .map(|it| Observation { at: Moment::from_millis(it.at_unix_ms - first), fact: it.fact })
-        .collect()
+        .collect();
+    with_early_sends(observations)
+}
+
+/// Announces each write that another daemon has logged before its writer, whose fsync was slower. The
+/// checker of causality would otherwise not know the write, and would leave it unjudged.
+fn with_early_sends(observations: Vec<Observation>) -> Vec<Observation> {
+    let mut unannounced = BTreeMap::new();
+    for observation in &observations {
+        if let Fact::Delivered(Delivery { host, write: Some(dot), source: Source::Local, .. }) =
+            observation.fact
+        {
+            unannounced.insert(dot, host);
+        }
+    }
+    let mut all = Vec::new();
+    for observation in observations {
+        if let Fact::Delivered(Delivery { key, write: Some(dot), source, .. }) = &observation.fact
+            && let Some(writer) = unannounced.remove(dot)
+            && *source != Source::Local
+        {
+            let fact = Fact::WriteSent { host: writer, key: key.clone(), write: *dot };
+            all.push(Observation { at: observation.at, fact });
+        }
+        all.push(observation);
+    }
+    all
 }
 
 /// Removes the acknowledgements whose log entries a kill may have lost, and returns how many it removed.

@@ -283,6 +283,13 @@ pub enum Fact {
     },
     /// The same event as `Applied`, with the write and its way, for the checker of causality.
     Delivered(Delivery),
+    /// A host may have sent a write of its own that it hasn't applied yet. If it loses power now, it never
+    /// reports the write as its own.
+    WriteSent {
+        host: Host,
+        key: Key,
+        write: Dot,
+    },
     /// A host's disk has exactly these writes. Reported at each start, and after each state transfer.
     ClockStored {
         host: Host,

@@ -311,6 +311,10 @@ impl PlanBuilder<'_> {
             match kind {
                 FaultKind::Kills => self.add_downtime(at, duration_ms, Action::Kill { host }, host, None),
                 FaultKind::PowerCuts => {
+                    // The time decides, so that the other faults of the seeds that are kept as tests stay.
+                    if at.is_multiple_of(2) {
+                        self.write_until_power_cut(at, host);
+                    }
                     self.add_downtime(at, duration_ms, Action::PowerCut { host }, host, None)
                 }
                 FaultKind::Damage => self.damage(at, duration_ms, host),
@@ -379,6 +383,16 @@ impl PlanBuilder<'_> {
         } else {
             self.push(at + duration_ms, Action::Start { host, damage });
         }
+    }
+
+    /// Begins a write whose fsync still runs at `cut_at`, so that peers may have a write that its writer
+    /// loses.
+    fn write_until_power_cut(&mut self, cut_at: u64, host: Host) {
+        let at = cut_at.saturating_sub(250);
+        let ops = vec![PlannedOp::Set(0), PlannedOp::Add(0), PlannedOp::Increment(0)];
+        self.push(at, Action::SlowDisk { host, fsync_ms: 300 });
+        self.push(at, Action::Write { host, ops, wait: WaitFor::Majority });
+        self.push(cut_at, Action::GoodDisk { host });
     }
 
     fn crash_permanently(&mut self) {

@@ -72,7 +72,7 @@ pub struct World {
     pub(crate) network: Network,
     pub(crate) retired: VecDeque<(Moment, ConnectionId)>,
     pub(crate) traffic: Traffic,
-    /// Every write that was ever durable on any disk. Kept here because the nodes truncate their logs.
+    /// Every write that any disk has ever taken. Kept here because the nodes truncate their logs.
     pub(crate) archive: BTreeMap<Dot, Arc<Entry>>,
     /// Dots that a hostile member's removal covered before the writes with these dots were made.
     pub(crate) removed_in_advance: BTreeSet<Dot>,
@@ -111,6 +111,8 @@ pub type Tally = BTreeMap<&'static str, u64>;
 
 /// How late a timer fires, in microseconds, as in a real process.
 const TIMER_DELAY_US: std::ops::Range<u64> = 50..1_000;
+/// One commit in so many goes to the database instead of the journal, and so isn't reported as written.
+const DATABASE_COMMIT_EVERY: u64 = 8;
 /// The error of a disk that is unplugged.
 const ABSENT: &str = "its disk is absent";
 /// Interval at which a node receives the wall-clock time.
@@ -356,8 +358,9 @@ impl World {
             SimEvent::CheckCircuit(connection) => self.check_circuit(connection),
             SimEvent::Lost { connection, to, reason } => self.on_lost(connection, to, reason),
             SimEvent::Idle { connection } => self.on_idle(connection),
-            SimEvent::LogWritten { host, process, batch, first, rows } => {
-                self.on_log_written(host, process, batch, first, &rows)
+            SimEvent::LogWritten { host, process, batch } => self.on_log_written(host, process, batch),
+            SimEvent::LogSynced { host, process, batch, first, rows } => {
+                self.on_log_synced(host, process, batch, first, &rows)
             }
             SimEvent::CheckpointWritten { host, process, checkpoint, cut } => {
                 self.on_checkpoint_written(host, process, &checkpoint, cut);
@@ -493,13 +496,23 @@ impl World {
         }
     }
 
-    fn on_log_written(&mut self, host: Host, process: ProcessId, batch: BatchId, first: u64, rows: &[Row]) {
+    fn on_log_written(&mut self, host: Host, process: ProcessId, batch: BatchId) {
+        if !self.is_alive(host, process) || self.machines[host.index()].disk.full {
+            return;
+        }
+        self.machines[host.index()].is_written = true;
+        self.report_written(host);
+        self.feed(host, Gossip::Written { batch });
+    }
+
+    fn on_log_synced(&mut self, host: Host, process: ProcessId, batch: BatchId, first: u64, rows: &[Row]) {
         if !self.is_alive(host, process) {
             return;
         }
         let machine = &mut self.machines[host.index()];
         machine.unsynced = None;
-        if machine.disk.full {
+        let is_written = std::mem::take(&mut machine.is_written);
+        if machine.disk.full && !is_written {
             self.count("full_disk_refusals");
             return self.feed(
                 host,
@@ -679,9 +692,13 @@ impl World {
             Output::Persist { batch, first, rows, replaced } => {
                 self.track_replaced(host, &replaced);
                 self.on_commit_begun(host, &rows, node);
-                let at = self.now + self.draw_fsync_duration(host);
+                let duration = self.draw_fsync_duration(host);
                 self.machines[host.index()].unsynced = Some((first, rows.clone()));
-                self.queue.put(at, SimEvent::LogWritten { host, process, batch, first, rows });
+                if !batch.0.is_multiple_of(DATABASE_COMMIT_EVERY) {
+                    self.queue.put(self.now + duration / 10, SimEvent::LogWritten { host, process, batch });
+                }
+                self.queue
+                    .put(self.now + duration, SimEvent::LogSynced { host, process, batch, first, rows });
             }
             Output::Checkpoint { checkpoint, cut } => {
                 let at = self.now + self.draw_fsync_duration(host);

@@ -91,6 +91,7 @@ impl Checker for Causality {
             }
             Fact::WriteAnswered { request, answer: Answer::Refused } => self.requests.remove(*request),
             Fact::Delivered(delivery) => self.on_delivery(delivery, violations),
+            Fact::WriteSent { host, key, write } => self.pasts.on_write_sent(*host, key, *write),
             Fact::ClockStored { host, clock } => self.pasts.on_clock_stored(*host, clock),
             Fact::CellsReceived { host, from, clock } => self.pasts.on_cells_received(*host, *from, clock),
             Fact::Damaged { host, how: Some(how), .. } => self.pasts.on_damage(*host, *how),

@@ -12,7 +12,7 @@ use crate::run::{run, run_in};
 use crate::world::World;
 use crate::world::machine::{keypair, overlay};
 use chinwag_base::{Generation, Lane, NodeId};
-use chinwag_crdt::{Bundle, Checkpoint, Dot, Dots, Entry, Op, Signer};
+use chinwag_crdt::{Bundle, Checkpoint, Dot, Dots, Entry, Op, Row, Signer};
 use chinwag_gossip::{LogAnswer, Message as Gossip};
 use chinwag_membership::{
     Event as Membership, Message, PingReq, PingReqReply, ProbeResult, Profile, Record, Statement, Update,
@@ -157,6 +157,38 @@ fn a_skipped_fsync_of_the_log_is_detected() {
     assert_mutant_detected("acknowledged", &power_cut_plans(), || SkipsLogFsync);
     assert_mutant_detected("set-full", &power_cut_plans(), || SkipsLogFsync);
     assert_mutant_detected("counters", &power_cut_plans(), || SkipsLogFsync);
+}
+
+/// A mutant that sends its own writes as soon as their commit begins, when a full disk can still refuse it.
+struct SendsBeforeTheWrite;
+
+impl Interceptor for SendsBeforeTheWrite {
+    fn output(&mut self, host: Host, output: Output) -> Vec<Output> {
+        let mut bundles = Vec::new();
+        if let Output::Persist { rows, .. } = &output {
+            for row in rows {
+                if let Row::Bundle(bundle) = row
+                    && bundle.author() == keypair(host).id()
+                {
+                    bundles.push(bundle.clone());
+                }
+            }
+        }
+        if bundles.is_empty() {
+            return vec![output];
+        }
+        let frame = Frame::Gossip(Gossip::Push { bundles, after: Default::default() });
+        let to = keypair(Host((host.0 + 1) % 6)).id();
+        vec![Output::Send { to, lane: Lane::Gossip, slot: frame.slot(), bytes: wire::encode(&frame) }, output]
+    }
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_write_that_is_sent_before_a_full_disk_refuses_it_is_detected() {
+    let full_disk =
+        [(6_000, Action::FullDisk { host: Host(0) }), (7_500, Action::GoodDisk { host: Host(0) })];
+    assert_mutant_detected("set-full", &[busy_plan_with(1, &full_disk)], || SendsBeforeTheWrite);
 }
 
 /// A mutant that reports an fsync of DHT records as done without writing.

@@ -44,6 +44,15 @@ impl World {
         self.machines[host.index()].unreported_writes = own;
     }
 
+    /// Reports the own writes of a commit that the disk has taken, because other hosts may store and apply
+    /// them first.
+    pub(super) fn report_written(&mut self, host: Host) {
+        for entry in self.machines[host.index()].unreported_writes.clone() {
+            self.observe(Fact::WriteSent { host, key: entry.key.clone(), write: entry.dot });
+            self.archive_entry(host, &entry);
+        }
+    }
+
     /// Reports the own writes that a process has stored just before its end, without an event.
     pub(super) fn report_last_writes(&mut self, host: Host) {
         for entry in std::mem::take(&mut self.machines[host.index()].unreported_writes) {

@@ -208,6 +208,7 @@ impl World {
         let synced = self.rng.random_bool(0.5);
         let machine = &mut self.machines[host.index()];
         let batch = machine.unsynced.take();
+        let is_written = std::mem::take(&mut machine.is_written);
         let changes = std::mem::take(&mut machine.unsynced_records);
         if synced && !machine.disk.full {
             if let Some((first, rows)) = batch {
@@ -219,6 +220,9 @@ impl World {
             }
         } else if batch.is_some() || !changes.is_empty() {
             self.count("unsynced_writes_lost");
+            if is_written && !self.machines[host.index()].unreported_writes.is_empty() {
+                self.count("own_writes_lost_after_their_send");
+            }
         }
         self.report_last_writes(host);
         let machine = &mut self.machines[host.index()];

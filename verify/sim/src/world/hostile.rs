@@ -309,31 +309,32 @@ impl World {
 
     /// Adds the writes in `rows`, which the disk of `host` has just stored, to `World::archive`.
     pub(crate) fn archive_durable(&mut self, host: Host, rows: &[Row]) {
-        if self.plan.is_hostile(host) {
-            return self.archive_hostile_writes(host, rows);
-        }
-        for entry in entries(rows) {
-            if !self.plan.hostile.is_empty() {
-                self.check_authorship(host, entry);
-            }
-            let is_own = entry.dot.replica.node == self.id_of(host) && !self.archive.contains_key(&entry.dot);
-            if is_own && entry.only_removes() && entry.key.namespace() == ttl::NAMESPACE {
-                self.observe(Fact::Expired { host, key: entry.key.clone() });
-            }
-            self.archive.entry(entry.dot).or_insert_with(|| entry.clone());
-        }
+        entries(rows).for_each(|entry| self.archive_entry(host, entry));
     }
 
-    /// Archives the writes in a hostile member's `rows`. Even if only hostile members store a write, a state
-    /// transfer can pass it to correct members.
-    fn archive_hostile_writes(&mut self, host: Host, rows: &[Row]) {
-        for entry in entries(rows) {
-            let author = self.host_of(&entry.dot.replica.node);
-            let is_hostile = author.is_none_or(|author| self.plan.is_hostile(author));
-            if is_hostile && !self.archive.contains_key(&entry.dot) {
-                self.account_for_hostile_write(host, entry);
-                self.archive.insert(entry.dot, entry.clone());
-            }
+    /// Archives an entry that the disk of `host` has taken.
+    pub(super) fn archive_entry(&mut self, host: Host, entry: &Arc<Entry>) {
+        if self.plan.is_hostile(host) {
+            return self.archive_hostile_write(host, entry);
+        }
+        if !self.plan.hostile.is_empty() {
+            self.check_authorship(host, entry);
+        }
+        let is_own = entry.dot.replica.node == self.id_of(host) && !self.archive.contains_key(&entry.dot);
+        if is_own && entry.only_removes() && entry.key.namespace() == ttl::NAMESPACE {
+            self.observe(Fact::Expired { host, key: entry.key.clone() });
+        }
+        self.archive.entry(entry.dot).or_insert_with(|| entry.clone());
+    }
+
+    /// Archives an entry on a hostile member's disk, if its author is hostile. Even if only hostile members
+    /// store a write, a state transfer can pass it to correct members.
+    fn archive_hostile_write(&mut self, host: Host, entry: &Arc<Entry>) {
+        let author = self.host_of(&entry.dot.replica.node);
+        let is_hostile = author.is_none_or(|author| self.plan.is_hostile(author));
+        if is_hostile && !self.archive.contains_key(&entry.dot) {
+            self.account_for_hostile_write(host, entry);
+            self.archive.insert(entry.dot, entry.clone());
         }
     }
 
@@ -341,8 +342,8 @@ impl World {
         let known = self.archive.get(&entry.dot).cloned();
         let author = self.host_of(&entry.dot.replica.node);
         if let Some(author) = author.filter(|author| !self.plan.is_hostile(*author)) {
-            // A correct member stores its own write first, so an entry that isn't archived yet must be this
-            // host's own.
+            // A correct member's disk takes its own write first, so an entry that isn't archived yet must be
+            // this host's own.
             let is_authentic = known.as_ref().map_or(author == host, |known| known == entry);
             self.observe(Fact::EntryStored { host, is_authentic });
             if known.is_none() && self.removed_in_advance.contains(&entry.dot) {

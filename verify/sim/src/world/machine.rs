@@ -102,6 +102,8 @@ pub(crate) struct Machine {
     pub(crate) handoff_wait: Option<HandoffWait>,
     /// Commits in progress, not known to be durable.
     pub(crate) unsynced: Option<(u64, Vec<Row>)>,
+    /// Whether the disk has taken `unsynced`, and can no longer refuse it.
+    pub(crate) is_written: bool,
     pub(crate) unsynced_records: Vec<(Id, Change)>,
     /// The own writes in the latest commit, until the node reports them as applied.
     pub(crate) unreported_writes: Vec<Arc<Entry>>,
@@ -178,6 +180,7 @@ impl Machine {
             open: BTreeMap::new(),
             handoff_wait: None,
             unsynced: None,
+            is_written: false,
             unsynced_records: Vec::new(),
             unreported_writes: Vec::new(),
         }

@@ -104,7 +104,14 @@ pub(crate) enum SimEvent {
     Idle {
         connection: ConnectionId,
     },
+    /// The disk takes a commit, or is too full for that.
     LogWritten {
+        host: Host,
+        process: ProcessId,
+        batch: BatchId,
+    },
+    /// A commit becomes durable, or is refused.
+    LogSynced {
         host: Host,
         process: ProcessId,
         batch: BatchId,
@@ -169,7 +176,8 @@ impl SimEvent {
             SimEvent::DialFailed { .. } => 11,
             SimEvent::Lost { .. } => 12,
             SimEvent::Idle { .. } => 13,
-            SimEvent::LogWritten { .. } => 14,
+            SimEvent::LogWritten { .. } => 45,
+            SimEvent::LogSynced { .. } => 14,
             SimEvent::CheckpointWritten { .. } => 17,
             SimEvent::RecordsWritten { .. } => 15,
             SimEvent::Loaded { .. } => 16,

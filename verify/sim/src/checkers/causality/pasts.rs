@@ -88,6 +88,30 @@ impl Member {
 
 /// Recording the history.
 impl Pasts {
+    /// Records a write that others may apply before its writer does. It is concurrent with all that the
+    /// writer does until it applies the write, which matters after a power cut.
+    pub(super) fn on_write_sent(&mut self, host: Host, key: &Key, dot: Dot) {
+        let member = self.members.entry(host).or_default();
+        let mut write = Write {
+            writer: host,
+            key: key.clone(),
+            what: ChangeKind::NoEffect,
+            past: member.applied.clone(),
+            dependencies: member.dependencies.clone(),
+        };
+        // The write also follows the earlier ones of its commit.
+        let previous = Dot::new(dot.replica, dot.counter - 1);
+        if let Some(earlier) = self.writes.get(&previous).filter(|_| !member.applied.covers(previous)) {
+            write.past.merge(&earlier.past);
+            write.past.insert(previous);
+            write.dependencies.merge(&write.past);
+        }
+        if member.is_misled {
+            self.forged.insert(dot);
+        }
+        self.insert_write(dot, write);
+    }
+
     pub(super) fn on_write_made(&mut self, delivery: &Delivery, dot: Dot) {
         let member = self.members.entry(delivery.host).or_default();
         let write = Write {
@@ -102,12 +126,16 @@ impl Pasts {
             self.forged.insert(dot);
         }
         member.apply(dot);
+        self.insert_write(dot, write);
+    }
+
+    fn insert_write(&mut self, dot: Dot, write: Write) {
         // A hostile member's transfer can make a clock cover a write before it is made, without its past.
         for other in self.members.values_mut().filter(|other| other.dependencies.covers(dot)) {
             other.depend_on(&write.dependencies, Some(Exemption::Hostile), &self.writes);
         }
+        self.by_key.entry(write.key.clone()).or_default().insert(dot);
         self.writes.insert(dot, write);
-        self.by_key.entry(delivery.key.clone()).or_default().insert(dot);
     }
 
     pub(super) fn on_write_received(&mut self, delivery: &Delivery, dot: Dot, order: &Verdict) {
