@@ -16,6 +16,7 @@ mod imp;
 mod links;
 mod options;
 mod replacement;
+mod sync_files;
 
 pub use entries::{
     ChangeClock, Stamp, changeable_mode, create_dir_in, create_file_in, has_room_beside,
@@ -26,6 +27,7 @@ pub use options::PrivateOptions;
 pub use replacement::{
     copy_access, move_into, move_over, must_write_in_place, replace_keeping_access, staging_path,
 };
+pub use sync_files::sync_files;
 
 use crate::User;
 use std::ffi::OsStr;

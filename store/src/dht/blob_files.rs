@@ -8,9 +8,7 @@
 //!
 //! The directory may be a mount or a link. `presence.rs` decides whether its disk is there.
 //!
-//! The files of a batch and their directory are synced concurrently. The file system then joins the fsyncs
-//! into a few commits of its journal, which is about as fast as appending to one file, and three times faster
-//! than one fsync after the other.
+//! The files of a batch and their directory are synced together, by [`sync_files`].
 //!
 //! A blob leaves the page cache once it is read, and one that this node has put once it is synced. A large
 //! file then displaces little, and its next chunks reuse the same pages. A blob from another member stays,
@@ -18,16 +16,15 @@
 
 use chinwag_base::limits::BLOB_BYTES_MAX;
 use chinwag_dht::{Blob, Id, RecordKey};
-use chinwag_os::fs::{create_private_dir, drop_from_cache, private_options, rename, sync_dir};
+use chinwag_os::fs::{create_private_dir, drop_from_cache, private_options, rename, sync_dir, sync_files};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File};
 use std::io::{self, ErrorKind, Read as _, Write as _};
 use std::path::{Path, PathBuf};
-use std::thread::{self, Builder};
 use std::time::{Duration, UNIX_EPOCH};
 
-/// Files that are written and synced at a time, each by a thread. A batch of large blobs has fewer.
-pub(super) const CONCURRENT_SYNCS_MAX: usize = 16;
+/// Files that are open and synced at a time. A batch of large blobs has half as many.
+pub(super) const CONCURRENT_SYNCS_MAX: usize = 64;
 const MARKER_SUFFIX: &str = ".pending";
 /// The mtime of a file that is known to be damaged, in 1990. This mark outlasts a restart, needs no room,
 /// and ends when the file is written again.
@@ -129,25 +126,18 @@ impl BlobFiles {
     /// Makes at most [`CONCURRENT_SYNCS_MAX`] blobs durable. Marks the files that it creates, and appends
     /// their ids to `created`, also if it fails. Each blob comes with whether it stays in the page cache.
     pub(super) fn write(&self, blobs: &[(Id, &Blob, bool)], created: &mut Vec<Id>) -> io::Result<()> {
-        thread::scope(|scope| {
-            let mut syncs = Vec::new();
-            for &(id, blob, stays_cached) in blobs {
-                let (mut file, missing) = self.open_for_write(&id, blob, created)?;
-                let sync = move || -> io::Result<()> {
-                    file.write_all(missing)?;
-                    file.sync_data()?;
-                    if !stays_cached {
-                        drop_from_cache(&file);
-                    }
-                    Ok(())
-                };
-                syncs.push(Builder::new().name("blob-sync".into()).spawn_scoped(scope, sync)?);
+        let write = |&(id, blob, _): &(Id, &Blob, bool)| {
+            let (mut file, missing) = self.open_for_write(&id, blob, created)?;
+            file.write_all(missing)?;
+            Ok(file)
+        };
+        let files = sync_files(&self.dir, blobs.iter().map(write))?;
+        for (file, (_, _, stays_cached)) in files.iter().zip(blobs) {
+            if !stays_cached {
+                drop_from_cache(file);
             }
-            sync_dir(&self.dir)?;
-            syncs
-                .into_iter()
-                .try_for_each(|sync| sync.join().expect("a result, because writing a file doesn't panic"))
-        })
+        }
+        Ok(())
     }
 
     /// Returns the file of a blob, and the bytes that it lacks: all or none.

@@ -315,6 +315,10 @@ async fn as_root_commits_resume_after_space_is_freed_on_a_real_file_system() {
     let mut harness = Harness::start(open(&path).unwrap().store);
     let filler = small.join("filler");
     std::fs::write(&filler, vec![0; 2 * 1024 * 1024]).unwrap();
+    // The disk fills up in the middle of this batch.
+    let large_batch = (100..120).map(|byte| blob_of(&vec![byte; 500_000])).collect();
+    assert!(matches!(harness.commit(large_batch).await, RecordStorageEvent::Failed(..)));
+    assert_eq!(std::fs::read_dir(small.join("blobs")).unwrap().count(), 0);
     let mut committed = Vec::new();
     let why = loop {
         let change = blob_of(&vec![committed.len() as u8; 200_000]);
