@@ -15,6 +15,7 @@ mod attempts;
 mod cell_cache;
 mod latency;
 mod operation;
+mod outbox;
 mod steps;
 mod work;
 mod writer;
@@ -35,6 +36,7 @@ use chinwag_base::limits::{
 use chinwag_base::{MemberState, Moment, NodeId};
 use latency::Latencies;
 use operation::{NextAction, Operation, Origin};
+use outbox::Outbox;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 use steps::{Step, Steps};
@@ -65,6 +67,8 @@ pub(crate) struct Coordinator {
     requests: BTreeMap<RequestId, u64>,
     /// Unanswered requests to peers.
     rpcs: BTreeMap<RpcId, AttemptId>,
+    /// Those of `rpcs` that move a chunk, and haven't reached their peer yet.
+    outbox: Outbox,
     timers: BTreeSet<(Moment, u64)>,
     /// Answered operations that wait for late owners, oldest first; some may already be closed.
     lingering: VecDeque<u64>,
@@ -214,8 +218,9 @@ impl Coordinator {
         if operation.attempts().node(attempt.index) != from || !operation.attempts().is_pin(attempt.index) {
             return;
         }
-        self.rpcs.remove(&rpc);
-        match operation.round_kind().put_blob_len() {
+        let len = operation.round_kind().put_blob_len();
+        self.forget_rpc(rpc);
+        match len {
             Some(len) if members.has_room(&from, len) => self.resend(cx, members, attempt, false),
             _ => self.on_answer(cx, attempt, Answer::Put(PutResult::Refused(Refusal::Full))),
         }
@@ -233,14 +238,24 @@ impl Coordinator {
         let Some(attempt) = self.rpcs.get(&rpc).copied() else { return };
         let Some(attempts) = self.open.get(&attempt.operation).map(Operation::attempts) else { return };
         if attempts.node(attempt.index) == from {
-            self.rpcs.remove(&rpc);
             let rtt = cx.now().since(attempts.sent_at(attempt.index));
             // A pin is far quicker than the bytes, whose timeout these samples decide.
             if !attempts.is_pin(attempt.index) {
                 self.latencies.sample(from, matches!(answer, Answer::Put(_)), rtt);
             }
+            self.forget_rpc(rpc);
             self.on_answer(cx, attempt, answer);
         }
+    }
+
+    /// Handles a peer's notice that a chunk has arrived, which makes room on its link.
+    pub(crate) fn on_staged(&mut self, from: NodeId, rpc: RpcId) {
+        self.outbox.on_left_link(from, rpc);
+    }
+
+    fn forget_rpc(&mut self, rpc: RpcId) {
+        self.rpcs.remove(&rpc);
+        self.outbox.remove(rpc);
     }
 
     fn on_answer(&mut self, cx: &Context, attempt: AttemptId, answer: Answer) {
@@ -288,6 +303,7 @@ impl Coordinator {
     /// whichever connection it arrives on.
     pub(crate) fn on_connection_replaced(&mut self, cx: &mut Context, members: &Members, peer: NodeId) {
         for (rpc, attempt) in self.rpcs.clone() {
+            self.outbox.on_left_link(peer, rpc);
             let Some(operation) = self.open.get(&attempt.operation) else { continue };
             let attempts = operation.attempts();
             let is_needed = !operation.is_answered() && attempts.is_current(attempt.index);
@@ -311,19 +327,20 @@ impl Coordinator {
         }
     }
 
-    /// The latest unanswered request to `peer`.
-    pub(crate) fn last_rpc_to(&self, peer: NodeId) -> Option<RpcId> {
-        let node =
-            |attempt: &AttemptId| Some(self.open.get(&attempt.operation)?.attempts().node(attempt.index));
-        self.rpcs.iter().rev().find(|(_, attempt)| node(attempt) == Some(peer)).map(|(rpc, _)| *rpc)
-    }
-
-    /// Handles a full bulk lane: the request wasn't sent, and is repeated after a pause.
-    pub(crate) fn on_send_refused(&mut self, rpc: RpcId) {
-        if let Some(attempt) = self.rpcs.get(&rpc).copied() {
-            self.steps.push(Step::Unreachable(attempt));
-            self.steps.push(Step::RetryLater(attempt.operation));
-        }
+    /// Handles a full bulk lane, if the latest request to `peer` is the coordinator's, and not the handoff's
+    /// `handoff_rpc`. That request wasn't sent, and is repeated after a pause. Returns whether it was.
+    pub(crate) fn on_send_refused(&mut self, cx: &Context, peer: NodeId, handoff_rpc: Option<RpcId>) -> bool {
+        let order_of = |(rpc, attempt): (&RpcId, &AttemptId)| {
+            let node = self.open.get(&attempt.operation)?.attempts().node(attempt.index);
+            let order = self.outbox.send_order(peer, *rpc).filter(|_| node == peer)?;
+            Some((order, *attempt))
+        };
+        let latest = self.rpcs.iter().filter_map(order_of).max_by_key(|(order, _)| *order);
+        let Some((_, attempt)) = latest.filter(|(order, _)| Some(*order) > handoff_rpc) else { return false };
+        self.outbox.pause(peer, cx.now() + RETRY_DELAY);
+        self.steps.push(Step::Unreachable(attempt));
+        self.steps.push(Step::RetryLater(attempt.operation));
+        true
     }
 
     /// Counts the quorums again, because they may have waited for a member that is now offline, silent or
@@ -352,7 +369,11 @@ impl Coordinator {
     /// Call this after every input, until it returns `None`.
     pub(crate) fn poll(&mut self, cx: &mut Context, members: &Members) -> Option<LocalRequest> {
         loop {
-            match self.steps.pop()? {
+            let Some(step) = self.steps.pop() else {
+                self.outbox.send_due(cx);
+                return None;
+            };
+            match step {
                 Step::Local(request) => return Some(*request),
                 Step::AskNext(number) => self.ask_next(cx, members, number),
                 Step::Advance(number) => self.advance(cx, members, number),
@@ -423,7 +444,13 @@ impl Coordinator {
         let node = operation.attempts_mut().mark_sent(attempt.index, cx.now(), rpc, late_at, is_pin);
         self.rpcs.insert(rpc, attempt);
         self.timers.insert((late_at, attempt.operation));
-        cx.send(node, request);
+        // A pin that names a holder makes the peer fetch the chunk, and it fetches only a few at a time.
+        let moves_chunk = matches!(request, Message::Put { .. } | Message::Pin { holder: Some(_), .. });
+        if moves_chunk && operation.round_kind().is_chunk_put() && !operation.is_answered() {
+            self.outbox.push(node, rpc, request);
+        } else {
+            cx.send(node, request);
+        }
     }
 
     /// Repeats the request to a member that was unreachable, if it is connected now.
@@ -447,6 +474,7 @@ impl Coordinator {
         let Some((rpc, was_on_time)) = operation.attempts_mut().mark_unreachable(attempt.index) else {
             return;
         };
+        self.outbox.remove(rpc);
         self.rpcs.remove(&rpc);
         // If the member was already late, a stand-in has been asked in its place.
         if was_on_time && operation.attempts().is_current(attempt.index) && !operation.is_answered() {
@@ -526,6 +554,10 @@ impl Coordinator {
             RoundKind::Put { holder: Some(_), .. } => cx.now() + Duration::from_millis(SLOW_REQUEST_MS_MAX),
             _ => cx.now() + LATE_ANSWER_TIMEOUT,
         };
+        for rpc in operation.attempts().rpcs() {
+            // The repetition of a failed put would otherwise wait behind its own chunk.
+            if result.is_ok() { self.outbox.flush(cx, rpc) } else { self.outbox.remove(rpc) }
+        }
         self.bytes -= operation.bytes();
         let reply = operation.finish(members, result, close_at);
         self.bytes += operation.bytes();
@@ -567,7 +599,7 @@ impl Coordinator {
         self.bytes -= operation.bytes();
         cx.end_transfer(operation.id(), number);
         for rpc in operation.attempts().rpcs() {
-            self.rpcs.remove(&rpc);
+            self.forget_rpc(rpc);
         }
         for at in operation.timers() {
             self.timers.remove(&(at, number));

@@ -224,10 +224,11 @@ impl Core for Dht {
                 self.coordinator.on_peer_down(peer);
             }
             // The refused message is the latest one to that peer.
-            Input::SendRefused { to } => match coordinator.last_rpc_to(to) {
-                Some(rpc) if Some(rpc) > handoff.last_rpc_to(to) => coordinator.on_send_refused(rpc),
-                _ => handoff.on_send_refused(cx, to),
-            },
+            Input::SendRefused { to } => {
+                if !coordinator.on_send_refused(cx, to, handoff.last_rpc_to(to)) {
+                    handoff.on_send_refused(cx, to);
+                }
+            }
             Input::Members { members: all } => {
                 // The whole list is reduced to a change, so that both inputs take the same path.
                 let listed: BTreeSet<NodeId> = all.iter().map(|member| member.node).collect();
@@ -416,6 +417,10 @@ impl Dht {
             }
             Message::Receiving(_) | Message::Progress => {}
             Message::OfferDeferred { rpc } => handoff.on_offer_deferred(cx, from, rpc),
+            Message::Staged { rpc } => {
+                handoff.on_staged(cx, members, owner.store(), from, rpc);
+                coordinator.on_staged(from, rpc);
+            }
             Message::Get { rpc, key, want } => {
                 if let Some(result) = owner.get(cx, key.id(), want, LoadPurpose::PeerGet { from, rpc, want })
                 {

@@ -497,6 +497,20 @@ impl Handoff {
         }
     }
 
+    pub(crate) fn on_staged(
+        &mut self,
+        cx: &mut Context,
+        members: &Members,
+        store: &Store,
+        from: NodeId,
+        rpc: RpcId,
+    ) {
+        if let Some(session) = self.sessions.get_mut(&from) {
+            session.on_staged(cx.now(), rpc);
+            self.run_sessions(cx, members, store);
+        }
+    }
+
     pub(crate) fn on_missing(
         &mut self,
         cx: &mut Context,

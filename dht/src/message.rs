@@ -105,6 +105,11 @@ pub enum Message {
     OfferDeferred {
         rpc: RpcId,
     },
+    /// This put or pin has arrived and waits for the disk, which has room for more. So the receiver may send
+    /// its next record before the [`Message::PutReply`]. Nothing is durable yet.
+    Staged {
+        rpc: RpcId,
+    },
 }
 
 impl Message {

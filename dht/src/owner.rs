@@ -8,6 +8,7 @@ mod commit;
 mod expiry;
 mod scrub;
 mod store;
+mod window;
 
 pub(crate) use commit::{Completion, PutSource};
 pub use expiry::Ages;
@@ -171,8 +172,8 @@ impl Owner {
     ) -> Option<(AttemptId, PutResult)> {
         let id = entry.key.id();
         let delta = entry.cell().cloned();
-        // Counted twice, because the waiting put and the store each keep a copy of the change.
-        let bytes = 2 * (delta.as_ref().map_or(0, Cell::weight) + blob.as_ref().map_or(0, |blob| blob.len()));
+        // A cell counts twice, because the waiting put and the store each keep a copy of its change.
+        let bytes = 2 * delta.as_ref().map_or(0, Cell::weight) + blob.as_ref().map_or(0, |blob| blob.len());
         // A leaving node accepts only blob repairs, which restore a copy that it must still hand off.
         let result = if members.is_leaving() && !matches!(source, PutSource::BlobRepair) {
             Err(Refusal::Leaving)
@@ -186,7 +187,15 @@ impl Owner {
             self.make_room_for(cx, &entry);
             match self.store.stage_entry(entry, blob, source.is_forwarded(), cx.wall()) {
                 Ok(Some(_)) => {
+                    // The put of a single cell has no successor that would wait for this message.
+                    let is_transfer = delta.is_none() || source.is_forwarded();
                     self.commits.add_waiter(&self.store, id, source, delta, bytes);
+                    if let PutSource::Peer { from, rpc, .. } = source
+                        && is_transfer
+                        && self.commits.invites_more()
+                    {
+                        cx.send(from, Message::Staged { rpc });
+                    }
                     return None;
                 }
                 Ok(None) => Ok(id),

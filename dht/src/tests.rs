@@ -11,4 +11,5 @@ mod random_faults;
 mod regressions;
 mod slow_links;
 mod space;
+mod windows;
 mod world;

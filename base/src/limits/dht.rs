@@ -1,6 +1,6 @@
 //! Limits of records, files, Kademlia lookups and the gateway.
 
-use super::{BULK_FRAME_BYTES_MAX, STATE_BYTES_MAX};
+use super::{BULK_FRAME_BYTES_MAX, BULK_QUEUE_BYTES_MAX, STATE_BYTES_MAX};
 
 /// Size of the values that clients may put into one DHT cell.
 pub const RECORD_BYTES_MAX: usize = 256 * 1024;
@@ -24,11 +24,20 @@ pub const RECORD_OVERHEAD_BYTES: usize = 256;
 pub const FILE_NAME_BYTES_MAX: usize = 255;
 /// Puts and gets of files that one daemon runs at once. Further ones are answered "busy".
 pub const FILE_TRANSFERS_MAX: usize = 32;
-/// Chunks that one put or get holds in memory: 6 MiB, enough to keep the disks and a fast link busy.
+/// Chunks that one get, or one slow put, holds in memory: 6 MiB, enough to keep a fast link busy.
 pub const FILE_TRANSFER_CHUNKS_MAX: usize = 12;
-/// Chunks that one daemon stores or fetches at once. They must fit the bulk queue to one peer, which drops
-/// frames when it is full.
+/// Chunks that these transfers of one daemon store or fetch at once. They must fit the bulk queue of one
+/// peer, which drops frames when it is full.
 pub const FILE_CHUNKS_MAX: usize = 14;
+/// Bytes that all puts and handoffs together may have waiting for one owner's disk. A batch takes three
+/// flushes, so with flushes of 20 ms this keeps a gigabit link busy.
+pub const DISK_WINDOW_BYTES_MAX: usize = 32 * 1024 * 1024;
+/// Chunks of puts on their way to one peer. They fit its bulk queue together with those of a handoff, and
+/// with the other fields of their frames.
+pub const SENT_CHUNKS_MAX: usize = BULK_QUEUE_BYTES_MAX / BLOB_BYTES_MAX - HANDOFF_RECORDS_MAX - 1;
+/// Chunks that one quick put holds in memory, and that all quick puts of a daemon store at once: enough to
+/// fill an owner's window.
+pub const QUICK_PUT_CHUNKS_MAX: usize = DISK_WINDOW_BYTES_MAX / BLOB_BYTES_MAX;
 /// Time for which the removal of a file can be undone, unless the owners need the space: long enough to
 /// notice a mistake.
 pub const REMOVED_FILE_TTL_MS: u64 = 7 * 24 * 3_600 * 1_000;
@@ -77,8 +86,8 @@ pub const DHT_OPERATION_BYTES_MAX: usize = 64 * 1024 * 1024;
 pub const DHT_CACHED_CELLS_MAX: usize = 1_024;
 /// Records waiting for an owner's disk; further puts are refused.
 pub const STAGED_RECORDS_MAX: usize = 4_096;
-/// Bytes of records waiting for an owner's disk.
-pub const STAGED_RECORD_BYTES_MAX: usize = 32 * 1024 * 1024;
+/// Bytes of records waiting for an owner's disk: its window, and what two more peers have on the way.
+pub const STAGED_RECORD_BYTES_MAX: usize = DISK_WINDOW_BYTES_MAX + 2 * BULK_QUEUE_BYTES_MAX;
 /// Concurrent blob reads from disk; further requests are answered "busy".
 pub const BLOB_READS_MAX: usize = 256;
 /// Records scanned per `handle` call when comparing owners: some microseconds each.
@@ -90,9 +99,10 @@ pub const OFFER_RECORDS_MAX: usize = 1_024;
 pub const KAD_FETCHES_MAX: usize = 16;
 /// Fetched blobs that the Kademlia interface caches in memory for further requests: 8 MiB.
 pub const KAD_FETCHED_BLOBS_MAX: usize = 16;
-/// Records in flight to one owner that lacks them (a handoff), so that they don't fill its bulk lane.
+/// Records on their way to one owner that lacks them (a handoff), so that they don't fill its bulk lane.
+/// Those that the owner has reported as staged don't count.
 pub const HANDOFF_RECORDS_MAX: usize = 4;
-/// Pins in flight to one owner in a handoff. They are small, but each one takes a blob's share of
+/// Pins on their way to one owner in a handoff. They are small, but each one takes a blob's share of
 /// [`STAGED_RECORD_BYTES_MAX`] there.
 pub const HANDOFF_PINS_MAX: usize = 8;
 /// Chunks that an owner fetches at once from the holders that pins name. They must fit a holder's bulk queue.

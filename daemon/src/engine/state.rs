@@ -12,7 +12,7 @@ use crate::events::{EventSink, LogEvent};
 use chinwag_api::event::Level;
 use chinwag_api::runtime::{Claim, Entry};
 use chinwag_api::{Failure, Kind};
-use chinwag_base::limits::{FILE_CHUNKS_MAX, FILE_TRANSFERS_MAX, IMPORTS_MAX};
+use chinwag_base::limits::{FILE_CHUNKS_MAX, FILE_TRANSFERS_MAX, IMPORTS_MAX, QUICK_PUT_CHUNKS_MAX};
 use chinwag_base::{Address, Generation, Moment, Name, Tags, tag};
 use chinwag_net::mdns::MdnsStatus;
 use chinwag_os::{clock, lock};
@@ -81,6 +81,9 @@ pub(crate) struct OperationLocks {
     pub(crate) file_transfers: Slots<FILE_TRANSFERS_MAX>,
     /// One is held while a chunk of a file is stored or fetched.
     pub(crate) file_chunks: Slots<FILE_CHUNKS_MAX>,
+    /// Replaces `file_chunks` for a put whose chunks are stored quickly. On a slow link so many chunks would
+    /// time out behind each other.
+    pub(crate) quick_chunks: Slots<QUICK_PUT_CHUNKS_MAX>,
     /// Held while the reply to a DNS query is built.
     pub(crate) dns_reply: Slots<1>,
 }

@@ -59,6 +59,8 @@ pub(super) struct Session {
     loading: BTreeSet<Id>,
     /// The unacknowledged records, each with its size.
     sent: BTreeMap<RpcId, (Id, Digest, usize)>,
+    /// The former entries of `pinning` and `sent` that have arrived, and wait for the peer's disk.
+    staged: BTreeMap<RpcId, (Id, Digest, usize)>,
     /// Blobs that the peer is yet to be asked to verify.
     unverified: VecDeque<PeerCopy>,
     verifying: BTreeMap<RpcId, PeerCopy>,
@@ -99,6 +101,7 @@ impl Session {
             missing: VecDeque::new(),
             loading: BTreeSet::new(),
             sent: BTreeMap::new(),
+            staged: BTreeMap::new(),
             unverified: VecDeque::new(),
             verifying: BTreeMap::new(),
             damaged: BTreeSet::new(),
@@ -141,7 +144,8 @@ impl Session {
     pub(super) fn is_between_offers(&self) -> bool {
         let is_queue_empty =
             self.requested.is_empty() && self.missing.is_empty() && self.unverified.is_empty();
-        self.offer.is_none() && is_queue_empty && self.pinning.is_empty() && self.in_flight() == 0
+        let is_answered = self.pinning.is_empty() && self.staged.is_empty() && self.in_flight() == 0;
+        self.offer.is_none() && is_queue_empty && is_answered
     }
 
     pub(super) fn last_rpc(&self) -> Option<RpcId> {
@@ -327,6 +331,16 @@ impl Session {
         cx.send(self.peer, Message::Put { rpc, record, forwarded: true });
     }
 
+    /// Takes a pin or a record off the link, so that the next one may be sent. The peer decides how many wait
+    /// for its disk, and one offer has few enough for this node's memory.
+    pub(super) fn on_staged(&mut self, now: Moment, rpc: RpcId) {
+        let pinned = self.pinning.remove(&rpc).map(|(id, digest)| (id, digest, 0));
+        if let Some(record) = pinned.or_else(|| self.sent.remove(&rpc)) {
+            self.staged.insert(rpc, record);
+            self.last_progress = now;
+        }
+    }
+
     /// Handles the peer's reply to a handed-off record. Returns `None` if this session didn't send `rpc`.
     pub(super) fn on_put_reply(
         &mut self,
@@ -341,7 +355,8 @@ impl Session {
             self.requested.push_back(id);
             return Some(PutOutcome::RecordRefused);
         }
-        let (id, digest, bytes) = pinned.or_else(|| self.sent.remove(&rpc))?;
+        let (id, digest, bytes) =
+            pinned.or_else(|| self.sent.remove(&rpc)).or_else(|| self.staged.remove(&rpc))?;
         self.last_progress = cx.now();
         if let PutResult::Refused(refusal) = result {
             if *refusal == Refusal::Expired && store.row(&id).is_none_or(|entry| entry.has_expired(cx.wall()))

@@ -4,6 +4,7 @@
 //! so many puts share an fsync.
 
 use super::store::{Change, DigestChange, Store};
+use super::window::DiskWindow;
 use crate::cell::Cell;
 use crate::context::{AttemptId, Context};
 use crate::distance::Id;
@@ -11,10 +12,8 @@ use crate::event::Event;
 use crate::io::{BatchId, Output, RequestId};
 use crate::message::{Refusal, RpcId, Text};
 use crate::record::RecordKey;
-use chinwag_base::NodeId;
-use chinwag_base::limits::{
-    COMMIT_BYTES_MAX, COMMIT_ENTRIES_MAX, STAGED_RECORD_BYTES_MAX, STAGED_RECORDS_MAX,
-};
+use chinwag_base::limits::{COMMIT_ENTRIES_MAX, STAGED_RECORD_BYTES_MAX, STAGED_RECORDS_MAX};
+use chinwag_base::{Moment, NodeId};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 /// The sender of a put, which receives the acknowledgement.
@@ -75,6 +74,7 @@ pub(super) struct Commits {
     bytes: usize,
     in_flight: Option<Batch>,
     last_batch: u64,
+    window: DiskWindow,
 }
 
 #[derive(Debug)]
@@ -82,11 +82,18 @@ struct Batch {
     id: BatchId,
     changes: BTreeMap<Id, Change>,
     waiters: Waiters,
+    bytes: usize,
+    began: Moment,
 }
 
 impl Commits {
     pub(super) fn is_full(&self) -> bool {
         self.puts >= STAGED_RECORDS_MAX || self.bytes >= STAGED_RECORD_BYTES_MAX
+    }
+
+    /// Whether the disk is busy, and its window has room for more records to wait behind that batch.
+    pub(super) fn invites_more(&self) -> bool {
+        self.in_flight.is_some() && self.bytes < self.window.bytes() && self.puts < STAGED_RECORDS_MAX / 2
     }
 
     /// Adds a staged record to the next batches.
@@ -126,7 +133,7 @@ impl Commits {
         }
         let mut changes = BTreeMap::new();
         let mut bytes = 0;
-        while changes.len() < COMMIT_ENTRIES_MAX && bytes < COMMIT_BYTES_MAX {
+        while changes.len() < COMMIT_ENTRIES_MAX && bytes < self.window.batch_bytes() {
             let Some(id) = self.order.pop_front() else { break };
             self.queued.remove(&id);
             let Some(change) = store.staged(&id) else { continue };
@@ -147,7 +154,7 @@ impl Commits {
         self.last_batch += 1;
         let batch = BatchId(self.last_batch);
         cx.output(Output::Persist { batch, changes: changes.clone().into_iter().collect() });
-        self.in_flight = Some(Batch { id: batch, changes, waiters });
+        self.in_flight = Some(Batch { id: batch, changes, waiters, bytes, began: cx.now() });
     }
 
     pub(super) fn on_persisted(
@@ -157,6 +164,7 @@ impl Commits {
         batch: BatchId,
     ) -> (Vec<DigestChange>, Vec<Completion>) {
         let Some(batch) = self.finish(batch) else { return (Vec::new(), Vec::new()) };
+        self.window.on_batch_written(batch.bytes, cx.now().since(batch.began));
         batch.waiters.iter().for_each(|(id, puts)| report(cx, store, &batch.changes[id], puts));
         let apply = |(id, change): (&Id, &Change)| store.track_digest(*id, |store| store.apply(*id, change));
         (batch.changes.iter().map(apply).collect(), complete(batch.waiters, Ok))

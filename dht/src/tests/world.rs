@@ -56,6 +56,11 @@ pub(super) struct World {
     /// Share of lost messages.
     pub(super) loss: f64,
     pub(super) disk_latency: Duration,
+    /// How much longer a commit takes than a read.
+    pub(super) flush_latency: Duration,
+    pub(super) one_way_latency: Duration,
+    /// The node and the number of changes of each batch.
+    pub(super) batches: Vec<(u8, usize)>,
     /// The sender and the receiver of each message that had the bytes of a blob.
     pub(super) blob_routes: Vec<(u8, u8)>,
     /// The dot of each value that was put. If a put was repeated, the dot of its last round.
@@ -78,6 +83,9 @@ impl World {
             sent: BTreeMap::new(),
             loss: 0.0,
             disk_latency: DISK_LATENCY,
+            flush_latency: Duration::ZERO,
+            one_way_latency: ONE_WAY_LATENCY,
+            batches: Vec::new(),
             blob_routes: Vec::new(),
             put_dots: BTreeMap::new(),
             metered: BTreeSet::new(),
@@ -306,7 +314,8 @@ impl chinwag_world::World for World {
 
     fn perform(&mut self, host: usize, output: Output) {
         let now = self.now();
-        let written = self.now() + self.disk_latency;
+        let written = self.now() + self.disk_latency + self.flush_latency;
+        let read = self.now() + self.disk_latency;
         match output {
             Output::Send { to, message } => {
                 let bytes = chinwag_base::codec::encode(&message);
@@ -328,17 +337,18 @@ impl chinwag_world::World for World {
                 }
                 if !self.hosts.rng().random_bool(self.loss) {
                     self.hosts.put(
-                        now + ONE_WAY_LATENCY,
+                        now + self.one_way_latency,
                         to,
                         WorldEvent::Arrives(self.hosts.id(host), message),
                     );
                 }
             }
             Output::Persist { batch, changes } => {
+                self.batches.push((host as u8 + 1, changes.len()));
                 self.hosts.put(written, host, WorldEvent::Persisted(batch, changes));
             }
-            Output::Measure { load, id } => self.hosts.put(written, host, WorldEvent::Measured(load, id)),
-            Output::Load { load, id } => self.hosts.put(written, host, WorldEvent::Loaded(load, id)),
+            Output::Measure { load, id } => self.hosts.put(read, host, WorldEvent::Measured(load, id)),
+            Output::Load { load, id } => self.hosts.put(read, host, WorldEvent::Loaded(load, id)),
             Output::Reply { request, reply } => {
                 assert!(self.replies.insert(request, (now, reply)).is_none(), "answered twice");
             }
@@ -446,5 +456,6 @@ fn kind(message: &Message) -> &'static str {
         Message::Receiving(_) => "receiving",
         Message::Progress => "progress",
         Message::OfferDeferred { .. } => "offer deferred",
+        Message::Staged { .. } => "staged",
     }
 }

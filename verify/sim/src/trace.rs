@@ -150,6 +150,7 @@ fn describe_frame(world: &World, frame: &Frame) -> String {
             Dht::BlobMissing { .. } => "chunk missing",
             Dht::Progress => "progress",
             Dht::OfferDeferred { .. } => "offer deferred",
+            Dht::Staged { .. } => "staged",
             Dht::Receiving(_) => "receiving a file",
         }
         .to_owned(),

@@ -17,6 +17,7 @@ use chinwag_store::disk;
 use std::collections::BTreeSet;
 use std::pin::pin;
 use std::time::{Duration, Instant};
+use tokio::sync::OwnedSemaphorePermit;
 
 /// The attempts for one blob while its owners are busy.
 /// The delay between them doubles, for three seconds in total.
@@ -25,8 +26,16 @@ const FIRST_RETRY_DELAY: Duration = Duration::from_millis(100);
 
 pub(super) enum StoreResult {
     /// The blob is durable on `copies` members. The members in `refusing` had no room, and those in `silent`
-    /// weren't waited for. `sent_bytes` is 0 if no other member lacked the blob.
-    Stored { copies: usize, is_wait_met: bool, sent_bytes: usize, refusing: Vec<String>, silent: Vec<String> },
+    /// weren't waited for. `sent_bytes` is 0 if no other member lacked the blob, and in a repeated put it
+    /// then `is_only_pinned`.
+    Stored {
+        copies: usize,
+        is_wait_met: bool,
+        sent_bytes: usize,
+        is_only_pinned: bool,
+        refusing: Vec<String>,
+        silent: Vec<String>,
+    },
     /// Too few members have room. These have none.
     Full(BTreeSet<String>),
 }
@@ -42,6 +51,7 @@ enum FetchResult {
 /// Stores a blob with the pin of its file. See [`RecordOp::PutChunk`].
 pub(super) async fn store(
     state: &State,
+    slot: OwnedSemaphorePermit,
     blob: Blob,
     pin: Dot,
     may_be_stored: bool,
@@ -57,7 +67,7 @@ pub(super) async fn store(
     };
     let len = blob.len();
     let put = RecordOp::PutChunk { bytes: blob, pin, may_be_stored, quorum };
-    let replies = ask(state, &engine, put, key, query.timeout_ms).await?;
+    let replies = ask(slot, &engine, put, key, query.timeout_ms).await?;
     let refusing = [Refusal::Full, Refusal::Disk(Text::new(""))].map(|why| replies.refusers(&why)).concat();
     if replies.result.is_err() && refusing.iter().all(|name| *name == state.name().as_str()) {
         // To the DHT, a member without its disk has no room.
@@ -73,15 +83,24 @@ pub(super) async fn store(
     }
     let (copies, is_wait_met) = replies.stored()?;
     let sent_bytes = if replies.has_sent_record { len } else { 0 };
-    Ok(StoreResult::Stored { copies, is_wait_met, sent_bytes, refusing, silent: replies.silent })
+    let is_only_pinned = may_be_stored && !replies.has_sent_record;
+    Ok(StoreResult::Stored {
+        copies,
+        is_wait_met,
+        sent_bytes,
+        is_only_pinned,
+        refusing,
+        silent: replies.silent,
+    })
 }
 
 /// Fetches a blob from any member that holds it.
 async fn fetch(state: &State, hash: BlobHash, timeout_ms: Option<u64>) -> Result<FetchResult, Failure> {
     let engine = state.member_engine().await?;
     let key = RecordKey::Blob(hash);
+    let slot = state.locks().file_chunks.take().await;
     let replies =
-        ask(state, &engine, RecordOp::Get { key: key.clone(), quorum: None }, key, timeout_ms).await?;
+        ask(slot, &engine, RecordOp::Get { key: key.clone(), quorum: None }, key, timeout_ms).await?;
     match replies.outcome() {
         Ok(Outcome::Found(Some(Record { content: Content::Blob(blob), .. }))) => Ok(FetchResult::Found(blob)),
         Err(failure) if failure.kind == Kind::Storage => {
@@ -144,15 +163,14 @@ pub(super) async fn holders(engine: &Engine, hash: BlobHash) -> Result<Vec<Strin
     ask_owners(engine, RecordOp::Find { key: key.clone() }, key, None).await?.holders()
 }
 
-/// Like [`ask_repeatedly`], within the daemon's limit for chunks in flight.
+/// Like [`ask_repeatedly`], while it holds a `slot` of the daemon's limit for chunks in flight.
 async fn ask(
-    state: &State,
+    slot: OwnedSemaphorePermit,
     engine: &Engine,
     op: RecordOp,
     key: RecordKey,
     timeout_ms: Option<u64>,
 ) -> Result<OwnerReplies, Failure> {
-    let slot = state.locks().file_chunks.take().await;
     let mut asked = pin!(ask_repeatedly(engine, op, key, timeout_ms));
     if let Ok(replies) = tokio::time::timeout(Duration::from_millis(CHUNK_TIMEOUT_MS), &mut asked).await {
         return replies;

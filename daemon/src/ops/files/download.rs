@@ -28,7 +28,8 @@ impl Download {
         label: FileLabel,
         query: FileGetQuery,
     ) -> Result<Self, Failure> {
-        let fetches = Pipeline::new(state)?;
+        // A get waits for no flush, so it needs no wide window.
+        let fetches = Pipeline::new(state, |_| false)?;
         let mut tree = Tree::open(state, FileSource::new(hash, label, query.timeout_ms)).await?;
         let offset = query.offset.unwrap_or(0);
         let len = tree.file_bytes().checked_sub(offset).ok_or_else(|| {

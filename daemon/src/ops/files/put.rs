@@ -64,7 +64,10 @@ impl Put {
         if query.ttl_ms.is_some_and(|ms| !(1..=TTL_MS_MAX).contains(&ms)) {
             return Err(Failure::new(Kind::BadRequest, "the ttl is between a millisecond and ten years"));
         }
-        let stores = Pipeline::new(state)?;
+        // A pin is quick even on a slow link, where a wide window of the next new chunks would time out.
+        let may_widen =
+            |result: &StoreResult| matches!(result, StoreResult::Stored { is_only_pinned: false, .. });
+        let stores = Pipeline::new(state, may_widen)?;
         let started = Instant::now();
         let wanted = name.clone();
         let is_repeat =
@@ -139,7 +142,13 @@ impl Put {
         // One unmet wait decides the result, so the remaining chunks needn't time out too.
         let query = FilePutQuery { wait: self.query.wait.filter(|_| self.is_wait_met), ..self.query };
         let is_repeat = self.is_repeat;
-        self.stores.start(async move { blobs::store(&state, blob, pin, is_repeat, query).await });
+        let is_quick = self.stores.is_quick();
+        self.stores.start(async move {
+            let locks = state.locks();
+            let slot =
+                if is_quick { locks.quick_chunks.take().await } else { locks.file_chunks.take().await };
+            blobs::store(&state, slot, blob, pin, is_repeat, query).await
+        });
         self.pin.keeps_chunks = true;
         Ok(())
     }
@@ -148,7 +157,7 @@ impl Put {
     async fn await_oldest(&mut self) -> Result<bool, Failure> {
         match self.stores.next().await? {
             None => Ok(false),
-            Some(StoreResult::Stored { copies, is_wait_met, sent_bytes, refusing, silent }) => {
+            Some(StoreResult::Stored { copies, is_wait_met, sent_bytes, refusing, silent, .. }) => {
                 self.is_wait_met &= is_wait_met;
                 self.sent_bytes += sent_bytes as u64;
                 self.fewest_copies = self.fewest_copies.min(copies);
