@@ -247,6 +247,29 @@ fn a_write_survives_a_cut_at_each_fsync_unless_fsync_does_nothing() {
     assert!(violation.contains("the acknowledged change is lost"), "{violation}");
 }
 
+/// The price of sending a write while its fsync runs.
+#[test]
+fn a_write_that_is_cut_between_its_send_and_its_fsync_returns_as_a_conflict() {
+    if !has_programs(&["cc", "bash"]) {
+        return;
+    }
+    let scenes = Scenes::read();
+    let machines = Machines::new(&scenes);
+    let run = |script: &str| machines.run(script).unwrap_or_else(|why| panic!("{why}"));
+    // The stop saves the members' clocks, which would otherwise take the first fsync after the stall.
+    run("a_invites_b; a set k old --wait all; a wait; a restart; a wait");
+    machines.disk.stall_after(0);
+    let command = "a set k unanswered >answer & soon is unanswered b get k; is old a get k; [ ! -s answer ]";
+    run(command);
+    machines.disk.turn_off();
+    machines.kill_all();
+    machines.disk.turn_on(Loss::Everything);
+    run(&scenes.recover);
+    run(&scenes.check);
+    run("is old a get k; a set k retry; b up; a wait");
+    run("for member in a b; do has unanswered $member get k --json; has retry $member get k --json; done");
+}
+
 /// The gate's sample, with a scene for each of the other stores.
 #[test]
 fn a_replicated_write_a_record_and_an_eviction_survive_a_cut_at_each_fsync() {
