@@ -1,7 +1,8 @@
 //! Limits of the member list, failure detection, grants and invites.
 
-/// Members in one overlay. Every member keeps a list of all members.
-pub const MEMBERS_MAX: usize = 10_000;
+/// Members in one overlay. Every member keeps a list of all members. This is the largest overlay that
+/// membership has run in virtual time.
+pub const MEMBERS_MAX: usize = 4_096;
 /// Length of the chain of admin grants from the root key to an admin. Limited because each grant carries the
 /// grants of all admins in its chain.
 pub const RANK_MAX: usize = 8;
@@ -9,12 +10,12 @@ pub const RANK_MAX: usize = 8;
 /// 2^31. A returning member is never that far behind, and a writer that has to skip counters survives four
 /// billion such claims.
 pub const COUNTER_AHEAD_MAX: u64 = 1 << 31;
-/// Evictions, grants and pardons in the access list: room for one eviction and one replacement grant per
-/// member.
-pub const ACCESS_CHANGES_MAX: usize = 2 * MEMBERS_MAX;
-/// Leaves in the access list. Invites are refused once half of the limit is used, so the leave of every
-/// member still fits.
-pub const LEAVES_MAX: usize = 2 * MEMBERS_MAX;
+/// Evictions, grants and pardons in the access list. They are kept for good, so an overlay has more of them
+/// than members. Invites are refused once less than [`MEMBERS_MAX`] more fit, so that every member can still
+/// be evicted.
+pub const ACCESS_CHANGES_MAX: usize = 20_000;
+/// Like [`ACCESS_CHANGES_MAX`], for leaves.
+pub const LEAVES_MAX: usize = 20_000;
 /// Records of former members, which are kept for their names and in case a grant admits them again.
 pub const FORMER_MEMBERS_MAX: usize = ACCESS_CHANGES_MAX + LEAVES_MAX;
 /// Size of the members file when it has the maximum number of records and access changes,

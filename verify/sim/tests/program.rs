@@ -28,7 +28,7 @@ fn a_seed_gives_the_same_run_in_every_process() {
 #[test]
 fn invalid_arguments_are_refused() {
     for (args, why) in [
-        (vec!["--nodes", "0"], "0 is not in 1..=10000"),
+        (vec!["--nodes", "0"], "0 is not in 1..=4096"),
         (vec!["--duration", "0s"], "too short"),
         (vec!["--seeds", "0"], "no seeds"),
         (vec!["--loss", "200%"], "not a fraction"),
