@@ -37,7 +37,7 @@ impl Chinwag {
     ) -> Result<Self> {
         // A short path, because it contains sockets.
         let sockets = tempfile::Builder::new().prefix("cw-bench-").tempdir_in("/tmp")?;
-        let cluster = Cluster::new(setup.directory()?);
+        let cluster = setup.cluster()?;
         let mut overlay = Chinwag { cluster, program: setup.program.clone(), sockets };
         let invite = overlay.cluster.dir().join("invite");
         for member in 0..size {

@@ -20,6 +20,8 @@ pub struct Cluster {
     members: Vec<Child>,
     commands: Vec<Command>,
     killed: BTreeSet<usize>,
+    /// The delay that is added to each flush of a member.
+    flush_ms: Option<u64>,
     /// Must be dropped last.
     dir: TempDir,
 }
@@ -51,8 +53,8 @@ impl Usage {
 }
 
 impl Cluster {
-    pub fn new(dir: TempDir) -> Self {
-        Cluster { members: Vec::new(), commands: Vec::new(), killed: BTreeSet::new(), dir }
+    pub fn new(dir: TempDir, flush_ms: Option<u64>) -> Self {
+        Cluster { members: Vec::new(), commands: Vec::new(), killed: BTreeSet::new(), flush_ms, dir }
     }
 
     /// A directory that is deleted with the cluster.
@@ -67,7 +69,10 @@ impl Cluster {
 
     /// Starts the next member.
     pub fn spawn(&mut self, command: Command) -> Result<()> {
-        self.commands.push(command);
+        self.commands.push(match self.flush_ms {
+            Some(ms) => with_slow_flushes(&command, ms),
+            None => command,
+        });
         let child = self.start(self.members.len())?;
         self.members.push(child);
         Ok(())
@@ -140,6 +145,23 @@ impl Drop for Cluster {
         self.members.iter_mut().for_each(|member| _ = member.kill());
         self.members.iter_mut().for_each(|member| _ = member.wait());
     }
+}
+
+/// Runs `command` under strace, which delays the end of each flush. The delays of concurrent flushes overlap,
+/// whereas a real drive may queue them.
+fn with_slow_flushes(command: &Command, delay_ms: u64) -> Command {
+    const FLUSHES: &str = "fsync,fdatasync,syncfs";
+    let mut strace = Command::new("strace");
+    // With `-D` the member stays our child, so its process id and its usage are still its own.
+    strace.args(["-D", "-f", "-qq", "--seccomp-bpf", "-o", "/dev/null", "-e", "signal=none"]);
+    strace.args(["-e", &format!("trace={FLUSHES}")]);
+    strace.args(["-e", &format!("inject={FLUSHES}:delay_exit={delay_ms}ms")]);
+    strace.arg(command.get_program()).args(command.get_args());
+    // A `Command` doesn't show whether its environment was cleared, so the member gets only its own
+    // variables.
+    strace.env_clear().envs(std::env::var_os("PATH").map(|path| ("PATH", path)));
+    strace.envs(command.get_envs().filter_map(|(name, value)| Some((name, value?))));
+    strace
 }
 
 /// Like `du`. A file that vanishes meanwhile counts as empty.

@@ -127,7 +127,7 @@ impl System<'_> {
 }
 
 async fn start_serf(setup: &Setup, lan: &Lan) -> Result<Cluster> {
-    let mut agents = Cluster::new(setup.directory()?);
+    let mut agents = setup.cluster()?;
     for host in 0..HOSTS {
         let mut agent = Command::new("serf");
         agent.args(["agent", "-node", &name(host), "-bind", &Lan::address(host).to_string()]);

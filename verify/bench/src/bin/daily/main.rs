@@ -28,12 +28,13 @@ mod store;
 mod store_client;
 mod syncthing;
 
-use anyhow::{Context as _, Result};
+use anyhow::{Context as _, Result, ensure};
 use chinwag_bench::machine::Machine;
 use chinwag_bench::program::Program;
 use chinwag_bench::scratch::{self, Store};
 use chinwag_bench::{report, wire};
 use clap::{Parser, Subcommand};
+use cluster::Cluster;
 use serde_json::{Value, json};
 use std::path::PathBuf;
 use std::process::ExitCode;
@@ -54,6 +55,9 @@ struct Args {
     /// Directory for the members' data, on the disk to measure
     #[arg(long, global = true, value_name = "DIR")]
     dir: Option<PathBuf>,
+    /// Delay each flush of the members by this much, as on a Mac or an SD card; needs strace
+    #[arg(long, global = true, value_name = "MS")]
+    flush_ms: Option<u64>,
     /// Print one JSON object
     #[arg(long, global = true)]
     json: bool,
@@ -126,9 +130,15 @@ impl RunLength {
 struct Setup {
     program: Program,
     dir: Option<PathBuf>,
+    flush_ms: Option<u64>,
 }
 
 impl Setup {
+    /// An empty cluster on the disk to measure.
+    fn cluster(&self) -> Result<Cluster> {
+        Ok(Cluster::new(self.directory()?, self.flush_ms))
+    }
+
     fn directory(&self) -> Result<TempDir> {
         scratch::directory(Store::Disk, self.dir.as_deref())
     }
@@ -171,9 +181,12 @@ async fn run() -> Result<ExitCode> {
     {
         return Ok(code);
     }
+    // That task starts its members without a `Cluster`.
+    ensure!(args.flush_ms.is_none() || !matches!(args.task, Task::Meet(_)), "`meet` doesn't take --flush-ms");
     let machine = Machine::here();
-    let setup = Setup { program: Program::find(args.bin_dir.as_deref())?, dir: args.dir };
-    let Figures { mut json, text } = match args.task {
+    let setup =
+        Setup { program: Program::find(args.bin_dir.as_deref())?, dir: args.dir, flush_ms: args.flush_ms };
+    let Figures { mut json, mut text } = match args.task {
         Task::Idle { seconds } => idle::run(&setup, seconds).await?,
         Task::Writes { clients, length } => requests::writes(&setup, &clients, length.duration()).await?,
         Task::Reads(length) => requests::reads(&setup, length.duration()).await?,
@@ -191,6 +204,10 @@ async fn run() -> Result<ExitCode> {
         Task::Copies(task) => task.copies(&setup).await?,
     };
     json["machine"] = json!(machine);
+    if let Some(ms) = args.flush_ms {
+        json["flush_ms"] = json!(ms);
+        text += &format!("\nEach flush was delayed by {ms} ms.");
+    }
     report::print(args.json, &json, &format!("{text}\n{}\n", machine.line()))
         .context("standard output is closed")?;
     Ok(ExitCode::SUCCESS)

@@ -16,7 +16,7 @@ pub struct Rsync {
 impl Rsync {
     /// Starts the daemon, and waits until it listens at `ip`.
     pub async fn start(setup: &Setup, ip: Ipv4Addr) -> Result<Self> {
-        let mut server = Cluster::new(setup.directory()?);
+        let mut server = setup.cluster()?;
         let [free] = peers::free_addresses(1)?;
         let address = SocketAddr::from((ip, free[0].port()));
         fs::create_dir(server.home(0))?;

@@ -46,12 +46,12 @@ impl KeyValueStore {
         let mut store = match system {
             System::Chinwag => KeyValueStore::Chinwag(Chinwag::start(setup, size).await?),
             System::Etcd => {
-                let mut cluster = Cluster::new(setup.directory()?);
+                let mut cluster = setup.cluster()?;
                 let servers = etcd::spawn(&mut cluster, size)?;
                 KeyValueStore::Etcd(cluster, servers)
             }
             System::Nats => {
-                let mut cluster = Cluster::new(setup.directory()?);
+                let mut cluster = setup.cluster()?;
                 let servers = nats::spawn(&mut cluster, size)?;
                 KeyValueStore::Nats(cluster, servers)
             }

@@ -42,7 +42,7 @@ impl Syncthing {
     /// Starts `size` daemons, and waits until all are connected to each other.
     pub async fn start(setup: &Setup, size: usize) -> Result<Self> {
         check_version()?;
-        let mut cluster = Cluster::new(setup.directory()?);
+        let mut cluster = setup.cluster()?;
         let devices = (0..size).map(|member| generate(&cluster.home(member))).collect::<Result<Vec<_>>>()?;
         for (member, device) in devices.iter().enumerate() {
             let home = cluster.home(member);
