@@ -11,6 +11,7 @@ mod archive;
 mod copies;
 mod hidden;
 mod index;
+mod mode;
 mod plan;
 mod staging;
 
@@ -102,8 +103,9 @@ impl<'a, F: Fn(Vec<Child>) -> S, S: Stream<Item = io::Result<Blob>> + Unpin> Upd
         let mut archive = self.open_archive()?;
         self.make_room(0)?;
         let entries = self.read_entries(&mut archive).await?;
-        let plan =
-            Comparison::new(&self.target, &self.hidden, self.options.excluded).run(&entries, &self.index)?;
+        let has_modes = self.file.attributes.folder || self.file.attributes.mode.is_some();
+        let comparison = Comparison::new(&self.target, &self.hidden, self.options.excluded);
+        let plan = comparison.run(&entries, has_modes, &self.index)?;
 
         let unknown = plan.unknown.iter().flat_map(|path| self.target.leaves(path));
         let unknown = unknown.filter(|leaf| !leaf.ancestors().any(is_own_name));
@@ -246,10 +248,9 @@ impl<'a, F: Fn(Vec<Child>) -> S, S: Stream<Item = io::Result<Blob>> + Unpin> Upd
             RESERVE_BYTES + changed().map(|entry| entry.len() + FILE_OVERHEAD_BYTES).sum::<u64>(),
         )?;
         // A directory becomes private before its new entries appear.
-        for (path, mode) in plan.modes.iter().filter(|(path, _)| !plan.changed.contains_key(*path)) {
-            let while_writing = if self.target.is_dir(path) { 0o700 } else { 0 };
-            os::set_exact_mode(&self.target.open_file(path)?, mode | while_writing)
-                .map_err(self.target.at(path))?;
+        for (path, change) in plan.modes.iter().filter(|(path, _)| !plan.changed.contains_key(*path)) {
+            let file = self.target.open_file(path)?;
+            change.apply(&file, &file).map_err(self.target.at(path))?;
         }
         for (path, tree) in &plan.changed {
             staging.add(&mut archive, tree, plan.modes.get(path).copied()).await?;
@@ -270,3 +271,6 @@ impl<'a, F: Fn(Vec<Child>) -> S, S: Stream<Item = io::Result<Blob>> + Unpin> Upd
         paths.into_iter().map(|path| below(self.target.name(), path.as_ref()).display().to_string()).collect()
     }
 }
+
+#[cfg(test)]
+mod tests;

@@ -50,7 +50,7 @@ fn attribute(path: &Path, name: &str) -> Option<Vec<u8>> {
 }
 
 #[tokio::test]
-async fn a_replaced_file_of_a_folder_keeps_its_attributes_and_gets_a_new_stored_mode() {
+async fn a_replaced_file_of_a_folder_keeps_its_attributes_and_gets_the_change_of_the_stored_mode() {
     let env = TestEnv::new();
     let _ada = start(&env).await;
     let put = "mkdir -p site copy; echo $TEXT > site/page; chmod $MODE site/page; chinwag file put site";
@@ -69,13 +69,13 @@ async fn a_replaced_file_of_a_folder_keeps_its_attributes_and_gets_a_new_stored_
     }
     // Only root may do this.
     let _ = chown(&path, Some(USER), None);
-    fs::set_permissions(&path, Permissions::from_mode(0o666)).unwrap();
+    fs::set_permissions(&path, Permissions::from_mode(0o664)).unwrap();
     let owner = path.metadata().unwrap().uid();
     update("new", 640).await;
     let after = path.metadata().unwrap();
     assert_eq!(
         (fs::read(&path).unwrap(), after.uid(), after.mode() & 0o777),
-        (b"new\n".into(), owner, 0o640)
+        (b"new\n".into(), owner, 0o660)
     );
     assert_eq!(attribute(&path, "user.colour"), Some(b"red".into()));
 }

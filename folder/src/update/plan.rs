@@ -2,6 +2,7 @@
 
 use super::hidden::HiddenFolder;
 use super::index::Index;
+use super::mode::ModeChange;
 use super::staging::is_leftover;
 use crate::exclusion::{is_excluded, is_own_name, wanted};
 use crate::target::Target;
@@ -12,6 +13,7 @@ use chinwag_os::fs::{self as os, Stamp};
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::fs::{self, File};
 use std::io::{self, ErrorKind};
+use std::mem::discriminant;
 use std::path::{Path, PathBuf};
 
 /// Plain data, which only [`Comparison`] writes.
@@ -19,7 +21,7 @@ use std::path::{Path, PathBuf};
 pub(super) struct Plan<'a> {
     /// The topmost entries that the target lacks or has with other content, each with those below it.
     pub(super) changed: BTreeMap<&'a Path, Vec<&'a Entry>>,
-    pub(super) modes: BTreeMap<&'a Path, u32>,
+    pub(super) modes: BTreeMap<&'a Path, ModeChange>,
     /// The stamps of the unchanged files, by the starts of their entries.
     pub(super) stamps: BTreeMap<u64, Stamp>,
     /// The topmost local paths that the archive lacks, and that have nothing excluded below them.
@@ -42,11 +44,17 @@ impl<'a, 'b> Comparison<'a, 'b> {
         Comparison { target, hidden, excluded, plan: Plan::default() }
     }
 
-    /// Reads only the files whose stamps differ from those in `index`.
-    pub(super) fn run(mut self, entries: &'a [Entry], index: &Index) -> io::Result<Plan<'a>> {
+    /// Reads only the files whose stamps differ from those in `index`. A file that was put from a stream has
+    /// no mode, so `has_modes` is false for it.
+    pub(super) fn run(
+        mut self,
+        entries: &'a [Entry],
+        has_modes: bool,
+        index: &Index,
+    ) -> io::Result<Plan<'a>> {
         let known = index.by_path();
         let clock = self.hidden.read_clock();
-        let sets_modes = entries[0].is_dir() && self.hidden.keeps_modes();
+        let sets_modes = has_modes && self.hidden.keeps_modes();
         let entries = wanted(entries, self.excluded);
         let mut dirs = BTreeMap::<&Path, Vec<&Entry>>::new();
         for (number, &entry) in entries.iter().enumerate() {
@@ -72,8 +80,12 @@ impl<'a, 'b> Comparison<'a, 'b> {
             let has_same_type = entry.is_dir() && about.is_dir()
                 || matches!(entry.content, Content::File { .. }) && about.is_file();
             if let Some(local) = os::changeable_mode(&about).filter(|_| sets_modes && has_same_type) {
-                let mode = wanted_mode(local, known.map(|(old, _)| old.mode), entry.mode);
-                self.plan.modes.extend((mode != local).then_some((path, mode)));
+                let earlier =
+                    known.filter(|(old, _)| discriminant(&old.content) == discriminant(&entry.content));
+                let change = ModeChange::new(entry, earlier.map(|(old, _)| old.mode));
+                if change.applied_to(local) != local {
+                    self.plan.modes.insert(path, change);
+                }
             }
             match (is_equal, entry.is_dir()) {
                 (true, true) => _ = dirs.insert(path, Vec::new()),
@@ -176,15 +188,5 @@ impl Plan<'_> {
     pub(super) fn touched_dirs<'p>(&'p self, deleted: &'p [PathBuf]) -> BTreeSet<&'p Path> {
         let others = deleted.iter().chain(&self.leftovers).map(PathBuf::as_path);
         self.changed.keys().copied().chain(others).filter_map(Path::parent).collect()
-    }
-}
-
-/// The receiver decides what the group and other users may do, until the sender changes the mode.
-fn wanted_mode(local: u32, last_stored: Option<u32>, stored: u32) -> u32 {
-    match last_stored {
-        Some(last) if last == stored => stored & 0o700 | local & 0o077,
-        Some(_) => os::without_umask(stored),
-        // Either side may have withdrawn a permission.
-        None => stored & (0o700 | local & 0o077),
     }
 }

@@ -4,6 +4,7 @@
 
 use super::archive::Archive;
 use super::hidden::HiddenFolder;
+use super::mode::ModeChange;
 use crate::target::Target;
 use crate::unpack::{create, entry_refusal};
 use crate::{Content, Entry, is_own_name};
@@ -17,7 +18,7 @@ use std::path::Path;
 /// Dropping it removes the entries that still have their temporary names.
 pub(super) struct StagedEntries<'a> {
     target: &'a Target,
-    staged: Vec<&'a Entry>,
+    staged: Vec<(&'a Entry, Option<ModeChange>)>,
 }
 
 /// The temporary names begin with a hash of the target's name, because another target may be nested in it.
@@ -48,10 +49,10 @@ impl<'a> StagedEntries<'a> {
         &mut self,
         archive: &mut Archive,
         tree: &[&'a Entry],
-        mode: Option<u32>,
+        mode: Option<ModeChange>,
     ) -> io::Result<()> {
         let entry = tree[0];
-        self.staged.push(entry);
+        self.staged.push((entry, mode));
         let new = self.temporary(self.staged.len() - 1)?;
         let replaces_file = matches!(entry.content, Content::File { .. })
             && self.target.metadata(&entry.path)?.is_some_and(|it| it.is_file());
@@ -63,18 +64,20 @@ impl<'a> StagedEntries<'a> {
             new.create(Path::new(""), &private, archive).map_err(|error| entry_refusal(entry, error))?;
         let file = file.expect("a file, because the entry is one");
         os::copy_access(&old, &file)?;
-        mode.map_or(Ok(()), |mode| os::set_exact_mode(&file, mode))?;
+        mode.map_or(Ok(()), |change| change.apply(&old, &file))?;
         os::close_in_batch(file)
     }
 
     /// Gives each entry its name, after the old one has a name in `hidden`.
     pub(super) fn commit(&self, hidden: &mut HiddenFolder) -> io::Result<()> {
-        for (number, entry) in self.staged.iter().enumerate() {
+        for (number, (entry, mode)) in self.staged.iter().enumerate() {
             let new = self.temporary(number)?;
             let (dir, name) = self.target.locate(&entry.path)?;
             let overwrite = || {
                 let old = dir.open_with(&name, OpenOptions::new().write(true).follow(FollowSymlinks::No))?;
-                os::move_into(new.path(), &old.into_std())
+                let old = old.into_std();
+                mode.map_or(Ok(()), |change| change.apply(&old, &old))?;
+                os::move_into(new.path(), &old)
             };
             let is_plain_file = !entry.is_dir() && entry.path.file_name().is_none();
             let written = if is_plain_file
@@ -99,7 +102,7 @@ impl<'a> StagedEntries<'a> {
     }
 
     fn temporary(&self, number: usize) -> io::Result<Target> {
-        self.target.sibling(&self.staged[number].path, &temporary_name(self.target, number))
+        self.target.sibling(&self.staged[number].0.path, &temporary_name(self.target, number))
     }
 }
 

@@ -128,12 +128,34 @@ async fn the_receivers_mode_stays_until_the_sender_changes_it_and_that_is_report
     let modes = "stat -c %a out/app out/app/a | xargs";
     let script = format!("chmod -R go= out/app; echo 2 >app/a; chinwag file put app >&2; {UPDATE}; {modes}");
     assert_eq!(shell(&env, &script).await.exits(0).out, "700 600\n");
-    let script =
-        format!("chmod 750 app; chinwag file put app >&2; {UPDATE} --dry-run; {modes}; {UPDATE}; {modes}");
+    let stricter = format!("chmod 750 app; chmod 640 app/a; chinwag file put app >&2; {UPDATE}; {modes}");
+    assert_eq!(shell(&env, &stricter).await.exits(0).assert_stderr("up to date").out, "700 600\n");
+    // The umask withholds the group's new right to write.
+    let script = format!(
+        "umask 022; chmod 775 app; chinwag file put app >&2; {UPDATE} --dry-run; {modes}; {UPDATE}; {modes}"
+    );
     let output = shell(&env, &script).await.exits(0).assert_stderr("· 1 given another mode");
-    assert_eq!(output.out, "mode      app\n700 600\n750 600\n");
+    assert_eq!(output.out, "mode      app\n700 600\n705 600\n");
     let without_index = format!("rm out/.app.replaced/index; {UPDATE}; {modes}");
-    assert_eq!(shell(&env, &without_index).await.exits(0).out, "750 600\n");
+    assert_eq!(shell(&env, &without_index).await.exits(0).out, "705 600\n");
+}
+
+#[tokio::test]
+async fn a_single_file_gets_a_stricter_mode_also_in_place_and_keeps_its_own_if_a_stream_was_put() {
+    let env = TestEnv::new();
+    let [_ada] = env.overlay(["ada"]).await;
+    let script = format!(
+        "umask 022; mkdir out; echo empty >app; chinwag file put app >&2; {UPDATE}; chmod 750 out/app
+        echo streamed | chinwag file put - --as app >&2; {UPDATE}; stat -c %a out/app"
+    );
+    assert_eq!(shell(&env, &script).await.exits(0).out, "750\n");
+    if can_run("unshare --mount true") {
+        let script = format!(
+            "install -m 644 app outside; echo secret >app; chmod 600 app; chinwag file put app >&2
+            unshare --mount sh -ec 'mount --bind outside out/app; {UPDATE}'; stat -c %a outside; cat outside"
+        );
+        assert_eq!(shell(&env, &script).await.exits(0).out, "600\nsecret\n");
+    }
 }
 
 #[tokio::test]

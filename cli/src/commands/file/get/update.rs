@@ -23,7 +23,8 @@ pub(super) struct UpdateArgs {
     ///
     /// Files that the folder lacks stay. Each replaced file is moved to the hidden folder .NAME.replaced, and
     /// deleted within a week unless it may be a local edit. --output is then a directory that gets NAME, or a
-    /// path that ends with NAME. The permissions of group and others stay until the stored mode changes.
+    /// path that ends with NAME. Existing files get only those changes of permissions that the sender
+    /// has made.
     #[arg(long, conflicts_with = "raw")]
     update: bool,
     /// With --update, move the files that the folder lacks to the hidden folder too
