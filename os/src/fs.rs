@@ -19,8 +19,8 @@ mod replacement;
 mod sync_files;
 
 pub use entries::{
-    ChangeClock, Stamp, changeable_mode, create_dir_in, create_file_in, has_room_beside,
-    reopen_for_attributes, set_exact_mode, symlink_in, without_umask,
+    ChangeClock, Stamp, changeable_mode, create_dir_in, create_file_in, exchange, has_room_beside,
+    rename_to_vacant, reopen_for_attributes, set_exact_mode, symlink_in, without_umask,
 };
 pub use links::follow_links;
 pub use options::PrivateOptions;

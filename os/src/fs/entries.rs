@@ -1,4 +1,4 @@
-//! The entries of an open directory: their creation, their modes, and whether they have changed.
+//! The entries of an open directory: their creation, their names, their modes, and whether they have changed.
 //!
 //! A new entry gets its mode from the call that creates it. So the system applies the umask, or the group and
 //! the default access control list of the directory, as for any other file there. `path` is the entry's
@@ -23,6 +23,30 @@ pub fn create_dir_in(dir: &Dir, path: &Path, mode: u32) -> io::Result<()> {
 /// On Windows a link needs a privilege, and one `to_dir` is of another kind.
 pub fn symlink_in(dir: &Dir, path: &Path, target: &Path, to_dir: bool) -> io::Result<()> {
     imp::symlink_in(dir, path, target, to_dir)
+}
+
+/// Exchanges two entries atomically, so that no moment is left in which either name is vacant.
+///
+/// # Errors
+/// If an entry is missing, or the system can't do this. Only Linux and macOS can, on most local file systems.
+pub fn exchange(dir: &Dir, name: &Path, other_dir: &Dir, other_name: &Path) -> io::Result<()> {
+    imp::exchange(dir, name, other_dir, other_name)
+}
+
+/// Renames an entry of `dir`. Where the system has no atomic call for that, the check precedes the rename.
+///
+/// # Errors
+/// `AlreadyExists` if the name `to` is taken.
+pub fn rename_to_vacant(dir: &Dir, from: &Path, to: &Path) -> io::Result<()> {
+    match imp::rename_to_vacant(dir, from, to) {
+        // Kernels, file systems and sandboxes refuse the call with different errors.
+        Err(error) if error.kind() != io::ErrorKind::AlreadyExists => match dir.symlink_metadata(to) {
+            Ok(_) => Err(io::ErrorKind::AlreadyExists.into()),
+            Err(error) if error.kind() == io::ErrorKind::NotFound => dir.rename(from, dir, to),
+            Err(error) => Err(error),
+        },
+        renamed => renamed,
+    }
 }
 
 /// A handle that can set the time of a directory that is open for reading. Only Windows needs a new one.

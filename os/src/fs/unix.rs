@@ -167,6 +167,26 @@ pub(super) fn symlink_in(dir: &Dir, path: &Path, target: &Path, _: bool) -> io::
     Ok(rustix::fs::symlinkat(target, dir, path.file_name().unwrap_or_default())?)
 }
 
+#[cfg(any(target_os = "linux", target_os = "macos"))]
+pub(super) fn exchange(dir: &Dir, name: &Path, other_dir: &Dir, other_name: &Path) -> io::Result<()> {
+    Ok(rustix::fs::renameat_with(dir, name, other_dir, other_name, rustix::fs::RenameFlags::EXCHANGE)?)
+}
+
+#[cfg(not(any(target_os = "linux", target_os = "macos")))]
+pub(super) fn exchange(_: &Dir, _: &Path, _: &Dir, _: &Path) -> io::Result<()> {
+    Err(io::ErrorKind::Unsupported.into())
+}
+
+#[cfg(any(target_os = "linux", target_os = "macos"))]
+pub(super) fn rename_to_vacant(dir: &Dir, from: &Path, to: &Path) -> io::Result<()> {
+    Ok(rustix::fs::renameat_with(dir, from, dir, to, rustix::fs::RenameFlags::NOREPLACE)?)
+}
+
+#[cfg(not(any(target_os = "linux", target_os = "macos")))]
+pub(super) fn rename_to_vacant(_: &Dir, _: &Path, _: &Path) -> io::Result<()> {
+    Err(io::ErrorKind::Unsupported.into())
+}
+
 pub(super) fn changeable_mode(about: &cap_std::fs::Metadata) -> Option<u32> {
     let user = rustix::process::geteuid();
     (user.is_root() || user.as_raw() == about.uid()).then(|| about.mode() & 0o777)

@@ -195,6 +195,14 @@ pub(super) fn create_dir_in(_: &Dir, path: &Path, mode: u32) -> io::Result<()> {
     if super::starts_private(mode) { create_private_dir(path) } else { std::fs::create_dir(path) }
 }
 
+pub(super) fn exchange(_: &Dir, _: &Path, _: &Dir, _: &Path) -> io::Result<()> {
+    Err(io::ErrorKind::Unsupported.into())
+}
+
+pub(super) fn rename_to_vacant(_: &Dir, _: &Path, _: &Path) -> io::Result<()> {
+    Err(io::ErrorKind::Unsupported.into())
+}
+
 pub(super) fn changeable_mode(_: &cap_std::fs::Metadata) -> Option<u32> {
     None
 }
