@@ -158,6 +158,10 @@ pub struct FileUpdate {
     pub extra: Vec<String>,
     /// The replaced and removed files that no get has written. They may be local edits, and never expire.
     pub edited: Vec<String>,
+    /// The files that an interrupted update has moved, and that may be local edits too. These paths lead to
+    /// the files in the hidden folder.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub edited_earlier: Vec<String>,
     /// The directory that has the replaced and removed files now.
     pub moved_to: Option<String>,
 }

@@ -2,8 +2,9 @@
 //!
 //! 1. The [`Index`] supplies the entries in unchanged chunks. The others are read from the [`Archive`].
 //! 2. A [`Comparison`] finds the local entries that differ.
-//! 3. [`StagedEntries`] creates their replacements, and renames each after the old one has a name in the
-//!    [`HiddenFolder`].
+//! 3. [`StagedEntries`] creates their replacements, and [`Moves`] exchanges each with the old entry, which
+//!    goes to the [`HiddenFolder`].
+//! 4. The [`report`] is read from the moved entries, because the user may have saved a file since step 2.
 //!
 //! Each step begins with what is on the disk, so the same update finishes an interrupted one.
 
@@ -12,22 +13,25 @@ mod copies;
 mod hidden;
 mod index;
 mod mode;
+mod moves;
 mod plan;
+mod report;
 mod staging;
 
-use super::exclusion::{is_own_name, wanted};
+use super::exclusion::wanted;
 use super::target::Target;
 use super::unpack::read_entries;
-use super::{Content, Entry, below, file_hash, pack};
+use super::{Content, Entry, file_hash, pack};
 use archive::Archive;
 use chinwag_api::file::manifest::Child;
 use chinwag_api::{FileUpdate, Pattern};
 use chinwag_base::{Blob, FileAttributes};
 use chinwag_os::fs as os;
-use copies::{FILE_OVERHEAD_BYTES, KeptCopy};
+use copies::FILE_OVERHEAD_BYTES;
 use futures::{Stream, StreamExt as _};
 use hidden::HiddenFolder;
 use index::{Index, Tail};
+use moves::Moves;
 use plan::{Comparison, Plan};
 use staging::StagedEntries;
 use std::io::{self, ErrorKind};
@@ -101,39 +105,63 @@ impl<'a, F: Fn(Vec<Child>) -> S, S: Stream<Item = io::Result<Blob>> + Unpin> Upd
     /// Changes the target unless this is a dry run, and reports the changes.
     pub async fn run(mut self) -> io::Result<FileUpdate> {
         let mut archive = self.open_archive()?;
-        self.make_room(0)?;
+        let edited_earlier = self.find_earlier_edits()?;
+        self.make_room(0);
         let entries = self.read_entries(&mut archive).await?;
         let has_modes = self.file.attributes.folder || self.file.attributes.mode.is_some();
         let comparison = Comparison::new(&self.target, &self.hidden, self.options.excluded);
         let plan = comparison.run(&entries, has_modes, &self.index)?;
 
-        let unknown = plan.unknown.iter().flat_map(|path| self.target.leaves(path));
-        let unknown = unknown.filter(|leaf| !leaf.ancestors().any(is_own_name));
-        let (removed, extra): (Vec<_>, Vec<_>) = unknown.partition(|_| self.options.deletes);
-        let (copies, edited) = self.tell_edits(plan.replaced.iter().chain(&removed))?;
-        if !self.options.is_dry_run {
-            self.hidden.begin_moves(copies);
-            self.apply(archive, &entries, &plan).await?;
-            let stamped = entries.iter().map(|entry| (entry.clone(), plan.stamps.get(&entry.start).copied()));
-            let index = Index::new(self.file.chunks.clone(), stamped, self.index.written_at(&extra));
-            if index != self.index {
-                let encoded = index.encode();
-                self.hidden.remove_work()?;
-                self.make_room(encoded.len() as u64 + FILE_OVERHEAD_BYTES)?;
-                self.hidden.save_index(&encoded)?;
-            }
-        }
-        let report = FileUpdate {
-            fetched_bytes: self.fetched_bytes,
-            added: self.labels(&plan.added),
-            replaced: self.labels(&plan.replaced),
-            removed: self.labels(&removed),
-            mode_changed: self.labels(plan.modes.keys()),
-            extra: self.labels(&extra),
-            edited: self.labels(&edited),
-            moved_to: self.hidden.moved_to().map(|path| path.display().to_string()),
+        let (deleted, extra) = match self.options.deletes {
+            true => (&plan.unknown[..], Vec::new()),
+            false => (&[][..], report::leaves(&self.target, &plan.unknown)),
         };
+        let mut report;
+        if self.options.is_dry_run {
+            report =
+                report::planned(&self.target, &plan, &report::leaves(&self.target, deleted), &self.index);
+        } else {
+            let moved_to = self.apply(archive, &entries, &plan, deleted).await?;
+            report = report::done(&self.target, &plan, deleted, moved_to.as_deref())?;
+            if let Some(dir) = &moved_to {
+                let edited = self.hidden.find_edits(dir, &self.index)?;
+                report.edited = edited.iter().map(|path| path.display().to_string()).collect();
+            }
+            let stamped = entries.iter().map(|entry| (entry.clone(), plan.stamps.get(&entry.start).copied()));
+            self.save(Index::new(self.file.chunks.clone(), stamped, self.index.written_at(&extra)))?;
+            report.moved_to = moved_to.filter(|dir| dir.exists()).map(|dir| dir.display().to_string());
+        }
+        report.fetched_bytes = self.fetched_bytes;
+        report.extra = report::labels(&self.target, &extra);
+        report.edited_earlier = edited_earlier;
         self.hidden.close(self.options.is_dry_run).map(|()| report)
+    }
+
+    /// The edits that interrupted updates have moved, by their paths in the hidden folder.
+    fn find_earlier_edits(&mut self) -> io::Result<Vec<String>> {
+        let mut paths = Vec::new();
+        for dir in self.hidden.unreported_dirs()? {
+            let edited = self.hidden.find_edits(&dir, &self.index)?;
+            paths.extend(edited.iter().map(|path| dir.join(path).display().to_string()));
+        }
+        Ok(paths)
+    }
+
+    /// Saves the lists of copies first, because only the old index can tell a copy from an edit.
+    fn save(&mut self, index: Index) -> io::Result<()> {
+        self.hidden.remove_work()?;
+        if self.hidden.save_lists().is_err() {
+            // A list is far smaller than its copies, so their deletion lets a full disk take it.
+            self.make_room(RESERVE_BYTES);
+            self.hidden.save_lists()?;
+        }
+        if index != self.index {
+            let encoded = index.encode();
+            self.make_room(encoded.len() as u64 + FILE_OVERHEAD_BYTES);
+            self.hidden.save_index(&encoded)?;
+            self.index = index;
+        }
+        Ok(())
     }
 
     /// Finds the chunks that the target has: by the index, or else by cutting it as a put would.
@@ -202,51 +230,42 @@ impl<'a, F: Fn(Vec<Child>) -> S, S: Stream<Item = io::Result<Blob>> + Unpin> Upd
         let mut needed_bytes = Some(RESERVE_BYTES + 2 * chunk_bytes);
         let mut chunks = (self.fetch)(missing);
         while let Some(chunk) = chunks.next().await.transpose()? {
-            needed_bytes.take().map_or(Ok(()), |bytes| self.make_room(bytes))?;
+            if let Some(bytes) = needed_bytes.take() {
+                self.make_room(bytes);
+            }
             archive.add_chunk(&chunk)?;
             self.fetched_bytes += chunk.len() as u64;
         }
         Ok(())
     }
 
-    fn make_room(&self, bytes: u64) -> io::Result<()> {
+    fn make_room(&mut self, bytes: u64) {
         let folder_bytes = self.file.chunks.iter().map(|chunk| chunk.len).sum();
-        if self.options.is_dry_run { Ok(()) } else { self.hidden.make_room(folder_bytes, bytes) }
-    }
-
-    /// Hashes `paths`. Returns those that a get has written, and the others.
-    fn tell_edits<'p>(
-        &self,
-        paths: impl Iterator<Item = &'p PathBuf>,
-    ) -> io::Result<(Vec<KeptCopy>, Vec<PathBuf>)> {
-        let written = self.index.hashes();
-        let mut copies = Vec::new();
-        let mut edited = Vec::new();
-        for path in paths {
-            let Some(about) = self.target.metadata(path)?.filter(|about| !about.is_dir()) else { continue };
-            match self.target.hash(path).filter(|hash| written.contains(hash)) {
-                Some(hash) => copies.push(KeptCopy::new(below(self.target.name(), path), about.len(), hash)),
-                None => edited.push(path.clone()),
-            }
+        if !self.options.is_dry_run {
+            self.hidden.make_room(folder_bytes, bytes);
         }
-        Ok((copies, edited))
     }
 
-    async fn apply(&mut self, mut archive: Archive, entries: &[Entry], plan: &Plan<'_>) -> io::Result<()> {
-        let deleted = if self.options.deletes { &plan.unknown[..] } else { &[] };
+    /// Returns the directory with the old entries, if there were any.
+    async fn apply(
+        &mut self,
+        mut archive: Archive,
+        entries: &[Entry],
+        plan: &Plan<'_>,
+        deleted: &[PathBuf],
+    ) -> io::Result<Option<PathBuf>> {
         if plan.changed.is_empty() && plan.modes.is_empty() && plan.leftovers.is_empty() && deleted.is_empty()
         {
-            return Ok(());
+            return Ok(None);
         }
         let changed = || plan.changed.values().flatten();
         self.fetch_missing(&mut archive, changed().map(|it| it.offset..it.offset + it.len()).collect())
             .await?;
         plan.touched_dirs(deleted).iter().try_for_each(|dir| self.target.make_writable(dir))?;
         plan.leftovers.iter().try_for_each(|path| self.target.remove(path))?;
+        staging::remove_leftover_beside(&self.target);
+        self.make_room(RESERVE_BYTES + changed().map(|entry| entry.len() + FILE_OVERHEAD_BYTES).sum::<u64>());
         let mut staging = StagedEntries::new(&self.target);
-        self.make_room(
-            RESERVE_BYTES + changed().map(|entry| entry.len() + FILE_OVERHEAD_BYTES).sum::<u64>(),
-        )?;
         // A directory becomes private before its new entries appear.
         for (path, change) in plan.modes.iter().filter(|(path, _)| !plan.changed.contains_key(*path)) {
             let file = self.target.open_file(path)?;
@@ -259,16 +278,16 @@ impl<'a, F: Fn(Vec<Child>) -> S, S: Stream<Item = io::Result<Blob>> + Unpin> Upd
         drop(archive);
         // A name must not lead to bytes that a power cut can lose.
         self.hidden.sync_all()?;
-        deleted.iter().try_for_each(|path| self.hidden.take(&self.target, path, false))?;
-        staging.commit(&mut self.hidden)?;
+        let mut moves = Moves::new(&self.target, self.hidden.path(), &self.hidden.work_dir());
+        for path in deleted {
+            moves.take(path, false).map_err(self.target.at(path))?;
+        }
+        staging.commit(&mut moves)?;
         for dir in wanted(entries, self.options.excluded).into_iter().filter(|entry| entry.is_dir()) {
             self.target.finish_dir(dir)?;
         }
-        self.hidden.sync_all()
-    }
-
-    fn labels(&self, paths: impl IntoIterator<Item = impl AsRef<Path>>) -> Vec<String> {
-        paths.into_iter().map(|path| below(self.target.name(), path.as_ref()).display().to_string()).collect()
+        self.hidden.sync_all()?;
+        Ok(moves.into_dir())
     }
 }
 

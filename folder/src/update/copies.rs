@@ -7,11 +7,12 @@
 use crate::target::Target;
 use chinwag_base::BlobHash;
 use chinwag_base::limits::REMOVED_FILE_TTL_MS;
+use chinwag_os::fs as os;
 use serde::{Deserialize, Serialize};
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
 use std::fs::{self, File};
-use std::io;
+use std::io::{self, Write as _};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
 
@@ -21,7 +22,7 @@ const LIST: &str = "copies";
 pub(super) const FILE_OVERHEAD_BYTES: u64 = 4_096;
 
 /// A file that a get had written, by its path in a directory of copies.
-#[derive(Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub(super) struct KeptCopy {
     #[serde(with = "crate::any_path")]
     path: PathBuf,
@@ -33,17 +34,26 @@ impl KeptCopy {
     pub(super) fn new(path: PathBuf, len: u64, hash: BlobHash) -> Self {
         KeptCopy { path, bytes: len + FILE_OVERHEAD_BYTES, hash }
     }
+
+    pub(super) fn hash(&self) -> BlobHash {
+        self.hash
+    }
 }
 
-/// Writes the list of the directory `dir`. The list's time is that of the update.
-pub(super) fn write_list<'a>(
-    dir: &Path,
-    copies: impl Iterator<Item = &'a KeptCopy>,
-    at: SystemTime,
-) -> io::Result<()> {
-    let lines: String = copies.filter_map(|copy| Some(serde_json::to_string(copy).ok()? + "\n")).collect();
-    fs::write(dir.with_extension(LIST), lines)?;
-    File::options().write(true).open(dir.with_extension(LIST))?.set_modified(at)
+/// One line for each copy.
+pub(super) fn encode(copies: &[KeptCopy]) -> String {
+    copies.iter().filter_map(|copy| Some(serde_json::to_string(copy).ok()? + "\n")).collect()
+}
+
+/// Skips the other lines, such as one that a kill has cut short.
+pub(super) fn decode(text: &str) -> impl Iterator<Item = KeptCopy> {
+    text.lines().filter_map(|line| serde_json::from_str(line).ok())
+}
+
+/// The copies in one hidden folder.
+pub(super) struct Copies {
+    /// The newest list is first.
+    lists: Vec<CopyList>,
 }
 
 /// The copies of one update.
@@ -51,23 +61,59 @@ struct CopyList {
     at: SystemTime,
     dir: PathBuf,
     copies: Vec<KeptCopy>,
+    is_saved: bool,
 }
 
-/// Deletes the copies in `hidden` that have expired, and then others until `missing_bytes` are freed.
-pub(super) fn clean(hidden: &Path, folder_bytes: u64, missing_bytes: u64) -> io::Result<()> {
-    let mut lists =
-        Vec::from_iter(hidden.read_dir()?.flatten().filter_map(|file| CopyList::read(&file.path())));
-    lists.sort_by(|a, b| (b.at, &b.dir).cmp(&(a.at, &a.dir)));
-    let deleted = choose(&lists, folder_bytes, missing_bytes);
-    for (number, list) in lists.iter().enumerate() {
-        let (deleted, kept): (Vec<_>, Vec<_>) =
-            list.copies.iter().partition(|copy| deleted.contains(&(number, &copy.path)));
-        if !deleted.is_empty() || list.has_expired() {
+impl Copies {
+    pub(super) fn read(hidden: &Path) -> io::Result<Self> {
+        let lists = hidden.read_dir()?.flatten().filter_map(|file| CopyList::read(&file.path()));
+        let mut copies = Copies { lists: lists.collect() };
+        copies.sort();
+        Ok(copies)
+    }
+
+    fn sort(&mut self) {
+        self.lists.sort_by(|a, b| (b.at, &b.dir).cmp(&(a.at, &a.dir)));
+    }
+
+    pub(super) fn in_dir(&self, dir: &Path) -> &[KeptCopy] {
+        self.lists.iter().find(|list| list.dir == dir).map_or(&[], |list| &list.copies)
+    }
+
+    /// Lists the copies that an update has moved to `dir` at the time `at`. The list stays in memory until
+    /// [`Copies::save`], so that its copies can make room on a disk that is too full for it.
+    pub(super) fn insert(&mut self, dir: &Path, at: SystemTime, copies: Vec<KeptCopy>) {
+        self.lists.retain(|list| list.dir != dir);
+        self.lists.push(CopyList { at, dir: dir.to_owned(), copies, is_saved: false });
+        self.sort();
+    }
+
+    pub(super) fn save(&mut self) -> io::Result<()> {
+        self.lists.iter_mut().filter(|list| !list.is_saved).try_for_each(CopyList::save)
+    }
+
+    /// Deletes the copies that have expired, and then others until `missing_bytes` are freed.
+    pub(super) fn clean(&mut self, folder_bytes: u64, missing_bytes: u64) {
+        let chosen = choose(&self.lists, folder_bytes, missing_bytes);
+        let mut deleted = vec![BTreeSet::new(); self.lists.len()];
+        for (number, path) in chosen {
+            deleted[number].insert(path.clone());
+        }
+        for (mut list, deleted) in std::mem::take(&mut self.lists).into_iter().zip(deleted) {
+            if deleted.is_empty() && !list.has_expired() {
+                self.lists.push(list);
+                continue;
+            }
             // Copies that this user may not delete must not fail the update.
-            let _ = list.delete(&deleted, &kept);
+            list.delete(&deleted);
+            if list.copies.is_empty() {
+                list.remove();
+            } else {
+                let _ = list.save();
+                self.lists.push(list);
+            }
         }
     }
-    Ok(())
 }
 
 /// The copies to delete, each after the number of its list. The newest list is first.
@@ -100,28 +146,45 @@ impl CopyList {
         path.extension().filter(|extension| *extension == LIST)?;
         let dir = path.with_extension("");
         let text = fs::read_to_string(path).ok()?;
-        let copies = text.lines().filter_map(|line| serde_json::from_str::<KeptCopy>(line).ok());
-        // An interrupted update has listed more than it has moved.
-        let copies = copies.filter(|copy| dir.join(&copy.path).symlink_metadata().is_ok()).collect();
-        Some(CopyList { at: path.metadata().ok()?.modified().ok()?, dir, copies })
+        // The user, or an interrupted update, may have deleted some.
+        let copies = decode(&text).filter(|copy| dir.join(&copy.path).symlink_metadata().is_ok()).collect();
+        Some(CopyList { at: path.metadata().ok()?.modified().ok()?, dir, copies, is_saved: true })
+    }
+
+    /// Replaces the list's file atomically, because a copy that is in no list never expires. The file's time
+    /// is that of the update.
+    fn save(&mut self) -> io::Result<()> {
+        let temporary = self.dir.with_file_name("list.new");
+        let mut file = File::create(&temporary)?;
+        file.write_all(encode(&self.copies).as_bytes())?;
+        file.set_modified(self.at)?;
+        file.sync_all()?;
+        drop(file);
+        os::rename(temporary, self.dir.with_extension(LIST))?;
+        self.is_saved = true;
+        Ok(())
     }
 
     fn has_expired(&self) -> bool {
         self.at.elapsed().is_ok_and(|age| age > Duration::from_millis(REMOVED_FILE_TTL_MS))
     }
 
-    fn delete(&self, deleted: &[&KeptCopy], kept: &[&KeptCopy]) -> io::Result<()> {
-        let moved = Target::open(&self.dir)?;
-        // A program may have written to a file after its move.
-        for copy in deleted.iter().filter(|copy| moved.hash(&copy.path) == Some(copy.hash)) {
-            let _ =
-                moved.make_writable(&copy.path.with_file_name("")).and_then(|()| moved.remove(&copy.path));
+    fn delete(&mut self, paths: &BTreeSet<PathBuf>) {
+        let Ok(moved) = Target::open(&self.dir) else { return };
+        for copy in self.copies.extract_if(.., |copy| paths.contains(&copy.path)) {
+            // A program may have written to a file after its move.
+            if moved.hash(&copy.path) == Some(copy.hash) {
+                let _ = moved
+                    .make_writable(&copy.path.with_file_name(""))
+                    .and_then(|()| moved.remove(&copy.path));
+            }
         }
-        if !kept.is_empty() {
-            return write_list(&self.dir, kept.iter().copied(), self.at);
-        }
-        let _ = remove_empty_dirs(&moved, Path::new(""));
-        fs::remove_file(self.dir.with_extension(LIST))
+    }
+
+    /// Removes the list's file, and the directories that have no edit.
+    fn remove(self) {
+        let _ = Target::open(&self.dir).and_then(|moved| remove_empty_dirs(&moved, Path::new("")));
+        let _ = fs::remove_file(self.dir.with_extension(LIST));
     }
 }
 
@@ -143,6 +206,7 @@ mod tests {
             at: SystemTime::now(),
             dir: PathBuf::new(),
             copies: names.iter().map(copy).collect(),
+            is_saved: true,
         };
         let lists = [list(&["log"]), list(&["log"]), list(&["log", "photo"])];
         let chosen = choose(&lists, folder_bytes, missing_bytes);

@@ -6,23 +6,24 @@
 //! | `index` | see [`Index`] |
 //! | `TIME/` | what one update has replaced or removed |
 //! | `TIME.copies` | those of them that a get had written; only they expire, see [`copies`] |
-//! | `work/` | the fetched chunks of an unfinished update, and its check of names |
+//! | `TIME.moving` | exists until an update has reported the edits in `TIME/`, see [`moves`](super::moves) |
+//! | `work/` | the fetched chunks of an unfinished update, and its checks of the file system |
 //! | `lock` | locked by the running update |
 
-use super::copies::{self, KeptCopy};
+use super::copies::{self, Copies, KeptCopy};
 use super::index::Index;
-use crate::below;
+use super::moves::UNREPORTED;
+use super::report::split_edits;
 use crate::source::at;
 use crate::target::Target;
-use cap_std::ambient_authority;
-use cap_std::fs::{Dir, Metadata};
+use cap_std::fs::Metadata;
 use chinwag_base::BlobHash;
 use chinwag_os::User;
 use chinwag_os::fs::{self as os, Access, ChangeClock};
+use std::collections::BTreeSet;
 use std::fs::{self, File, TryLockError};
-use std::io::{self, ErrorKind};
+use std::io;
 use std::path::{Path, PathBuf};
-use std::time::SystemTime;
 
 const INSIDE: &str = ".chinwag.replaced";
 const INDEX: &str = "index";
@@ -47,13 +48,9 @@ fn path_for(target: &Path) -> PathBuf {
 
 pub(super) struct HiddenFolder {
     path: PathBuf,
-    dir: Dir,
     lock: File,
     is_new: bool,
-    /// Those of the files that this update moves here that expire.
-    expiring: Vec<KeptCopy>,
-    /// The name of the directory with those files, from the first one on.
-    moves: Option<String>,
+    copies: Copies,
 }
 
 impl HiddenFolder {
@@ -73,8 +70,11 @@ impl HiddenFolder {
         if matches!(os::try_lock(&lock), Err(TryLockError::WouldBlock)) {
             return Err(io::Error::other("another process is updating it"));
         }
-        let dir = Dir::open_ambient_dir(&path, ambient_authority())?;
-        Ok(HiddenFolder { path, dir, lock, is_new, expiring: Vec::new(), moves: None })
+        Ok(HiddenFolder { copies: Copies::read(&path)?, path, lock, is_new })
+    }
+
+    pub(super) fn path(&self) -> &Path {
+        &self.path
     }
 
     pub(super) fn index(&self) -> Index {
@@ -110,14 +110,10 @@ impl HiddenFolder {
     }
 
     /// Deletes the copies that have expired, and others until the disk has room for `needed_bytes`.
-    pub(super) fn make_room(&self, folder_bytes: u64, needed_bytes: u64) -> io::Result<()> {
+    pub(super) fn make_room(&mut self, folder_bytes: u64, needed_bytes: u64) {
         // Some network file systems report no size at all.
         let disk = os::disk_space(&self.path).ok().filter(|disk| disk.total_bytes > 0);
-        copies::clean(
-            &self.path,
-            folder_bytes,
-            disk.map_or(0, |disk| needed_bytes.saturating_sub(disk.free_bytes)),
-        )
+        self.copies.clean(folder_bytes, disk.map_or(0, |disk| needed_bytes.saturating_sub(disk.free_bytes)));
     }
 
     /// Makes all changes here and in the target durable.
@@ -125,73 +121,45 @@ impl HiddenFolder {
         os::sync_batch(&self.lock)
     }
 
-    /// Lists those of the files of [`HiddenFolder::take`] that expire.
-    pub(super) fn begin_moves(&mut self, expiring: Vec<KeptCopy>) {
-        self.expiring = expiring;
+    /// The directories with moved files whose edits no update has reported.
+    pub(super) fn unreported_dirs(&self) -> io::Result<BTreeSet<PathBuf>> {
+        let paths = self.path.read_dir()?.flatten().map(|file| file.path());
+        let markers = paths.filter(|path| path.extension().is_some_and(|extension| extension == UNREPORTED));
+        Ok(markers.map(|marker| marker.with_extension("")).collect())
     }
 
-    /// The directory with what [`HiddenFolder::take`] has taken.
-    pub(super) fn moved_to(&self) -> Option<PathBuf> {
-        self.moves.as_ref().map(|moves| self.path.join(moves))
+    /// Hashes the files in one of the [`HiddenFolder::unreported_dirs`], and lets those expire that a get had
+    /// written. Returns the others, by their paths in `dir`.
+    pub(super) fn find_edits(&mut self, dir: &Path, index: &Index) -> io::Result<Vec<PathBuf>> {
+        let marker = dir.with_extension(UNREPORTED);
+        let mut known = BTreeSet::from_iter(copies::decode(&String::from_utf8_lossy(&fs::read(&marker)?)));
+        // An interrupted update may have saved its list, and then replaced the index.
+        known.extend(self.copies.in_dir(dir).iter().cloned());
+        let written = index.hashes();
+        let was_written = |copy: &KeptCopy| written.contains(&copy.hash()) || known.contains(copy);
+        let moved = Target::open(dir)?;
+        let (copies, edited) = split_edits(&moved, &moved.leaves(Path::new("")), was_written);
+        self.copies.insert(dir, marker.metadata()?.modified()?, copies);
+        Ok(edited)
     }
 
-    /// Durably moves what the target has at `path` here, if anything. With `may_stay`, a file also keeps its
-    /// name until a rename replaces it, so that no reader finds it missing.
-    pub(super) fn take(&mut self, target: &Target, path: &Path, may_stay: bool) -> io::Result<()> {
-        let (dir, name) = target.locate(path).map_err(target.at(path))?;
-        let is_dir = match dir.symlink_metadata(&name) {
-            Err(error) if error.kind() == ErrorKind::NotFound => return Ok(()),
-            about => about.map_err(target.at(path))?.is_dir(),
-        };
-        let kept = below(&self.moves_dir()?.join(target.name()), path);
-        let parent = self.path.join(&kept).with_file_name("");
-        os::create_private_dir_all(&parent)?;
-        if is_dir {
-            // A move changes its entry `..`.
-            target.make_writable(path)?;
-        }
-        // FAT has no links.
-        if is_dir || !may_stay || dir.hard_link(&name, &self.dir, &kept).is_err() {
-            match dir.rename(&name, &self.dir, &kept) {
-                // A file that is mounted by itself can't move.
-                Err(error) if error.kind() == ErrorKind::ResourceBusy && !is_dir && may_stay => {
-                    self.copy(target, path)?;
-                }
-                renamed => renamed.map_err(target.at(path))?,
-            }
-        }
-        os::sync_dir(&parent)
+    /// Stores what [`HiddenFolder::find_edits`] has found.
+    pub(super) fn save_lists(&mut self) -> io::Result<()> {
+        self.copies.save()
     }
 
-    /// Like [`HiddenFolder::take`], for a file that will be written in place.
-    pub(super) fn copy(&mut self, target: &Target, path: &Path) -> io::Result<()> {
-        let kept = below(&self.moves_dir()?.join(target.name()), path);
-        let kept = self.path.join(kept);
-        os::create_private_dir_all(&kept.with_file_name(""))?;
-        let mut copy = os::open_private(&kept)?;
-        io::copy(&mut target.open_file(path)?, &mut copy)?;
-        copy.sync_all()?;
-        os::sync_dir(&kept.with_file_name(""))
-    }
-
-    fn moves_dir(&mut self) -> io::Result<PathBuf> {
-        if let Some(moves) = &self.moves {
-            return Ok(moves.into());
-        }
-        let time = jiff::Zoned::now().strftime("%Y-%m-%dT%H-%M-%S").to_string();
-        let mut names = std::iter::once(time.clone()).chain((2..).map(|number| format!("{time}_{number}")));
-        let name =
-            names.find(|name| !self.path.join(name).exists()).expect("a name, because the numbers don't end");
-        copies::write_list(&self.path.join(&name), self.expiring.iter(), SystemTime::now())?;
-        Ok(PathBuf::from(&*self.moves.insert(name)))
-    }
-
-    /// Ends an update: removes its work, and after a dry run a folder that it has created.
+    /// Ends an update whose report is complete. After a dry run it removes a folder that it has created.
     pub(super) fn close(self, is_dry_run: bool) -> io::Result<()> {
         self.remove_work()?;
-        let HiddenFolder { path, dir, lock, is_new, .. } = self;
+        if !is_dry_run {
+            // An error here must not withhold the report. The next update then only names the edits again.
+            for dir in self.unreported_dirs().unwrap_or_default() {
+                let _ = fs::remove_file(dir.with_extension(UNREPORTED));
+            }
+        }
+        let HiddenFolder { path, lock, is_new, .. } = self;
         // Windows removes nothing that is open.
-        drop((dir, lock));
+        drop(lock);
         if is_new && is_dry_run { os::remove_tree(&path) } else { Ok(()) }
     }
 }

@@ -130,11 +130,16 @@ impl<'a, 'b> Comparison<'a, 'b> {
             let allowed =
                 respelled.filter(|path| !self.is_protected(path) && !self.begins_pattern(path)).count();
             // `.GIT`, or the short name `GIT~1`, must not lead into an excluded `.git`.
-            let mut aliases = entries.iter().filter(|entry| {
+            let mut aliases = Vec::from_iter(entries.iter().filter(|entry| {
                 listed.binary_search(&entry.path).is_err()
                     && matches!(self.target.metadata(&entry.path), Ok(Some(_)))
-            });
-            if let Some(entry) = aliases.nth(allowed) {
+            }));
+            if aliases.len() > allowed {
+                // A file that the user has created since the first listing is no alias.
+                let listed_now = self.target.children(dir)?;
+                aliases.retain(|entry| listed_now.binary_search(&entry.path).is_err());
+            }
+            if let Some(entry) = aliases.get(allowed) {
                 return Err(entry_refusal(entry, io::Error::other("this disk takes it for another file")));
             }
         }

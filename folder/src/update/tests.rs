@@ -50,6 +50,32 @@ impl Machines {
         Update::begin(&self.path("in/site"), file, options, fetch).unwrap().run().await.unwrap()
     }
 
+    /// Calls `edit` when the update has begun to write its new entries. It pauses after each one.
+    async fn update_during(&self, edit: impl FnOnce()) -> FileUpdate {
+        let mut update = std::pin::pin!(self.update());
+        let names = || self.path("in/site").read_dir().unwrap().map(|entry| entry.unwrap().path());
+        while !names().any(|path| crate::is_own_name(&path)) {
+            assert!(futures::poll!(&mut update).is_pending(), "the update has not paused");
+        }
+        edit();
+        update.await
+    }
+
+    /// The text of the file that an update has moved from `path`.
+    fn kept(&self, report: &FileUpdate, path: &str) -> Option<String> {
+        fs::read_to_string(Path::new(report.moved_to.as_ref()?).join(path)).ok()
+    }
+
+    /// Makes all earlier updates older than a week.
+    fn age(&self) {
+        let hidden = self.path("in/.site.replaced");
+        for path in
+            hidden.read_dir().unwrap().map(|entry| entry.unwrap().path()).filter(|path| path.is_file())
+        {
+            fs::File::options().write(true).open(path).unwrap().set_modified(UNIX_EPOCH).unwrap();
+        }
+    }
+
     #[cfg(unix)]
     fn set_mode(&self, path: &str, mode: u32) {
         fs::set_permissions(self.path(path), std::os::unix::fs::PermissionsExt::from_mode(mode)).unwrap();
@@ -59,6 +85,52 @@ impl Machines {
     fn mode(&self, path: &str) -> u32 {
         std::os::unix::fs::MetadataExt::mode(&self.path(path).metadata().unwrap()) & 0o777
     }
+}
+
+fn with_slashes(paths: &[String]) -> String {
+    paths.join(" ").replace('\\', "/")
+}
+
+#[tokio::test]
+async fn what_is_saved_or_created_during_an_update_is_kept_and_named() {
+    let machines = Machines::new();
+    for name in ["notes", "old/gone", "plain", "vanishing"] {
+        machines.write(&format!("site/{name}"), name);
+    }
+    machines.update().await;
+    fs::remove_dir_all(machines.path("site/old")).unwrap();
+    for name in ["a/first", "new/theirs", "notes", "plain", "todo", "vanishing"] {
+        machines.write(&format!("site/{name}"), "theirs");
+    }
+    let edits = ["site/new/mine", "site/notes", "site/old/gone", "site/old/mine", "site/todo"];
+    let edit = || {
+        edits.iter().for_each(|path| machines.write(&format!("in/{path}"), path));
+        fs::remove_file(machines.path("in/site/vanishing")).unwrap();
+    };
+    let report = machines.update_during(edit).await;
+    assert_eq!(with_slashes(&report.edited), edits.join(" "));
+    assert_eq!(with_slashes(&report.added), "site/a/first site/new/theirs site/vanishing");
+    assert_eq!(with_slashes(&report.replaced), "site/new/mine site/notes site/plain site/todo");
+    assert_eq!(with_slashes(&report.removed), "site/old/gone site/old/mine");
+    assert_eq!(machines.kept(&report, "site/plain").unwrap(), "plain");
+
+    machines.age();
+    assert_eq!(machines.update().await, FileUpdate::default());
+    assert_eq!(machines.kept(&report, "site/plain"), None);
+    edits.iter().for_each(|path| assert_eq!(machines.kept(&report, path).unwrap(), *path));
+}
+
+#[cfg(unix)]
+#[tokio::test]
+async fn a_file_that_is_made_private_during_an_update_stays_private() {
+    let machines = Machines::new();
+    machines.write("site/a", "one");
+    machines.update().await;
+    machines.set_mode("in/site/a", 0o644);
+    machines.write("site/a", "two");
+    machines.write("site/b", "new");
+    machines.update_during(|| machines.set_mode("in/site/a", 0o600)).await;
+    assert_eq!(machines.mode("in/site/a"), 0o600);
 }
 
 #[cfg(unix)]

@@ -180,7 +180,7 @@ async fn a_file_whose_name_is_not_unicode_is_not_taken_for_an_edit() {
     let path = r"app/$(printf 'caf\351')";
     let _ada = follow(&env, &format!("echo 1 >{path}")).await;
     let script = format!(
-        "echo 2 >{path}; chinwag file put app >&2; {UPDATE} --json; test -s out/.app.replaced/*.copies"
+        "echo 2 >{path}; chinwag file put app >&2; {UPDATE} --json; grep -q hash out/.app.replaced/*.copies"
     );
     assert_eq!(shell(&env, &script).await.exits(0).json()["update"]["edited"].to_string(), "[]");
 }

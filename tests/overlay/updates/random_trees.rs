@@ -1,4 +1,5 @@
 //! Updates from one random tree to another, killed at each system call that changes a directory or a mode.
+//! Others are stopped at such a call, while a user saves and creates files.
 //!
 //! The trees share a few names, some of which differ only in case, so that files, folders and links take each
 //! other's place. The local tree also has edits, and links that lead outside. Each seed has one of the
@@ -8,15 +9,31 @@
 use crate::faults::rng::Rng;
 use crate::full_disk::Disk;
 use chinwag_harness::settings::{self, has_programs};
-use chinwag_harness::{TestEnv, run_to_exit};
+use chinwag_harness::{CmdOutput, TestEnv, run_to_exit};
+use rustix::process::{Pid, Signal, kill_process};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File, Permissions};
 use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _, symlink};
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 const NAMES: [&str; 3] = ["a", "A", "b"];
 /// Regular expressions for the system calls. strace counts each one separately.
-const STEPS: [&str; 5] = ["/^rename", "/^link", "/^mkdir", "/^unlink", "/^fchmod"];
+const STEPS: [&str; 6] = ["/^rename(at)?$", "/^renameat2", "/^mkdir", "/^link", "/^unlink", "/^fchmod"];
+/// The steps that move an entry, or precede a move.
+const MOVING_STEPS: &[&str] = STEPS.split_at(3).0;
+const UPDATE: &str = "file get tree -o out --update --delete --json";
+
+/// What happens to an update at a step.
+#[derive(Debug, Clone, Copy, PartialEq)]
+enum Fault {
+    Kill,
+    Edit,
+    /// The kill comes when all entries are moved, and none is reported.
+    EditAndLaterKill,
+    /// The file system can't exchange names, as on Windows or NFS.
+    KillWithoutExchange,
+}
 
 /// The local tree before the update.
 #[derive(Debug, Clone, Copy, PartialEq)]
@@ -78,7 +95,8 @@ fn describe(root: &Path) -> BTreeMap<PathBuf, (u32, Option<String>)> {
 
 /// The contents of the user's files, also in the hidden folder.
 fn contents(root: &Path) -> BTreeSet<String> {
-    let is_users = |path: &Path| NAMES.iter().any(|name| path.ends_with(name));
+    let is_staged = |path: &Path| path.to_string_lossy().contains(".new/");
+    let is_users = |path: &Path| NAMES.iter().any(|name| path.ends_with(name)) && !is_staged(path);
     describe(root)
         .into_iter()
         .filter(|(path, _)| is_users(path))
@@ -86,17 +104,20 @@ fn contents(root: &Path) -> BTreeSet<String> {
         .collect()
 }
 
-/// Creates the local tree of `seed`. `earlier` is the hash of another version.
-async fn prepare(env: &TestEnv, seed: u64, earlier: &str, hidden: &Path) {
+/// Creates the local tree of `seed`. `earlier` is the hash of another version. Returns the contents that gets
+/// have written.
+async fn prepare(env: &TestEnv, seed: u64, earlier: &str, hidden: &Path) -> BTreeSet<String> {
     let tree = env.path().join("out/tree");
     let mut rng = Rng::new(!seed);
     if Start::of(seed) == Start::Unrelated {
-        return grow(&tree, 0, Some(&env.path().join("outside")), &mut rng);
+        grow(&tree, 0, Some(&env.path().join("outside")), &mut rng);
+        return BTreeSet::new();
     }
     // The second update records the stamps.
     for _ in 0..2 {
         env.run(&format!("file get {earlier} -o out/tree --update")).await.exits(0);
     }
+    let written = contents(&tree);
     for path in
         describe(&tree).into_keys().map(|path| tree.join(path)).filter(|path| !path.starts_with(hidden))
     {
@@ -115,11 +136,99 @@ async fn prepare(env: &TestEnv, seed: u64, earlier: &str, hidden: &Path) {
         Start::IndexDamaged => fs::write(index, bytes).unwrap(),
         Start::Unrelated | Start::Indexed => {}
     }
+    written
 }
 
-/// Updates the local tree of `seed`, at first with a kill at the `count`th call of a `step`.
+/// Saves each file of the local tree, in place or by a rename, and creates the stored entries that it lacks.
+/// Returns the new contents. No entry gets a mode that the update would have to keep.
+fn edit(env: &TestEnv, rng: &mut Rng) -> BTreeSet<String> {
+    let tree = env.path().join("out/tree");
+    let local = describe(&tree);
+    let stored = describe(&env.path().join("tree"));
+    let is_users = |path: &&PathBuf| path.iter().all(|name| NAMES.iter().any(|it| name == *it));
+    let is_dir = |mode: u32| mode >> 12 == 0o04;
+    let mut texts = BTreeSet::new();
+    for inner in BTreeSet::from_iter(local.keys().chain(stored.keys()).filter(is_users)) {
+        if !inner.parent().and_then(|dir| local.get(dir)).is_some_and(|(mode, _)| is_dir(*mode)) {
+            continue;
+        }
+        let path = tree.join(inner);
+        let text = format!("edit {}", rng.number_below(1 << 60));
+        let (mode, _) = local.get(inner).unwrap_or_else(|| &stored[inner]);
+        let set_mode = |path: &Path| fs::set_permissions(path, Permissions::from_mode(mode & 0o777));
+        let save = || {
+            let draft = path.with_file_name("draft");
+            fs::write(&draft, &text)?;
+            set_mode(&draft)?;
+            fs::rename(draft, &path)
+        };
+        let saved = match path.symlink_metadata() {
+            Ok(about) if !about.is_file() => continue,
+            Ok(_) if rng.number_below(2) == 0 => fs::write(&path, &text),
+            Err(_) if is_dir(*mode) => {
+                let name = NAMES[0];
+                let inner_mode = stored.get(&inner.join(name)).map_or(0o644, |(mode, _)| mode & 0o777);
+                fs::create_dir(&path)
+                    .and_then(|()| fs::write(path.join(name), &text))
+                    .and_then(|()| fs::set_permissions(path.join(name), Permissions::from_mode(inner_mode)))
+            }
+            _ => save(),
+        };
+        // Only root may write in a read-only directory.
+        if saved.is_ok() {
+            texts.insert(text);
+        }
+    }
+    texts
+}
+
+/// Runs an update with a `fault` at the `count`th call of `step`. `on_stop` runs while the update is stopped.
+async fn run_with_fault(
+    env: &TestEnv,
+    (fault, step, count): (Fault, &str, u32),
+    mut on_stop: impl FnMut(),
+) -> CmdOutput {
+    let log = env.path().join("strace.log");
+    fs::write(&log, "").unwrap();
+    let signal = if matches!(fault, Fault::Edit | Fault::EditAndLaterKill) { "STOP" } else { "KILL" };
+    let mut strace = env.command("strace");
+    strace.arg("-fo").arg(&log).arg(format!("--trace={step},syncfs,renameat2"));
+    strace.arg(format!("--inject={step}:signal={signal}:when={count}"));
+    match fault {
+        Fault::EditAndLaterKill => _ = strace.arg("--inject=syncfs:signal=KILL:when=2"),
+        Fault::KillWithoutExchange => _ = strace.arg("--inject=renameat2:error=EINVAL"),
+        Fault::Kill | Fault::Edit => {}
+    }
+    strace.arg("chinwag").args(UPDATE.split(' '));
+    let mut update = std::pin::pin!(run_to_exit(strace));
+    let mut stops = 0;
+    loop {
+        if let Ok(output) = tokio::time::timeout(Duration::from_millis(5), &mut update).await {
+            return output;
+        }
+        // Each line begins with the id of a thread, and each thread logs the stop.
+        let text = fs::read_to_string(&log).unwrap();
+        let stopped = text.lines().filter(|line| line.contains("stopped by SIGSTOP"));
+        let threads = Vec::from_iter(stopped.filter_map(|line| line.split(' ').next()));
+        if threads.iter().filter(|thread| **thread == threads[0]).count() > stops {
+            stops += 1;
+            on_stop();
+            kill_process(Pid::from_raw(threads[0].parse().unwrap()).unwrap(), Signal::CONT).unwrap();
+        }
+    }
+}
+
+/// The files that an update names as edits, by their paths in the hidden folder.
+fn reported_edits(env: &TestEnv, output: &CmdOutput) -> Vec<PathBuf> {
+    let update: chinwag_api::FileUpdate = serde_json::from_value(output.json()["update"].take()).unwrap();
+    let moved_to = env.path().join(update.moved_to.unwrap_or_default());
+    let earlier = update.edited_earlier.iter().map(|path| env.path().join(path));
+    update.edited.iter().map(|path| moved_to.join(path)).chain(earlier).collect()
+}
+
+/// Updates the local tree of `seed`, at first with a fault at the `count`th call of a `step`.
 /// Returns whether that call was reached.
-async fn check_update(env: &TestEnv, seed: u64, earlier: &str, kill: Option<(&str, u32)>) -> bool {
+async fn check_update(env: &TestEnv, seed: u64, earlier: &str, fault: Option<(Fault, &str, u32)>) -> bool {
     let [stored, out, outside] = ["tree", "out", "outside"].map(|name| env.path().join(name));
     let _ = chinwag_os::fs::remove_tree(&out);
     fs::create_dir(&out).unwrap();
@@ -129,8 +238,8 @@ async fn check_update(env: &TestEnv, seed: u64, earlier: &str, kill: Option<(&st
         fs::set_permissions(out.join("tree"), Permissions::from_mode(0o755)).unwrap();
     }
     let hidden = out.join(if disk.is_some() { "tree/.chinwag.replaced" } else { ".tree.replaced" });
-    prepare(env, seed, earlier, &hidden).await;
-    let before = contents(&out);
+    let written = prepare(env, seed, earlier, &hidden).await;
+    let mut before = contents(&out);
     let mut expected = describe(&stored);
     if Start::of(seed) != Start::Indexed {
         // Without an index, an entry of the same type gives the group and others no further permission.
@@ -141,40 +250,57 @@ async fn check_update(env: &TestEnv, seed: u64, earlier: &str, kill: Option<(&st
         }
     }
     let outside_before = describe(&outside);
-    let update = "file get tree -o out --update --delete";
-    let mut is_killed = false;
-    if let Some((step, count)) = kill {
-        let mut strace = env.command("strace");
-        strace.args([
-            "-fo",
-            "/dev/null",
-            "-e",
-            &format!("trace={step}"),
-            "-e",
-            &format!("inject={step}:signal=KILL:when={count}"),
-        ]);
-        strace.arg("chinwag").args(update.split(' '));
-        let output = run_to_exit(strace).await;
-        is_killed = output.code != 0;
-        assert!(!is_killed || output.err.is_empty(), "seed {seed}, {kill:?}: {output:?}");
-        assert!(contents(&out).is_superset(&before), "seed {seed}, {kill:?}: the kill has lost a file");
+    let case = format!("seed {seed}, {fault:?}");
+    let mut is_reached = false;
+    let mut reported = Vec::new();
+    if let Some(fault) = fault {
+        let mut rng = Rng::new(seed);
+        let on_stop = || {
+            is_reached = true;
+            assert!(contents(&out).is_superset(&before), "{case}: a file is lost before the edit");
+            let texts = edit(env, &mut rng);
+            // The user has overwritten the others.
+            before = &(&before & &contents(&out)) | &texts;
+        };
+        let output = run_with_fault(env, fault, on_stop).await;
+        if output.code == 0 {
+            reported = reported_edits(env, &output);
+        } else if output.out.is_empty() && output.err.is_empty() {
+            is_reached |= fault.0 != Fault::EditAndLaterKill;
+        } else {
+            // An update fails if a file changes from which it takes a chunk.
+            assert!(
+                is_reached && format!("{output:?}").contains("changed during the update"),
+                "{case}: {output:?}"
+            );
+        }
+        assert!(contents(&out).is_superset(&before), "{case}: the fault has lost a file");
     }
-    env.run(update).await.exits(0);
+    reported.extend(reported_edits(env, &env.run(UPDATE).await.exits(0)));
     let mut updated = describe(&out.join("tree"));
     updated.retain(|path, _| !path.starts_with(".chinwag.replaced"));
-    assert_eq!(updated, expected, "seed {seed}, {kill:?}");
-    assert_eq!(describe(&outside), outside_before, "seed {seed}, {kill:?}");
-    assert!(contents(&out).is_superset(&before), "seed {seed}, {kill:?}: a file is lost");
+    assert_eq!(updated, expected, "{case}");
+    assert_eq!(describe(&outside), outside_before, "{case}");
+    assert!(contents(&out).is_superset(&before), "{case}: a file is lost");
     assert_eq!(crate::folders::entries(&out), [".tree.replaced", "tree"][usize::from(disk.is_some())..]);
-    is_killed
+
+    let versions = &written | &contents(&stored);
+    for (path, (_, content)) in describe(&hidden).into_iter().filter(|(path, _)| path.iter().count() > 1) {
+        let Some(content) = content else { continue };
+        let is_reported = reported.contains(&hidden.join(&path));
+        assert!(is_reported || versions.contains(&content), "{case}: no report names {path:?}");
+        assert!(!is_reported || before.contains(&content), "{case}: {path:?} is no edit");
+    }
+    assert!(reported.iter().all(|path| path.symlink_metadata().is_ok()), "{case}: {reported:?}");
+    is_reached
 }
 
-async fn check_seeds(count: usize, steps: &[&str]) {
+async fn check_seeds(count: usize, faults: &[Fault], steps: &[&str]) {
     let env = TestEnv::new();
     let [_ada] = env.overlay(["ada"]).await;
     let [stored, out, outside] = ["tree", "out", "outside"].map(|name| env.path().join(name));
     grow(&outside, 0, None, &mut Rng::new(0));
-    let mut kills = 0;
+    let mut reached = 0;
     for seed in (settings::seed()..).take(settings::trials(count)) {
         let put = async |seed| {
             let _ = chinwag_os::fs::remove_tree(&stored);
@@ -185,28 +311,44 @@ async fn check_seeds(count: usize, steps: &[&str]) {
         let earlier = put(seed + seed / 4 % 2).await;
         put(seed).await;
         check_update(&env, seed, &earlier, None).await;
-        for step in steps {
+        for (fault, step) in faults.iter().flat_map(|fault| steps.iter().map(move |step| (*fault, *step))) {
             let mut count = 1;
-            while check_update(&env, seed, &earlier, Some((step, count))).await {
+            while check_update(&env, seed, &earlier, Some((fault, step, count))).await {
                 count += 1;
-                kills += 1;
+                reached += 1;
             }
         }
     }
-    eprintln!("{kills} updates were killed");
-    assert_eq!(kills > 0, !steps.is_empty());
+    eprintln!("{reached} updates had a fault");
+    assert_eq!(reached > 0, !steps.is_empty());
     [stored, out, outside].iter().for_each(|dir| chinwag_os::fs::remove_tree(dir).unwrap());
 }
 
 #[tokio::test]
 async fn an_update_makes_any_tree_equal_and_loses_no_file() {
-    check_seeds(12, &[]).await;
+    check_seeds(12, &[], &[]).await;
 }
 
 #[tokio::test]
 #[ignore = "slow"]
 async fn a_repeated_update_finishes_one_that_was_killed_at_any_step() {
     if has_programs(&["strace"]) {
-        check_seeds(4, &STEPS).await;
+        check_seeds(4, &[Fault::Kill], &STEPS).await;
+    }
+}
+
+#[tokio::test]
+#[ignore = "slow"]
+async fn an_edit_at_any_step_of_an_update_is_kept_and_reported_also_after_a_kill() {
+    if has_programs(&["strace"]) {
+        check_seeds(4, &[Fault::Edit, Fault::EditAndLaterKill], MOVING_STEPS).await;
+    }
+}
+
+#[tokio::test]
+#[ignore = "slow"]
+async fn a_killed_update_loses_no_file_where_names_cannot_be_exchanged() {
+    if has_programs(&["strace"]) {
+        check_seeds(4, &[Fault::KillWithoutExchange], &["/^rename(at)?$", "/^link"]).await;
     }
 }

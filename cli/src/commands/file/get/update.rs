@@ -122,9 +122,18 @@ impl UpdateArgs {
             let kept = moved_to.as_ref().map(|dir| format!("; it is kept in {dir}")).unwrap_or_default();
             out.note(&format!("{sign} {} may have a local edit{kept}", printable(path)))?;
         }
+        for path in &changes.edited_earlier {
+            let path = printable(path);
+            out.note(&format!(
+                "{sign} {path} may have a local edit; an interrupted update has moved it there"
+            ))?;
+        }
         let kind = if changes.removed.is_empty() { "replaced" } else { "old" };
         let kind = if changes.edited.is_empty() { kind } else { "unedited" };
-        match (moved_to, changes.replaced.len() + changes.removed.len() - changes.edited.len()) {
+        match (
+            moved_to,
+            (changes.replaced.len() + changes.removed.len()).saturating_sub(changes.edited.len()),
+        ) {
             (None, _) | (_, 0) => Ok(()),
             (Some(dir), 1) => out.note(&format!("The {kind} file is in {dir} for up to a week")),
             (Some(dir), _) => out.note(&format!("The {kind} files are in {dir} for up to a week")),
