@@ -240,9 +240,8 @@ impl<'a, F: Fn(Vec<Child>) -> S, S: Stream<Item = io::Result<Blob>> + Unpin> Upd
     }
 
     fn make_room(&mut self, bytes: u64) {
-        let folder_bytes = self.file.chunks.iter().map(|chunk| chunk.len).sum();
         if !self.options.is_dry_run {
-            self.hidden.make_room(folder_bytes, bytes);
+            self.hidden.make_room(self.index.folder_bytes(), bytes);
         }
     }
 

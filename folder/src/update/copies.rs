@@ -1,8 +1,9 @@
 //! The expiry of the files that updates have replaced or removed.
 //!
 //! Each path's newest copy stays for a week, because it may be the last one after a mistaken put. Older
-//! copies together take at most the folder's size. Both give way if an update needs their room. An edit is in
-//! no list, and always stays.
+//! copies together take at most the largest size that the folder has had in that week, so a failed dump that
+//! makes the folder tiny doesn't delete the good one. Both give way if an update needs their room. An edit is
+//! in no list, and always stays.
 
 use crate::target::Target;
 use chinwag_base::BlobHash;
@@ -16,7 +17,7 @@ use std::io::{self, Write as _};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
 
-/// The extension of the list beside each directory of copies.
+/// The extension of the list beside each directory of copies. Its first line is the folder's size.
 const LIST: &str = "copies";
 /// The room that a file takes besides its bytes.
 pub(super) const FILE_OVERHEAD_BYTES: u64 = 4_096;
@@ -60,6 +61,8 @@ pub(super) struct Copies {
 struct CopyList {
     at: SystemTime,
     dir: PathBuf,
+    /// The size of the folder before that update.
+    folder_bytes: u64,
     copies: Vec<KeptCopy>,
     is_saved: bool,
 }
@@ -82,9 +85,12 @@ impl Copies {
 
     /// Lists the copies that an update has moved to `dir` at the time `at`. The list stays in memory until
     /// [`Copies::save`], so that its copies can make room on a disk that is too full for it.
-    pub(super) fn insert(&mut self, dir: &Path, at: SystemTime, copies: Vec<KeptCopy>) {
+    pub(super) fn insert(&mut self, dir: &Path, at: SystemTime, folder_bytes: u64, copies: Vec<KeptCopy>) {
+        // An interrupted update may have saved the list with the size of an earlier version.
+        let saved = self.lists.iter().find(|list| list.dir == dir);
+        let folder_bytes = saved.map_or(folder_bytes, |list| list.folder_bytes);
         self.lists.retain(|list| list.dir != dir);
-        self.lists.push(CopyList { at, dir: dir.to_owned(), copies, is_saved: false });
+        self.lists.push(CopyList { at, dir: dir.to_owned(), folder_bytes, copies, is_saved: false });
         self.sort();
     }
 
@@ -118,16 +124,28 @@ impl Copies {
 
 /// The copies to delete, each after the number of its list. The newest list is first.
 fn choose(lists: &[CopyList], folder_bytes: u64, missing_bytes: u64) -> BTreeSet<(usize, &PathBuf)> {
+    let recent = lists.iter().filter(|list| !list.has_expired());
+    let largest_bytes = recent.map(|list| list.folder_bytes).fold(folder_bytes, u64::max);
     let mut seen = BTreeSet::new();
-    let mut older_bytes = 0;
     let mut ranked = Vec::new();
+    let mut older = Vec::new();
     for (number, list) in lists.iter().enumerate() {
         for copy in &list.copies {
             let is_newest = seen.insert(&copy.path);
-            older_bytes += if is_newest { 0 } else { copy.bytes };
-            let may_stay = !list.has_expired() && (is_newest || older_bytes <= folder_bytes);
-            ranked.push((may_stay, is_newest, Reverse(number), &copy.path, copy.bytes));
+            if is_newest || list.has_expired() {
+                ranked.push((!list.has_expired(), is_newest, Reverse(number), &copy.path, copy.bytes));
+            } else {
+                older.push((number, copy));
+            }
         }
+    }
+    // A good dump may fill the bound by itself, so the error messages of later attempts would displace it.
+    // Versions below half of the largest size therefore get only the room that the others leave.
+    older.sort_by_key(|(number, _)| lists[*number].folder_bytes < largest_bytes / 2);
+    let mut older_bytes = 0;
+    for (number, copy) in older {
+        older_bytes += copy.bytes;
+        ranked.push((older_bytes <= largest_bytes, false, Reverse(number), &copy.path, copy.bytes));
     }
     ranked.sort();
     // No copy is given up for an update that would fail all the same.
@@ -146,9 +164,16 @@ impl CopyList {
         path.extension().filter(|extension| *extension == LIST)?;
         let dir = path.with_extension("");
         let text = fs::read_to_string(path).ok()?;
+        let folder_bytes = text.lines().next().and_then(|line| line.parse().ok()).unwrap_or(0);
         // The user, or an interrupted update, may have deleted some.
         let copies = decode(&text).filter(|copy| dir.join(&copy.path).symlink_metadata().is_ok()).collect();
-        Some(CopyList { at: path.metadata().ok()?.modified().ok()?, dir, copies, is_saved: true })
+        Some(CopyList {
+            at: path.metadata().ok()?.modified().ok()?,
+            dir,
+            folder_bytes,
+            copies,
+            is_saved: true,
+        })
     }
 
     /// Replaces the list's file atomically, because a copy that is in no list never expires. The file's time
@@ -156,7 +181,7 @@ impl CopyList {
     fn save(&mut self) -> io::Result<()> {
         let temporary = self.dir.with_file_name("list.new");
         let mut file = File::create(&temporary)?;
-        file.write_all(encode(&self.copies).as_bytes())?;
+        file.write_all(format!("{}\n{}", self.folder_bytes, encode(&self.copies)).as_bytes())?;
         file.set_modified(self.at)?;
         file.sync_all()?;
         drop(file);
@@ -205,6 +230,7 @@ mod tests {
         let list = |names: &[&str]| CopyList {
             at: SystemTime::now(),
             dir: PathBuf::new(),
+            folder_bytes: 0,
             copies: names.iter().map(copy).collect(),
             is_saved: true,
         };
@@ -216,6 +242,28 @@ mod tests {
     #[test]
     fn the_folders_size_bounds_the_older_copies_and_not_the_newest() {
         assert_eq!([20, 10, 0].map(|bytes| deleted(bytes, 0)), ["", "log2", "log1 log2"]);
+    }
+
+    /// The copies that stay after updates have replaced dumps of these sizes, the newest first.
+    fn kept_dumps(sizes: &[u64], folder_bytes: u64) -> Vec<u64> {
+        let list = |&bytes: &u64| CopyList {
+            at: SystemTime::now(),
+            dir: PathBuf::new(),
+            folder_bytes: bytes,
+            copies: vec![KeptCopy { path: "dump".into(), bytes, hash: BlobHash::of(b"") }],
+            is_saved: true,
+        };
+        let lists = Vec::from_iter(sizes.iter().map(list));
+        let deleted = Vec::from_iter(choose(&lists, folder_bytes, 0).into_iter().map(|(number, _)| number));
+        (0..sizes.len()).filter(|number| !deleted.contains(number)).map(|number| sizes[number]).collect()
+    }
+
+    #[test]
+    fn the_last_good_dump_outlasts_any_number_of_failed_ones() {
+        assert_eq!(kept_dumps(&[1, 100], 1), [1, 100]);
+        assert_eq!(kept_dumps(&[1, 2, 3, 100], 1), [1, 100]);
+        assert_eq!(kept_dumps(&[1, 2, 90, 100], 1), [1, 90]);
+        assert_eq!(kept_dumps(&[1, 2, 90], 100), [1, 2, 90]);
     }
 
     #[test]

@@ -139,7 +139,7 @@ impl HiddenFolder {
         let was_written = |copy: &KeptCopy| written.contains(&copy.hash()) || known.contains(copy);
         let moved = Target::open(dir)?;
         let (copies, edited) = split_edits(&moved, &moved.leaves(Path::new("")), was_written);
-        self.copies.insert(dir, marker.metadata()?.modified()?, copies);
+        self.copies.insert(dir, marker.metadata()?.modified()?, index.folder_bytes(), copies);
         Ok(edited)
     }
 

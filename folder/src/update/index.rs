@@ -3,6 +3,7 @@
 //! It is only a cache. Without it an update reads the whole copy, and keeps all that it replaces.
 
 use super::archive::Archive;
+use super::copies::FILE_OVERHEAD_BYTES;
 use crate::Entry;
 use chinwag_api::file::manifest::Child;
 use chinwag_base::{BlobHash, codec};
@@ -69,6 +70,11 @@ impl Index {
     /// The hashes of all that gets have written. Any other content may be a local edit.
     pub(super) fn hashes(&self) -> BTreeSet<BlobHash> {
         self.entries().chain(&self.earlier).filter_map(|entry| entry.hash).collect()
+    }
+
+    /// The room that copies of all entries would take.
+    pub(super) fn folder_bytes(&self) -> u64 {
+        self.entries().chain(&self.earlier).map(|entry| entry.len() + FILE_OVERHEAD_BYTES).sum()
     }
 
     pub(super) fn written_at(&self, paths: &[PathBuf]) -> Vec<Entry> {

@@ -120,6 +120,26 @@ async fn what_is_saved_or_created_during_an_update_is_kept_and_named() {
     edits.iter().for_each(|path| assert_eq!(machines.kept(&report, path).unwrap(), *path));
 }
 
+#[tokio::test]
+async fn the_last_good_dump_stays_however_often_a_bad_one_is_put() {
+    let good = "a row\n".repeat(20_000);
+    for dump in ["site/dump", "site"] {
+        let machines = Machines::new();
+        machines.write(dump, &good);
+        machines.update().await;
+        let mut reports = Vec::new();
+        for attempt in 1..=5 {
+            machines.write(dump, &format!("attempt {attempt}: connection refused"));
+            reports.push(machines.update().await);
+        }
+        machines.update().await;
+        assert!(machines.kept(&reports[0], dump) == Some(good.clone()), "{dump}");
+        machines.age();
+        machines.update().await;
+        assert_eq!(machines.kept(&reports[0], dump), None);
+    }
+}
+
 #[cfg(unix)]
 #[tokio::test]
 async fn a_file_that_is_made_private_during_an_update_stays_private() {
