@@ -164,6 +164,22 @@ pub struct FileUpdate {
     pub edited_earlier: Vec<String>,
     /// The directory that has the replaced and removed files now.
     pub moved_to: Option<String>,
+    /// Present if the update has found its disk short of room, and the hidden folder had files.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub shortage: Option<DiskShortage>,
+}
+
+/// What the hidden folder of an update takes of a disk that is short of room.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct DiskShortage {
+    /// The path of the hidden folder.
+    pub hidden_folder: String,
+    /// The size of its files after the update.
+    pub hidden_bytes: u64,
+    /// The number of replaced and removed files that were deleted before their time, to make room.
+    pub deleted_files: u64,
+    /// The number of unedited files that remain in [`FileUpdate::moved_to`].
+    pub kept_files: u64,
 }
 
 /// The query of `GET /v1/files`.

@@ -143,8 +143,8 @@ pub use event::{AppliedOp, Change, EventsQuery, NodeEvent, Position, Ready, Rese
 pub use explain::{EvidenceEntry, EvidenceKind, ExplainQuery, Explanation, FailedDial, Silences};
 pub use failure::{Exit, Failure, Kind, on_member};
 pub use file::{
-    FileFetched, FileGetQuery, FileInfo, FilePutQuery, FileRemoveQuery, FileRemoved, FileStored, FileUpdate,
-    Files, FilesQuery,
+    DiskShortage, FileFetched, FileGetQuery, FileInfo, FilePutQuery, FileRemoveQuery, FileRemoved,
+    FileStored, FileUpdate, Files, FilesQuery,
 };
 pub use grants::{EvictRequest, Evicted, GrantRequest, GrantRow, Grants, Renewed};
 pub use history::{

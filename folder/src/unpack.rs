@@ -149,7 +149,7 @@ fn refusal(name: &[u8], mut error: io::Error) -> io::Error {
     if error.kind() == ErrorKind::AlreadyExists {
         error = io::Error::other("this system takes it for another name in the folder");
     }
-    io::Error::other(format!("{}: {error}", String::from_utf8_lossy(name)))
+    io::Error::new(error.kind(), format!("{}: {error}", String::from_utf8_lossy(name)))
 }
 
 /// The path of an entry without its first part, the sender's name for the folder.

@@ -104,6 +104,11 @@ impl<'a, F: Fn(Vec<Child>) -> S, S: Stream<Item = io::Result<Blob>> + Unpin> Upd
 
     /// Changes the target unless this is a dry run, and reports the changes.
     pub async fn run(mut self) -> io::Result<FileUpdate> {
+        let report = self.compare_and_apply().await.map_err(|error| self.hidden.explain(error))?;
+        self.hidden.close(self.options.is_dry_run).map(|()| report)
+    }
+
+    async fn compare_and_apply(&mut self) -> io::Result<FileUpdate> {
         let mut archive = self.open_archive()?;
         let edited_earlier = self.find_earlier_edits()?;
         self.make_room(0);
@@ -129,12 +134,14 @@ impl<'a, F: Fn(Vec<Child>) -> S, S: Stream<Item = io::Result<Blob>> + Unpin> Upd
             }
             let stamped = entries.iter().map(|entry| (entry.clone(), plan.stamps.get(&entry.start).copied()));
             self.save(Index::new(self.file.chunks.clone(), stamped, self.index.written_at(&extra)))?;
+            // Only now, because after a failed update a copy may be the last version that has all its bytes.
+            report.shortage = self.hidden.leave_reserve(self.index.folder_bytes(), moved_to.as_deref());
             report.moved_to = moved_to.filter(|dir| dir.exists()).map(|dir| dir.display().to_string());
         }
         report.fetched_bytes = self.fetched_bytes;
         report.extra = report::labels(&self.target, &extra);
         report.edited_earlier = edited_earlier;
-        self.hidden.close(self.options.is_dry_run).map(|()| report)
+        Ok(report)
     }
 
     /// The edits that interrupted updates have moved, by their paths in the hidden folder.

@@ -30,6 +30,7 @@ pub use replacement::{
 pub use sync_files::sync_files;
 
 use crate::User;
+use chinwag_base::limits::DISK_RESERVE_BYTES_MAX;
 use std::ffi::OsStr;
 use std::fs::{File, Metadata, TryLockError};
 use std::io::{self, Write as _};
@@ -199,6 +200,13 @@ pub struct DiskSpace {
     pub free_bytes: u64,
     /// The used and the free bytes.
     pub total_bytes: u64,
+}
+
+impl DiskSpace {
+    /// The free bytes below which a daemon stores no more blobs on this disk.
+    pub fn reserve_bytes(self) -> u64 {
+        DISK_RESERVE_BYTES_MAX.min(self.total_bytes / 4)
+    }
 }
 
 /// The size of the file system of `dir`.

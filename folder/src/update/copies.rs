@@ -2,8 +2,8 @@
 //!
 //! Each path's newest copy stays for a week, because it may be the last one after a mistaken put. Older
 //! copies together take at most the largest size that the folder has had in that week, so a failed dump that
-//! makes the folder tiny doesn't delete the good one. Both give way if an update needs their room. An edit is
-//! in no list, and always stays.
+//! makes the folder tiny doesn't delete the good one. Both give way if an update needs their room, or the
+//! disk has too little left for a daemon's chunks. An edit is in no list, and always stays.
 
 use crate::target::Target;
 use chinwag_base::BlobHash;
@@ -98,8 +98,15 @@ impl Copies {
         self.lists.iter_mut().filter(|list| !list.is_saved).try_for_each(CopyList::save)
     }
 
-    /// Deletes the copies that have expired, and then others until `missing_bytes` are freed.
-    pub(super) fn clean(&mut self, folder_bytes: u64, missing_bytes: u64) {
+    /// The room that all copies take.
+    pub(super) fn bytes(&self) -> u64 {
+        self.lists.iter().flat_map(|list| &list.copies).map(|copy| copy.bytes).sum()
+    }
+
+    /// Deletes the copies that have expired, and then others until `missing_bytes` are freed. Returns the
+    /// number of deleted files.
+    pub(super) fn clean(&mut self, folder_bytes: u64, missing_bytes: u64) -> u64 {
+        let mut count = 0;
         let chosen = choose(&self.lists, folder_bytes, missing_bytes);
         let mut deleted = vec![BTreeSet::new(); self.lists.len()];
         for (number, path) in chosen {
@@ -111,7 +118,7 @@ impl Copies {
                 continue;
             }
             // Copies that this user may not delete must not fail the update.
-            list.delete(&deleted);
+            count += list.delete(&deleted);
             if list.copies.is_empty() {
                 list.remove();
             } else {
@@ -119,6 +126,7 @@ impl Copies {
                 self.lists.push(list);
             }
         }
+        count
     }
 }
 
@@ -148,11 +156,9 @@ fn choose(lists: &[CopyList], folder_bytes: u64, missing_bytes: u64) -> BTreeSet
         ranked.push((older_bytes <= largest_bytes, false, Reverse(number), &copy.path, copy.bytes));
     }
     ranked.sort();
-    // No copy is given up for an update that would fail all the same.
-    let can_help = missing_bytes <= ranked.iter().map(|(.., bytes)| bytes).sum();
     let mut freed_bytes = 0;
     ranked.retain(|(may_stay, .., bytes)| {
-        let is_deleted = !may_stay || can_help && freed_bytes < missing_bytes;
+        let is_deleted = !may_stay || freed_bytes < missing_bytes;
         freed_bytes += bytes;
         is_deleted
     });
@@ -194,16 +200,19 @@ impl CopyList {
         self.at.elapsed().is_ok_and(|age| age > Duration::from_millis(REMOVED_FILE_TTL_MS))
     }
 
-    fn delete(&mut self, paths: &BTreeSet<PathBuf>) {
-        let Ok(moved) = Target::open(&self.dir) else { return };
+    /// Takes `paths` off the list, and returns the number of files that it has deleted.
+    fn delete(&mut self, paths: &BTreeSet<PathBuf>) -> u64 {
+        let Ok(moved) = Target::open(&self.dir) else { return 0 };
+        let mut count = 0;
         for copy in self.copies.extract_if(.., |copy| paths.contains(&copy.path)) {
             // A program may have written to a file after its move.
             if moved.hash(&copy.path) == Some(copy.hash) {
-                let _ = moved
-                    .make_writable(&copy.path.with_file_name(""))
-                    .and_then(|()| moved.remove(&copy.path));
+                let parent = copy.path.with_file_name("");
+                let removed = moved.make_writable(&parent).and_then(|()| moved.remove(&copy.path));
+                count += u64::from(removed.is_ok());
             }
         }
+        count
     }
 
     /// Removes the list's file, and the directories that have no edit.
@@ -267,7 +276,8 @@ mod tests {
     }
 
     #[test]
-    fn the_newest_copies_give_way_last_and_only_if_that_helps() {
-        assert_eq!([20, 21, 41].map(|bytes| deleted(20, bytes)), ["log1 log2", "log1 log2 photo2", ""]);
+    fn the_newest_copies_give_way_last() {
+        let expected = ["log2", "log1 log2", "log1 log2 photo2", "log0 log1 log2 photo2"];
+        assert_eq!([1, 20, 21, 41].map(|bytes| deleted(20, bytes)), expected);
     }
 }

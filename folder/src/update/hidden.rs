@@ -17,17 +17,21 @@ use super::report::split_edits;
 use crate::source::at;
 use crate::target::Target;
 use cap_std::fs::Metadata;
+use chinwag_api::{DiskShortage, human};
 use chinwag_base::BlobHash;
 use chinwag_os::User;
-use chinwag_os::fs::{self as os, Access, ChangeClock};
+use chinwag_os::fs::{self as os, Access, ChangeClock, DiskSpace};
 use std::collections::BTreeSet;
 use std::fs::{self, File, TryLockError};
-use std::io;
+use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 
 const INSIDE: &str = ".chinwag.replaced";
 const INDEX: &str = "index";
 const WORK: &str = "work";
+/// Copies leave this many times a daemon's reserve free. With one reserve the daemon would have no room for
+/// the next version's chunks.
+const FREE_RESERVES: u64 = 2;
 
 /// Whether a get has written `target`.
 pub fn was_fetched(target: &Path) -> bool {
@@ -51,6 +55,8 @@ pub(super) struct HiddenFolder {
     lock: File,
     is_new: bool,
     copies: Copies,
+    /// The number of copies that this update has deleted before their time.
+    deleted_for_room: u64,
 }
 
 impl HiddenFolder {
@@ -70,7 +76,7 @@ impl HiddenFolder {
         if matches!(os::try_lock(&lock), Err(TryLockError::WouldBlock)) {
             return Err(io::Error::other("another process is updating it"));
         }
-        Ok(HiddenFolder { copies: Copies::read(&path)?, path, lock, is_new })
+        Ok(HiddenFolder { copies: Copies::read(&path)?, path, lock, is_new, deleted_for_room: 0 })
     }
 
     pub(super) fn path(&self) -> &Path {
@@ -111,9 +117,54 @@ impl HiddenFolder {
 
     /// Deletes the copies that have expired, and others until the disk has room for `needed_bytes`.
     pub(super) fn make_room(&mut self, folder_bytes: u64, needed_bytes: u64) {
+        self.copies.clean(folder_bytes, 0);
+        let missing_bytes = self.disk().map_or(0, |disk| needed_bytes.saturating_sub(disk.free_bytes));
+        // No copy is given up for an update that would fail all the same.
+        if (1..=self.copies.bytes()).contains(&missing_bytes) {
+            self.deleted_for_room += self.copies.clean(folder_bytes, missing_bytes);
+        }
+    }
+
+    /// Deletes copies until the disk has room for the chunks of a daemon, which may use the same disk.
+    /// Describes the folder if this update has found the disk short of room. `moved_to` has its own copies.
+    pub(super) fn leave_reserve(
+        &mut self,
+        folder_bytes: u64,
+        moved_to: Option<&Path>,
+    ) -> Option<DiskShortage> {
+        self.copies.clean(folder_bytes, 0);
+        let missing =
+            |disk: DiskSpace| (FREE_RESERVES * disk.reserve_bytes()).saturating_sub(disk.free_bytes);
+        let missing_bytes = self.disk().map_or(0, missing);
+        if missing_bytes > 0 {
+            self.deleted_for_room += self.copies.clean(folder_bytes, missing_bytes);
+        }
+        let has_moved_files =
+            || self.path.read_dir().into_iter().flatten().flatten().any(|it| it.path().is_dir());
+        let is_short = self.deleted_for_room > 0 || missing_bytes > 0 && has_moved_files();
+        is_short.then(|| DiskShortage {
+            hidden_folder: self.path.display().to_string(),
+            hidden_bytes: tree_bytes(&self.path),
+            deleted_files: self.deleted_for_room,
+            kept_files: moved_to.map_or(0, |dir| self.copies.in_dir(dir).len() as u64),
+        })
+    }
+
+    /// Adds this folder and its size to the error of a full disk, because a file manager doesn't show it.
+    pub(super) fn explain(&self, error: io::Error) -> io::Error {
+        if !matches!(error.kind(), ErrorKind::StorageFull | ErrorKind::QuotaExceeded) {
+            return error;
+        }
+        let size = human::size(tree_bytes(&self.path));
+        io::Error::new(
+            error.kind(),
+            format!("{error}; the hidden folder {} takes {size}", self.path.display()),
+        )
+    }
+
+    fn disk(&self) -> Option<DiskSpace> {
         // Some network file systems report no size at all.
-        let disk = os::disk_space(&self.path).ok().filter(|disk| disk.total_bytes > 0);
-        self.copies.clean(folder_bytes, disk.map_or(0, |disk| needed_bytes.saturating_sub(disk.free_bytes)));
+        os::disk_space(&self.path).ok().filter(|disk| disk.total_bytes > 0)
     }
 
     /// Makes all changes here and in the target durable.
@@ -162,4 +213,20 @@ impl HiddenFolder {
         drop(lock);
         if is_new && is_dry_run { os::remove_tree(&path) } else { Ok(()) }
     }
+}
+
+/// The size of the files below `dir` that can be listed.
+fn tree_bytes(dir: &Path) -> u64 {
+    let mut bytes = 0;
+    let mut waiting = vec![dir.to_owned()];
+    while let Some(dir) = waiting.pop() {
+        for entry in dir.read_dir().into_iter().flatten().flatten() {
+            match entry.metadata() {
+                Ok(about) if about.is_dir() => waiting.push(entry.path()),
+                Ok(about) => bytes += about.len(),
+                Err(_) => {}
+            }
+        }
+    }
+    bytes
 }

@@ -1,7 +1,7 @@
 //! How much of the disk blobs may take.
 
 use super::BlobFiles;
-use chinwag_base::limits::{BLOB_STORE_BYTES_DEFAULT, DISK_RESERVE_BYTES_MAX};
+use chinwag_base::limits::BLOB_STORE_BYTES_DEFAULT;
 use chinwag_os::fs::{DiskSpace, disk_space};
 use std::path::Path;
 
@@ -24,8 +24,7 @@ fn measure(files: &BlobFiles) -> Option<DiskSpace> {
 }
 
 fn above_reserve(disk: DiskSpace) -> i64 {
-    let reserve = DISK_RESERVE_BYTES_MAX.min(disk.total_bytes / 4);
-    i64::try_from(disk.free_bytes).unwrap_or(i64::MAX) - reserve as i64
+    i64::try_from(disk.free_bytes).unwrap_or(i64::MAX) - disk.reserve_bytes() as i64
 }
 
 #[cfg(test)]

@@ -80,6 +80,57 @@ async fn a_small_disk_at_the_target_follows_a_growing_file_and_keeps_an_edit() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
+async fn hidden_copies_of_dated_dumps_leave_room_for_the_chunks_of_the_overlay() {
+    let env = TestEnv::new();
+    let Some(_disk) = Disk::mount(&env.data_dir("bob"), "48m") else { return };
+    let [mut ada, _bob] = env.overlay(["ada", "bob"]).await;
+    write(&env, "bob/in/dumps/notes", "an edit");
+    let update = "-n bob file get dumps -o bob/in --update --delete";
+    let mut report = String::new();
+    for day in 10..32 {
+        let _ = fs::remove_dir_all(env.path().join("dumps"));
+        write(&env, &format!("dumps/{day}"), random_bytes(2 << 20, day));
+        env.run("-n ada file put dumps").await.exits(0);
+        report = env.run(update).await.exits(0).err;
+    }
+    assert!(report.contains("from bob/in/.dumps.replaced, which now takes"), "{report}");
+    let kept = "cd bob/in/.dumps.replaced; ls */dumps/notes */dumps/30; test ! -e */dumps/10";
+    shell(&env, kept).await.exits(0);
+    write(&env, "letter", random_bytes(200_000, 1));
+    shell(&env, "chinwag -n ada file put letter; chinwag -n ada wait").await.exits(0);
+    ada.kill_9();
+    shell(&env, "mkdir out; chinwag -n bob file get dumps letter -o out; diff -r dumps out/dumps")
+        .await
+        .exits(0);
+}
+
+#[tokio::test]
+async fn an_update_on_a_disk_that_is_short_of_room_names_the_hidden_folder_and_promises_no_copy() {
+    let env = TestEnv::new();
+    let Some(_disk) = Disk::mount(&env.path().join("out"), "8m") else { return };
+    let _ada = follow(&env, "echo 1 | tee app/edited >app/plain").await;
+    write(&env, "out/app/edited", random_bytes(1 << 20, 1));
+    let change = |text| format!("echo {text} | tee app/edited >app/plain; chinwag file put app; {UPDATE}");
+    shell(&env, &change(2)).await.exits(0).assert_stderr("The unedited file is in");
+
+    // An update that can't succeed gives up no copy.
+    write(&env, "out/filler", vec![0; 4 << 20]);
+    write(&env, "app/film", random_bytes(2 << 20, 2));
+    shell(&env, &change(3))
+        .await
+        .exits(4)
+        .assert_stderr("; the hidden folder out/.app.replaced takes 3.0 MiB");
+    shell(&env, "grep -x 1 out/.app.replaced/*/app/plain; rm app/film").await.exits(0);
+
+    let report = shell(&env, &change(4)).await.exits(0);
+    assert!(!report.err.contains("for up to a week"), "{report:?}");
+    report.assert_stderr("has deleted 3 unedited files from out/.app.replaced, which now takes 1.0 MiB");
+    let repeated = shell(&env, UPDATE).await.exits(0);
+    repeated.assert_stderr("! the disk is short of room, and out/.app.replaced takes 1.0 MiB");
+}
+
+#[tokio::test]
 async fn a_folder_is_updated_although_its_parent_is_not_writable() {
     let unprivileged = "setpriv --bounding-set=-all --inh-caps=-all";
     if !can_run(&format!("{unprivileged} true")) {

@@ -5,7 +5,7 @@ use crate::render::output::{Output, Tone};
 use crate::render::text;
 use chinwag_api::file::CHUNK_TIMEOUT_MS;
 use chinwag_api::file::manifest::Child;
-use chinwag_api::{BlobHash, Client, Failure, FileUpdate, Pattern};
+use chinwag_api::{BlobHash, Client, DiskShortage, Failure, FileUpdate, Pattern, human};
 use chinwag_base::key::printable;
 use chinwag_base::{Blob, FileAttributes};
 use chinwag_folder::{StoredFile, Update, UpdateOptions};
@@ -21,10 +21,10 @@ const CONCURRENT_CHUNKS: usize = 4;
 pub(super) struct UpdateArgs {
     /// Change a copy that exists, and fetch only what differs
     ///
-    /// Files that the folder lacks stay. Each replaced file is moved to the hidden folder .NAME.replaced, and
-    /// deleted within a week unless it may be a local edit. --output is then a directory that gets NAME, or a
-    /// path that ends with NAME. Existing files get only those changes of permissions that the sender
-    /// has made.
+    /// Files that the folder lacks stay. Each replaced file is moved to the hidden folder .NAME.replaced.
+    /// Unless it may be a local edit, it is deleted within a week, or at once if the disk is short of room.
+    /// With this flag, --output is a directory that gets NAME, or a path that ends with NAME. Existing files
+    /// get only those changes of permissions that the sender has made.
     #[arg(long, conflicts_with = "raw")]
     update: bool,
     /// With --update, move the files that the folder lacks to the hidden folder too
@@ -130,13 +130,29 @@ impl UpdateArgs {
         }
         let kind = if changes.removed.is_empty() { "replaced" } else { "old" };
         let kind = if changes.edited.is_empty() { kind } else { "unedited" };
-        match (
-            moved_to,
-            (changes.replaced.len() + changes.removed.len()).saturating_sub(changes.edited.len()),
-        ) {
-            (None, _) | (_, 0) => Ok(()),
-            (Some(dir), 1) => out.note(&format!("The {kind} file is in {dir} for up to a week")),
-            (Some(dir), _) => out.note(&format!("The {kind} files are in {dir} for up to a week")),
+        let unedited =
+            (changes.replaced.len() + changes.removed.len()).saturating_sub(changes.edited.len()) as u64;
+        let kept = changes.shortage.as_ref().map_or(unedited, |shortage| shortage.kept_files);
+        if let Some(dir) = moved_to.filter(|_| kept > 0) {
+            let which = if kept == unedited { "The".to_owned() } else { text::thousands(kept) };
+            let files_are = if kept == 1 { "file is" } else { "files are" };
+            out.note(&format!("{which} {kind} {files_are} in {dir} for up to a week"))?;
         }
+        match &changes.shortage {
+            Some(shortage) => out.note(&format!("{sign} {}", describe_shortage(shortage))),
+            None => Ok(()),
+        }
+    }
+}
+
+fn describe_shortage(shortage: &DiskShortage) -> String {
+    let hidden = printable(&shortage.hidden_folder);
+    let size = human::size(shortage.hidden_bytes);
+    match shortage.deleted_files {
+        0 => format!("the disk is short of room, and {hidden} takes {size}"),
+        count => format!(
+            "the disk was short of room, so the update has deleted {} from {hidden}, which now takes {size}",
+            text::count(count, "unedited file")
+        ),
     }
 }
