@@ -1,6 +1,7 @@
 //! Several DHT nodes in virtual time.
 
 mod departures;
+mod disks;
 mod expiry;
 mod handoff;
 mod handoff_check;

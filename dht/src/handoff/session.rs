@@ -322,6 +322,7 @@ impl Session {
     fn send_record(&mut self, cx: &mut Context, store: &Store, id: Id, mut record: Record) {
         let Some((entry, digest)) = store.shown(&id) else { return };
         record.ttl_ms = entry.retention.left_ms(cx.uptime());
+        record.pins.clone_from(&entry.pins);
         self.send_put(cx, (id, digest), record);
     }
 

@@ -475,11 +475,22 @@ impl Store {
         self.pin_index.insert(id, &entry);
         let shown = if is_hidden {
             entry.to_tombstone(self.uptime).map(Arc::new)
+        } else if self.pin_index.is_removed(&entry) {
+            None
         } else {
-            Some(entry.clone()).filter(|entry| !self.pin_index.is_removed(entry))
+            Some(self.with_kept_pins(&entry))
         };
         let shown = shown.map(|shown| (shown.clone(), shown.digest()));
         self.rows.insert(id, Row { entry, is_hidden, shown });
+    }
+
+    /// The entry with the pins that collection leaves on it, if that leaves any.
+    fn with_kept_pins(&self, entry: &Arc<IndexEntry>) -> Arc<IndexEntry> {
+        let pins = self.pin_index.kept_pins(entry);
+        if pins.is_empty() || pins == entry.pins {
+            return entry.clone();
+        }
+        Arc::new(IndexEntry { pins, ..IndexEntry::clone(entry) })
     }
 
     fn remove(&mut self, id: &Id) -> Option<Arc<IndexEntry>> {

@@ -9,16 +9,16 @@ use crate::{
 use chinwag_base::limits::BLOB_PINS_MAX;
 use chinwag_crdt::{Clock, Dot};
 
-fn pin(counter: u64) -> Dot {
+pub(super) fn pin(counter: u64) -> Dot {
     Dot::new(replica(1), counter)
 }
 
-fn key_of(text: &str) -> RecordKey {
+pub(super) fn key_of(text: &str) -> RecordKey {
     RecordKey::Blob(Blob::from(text.as_bytes()).hash())
 }
 
 /// Returns whether the put has succeeded.
-fn put_chunk(world: &mut World, text: &str, counter: u64) -> bool {
+pub(super) fn put_chunk(world: &mut World, text: &str, counter: u64) -> bool {
     let put = RecordOp::PutChunk {
         bytes: text.as_bytes().into(),
         pin: pin(counter),
@@ -30,19 +30,22 @@ fn put_chunk(world: &mut World, text: &str, counter: u64) -> bool {
     is_stored
 }
 
-/// Gives all running nodes a replica that covers the pins up to `covered`,
-/// and has values for those in `present`.
-fn set_pins(world: &mut World, covered: u64, present: &[(u64, PinState)]) {
+/// The states of a replica that covers the pins up to `covered`, and has values for those in `present`.
+pub(super) fn states(covered: u64, present: &[(u64, PinState)]) -> Input {
     let present = present.iter().map(|(counter, state)| (pin(*counter), *state)).collect();
-    let states = PinStates::new(Clock::up_to(pin(covered)), present);
+    Input::Pins(PinStates::new(Clock::up_to(pin(covered)), present))
+}
+
+/// Gives these [`states`] to all running nodes.
+pub(super) fn set_pins(world: &mut World, covered: u64, present: &[(u64, PinState)]) {
     for n in world.running_nodes() {
-        world.handle(usize::from(n) - 1, Input::Pins(states.clone()));
+        world.handle(usize::from(n) - 1, states(covered, present));
     }
     world.run(ms(3_000));
 }
 
 /// The counters of the pins on the disk of node `n`; `None` if the disk lacks the blob.
-fn stored_pins(world: &mut World, n: u8, text: &str) -> Option<Vec<u64>> {
+pub(super) fn stored_pins(world: &mut World, n: u8, text: &str) -> Option<Vec<u64>> {
     let entry = world.disk(n).index.get(&key_of(text).id())?;
     Some(entry.pins.iter().map(|pin| pin.counter).collect())
 }

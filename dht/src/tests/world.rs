@@ -151,6 +151,13 @@ impl World {
         self.handle(host(n), Input::DiskSpace { usable_bytes });
     }
 
+    /// Changes the state of the disk of the blobs, and reports it to the node.
+    pub(super) fn set_blob_disk(&mut self, n: u8, state: crate::BlobDisk) {
+        self.disk(n).full = state != crate::BlobDisk::Working;
+        self.disk(n).unreadable = state == crate::BlobDisk::Absent;
+        self.handle(host(n), Input::BlobDisk(state));
+    }
+
     /// The running nodes, by distance from the key.
     pub(super) fn ranking(&self, key: &RecordKey) -> Vec<u8> {
         let mut nodes = self.running_nodes();

@@ -1,12 +1,14 @@
 //! Collection: a store drops released pins, deletes a blob with its last pin, and deletes the blobs of
 //! removed files when it needs their space. `pins.rs` has the rule.
 //!
-//! A row with a staged change is left alone, because that change may add a pin.
+//! A row changes in two steps. First other owners see it as collection will leave it, which needs no disk. So
+//! a member with a read-only disk offers no purged chunk, although it can't delete it. Then the row is
+//! written or deleted, unless a change of it is staged, because that change may add a pin.
 
 use super::{DigestChange, PutError, Store};
 use crate::distance::Id;
 use crate::index_entry::IndexEntry;
-use crate::pins::{CollectionMode, PinState, PinStates, Pins};
+use crate::pins::{CollectionMode, PinState, PinStates};
 use crate::record::RecordKey;
 use crate::space::BlobDisk;
 use chinwag_base::BlobHash;
@@ -48,7 +50,7 @@ impl Store {
     /// Whether the pins' states are yet to be applied to some blobs, which may free room.
     pub fn is_collecting(&self) -> bool {
         let awaits_lists = self.collection_mode() == CollectionMode::Paused && self.has_unheld_blobs();
-        self.blob_disk == BlobDisk::Working && (awaits_lists || self.pin_index.due().next().is_some())
+        self.blob_disk == BlobDisk::Working && (awaits_lists || self.pin_index.has_work())
     }
 
     pub(in crate::owner) fn add_listed(&mut self, pin: Dot, blobs: &[BlobHash]) {
@@ -67,7 +69,8 @@ impl Store {
 
     /// Whether any blob may lack a held pin, so that the lists of the named files are needed.
     pub fn has_unheld_blobs(&self) -> bool {
-        self.pin_index.due().chain(self.pin_index.removed()).chain(self.pin_index.deferred()).next().is_some()
+        self.pin_index.has_work()
+            || self.pin_index.removed().chain(self.pin_index.deferred()).next().is_some()
     }
 
     /// Whether blobs of removed files make room as soon as the manifests are read.
@@ -94,28 +97,22 @@ impl Store {
 
     /// Whether [`Store::collect`] would change anything.
     pub(in crate::owner) fn has_blobs_to_collect(&self) -> bool {
-        self.due_rows().next().is_some() || self.lacks_room(0) && self.reclaimable_rows().next().is_some()
+        self.pin_index.outdated().chain(self.due_rows()).next().is_some()
+            || self.lacks_room(0) && self.reclaimable_rows().next().is_some()
     }
 
     /// Applies the pins' states to some of the rows that they affect.
     pub(in crate::owner) fn collect(&mut self) -> Collection {
         let mut step = Collection::default();
+        for id in self.pin_index.outdated().take(SCAN_RECORDS_MAX).collect::<Vec<_>>() {
+            step.changed.push(self.reinsert(id));
+        }
         for id in self.due_rows().collect::<Vec<_>>() {
             let Some(entry) = self.rows.get(&id).map(|row| row.entry.clone()) else { continue };
-            let kept = self.pin_index.at_least(PinState::Removed, &entry);
-            let pins: Pins = self
-                .pin_index
-                .missing_pin(&entry)
-                .into_iter()
-                .chain(kept.iter())
-                .take(BLOB_PINS_MAX)
-                .collect();
+            let pins = self.pin_index.kept_pins(&entry);
             let is_deferred = pins.is_empty() && self.collection_mode() != CollectionMode::All;
             if pins == entry.pins || is_deferred {
-                step.changed.push(self.track_digest(id, |store| {
-                    store.remove(&id);
-                    store.insert(id, entry, false);
-                }));
+                step.changed.push(self.reinsert(id));
                 if is_deferred {
                     self.pin_index.defer(id);
                 }
@@ -159,6 +156,16 @@ impl Store {
     /// Size of the blobs that are being deleted to make room.
     pub(super) fn reclaimed_bytes(&self) -> usize {
         self.reclaimed.values().sum()
+    }
+
+    /// Applies the pins' states to a row in memory.
+    fn reinsert(&mut self, id: Id) -> DigestChange {
+        self.track_digest(id, |store| {
+            // A row with a pin doesn't expire, so it isn't hidden.
+            if let Some(entry) = store.remove(&id) {
+                store.insert(id, entry, false);
+            }
+        })
     }
 
     fn reclaim(&mut self, bytes: usize) -> Vec<Id> {

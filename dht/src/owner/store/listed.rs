@@ -31,6 +31,10 @@ impl ListedBlobs {
         self.blobs.insert((prefix(id), self.pins.get(&pin).cloned()));
     }
 
+    pub(super) fn pins(&self) -> impl Iterator<Item = Dot> + '_ {
+        self.pins.iter().map(|pin| **pin)
+    }
+
     /// The pin of one of the files that list this blob.
     pub(super) fn pin_of(&self, id: &Id) -> Option<Dot> {
         let (found, pin) = self.blobs.range((prefix(id), None)..).next()?;

@@ -4,6 +4,7 @@ use super::listed::ListedBlobs;
 use crate::distance::Id;
 use crate::index_entry::IndexEntry;
 use crate::pins::{CollectionMode, PinState, PinStates, Pins};
+use chinwag_base::limits::BLOB_PINS_MAX;
 use chinwag_crdt::Dot;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,7 +12,9 @@ use std::collections::{BTreeMap, BTreeSet};
 pub(super) struct PinIndex {
     states: PinStates,
     rows: BTreeMap<Dot, BTreeSet<Id>>,
-    /// Rows with a released pin, or with a pin whose state has changed since the row was inserted.
+    /// Rows whose [`PinIndex::kept_pins`] or their states may have changed since the row was inserted.
+    outdated: BTreeSet<Id>,
+    /// Rows whose pins weren't their kept pins when they were inserted, so that the disk must change.
     due: BTreeSet<Id>,
     /// Rows that only removed files needed when they were inserted.
     removed: BTreeSet<Id>,
@@ -31,8 +34,12 @@ impl PinIndex {
     pub(super) fn set_states(&mut self, states: PinStates) {
         for (pin, ids) in &self.rows {
             if states.of(*pin) != self.states.of(*pin) {
-                self.due.extend(ids);
+                self.outdated.extend(ids);
             }
+        }
+        // A row is indexed by a listed pin only once that pin is on the disk.
+        if self.listed.pins().any(|pin| states.of(pin) != self.states.of(pin)) {
+            self.outdated.extend(&self.due);
         }
         self.listed.retain(|pin| states.of(pin) == PinState::Held);
         self.states = states;
@@ -55,13 +62,24 @@ impl PinIndex {
             self.listed.insert(&id, pin);
         }
         if entry.is_some_and(|entry| self.missing_pin(entry).is_some()) {
-            self.deferred.remove(&id);
-            self.due.insert(id);
+            self.outdated.insert(id);
         }
     }
 
+    /// The pins that collection leaves on the entry: its own unless they are released, and a missing one.
+    pub(super) fn kept_pins(&self, entry: &IndexEntry) -> Pins {
+        let own = entry.pins.iter().filter(|pin| self.states.of(*pin) != PinState::Released);
+        self.missing_pin(entry).into_iter().chain(own).take(BLOB_PINS_MAX).collect()
+    }
+
+    /// The strongest state among the entry's kept pins.
+    pub(super) fn state_of(&self, entry: &IndexEntry) -> PinState {
+        let pins = entry.pins.iter().chain(self.missing_pin(entry));
+        pins.map(|pin| self.states.of(pin)).max().unwrap_or(PinState::Released)
+    }
+
     /// The pin of a named file that lists this blob, if none of the blob's own pins is held.
-    pub(super) fn missing_pin(&self, entry: &IndexEntry) -> Option<Dot> {
+    fn missing_pin(&self, entry: &IndexEntry) -> Option<Dot> {
         let is_unheld =
             !entry.pins.is_empty() && entry.pins.iter().all(|pin| self.states.of(pin) < PinState::Held);
         is_unheld.then(|| self.listed.pin_of(&entry.key.id()))?
@@ -79,11 +97,10 @@ impl PinIndex {
     pub(super) fn insert(&mut self, id: Id, entry: &IndexEntry) {
         for pin in entry.pins.iter() {
             self.rows.entry(pin).or_default().insert(id);
-            if self.states.of(pin) == PinState::Released {
-                self.due.insert(id);
-            }
         }
-        self.due.extend(self.missing_pin(entry).map(|_| id));
+        if self.kept_pins(entry) != entry.pins {
+            self.due.insert(id);
+        }
         if self.is_reclaimable(entry) && self.removed.insert(id) {
             self.removed_bytes += entry.blob_bytes();
         }
@@ -98,6 +115,7 @@ impl PinIndex {
             }
         }
         self.deferred.remove(&id);
+        self.outdated.remove(&id);
         self.due.remove(&id);
         if self.removed.remove(&id) {
             self.removed_bytes -= entry.blob_bytes();
@@ -110,14 +128,12 @@ impl PinIndex {
 
     /// Whether the entry is a blob that no named file, no upload and no put without a pin needs.
     pub(super) fn is_removed(&self, entry: &IndexEntry) -> bool {
-        entry.is_kept_by_pins_only() && entry.pins.iter().all(|pin| self.states.of(pin) < PinState::Held)
+        entry.is_kept_by_pins_only() && self.state_of(entry) < PinState::Held
     }
 
     /// Whether the entry is a blob that may be deleted to make room.
     pub(super) fn is_reclaimable(&self, entry: &IndexEntry) -> bool {
-        self.is_removed(entry)
-            && self.at_least(PinState::Nameless, entry).is_empty()
-            && self.missing_pin(entry).is_none()
+        entry.is_kept_by_pins_only() && self.state_of(entry) <= PinState::Removed
     }
 
     pub(super) fn pins(&self) -> impl Iterator<Item = Dot> + '_ {
@@ -133,6 +149,15 @@ impl PinIndex {
     /// The entry's pins whose state is `weakest` or stronger.
     pub(super) fn at_least(&self, weakest: PinState, entry: &IndexEntry) -> Pins {
         entry.pins.iter().filter(|pin| self.states.of(*pin) >= weakest).collect()
+    }
+
+    pub(super) fn outdated(&self) -> impl Iterator<Item = Id> + '_ {
+        self.outdated.iter().copied()
+    }
+
+    /// Whether the pins' states are yet to be applied to some rows.
+    pub(super) fn has_work(&self) -> bool {
+        !self.outdated.is_empty() || !self.due.is_empty()
     }
 
     pub(super) fn due(&self) -> impl Iterator<Item = Id> + '_ {
