@@ -167,7 +167,7 @@ pub enum PinState {
 /// Which blobs an owner may delete for lack of a held pin.
 ///
 /// A release arrives with the keys, and the pin that replaces it only with a handoff. So the owner first
-/// needs the [list](crate::Input::Listed) of each named file's blobs.
+/// needs the [list](crate::Input::Listed) of the blobs of each named or removed file.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub enum CollectionMode {
     /// None, because manifests are yet to be read.

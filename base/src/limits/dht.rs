@@ -52,8 +52,8 @@ pub const LISTED_CHUNKS_MAX: usize = 4 * 1024 * 1024;
 /// Files that share one blob. Each adds a pin of about 50 bytes, which travels in one frame with the blob.
 pub const BLOB_PINS_MAX: usize = 1_024;
 
-/// Blobs of named files that an owner remembers although it doesn't store them. They take about 30 bytes
-/// each, and any member can put manifests that list more.
+/// Blobs of files that an owner remembers although it doesn't store them. They take about 30 bytes each, and
+/// any member can put manifests that list more. Those of named files displace those of removed ones.
 pub const LISTED_BLOBS_MAX: usize = 1_000_000;
 /// Records on one owner, whose index is in memory. Blobs may take seven eighths of this and of the next
 /// limit, which is enough for more than 300 GiB of files.

@@ -336,3 +336,17 @@ fn damage_that_is_found_at_any_moment_of_a_pin_is_repaired() {
         assert_eq!(stored_pins(&mut world, 2, "a"), Some(vec![1, 2]), "after {delay_ms} ms");
     }
 }
+
+#[test]
+fn a_released_chunk_gets_the_strongest_pin_of_the_files_that_list_it() {
+    for (second, kept) in [(PinState::Held, 2), (PinState::Released, 3)] {
+        let mut world = World::with_nodes(1);
+        assert!(put_chunk(&mut world, "shared", 1));
+        world.handle(0, states(3, &[(2, second), (3, PinState::Removed)]));
+        for counter in [2, 3] {
+            world.handle(0, Input::Listed { pin: pin(counter), blobs: vec![Blob::from(*b"shared").hash()] });
+        }
+        world.run(ms(1_000));
+        assert_eq!(stored_pins(&mut world, 1, "shared"), Some(vec![kept]));
+    }
+}

@@ -1,14 +1,17 @@
-//! Reads the manifests of the named files before an owner collects a chunk.
+//! Reads the manifests of the named and removed versions before an owner collects a chunk.
 //!
 //! A put releases an old version's pin by a write, and pins the same chunks again by messages to their
-//! owners. An owner that was away gets the write first, and would delete chunks that the new version has. So
-//! once an owner has a blob without a held pin, it fetches each named version's manifests, once in a process,
-//! and passes their lists to the DHT. [`CollectionMode`] says what it may delete meanwhile.
+//! owners. An owner that was away gets the write first, and would delete chunks that a later version has. So
+//! once an owner has a blob without a held pin, it fetches each version's manifests, once in a process, and
+//! passes their lists to the DHT. [`CollectionMode`] says what it may delete meanwhile.
+//!
+//! The manifest of a removed version isn't handed off, so it may be unreachable for the whole week. It
+//! therefore delays a collection only by one attempt.
 
 use chinwag_base::{BlobHash, Core, Moment, RequestId};
 use chinwag_crdt::Dot;
 use chinwag_dht::{
-    AttemptStatus, CollectionMode, Content, Dht, Input, Outcome, Record, RecordKey, RecordOp, Reply,
+    AttemptStatus, CollectionMode, Content, Dht, Input, Outcome, Record, RecordKey, RecordOp, Reply, Store,
 };
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -28,13 +31,23 @@ pub enum Children {
 /// Decodes a manifest; `None` if it is invalid. The format belongs to the API.
 pub type ManifestDecoder = fn(&[u8]) -> Option<Children>;
 
+/// A version that has its name, or can be restored.
+#[derive(Debug)]
+pub(super) struct Version {
+    /// The top manifest.
+    pub(super) hash: BlobHash,
+    pub(super) is_named: bool,
+}
+
 /// A manifest, after the pin of its version.
 type ManifestId = (Dot, BlobHash);
 
 #[derive(Debug)]
 pub(crate) struct Manifests {
     decode: ManifestDecoder,
-    /// The manifests of the named versions, as far as they are known.
+    /// The versions, by pin.
+    versions: BTreeMap<Dot, Version>,
+    /// The manifests of the versions, as far as they are known.
     known: BTreeSet<ManifestId>,
     /// Those to request next.
     queued: BTreeSet<ManifestId>,
@@ -54,6 +67,7 @@ impl Manifests {
     pub(super) fn new(decode: ManifestDecoder) -> Self {
         Manifests {
             decode,
+            versions: BTreeMap::new(),
             known: BTreeSet::new(),
             queued: BTreeSet::new(),
             requested: None,
@@ -64,25 +78,38 @@ impl Manifests {
         }
     }
 
-    /// Replaces the named versions by these pins and top manifests.
-    pub(super) fn set_named(&mut self, named: &BTreeMap<Dot, BlobHash>) {
+    pub(super) fn set_versions(&mut self, versions: BTreeMap<Dot, Version>) {
         for manifests in [&mut self.known, &mut self.queued, &mut self.unreachable] {
-            manifests.retain(|(pin, _)| named.contains_key(pin));
+            manifests.retain(|(pin, _)| versions.contains_key(pin));
         }
-        named.iter().for_each(|(pin, hash)| self.add((*pin, *hash)));
+        // The end of a version starts a collection. The member that has reported it may have just returned
+        // with the unreachable manifests.
+        if self.versions.keys().any(|pin| !versions.contains_key(pin)) {
+            self.queued.extend(&self.unreachable);
+        }
+        versions.iter().for_each(|(pin, version)| self.add((*pin, version.hash)));
+        self.versions = versions;
+    }
+
+    fn is_named(&self, pin: Dot) -> bool {
+        self.versions.get(&pin).is_some_and(|version| version.is_named)
     }
 
     fn add(&mut self, manifest: ManifestId) {
         self.queued.extend(self.known.insert(manifest).then_some(manifest));
     }
 
-    pub(super) fn mode(&self) -> CollectionMode {
+    pub(super) fn mode(&self, store: &Store) -> CollectionMode {
         if self.queued.iter().chain(&self.requested).any(|it| !self.unreachable.contains(it)) {
-            CollectionMode::Paused
-        } else if self.unreachable.is_empty() {
-            CollectionMode::All
-        } else {
+            return CollectionMode::Paused;
+        }
+        let is_retrying = !self.queued.is_empty() || self.requested.is_some();
+        // If this node has the manifest itself, the attempt has failed only because its disk was away.
+        let is_awaited = |(pin, hash): &ManifestId| self.is_named(*pin) || store.has_blob(*hash);
+        if is_retrying || self.unreachable.iter().any(is_awaited) {
             CollectionMode::ForRoom
+        } else {
+            CollectionMode::All
         }
     }
 

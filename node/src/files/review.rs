@@ -2,8 +2,8 @@
 
 use super::PREFIX;
 use super::abandoned::AbandonedUploads;
-use super::manifests::{ManifestDecoder, Manifests};
-use super::version::Phase;
+use super::manifests::{ManifestDecoder, Manifests, Version};
+use super::version::{Phase, name_in};
 use chinwag_base::{Core, Digest, Key, Moment, RequestId};
 use chinwag_crdt::{Dot, Loss, Replica};
 use chinwag_dht::{CollectionMode, Dht, PinState, PinStates};
@@ -76,7 +76,7 @@ impl PinReview {
             self.pass_states(now, gossip, dht);
         }
         self.manifests.fetch_next(now, dht);
-        let mode = match self.manifests.mode() {
+        let mode = match self.manifests.mode(dht.store()) {
             _ if gossip.is_catching_up() => CollectionMode::Paused,
             CollectionMode::All if !is_current => CollectionMode::ForRoom,
             mode => mode,
@@ -124,7 +124,7 @@ impl PinReview {
     /// Returns `None` if a value is unreadable: a later release may have written it, and it may hold any pin.
     fn scan(&mut self, now: Moment, replica: &Replica) -> Option<PinStates> {
         let mut present = BTreeMap::new();
-        let mut named = BTreeMap::new();
+        let mut versions = BTreeMap::new();
         let mut is_readable = true;
         // Values that the wall clock hides count too, because the clock may be wrong.
         for (key, siblings) in replica.stored_registers(PREFIX) {
@@ -138,10 +138,16 @@ impl PinReview {
                         (sibling.dot, PinState::Held)
                     }
                     Some(Phase::Named { pin, hash, .. }) => {
-                        named.insert(pin, hash);
+                        versions.insert(pin, Version { hash, is_named: true });
                         (pin, PinState::Held)
                     }
-                    Some(Phase::Removed { pin, .. }) => (pin, PinState::Removed),
+                    Some(Phase::Removed { pin, hash, .. }) => {
+                        // An interrupted put has neither a name nor a manifest.
+                        if name_in(key).is_some() {
+                            versions.entry(pin).or_insert(Version { hash, is_named: false });
+                        }
+                        (pin, PinState::Removed)
+                    }
                     None => {
                         is_readable = false;
                         continue;
@@ -151,7 +157,7 @@ impl PinReview {
                 *strongest = state.max(*strongest);
             }
         }
-        self.manifests.set_named(&named);
+        self.manifests.set_versions(versions);
         self.lost.retain(|pin| !replica.clock().covers(*pin));
         for pin in &self.lost {
             present.entry(*pin).or_insert(state_of_lost_pins(replica.loss()));

@@ -360,3 +360,47 @@ fn a_manifest_that_is_invalid_or_lost_delays_no_collection() {
         assert_eq!(world.collect(b, 0), left);
     }
 }
+
+impl World {
+    fn remove(&mut self, id: NodeId, name: &str) {
+        self.write_batch(id, files::remove(self.replica_of(id), &name.parse().unwrap())).unwrap();
+    }
+}
+
+#[test]
+fn a_released_chunk_stays_as_long_as_a_removed_file_lists_it() {
+    let (mut world, a, b) = pair();
+    world.put_file(a, 10, None);
+    let lower = Blob::new(format!("C{}", Blob::new(vec![0; 10]).hash()).into_bytes());
+    let root = Blob::new(format!("M{}", lower.hash()).into_bytes());
+    world.name_without_pinning(a, &root, &[&lower, &root]);
+    world.remove(a, "other");
+    world.purge(a, "film.mkv");
+    assert_eq!(world.collect(b, 0), 10 + lower.len() + root.len());
+    world.purge(a, "other");
+    assert_eq!(world.collect(b, 0), 0);
+}
+
+/// Like [`pair`], with a third member that has stopped, and so may have any manifest.
+fn pair_beside_a_stopped_member() -> (World, NodeId, NodeId) {
+    let (mut world, a, b) = pair();
+    let third = world.join(3);
+    [a, b].into_iter().for_each(|id| world.connect(id, third));
+    world.run(Duration::from_secs(1));
+    world.input(third, Membership::Stop);
+    world.run(Duration::from_secs(1));
+    world.hosts.stop(world.hosts.host_of(&third).unwrap());
+    [a, b].into_iter().for_each(|id| world.disconnect(id, third));
+    (world, a, b)
+}
+
+#[test]
+fn an_unreachable_manifest_delays_a_collection_only_while_its_file_has_a_name() {
+    let (mut world, a, b) = pair_beside_a_stopped_member();
+    world.put_file(a, 10, None);
+    world.name_without_pinning(a, &Blob::new(vec![1; 3]), &[]);
+    world.purge(a, "film.mkv");
+    assert_eq!(world.collect(b, 0), 10);
+    world.remove(a, "other");
+    assert_eq!(world.collect(b, 0), 0);
+}

@@ -1,4 +1,4 @@
-//! An owner keeps the chunks that a named file may need.
+//! An owner keeps the chunks that a named or removed file may need.
 
 use super::*;
 
@@ -80,4 +80,18 @@ async fn a_mount_point_with_other_files_is_not_taken_for_the_disk() {
     wait_converged(&[&ada, &bob]).await;
     run_all(&env, "ada", &["leave"]).await;
     assert_gets(&env, "bob", "film", &film).await;
+}
+
+/// The version that Bob has is deleted as a duplicate, and the last one with that content is removed.
+#[tokio::test]
+async fn a_returning_member_keeps_the_chunks_of_a_version_that_can_be_restored() {
+    for mistake in ["file put small --as film", "file rm film"] {
+        let env = TestEnv::new();
+        let ([mut ada, _bob], film) = overlay_after(&env, &["file put film", "file put film", mistake]).await;
+        // This waits for Bob's collection.
+        run_all(&env, "bob", &["wait"]).await;
+        shut_down(&mut ada).await;
+        run_all(&env, "bob", &["file restore film"]).await;
+        assert_gets(&env, "bob", "film", &film).await;
+    }
 }

@@ -54,9 +54,9 @@ impl Store {
     }
 
     pub(in crate::owner) fn add_listed(&mut self, pin: Dot, blobs: &[BlobHash]) {
-        for id in blobs.iter().map(|hash| RecordKey::Blob(*hash).id()) {
-            self.pin_index.add_listed(pin, id, self.rows.get(&id).map(|row| &*row.entry));
-        }
+        let ids = blobs.iter().map(|hash| RecordKey::Blob(*hash).id());
+        let blobs: Vec<_> = ids.map(|id| (id, self.rows.get(&id).map(|row| &*row.entry))).collect();
+        self.pin_index.add_listed(pin, &blobs);
     }
 
     pub fn collection_mode(&self) -> CollectionMode {
@@ -67,7 +67,7 @@ impl Store {
         self.pin_index.set_mode(mode);
     }
 
-    /// Whether any blob may lack a held pin, so that the lists of the named files are needed.
+    /// Whether any blob may lack a held pin, so that the lists of the files are needed.
     pub fn has_unheld_blobs(&self) -> bool {
         self.pin_index.has_work()
             || self.pin_index.removed().chain(self.pin_index.deferred()).next().is_some()
@@ -88,6 +88,11 @@ impl Store {
     pub fn unnamed(&self) -> impl Iterator<Item = Id> {
         let deferred = self.deferred().filter(|_| self.collection_mode() == CollectionMode::ForRoom);
         self.unindexed.keys().copied().chain(deferred.map(|entry| entry.key.id()))
+    }
+
+    /// Whether the index has this blob.
+    pub fn has_blob(&self, hash: BlobHash) -> bool {
+        self.rows.contains_key(&RecordKey::Blob(hash).id())
     }
 
     /// Whether the durable blob `id` has this pin.

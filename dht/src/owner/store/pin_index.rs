@@ -41,7 +41,7 @@ impl PinIndex {
         if self.listed.pins().any(|pin| states.of(pin) != self.states.of(pin)) {
             self.outdated.extend(&self.due);
         }
-        self.listed.retain(|pin| states.of(pin) == PinState::Held);
+        self.listed.retain(|pin| states.of(pin) != PinState::Released);
         self.states = states;
     }
 
@@ -56,13 +56,18 @@ impl PinIndex {
         }
     }
 
-    /// Records that the file with this pin has the blob `id`, whose row is `entry`.
-    pub(super) fn add_listed(&mut self, pin: Dot, id: Id, entry: Option<&IndexEntry>) {
-        if self.states.of(pin) == PinState::Held && (entry.is_some() || !self.listed.is_full()) {
-            self.listed.insert(&id, pin);
+    /// Records that the file with this pin has these blobs, each with its row if it is stored.
+    pub(super) fn add_listed(&mut self, pin: Dot, blobs: &[(Id, Option<&IndexEntry>)]) {
+        match self.states.of(pin) {
+            PinState::Released => return,
+            PinState::Held => self.listed.make_room(blobs.len(), |pin| self.states.of(pin) == PinState::Held),
+            PinState::Removed | PinState::Nameless => {}
         }
-        if entry.is_some_and(|entry| self.missing_pin(entry).is_some()) {
-            self.outdated.insert(id);
+        for (id, entry) in blobs {
+            self.listed.insert(id, pin, entry.is_some());
+            if entry.is_some_and(|entry| self.missing_pin(entry).is_some()) {
+                self.outdated.insert(*id);
+            }
         }
     }
 
@@ -78,11 +83,14 @@ impl PinIndex {
         pins.map(|pin| self.states.of(pin)).max().unwrap_or(PinState::Released)
     }
 
-    /// The pin of a named file that lists this blob, if none of the blob's own pins is held.
+    /// The strongest pin of the files that list this blob, if it is stronger than all of the blob's own.
     fn missing_pin(&self, entry: &IndexEntry) -> Option<Dot> {
-        let is_unheld =
-            !entry.pins.is_empty() && entry.pins.iter().all(|pin| self.states.of(pin) < PinState::Held);
-        is_unheld.then(|| self.listed.pin_of(&entry.key.id()))?
+        let own = entry.pins.iter().map(|pin| self.states.of(pin)).max()?;
+        if own == PinState::Held {
+            return None;
+        }
+        let listed = self.listed.pins_of(&entry.key.id()).max_by_key(|pin| self.states.of(*pin))?;
+        (self.states.of(listed) > own).then_some(listed)
     }
 
     pub(super) fn defer(&mut self, id: Id) {
