@@ -168,14 +168,25 @@ pub enum PinState {
 ///
 /// A release arrives with the keys, and the pin that replaces it only with a handoff. So the owner first
 /// needs the [list](crate::Input::Listed) of the blobs of each named or removed file.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub enum CollectionMode {
     /// None, because manifests are yet to be read.
     Paused,
     /// Only those whose room is needed, because a manifest can't be reached.
-    ForRoom,
+    ForRoom {
+        /// The pins of the removed versions that have the name of such a file. It probably shares most of
+        /// their blobs, so these go last.
+        replaced: Pins,
+    },
     #[default]
     All,
+}
+
+impl CollectionMode {
+    pub(crate) fn replaced(&self) -> impl Iterator<Item = Dot> + '_ {
+        let replaced = if let CollectionMode::ForRoom { replaced } = self { Some(replaced) } else { None };
+        replaced.into_iter().flat_map(Pins::iter)
+    }
 }
 
 /// The state of every pin, according to one replica at one time. The default releases nothing.

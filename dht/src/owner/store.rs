@@ -16,6 +16,7 @@ mod collect;
 mod deadlines;
 mod listed;
 mod pin_index;
+mod reclaimable;
 
 use crate::cell::{Cell, CellError};
 use crate::distance::Id;

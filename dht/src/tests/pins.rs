@@ -3,8 +3,8 @@
 use super::world::*;
 use crate::testing::{NOW, node, replica};
 use crate::{
-    Blob, Config, Input, PinState, PinStates, PutError, Quorum, Record, RecordKey, RecordOp, Store,
-    StoreLimits,
+    Blob, CollectionMode, Config, Input, PinState, PinStates, PutError, Quorum, Record, RecordKey, RecordOp,
+    Store, StoreLimits,
 };
 use chinwag_base::limits::BLOB_PINS_MAX;
 use chinwag_crdt::{Clock, Dot};
@@ -348,5 +348,27 @@ fn a_released_chunk_gets_the_strongest_pin_of_the_files_that_list_it() {
         }
         world.run(ms(1_000));
         assert_eq!(stored_pins(&mut world, 1, "shared"), Some(vec![kept]));
+    }
+}
+
+#[test]
+fn room_is_taken_last_from_the_chunks_that_a_named_file_may_need() {
+    let texts = ["purged 1", "removed2", "replaced"];
+    // The mode may arrive before or after the states.
+    for is_mode_first in [false, true] {
+        let limits = StoreLimits { blob_bytes_max: 24, ..StoreLimits::default() };
+        let mut world = World::new(1, Config { limits, ..Config::default() }, 1);
+        assert!((1..).zip(texts).all(|(counter, text)| put_chunk(&mut world, text, counter)));
+        let for_room = CollectionMode::ForRoom { replaced: [pin(3)].into_iter().collect() };
+        let first = if is_mode_first { for_room.clone() } else { CollectionMode::Paused };
+        world.handle(0, Input::CollectionMode(first));
+        set_pins(&mut world, 3, &[(2, PinState::Removed), (3, PinState::Removed)]);
+        if !is_mode_first {
+            world.handle(0, Input::CollectionMode(for_room));
+        }
+        for (new, left) in [("new no 1", [true, false, true]), ("new no 2", [false, false, true])] {
+            assert!(put_chunk(&mut world, new, 4));
+            assert_eq!(texts.map(|text| stored_pins(&mut world, 1, text).is_some()), left);
+        }
     }
 }

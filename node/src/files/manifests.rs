@@ -8,10 +8,11 @@
 //! The manifest of a removed version isn't handed off, so it may be unreachable for the whole week. It
 //! therefore delays a collection only by one attempt.
 
-use chinwag_base::{BlobHash, Core, Moment, RequestId};
+use chinwag_base::{BlobHash, Core, FileName, Moment, RequestId};
 use chinwag_crdt::Dot;
 use chinwag_dht::{
-    AttemptStatus, CollectionMode, Content, Dht, Input, Outcome, Record, RecordKey, RecordOp, Reply, Store,
+    AttemptStatus, CollectionMode, Content, Dht, Input, Outcome, Pins, Record, RecordKey, RecordOp, Reply,
+    Store,
 };
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -34,6 +35,8 @@ pub type ManifestDecoder = fn(&[u8]) -> Option<Children>;
 /// A version that has its name, or can be restored.
 #[derive(Debug)]
 pub(super) struct Version {
+    /// `None` if the key has no valid name.
+    pub(super) name: Option<FileName>,
     /// The top manifest.
     pub(super) hash: BlobHash,
     pub(super) is_named: bool,
@@ -107,10 +110,18 @@ impl Manifests {
         // If this node has the manifest itself, the attempt has failed only because its disk was away.
         let is_awaited = |(pin, hash): &ManifestId| self.is_named(*pin) || store.has_blob(*hash);
         if is_retrying || self.unreachable.iter().any(is_awaited) {
-            CollectionMode::ForRoom
+            CollectionMode::ForRoom { replaced: self.replaced_by_unreachable() }
         } else {
             CollectionMode::All
         }
+    }
+
+    /// The pins of the removed versions that have the name of a file with an unreachable manifest.
+    fn replaced_by_unreachable(&self) -> Pins {
+        let unreachable = self.unreachable.iter().filter_map(|(pin, _)| self.versions.get(pin));
+        let names: BTreeSet<_> = unreachable.filter(|it| it.is_named).map(|it| &it.name).collect();
+        let replaced = self.versions.iter().filter(|(_, it)| !it.is_named && names.contains(&it.name));
+        replaced.map(|(pin, _)| *pin).collect()
     }
 
     /// The pins of the versions whose manifests are not all read.

@@ -6,7 +6,7 @@ use super::manifests::{ManifestDecoder, Manifests, Version};
 use super::version::{Phase, name_in};
 use chinwag_base::{Core, Digest, Key, Moment, RequestId};
 use chinwag_crdt::{Dot, Loss, Replica};
-use chinwag_dht::{CollectionMode, Dht, PinState, PinStates};
+use chinwag_dht::{CollectionMode, Dht, PinState, PinStates, Pins};
 use chinwag_gossip::{Convergence, Gossip};
 use chinwag_membership::Membership;
 use std::collections::{BTreeMap, BTreeSet};
@@ -78,10 +78,10 @@ impl PinReview {
         self.manifests.fetch_next(now, dht);
         let mode = match self.manifests.mode(dht.store()) {
             _ if gossip.is_catching_up() => CollectionMode::Paused,
-            CollectionMode::All if !is_current => CollectionMode::ForRoom,
+            CollectionMode::All if !is_current => CollectionMode::ForRoom { replaced: Pins::default() },
             mode => mode,
         };
-        if mode != dht.store().collection_mode() {
+        if mode != *dht.store().collection_mode() {
             dht.handle(now, chinwag_dht::Input::CollectionMode(mode));
         }
     }
@@ -138,13 +138,13 @@ impl PinReview {
                         (sibling.dot, PinState::Held)
                     }
                     Some(Phase::Named { pin, hash, .. }) => {
-                        versions.insert(pin, Version { hash, is_named: true });
+                        versions.insert(pin, Version { name: name_in(key), hash, is_named: true });
                         (pin, PinState::Held)
                     }
                     Some(Phase::Removed { pin, hash, .. }) => {
                         // An interrupted put has neither a name nor a manifest.
-                        if name_in(key).is_some() {
-                            versions.entry(pin).or_insert(Version { hash, is_named: false });
+                        if let name @ Some(_) = name_in(key) {
+                            versions.entry(pin).or_insert(Version { name, hash, is_named: false });
                         }
                         (pin, PinState::Removed)
                     }

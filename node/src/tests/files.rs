@@ -404,3 +404,18 @@ fn an_unreachable_manifest_delays_a_collection_only_while_its_file_has_a_name() 
     world.remove(a, "other");
     assert_eq!(world.collect(b, 0), 0);
 }
+
+#[test]
+fn only_the_replaced_versions_of_an_unreachable_file_go_last() {
+    let (mut world, a, b) = pair_beside_a_stopped_member();
+    let removed = Blob::new(vec![1; 3]);
+    world.name_without_pinning(a, &removed, &[&removed]);
+    world.remove(a, "other");
+    let replaced = world.put_file(a, 10, None);
+    let upload = Upload::new(name(), 7, world.write_batch(a, Upload::begin(&name(), 7)).unwrap());
+    let unreachable = Blob::new(vec![2; 3]).hash();
+    world.write_batch(a, upload.finish(world.replica_of(a), unreachable, 10, Default::default(), None));
+    assert_eq!(world.collect(b, 0), 13);
+    let mode = chinwag_dht::CollectionMode::ForRoom { replaced: [replaced.pin()].into_iter().collect() };
+    assert_eq!(*world.node(b).dht().store().collection_mode(), mode);
+}

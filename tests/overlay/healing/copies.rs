@@ -95,3 +95,28 @@ async fn a_returning_member_keeps_the_chunks_of_a_version_that_can_be_restored()
         assert_gets(&env, "bob", "film", &film).await;
     }
 }
+
+/// Bob learns of the film's new version while he is metered, so its manifest stays on Ada.
+#[tokio::test]
+async fn room_is_taken_from_a_removed_file_before_the_replaced_version_of_an_unreachable_one() {
+    let env = TestEnv::new();
+    let [mut ada, mut bob] = env.overlay(["ada", "bob"]).await;
+    let write = |name: &str, chunks: usize, seed| {
+        fs::write(env.path().join(name), random_bytes(chunks * CHUNK_BYTES, seed)).unwrap();
+    };
+    write("film", 6, 1);
+    write("junk", 6, 2);
+    write("new", 4, 3);
+    run_all(&env, "ada", &["file put film --wait all"]).await;
+    let of_film = chunks(&bob);
+    run_all(&env, "ada", &["file put junk --wait all"]).await;
+    run_all(&env, "bob", &["config set metered on", "config set storage_max 6500KiB"]).await;
+    wait_for_output(&env, "-n ada status", "bob is metered").await;
+    write("film", 7, 1);
+    run_all(&env, "ada", &["file put film", "set last yes --wait all"]).await;
+    shut_down(&mut ada).await;
+    shut_down(&mut bob).await;
+    bob.restart().await;
+    run_all(&env, "bob", &["file rm junk", "config set metered off", "wait --online", "file put new"]).await;
+    assert!(of_film.iter().all(|chunk| chunk.exists()));
+}

@@ -49,7 +49,7 @@ impl Store {
 
     /// Whether the pins' states are yet to be applied to some blobs, which may free room.
     pub fn is_collecting(&self) -> bool {
-        let awaits_lists = self.collection_mode() == CollectionMode::Paused && self.has_unheld_blobs();
+        let awaits_lists = *self.collection_mode() == CollectionMode::Paused && self.has_unheld_blobs();
         self.blob_disk == BlobDisk::Working && (awaits_lists || self.pin_index.has_work())
     }
 
@@ -59,7 +59,7 @@ impl Store {
         self.pin_index.add_listed(pin, &blobs);
     }
 
-    pub fn collection_mode(&self) -> CollectionMode {
+    pub fn collection_mode(&self) -> &CollectionMode {
         self.pin_index.mode()
     }
 
@@ -75,7 +75,7 @@ impl Store {
 
     /// Whether blobs of removed files make room as soon as the manifests are read.
     pub(in crate::owner) fn may_reclaim_soon(&self) -> bool {
-        self.collection_mode() == CollectionMode::Paused && self.pin_index.removed_bytes() > 0
+        *self.collection_mode() == CollectionMode::Paused && self.pin_index.removed_bytes() > 0
     }
 
     /// The released blobs that are kept until the manifests are read.
@@ -86,7 +86,8 @@ impl Store {
 
     /// The blobs that only an operator deletes: the unindexed and the deferred ones.
     pub fn unnamed(&self) -> impl Iterator<Item = Id> {
-        let deferred = self.deferred().filter(|_| self.collection_mode() == CollectionMode::ForRoom);
+        let deferred =
+            self.deferred().filter(|_| matches!(self.collection_mode(), CollectionMode::ForRoom { .. }));
         self.unindexed.keys().copied().chain(deferred.map(|entry| entry.key.id()))
     }
 
@@ -115,7 +116,7 @@ impl Store {
         for id in self.due_rows().collect::<Vec<_>>() {
             let Some(entry) = self.rows.get(&id).map(|row| row.entry.clone()) else { continue };
             let pins = self.pin_index.kept_pins(&entry);
-            let is_deferred = pins.is_empty() && self.collection_mode() != CollectionMode::All;
+            let is_deferred = pins.is_empty() && *self.collection_mode() != CollectionMode::All;
             if pins == entry.pins || is_deferred {
                 step.changed.push(self.reinsert(id));
                 if is_deferred {
@@ -190,7 +191,7 @@ impl Store {
 
     /// Blobs that only removed files need, each with its size.
     fn reclaimable_rows(&self) -> impl Iterator<Item = (Id, usize)> + '_ {
-        let count = if self.collection_mode() == CollectionMode::Paused { 0 } else { SCAN_RECORDS_MAX };
+        let count = if *self.collection_mode() == CollectionMode::Paused { 0 } else { SCAN_RECORDS_MAX };
         let ids = self.pin_index.removed().take(count).filter(|id| self.can_change(id));
         ids.filter_map(|id| {
             let entry = &self.rows.get(&id)?.entry;

@@ -1,6 +1,7 @@
 //! The rows of a store by their pins, and the rows that a change of the pins' states affects.
 
 use super::listed::ListedBlobs;
+use super::reclaimable::{Cause, ReclaimableBlobs};
 use crate::distance::Id;
 use crate::index_entry::IndexEntry;
 use crate::pins::{CollectionMode, PinState, PinStates, Pins};
@@ -17,9 +18,7 @@ pub(super) struct PinIndex {
     /// Rows whose pins weren't their kept pins when they were inserted, so that the disk must change.
     due: BTreeSet<Id>,
     /// Rows that only removed files needed when they were inserted.
-    removed: BTreeSet<Id>,
-    /// The size of their blobs.
-    removed_bytes: usize,
+    reclaimable: ReclaimableBlobs,
     /// Rows whose pins are all released, and that wait for [`CollectionMode::All`].
     deferred: BTreeSet<Id>,
     listed: ListedBlobs,
@@ -45,15 +44,17 @@ impl PinIndex {
         self.states = states;
     }
 
-    pub(super) fn mode(&self) -> CollectionMode {
-        self.mode
+    pub(super) fn mode(&self) -> &CollectionMode {
+        &self.mode
     }
 
     pub(super) fn set_mode(&mut self, mode: CollectionMode) {
-        self.mode = mode;
         if mode == CollectionMode::All {
             self.due.append(&mut self.deferred);
         }
+        let replaced = mode.replaced().filter_map(|pin| self.rows.get(&pin));
+        self.reclaimable.set_replaced(replaced.flatten().copied());
+        self.mode = mode;
     }
 
     /// Records that the file with this pin has these blobs, each with its row if it is stored.
@@ -106,11 +107,19 @@ impl PinIndex {
         for pin in entry.pins.iter() {
             self.rows.entry(pin).or_default().insert(id);
         }
-        if self.kept_pins(entry) != entry.pins {
+        let kept = self.kept_pins(entry);
+        if kept != entry.pins {
             self.due.insert(id);
         }
-        if self.is_reclaimable(entry) && self.removed.insert(id) {
-            self.removed_bytes += entry.blob_bytes();
+        if self.is_reclaimable(entry) {
+            let cause = if kept.is_empty() {
+                Cause::Released
+            } else if self.mode.replaced().any(|pin| kept.contains(pin)) {
+                Cause::Replaced
+            } else {
+                Cause::Removed
+            };
+            self.reclaimable.insert(id, cause, entry.blob_bytes());
         }
     }
 
@@ -125,13 +134,11 @@ impl PinIndex {
         self.deferred.remove(&id);
         self.outdated.remove(&id);
         self.due.remove(&id);
-        if self.removed.remove(&id) {
-            self.removed_bytes -= entry.blob_bytes();
-        }
+        self.reclaimable.remove(id, entry.blob_bytes());
     }
 
     pub(super) fn removed_bytes(&self) -> usize {
-        self.removed_bytes
+        self.reclaimable.bytes()
     }
 
     /// Whether the entry is a blob that no named file, no upload and no put without a pin needs.
@@ -172,7 +179,8 @@ impl PinIndex {
         self.due.iter().copied()
     }
 
+    /// The rows that may be deleted to make room, the least valuable first.
     pub(super) fn removed(&self) -> impl Iterator<Item = Id> + '_ {
-        self.removed.iter().copied()
+        self.reclaimable.in_order(self.mode == CollectionMode::All)
     }
 }

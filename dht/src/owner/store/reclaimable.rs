@@ -1,0 +1,59 @@
+//! The blobs that an owner may delete to make room, and their order.
+//!
+//! A put changes one file of a folder while an owner sleeps. That owner then has the folder's chunks only
+//! with the pin of the replaced version, and until it reaches the new manifest, it can't tell which of them
+//! the named version needs. So these go last, after the chunks of a file that was simply removed.
+
+use crate::distance::Id;
+use std::collections::BTreeSet;
+
+/// Why a blob has no held pin.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Cause {
+    /// All its pins are released. While a manifest can't be reached, that file may need the blob.
+    Released,
+    /// Its versions are removed.
+    Removed,
+    /// One of its versions is replaced by a named one whose manifest can't be reached.
+    Replaced,
+}
+
+#[derive(Debug, Clone, Default)]
+pub(super) struct ReclaimableBlobs {
+    by_cause: [BTreeSet<Id>; 3],
+    bytes: usize,
+}
+
+impl ReclaimableBlobs {
+    pub(super) fn bytes(&self) -> usize {
+        self.bytes
+    }
+
+    pub(super) fn insert(&mut self, id: Id, cause: Cause, bytes: usize) {
+        if self.by_cause[cause as usize].insert(id) {
+            self.bytes += bytes;
+        }
+    }
+
+    pub(super) fn remove(&mut self, id: Id, bytes: usize) {
+        if self.by_cause.iter_mut().any(|ids| ids.remove(&id)) {
+            self.bytes -= bytes;
+        }
+    }
+
+    /// Gives [`Cause::Replaced`] to exactly those blobs of removed versions that are among `replaced`.
+    pub(super) fn set_replaced(&mut self, replaced: impl Iterator<Item = Id>) {
+        let [_, removed_ids, replaced_ids] = &mut self.by_cause;
+        removed_ids.append(replaced_ids);
+        replaced_ids.extend(replaced.filter(|id| removed_ids.remove(id)));
+    }
+
+    /// The blobs in the order of their deletion.
+    pub(super) fn in_order(&self, are_manifests_read: bool) -> impl Iterator<Item = Id> + '_ {
+        let order = match are_manifests_read {
+            true => [Cause::Released, Cause::Removed, Cause::Replaced],
+            false => [Cause::Removed, Cause::Released, Cause::Replaced],
+        };
+        order.into_iter().flat_map(|cause| &self.by_cause[cause as usize]).copied()
+    }
+}
