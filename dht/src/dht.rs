@@ -493,6 +493,10 @@ impl Dht {
     }
 
     fn pin_with_bytes(&mut self, pin: PinRequest) {
+        if let Some(why) = self.owner.refusal_of_bytes(&self.members, &pin) {
+            let result = PutResult::Refused(why);
+            return self.cx.send(pin.from, Message::PutReply { rpc: pin.rpc, result });
+        }
         let id = pin.blob.key().id();
         if let Some(copy) =
             self.owner.get(&mut self.cx, id, Want::Verified, LoadPurpose::PeerPin(pin.clone()))

@@ -13,6 +13,10 @@
 //! of a blob first ([`Message::Pin`]), and the bytes on request. It requests each record from one sender only
 //! (`offers.rs`). A node whose network is metered starts no handoff, but answers those of its peers.
 //!
+//! The receiver decides which bytes it needs. For example, a member with a full disk can't store a purge, and
+//! keeps offering the file's chunks. The receiver refuses their pins ([`Refusal::Unneeded`]). That confirms no
+//! copy, unless the sender would delete the chunk too.
+//!
 //! A record on a node that isn't one of its owners is a *stray*: its owners were late when it was put, or the
 //! set of members has changed. Strays are offered to every owner, and deleted once all owners have them. An
 //! owner has a blob only if it has just read it from disk and checked its hash
@@ -180,7 +184,11 @@ impl Handoff {
             let finished = self.finished.get(owner).filter(|it| it.began > since && it.read_error.is_none());
             is_finished &= finished.is_some();
             match (finished, self.sessions.get(owner)) {
-                (Some(session), _) => progress.full.extend(session.refusal.as_ref().map(|_| owner)),
+                (Some(session), _) => {
+                    if session.refusal.as_ref().is_some_and(|why| *why != Refusal::Unneeded) {
+                        progress.full.insert(*owner);
+                    }
+                }
                 (None, Some(_)) => {
                     progress.records += self.transferred.get(owner).map_or(0, |it| it.records as u64)
                 }
@@ -618,7 +626,7 @@ impl Handoff {
                 sum.after = cx.now().since(sum.began);
                 self.count_copy(cx, members, store, from, copy);
             }
-            Some(PutOutcome::Expired(id, digest)) => {
+            Some(PutOutcome::Unneeded(id, digest)) => {
                 self.strays.confirm(cx.now(), members, store, id, digest, from)
             }
             Some(PutOutcome::RecordRefused) => {}

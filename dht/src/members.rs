@@ -171,6 +171,10 @@ impl Members {
         self.is_leaving
     }
 
+    pub(crate) fn is_peer_leaving(&self, node: &NodeId) -> bool {
+        self.peers.get(node).is_some_and(|peer| peer.is_leaving)
+    }
+
     pub(crate) fn placement(&self) -> &Placement {
         &self.placement
     }
@@ -185,8 +189,7 @@ impl Members {
         if *node == self.me {
             return !self.is_leaving && self.has_own_role();
         }
-        self.members.get(node).is_some_and(|member| member.state.is_online())
-            && !self.peers.get(node).is_some_and(|peer| peer.is_leaving)
+        self.members.get(node).is_some_and(|member| member.state.is_online()) && !self.is_peer_leaving(node)
     }
 
     /// Whether a quorum that may shrink waits for this member.

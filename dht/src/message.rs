@@ -82,7 +82,8 @@ pub enum Message {
     HandoffQuery(HandoffQuery),
     HandoffReport(HandoffReport),
     /// A [`Message::Put`] of a blob that the receiver may have, without the bytes. The receiver verifies its
-    /// copy, and answers as for that put; or with [`Message::BlobMissing`].
+    /// copy, and answers as for that put. Without one it answers [`Message::BlobMissing`], or refuses if it
+    /// wouldn't keep the bytes.
     Pin {
         /// Repeated in the reply.
         rpc: RpcId,
@@ -158,6 +159,9 @@ pub enum Refusal {
     Full,
     #[error("by its clock the record has expired")]
     Expired,
+    /// The answer to a [`Message::Pin`] of a blob that no file needs from this sender. It confirms no copy.
+    #[error("by its keys the chunk's file is removed")]
+    Unneeded,
 }
 
 /// A short text from a peer: at most [`Text::BYTES_MAX`] bytes are kept.

@@ -24,7 +24,7 @@ use crate::index_entry::IndexEntry;
 use crate::io::{BatchId, DhtError, Outcome};
 use crate::members::Members;
 use crate::message::{GetResult, Message, PutResult, Refusal, RpcId, Text, Want};
-use crate::pins::{CollectionMode, PinStates};
+use crate::pins::{CollectionMode, PinState, PinStates};
 use crate::record::{Record, RecordError, RecordKey, ValidRecord};
 use crate::space::BlobDisk;
 
@@ -139,6 +139,18 @@ impl Owner {
         };
         cx.event(Event::Refused { from, key, why: refusal.to_string() });
         cx.send(from, Message::PutReply { rpc, result: PutResult::Refused(refusal) });
+    }
+
+    /// Why this node doesn't want the bytes of a pinned blob, if it doesn't. A sender whose disk fails may
+    /// offer the blob at each comparison, and so may any sender while this node's disk fails.
+    pub(crate) fn refusal_of_bytes(&self, members: &Members, pin: &PinRequest) -> Option<Refusal> {
+        match pin.blob.to_entry(0).and_then(|entry| self.store.final_state(&entry)) {
+            Some(PinState::Released) => return Some(Refusal::Unneeded),
+            // Only a leaving member hands over removed files.
+            Some(PinState::Removed) if !members.is_peer_leaving(&pin.from) => return Some(Refusal::Unneeded),
+            _ => {}
+        }
+        (self.store.blob_disk() != BlobDisk::Working).then_some(Refusal::Full)
     }
 
     /// Handles a pin as a put of the blob's verified `bytes`. So it doesn't matter if this node's copy is

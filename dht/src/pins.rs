@@ -111,19 +111,13 @@ impl PinnedBlob {
         })
     }
 
-    /// `None` unless the entry is a blob with a pin.
+    /// `None` unless the entry is a blob.
     pub(crate) fn of_entry(entry: &IndexEntry, now: Uptime) -> Option<Self> {
         let IndexEntry { key: RecordKey::Blob(hash), publisher, expires, retention, .. } = *entry else {
             return None;
         };
         let ttl_ms = retention.left_ms(now);
-        (!entry.pins.is_empty()).then(|| PinnedBlob {
-            hash,
-            publisher,
-            expires,
-            ttl_ms,
-            pins: entry.pins.clone(),
-        })
+        Some(PinnedBlob { hash, publisher, expires, ttl_ms, pins: entry.pins.clone() })
     }
 
     pub(crate) fn key(&self) -> RecordKey {

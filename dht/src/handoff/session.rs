@@ -10,7 +10,7 @@ use crate::index_entry::IndexEntry;
 use crate::members::Members;
 use crate::message::{GetResult, Message, OfferedRecords, PutResult, Refusal, RpcId, Text, Want};
 use crate::owner::Store;
-use crate::pins::PinnedBlob;
+use crate::pins::{PinState, PinnedBlob};
 use crate::record::{Record, RecordKind};
 use chinwag_base::limits::{HANDOFF_PINS_MAX, HANDOFF_RECORDS_MAX, OFFER_RECORDS_MAX, SCAN_RECORDS_MAX};
 use chinwag_base::{Digest, Moment, NodeId};
@@ -29,8 +29,8 @@ const REFUSALS_MAX: usize = 16;
 pub(super) enum PutOutcome {
     /// The owner has durably stored this version of the record.
     Stored { copy: PeerCopy, bytes: usize },
-    /// The record has expired by the clocks of both members, and needs no copy.
-    Expired(Id, Digest),
+    /// Both members find that the record has expired, or that no file lists it, so it needs no copy.
+    Unneeded(Id, Digest),
     /// The owner refused this record, and may accept others.
     RecordRefused,
     /// The owner accepts no records for now.
@@ -247,8 +247,12 @@ impl Session {
             && let Some(id) = self.requested.pop_front()
         {
             let Some((entry, digest)) = store.shown(&id) else { continue };
+            // Copies without a pin can differ in their expiry. That lasts if one of the two disks fails, whose
+            // member then counts as full.
+            let may_be_stored =
+                !entry.pins.is_empty() || self.differing_blobs.contains(&id) || members.is_full(&cx.me());
             match PinnedBlob::of_entry(entry, cx.uptime()) {
-                Some(blob) if self.fits(members, &id, entry) => {
+                Some(blob) if may_be_stored && self.fits(members, &id, entry) => {
                     let holder = self.holder(members, &id);
                     // The peer would ask for bytes that are about to reach it or the holder.
                     if cx.is_in_transfer(id) || holder.is_some_and(|holder| receivers.contains(&holder)) {
@@ -293,7 +297,7 @@ impl Session {
                 continue;
             }
             // Another member has become the first holder since the pin.
-            if PinnedBlob::of_entry(entry, cx.uptime()).is_some()
+            if !entry.pins.is_empty()
                 && self.holder(members, &id).is_some_and(|holder| receivers.contains(&holder))
             {
                 self.requested.push_back(id);
@@ -359,13 +363,20 @@ impl Session {
         let (id, digest, bytes) =
             pinned.or_else(|| self.sent.remove(&rpc)).or_else(|| self.staged.remove(&rpc))?;
         self.last_progress = cx.now();
+        if *result == PutResult::Refused(Refusal::Unneeded) {
+            if store.row(&id).is_none_or(|entry| store.final_state(entry) == Some(PinState::Released)) {
+                return Some(PutOutcome::Unneeded(id, digest));
+            }
+            self.refusal.get_or_insert(Refusal::Unneeded);
+            return Some(PutOutcome::RecordRefused);
+        }
         if let PutResult::Refused(refusal) = result {
             if *refusal == Refusal::Expired && store.row(&id).is_none_or(|entry| entry.has_expired(cx.wall()))
             {
                 // The peer may still hold values that the expired record has replaced.
                 let tombstone =
                     store.row(&id).and_then(|entry| entry.to_tombstone(cx.uptime())?.to_record(None));
-                let Some(tombstone) = tombstone else { return Some(PutOutcome::Expired(id, digest)) };
+                let Some(tombstone) = tombstone else { return Some(PutOutcome::Unneeded(id, digest)) };
                 self.send_put(cx, (id, digest), tombstone);
                 return Some(PutOutcome::RecordRefused);
             }

@@ -21,6 +21,7 @@ mod reclaimable;
 use crate::cell::{Cell, CellError};
 use crate::distance::Id;
 use crate::index_entry::{IndexEntry, Retention};
+use crate::pins::PinState;
 use crate::record::{RecordKind, ValidRecord};
 use crate::space::BlobDisk;
 use chinwag_base::limits::{
@@ -308,6 +309,10 @@ impl Store {
         let adds = entry.cell().is_some_and(|cell| !cell.is_deleted());
         entry.retention.since = self.uptime;
         if let Some(before) = self.latest_row(&id) {
+            // A sender that can't store the release offers the pin at each comparison.
+            if !before.pins.is_empty() {
+                entry.pins = self.pin_index.at_least(PinState::Removed, &entry);
+            }
             let mut joined = IndexEntry::clone(before);
             joined.join(&entry)?;
             self.limit_pins(&mut joined)?;

@@ -101,3 +101,25 @@ async fn each_command_names_each_reason_and_the_copies_follow_when_it_ends() {
         assert_gets(&env, "bob", "film", &film).await;
     }
 }
+
+#[tokio::test]
+async fn a_member_that_cannot_delete_a_purged_file_does_not_send_it_again() {
+    let env = TestEnv::new();
+    let [ada, bob] = env.overlay(["ada", "bob"]).await;
+    let blobs = bob.data.join("blobs");
+    let Some(_disk) = Disk::mount(&blobs, "64m") else { return };
+    film(&env);
+    fs::write(env.path().join("second"), "this put reveals the fault").unwrap();
+    run_all(&env, "ada", &["file put film --wait all"]).await;
+    remount(&blobs, "ro");
+    run_all(&env, "ada", &["file put second"]).await;
+    wait_for_output(&env, "-n ada status", "bob is unable to write").await;
+    // Each wait makes Bob offer his chunks, as a regular comparison does.
+    run_all(&env, "ada", &["file rm film --purge", "wait", "wait", "wait"]).await;
+    assert_eq!((chunks(&ada).len(), chunks(&bob).len()), (2, 3));
+    assert!(bob.events("handoff.done").is_empty());
+
+    remount(&blobs, "rw");
+    let names = |daemon| Vec::from_iter(chunks(daemon).iter().map(|it| it.file_name().unwrap().to_owned()));
+    eventually("bob has caught up", async || ensure(names(&bob) == names(&ada), String::new)).await;
+}

@@ -241,9 +241,9 @@ fn ask_failure(error: DhtError, key: &RecordKey) -> Failure {
                 Refusal::Busy | Refusal::Leaving => Kind::Busy,
                 Refusal::Disk(_) | Refusal::Full => Kind::Storage,
                 Refusal::Publisher => Kind::Permission,
-                // The owner is full, or considers the record expired.
+                // The owner is full, or considers the record expired or removed.
                 // An oversized record is refused before any owner is asked.
-                Refusal::Record(_) | Refusal::Expired => Kind::Refused,
+                Refusal::Record(_) | Refusal::Expired | Refusal::Unneeded => Kind::Refused,
             };
             Failure::new(kind, message)
         }

@@ -101,6 +101,13 @@ impl Store {
         self.row(id).is_some_and(|entry| entry.pins.contains(pin))
     }
 
+    /// The strongest state of the files that need this blob. `None` while a manifest is unread, because any
+    /// file may need the blob then, and for a blob that was also put without a pin.
+    pub(crate) fn final_state(&self, entry: &IndexEntry) -> Option<PinState> {
+        let is_final = *self.collection_mode() == CollectionMode::All && entry.is_kept_by_pins_only();
+        is_final.then(|| self.pin_index.state_of(entry))
+    }
+
     /// Whether [`Store::collect`] would change anything.
     pub(in crate::owner) fn has_blobs_to_collect(&self) -> bool {
         self.pin_index.outdated().chain(self.due_rows()).next().is_some()
