@@ -181,12 +181,18 @@ impl Handoff {
         // The room that a collection frees starts the check again, so this node doesn't count as full before.
         let mut is_finished = self.sums.is_ready() && !store.is_collecting();
         for owner in self.owners.iter().filter(|owner| **owner != me && members.can_own(owner)) {
-            let finished = self.finished.get(owner).filter(|it| it.began > since && it.read_error.is_none());
+            // A read may succeed the next time, but a disk that is absent or failing may stay so for weeks.
+            let is_final =
+                |it: &&FinishedSession| it.read_error.is_none() || !store.blob_disk().allows_changes();
+            let finished = self.finished.get(owner).filter(|it| it.began > since).filter(is_final);
             is_finished &= finished.is_some();
             match (finished, self.sessions.get(owner)) {
                 (Some(session), _) => {
                     if session.refusal.as_ref().is_some_and(|why| *why != Refusal::Unneeded) {
                         progress.full.insert(*owner);
+                    }
+                    if session.read_error.is_some() {
+                        progress.full.insert(me);
                     }
                 }
                 (None, Some(_)) => {

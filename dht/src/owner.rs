@@ -150,7 +150,12 @@ impl Owner {
             Some(PinState::Removed) if !members.is_peer_leaving(&pin.from) => return Some(Refusal::Unneeded),
             _ => {}
         }
-        (self.store.blob_disk() != BlobDisk::Working).then_some(Refusal::Full)
+        let can_store = match self.store.blob_disk() {
+            BlobDisk::Working => true,
+            BlobDisk::Full => self.store.row(&pin.blob.key().id()).is_some(),
+            BlobDisk::Failing | BlobDisk::Absent => false,
+        };
+        (!can_store).then_some(Refusal::Full)
     }
 
     /// Handles a pin as a put of the blob's verified `bytes`. So it doesn't matter if this node's copy is

@@ -14,11 +14,13 @@ use std::time::Duration;
 /// Minimum interval between two announcements of a shrinking space.
 const ANNOUNCE_INTERVAL: Duration = Duration::from_secs(1);
 
-/// The state of the disk of the blobs. Unless it works, the node neither accepts nor deletes a blob.
+/// The state of the disk of the blobs. Unless it works, the node accepts no new blob.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub enum BlobDisk {
     #[default]
     Working,
+    /// It has refused a write for lack of space, whatever its measurement says.
+    Full,
     /// It refuses writes, but may still serve blobs.
     Failing,
     /// It isn't mounted. The node keeps its index.
@@ -26,10 +28,15 @@ pub enum BlobDisk {
 }
 
 impl BlobDisk {
+    /// Whether the node deletes blobs, and changes their pins.
+    pub(crate) fn allows_changes(self) -> bool {
+        matches!(self, BlobDisk::Working | BlobDisk::Full)
+    }
+
     /// The value of the tag [`DISK`](chinwag_base::tag::DISK).
     pub fn tag(self) -> Option<&'static str> {
         match self {
-            BlobDisk::Working => None,
+            BlobDisk::Working | BlobDisk::Full => None,
             BlobDisk::Failing => Some("failing"),
             BlobDisk::Absent => Some("absent"),
         }

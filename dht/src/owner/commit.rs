@@ -165,6 +165,7 @@ impl Commits {
     ) -> (Vec<DigestChange>, Vec<Completion>) {
         let Some(batch) = self.finish(batch) else { return (Vec::new(), Vec::new()) };
         self.window.on_batch_written(batch.bytes, cx.now().since(batch.began));
+        store.set_last_commit_failed(false);
         batch.waiters.iter().for_each(|(id, puts)| report(cx, store, &batch.changes[id], puts));
         let apply = |(id, change): (&Id, &Change)| store.track_digest(*id, |store| store.apply(*id, change));
         (batch.changes.iter().map(apply).collect(), complete(batch.waiters, Ok))
@@ -177,6 +178,7 @@ impl Commits {
         why: &str,
     ) -> Vec<Completion> {
         let Some(batch) = self.finish(batch) else { return Vec::new() };
+        store.set_last_commit_failed(true);
         for (id, change) in &batch.changes {
             // If a later change was staged on top of the failed one,
             // it includes the failed one and stays for the next batch.

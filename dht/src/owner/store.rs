@@ -186,6 +186,7 @@ pub struct Store {
     new_blobs: BTreeMap<Id, usize>,
     is_leaving: bool,
     blob_disk: BlobDisk,
+    has_last_commit_failed: bool,
     /// The sizes of the blobs on disk that have no row, and their sum.
     unindexed: BTreeMap<Id, usize>,
     unindexed_bytes: usize,
@@ -232,6 +233,10 @@ impl Store {
         self.blob_disk = disk;
     }
 
+    pub(super) fn set_last_commit_failed(&mut self, has_failed: bool) {
+        self.has_last_commit_failed = has_failed;
+    }
+
     pub fn blob_disk(&self) -> BlobDisk {
         self.blob_disk
     }
@@ -245,7 +250,7 @@ impl Store {
     /// is no blob on an absent or failing disk.
     pub(super) fn can_change(&self, id: &Id) -> bool {
         let is_blob = || self.row(id).is_none_or(|entry| entry.cell().is_none());
-        !(self.staged.contains_key(id) || self.blob_disk != BlobDisk::Working && is_blob())
+        !(self.staged.contains_key(id) || !self.blob_disk.allows_changes() && is_blob())
     }
 
     /// All durable rows, hidden or not.
@@ -291,9 +296,7 @@ impl Store {
     /// being neither deleted nor written.
     pub(crate) fn pinnable_len(&self, id: &Id) -> Option<usize> {
         let keeps_file = matches!(self.staged.get(id), None | Some(Change::Write { blob: None, .. }));
-        self.row(id)
-            .filter(|_| keeps_file && self.blob_disk == BlobDisk::Working)
-            .map(|entry| entry.blob_bytes())
+        self.row(id).filter(|_| keeps_file && self.blob_disk.allows_changes()).map(|entry| entry.blob_bytes())
     }
 
     /// Like [`Store::stage`]. A blob needs its bytes unless it has a [`Store::pinnable_len`].

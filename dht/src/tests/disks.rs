@@ -6,7 +6,7 @@ use crate::testing::{NOW, node};
 use crate::{BlobDisk, CollectionMode, Input, PinState, RecordOp, Refusal};
 use std::time::Duration;
 
-const FAULTS: [BlobDisk; 2] = [BlobDisk::Failing, BlobDisk::Absent];
+const FAULTS: [BlobDisk; 3] = [BlobDisk::Full, BlobDisk::Failing, BlobDisk::Absent];
 /// Several regular comparisons.
 const MINUTES: Duration = Duration::from_secs(300);
 
@@ -111,7 +111,10 @@ fn a_refused_chunk_stops_a_leave_unless_the_leaving_member_would_delete_it_too()
 #[test]
 fn a_member_that_cannot_write_is_sent_no_bytes_and_catches_up_within_a_minute() {
     for fault in FAULTS {
-        let mut world = pair_with(&["shared"]);
+        // The room of a removed file counts as free, but not on such a disk.
+        let mut world = pair_with(&["removed"]);
+        assert!(put_chunk(&mut world, "shared", 3));
+        set_pins(&mut world, 1, &[(1, PinState::Removed)]);
         let raw = |expires| RecordOp::PutBlob { bytes: (*b"raw").into(), expires, quorum: None };
         world.execute_op(1, raw(Some(NOW.plus_ms(86_400_000))));
         world.set_blob_disk(2, fault);

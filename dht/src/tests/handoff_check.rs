@@ -197,6 +197,30 @@ fn a_wait_lasts_while_the_only_copy_of_a_blob_is_unreadable() {
 }
 
 #[test]
+fn a_wait_names_a_member_that_cannot_delete_or_read_and_does_not_wait_for_it() {
+    use super::pins::{put_chunk, set_pins};
+    use crate::BlobDisk;
+    for fault in [BlobDisk::Full, BlobDisk::Failing, BlobDisk::Absent] {
+        let mut world = new_world(2, 2);
+        assert!(put_chunk(&mut world, "purged", 1));
+        put_unnoticed(&mut world);
+        world.set_blob_disk(1, fault);
+        set_pins(&mut world, 1, &[]);
+        wait(&mut world, 1, &[1]);
+        wait(&mut world, 2, &[1]);
+    }
+}
+
+#[test]
+fn a_wait_does_not_name_a_member_that_refuses_a_purged_chunk() {
+    let mut world = new_world(2, 2);
+    assert!(super::pins::put_chunk(&mut world, "purged", 1));
+    world.handle(0, super::pins::states(1, &[]));
+    world.run(ms(1_000));
+    wait(&mut world, 1, &[]);
+}
+
+#[test]
 fn a_wait_names_a_full_member_and_waits_for_it_once_it_has_room() {
     for waiter in 1..=2 {
         let mut world = new_world(2, 2);

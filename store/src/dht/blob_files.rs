@@ -65,10 +65,16 @@ impl BlobFiles {
         Ok(())
     }
 
-    /// Writes and removes a file of the largest blob's size.
+    /// Writes and removes a file of the largest blob's size, also beside the index, which may be on another
+    /// disk.
     pub(super) fn probe(&self) -> io::Result<()> {
         self.create_dir()?;
-        let path = self.dir.join(".probe");
+        Self::probe_dir(&self.dir)?;
+        Self::probe_dir(&self.data_dir)
+    }
+
+    fn probe_dir(dir: &Path) -> io::Result<()> {
+        let path = dir.join(".probe");
         let mut file = private_options().write(true).create(true).open(&path)?;
         let written = file.write_all(&vec![1; BLOB_BYTES_MAX]).and_then(|()| file.sync_data());
         drop(file);

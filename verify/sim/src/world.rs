@@ -466,7 +466,7 @@ impl World {
     /// Tells the node the state of the disk of its chunks. As in the daemon, that follows a change only
     /// after a while.
     fn report_blob_disk(&mut self, host: Host) {
-        let disk = self.machines[host.index()].disk.blob_disk;
+        let disk = self.machines[host.index()].disk.reported_state();
         if self.node(host).is_some_and(|node| node.dht().store().blob_disk() != disk) {
             self.feed(host, Dht::BlobDisk(disk));
         }

@@ -159,8 +159,8 @@ impl Disks {
             RecordStorageEvent::Space(usable_bytes) => Ok(Dht::DiskSpace { usable_bytes }),
             RecordStorageEvent::BlobDisk(fault) => {
                 let disk = match fault.as_ref().map(DiskError::kind) {
-                    // A full disk must still delete blobs.
-                    None | Some(DiskErrorKind::Full) => BlobDisk::Working,
+                    None => BlobDisk::Working,
+                    Some(DiskErrorKind::Full) => BlobDisk::Full,
                     Some(DiskErrorKind::Absent) => BlobDisk::Absent,
                     Some(_) => BlobDisk::Failing,
                 };

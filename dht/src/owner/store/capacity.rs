@@ -49,7 +49,8 @@ impl Store {
     /// Whether `entry` fits if it replaces the current row. Staged changes count too.
     pub(super) fn check_capacity(&self, id: &Id, entry: &IndexEntry) -> Result<(), PutError> {
         let is_new_blob = entry.cell().is_none() && self.latest_row(id).is_none();
-        let lacks_room = !self.unindexed.contains_key(id) && self.lacks_room(entry.blob_bytes());
+        let is_full = self.blob_disk == BlobDisk::Full || self.lacks_room(entry.blob_bytes());
+        let lacks_room = is_full && !self.unindexed.contains_key(id);
         if is_new_blob && (lacks_room || !self.can_index_blob()) {
             return Err(PutError::Full);
         }

@@ -47,10 +47,12 @@ impl Store {
         self.pin_index.set_states(states);
     }
 
-    /// Whether the pins' states are yet to be applied to some blobs, which may free room.
+    /// Whether the pins' states are yet to be applied to some blobs, which may free room. False while the disk
+    /// refuses that, because clients wait for its end.
     pub fn is_collecting(&self) -> bool {
         let awaits_lists = *self.collection_mode() == CollectionMode::Paused && self.has_unheld_blobs();
-        self.blob_disk == BlobDisk::Working && (awaits_lists || self.pin_index.has_work())
+        let can_delete = self.blob_disk.allows_changes() && !self.has_last_commit_failed;
+        can_delete && (awaits_lists || self.pin_index.has_work())
     }
 
     pub(in crate::owner) fn add_listed(&mut self, pin: Dot, blobs: &[BlobHash]) {
@@ -148,7 +150,7 @@ impl Store {
         let needs_room =
             entry.cell().is_none() && self.latest_row(&id).is_none() && !self.unindexed.contains_key(&id);
         // A leaving member hands over removed files too. They displace no others.
-        if needs_room && !self.pin_index.is_removed(entry) {
+        if needs_room && self.blob_disk == BlobDisk::Working && !self.pin_index.is_removed(entry) {
             self.reclaim(entry.blob_bytes())
         } else {
             Vec::new()

@@ -100,6 +100,11 @@ impl Disk {
         }
     }
 
+    /// The state that the daemon's probes find.
+    pub(crate) fn reported_state(&self) -> BlobDisk {
+        if self.full && self.blob_disk == BlobDisk::Working { BlobDisk::Full } else { self.blob_disk }
+    }
+
     pub(crate) fn refuses_blobs_of(&self, changes: &[(Id, Change)]) -> bool {
         self.blob_disk != BlobDisk::Working
             && changes.iter().any(|(_, change)| matches!(change, Change::Write { blob: Some(_), .. }))

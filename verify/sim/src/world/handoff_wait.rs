@@ -55,13 +55,16 @@ impl World {
             if self.plan.has(|action| matches!(action, Action::Meter { host, .. } if *host == holder)) {
                 continue;
             }
+            // A wait also names a member that can't read its chunks.
+            let is_named_as_unreadable = full.contains(&self.id_of(holder))
+                && self.plan.has(|action| *action == Action::AbsentDisk { host: holder });
             let disk = &self.machines[holder.index()].disk;
             let kept =
                 wait.records[holder.index()].iter().filter(|(id, old)| disk.records.get(id) == Some(old));
             // A damaged blob can't be handed off.
-            for (id, entry) in
-                kept.filter(|(id, entry)| entry.cell().is_some() || disk.blobs.contains_key(id))
-            {
+            for (id, entry) in kept.filter(|(id, entry)| {
+                entry.cell().is_some() || disk.blobs.contains_key(id) && !is_named_as_unreadable
+            }) {
                 // `owners_of` skips the offline owners of a blob, so it may list a member that is no owner.
                 if entry.is_tombstone()
                     || entry.expiry().is_some()
