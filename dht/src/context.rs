@@ -7,7 +7,7 @@ use crate::io::{Config, DhtError, LoadId, Outcome, Output, Reply, RequestId};
 use crate::message::{Message, RpcId, Want};
 use crate::pins::PinnedBlob;
 use crate::record::ValidRecord;
-use chinwag_base::limits::BLOB_READS_MAX;
+use chinwag_base::limits::{BACKGROUND_READS_MAX, BLOB_READS_MAX};
 use chinwag_base::{BulkActivity, Moment, NodeId, ReplicaId, Uptime, UptimeClock, WallTime};
 use chinwag_crdt::Signer;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -36,6 +36,8 @@ pub(crate) enum LoadPurpose {
     Handoff { to: NodeId },
     /// To check the blob against its hash.
     Scrub,
+    /// To find out whether a lost blob is back.
+    Lost,
 }
 
 /// A peer's [`Message::Pin`].
@@ -157,6 +159,10 @@ impl Context {
 
     pub(crate) fn can_load(&self) -> bool {
         self.loads.len() < BLOB_READS_MAX
+    }
+
+    pub(crate) fn can_load_in_background(&self) -> bool {
+        self.loads.len() < BACKGROUND_READS_MAX
     }
 
     /// Requests a blob's bytes from the disk.

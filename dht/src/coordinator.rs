@@ -31,7 +31,7 @@ use crate::message::{GetResult, Message, PutResult, Refusal, RpcId, Text};
 use crate::owner::{PutSource, Store};
 use crate::record::{Content, Record, RecordKind};
 use chinwag_base::limits::{
-    DHT_OPERATION_BYTES_MAX, DHT_OPERATIONS_MAX, PIN_FETCHES_MAX, SLOW_REQUEST_MS_MAX,
+    BLOB_REPAIRS_MAX, DHT_OPERATION_BYTES_MAX, DHT_OPERATIONS_MAX, PIN_FETCHES_MAX, SLOW_REQUEST_MS_MAX,
 };
 use chinwag_base::{MemberState, Moment, NodeId};
 use latency::Latencies;
@@ -91,6 +91,10 @@ impl Coordinator {
         if let Err(error) = self.start(cx, members, store, Origin::Client(request), op, until) {
             cx.reply(request, Err(error));
         }
+    }
+
+    pub(crate) fn can_repair_blob(&self) -> bool {
+        self.open.values().filter(|operation| operation.is_for_repair()).count() < BLOB_REPAIRS_MAX
     }
 
     /// Fetches a damaged blob from the other owners, to store it again.

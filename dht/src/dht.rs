@@ -159,7 +159,9 @@ impl Dht {
 
     /// Like [`Dht::sole_copies`], without the records that wait for the disk.
     pub fn durable_sole_copies(&self) -> usize {
-        self.handoff.durable_sole_copies(&self.members, self.owner.store())
+        // A lost blob may be back on the disk, and then be the only copy.
+        let unread = if self.members.is_leaving() { self.owner.pending_lost_reads() } else { 0 };
+        self.handoff.durable_sole_copies(&self.members, self.owner.store()) + unread
     }
 
     /// Why [`Dht::sole_copies`] has stopped falling, once every online owner has answered: a member, and the
@@ -255,7 +257,7 @@ impl Core for Dht {
             Input::Pins(states) => owner.set_pin_states(states),
             Input::Listed { pin, blobs } => owner.add_listed(pin, &blobs),
             Input::CollectionMode(mode) => owner.set_collection_mode(mode),
-            Input::DiskSpace { usable_bytes } => owner.set_disk_space(usable_bytes),
+            Input::DiskSpace { usable_bytes } => owner.set_disk_space(now, usable_bytes),
             Input::BlobDisk(disk) => {
                 let has_returned = disk != BlobDisk::Absent && owner.store().is_blob_disk_absent();
                 owner.set_blob_disk(disk);
@@ -271,6 +273,7 @@ impl Core for Dht {
                 }
             }
             Input::Unindexed(blobs) => owner.set_unindexed(blobs),
+            Input::Lost(entries) => owner.add_lost(entries),
             Input::Adopt { request, blob, pin } => {
                 let record = Record::blob(blob, pin.replica.node, cx.wall()).pinned(pin).validate(cx.wall());
                 match record {
@@ -310,6 +313,7 @@ impl Core for Dht {
         }
         self.handoff.report_ended_sessions(&mut self.cx);
         self.run_coordinator();
+        self.start_repairs();
         // After the coordinator, so that its puts to this node's own copy get into the same batch.
         self.owner.commit(&mut self.cx);
         self.announce_space();
@@ -354,6 +358,17 @@ impl Dht {
                 }
                 LocalRequest::Pin { pin, bytes } => owner.on_pin(cx, members, pin, bytes),
             }
+        }
+    }
+
+    /// Requests lost blobs from their other owners, a few at a time.
+    fn start_repairs(&mut self) {
+        while self.owner.has_blobs_to_fetch()
+            && self.coordinator.can_repair_blob()
+            && let Some(entry) = self.owner.next_blob_to_fetch()
+        {
+            self.coordinator.repair_blob(&mut self.cx, &self.members, self.owner.store(), &entry);
+            self.run_coordinator();
         }
     }
 
@@ -533,8 +548,11 @@ impl Dht {
     }
 
     fn on_members_changed(&mut self, changed: Vec<Member>, removed: &[NodeId]) {
-        let Dht { cx, members, coordinator, handoff, .. } = self;
+        let Dht { cx, members, coordinator, owner, handoff, .. } = self;
         for member in &changed {
+            if member.state.is_online() && !members.can_own(&member.node) && member.node != cx.me() {
+                owner.on_member_returned();
+            }
             if let Some(rtt) = member.rtt {
                 coordinator.hint_rtt(member.node, rtt);
             }
@@ -587,16 +605,15 @@ impl Dht {
 
     fn on_loaded(&mut self, load: LoadId, blob: Result<Option<Blob>, DiskError>) {
         let Some((id, purpose)) = self.cx.finish_load(load) else { return };
-        let (result, damage) = if self.cx.take_outdated(load) {
-            (GetResult::Absent, None)
-        } else {
-            self.owner.on_loaded(&mut self.cx, id, blob)
+        let is_outdated = self.cx.take_outdated(load);
+        let (result, change) = match purpose {
+            // Each commit marks such a read as outdated, because a lost blob has no row.
+            LoadPurpose::Lost => (GetResult::Absent, self.owner.on_lost_loaded(&mut self.cx, id, blob)),
+            _ if is_outdated => (GetResult::Absent, None),
+            _ => self.owner.on_loaded(&mut self.cx, id, blob),
         };
-        if let Some(damage) = damage {
-            let Dht { cx, members, coordinator, owner, handoff, .. } = self;
-            handoff.on_digest_changed(members, damage.change);
-            coordinator.repair_blob(cx, members, owner.store(), &damage.entry);
-            self.run_coordinator();
+        if let Some(change) = change {
+            self.handoff.on_digest_changed(&self.members, change);
         }
         let Dht { cx, members, coordinator, owner, handoff, .. } = self;
         match purpose {
@@ -612,7 +629,7 @@ impl Dht {
             LoadPurpose::PeerPin(pin) => self.on_pin_verified(pin, result),
             LoadPurpose::LocalGet(attempt) => coordinator.on_local_get(cx, attempt, result),
             LoadPurpose::Handoff { to } => handoff.on_loaded(cx, members, owner.store(), to, id, result),
-            LoadPurpose::Scrub | LoadPurpose::LocalPin(..) => {}
+            LoadPurpose::Scrub | LoadPurpose::Lost | LoadPurpose::LocalPin(..) => {}
         }
     }
 }

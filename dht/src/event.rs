@@ -21,7 +21,7 @@ pub enum Event {
         /// A description of the damage.
         why: String,
     },
-    /// A damaged blob was repaired.
+    /// A damaged or missing blob is intact again.
     Repaired { key: RecordKey },
     /// No other owner could supply the bytes of a damaged blob. A later digest comparison between owners may
     /// still restore the blob.

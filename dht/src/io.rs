@@ -3,6 +3,7 @@
 use crate::cell::{CellError, Edit};
 use crate::distance::Id;
 use crate::event::Event;
+use crate::index_entry::IndexEntry;
 use crate::message::{Message, Refusal};
 use crate::owner::{Change, StoreLimits};
 use crate::pins::{CollectionMode, PinStates};
@@ -149,6 +150,9 @@ pub enum Input {
     /// The blobs that the disk has without an index entry, with their sizes.
     /// They take room until they are stored or deleted.
     Unindexed(BTreeMap<Id, usize>),
+    /// The rows of the blobs whose files were missing at this start or an earlier one. Each returns to the
+    /// index once its file is found with the right hash.
+    Lost(Vec<IndexEntry>),
     /// Stores a blob of a file on this node, owner or not, with the file's pin.
     /// The [`Output::Reply`] is an error if that fails.
     Adopt {

@@ -63,10 +63,11 @@
 //! | · `Operation` | ranking, quorum, the answers so far | the next action | `coordinator/operation.rs` |
 //! | · `CellWriter` | hybrid clock, dot counters, recently seen cells | signed changes of cells | `coordinator/writer.rs` |
 //! | · `Latencies` | round-trip times of peers | timeouts | `coordinator/latency.rs` |
-//! | `Owner` | the records on this node; the scrub | changed digests, results of puts, damaged blobs | `owner.rs` |
+//! | `Owner` | the records on this node; the scrub | changed digests, results of puts | `owner.rs` |
 //! | · `Store` | index, staged changes, quotas; the other components may read it | | `owner/store.rs` |
 //! | · `Commits` | the queue for the disk, puts that wait for it | finished puts | `owner/commit.rs` |
 //! | · `PinIndex` | the blobs of files by pin, and the pins' states, which `node` derives from the replica | | `owner/store/pin_index.rs` |
+//! | · `LostBlobs` | the blobs whose files were missing or damaged | blobs to read again, or to fetch | `owner/lost.rs` |
 //! | · `Expiry` | when records are hidden, tombstones deleted and blobs collected | changed records | `owner/expiry.rs` |
 //! | `Handoff` | when to compare, and which owner is next | members in sync, strays to delete | `handoff.rs` |
 //! | · `DigestSums` | per member, the sum of the shared records' digests | | `handoff/sums.rs` |

@@ -2,10 +2,11 @@
 //!
 //! Every blob that is read from disk is checked against its hash. A blob whose bytes have changed or are
 //! missing is *damaged*: it is removed from the index, so that this node doesn't claim to hold it, fetched
-//! from the other owners, and written again.
+//! from the other owners, and written again (`owner/lost.rs`).
 
 mod commit;
 mod expiry;
+mod lost;
 mod scrub;
 mod store;
 mod window;
@@ -32,15 +33,10 @@ use chinwag_base::{Blob, BlobHash, DiskError, Moment, NodeId, Uptime};
 use chinwag_crdt::Dot;
 use commit::Commits;
 use expiry::Expiry;
+use lost::{LostBlob, LostBlobs};
 use scrub::Scrub;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-
-/// A blob that failed its check and was removed from the index.
-pub(crate) struct DamagedBlob {
-    pub(crate) entry: Arc<IndexEntry>,
-    pub(crate) change: DigestChange,
-}
 
 pub(crate) struct Owner {
     store: Store,
@@ -48,6 +44,7 @@ pub(crate) struct Owner {
     expiry: Expiry,
     /// The blobs that have failed a check while their rows were changing. They are read again afterwards.
     unchecked: BTreeSet<Id>,
+    lost: LostBlobs,
     scrub: Scrub,
 }
 
@@ -60,6 +57,7 @@ impl Owner {
             commits: Commits::default(),
             expiry: Expiry::new(cx.now()),
             unchecked: BTreeSet::new(),
+            lost: LostBlobs::default(),
             scrub: Scrub::new(ScrubProgress::default(), scrub_at),
         }
     }
@@ -74,13 +72,23 @@ impl Owner {
 
     pub(crate) fn set_leaving(&mut self, is_leaving: bool) {
         self.store.set_leaving(is_leaving);
+        if is_leaving {
+            self.lost.read_all();
+        }
     }
 
-    pub(crate) fn set_disk_space(&mut self, usable_bytes: i64) {
+    pub(crate) fn set_disk_space(&mut self, now: Moment, usable_bytes: i64) {
         self.store.set_disk_space(usable_bytes);
+        // A leave has read all lost blobs at its start, and would take the end of each probe for progress.
+        if !self.store.is_blob_disk_absent() && !self.store.is_leaving() {
+            self.probe_lost(now);
+        }
     }
 
     pub(crate) fn set_blob_disk(&mut self, disk: BlobDisk) {
+        if self.store.is_blob_disk_absent() {
+            self.lost.read_all();
+        }
         self.store.set_blob_disk(disk);
     }
 
@@ -280,6 +288,7 @@ impl Owner {
             self.unchecked.remove(&id);
             cx.load(id, LoadPurpose::Scrub);
         }
+        self.lost.start_reads(cx);
     }
 
     /// Makes a durable batch visible. Returns the changed digests, and the puts to acknowledge.
@@ -288,7 +297,9 @@ impl Owner {
         cx: &mut Context,
         batch: BatchId,
     ) -> (Vec<DigestChange>, Vec<Completion>) {
-        self.commits.on_persisted(cx, &mut self.store, batch)
+        let (changes, completions) = self.commits.on_persisted(cx, &mut self.store, batch);
+        changes.iter().for_each(|change| self.lost.remove(&change.id));
+        (changes, completions)
     }
 
     /// Discards a batch that the disk refused. Returns the puts to refuse.
@@ -342,19 +353,20 @@ impl Owner {
         }
     }
 
-    /// Checks the bytes that the disk returned for a blob.
+    /// Checks the bytes that the disk returned for a blob. Returns a change if the blob is damaged.
     pub(crate) fn on_loaded(
         &mut self,
         cx: &mut Context,
         id: Id,
         blob: Result<Option<Blob>, DiskError>,
-    ) -> (GetResult, Option<DamagedBlob>) {
+    ) -> (GetResult, Option<DigestChange>) {
         // The record may have been deleted meanwhile, or another read found it damaged.
         let Some(entry) = self.store.row(&id).cloned() else { return (GetResult::Absent, None) };
         // The disk removes a blob's bytes before it reports the batch. A staged write with bytes may follow
         // such a deletion.
         let is_being_replaced =
             matches!(self.store.staged(&id), Some(Change::Delete | Change::Write { blob: Some(_), .. }));
+        let has_file = matches!(blob, Ok(Some(_)));
         match blob.map(|blob| verify_blob(&entry, blob)) {
             // A read error says nothing about the bytes: the next read may succeed.
             Err(why) => (GetResult::Refused(Refusal::Disk(Text::new(why.to_string()))), None),
@@ -369,7 +381,9 @@ impl Owner {
                 let change = self.store.remove_damaged(id);
                 self.scrub.on_damage(cx.now(), self.store.usage().blobs);
                 cx.event(Event::Damaged { key: entry.key.clone(), why });
-                (GetResult::Absent, Some(DamagedBlob { entry, change }))
+                self.lost.insert(id, LostBlob { entry, has_file });
+                self.lost.fetch(id);
+                (GetResult::Absent, Some(change))
             }
         }
     }
@@ -380,6 +394,80 @@ impl Owner {
 
     pub(crate) fn resume_scrub(&mut self, progress: ScrubProgress) {
         self.scrub = Scrub::new(progress, self.scrub.due());
+    }
+}
+
+/// Lost blobs: see `owner/lost.rs`.
+impl Owner {
+    pub(crate) fn add_lost(&mut self, entries: Vec<IndexEntry>) {
+        for entry in entries {
+            let id = entry.key.id();
+            if self.store.row(&id).is_none() {
+                self.lost.insert(id, LostBlob { entry: Arc::new(entry), has_file: false });
+            }
+        }
+        self.lost.read_all();
+    }
+
+    /// Number of lost blobs that may turn out to be on the disk.
+    pub(crate) fn pending_lost_reads(&self) -> usize {
+        self.lost.pending_reads()
+    }
+
+    /// Looks for some of the missing files, and collects the lost blobs that no file needs.
+    fn probe_lost(&mut self, now: Moment) {
+        for (id, LostBlob { entry, has_file }) in self.lost.probe(now) {
+            let is_released = self.store.final_state(&entry) == Some(PinState::Released);
+            match (is_released, has_file) {
+                (false, false) => self.lost.read(id),
+                // Hashing the file again and again would keep the disk from sleeping.
+                (false, true) => {}
+                // The row stays on the disk, so that a later start collects the file if it returns.
+                (true, false) => self.lost.remove(&id),
+                (true, true) => {
+                    if self.store.stage_delete_lost(id) {
+                        self.commits.enqueue(id);
+                    }
+                }
+            }
+        }
+    }
+
+    /// Checks the bytes that the disk returned for a lost blob. Returns a change if the blob is back.
+    pub(crate) fn on_lost_loaded(
+        &mut self,
+        cx: &mut Context,
+        id: Id,
+        blob: Result<Option<Blob>, DiskError>,
+    ) -> Option<DigestChange> {
+        self.lost.on_read_ended();
+        // A staged change writes or deletes the file, and ends the loss when it is durable.
+        let entry = self.lost.get(&id).filter(|_| self.store.staged(&id).is_none())?.entry.clone();
+        let blob = blob.ok()?;
+        let has_file = blob.is_some();
+        if verify_blob(&entry, blob).is_err() {
+            self.lost.insert(id, LostBlob { entry, has_file });
+            return None;
+        }
+        self.lost.on_found(&id);
+        cx.event(Event::Repaired { key: entry.key.clone() });
+        let change = self.store.restore_lost(id, entry);
+        self.commits.enqueue(id);
+        Some(change)
+    }
+
+    /// Requests the damaged blobs of removed files again. A handoff brings those of named files.
+    pub(crate) fn on_member_returned(&mut self) {
+        self.lost.fetch_where(|blob| blob.has_file && self.store.is_only_restorable(&blob.entry));
+    }
+
+    pub(crate) fn has_blobs_to_fetch(&self) -> bool {
+        self.lost.has_blobs_to_fetch()
+    }
+
+    /// The next lost blob to request from its other owners.
+    pub(crate) fn next_blob_to_fetch(&mut self) -> Option<Arc<IndexEntry>> {
+        self.lost.next_to_fetch()
     }
 }
 

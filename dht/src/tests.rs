@@ -5,6 +5,7 @@ mod disks;
 mod expiry;
 mod handoff;
 mod handoff_check;
+mod lost;
 mod operations;
 mod pins;
 mod quorums;

@@ -10,7 +10,7 @@
 //! The index is loaded into memory at the start; blobs are read on demand. A blob needs no checksum, because
 //! its key is its hash, which the DHT's state machine verifies at each read. A damaged index is
 //! replaced by its intact rows (`crate::repair`). The other owners send the rest again, and their blobs are
-//! kept until then. A row without a file moves to `lost`, and returns at a start that finds the file again.
+//! kept until then. A row without a file moves to `lost`, and the DHT writes it again if it finds the file with the right hash.
 //! While the disk of the blobs is absent, all rows stay. `dht/blob_files.rs` describes the files without a
 //! row.
 //!
@@ -67,11 +67,13 @@ pub struct Opened {
     pub records: Vec<IndexEntry>,
     /// Number of blobs whose file was missing. Their rows have left the index.
     pub lost_blobs: usize,
+    /// These rows, and those that earlier starts have lost.
+    pub lost: Vec<IndexEntry>,
     /// The sizes of the files that have no row.
     pub unindexed: BTreeMap<Id, usize>,
 }
 
-/// An indexed blob whose file shows that the disk is present; `None` if the index has no blob.
+/// An indexed or lost blob whose file shows that the disk is present; `None` if the index has no blob.
 type Witness = Arc<Mutex<Option<Id>>>;
 
 /// The database, its commit counter, and the files of its blobs.
@@ -100,16 +102,21 @@ fn open_with(path: &Path, is_disk_given_up: bool) -> Result<Opened, Failure> {
     let mut without_row = ids.unwrap_or_default();
     let db = open_database(path, CACHE_BYTES, FORMAT)?;
     read_guarded(path, || check_tables(&db, &TABLES))?;
-    let LoadedIndex { records, lost_blobs, commits, is_new } =
+    let LoadedIndex { records, lost, lost_blobs, commits, is_new } =
         read_guarded(path, || Ok(load_index(&db, &mut without_row, is_disk_given_up)?))?;
-    let witness = records.iter().rfind(|entry| entry.cell().is_none()).map(|entry| entry.key.id());
+    let lost_ids: BTreeSet<Id> = lost.iter().map(|entry| entry.key.id()).collect();
+    let indexed = records.iter().rfind(|entry| entry.cell().is_none()).map(|entry| entry.key.id());
+    let witness = indexed.or(lost_ids.intersection(&without_row).next().copied());
     let is_present = is_listed && witness.is_none_or(|id| files.path(&id).exists());
-    let unindexed =
+    let mut unindexed =
         if is_present { files.recover(without_row, is_new).map_err(unusable)? } else { BTreeMap::new() };
+    unindexed.retain(|id, _| !lost_ids.contains(id));
+    // The file may have been the remains of a crash.
+    let witness = witness.filter(|id| indexed.is_some() || files.path(id).exists());
     let db = SharedDatabase::new(db, path, opener(path));
     let store =
         RecordFiles { db, path: path.to_owned(), commits, files, witness: Arc::new(Mutex::new(witness)) };
-    Ok(Opened { store, records, lost_blobs, unindexed })
+    Ok(Opened { store, records, lost_blobs, lost, unindexed })
 }
 
 /// Treats the blobs of an absent disk as lost. The database at `path` must be closed.
@@ -157,14 +164,15 @@ fn opener(path: &Path) -> Opener {
 #[derive(Default)]
 struct LoadedIndex {
     records: Vec<IndexEntry>,
+    lost: Vec<IndexEntry>,
     lost_blobs: usize,
     commits: u64,
     /// Whether this is the first start with this index. It may have replaced one that had more rows.
     is_new: bool,
 }
 
-/// Creates missing tables, reads the index, and moves rows to and from `lost` according to `files`, in one
-/// transaction. Leaves only the files without a row in `files`.
+/// Creates missing tables, reads the index, and moves the rows without one of the `files` to `lost`, in one
+/// transaction. Leaves only the files without a row of the index in `files`.
 fn load_index(
     db: &Database,
     files: &mut BTreeSet<Id>,
@@ -182,7 +190,7 @@ fn load_index(
         meta.insert("commits", loaded.commits)?;
         let mut index = txn.open_table(INDEX)?;
         let mut lost = txn.open_table(LOST)?;
-        restore_found_rows(&mut lost, &mut index, files)?;
+        loaded.lost = read_lost_rows(&mut lost, &index)?;
         let mut without_file = Vec::new();
         for row in index.iter()? {
             let (id, bytes) = row?;
@@ -196,7 +204,8 @@ fn load_index(
         if (loaded.records.len() + without_file.len()) as u64 != index.len()? {
             return Err(corrupted("rows of the index are missing"));
         }
-        let sees_blobs = loaded.records.iter().any(|entry| entry.cell().is_none());
+        let sees_blobs = loaded.records.iter().any(|entry| entry.cell().is_none())
+            || loaded.lost.iter().any(|entry| files.contains(&entry.key.id()));
         if !sees_blobs && !is_disk_given_up {
             loaded.records.append(&mut without_file);
         }
@@ -205,34 +214,31 @@ fn load_index(
             let id = entry.key.id();
             lost.insert(id.as_bytes().as_slice(), entry.to_row().as_slice())?;
             index.remove(id.as_bytes().as_slice())?;
+            loaded.lost.push(entry);
         }
     }
     txn.commit()?;
     Ok(loaded)
 }
 
-/// Moves the rows whose files are back from `lost` to `index`, and drops those that `index` has again.
-fn restore_found_rows(
+/// Reads the rows of `lost`, and drops those that `index` has again or that are damaged.
+fn read_lost_rows(
     lost: &mut Table<'_, &'static [u8], &'static [u8]>,
-    index: &mut Table<'_, &'static [u8], &'static [u8]>,
-    files: &BTreeSet<Id>,
-) -> Result<(), redb::Error> {
+    index: &Table<'_, &'static [u8], &'static [u8]>,
+) -> Result<Vec<IndexEntry>, redb::Error> {
+    let mut entries = Vec::new();
     let mut settled = Vec::new();
     for row in lost.iter()? {
         let (id, bytes) = row?;
-        let is_indexed = index.get(id.value())?.is_some();
-        if !is_indexed {
-            if !<[u8; 32]>::try_from(id.value()).is_ok_and(|id| files.contains(&Id::from_bytes(id))) {
-                continue;
-            }
-            index.insert(id.value(), bytes.value())?;
+        match read_row(id.value(), bytes.value()) {
+            Ok(entry) if index.get(id.value())?.is_none() => entries.push(entry),
+            _ => settled.push(id.value().to_vec()),
         }
-        settled.push(id.value().to_vec());
     }
     for id in settled {
         lost.remove(id.as_slice())?;
     }
-    Ok(())
+    Ok(entries)
 }
 
 pub fn read_row(id: &[u8], row: &[u8]) -> Result<IndexEntry, String> {

@@ -90,6 +90,10 @@ pub const STAGED_RECORDS_MAX: usize = 4_096;
 pub const STAGED_RECORD_BYTES_MAX: usize = DISK_WINDOW_BYTES_MAX + 2 * BULK_QUEUE_BYTES_MAX;
 /// Concurrent blob reads from disk; further requests are answered "busy".
 pub const BLOB_READS_MAX: usize = 256;
+/// Open blob reads beyond which checks of the disk wait, so that they don't delay a get.
+pub const BACKGROUND_READS_MAX: usize = 16;
+/// Lost blobs that an owner fetches at once. They must fit a holder's bulk queue.
+pub const BLOB_REPAIRS_MAX: usize = 8;
 /// Records scanned per `handle` call when comparing owners: some microseconds each.
 pub const SCAN_RECORDS_MAX: usize = 256;
 /// Records in one offer: a message that lists local records,

@@ -189,7 +189,8 @@ impl<'a> Startup<'a> {
 
         let has_unindexed_blobs = !opened.unindexed.is_empty();
         let scrub = ages_file.scrub().map(chinwag_dht::Input::ResumeScrub);
-        for input in std::iter::once(chinwag_dht::Input::Unindexed(opened.unindexed)).chain(scrub) {
+        let found = [chinwag_dht::Input::Unindexed(opened.unindexed), chinwag_dht::Input::Lost(opened.lost)];
+        for input in found.into_iter().chain(scrub) {
             // The queue is new, so this can't fail, and precedes any client's request.
             let _ = self.commands.try_send(Command::Input(input.into()));
         }

@@ -136,6 +136,11 @@ impl Operation {
         matches!(self.origin, Some(Origin::Pin(_)))
     }
 
+    /// Whether the operation fetches a lost blob, and hasn't finished.
+    pub(super) fn is_for_repair(&self) -> bool {
+        matches!(self.origin, Some(Origin::BlobRepair { .. }))
+    }
+
     pub(super) fn round_kind(&self) -> &RoundKind {
         &self.work
     }

@@ -225,6 +225,10 @@ impl Store {
         self.row(id).filter(|_| self.staged.get(id) != Some(&Change::Delete))
     }
 
+    pub(super) fn is_leaving(&self) -> bool {
+        self.is_leaving
+    }
+
     pub(super) fn set_leaving(&mut self, is_leaving: bool) {
         self.is_leaving = is_leaving;
     }
@@ -434,6 +438,24 @@ impl Store {
     /// Removes a damaged row from the index, so that the record can be received again.
     pub(super) fn remove_damaged(&mut self, id: Id) -> DigestChange {
         self.track_digest(id, |store| drop(store.remove(&id)))
+    }
+
+    /// Returns the row of a lost blob whose file is intact to the index. That needs no disk, so a member with
+    /// a read-only one can still hand the blob off. Also stages the row if the disk accepts changes.
+    pub(super) fn restore_lost(&mut self, id: Id, entry: Arc<IndexEntry>) -> DigestChange {
+        if self.can_change(&id) {
+            self.stage_row(id, IndexEntry::clone(&entry));
+        }
+        self.track_digest(id, |store| store.insert(id, entry, false))
+    }
+
+    /// Stages the deletion of a lost blob's file. Returns false if it can't change now.
+    pub(super) fn stage_delete_lost(&mut self, id: Id) -> bool {
+        let can_change = self.can_change(&id);
+        if can_change {
+            self.staged.insert(id, Change::Delete);
+        }
+        can_change
     }
 
     /// Runs `change`, and returns its effect on the digest of the row `id`.

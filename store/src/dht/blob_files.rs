@@ -15,6 +15,7 @@
 //! because a get often follows.
 
 use chinwag_base::limits::BLOB_BYTES_MAX;
+use chinwag_base::{DiskError, DiskErrorKind};
 use chinwag_dht::{Blob, Id, RecordKey};
 use chinwag_os::fs::{create_private_dir, drop_from_cache, private_options, rename, sync_dir, sync_files};
 use std::collections::{BTreeMap, BTreeSet};
@@ -89,8 +90,8 @@ impl BlobFiles {
         self.create_dir()
     }
 
-    /// Reads and hashes a file. A wrong hash, and `None` for a file that is missing or unreadable, are
-    /// damage, which another owner repairs. So they are returned only by a second attempt.
+    /// Reads and hashes a file. A wrong hash, and `None` for a missing file, are damage, which another owner
+    /// repairs. So they are returned only by a second attempt.
     ///
     /// # Errors
     /// If the file can't be opened, which says nothing about the bytes.
@@ -124,9 +125,10 @@ impl BlobFiles {
         let len_max = BLOB_BYTES_MAX as u64 + 1;
         // The length is only a hint: a FUSE file system may report 0 for a new file.
         let mut bytes = Vec::with_capacity(file.metadata()?.len().min(len_max) as usize);
-        let is_read = (&file).take(len_max).read_to_end(&mut bytes).is_ok();
+        // A bad sector is damage like any other: the bytes before it have the wrong hash.
+        let _ = (&file).take(len_max).read_to_end(&mut bytes);
         drop_from_cache(&file);
-        Ok(is_read.then(|| Blob::new(bytes)))
+        Ok(Some(Blob::new(bytes)))
     }
 
     /// Makes at most [`CONCURRENT_SYNCS_MAX`] blobs durable. Marks the files that it creates, and appends
@@ -185,11 +187,19 @@ impl BlobFiles {
         private_options().write(true).create(true).open(self.marker_path(id))
     }
 
-    /// Durably marks files whose rows are about to be deleted. Errors are ignored, because a full disk must
-    /// not prevent that.
-    pub(super) fn mark_for_removal(&self, ids: &[Id]) {
-        if !ids.is_empty() {
-            let _ = ids.iter().try_for_each(|id| self.mark(id).map(drop)).and_then(|()| sync_dir(&self.dir));
+    /// Durably marks files whose rows are about to be deleted.
+    ///
+    /// # Errors
+    /// If the directory can't be changed, so that the files would outlast their rows. A full disk is no
+    /// error, because it must not prevent a deletion.
+    pub(super) fn mark_for_removal(&self, ids: &[Id]) -> Result<(), DiskError> {
+        if ids.is_empty() {
+            return Ok(());
+        }
+        let marked = ids.iter().try_for_each(|id| self.mark(id).map(drop)).and_then(|()| sync_dir(&self.dir));
+        match marked.map_err(DiskError::from) {
+            Err(error) if error.kind() == DiskErrorKind::Full => Ok(()),
+            result => result,
         }
     }
 

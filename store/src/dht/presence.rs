@@ -1,13 +1,14 @@
 //! Whether the disk of the blobs is there.
 //!
 //! An unmounted disk looks like a directory that has lost all its files. So a missing file counts as damage
-//! only beside a *witness*: the file of another indexed blob. A marker of its own could stay in the mount
-//! point when the blobs are moved.
+//! only beside a *witness*: the file of another indexed or lost blob. A marker of its own could stay in the
+//! mount point when the blobs are moved.
 
-use super::RecordReader;
+use super::{LOST, RecordReader};
 use chinwag_base::{DiskError, DiskErrorKind};
 use chinwag_dht::Id;
 use chinwag_os::lock;
+use redb::ReadableTable as _;
 use std::io;
 
 impl RecordReader {
@@ -44,6 +45,14 @@ impl RecordReader {
 
     /// Takes the highest id, because the collection deletes that one last.
     fn find_witness(&self) -> io::Result<Option<Id>> {
-        Ok(self.files.ids()?.into_iter().rfind(|id| self.has_row(id) == Ok(true)))
+        Ok(self
+            .files
+            .ids()?
+            .into_iter()
+            .rfind(|id| self.has_row(id) == Ok(true) || self.is_lost(id) == Ok(true)))
+    }
+
+    fn is_lost(&self, id: &Id) -> Result<bool, DiskError> {
+        self.db.read(|txn| Ok(txn.open_table(LOST)?.get(id.as_bytes().as_slice())?.is_some()))
     }
 }

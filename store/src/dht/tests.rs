@@ -161,7 +161,7 @@ async fn a_start_removes_interrupted_files_and_rows_without_files() {
     drop(opened);
     assert_eq!(open(&path).unwrap().lost_blobs, 0, "a loss is reported once");
 
-    files.mark_for_removal(&[blobs[1].0]);
+    files.mark_for_removal(&[blobs[1].0]).unwrap();
     std::fs::remove_file(&path).unwrap();
     for _ in 0..2 {
         let opened = open(&path).unwrap();
@@ -185,8 +185,15 @@ async fn the_blobs_of_an_absent_disk_are_lost_only_once_it_is_given_up() {
     assert_eq!(open(&path).unwrap().records, []);
     std::fs::remove_dir_all(files.dir()).unwrap();
     std::fs::rename(dir.path().join("unmounted"), files.dir()).unwrap();
-    assert_eq!(open(&path).unwrap().records.len(), 1);
-    assert_eq!(files.ids().unwrap().len(), 1);
+    let Opened { store, records, lost, unindexed, .. } = open(&path).unwrap();
+    assert_eq!((records.len(), lost.len(), unindexed.len()), (0, 1, 0), "the DHT must check the hash first");
+
+    let mut harness = Harness::start(store);
+    let entry = Arc::new(lost[0].clone());
+    harness.commit(vec![(entry.key.id(), Change::Write { entry, blob: None })]).await;
+    harness.close();
+    let opened = open(&path).unwrap();
+    assert_eq!((opened.records.len(), opened.lost.len(), files.ids().unwrap().len()), (1, 0, 1));
 }
 
 #[tokio::test]
@@ -216,7 +223,7 @@ async fn a_start_completes_an_interrupted_deletion_only_if_it_was_committed() {
     harness.commit(blobs.clone()).await;
     harness.close();
     let ids: Vec<Id> = blobs.iter().map(|(id, _)| *id).collect();
-    files.mark_for_removal(&ids);
+    files.mark_for_removal(&ids).unwrap();
     alter(&path, |txn| {
         let mut index = txn.open_table(INDEX).unwrap();
         ids[1..].iter().for_each(|id| drop(index.remove(id.as_bytes().as_slice()).unwrap()));
@@ -296,6 +303,24 @@ fn other_formats_and_foreign_files_are_refused_and_unchanged() {
     let error = open(&path).unwrap_err();
     assert_eq!(error.kind, Kind::Damaged, "{error}");
     assert_eq!(std::fs::read(&path).unwrap(), large);
+}
+
+#[tokio::test]
+async fn a_blob_keeps_its_row_while_its_directory_refuses_the_deletion() {
+    let dir = tempfile::tempdir().unwrap();
+    let path = dir.path().join("records.redb");
+    let mut harness = Harness::start(open(&path).unwrap().store);
+    let (id, write) = blob_of(b"purged");
+    harness.commit(vec![(id, write)]).await;
+    // Permissions would not stop root, but a directory in the place of the marker does.
+    let marker = BlobFiles::beside(&path).path(&id).with_extension("pending");
+    std::fs::create_dir(&marker).unwrap();
+    assert!(matches!(harness.commit(vec![(id, Change::Delete)]).await, RecordStorageEvent::Failed(..)));
+    assert!(harness.storage.reader().get(&id).unwrap().is_some());
+    std::fs::remove_dir(&marker).unwrap();
+    assert!(matches!(harness.commit(vec![(id, Change::Delete)]).await, RecordStorageEvent::Persisted(_)));
+    assert_eq!(harness.load(id).await, Ok(None));
+    harness.close();
 }
 
 /// Uses a small tmpfs, because `RLIMIT_FSIZE` would kill the process with a signal.

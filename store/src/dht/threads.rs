@@ -2,7 +2,7 @@
 
 use super::blob_files::CONCURRENT_SYNCS_MAX;
 use super::shared::Attempt;
-use super::{INDEX, META, RecordFiles, RecordReader, space};
+use super::{INDEX, LOST, META, RecordFiles, RecordReader, space};
 use crate::disk;
 use crate::state::database::catch_damage;
 use crate::state::rows::Checksummed as _;
@@ -146,7 +146,7 @@ struct Writer {
     me: NodeId,
     events: mpsc::UnboundedSender<RecordStorageEvent>,
     progress: Progress,
-    /// The error of the last write of blobs, and when the disk is probed next.
+    /// The error of the last write or deletion of blobs, and when the disk is probed next.
     write_fault: Option<(DiskError, Instant)>,
     /// The last reported [`RecordStorageEvent::BlobDisk`].
     reported: Option<DiskError>,
@@ -222,18 +222,23 @@ impl Writer {
         for (id, change) in changes {
             deleted.extend((*change == Change::Delete && self.store.files.path(id).exists()).then_some(*id));
         }
-        self.store.files.mark_for_removal(&deleted);
-        let failure = match self.write_blobs(changes, &mut created) {
+        let marked = self.store.files.mark_for_removal(&deleted);
+        let cannot_delete = marked.is_err();
+        let failure = match marked.and_then(|()| self.write_blobs(changes, &mut created)) {
             Ok(()) => self.write_rows(changes)?,
-            Err(error) => Some(
-                error.context(format!("a blob cannot be written to {}", self.store.files.dir().display())),
-            ),
+            Err(error) => {
+                let action = if cannot_delete { "deleted from" } else { "written to" };
+                Some(error.context(format!("a blob cannot be {action} {}", self.store.files.dir().display())))
+            }
         };
-        let written =
-            changes.iter().rfind(|(_, change)| matches!(change, Change::Write { blob: Some(_), .. }));
+        let writes_blobs = changes.iter().any(|(_, it)| matches!(it, Change::Write { blob: Some(_), .. }));
+        // A lost blob that is back has no bytes in the batch, but can be a witness too.
+        let stored = changes
+            .iter()
+            .rfind(|(_, it)| matches!(it, Change::Write { entry, .. } if entry.cell().is_none()));
         match &failure {
-            None => self.store.reader().update_witness(written.map(|(id, _)| *id), &deleted),
-            Some(error) if written.is_some() && error.kind() != DiskErrorKind::Absent => {
+            None => self.store.reader().update_witness(stored.map(|(id, _)| *id), &deleted),
+            Some(error) if (writes_blobs || cannot_delete) && error.kind() != DiskErrorKind::Absent => {
                 self.write_fault = Some((error.clone(), Instant::now() + PROBE_INTERVAL));
             }
             Some(_) => {}
@@ -315,8 +320,10 @@ fn commit(db: &Database, changes: &[(Id, Change)], commits: u64) -> Result<(), r
     {
         txn.open_table(META)?.insert("commits", commits)?;
         let mut index = txn.open_table(INDEX)?;
+        let mut lost = txn.open_table(LOST)?;
         for (id, change) in changes {
             let key = id.as_bytes().as_slice();
+            lost.remove(key)?;
             match change {
                 Change::Write { entry, .. } => index.insert(key, entry.to_row().as_slice())?,
                 Change::Delete => index.remove(key)?,

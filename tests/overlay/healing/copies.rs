@@ -120,3 +120,25 @@ async fn room_is_taken_from_a_removed_file_before_the_replaced_version_of_an_unr
     run_all(&env, "bob", &["file rm junk", "config set metered off", "wait --online", "file put new"]).await;
     assert!(of_film.iter().all(|chunk| chunk.exists()));
 }
+
+#[tokio::test]
+async fn a_leave_hands_over_the_chunks_of_a_disk_that_was_mounted_over_old_ones() {
+    let env = TestEnv::new();
+    let [mut ada, mut bob] = env.overlay(["ada", "bob"]).await;
+    fs::write(env.path().join("first"), "first").unwrap();
+    run_all(&env, "ada", &["file put first --wait all"]).await;
+    let in_mount_point = chunks(&ada);
+    shut_down(&mut bob).await;
+    let film = film(&env);
+    run_all(&env, "ada", &["file put film"]).await;
+    shut_down(&mut ada).await;
+    let only_on_disk: Vec<_> = chunks(&ada).into_iter().filter(|it| !in_mount_point.contains(it)).collect();
+    let unmounted = |chunk: &PathBuf| env.path().join(chunk.file_name().unwrap());
+    only_on_disk.iter().for_each(|chunk| fs::rename(chunk, unmounted(chunk)).unwrap());
+    ada.restart().await;
+    bob.restart().await;
+    wait_converged(&[&ada, &bob]).await;
+    only_on_disk.iter().for_each(|chunk| fs::rename(unmounted(chunk), chunk).unwrap());
+    run_all(&env, "ada", &["leave"]).await;
+    assert_gets(&env, "bob", "film", &film).await;
+}

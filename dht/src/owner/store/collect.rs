@@ -110,6 +110,11 @@ impl Store {
         is_final.then(|| self.pin_index.state_of(entry))
     }
 
+    /// Whether only removed files need the blob, so that no other owner hands it off.
+    pub(in crate::owner) fn is_only_restorable(&self, entry: &IndexEntry) -> bool {
+        self.pin_index.state_of(entry) == PinState::Removed
+    }
+
     /// Whether [`Store::collect`] would change anything.
     pub(in crate::owner) fn has_blobs_to_collect(&self) -> bool {
         self.pin_index.outdated().chain(self.due_rows()).next().is_some()
