@@ -267,11 +267,7 @@ impl Core for Dht {
                 }
             }
             Input::ResumeScrub(progress) => owner.resume_scrub(progress),
-            Input::Scrub(id) => {
-                if cx.can_load() {
-                    cx.load(id, LoadPurpose::Scrub);
-                }
-            }
+            Input::Scrub(ids) => owner.check(ids),
             Input::Unindexed(blobs) => owner.set_unindexed(blobs),
             Input::Lost(entries) => owner.add_lost(entries),
             Input::Adopt { request, blob, pin } => {

@@ -145,8 +145,8 @@ pub enum Input {
     BlobDisk(crate::BlobDisk),
     /// Continues the scrub of an earlier process.
     ResumeScrub(crate::ScrubProgress),
-    /// Checks this blob now, and repairs it if it is damaged. Ignored while too many blobs are being read.
-    Scrub(Id),
+    /// Checks these blobs now, and repairs those that are damaged or lost.
+    Scrub(Vec<Id>),
     /// The blobs that the disk has without an index entry, with their sizes.
     /// They take room until they are stored or deleted.
     Unindexed(BTreeMap<Id, usize>),

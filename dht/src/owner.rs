@@ -42,7 +42,7 @@ pub(crate) struct Owner {
     store: Store,
     commits: Commits,
     expiry: Expiry,
-    /// The blobs that have failed a check while their rows were changing. They are read again afterwards.
+    /// The blobs to read as soon as no change of their rows is staged, because they may be damaged.
     unchecked: BTreeSet<Id>,
     lost: LostBlobs,
     scrub: Scrub,
@@ -282,7 +282,7 @@ impl Owner {
     /// Writes the next batch, unless a batch is being written.
     pub(crate) fn commit(&mut self, cx: &mut Context) {
         self.commits.write_batch(cx, &self.store);
-        while cx.can_load()
+        while cx.can_load_in_background()
             && let Some(&id) = self.unchecked.iter().find(|id| self.store.staged(id).is_none())
         {
             self.unchecked.remove(&id);
@@ -384,6 +384,17 @@ impl Owner {
                 self.lost.insert(id, LostBlob { entry, has_file });
                 self.lost.fetch(id);
                 (GetResult::Absent, Some(change))
+            }
+        }
+    }
+
+    /// See [`Input::Scrub`](crate::Input::Scrub).
+    pub(crate) fn check(&mut self, ids: Vec<Id>) {
+        for id in ids {
+            if self.store.row(&id).is_some() {
+                self.unchecked.insert(id);
+            } else {
+                self.lost.fetch(id);
             }
         }
     }

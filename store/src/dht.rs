@@ -10,7 +10,8 @@
 //! The index is loaded into memory at the start; blobs are read on demand. A blob needs no checksum, because
 //! its key is its hash, which the DHT's state machine verifies at each read. A damaged index is
 //! replaced by its intact rows (`crate::repair`). The other owners send the rest again, and their blobs are
-//! kept until then. A row without a file moves to `lost`, and the DHT writes it again if it finds the file with the right hash.
+//! kept until then. A row without a file moves to `lost`, and the DHT writes it again if it finds the file
+//! with the right hash.
 //! While the disk of the blobs is absent, all rows stay. `dht/blob_files.rs` describes the files without a
 //! row.
 //!

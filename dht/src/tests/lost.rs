@@ -110,3 +110,14 @@ fn damaged_chunks_of_a_removed_file_are_fetched_a_few_at_a_time_when_their_holde
     world.run(ms(1_000));
     assert_eq!(world.disk(1).blobs.clone(), world.disk(2).blobs);
 }
+
+#[test]
+fn each_of_many_chunks_that_are_reported_at_once_is_checked_and_repaired() {
+    let mut world = new_world(2);
+    let texts: Vec<String> = (0..300).map(|n| format!("chunk {n}")).collect();
+    assert!(texts.iter().all(|text| put_chunk(&mut world, text, 1)));
+    texts.iter().for_each(|text| replace(&mut world, 1, text, "garbage"));
+    world.handle(0, Input::Scrub(texts.iter().map(|text| id(text)).collect()));
+    world.run(ms(3_000));
+    assert_eq!(world.disk(1).blobs.clone(), world.disk(2).blobs);
+}

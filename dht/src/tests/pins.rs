@@ -330,7 +330,7 @@ fn damage_that_is_found_at_any_moment_of_a_pin_is_repaired() {
             RecordOp::PutChunk { bytes: b"a"[..].into(), pin: pin(2), may_be_stored: true, quorum: None },
         );
         world.run(ms(delay_ms));
-        world.handle(1, Input::Scrub(id));
+        world.handle(1, Input::Scrub(vec![id]));
         world.run(ms(2_000));
         assert_eq!(&world.disk(2).blobs[&id][..], b"a", "after {delay_ms} ms");
         assert_eq!(stored_pins(&mut world, 2, "a"), Some(vec![1, 2]), "after {delay_ms} ms");

@@ -22,13 +22,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File};
 use std::io::{self, ErrorKind, Read as _, Write as _};
 use std::path::{Path, PathBuf};
-use std::time::{Duration, UNIX_EPOCH};
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 /// Files that are open and synced at a time. A batch of large blobs has half as many.
 pub(super) const CONCURRENT_SYNCS_MAX: usize = 64;
 const MARKER_SUFFIX: &str = ".pending";
 /// The mtime of a file that is known to be damaged, in 1990. This mark outlasts a restart, needs no room,
-/// and ends when the file is written again.
+/// and ends when the file is written again or has the right hash.
 const DAMAGED_MTIME: Duration = Duration::from_secs(631_152_000);
 
 /// The directory of the blobs. It is created with the first one.
@@ -100,17 +100,25 @@ impl BlobFiles {
         for _ in 0..2 {
             blob = self.read_once(id)?;
             if blob.as_ref().is_some_and(|blob| RecordKey::Blob(blob.hash()).id() == *id) {
+                if self.is_marked_as_damaged(id) {
+                    self.set_modified(id, SystemTime::now());
+                }
                 return Ok(blob);
             }
         }
-        self.mark_damaged(id);
+        self.set_modified(id, UNIX_EPOCH + DAMAGED_MTIME);
         Ok(blob)
     }
 
-    /// Excludes a file from [`BlobFiles::len`], so that the next put of the blob writes its bytes.
-    fn mark_damaged(&self, id: &Id) {
+    /// Errors are ignored, because a read-only disk must still serve its blobs.
+    fn set_modified(&self, id: &Id, time: SystemTime) {
         let file = File::options().write(true).open(self.path(id));
-        let _ = file.and_then(|file| file.set_modified(UNIX_EPOCH + DAMAGED_MTIME));
+        let _ = file.and_then(|file| file.set_modified(time));
+    }
+
+    pub(super) fn is_marked_as_damaged(&self, id: &Id) -> bool {
+        let modified = fs::metadata(self.path(id)).and_then(|about| about.modified());
+        modified.is_ok_and(|time| time == UNIX_EPOCH + DAMAGED_MTIME)
     }
 
     /// The length of a file that can be opened, and isn't known to be damaged.

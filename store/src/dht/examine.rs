@@ -58,8 +58,8 @@ impl RecordReader {
         self.db.while_closed(|| verify(path))
     }
 
-    /// Checks the index, and the hash of each blob if `blobs` is true. No transaction is open while the files
-    /// are read, so a reopening never waits long.
+    /// Checks the index, and the hash of each blob if `blobs` is true or it is marked as damaged. No
+    /// transaction is open while the files are read, so a reopening never waits long.
     ///
     /// # Errors
     /// If the index is unreadable.
@@ -75,7 +75,7 @@ impl RecordReader {
         }
         for hash in hashes {
             let id = RecordKey::Blob(hash).id();
-            let is_intact = match blobs {
+            let is_intact = match blobs || self.files.is_marked_as_damaged(&id) {
                 true => self.blob(&id).map(|bytes| bytes.map(|bytes| bytes.hash() == hash)),
                 false => self
                     .files

@@ -394,6 +394,7 @@ async fn examine_reports_damaged_rows_and_blobs_without_changing_them() {
     assert_eq!(quick.bad.len(), 1, "only the full check finds changed bytes");
     let whole = examine(&path, true).unwrap().unwrap();
     assert!(has(&whole, "do not match its hash") && whole.bad.len() == 2, "{whole:?}");
+    assert_eq!(examine(&path, false).unwrap().unwrap().bad, whole.bad, "known damage is reported again");
     assert_eq!(examine(&path, true).unwrap(), Some(whole), "nothing was set aside");
     alter(&path, |txn| {
         let mut index = txn.open_table(INDEX).unwrap();
@@ -418,4 +419,29 @@ fn a_damaged_file_takes_no_pin_after_a_restart_until_it_is_written_again() {
     assert_eq!(start().len(&id), None);
     start().write(&[(id, &Blob::from(*b"hello"), false)], &mut Vec::new()).unwrap();
     assert_eq!(start().len(&id), Some(5));
+}
+
+#[tokio::test]
+async fn a_start_reports_a_damaged_file_until_a_read_finds_it_intact() {
+    let dir = tempfile::tempdir().unwrap();
+    let path = dir.path().join("records.redb");
+    let files = BlobFiles::beside(&path);
+    let (id, change) = blob_of(b"hello");
+    let mut harness = Harness::start(open(&path).unwrap().store);
+    harness.commit(vec![(id, change), blob_of(b"other")]).await;
+    std::fs::write(files.path(&id), "hallo").unwrap();
+    harness.load(id).await.unwrap();
+    harness.close();
+
+    let mut harness = Harness::start(open(&path).unwrap().store);
+    let first = harness.next_result().await;
+    assert!(matches!(&first, RecordStorageEvent::MarkedAsDamaged(ids) if *ids == [id]), "{first:?}");
+    // As after a fault of the cable, the bytes are right and the mark is still there.
+    let mark = files.path(&id).metadata().unwrap().modified().unwrap();
+    std::fs::write(files.path(&id), "hello").unwrap();
+    std::fs::File::options().write(true).open(files.path(&id)).unwrap().set_modified(mark).unwrap();
+    assert_eq!(files.len(&id), None);
+    harness.load(id).await.unwrap();
+    assert_eq!(files.len(&id), Some(5));
+    harness.close();
 }

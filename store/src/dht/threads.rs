@@ -39,6 +39,8 @@ pub enum RecordStorageEvent {
     Space(i64),
     /// The disk of the blobs has begun to refuse them with this error, or works again.
     BlobDisk(Option<DiskError>),
+    /// These files are marked as damaged. Reported at the start, and when the disk is back.
+    MarkedAsDamaged(Vec<Id>),
     /// The content of the disk is unknown. The process must exit.
     Fatal(DiskError),
 }
@@ -103,6 +105,7 @@ impl RecordStorage {
             Writer { store, me, events, progress: writes.clone(), write_fault: None, reported: None };
         // Reported before the node starts, so that its first put already keeps the reserve.
         writer.report_space();
+        writer.report_damage();
         let writing = writing.spawn(move || writer.run(&queue))?;
         let storage = RecordStorage { batches, loads, reader, writing: writes, reading: reads };
         Ok((storage, [writing, reading]))
@@ -197,10 +200,25 @@ impl Writer {
             _ => measure(),
         };
         self.progress.end();
-        if std::mem::replace(&mut self.reported, fault.clone()) != fault {
+        let before = std::mem::replace(&mut self.reported, fault.clone());
+        if before != fault {
+            let is_back = before.is_some_and(|error| error.kind() == DiskErrorKind::Absent);
             let _ = self.events.send(RecordStorageEvent::BlobDisk(fault));
+            if is_back {
+                self.report_damage();
+            }
         }
         let _ = self.events.send(RecordStorageEvent::Space(usable));
+    }
+
+    /// Reports the damage that an earlier process has found, so that the node doesn't count those copies.
+    fn report_damage(&self) {
+        let files = &self.store.files;
+        let ids = files.ids().unwrap_or_default().into_iter();
+        let marked: Vec<Id> = ids.filter(|id| files.is_marked_as_damaged(id)).collect();
+        if !marked.is_empty() {
+            let _ = self.events.send(RecordStorageEvent::MarkedAsDamaged(marked));
+        }
     }
 
     /// Returns the error of the last write, until a test write succeeds. Peers send no blobs that would show

@@ -142,3 +142,40 @@ async fn a_leave_hands_over_the_chunks_of_a_disk_that_was_mounted_over_old_ones(
     run_all(&env, "ada", &["leave"]).await;
     assert_gets(&env, "bob", "film", &film).await;
 }
+
+/// Flips a bit in each large chunk of the daemon, and returns these chunks with their right bytes.
+fn damage_large_chunks(daemon: &Daemon) -> Vec<(PathBuf, Vec<u8>)> {
+    let mut damaged = Vec::new();
+    for chunk in chunks(daemon) {
+        let intact = fs::read(&chunk).unwrap();
+        if intact.len() == CHUNK_BYTES {
+            flip(&chunk, &intact[..16], 0);
+            damaged.push((chunk, intact));
+        }
+    }
+    damaged
+}
+
+#[tokio::test]
+async fn damage_that_was_found_before_a_restart_is_repaired_when_another_copy_returns() {
+    for is_found_by_daemon in [true, false] {
+        let env = TestEnv::new();
+        let [mut ada, mut bob] = env.overlay(["ada", "bob"]).await;
+        film(&env);
+        run_all(&env, "ada", &["file put film --wait all"]).await;
+        shut_down(&mut ada).await;
+        let damaged = damage_large_chunks(&bob);
+        if is_found_by_daemon {
+            env.run("-n bob file get film -o copy").await.exits(7);
+        }
+        shut_down(&mut bob).await;
+        if !is_found_by_daemon {
+            let check = format!("doctor --store --blobs --data {}", bob.data.display());
+            assert!(env.run(&check).await.out.contains("a running daemon fetches them"));
+        }
+        bob.restart().await;
+        ada.restart().await;
+        run_all(&env, "ada", &["wait"]).await;
+        assert!(damaged.iter().all(|(chunk, intact)| fs::read(chunk).unwrap() == *intact));
+    }
+}

@@ -156,6 +156,7 @@ impl Disks {
             }
             RecordStorageEvent::Measured(load, len) => Ok(Dht::Measured { load, len }),
             RecordStorageEvent::Loaded(load, blob) => Ok(Dht::Loaded { load, blob }),
+            RecordStorageEvent::MarkedAsDamaged(ids) => Ok(Dht::Scrub(ids)),
             RecordStorageEvent::Space(usable_bytes) => Ok(Dht::DiskSpace { usable_bytes }),
             RecordStorageEvent::BlobDisk(fault) => {
                 let disk = match fault.as_ref().map(DiskError::kind) {

@@ -138,11 +138,11 @@ pub(crate) async fn repair(engine: &Engine, damaged: &[BlobHash]) -> Result<Vec<
         let id = RecordKey::Blob(hash).id();
         // The node drops a damaged blob from its index even if no owner has it now,
         // so a later handoff brings it.
-        engine.send(Command::Input(Input::Scrub(id).into()))?;
+        engine.send(Command::Input(Input::Scrub(vec![id]).into()))?;
         let began = Instant::now();
         loop {
             let is_intact = read_local(engine, hash).await.is_ok_and(|blob| blob.is_some());
-            if is_intact && engine.query(move |node, _, _| node.dht().store().digest(&id).is_some()).await? {
+            if is_intact && engine.query(move |node, _, _| node.dht().store().has_blob(hash)).await? {
                 repaired.push(hash);
                 is_waiting = true;
                 break;
