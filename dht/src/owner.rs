@@ -370,7 +370,10 @@ impl Owner {
         match blob.map(|blob| verify_blob(&entry, blob)) {
             // A read error says nothing about the bytes: the next read may succeed.
             Err(why) => (GetResult::Refused(Refusal::Disk(Text::new(why.to_string()))), None),
-            Ok(Ok(record)) => (GetResult::Record(record), None),
+            Ok(Ok(record)) => {
+                self.store.mark_verified(id);
+                (GetResult::Record(record), None)
+            }
             Ok(Err(_)) if is_being_replaced => (GetResult::Absent, None),
             // The staged row would return to the index, and hide the damage from the repair.
             Ok(Err(_)) if self.store.staged(&id).is_some() => {
@@ -379,6 +382,7 @@ impl Owner {
             }
             Ok(Err(why)) => {
                 let change = self.store.remove_damaged(id);
+                self.store.suspect_files_of(&entry);
                 self.scrub.on_damage(cx.now(), self.store.usage().blobs);
                 cx.event(Event::Damaged { key: entry.key.clone(), why });
                 self.lost.insert(id, LostBlob { entry, has_file });
@@ -414,6 +418,7 @@ impl Owner {
         for entry in entries {
             let id = entry.key.id();
             if self.store.row(&id).is_none() {
+                self.store.suspect_files_of(&entry);
                 self.lost.insert(id, LostBlob { entry: Arc::new(entry), has_file: false });
             }
         }

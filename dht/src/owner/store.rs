@@ -17,6 +17,7 @@ mod deadlines;
 mod listed;
 mod pin_index;
 mod reclaimable;
+mod suspects;
 
 use crate::cell::{Cell, CellError};
 use crate::distance::Id;
@@ -34,6 +35,7 @@ use pin_index::PinIndex;
 use std::collections::BTreeMap;
 use std::ops::Bound;
 use std::sync::Arc;
+use suspects::SuspectFiles;
 
 /// Limits of a store. The defaults are those in `base::limits`; a small machine uses lower ones.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -173,6 +175,7 @@ pub struct Store {
     staged: BTreeMap<Id, Change>,
     deadlines: Deadlines,
     pin_index: PinIndex,
+    suspects: SuspectFiles,
     /// The sizes of the blobs whose deletion is staged to make room. Their space counts as free.
     reclaimed: BTreeMap<Id, usize>,
     /// The node's uptime, from which the retention of a staged record counts.
@@ -296,11 +299,15 @@ impl Store {
         self.stage_entry(entry, blob, forwarded, now)
     }
 
-    /// The length of a durable blob whose row can change without its bytes: its disk works, and its file is
-    /// being neither deleted nor written.
+    /// The length of a durable blob whose row can change without its bytes: its disk works, its file is
+    /// being neither deleted nor written, and no damage nearby calls for a check of its hash.
     pub(crate) fn pinnable_len(&self, id: &Id) -> Option<usize> {
         let keeps_file = matches!(self.staged.get(id), None | Some(Change::Write { blob: None, .. }));
-        self.row(id).filter(|_| keeps_file && self.blob_disk.allows_changes()).map(|entry| entry.blob_bytes())
+        self.row(id)
+            .filter(|entry| {
+                keeps_file && self.blob_disk.allows_changes() && !self.suspects.is_suspect(id, entry)
+            })
+            .map(|entry| entry.blob_bytes())
     }
 
     /// Like [`Store::stage`]. A blob needs its bytes unless it has a [`Store::pinnable_len`].
@@ -411,8 +418,11 @@ impl Store {
     pub fn apply(&mut self, id: Id, change: &Change) {
         self.remove(&id);
         self.unindexed_bytes -= self.unindexed.remove(&id).unwrap_or(0);
-        if let Change::Write { entry, .. } = change {
+        if let Change::Write { entry, blob } = change {
             self.insert(id, entry.clone(), false);
+            if blob.is_some() {
+                self.mark_verified(id);
+            }
         }
         if self.staged.get(&id) == Some(change) {
             self.unstage(&id);
@@ -438,6 +448,18 @@ impl Store {
     /// Removes a damaged row from the index, so that the record can be received again.
     pub(super) fn remove_damaged(&mut self, id: Id) -> DigestChange {
         self.track_digest(id, |store| drop(store.remove(&id)))
+    }
+
+    /// Records that this blob is missing or damaged, so that the other chunks of its files may be too.
+    pub(super) fn suspect_files_of(&mut self, entry: &IndexEntry) {
+        self.suspects.on_damage(entry);
+    }
+
+    /// Records that the blob's file has the right hash.
+    pub(super) fn mark_verified(&mut self, id: Id) {
+        if let Some(row) = self.rows.get(&id) {
+            self.suspects.on_verified(id, &row.entry);
+        }
     }
 
     /// Returns the row of a lost blob whose file is intact to the index. That needs no disk, so a member with

@@ -121,3 +121,29 @@ fn each_of_many_chunks_that_are_reported_at_once_is_checked_and_repaired() {
     world.run(ms(3_000));
     assert_eq!(world.disk(1).blobs.clone(), world.disk(2).blobs);
 }
+
+#[test]
+fn after_one_damaged_chunk_a_put_of_the_file_repairs_all_the_others() {
+    let mut world = new_world(2);
+    let texts: Vec<String> = (100..200).map(|n| format!("chunk {n}")).collect();
+    assert!(texts.iter().all(|text| put_chunk(&mut world, text, 1)));
+    let intact = world.disk(1).blobs.clone();
+    for n in [1, 2] {
+        texts.iter().for_each(|text| replace(&mut world, n, text, "same size"));
+    }
+    world.execute_op(1, RecordOp::Get { key: key_of(&texts[0]), quorum: None });
+    for text in &texts {
+        let bytes = text.as_bytes().into();
+        world.submit(
+            1,
+            RecordOp::PutChunk { bytes, pin: super::pins::pin(2), may_be_stored: true, quorum: None },
+        );
+    }
+    world.run(ms(500));
+    assert!(world.disk(1).blobs == intact && world.disk(2).blobs == intact);
+    let is_trusted = |n, text: &String| world.dht(n).store().pinnable_len(&id(text)).is_some();
+    assert!(
+        texts.iter().all(|text| is_trusted(1, text) && is_trusted(2, text)),
+        "the next put reads nothing"
+    );
+}

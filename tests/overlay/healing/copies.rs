@@ -149,7 +149,7 @@ fn damage_large_chunks(daemon: &Daemon) -> Vec<(PathBuf, Vec<u8>)> {
     for chunk in chunks(daemon) {
         let intact = fs::read(&chunk).unwrap();
         if intact.len() == CHUNK_BYTES {
-            flip(&chunk, &intact[..16], 0);
+            fs::write(&chunk, [&[intact[0] ^ 1], &intact[1..]].concat()).unwrap();
             damaged.push((chunk, intact));
         }
     }
@@ -178,4 +178,26 @@ async fn damage_that_was_found_before_a_restart_is_repaired_when_another_copy_re
         run_all(&env, "ada", &["wait"]).await;
         assert!(damaged.iter().all(|(chunk, intact)| fs::read(chunk).unwrap() == *intact));
     }
+}
+
+#[tokio::test]
+async fn one_put_from_the_original_repairs_all_damaged_chunks() {
+    let env = TestEnv::new();
+    let [mut ada, mut bob] = env.overlay(["ada", "bob"]).await;
+    // More chunks than a get requests at once.
+    let film = random_bytes(30 * CHUNK_BYTES, 1);
+    fs::write(env.path().join("film"), &film).unwrap();
+    run_all(&env, "ada", &["file put film --wait all"]).await;
+    // A running scrub would repair one copy from the other before both are damaged.
+    shut_down(&mut ada).await;
+    shut_down(&mut bob).await;
+    let damaged = [damage_large_chunks(&ada), damage_large_chunks(&bob)].concat();
+    ada.restart().await;
+    bob.restart().await;
+    wait_converged(&[&ada, &bob]).await;
+    env.run("-n ada file get film -o copy").await.assert_stderr("put it again from the original");
+    run_all(&env, "ada", &["file put film --wait all"]).await;
+    assert!(damaged.iter().all(|(chunk, intact)| fs::read(chunk).unwrap() == *intact));
+    shut_down(&mut ada).await;
+    assert_gets(&env, "bob", "film", &film).await;
 }

@@ -44,6 +44,7 @@ impl Store {
     }
 
     pub(in crate::owner) fn set_pin_states(&mut self, states: PinStates) {
+        self.suspects.retain(|pin| states.of(pin) != PinState::Released);
         self.pin_index.set_states(states);
     }
 

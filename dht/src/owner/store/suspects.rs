@@ -1,0 +1,41 @@
+//! The files in which this owner has found damage.
+//!
+//! A get stops at the first chunk that is damaged on all owners, and advises to put the file again. Such a put
+//! normally reads no chunk that an owner has, so it would repair that one chunk, and the next get would stop
+//! at the next. Therefore the other chunks of the file take a pin only after their hash was checked.
+
+use crate::distance::Id;
+use crate::index_entry::IndexEntry;
+use chinwag_crdt::Dot;
+use std::collections::BTreeSet;
+
+#[derive(Debug, Clone, Default)]
+pub(super) struct SuspectFiles {
+    pins: BTreeSet<Dot>,
+    /// Their chunks that have had the right hash since the last damage.
+    verified: BTreeSet<Id>,
+}
+
+impl SuspectFiles {
+    pub(super) fn on_damage(&mut self, entry: &IndexEntry) {
+        self.pins.extend(entry.pins.iter());
+        self.verified.clear();
+    }
+
+    pub(super) fn on_verified(&mut self, id: Id, entry: &IndexEntry) {
+        if self.is_suspect(&id, entry) {
+            self.verified.insert(id);
+        }
+    }
+
+    pub(super) fn is_suspect(&self, id: &Id, entry: &IndexEntry) -> bool {
+        entry.pins.iter().any(|pin| self.pins.contains(&pin)) && !self.verified.contains(id)
+    }
+
+    pub(super) fn retain(&mut self, is_kept: impl Fn(Dot) -> bool) {
+        self.pins.retain(|pin| is_kept(*pin));
+        if self.pins.is_empty() {
+            self.verified.clear();
+        }
+    }
+}
