@@ -27,6 +27,7 @@ pub mod counters;
 pub mod counts;
 pub mod crash_known;
 pub mod denial;
+pub mod endless_work;
 pub mod erasure;
 pub mod eviction;
 pub mod false_death;
@@ -56,6 +57,7 @@ pub use counters::Counters;
 pub use counts::HolderCounts;
 pub use crash_known::{CrashDetection, Detection};
 pub use denial::Denial;
+pub use endless_work::EndlessWork;
 pub use erasure::Erasure;
 pub use eviction::Eviction;
 pub use false_death::FalseDeath;
@@ -144,6 +146,7 @@ pub fn all(time_limits: TimeLimits) -> Checkers {
         Box::new(Bounds::default()),
         Box::new(Records::default()),
         Box::new(Chunks::default()),
+        Box::new(EndlessWork::default()),
         Box::new(ChunkCopies::default()),
         Box::new(ArrivingBytes::default()),
         Box::new(Reach::default()),

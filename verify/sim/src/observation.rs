@@ -401,8 +401,23 @@ pub enum Fact {
     ChunkCollected {
         host: Host,
         chunk: chinwag_dht::Id,
-        /// The versions with this chunk that the host itself names.
-        named: Vec<Key>,
+        /// The versions with this chunk that the host itself names, or lists as restorable.
+        listed: Vec<Key>,
+    },
+    /// A step of a plan with files was executed: a command, a fault, or the end of a fault.
+    StepTaken,
+    /// A node sent the bytes of a chunk, in a run with files.
+    ChunkSent {
+        host: Host,
+        chunk: Id,
+    },
+    /// The disk of this host has worked again for [a minute](crate::checkers::endless_work::CATCH_UP_TIME).
+    DiskRecovered {
+        host: Host,
+        /// The owners with room that lack a chunk of a named file, although a connected member has it.
+        lacking: Vec<(Host, Id)>,
+        /// The chunks on the host's disk that no file needs.
+        unneeded: Vec<Id>,
     },
     /// After all faults have ended and the nodes had time to collect, a host's disk was searched for chunks.
     ChunksListed {

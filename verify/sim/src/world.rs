@@ -452,9 +452,10 @@ impl World {
         self.queue.put(self.now + WALL_EVERY, SimEvent::Wall(host, process));
         if self.machines[host.index()].is_running() {
             let wall = self.machines[host.index()].wall(self.now);
-            self.sample_named_files(host);
+            self.sample_protected_files(host);
             self.feed(host, Input::Wall(wall));
             self.report_blob_disk(host);
+            self.report_recovered_disk(host);
             self.read_lost_keys(host);
             self.measure(host);
             self.compare_with_peers(host);
@@ -466,6 +467,9 @@ impl World {
     /// Tells the node the state of the disk of its chunks. As in the daemon, that follows a change only
     /// after a while.
     fn report_blob_disk(&mut self, host: Host) {
+        if self.plan.files.is_none() {
+            return;
+        }
         let disk = self.machines[host.index()].disk.reported_state();
         if self.node(host).is_some_and(|node| node.dht().store().blob_disk() != disk) {
             self.feed(host, Dht::BlobDisk(disk));
@@ -684,7 +688,10 @@ impl World {
 impl World {
     fn output(&mut self, host: Host, process: ProcessId, output: Output, node: &mut Node) {
         match output {
-            Output::Send { to, lane, slot, bytes } => self.send(host, to, lane, slot, bytes, node),
+            Output::Send { to, lane, slot, bytes } => {
+                self.report_chunk_out(host, lane, &bytes);
+                self.send(host, to, lane, slot, bytes, node)
+            }
             Output::Dial { peer, addresses } => self.dial(host, peer, &addresses),
             Output::Redial { peer, addresses } => self.redial(host, peer, &addresses),
             Output::DialThrough { peer, relays } => self.dial_through(host, peer, &relays),

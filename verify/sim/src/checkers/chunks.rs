@@ -1,5 +1,6 @@
 //! No chunk of a named file is dropped from its last holder, not even by a leave, and chunks that no file
-//! needs are finally gone everywhere. An owner with room never collects a chunk of a file that it names.
+//! needs are finally gone everywhere. An owner with room never collects a chunk of a file that it names, nor
+//! of a version that can be restored and whose manifest it has.
 //!
 //! A damaged copy doesn't count. A file is protected from the write that names it until a client gives it up:
 //! for good by a purge, a week after a removal or replacement, or at the end of its ttl. These times are true
@@ -61,10 +62,10 @@ impl Checker for Chunks {
                         .push(format!("{host} {cause} the last good copy of chunk {chunk} of {version}"));
                 }
             }
-            Fact::ChunkCollected { host, chunk, named } => {
+            Fact::ChunkCollected { host, chunk, listed } => {
                 self.collected += 1;
-                for version in named.iter().filter(|version| self.is_protected(version, now)) {
-                    violations.push(format!("{host} collects chunk {chunk} of {version}, which it names"));
+                for version in listed.iter().filter(|version| self.is_protected(version, now)) {
+                    violations.push(format!("{host} collects chunk {chunk} of {version}, which it lists"));
                 }
             }
             Fact::FileNamed { host, version, missing } if self.is_protected(version, now) => {
@@ -150,9 +151,11 @@ mod tests {
     }
 
     #[test]
-    fn no_copy_of_a_named_files_chunk_is_collected() {
-        let collected = |named| Fact::ChunkCollected { host: Host(1), chunk: chunk(), named };
+    fn no_copy_of_a_named_or_restorable_files_chunk_is_collected() {
+        let collected = |listed| Fact::ChunkCollected { host: Host(1), chunk: chunk(), listed };
         assert_eq!(violations([(1_000, collected(vec![version()]))]), 1);
         assert_eq!(violations([(1_000, collected(Vec::new()))]), 0);
+        assert_eq!(violations([(1_000, ends_after(60)), (2_000, collected(vec![version()]))]), 1);
+        assert_eq!(violations([(1_000, ends_after(60)), (61_000, collected(vec![version()]))]), 0);
     }
 }

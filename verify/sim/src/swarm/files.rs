@@ -2,8 +2,9 @@
 
 use super::laptops::{DAY_MS, HOUR_MS};
 use super::{BEGIN_MS, FaultKind, NOT_EMPTY, Overrides, PlanBuilder, draw_network, draw_state};
+use crate::checkers::endless_work::{CATCH_UP_TIME, SETTLE_TIME};
 use crate::observation::{Damage, Host};
-use crate::plan::{Action, DiskPlan, FileOp, FilePlan, LaptopPlan, Plan, PlannedOp, WaitFor};
+use crate::plan::{Action, DiskPlan, FileOp, FilePlan, LaptopPlan, Plan, PlannedOp, Step, WaitFor};
 use chinwag_membership::Profile;
 use rand::seq::IndexedRandom;
 use rand::{RngExt, SeedableRng};
@@ -74,6 +75,12 @@ pub(super) fn draw(seed: u64, overrides: &Overrides) -> Plan {
         let at = builder.any_time();
         builder.push(at, Action::ReadOnlyDisk { host });
         builder.push(at + 10_000, Action::GoodDisk { host });
+    }
+    if !overrides.quiet && builder.rng.random_bool(0.4) {
+        builder.add_mistake_during_an_absence();
+    }
+    if !overrides.quiet && overrides.duration_ms.is_none() && builder.rng.random_bool(0.2) {
+        builder.add_lasting_disk_fault();
     }
     super::keep_an_inviter(&mut plan);
     plan.steps.sort_by_key(|step| step.at_ms);
@@ -215,6 +222,67 @@ impl PlanBuilder<'_> {
         let is_metered = self.rng.random_bool(0.5);
         self.push(at + 11_000, Action::Meter { host, is_metered });
         self.push(at + 12_000, returns);
+    }
+
+    /// Removes or replaces the file of [`PlanBuilder::add_puts_during_an_absence`] before the other host
+    /// returns, if the plan has that file.
+    fn add_mistake_during_an_absence(&mut self) {
+        let is_put = |step: &&Step| matches!(step.action, Action::File { name: 200, .. });
+        let Some(&Step { at_ms, action: Action::File { host, name, .. } }) =
+            self.plan.steps.iter().rfind(is_put)
+        else {
+            return;
+        };
+        let other = FileOp::Put { content: 250, ttl_ms: None, pause_ms: 0 };
+        let op = *[FileOp::Remove, other].choose(self.rng).expect(NOT_EMPTY);
+        self.push(at_ms + 700, Action::File { host, name, op });
+    }
+
+    /// Extends the plan by minutes in which a disk is read-only, full or away, and no client is active.
+    /// Before them, the disk misses a purge, a removal, new pins and new chunks, and may have the only copy
+    /// of a file.
+    fn add_lasting_disk_fault(&mut self) {
+        // A host that knows no member gets another invite only when all faults end, so it may meet none here.
+        let is_wipe = |action: &Action| matches!(action, Action::Start { damage: Some(Damage::Wiped), .. });
+        if !self.plan.laptops.newcomers.is_empty() || self.plan.has(is_wipe) {
+            return;
+        }
+        let at = self.plan.heal_ms;
+        let last_step = at + 20_000;
+        // The pause has a regular comparison after the time to settle.
+        let repair = last_step + SETTLE_TIME.as_millis() as u64 + 65_000;
+        self.plan.heal_ms = repair + CATCH_UP_TIME.as_millis() as u64 + 2_000;
+        self.push(at, Action::RestoreAll);
+        for host in (0..self.plan.hosts).map(Host) {
+            self.push(at, Action::Resume { host });
+            self.push(at, Action::GoodDisk { host });
+        }
+        let victim = self.any_host();
+        let writer = Host((victim.0 + 1) % self.plan.hosts);
+        let put = |host, name, content| Action::File {
+            host,
+            name,
+            op: FileOp::Put { content, ttl_ms: None, pause_ms: 0 },
+        };
+        for n in 0..3 {
+            self.push(at + 4_000, put(writer, 300 + n, 400 + 10 * n));
+        }
+        if self.rng.random_bool(0.5) {
+            self.push(at + 7_000, Action::Stop { host: writer });
+            self.push(at + 8_000, put(victim, 303, 430));
+            self.push(at + 12_000, Action::Start { host: writer, damage: None });
+        }
+        let faults = [
+            Action::ReadOnlyDisk { host: victim },
+            Action::FullDisk { host: victim },
+            Action::AbsentDisk { host: victim },
+        ];
+        let fault = faults.choose(self.rng).expect(NOT_EMPTY).clone();
+        self.push(at + 11_000, fault);
+        self.push(last_step - 2_000, Action::File { host: writer, name: 300, op: FileOp::Purge });
+        self.push(last_step - 1_000, Action::File { host: writer, name: 301, op: FileOp::Remove });
+        self.push(last_step, put(writer, 302, 421));
+        self.push(repair, Action::GoodDisk { host: victim });
     }
 
     /// Adds a put of which a backup lacks only the last write, and the restore of that backup.

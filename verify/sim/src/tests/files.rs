@@ -6,10 +6,12 @@ use crate::observation::{Damage, Host};
 use crate::plan::{Action, FileOp, FilePlan, NetworkPlan, Plan, Step};
 use crate::run::run;
 use crate::swarm::{Overrides, draw};
-use crate::world::files::IMPORTED_KEY;
+use crate::world::files::{IMPORTED_KEY, decode_manifest};
 use chinwag_base::{Generation, Key, RequestId, ReservedPrefix};
 use chinwag_crdt::{Clock, Dot, Op};
-use chinwag_dht::{Change, Input as Dht, Message, PinState, PinStates, RecordOp, Want};
+use chinwag_dht::{
+    BlobDisk, Change, Input as Dht, Message, PinState, PinStates, PutResult, RecordOp, Refusal, Want,
+};
 use chinwag_gossip::{Event as GossipEvent, Input as Gossip, Wait};
 use chinwag_node::wire::{self, Frame};
 use chinwag_node::{Config, Event, Input, Output, Recovered};
@@ -304,14 +306,19 @@ fn a_leave_that_counts_a_damaged_copy_is_detected() {
     assert_mutant_detected("chunks", &[plan], || TrustsItsIndex);
 }
 
-/// A mutant that takes the chunks on an absent disk for lost.
-struct TakesAbsentForGone;
+/// A mutant that takes the chunks on an absent disk for lost, and never finds them again.
+#[derive(Default)]
+struct TakesAbsentForGone {
+    /// The hosts at which a read has failed.
+    given_up: BTreeSet<Host>,
+}
 
 impl Interceptor for TakesAbsentForGone {
-    fn input(&mut self, _: Host, input: Input) -> Option<Input> {
+    fn input(&mut self, host: Host, input: Input) -> Option<Input> {
         match input {
             Input::Dht(Dht::BlobDisk { .. }) => None,
-            Input::Dht(Dht::Loaded { load, blob: Err(_) }) => {
+            Input::Dht(Dht::Loaded { load, blob }) if blob.is_err() || self.given_up.contains(&host) => {
+                self.given_up.insert(host);
                 Some(Dht::Loaded { load, blob: Ok(None) }.into())
             }
             input => Some(input),
@@ -330,7 +337,7 @@ fn a_leave_that_has_given_up_an_absent_disk_is_detected() {
         (19_000, Action::GoodDisk { host: ADA }),
         (22_000, Action::Leave { host: ADA, force: false }),
     ]);
-    assert_mutant_detected("chunks", &[plan], || TakesAbsentForGone);
+    assert_mutant_detected("chunks", &[plan], TakesAbsentForGone::default);
 }
 
 /// A mutant that starts on a lost store as if it were a new member.
@@ -401,6 +408,7 @@ fn the_regression_seeds_with_files_pass() {
         (57_000_149, "an owner that was fetching a chunk for a pin requested it from a second member"),
         (57_001_101, "a handoff sent a chunk that its receiver was still fetching for the put"),
         (78_100_608, "the checker counted a name that only the process before a rollback had reviewed"),
+        (82_000_976, "the plan left a newcomer without an inviter for minutes"),
     ] {
         let outcome = run(&draw(seed, &Overrides { files: true, ..Overrides::default() }));
         assert!(outcome.failed.is_empty(), "seed {seed} ({fault}): {:#?}", outcome.failed);
@@ -439,4 +447,99 @@ fn collecting_a_chunk_whose_new_pin_has_not_arrived_is_detected() {
         (12_000, Action::Meter { host: ADA, is_metered: false }),
     ]);
     assert_mutant_detected("chunks", &[plan], || IgnoresManifests);
+}
+
+/// A mutant that ignores the manifest of the content 0, whose file is removed.
+struct IgnoresRemovedManifest;
+
+impl Interceptor for IgnoresRemovedManifest {
+    fn start(&mut self, _: Host, config: &mut Config, _: &mut Generation, _: &mut Recovered) {
+        config.decode_manifest = |blob| decode_manifest(blob).filter(|_| !blob.ends_with(b" 0"));
+    }
+}
+
+/// Ada repeats a put while Bob is off, and then replaces or removes the file by mistake.
+#[test]
+fn collecting_a_chunk_of_a_version_that_can_be_restored_is_detected() {
+    for mistake in [FileOp::Put { content: 20, ttl_ms: None, pause_ms: 0 }, FileOp::Remove] {
+        let plan = two_host_plan([
+            (2_000, by_ada(0, FileOp::Put { content: 10, ttl_ms: None, pause_ms: 0 })),
+            (3_000, put(0, 0)),
+            (4_000, Action::Stop { host: BOB }),
+            (6_000, put(0, 0)),
+            (7_000, put(0, 0)),
+            (8_000, by_ada(0, mistake)),
+            (9_000, Action::Start { host: BOB, damage: None }),
+        ]);
+        assert_mutant_detected("chunks", &[plan], || IgnoresRemovedManifest);
+    }
+}
+
+/// While Bob's disk has this fault, Ada purges one file and changes another. Then they are left alone.
+fn plan_with_lasting_fault(fault: Action) -> Plan {
+    let mut plan = two_host_plan([
+        (2_000, by_ada(1, FileOp::Put { content: 10, ttl_ms: None, pause_ms: 0 })),
+        (3_000, put(0, 0)),
+        (5_000, fault),
+        (7_000, by_ada(1, FileOp::Purge)),
+        (8_000, by_ada(0, FileOp::Put { content: 1, ttl_ms: None, pause_ms: 0 })),
+        (255_000, Action::GoodDisk { host: BOB }),
+    ]);
+    plan.heal_ms += 60_000;
+    plan
+}
+
+/// A mutant that asks for the bytes of each chunk whose pin it would refuse.
+struct AsksForAllBytes;
+
+impl Interceptor for AsksForAllBytes {
+    fn output(&mut self, _: Host, mut output: Output) -> Vec<Output> {
+        if let Output::Send { lane, bytes, .. } = &mut output
+            && let Ok(Frame::Dht(Message::PutReply { rpc, result })) = wire::decode(*lane, bytes)
+            && matches!(result, PutResult::Refused(Refusal::Unneeded | Refusal::Full))
+        {
+            *bytes = wire::encode(&Frame::Dht(Message::BlobMissing { rpc }));
+        }
+        vec![output]
+    }
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_purged_file_that_is_sent_again_and_again_is_detected() {
+    let plan = plan_with_lasting_fault(Action::FullDisk { host: BOB });
+    assert_mutant_detected("endless-work", &[plan], || AsksForAllBytes);
+}
+
+/// A mutant that doesn't learn that its disk is read-only or away, and so keeps announcing room.
+struct IgnoresItsDisk;
+
+impl Interceptor for IgnoresItsDisk {
+    fn input(&mut self, _: Host, input: Input) -> Option<Input> {
+        Some(input).filter(|input| !matches!(input, Input::Dht(Dht::BlobDisk(_))))
+    }
+}
+
+#[test]
+#[ignore = "slow"]
+fn chunks_that_are_sent_to_a_failed_disk_again_and_again_are_detected() {
+    for fault in [Action::ReadOnlyDisk { host: BOB }, Action::AbsentDisk { host: BOB }] {
+        assert_mutant_detected("endless-work", &[plan_with_lasting_fault(fault)], || IgnoresItsDisk);
+    }
+}
+
+/// A mutant that doesn't notice the end of its disk's fault.
+struct MissesItsRepair;
+
+impl Interceptor for MissesItsRepair {
+    fn input(&mut self, _: Host, input: Input) -> Option<Input> {
+        Some(input).filter(|input| *input != Input::Dht(Dht::BlobDisk(BlobDisk::Working)))
+    }
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_member_that_does_not_catch_up_after_its_disk_works_again_is_detected() {
+    let plan = plan_with_lasting_fault(Action::ReadOnlyDisk { host: BOB });
+    assert_mutant_detected("endless-work", &[plan], || MissesItsRepair);
 }

@@ -19,6 +19,9 @@ use std::sync::Arc;
 impl World {
     /// Executes one step of the plan.
     pub(crate) fn run_action(&mut self, action: Action) {
+        if self.plan.files.is_some() {
+            self.observe(Fact::StepTaken);
+        }
         match action {
             Action::Write { host, ops, wait } => self.write(host, &ops, wait),
             Action::Put { host, record } => self.put(host, record),
@@ -76,7 +79,11 @@ impl World {
             }
             Action::Meter { host, is_metered } => self.set_metered(host, is_metered),
             Action::GoodDisk { host } => {
-                let disk = &mut self.machines[host.index()].disk;
+                let machine = &mut self.machines[host.index()];
+                if self.plan.files.is_some() && machine.disk.reported_state() != BlobDisk::Working {
+                    machine.disk_repaired_at = Some(self.now);
+                }
+                let disk = &mut machine.disk;
                 disk.full = false;
                 disk.blob_disk = BlobDisk::Working;
                 disk.slow_us = None;
@@ -152,7 +159,7 @@ impl World {
             self.observe(Fact::HostileStarted { host });
         }
         self.report_stored_clock(host);
-        self.machines[host.index()].named.clear();
+        self.machines[host.index()].protected.clear();
         if before == ProcessState::Off(Stop::PowerCut) {
             self.reset_stale_connections(host);
         }

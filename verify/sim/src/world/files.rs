@@ -75,7 +75,7 @@ fn chunks_of(content: u32, len: usize) -> [Blob; 4] {
     [blob("chunk", first), blob("chunk", first + 1), blob("chunk", first + 2), blob("manifest", first)]
 }
 
-pub(super) fn decode_manifest(blob: &[u8]) -> Option<files::Children> {
+pub(crate) fn decode_manifest(blob: &[u8]) -> Option<files::Children> {
     let content =
         str::from_utf8(blob.get(..CHUNK_BYTES)?).ok()?.strip_prefix("manifest")?.trim().parse().ok()?;
     let [chunks @ .., _] = chunks_of(content, blob.len());
@@ -301,6 +301,17 @@ impl World {
             && let Some(record) = message.record()
         {
             self.observe(Fact::ChunkArrived { host, chunk: record.key.id() });
+        }
+    }
+
+    /// Reports the chunk that a frame from `host` has, if any.
+    pub(super) fn report_chunk_out(&mut self, host: Host, lane: Lane, bytes: &[u8]) {
+        if self.plan.files.is_some()
+            && lane == Lane::Bulk
+            && let Ok(frame) = wire::decode(lane, bytes)
+            && let Some(blob) = frame.blob()
+        {
+            self.observe(Fact::ChunkSent { host, chunk: RecordKey::Blob(blob.hash()).id() });
         }
     }
 

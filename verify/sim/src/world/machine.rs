@@ -81,8 +81,10 @@ pub(crate) struct Machine {
     pub(crate) disk: Disk,
     /// The writes that damage has taken from the disk, and that all other hosts have.
     pub(crate) lost_writes: Vec<(Dot, chinwag_base::Key)>,
-    /// The versions of files that the node named at its last review of the pins.
-    pub(crate) named: Vec<chinwag_base::Key>,
+    /// The versions of files whose chunks the node had to keep at its last review of the pins.
+    pub(crate) protected: Vec<chinwag_base::Key>,
+    /// When a fault of the disk has ended, until the host has had the time to catch up.
+    pub(crate) disk_repaired_at: Option<Moment>,
     /// Offset of the host's wall clock from the true time.
     pub(crate) ahead_ms: i64,
     /// Total time that has been skipped while the host slept or was off.
@@ -168,7 +170,8 @@ impl Machine {
             restarted: None,
             disk: Disk::default(),
             lost_writes: Vec::new(),
-            named: Default::default(),
+            protected: Vec::new(),
+            disk_repaired_at: None,
             ahead_ms: 0,
             skipped: Duration::ZERO,
             booted,

@@ -1,12 +1,13 @@
 //! Compares the files that nodes list with the chunks that are really on the disks.
 
+use crate::checkers::endless_work::CATCH_UP_TIME;
 use crate::observation::{Fact, Host, LostWrite};
 use crate::world::World;
 use crate::world::disk::Disk;
 use crate::world::machine::OpenRequest;
 use chinwag_base::{Key, ReservedPrefix};
 use chinwag_crdt::Dot;
-use chinwag_dht::{Change, Id};
+use chinwag_dht::{BlobDisk, Change, Id};
 use chinwag_node::{Node, files};
 use std::collections::BTreeSet;
 
@@ -47,29 +48,77 @@ impl World {
         self.observe(Fact::ChunkDropped { host, chunk, named, is_leaving });
     }
 
-    pub(in crate::world) fn sample_named_files(&mut self, host: Host) {
-        let named = self.node(host).filter(|_| !self.files.is_empty()).map(|node| self.listed_versions(node));
-        self.machines[host.index()].named = named.unwrap_or_default();
+    pub(in crate::world) fn sample_protected_files(&mut self, host: Host) {
+        let node = self.node(host).filter(|_| !self.files.is_empty());
+        let protected = node.map(|node| self.protected_versions(host, node));
+        self.machines[host.index()].protected = protected.unwrap_or_default();
     }
 
-    /// Reports the intact chunks that a host with room collects. A name counts once the node has had the time
-    /// to review it, and while its manifest exists.
+    /// The versions whose chunks the host must keep: the named ones while their manifest exists, and the
+    /// removed ones whose manifest it has itself, because its one attempt at any other may fail.
+    fn protected_versions(&self, host: Host, node: &Node) -> Vec<Key> {
+        let manifest = |key: &Key| self.files[key].chunks.last();
+        let mut named = self.listed_versions(node);
+        named.retain(|key| manifest(key).is_some_and(|id| self.is_on_any_disk(id)));
+        let mut removed = self.keys_of(&files::list_stored(node.gossip().replica(), true));
+        let disk = &self.machines[host.index()].disk;
+        removed.retain(|key| manifest(key).is_some_and(|id| disk.blobs.contains_key(id)));
+        [named, removed].concat()
+    }
+
+    /// Reports the intact chunks that a host with room collects. A version counts once the node has had the
+    /// time to review it.
     pub(in crate::world) fn report_collected(&mut self, host: Host, node: &Node, chunks: &[Id]) {
         if self.plan.files.is_none_or(|files| files.chunks_max.is_some()) {
             return;
         }
-        let mut versions = self.listed_versions(node);
-        versions.retain(|key| self.machines[host.index()].named.contains(key));
-        versions.retain(|key| {
-            self.files[key].chunks.last().is_some_and(|manifest| self.is_on_any_disk(manifest))
-        });
+        let mut versions = self.protected_versions(host, node);
+        versions.retain(|key| self.machines[host.index()].protected.contains(key));
         for &chunk in chunks {
             if self.machines[host.index()].disk.blobs.contains_key(&chunk) {
-                let named =
+                let listed =
                     versions.iter().filter(|key| self.files[*key].chunks.contains(&chunk)).cloned().collect();
-                self.observe(Fact::ChunkCollected { host, chunk, named });
+                self.observe(Fact::ChunkCollected { host, chunk, listed });
             }
         }
+    }
+
+    /// Reports what is left to do, if the host's disk has just worked for the time to catch up.
+    pub(in crate::world) fn report_recovered_disk(&mut self, host: Host) {
+        let now = self.now;
+        let repaired = self.machines[host.index()].disk_repaired_at.take_if(|at| *at + CATCH_UP_TIME <= now);
+        if repaired.is_none() || self.removed.contains(&host) {
+            return;
+        }
+        let lacking = self.hosts().flat_map(|owner| self.lacking_chunks(owner)).collect();
+        let unneeded = self.unneeded_chunks(host, false);
+        self.observe(Fact::DiskRecovered { host, lacking, unneeded });
+    }
+
+    /// The chunks of named files that the host owns and lacks, although a peer could hand them off.
+    fn lacking_chunks(&self, owner: Host) -> Vec<(Host, Id)> {
+        let works = |host: Host| {
+            let is_metered = |node: &&Node| node.membership().is_metered(&self.id_of(host));
+            let has_disk = self.machines[host.index()].disk.reported_state() == BlobDisk::Working;
+            self.serving_node(host)
+                .filter(|node| has_disk && !is_metered(node) && !self.removed.contains(&host))
+        };
+        let has_room = self.plan.files.is_some_and(|files| files.chunks_max.is_none());
+        let Some(node) = works(owner).filter(|_| has_room) else { return Vec::new() };
+        let pins: BTreeSet<Dot> = files::list(node.gossip().replica()).iter().map(|file| file.pin).collect();
+        let machine = &self.machines[owner.index()];
+        let mut lacking = Vec::new();
+        for peer in machine.links.keys().filter(|peer| works(**peer).is_some()) {
+            let disk = &self.machines[peer.index()].disk;
+            for (id, entry) in disk.records.iter().filter(|(id, _)| disk.blobs.contains_key(id)) {
+                let is_needed =
+                    entry.pins.iter().any(|pin| pins.contains(&pin)) && node.dht().owns(&entry.key);
+                if is_needed && !machine.disk.records.contains_key(id) {
+                    lacking.push((owner, *id));
+                }
+            }
+        }
+        lacking
     }
 
     /// Destroys the bytes of each chunk of `host` that `spared` holds too, with the same pins.
@@ -207,7 +256,11 @@ impl World {
     }
 
     fn listed_versions(&self, node: &Node) -> Vec<Key> {
-        let pins: BTreeSet<Dot> = files::list(node.gossip().replica()).iter().map(|file| file.pin).collect();
+        self.keys_of(&files::list(node.gossip().replica()))
+    }
+
+    fn keys_of(&self, versions: &[files::FileVersion]) -> Vec<Key> {
+        let pins: BTreeSet<Dot> = versions.iter().map(|file| file.pin).collect();
         let listed =
             self.files.iter().filter(|(_, version)| version.pin.is_some_and(|pin| pins.contains(&pin)));
         listed.map(|(key, _)| key.clone()).collect()
