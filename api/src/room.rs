@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 #[serde(rename_all = "snake_case")]
 #[non_exhaustive]
 pub enum Room {
-    /// It has announced room. It may have refused a record all the same.
+    /// It has announced room. It may have refused a record all the same, or failed to read one.
     Available,
     /// It has reached `storage_max`, or the reserve of its disk.
     Full,
@@ -46,7 +46,7 @@ impl NoRoom {
             (Room::StoresNothing, "set to store no files", "chinwag config set storage_max SIZE"),
             (Room::DiskAbsent, "without a disk for chunks", "chinwag doctor"),
             (Room::DiskFailing, "unable to write chunks to disk", "chinwag doctor"),
-            (Room::Available, "refusing records", "chinwag doctor"),
+            (Room::Available, "unable to store or read some records", "chinwag doctor"),
         ];
         let explain = |(room, state, command): (Room, &str, &str)| {
             let members = self.names(room);

@@ -14,8 +14,8 @@
 //! (`offers.rs`). A node whose network is metered starts no handoff, but answers those of its peers.
 //!
 //! The receiver decides which bytes it needs. For example, a member with a full disk can't store a purge, and
-//! keeps offering the file's chunks. The receiver refuses their pins ([`Refusal::Unneeded`]). That confirms no
-//! copy, unless the sender would delete the chunk too.
+//! keeps offering the file's chunks. The receiver refuses their pins ([`Refusal::Unneeded`]). That confirms
+//! no copy, unless the sender would delete the chunk too.
 //!
 //! A record on a node that isn't one of its owners is a *stray*: its owners were late when it was put, or the
 //! set of members has changed. Strays are offered to every owner, and deleted once all owners have them. An
@@ -181,16 +181,14 @@ impl Handoff {
         // The room that a collection frees starts the check again, so this node doesn't count as full before.
         let mut is_finished = self.sums.is_ready() && !store.is_collecting();
         for owner in self.owners.iter().filter(|owner| **owner != me && members.can_own(owner)) {
-            // A read may succeed the next time, but a disk that is absent or failing may stay so for weeks.
-            let is_final =
-                |it: &&FinishedSession| it.read_error.is_none() || !store.blob_disk().allows_changes();
-            let finished = self.finished.get(owner).filter(|it| it.began > since).filter(is_final);
+            let finished = self.finished.get(owner).filter(|it| it.began > since);
             is_finished &= finished.is_some();
             match (finished, self.sessions.get(owner)) {
                 (Some(session), _) => {
                     if session.refusal.as_ref().is_some_and(|why| *why != Refusal::Unneeded) {
                         progress.full.insert(*owner);
                     }
+                    // The disk may stay unreadable for weeks, so the client is told, and doesn't wait.
                     if session.read_error.is_some() {
                         progress.full.insert(me);
                     }

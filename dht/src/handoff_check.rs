@@ -4,8 +4,8 @@
 //! strays, and the sums of a full owner always differ. So the waiting node asks each online member, and each
 //! runs a session with every online owner of its records. A member is *finished* once all these sessions
 //! began after the start of the wait and have ended. When all are, every record that an online member held at
-//! the start is on all its online owners, except for those that refuse it, or unless its holder's disk is absent
-//! or failing.
+//! the start is on all its online owners, except for those that refuse it, or unless its holder can't read
+//! it.
 //!
 //! - Later puts don't delay the result.
 //! - A change of the owners starts the check again.

@@ -128,8 +128,8 @@ pub enum Input {
     /// The states of the pins, from a replica whose cells agree with its clock.
     /// Until the first such input, all pins are held.
     Pins(PinStates),
-    /// These blobs belong to the named or removed file with this pin. A row that has only weaker pins gets it,
-    /// also later.
+    /// These blobs belong to the named or removed file with this pin. A row that has only weaker pins gets
+    /// it, also later.
     Listed {
         pin: Dot,
         blobs: Vec<BlobHash>,

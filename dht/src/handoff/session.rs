@@ -247,8 +247,8 @@ impl Session {
             && let Some(id) = self.requested.pop_front()
         {
             let Some((entry, digest)) = store.shown(&id) else { continue };
-            // Copies without a pin can differ in their expiry. That lasts if one of the two disks fails, whose
-            // member then counts as full.
+            // Copies without a pin can differ in their expiry. That lasts if one of the two disks fails,
+            // whose member then counts as full.
             let may_be_stored =
                 !entry.pins.is_empty() || self.differing_blobs.contains(&id) || members.is_full(&cx.me());
             match PinnedBlob::of_entry(entry, cx.uptime()) {

@@ -185,12 +185,11 @@ fn a_flooded_query_passes_each_connection_at_most_once_in_each_direction() {
 }
 
 #[test]
-fn a_wait_lasts_while_the_only_copy_of_a_blob_is_unreadable() {
+fn a_wait_names_a_member_while_its_only_copy_of_a_blob_is_unreadable() {
     let mut world = new_world(2, 2);
     let [_, blob] = put_unnoticed(&mut world);
     world.disk(1).unreadable = true;
-    let since = world.now();
-    assert_eq!(poll(&mut world, 2, since, SOON).unfinished, [node(1)].into());
+    wait(&mut world, 2, &[1]);
     world.disk(1).unreadable = false;
     wait(&mut world, 2, &[]);
     assert_eq!(world.holders(&blob), [1, 2].into());

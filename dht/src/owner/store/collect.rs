@@ -48,8 +48,8 @@ impl Store {
         self.pin_index.set_states(states);
     }
 
-    /// Whether the pins' states are yet to be applied to some blobs, which may free room. False while the disk
-    /// refuses that, because clients wait for its end.
+    /// Whether the pins' states are yet to be applied to some blobs, which may free room. False while the
+    /// disk refuses that, because clients wait for its end.
     pub fn is_collecting(&self) -> bool {
         let awaits_lists = *self.collection_mode() == CollectionMode::Paused && self.has_unheld_blobs();
         let can_delete = self.blob_disk.allows_changes() && !self.has_last_commit_failed;

@@ -1,8 +1,8 @@
 //! The files in which this owner has found damage.
 //!
-//! A get stops at the first chunk that is damaged on all owners, and advises to put the file again. Such a put
-//! normally reads no chunk that an owner has, so it would repair that one chunk, and the next get would stop
-//! at the next. Therefore the other chunks of the file take a pin only after their hash was checked.
+//! A get stops at the first chunk that is damaged on all owners, and advises to put the file again. Such a
+//! put normally reads no chunk that an owner has, so it would repair that one chunk, and the next get would
+//! stop at the next. Therefore the other chunks of the file take a pin only after their hash was checked.
 
 use crate::distance::Id;
 use crate::index_entry::IndexEntry;
