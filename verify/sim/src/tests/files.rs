@@ -408,6 +408,7 @@ fn the_regression_seeds_with_files_pass() {
         (57_000_149, "an owner that was fetching a chunk for a pin requested it from a second member"),
         (57_001_101, "a handoff sent a chunk that its receiver was still fetching for the put"),
         (78_100_608, "the checker counted a name that only the process before a rollback had reviewed"),
+        (82_000_795, "the checker took the expiry of one of two equal values for that of both"),
         (82_000_976, "the plan left a newcomer without an inviter for minutes"),
     ] {
         let outcome = run(&draw(seed, &Overrides { files: true, ..Overrides::default() }));

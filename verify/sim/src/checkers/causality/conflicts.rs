@@ -41,7 +41,21 @@ fn is_rival(pasts: &Pasts, host: Host, other: Dot, dot: Dot, write: &Write) -> b
         return false;
     }
     let mut applied = pasts.writes_to(&write.key).filter(|dot| pasts.has_applied(host, *dot));
-    !applied.any(|later| pasts.write(later).is_some_and(|later| replaces(later, other, rival)))
+    let ends_rival =
+        |later: &Write| replaces(later, other, rival) && !leaves_equal_value(pasts, later, rival);
+    !applied.any(|later| pasts.write(later).is_some_and(ends_rival))
+}
+
+/// Whether `later` is an expiry that has removed only some of the values that equal the one of `earlier`.
+/// For example, two members that remove a file at the same time write equal values.
+fn leaves_equal_value(pasts: &Pasts, later: &Write, earlier: &Write) -> bool {
+    let ChangeKind::Deleted { was, survives: true, .. } = &later.what else { return false };
+    let ChangeKind::Set { value, .. } = &earlier.what else { return false };
+    let is_equal =
+        |write: &&Write| matches!(&write.what, ChangeKind::Set { value: other, .. } if other == value);
+    let seen = pasts.writes_to(&later.key).filter(|dot| later.past.covers(*dot));
+    let written = seen.filter_map(|dot| pasts.write(dot)).filter(is_equal).count();
+    written > was.iter().filter(|removed| *removed == value).count()
 }
 
 /// Whether `later` removes the value of `earlier`, whose dot is `dot`.
