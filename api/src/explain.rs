@@ -22,6 +22,11 @@ pub struct Explanation {
     pub member: Member,
     /// The phi at which a member is declared down.
     pub phi_down: f64,
+    /// The phi at which a member is suspected.
+    pub phi_suspect: f64,
+    /// The member's phi in each second of the last minute and at each change of its state, oldest first.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub phi_samples: Vec<PhiSample>,
     /// The silence after which the member would be declared down, by what this daemon has learned.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub down_after_ms: Option<u64>,
@@ -44,6 +49,17 @@ pub struct Explanation {
     pub problems: Vec<Problem>,
     /// Recent evidence, oldest first.
     pub evidence: Vec<EvidenceEntry>,
+}
+
+/// A member's phi at one moment.
+#[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
+pub struct PhiSample {
+    /// The time since that moment.
+    pub age_ms: u64,
+    /// The member's state from that moment on.
+    pub state: MemberState,
+    /// Null if this daemon didn't measure it, because the member was offline or only other members pinged it.
+    pub phi: Option<f64>,
 }
 
 /// A dial that has failed.

@@ -140,7 +140,7 @@ pub use dht::{
 pub use diff::{Diff, DiffKey, DiffWriter};
 pub use doctor::{CheckStatus, Doctor, Finding};
 pub use event::{AppliedOp, Change, EventsQuery, NodeEvent, Position, Ready, Reset, WatchItem, WatchQuery};
-pub use explain::{EvidenceEntry, EvidenceKind, ExplainQuery, Explanation, FailedDial, Silences};
+pub use explain::{EvidenceEntry, EvidenceKind, ExplainQuery, Explanation, FailedDial, PhiSample, Silences};
 pub use failure::{Exit, Failure, Kind, on_member};
 pub use file::{
     DiskShortage, FileFetched, FileGetQuery, FileInfo, FilePutQuery, FileRemoveQuery, FileRemoved,

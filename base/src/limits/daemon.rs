@@ -87,6 +87,8 @@ pub const LOG_PENDING_MAX: usize = 1_024;
 /// Members with a row of their own in a daemon's history of member states: 600 KiB of memory.
 /// All further members share one row.
 pub const HISTORY_ROWS_MAX: usize = 256;
+/// Samples of one member's phi: one for each second of a minute, and as many for changes of its state.
+pub const PHI_SAMPLES_MAX: usize = 128;
 /// Changes in the list of latest writes: more than a screen shows.
 pub const LATEST_WRITES_MAX: usize = 256;
 /// Bytes shown of each value in the list of latest writes: one line on a screen.

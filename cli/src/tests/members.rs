@@ -217,6 +217,8 @@ async fn explain_prints_the_evidence_as_a_table() {
             ..member("gamma", MemberState::Suspect)
         },
         phi_down: 8.0,
+        phi_suspect: 1.0,
+        phi_samples: vec![],
         down_after_ms: None,
         silences: None,
         own_silences: None,
@@ -307,6 +309,8 @@ async fn an_explanation_begins_with_its_conclusion() {
         let explained = Explanation {
             member,
             phi_down: 8.0,
+            phi_suspect: 1.0,
+            phi_samples: vec![],
             down_after_ms: None,
             silences: None,
             own_silences: None,

@@ -591,8 +591,9 @@ impl Driver {
         {
             self.past.record(wall, change, matches!(path, chinwag_gossip::Path::Transferred { .. }));
         }
-        self.recorder.on_event(wall, event);
-        self.reporter.on_event(clock::now(), wall, event, &self.node);
+        let now = clock::now();
+        self.recorder.on_event(now, wall, event, &self.node);
+        self.reporter.on_event(now, wall, event, &self.node);
         self.services.on_event(event);
     }
 }

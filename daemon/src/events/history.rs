@@ -5,6 +5,7 @@
 //! two samples. While the process is stalled, the history for that time stays empty.
 
 mod file;
+mod phi;
 mod ring;
 mod schedule;
 
@@ -18,6 +19,7 @@ use chinwag_membership::{Event as Membership, Liveness};
 use chinwag_node::{Event, Node};
 use chinwag_os::clock;
 use chinwag_os::lock;
+use phi::PhiSamples;
 use ring::{Ring, Sample};
 use schedule::WrittenMinutes;
 use std::collections::BTreeMap;
@@ -52,6 +54,7 @@ struct SharedHistory {
     path: PathBuf,
     events: EventSink,
     ring: Mutex<Ring>,
+    phi: Mutex<PhiSamples>,
     /// `None` if the file must be rewritten.
     written: Mutex<Option<WrittenMinutes>>,
 }
@@ -76,7 +79,14 @@ impl History {
             }
             Err(why) => unreadable(why),
         }
-        let inner = SharedHistory { me, path, events, ring: Mutex::new(ring), written: Mutex::default() };
+        let inner = SharedHistory {
+            me,
+            path,
+            events,
+            ring: Mutex::new(ring),
+            phi: Mutex::default(),
+            written: Mutex::default(),
+        };
         let history = History { inner: Arc::new(inner) };
         history.save();
         history
@@ -84,6 +94,10 @@ impl History {
 
     pub(crate) fn ring(&self) -> MutexGuard<'_, Ring> {
         lock(&self.inner.ring)
+    }
+
+    pub(crate) fn phi(&self) -> MutexGuard<'_, PhiSamples> {
+        lock(&self.inner.phi)
     }
 
     /// Writes the whole history file.
@@ -136,7 +150,10 @@ impl Recorder {
     }
 
     /// Records a suspicion, a failure or a write.
-    pub(crate) fn on_event(&self, wall: WallTime, event: &Event) {
+    pub(crate) fn on_event(&self, now: Moment, wall: WallTime, event: &Event, node: &Node) {
+        if let Event::Membership(event) = event {
+            self.record_phi_at_change(now, event, node);
+        }
         let (id, mark) = match event {
             Event::Membership(Membership::Suspect { id, phi, .. }) => (id, MemberHealth::suspect(*phi)),
             Event::Membership(Membership::Down { id, .. }) => (id, MemberHealth::DOWN),
@@ -146,6 +163,31 @@ impl Recorder {
             _ => return,
         };
         self.history.ring().mark(wall, *id, mark);
+    }
+
+    fn record_phi_at_change(&self, now: Moment, event: &Membership, node: &Node) {
+        let me = node.membership().me();
+        let (id, state, accusation) = match *event {
+            Membership::Alive { id, .. } if id != me => (id, MemberState::Alive, None),
+            Membership::Suspect { id, by, phi, .. } => (id, MemberState::Suspect, Some((by, phi))),
+            Membership::Down { id, by, phi, .. } => (id, MemberState::Down, Some((by, phi))),
+            _ => return,
+        };
+        let phi = match accusation {
+            Some((by, phi)) if by == me => Some(phi),
+            // The phi of another accuser would be a jump that this node hasn't measured.
+            _ => node.membership().liveness_of(now, &id).as_ref().and_then(measured_phi),
+        };
+        self.history.phi().record(now, id, state, phi);
+    }
+
+    fn sample_phi(&self, now: Moment, node: &Node) {
+        let me = node.membership().me();
+        let mut samples = self.history.phi();
+        samples.expire(now);
+        for member in node.membership().liveness(now).filter(|member| member.id != me) {
+            samples.record(now, member.id, member.state, measured_phi(&member));
+        }
     }
 
     /// Records the current state of all members. Call it once a second.
@@ -174,7 +216,13 @@ impl Recorder {
             connected: member.connected,
         });
         self.history.ring().sample(wall, samples);
+        self.sample_phi(now, node);
     }
+}
+
+/// Phi has a meaning only for an online member that this node pings.
+fn measured_phi(member: &Liveness) -> Option<f64> {
+    (member.observed && member.state.is_online()).then_some(member.phi)
 }
 
 /// The health mark of another member, which lacks `missing` writes (`None` if unknown).

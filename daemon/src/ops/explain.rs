@@ -5,7 +5,8 @@ use super::members::{describe, former_members, isolation_problem, peer_views, ve
 use crate::engine::{Command, Engine, State};
 use crate::events::Reporter;
 use chinwag_api::{
-    EvidenceEntry, EvidenceKind, ExplainQuery, Explanation, FailedDial, Failure, Kind, Member, Silences,
+    EvidenceEntry, EvidenceKind, ExplainQuery, Explanation, FailedDial, Failure, Kind, Member, PhiSample,
+    Silences,
 };
 use chinwag_base::{MemberState, Moment, NodeId, address};
 use chinwag_membership::{
@@ -37,6 +38,7 @@ pub(crate) async fn explain(
         }
     }
     let gauges = engine.gauges();
+    let history = state.history().clone();
     let explain = move |node: &Node, reporter: &Reporter, now: Moment| {
         let id = match resolve(node, reporter, now, &name) {
             Ok(member) => member.id,
@@ -45,7 +47,8 @@ pub(crate) async fn explain(
         let member =
             node.membership().member(now, &id).expect("a member, because its id came from this view");
         let member = describe(node, reporter, &peer_views(node), &gauges, member);
-        let mut explanation = with_evidence(node, reporter, now, member);
+        let phi_samples = history.phi().of(now, &id);
+        let mut explanation = with_evidence(node, reporter, now, member, phi_samples);
         explanation.problems.extend(version_problem(node, reporter, &gauges, &id));
         Ok(explanation)
     };
@@ -74,7 +77,13 @@ fn no_longer_a_member(node: &Node, name: &str) -> Option<Failure> {
     Some(Failure::new(Kind::NoSuchMember, message).hint("chinwag members --all"))
 }
 
-fn with_evidence(node: &Node, reporter: &Reporter, now: Moment, member: Member) -> Explanation {
+fn with_evidence(
+    node: &Node,
+    reporter: &Reporter,
+    now: Moment,
+    member: Member,
+    phi_samples: Vec<PhiSample>,
+) -> Explanation {
     let membership = node.membership();
     let evidence =
         membership.evidence(&member.id).map(|entry| describe_evidence(reporter, now, entry)).collect();
@@ -94,6 +103,8 @@ fn with_evidence(node: &Node, reporter: &Reporter, now: Moment, member: Member) 
     let phi_down = membership.phi_down();
     Explanation {
         phi_down,
+        phi_suspect: membership.phi_suspect(),
+        phi_samples,
         down_after_ms,
         silences,
         own_silences,

@@ -40,6 +40,10 @@ impl Membership {
             .map(move |(_, entry)| self.detector.status(&self.cx, &self.view, now).liveness(entry))
     }
 
+    pub fn liveness_of(&self, now: Moment, id: &NodeId) -> Option<Liveness> {
+        self.view.get(id).map(|entry| self.detector.status(&self.cx, &self.view, now).liveness(entry))
+    }
+
     pub fn member(&self, now: Moment, id: &NodeId) -> Option<Member> {
         self.view.get(id).map(|entry| self.detector.status(&self.cx, &self.view, now).member(entry))
     }
@@ -204,6 +208,11 @@ impl Membership {
     /// Whether [`Event::LinkUnstable`](crate::Event::LinkUnstable) holds for a member or for this node.
     pub fn is_link_unstable(&self, id: &NodeId) -> bool {
         [id, &self.me()].into_iter().any(|id| self.detector.links().silences().is_unstable(id))
+    }
+
+    /// The phi at which a member is suspected.
+    pub fn phi_suspect(&self) -> f64 {
+        self.cx.config().phi_suspect
     }
 
     /// The phi at which a member is declared down.
