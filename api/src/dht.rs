@@ -174,6 +174,8 @@ pub struct DhtCell {
 pub struct DhtFound {
     /// The record's Kademlia key: `/chinwag/cell/NAME` or `/chinwag/blob/HASH`.
     pub record: String,
+    /// The record's position in Kademlia's id space: the SHA-256 of `record`, as 64 hexadecimal digits.
+    pub position: String,
     /// The number of the record's owners, all of which are online.
     pub owners: u64,
     /// The names of the offline members, if the record has fewer owners because of them.

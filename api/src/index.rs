@@ -65,6 +65,7 @@ const ENDPOINTS: &[(&str, &str, &str, &str)] = &[
     ("GET", paths::DHT_BLOBS, "/HASH", "the bytes of a blob"),
     ("GET", paths::DHT_FIND_CELL, "/KEY", "which members hold a cell of the DHT"),
     ("GET", paths::DHT_FIND_BLOB, "/HASH", "which members hold a blob"),
+    ("GET", paths::DHT_POSITIONS, "", "the members' positions in the DHT's id space"),
     ("GET", paths::DHT_BUCKETS, "", "the members in this daemon's k-buckets"),
     ("GET", paths::DHT_RECORDS, "", "the DHT's records on this daemon, in pages"),
     ("GET", paths::SERVICES, "", "the services of all members, with their health"),

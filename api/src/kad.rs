@@ -1,8 +1,28 @@
-//! Kademlia's routing, as clients see it: a daemon's k-buckets, and the steps of a lookup.
+//! Kademlia's routing, as clients see it: the members' positions, the k-buckets, and a lookup's steps.
 
-use chinwag_base::NodeId;
+use chinwag_base::{MemberState, NodeId};
 use serde::{Deserialize, Serialize};
 use std::fmt;
+
+/// The reply to `GET /v1/dht/positions`: the members in Kademlia's id space.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct DhtPositions {
+    /// All members, also the offline ones, in the order of their positions.
+    pub members: Vec<DhtPosition>,
+}
+
+/// A member in Kademlia's id space.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct DhtPosition {
+    /// The member's name.
+    pub name: String,
+    /// The member's id.
+    pub id: NodeId,
+    /// The member's state.
+    pub state: MemberState,
+    /// The SHA-256 of the binary id, as 64 hexadecimal digits.
+    pub position: String,
+}
 
 /// The reply to `GET /v1/dht/buckets`: the daemon's routing table.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

@@ -66,6 +66,7 @@
 //! | `GET /v1/dht/find/cell/KEY`, `GET /v1/dht/find/blob/HASH` | [`DhtFound`] |
 //! | `POST /v1/dht/blobs?ttl_ms=&wait=&timeout_ms=`, the blob as its body | [`DhtBlob`] |
 //! | `GET /v1/dht/blobs/HASH?timeout_ms=` | the blob, as `application/octet-stream` |
+//! | `GET /v1/dht/positions` | [`DhtPositions`] |
 //! | `GET /v1/dht/buckets` | [`DhtBuckets`] |
 //! | `GET /v1/dht/records?pattern=&limit=&cursor=` | [`DhtRecords`] |
 //! | `POST /v1/lab/cut` [`LabCut`] | [`LabCut`] |
@@ -153,7 +154,9 @@ pub use history::{
 };
 pub use import::{Existing, ImportQuery, Imported, KeyList, PlannedChange, SkipReason};
 pub use index::{Endpoint, Index};
-pub use kad::{DhtBucket, DhtBucketMember, DhtBuckets, DhtLookup, DhtLookupStep, LookupCause};
+pub use kad::{
+    DhtBucket, DhtBucketMember, DhtBuckets, DhtLookup, DhtLookupStep, DhtPosition, DhtPositions, LookupCause,
+};
 pub use lab::LabCut;
 pub use leave::{LeaveReply, LeaveRequest, PendingHandoff};
 pub use log::{LogPage, LogQuery};

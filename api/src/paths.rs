@@ -91,6 +91,8 @@ pub const DHT_FIND_CELL: &str = "/v1/dht/find/cell";
 pub const DHT_FIND_BLOB: &str = "/v1/dht/find/blob";
 /// `POST` raw bytes: [`DhtBlob`](crate::DhtBlob). `GET`, followed by a slash and the hash: raw bytes.
 pub const DHT_BLOBS: &str = "/v1/dht/blobs";
+/// `GET`: [`DhtPositions`](crate::DhtPositions).
+pub const DHT_POSITIONS: &str = "/v1/dht/positions";
 /// `GET`: [`DhtBuckets`](crate::DhtBuckets).
 pub const DHT_BUCKETS: &str = "/v1/dht/buckets";
 /// `GET`: [`DhtRecords`](crate::DhtRecords).

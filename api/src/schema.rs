@@ -125,6 +125,7 @@ schemas! {
     crate::StopReply => "chinwag.stop/1",
     crate::DhtWritten => "chinwag.dht_write/1",
     crate::DhtCell => "chinwag.dht_cell/1",
+    crate::DhtPositions => "chinwag.dht_positions/1",
     crate::DhtBuckets => "chinwag.dht_buckets/1",
     crate::DhtFound => "chinwag.dht_find/1",
     crate::DhtBlob => "chinwag.dht_blob/1",

@@ -56,6 +56,7 @@ async fn find_prints_a_summary_and_with_trace_a_timeline() {
         let record = "/chinwag/cell/k".into();
         FakeResponse::ok(&DhtFound {
             record,
+            position: "00".repeat(32),
             owners: 2,
             offline: vec![],
             holders,
@@ -89,6 +90,7 @@ async fn find_does_not_count_a_stray_copy_as_an_owner() {
         let asked = vec![dht_trace_entry("alpha", 0, of_owner), stray("beta", 1), stray("gamma", 2)];
         FakeResponse::ok(&DhtFound {
             record: "/chinwag/cell/k".into(),
+            position: "00".repeat(32),
             owners: 1,
             offline: vec![],
             holders: asked.iter().filter(|asked| asked.response.holds()).count() as u64,

@@ -121,6 +121,7 @@ fn dht_routes() -> Router<Api> {
         .route(&format!("{}/{{hash}}", paths::DHT_FIND_BLOB), get(find_blob))
         .route(paths::DHT_BLOBS, post(put_blob))
         .route(&format!("{}/{{hash}}", paths::DHT_BLOBS), get(get_blob))
+        .route(paths::DHT_POSITIONS, get(async |d: Daemon| json(dht::positions(&d).await)))
         .route(paths::DHT_BUCKETS, get(async |d: Daemon| json(dht::buckets(&d).await)))
         .route(paths::DHT_RECORDS, get(async |d: Daemon, Query(q)| json(dht::records(&d, q).await)))
 }

@@ -5,7 +5,7 @@ pub(super) mod owners;
 mod records;
 pub(super) mod request;
 
-pub(crate) use lookup::buckets;
+pub(crate) use lookup::{buckets, positions};
 pub(crate) use records::records;
 
 use super::key::{most_similar, parse_key};
@@ -160,6 +160,7 @@ async fn find(state: &State, key: RecordKey, query: DhtTimeQuery) -> Result<DhtF
     replies.trace.sort_by_key(|asked| asked.rank);
     Ok(DhtFound {
         record: String::from_utf8_lossy(&replies.key.to_bytes()).into_owned(),
+        position: replies.key.id().to_string(),
         owners: replies.owners as u64,
         offline,
         holders: replies.trace.iter().filter(|asked| asked.response.holds()).count() as u64,

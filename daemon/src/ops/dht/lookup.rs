@@ -1,4 +1,4 @@
-//! Decides when a request needs a Kademlia lookup, and lists the k-buckets.
+//! Decides when a request needs a Kademlia lookup, and lists the members' positions and the k-buckets.
 //!
 //! With a current member list, the owners of a record are computed, and a request takes one hop.
 //! A lookup runs
@@ -15,11 +15,12 @@ use crate::engine::{Engine, State, stopping};
 use crate::events::{LogEvent, Reporter};
 use chinwag_api::event::Level;
 use chinwag_api::{
-    DhtBucket, DhtBucketMember, DhtBuckets, DhtLookup, DhtLookupStep, Failure, Kind, LookupCause,
+    DhtBucket, DhtBucketMember, DhtBuckets, DhtLookup, DhtLookupStep, DhtPosition, DhtPositions, Failure,
+    Kind, LookupCause,
 };
 use chinwag_base::limits::MEMBER_WAIT_MS;
 use chinwag_base::{Moment, NodeId};
-use chinwag_dht::{OWNERS_DEFAULT, RecordKey};
+use chinwag_dht::{Id, OWNERS_DEFAULT, RecordKey};
 use chinwag_net::kad::Lookup;
 use chinwag_node::Node;
 use chinwag_os::clock;
@@ -203,6 +204,23 @@ fn describe(reporter: &Reporter, cause: LookupCause, lookup: &Lookup, list_owner
         found_owners: lookup.nearest.iter().take(OWNERS_DEFAULT).map(|id| reporter.name(id)).collect(),
         list_owners: list_owners.iter().map(|id| reporter.name(id)).collect(),
     }
+}
+
+/// Lists all members in the order of their positions in the id space.
+pub(crate) async fn positions(state: &State) -> Result<DhtPositions, Failure> {
+    let engine = state.member_engine().await?;
+    let reply = engine.query(|node, reporter, now| {
+        let members = node.membership().liveness(now).map(|member| DhtPosition {
+            name: reporter.name(&member.id),
+            id: member.id,
+            state: member.state,
+            position: Id::of_node(&member.id).to_string(),
+        });
+        let mut members = Vec::from_iter(members);
+        members.sort_by(|a, b| a.position.cmp(&b.position));
+        DhtPositions { members }
+    });
+    Ok(reply.await?)
 }
 
 /// Lists the members in this node's k-buckets.
