@@ -14,7 +14,7 @@ use chinwag_api::runtime::{Claim, Runtime};
 use chinwag_api::{Counts, Failure, Kind};
 use chinwag_base::Name;
 use chinwag_os::clock;
-use chinwag_store::data_dir::{Credentials, DataDir};
+use chinwag_store::data_dir::{Credentials, DataDir, restrict_to_owner};
 use futures::{FutureExt as _, TryFutureExt as _};
 use std::sync::Arc;
 use std::time::Duration;
@@ -48,6 +48,7 @@ impl Handle {
     /// # Errors
     /// The first step that fails. Nothing is left running.
     pub(crate) async fn start(config: Config) -> Result<Handle, Failure> {
+        let was_shared = restrict_to_owner(&config.data);
         // The checks come first, so that a start that they refuse has claimed no name and used no invite.
         let data_dir = DataDir::open(&config.data)?;
         data_dir.check_not_superseded()?;
@@ -56,6 +57,13 @@ impl Handle {
             config.runtime_dir.as_ref().map(|dir| Runtime::at(dir).claim(&config.name)).transpose()?;
         // The random number tells a watch's position in this process from a position in an earlier one.
         let events = EventSink::open(EventBus::new(rand::random()), data_dir.events_path());
+        if was_shared {
+            events.emit(
+                LogEvent::new(Level::Warn, "data.restricted")
+                    .with("path", data_dir.path().display().to_string())
+                    .with("why", "a group had access to the keys"),
+            );
+        }
         let deferred = DeferredAddresses::new(events.clone());
         // Bound before the join, so that a port that is in use doesn't use up the invite.
         let tcp_server = match config.http.map(ServerAddress::socket) {

@@ -240,6 +240,14 @@ pub fn id_and_len(path: &Path) -> io::Result<(FileId, u64)> {
     Ok((FileId::of(path, &about)?, about.len()))
 }
 
+/// Removes the group's permissions from a file or directory.
+///
+/// # Errors
+/// If `path` is a link or belongs to another user, also for root. Always on Windows, which has no such group.
+pub fn remove_group_access(path: &Path) -> io::Result<()> {
+    imp::remove_group_access(path)
+}
+
 /// The owner and the permissions of a file or directory. Displays the permissions, for example `mode 644` or
 /// `shared with Users`.
 #[derive(Debug, Clone, PartialEq, Eq, derive_more::Display)]

@@ -41,12 +41,14 @@
 mod archive;
 mod credentials;
 mod defaults;
+mod group_access;
 mod http_tokens;
 mod keys;
 
 pub use credentials::{Credentials, overlay_of};
 pub use defaults::default_dir;
 pub use defaults::default_name;
+pub use group_access::restrict_to_owner;
 pub use http_tokens::{HttpTokens, TokenScope};
 pub use keys::{remove_root, root_of};
 

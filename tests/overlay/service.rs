@@ -130,6 +130,25 @@ async fn service_manager_receives_ready_status_watchdog_and_stopping() {
     assert_eq!(daemon.wait_exit().await.code(), Some(0));
 }
 
+/// Kubernetes does this to a volume with an `fsGroup` before each start.
+#[tokio::test]
+async fn a_start_takes_away_the_access_that_a_group_was_given() {
+    let env = TestEnv::new();
+    let [mut alpha] = env.overlay(["alpha"]).await;
+    env.run("set note hello").await.exits(0);
+    let token = env.run("config token").await.exits(0).out.clone();
+    alpha.kill_9();
+    assert!(process::command("chmod").args(["-R", "g+rwX"]).arg(&alpha.data).status().unwrap().success());
+
+    alpha.restart().await;
+    assert_eq!(env.run("get note").await.exits(0).out.trim(), "hello");
+    assert_eq!(env.run("config token").await.exits(0).out, token);
+    assert_eq!(env.run("logs").await.exits(0).out.matches("data.restricted").count(), 1);
+    for file in [".", "identity.key", "http.key", "overlay.toml", "store.redb"] {
+        assert_eq!(alpha.data.join(file).metadata().unwrap().mode() & 0o070, 0, "{file}");
+    }
+}
+
 #[tokio::test]
 async fn daemon_waiting_for_an_invite_does_not_notify_ready() {
     let env = TestEnv::new();

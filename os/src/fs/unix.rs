@@ -16,6 +16,17 @@ use std::sync::LazyLock;
 const PRIVATE_FILE: u32 = 0o600;
 const PRIVATE_DIR: u32 = 0o700;
 
+pub(super) fn remove_group_access(path: &Path) -> io::Result<()> {
+    // The group may be able to replace the file with a link or a pipe at any moment.
+    let flags = OFlags::RDONLY | OFlags::NOFOLLOW | OFlags::NONBLOCK | OFlags::CLOEXEC;
+    let file = File::from(rustix::fs::open(path, flags, Mode::empty())?);
+    let access = Access::of(path, &file.metadata()?)?;
+    if access.owner() != User::current() {
+        return Err(io::ErrorKind::PermissionDenied.into());
+    }
+    file.set_permissions(Permissions::from_mode(access.mode() & !0o070))
+}
+
 pub(super) fn open_private(path: &Path, mut options: OpenOptions, creation: CreateMode) -> io::Result<File> {
     // A new file replaces no link, not even one without a target.
     let path = match creation != CreateMode::New && path.is_symlink() {

@@ -84,6 +84,10 @@ fn create_private_file(path: &Path) -> io::Result<()> {
     .map(drop)
 }
 
+pub(super) fn remove_group_access(_: &Path) -> io::Result<()> {
+    Err(io::ErrorKind::Unsupported.into())
+}
+
 pub(super) fn create_private_dir(path: &Path) -> io::Result<()> {
     let path = wide_path(path)?;
     // SAFETY: `path` ends with a zero, and the attributes are valid during this closure.
