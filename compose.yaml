@@ -17,9 +17,8 @@ x-daemon: &daemon
   read_only: true
   cap_drop: [ALL]
   security_opt: ["no-new-privileges:true"]
-  # podman has no `uid` option for a tmpfs, so the daemon creates its own directory in one that everyone may write.
+  # For the runtime directory, which has the daemon's socket.
   tmpfs: [/tmp]
-  environment: {CHINWAG_RUNTIME_DIR: /tmp/chinwag}
   # The daemon says goodbye and ends within two seconds.
   stop_grace_period: 5s
   # Fails if this daemon doesn't work, not if other members are offline.
@@ -32,15 +31,15 @@ x-daemon: &daemon
 services:
   ada:
     <<: *daemon
-    command: [--name, ada, --init, home, --invite-to, /invite/token]
+    command: [daemon, --name, ada, --init, home, --invite-to, /invite/token]
     volumes: ["ada:/var/lib/chinwag", "invite:/invite"]
   bob:
     <<: *daemon
-    command: [--name, bob, --join, "@/invite/token"]
+    command: [daemon, --name, bob, --join, "@/invite/token"]
     volumes: ["bob:/var/lib/chinwag", "invite:/invite:ro"]
   eve:
     <<: *daemon
-    command: [--name, eve, --join, "@/invite/token"]
+    command: [daemon, --name, eve, --join, "@/invite/token"]
     volumes: ["eve:/var/lib/chinwag", "invite:/invite:ro"]
 
 volumes:
