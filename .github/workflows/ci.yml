@@ -28,6 +28,13 @@ jobs:
       - name: Let the cache read what root has built
         run: sudo chown -R "$USER" target ~/.cargo ~/.rustup
 
+  container:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 60
+    steps:
+      - uses: actions/checkout@v4
+      - run: .ci/container
+
   systems:
     strategy:
       fail-fast: false
