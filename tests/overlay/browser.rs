@@ -174,7 +174,18 @@ async fn check_faults_and_recovery(browser: &mut Browser) {
 async fn check_small_screens(browser: &mut Browser) {
     for (width, height) in [(320, 600), (390, 844), (768, 1024)] {
         browser.resize(width, height).await;
-        for screen in ["", "keys", "keys/greeting", "files", "services", "reach", "lab", "member/beta"] {
+        for screen in [
+            "",
+            "keys",
+            "keys/greeting",
+            "files",
+            "dht",
+            "dht/motto",
+            "services",
+            "reach",
+            "lab",
+            "member/beta",
+        ] {
             browser.evaluate(&format!("location.hash = '#/{screen}'")).await;
             browser.wait_until("document.querySelector('h1')").await;
             tokio::time::sleep(Duration::from_millis(300)).await;
@@ -207,7 +218,7 @@ fn hostile_text(bytes: usize) -> String {
 async fn daemon_page_escapes_values_and_reports_disconnects() {
     let Some(mut browser) = Browser::start().await else { return };
     let env = TestEnv::new();
-    let [mut alpha, beta] = env.overlay(["alpha", "beta"]).await;
+    let [mut alpha, mut beta] = env.overlay(["alpha", "beta"]).await;
     beta.write_everywhere(vec![
         // The value also contains right-to-left overrides.
         set(hostile_text(KEY_BYTES_MAX), &hostile_text(VALUE_BYTES_MAX).replace("שלום", "\u{202e}\u{202e} ")),
@@ -218,7 +229,42 @@ async fn daemon_page_escapes_values_and_reports_disconnects() {
     check_summaries(&mut browser).await;
     check_first_minute(&mut browser).await;
     check_disconnect(&mut browser, &env, &mut alpha).await;
+    let web = WebServer::start(&env, "-n alpha web").await;
+    browser.open(web.url()).await;
+    check_dht(&mut browser, &env).await;
+    check_phi_chart(&mut browser, &mut beta).await;
     assert_eq!(browser.close().await, [""; 0], "errors in the browser");
+}
+
+async fn check_dht(browser: &mut Browser, env: &TestEnv) {
+    env.run("-n alpha dht put motto hello --wait all").await.exits(0);
+    browser.click("nav a", "DHT").await;
+    browser.click(".records a", "motto").await;
+    browser.wait_for_heading("^motto is on 2 of 2 owners").await;
+    browser.wait_until("document.querySelector('.lookup').textContent.includes('asked 1 member')").await;
+
+    // The page computes the distance from the two positions, and libp2p from the ids.
+    let found = env.run("-n alpha dht find motto --lookup --json").await.json();
+    let distance = found["lookup"]["steps"][0]["distance_log2"].to_string();
+    let role = if found["asked"][0]["name"] == "beta" { "owner 1" } else { "owner 2" };
+    let cells = ".space tr:has([href$=beta]) :is(.distance sup, .role, .copy, .step b)";
+    let shown = format!("[...document.querySelectorAll('{cells}')].map((cell) => cell.textContent)");
+    assert_eq!(browser.evaluate(&shown).await, json!([distance, role, "holds it", "1"]));
+
+    browser.evaluate("location.hash = '#/dht/nothing'").await;
+    browser.wait_for_heading("^No owner holds nothing").await;
+}
+
+/// The daemon keeps the samples, so the chart shows a verdict from before it was opened.
+async fn check_phi_chart(browser: &mut Browser, beta: &mut Daemon) {
+    browser.click("nav a", "Now").await;
+    beta.kill_9();
+    browser.wait_until("document.querySelector('.strip .is-down')").await;
+    browser.evaluate("location.hash = '#/member/beta'").await;
+    browser.wait_until("document.querySelector('.chart .band.s-down')").await;
+    let reaches_threshold = "[...document.querySelectorAll('.chart .sample')].at(-1).cy.baseVal.value \
+                             <= document.querySelector('.chart .rule.down').y1.baseVal.value";
+    assert_eq!(browser.evaluate(reaches_threshold).await, true);
 }
 
 /// Checks that the page escapes markup in member names. Daemons refuse such names, so a proxy injects them
@@ -250,6 +296,7 @@ async fn check_escaping(browser: &mut Browser, env: &TestEnv, daemon: &Daemon) {
             "keys",
             &format!("keys/{key}"),
             &format!("member/{}", paths::escape(&name)),
+            &format!("dht/{key}"),
             "reach",
             "files",
             "services",

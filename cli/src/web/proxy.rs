@@ -19,7 +19,7 @@ const MEMBERS_TIMEOUT: Duration = Duration::from_secs(6);
 const REPLY_BYTES_MAX: usize = 16 * 1024 * 1024;
 
 /// The API paths whose `GET` requests are forwarded, because the web page needs them.
-const FORWARDED_READ_PATHS: [&str; 8] = [
+const FORWARDED_READ_PATHS: [&str; 10] = [
     paths::STATUS,
     paths::MEMBERS,
     paths::HISTORY,
@@ -28,9 +28,15 @@ const FORWARDED_READ_PATHS: [&str; 8] = [
     paths::REACH,
     paths::SERVICES,
     paths::FILES,
+    paths::DHT_POSITIONS,
+    paths::DHT_RECORDS,
 ];
 /// The forwarded read paths that are followed by a member's name or a key, as in `/v1/explain/NAME`.
-const FORWARDED_READ_PATHS_WITH_NAME: [&str; 4] = [paths::EXPLAIN, paths::DIFF, paths::TRACE, paths::PAST];
+const FORWARDED_READ_PATHS_WITH_NAME: [&str; 6] =
+    [paths::EXPLAIN, paths::DIFF, paths::TRACE, paths::PAST, paths::DHT_FIND_CELL, paths::DHT_FIND_BLOB];
+/// The forwarded paths that get [`MEMBERS_TIMEOUT`].
+const PATHS_THAT_QUERY_MEMBERS: [&str; 5] =
+    [paths::REACH, paths::TRACE, paths::FILES, paths::DHT_FIND_CELL, paths::DHT_FIND_BLOB];
 
 /// The daemons that the page can ask.
 pub(crate) trait Daemons: Clone + Send + Sync + 'static {
@@ -57,7 +63,7 @@ async fn read<D: Daemons>(
     uri: Uri,
 ) -> Result<impl IntoResponse, ErrorResponse> {
     let (name, query) = split_daemon_name(query.as_deref().unwrap_or_default())?;
-    let waits = [paths::REACH, paths::TRACE, paths::FILES].iter().any(|path| uri.path().starts_with(path));
+    let waits = PATHS_THAT_QUERY_MEMBERS.iter().any(|path| uri.path().starts_with(path));
     let timeout = if waits { MEMBERS_TIMEOUT } else { ANSWER_TIMEOUT };
     let client = daemons.find(name.as_deref()).await?.with_timeout(timeout);
     let reply = client.forward(&format!("{}{query}", uri.path()), REPLY_BYTES_MAX).await?;

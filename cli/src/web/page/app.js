@@ -1,4 +1,5 @@
 // The live view of an overlay, as one of its members sees it: polling, routing and drawing.
+import { dht } from "./dht.js";
 import { h, morph } from "./draw.js";
 import { files } from "./files.js";
 import { History } from "./history.js";
@@ -22,8 +23,8 @@ const RETRY_MS = [1000, 2000, 5000];
  * returns null if their replies have not arrived. If it `hasPast` it can show an earlier moment. `poll(page)` starts
  * requests that the others don't wait for.
  */
-const SCREENS = { "": now, member, keys, files, services, reach, lab };
-const TABS = { "": "Now", keys: "Keys", files: "Files", services: "Services", reach: "Connectivity", lab: "Lab" };
+const SCREENS = { "": now, member, keys, files, dht, services, reach, lab };
+const TABS = { "": "Now", keys: "Keys", files: "Files", dht: "DHT", services: "Services", reach: "Connectivity", lab: "Lab" };
 
 /** The state that all screens share. */
 const page = {
@@ -45,10 +46,12 @@ const page = {
   width: 600,
   last: 200,
   wide: 1136,
-  /** The route's argument: a member or a key. */
+  /** The route's argument: a member, a key or a record. */
   argument: null,
   /** The text in the filter of the keys. */
   filter: "",
+  /** The text in the field for a record of the DHT. */
+  recordFilter: "",
   /** The values that each member of a lab reported last, by name. `isStale` if it did not answer the latest request. */
   held: new Map(),
   /** The time at which the state's digest last changed. */

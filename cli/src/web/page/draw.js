@@ -3,7 +3,7 @@
 import { clock, utc } from "./text.js";
 
 const SVG = "http://www.w3.org/2000/svg";
-const DRAWN = new Set(["svg", "path", "rect"]);
+const DRAWN = new Set(["svg", "path", "rect", "line", "circle", "text"]);
 /** A small screen shows tables as blocks, and some browsers then no longer announce them as tables. */
 const ROLES = {
   table: "table",
@@ -13,7 +13,7 @@ const ROLES = {
   tr: "row",
   td: "cell",
 };
-const HANDLERS = ["onclick", "oninput", "onchange"];
+const HANDLERS = ["onclick", "oninput", "onchange", "onsubmit"];
 
 /**
  * A node: `h("td.time", { title }, "now")`. Attributes may be left out. Those that are functions, and `key`, which

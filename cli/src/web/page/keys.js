@@ -1,6 +1,7 @@
 // The screen Keys: what each key holds, concurrent values side by side, and how the last write travelled.
 import { h, isolated, time } from "./draw.js";
 import { observerSwitch } from "./lab.js";
+import { literal } from "./server.js";
 import { brief, clock, count, day, duration, thousands, value } from "./text.js";
 import { command, screenHead } from "./view.js";
 
@@ -47,9 +48,6 @@ function cellsPath(page) {
   return `/v1/cells?siblings&pattern=${literal(prefix)}*`;
 }
 const cellPath = (key) => `/v1/cells?siblings&limit=1&pattern=${literal(key)}`;
-
-/** Text for a pattern in a query, with its wildcards escaped. */
-const literal = (text) => encodeURIComponent(text.replace(/[*?]/g, "\\$&"));
 
 /** The chosen key, or the one that needs attention, or the first. On a small screen the list has the page to itself. */
 function choose(page, cells) {

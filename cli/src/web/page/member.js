@@ -1,6 +1,7 @@
 // The screen of one member: its state, the evidence for it, and the writes that it lacks.
 import { h, isolated, time } from "./draw.js";
 import { History, stateOf } from "./history.js";
+import { phiChart } from "./phi.js";
 import { axis, frame, bars, faultsAsText } from "./strip.js";
 import { brief, clock, count, duration, list } from "./text.js";
 import { healthNow, screenHead } from "./view.js";
@@ -99,7 +100,7 @@ function missing(diff) {
 }
 
 /** φ as a bar: at its end the member is declared down. */
-function suspicion(phi, down) {
+function suspicion(phi, suspect, down) {
   const width = 80;
   const part = Math.min(width, (phi / down) * width);
   return h(
@@ -108,7 +109,7 @@ function suspicion(phi, down) {
       "svg",
       { "aria-hidden": "true", height: 8 },
       h("rect.rail", { width, height: 8 }),
-      h("rect", { class: phi >= 1 ? "s-suspect" : "s-edge", width: part, height: 8 }),
+      h("rect", { class: phi >= suspect ? "s-suspect" : "s-edge", width: part, height: 8 }),
     ),
     `${phi.toFixed(1)} of ${down}`,
   );
@@ -120,11 +121,11 @@ function socket(address) {
   return kind === "ip6" ? `[${host}]:${port}` : `${host}:${port}`;
 }
 
-function details({ member, phi_down }, isNow) {
+function details({ member, phi_suspect, phi_down }, isNow) {
   const tags = Object.entries(member.tags ?? {}).map(([name, text]) => (text ? `${name}=${text}` : name));
   const address = member.address ?? member.addresses[0];
   const facts = [
-    ["φ", isNow && member.phi != null && suspicion(member.phi, phi_down)],
+    ["φ", isNow && member.phi != null && suspicion(member.phi, phi_suspect, phi_down)],
     ["Round trip", isNow && member.rtt_ms != null && duration(member.rtt_ms)],
     ["Incarnation", isNow && String(member.incarnation)],
     ["Tags", tags.length > 0 && isolated(tags.join(" "))],
@@ -192,6 +193,8 @@ export const member = {
     const row = history.row(span.series, member.id);
     const diff = page.replies.diff?.path === path(page, "diff") && page.replies.diff.reply;
     const label = faultsAsText(span, member.name, row);
+    // The chart ends with "now", which an old reply doesn't reach.
+    const hasChart = isNow && !page.failure && !member.self;
     const isMissingAsked = this.reads(page).diff != null;
     return [
       screenHead(page, heading, isNow ? detail(member) : "", back),
@@ -203,7 +206,7 @@ export const member = {
       ),
       h(
         "div.two",
-        h("section", h("h2", "Why"), evidenceList(page, member, explain.reply)),
+        h("section", h("h2", "Why"), hasChart && phiChart(history.name, explain.reply), evidenceList(page, member, explain.reply)),
         h(
           "div",
           isNow && isMissingAsked && h("section.block", h("h2", `Missing on ${member.name}`), missing(diff)),

@@ -40,3 +40,6 @@ export async function request(path, { timeout = TIMEOUT_MS, body } = {}) {
   if (["unreachable", "gone", "timeout"].includes(reply.kind)) throw new FetchError("daemon");
   return reply;
 }
+
+/** Text for a pattern in a query, with its wildcards escaped. */
+export const literal = (text) => encodeURIComponent(text.replace(/[*?]/g, "\\$&"));
