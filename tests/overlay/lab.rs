@@ -77,7 +77,10 @@ async fn check_first_screen(daemons: usize) -> String {
     }
     // Only the restarted daemon logs this.
     while !next_line().await.contains("record.lookup motto cause=requested") {}
-    let again = env.run(tour[3].trim_start().strip_prefix("chinwag ").unwrap()).await.exits(0);
+    // The container's image sets this variable.
+    let mut up = env.chinwag();
+    up.args(tour[3].split_whitespace().skip(1)).env("CHINWAG_DATA", env.data_dir("own"));
+    let again = run_to_exit(up).await.exits(0);
     assert!(again.out.contains("already"), "{again:?}");
     assert!(!env.path().join(".local/share/chinwag/config.toml").exists());
 

@@ -103,7 +103,10 @@ impl UpArgs {
         let data = restart::data_of(name, &context.runtime)?;
         let is_another =
             stopped.iter().any(|member| member.matches(&context.selector()) && member.data != data);
-        (self.data.is_none() && self.init.is_none() && self.join.is_none() && !is_another).then_some(data)
+        // CHINWAG_DATA, as in the container's image, only moves the default directory.
+        let is_from_variable = self.data == std::env::var_os("CHINWAG_DATA").map(PathBuf::from);
+        let is_default = self.data.is_none() || is_from_variable;
+        (is_default && self.init.is_none() && self.join.is_none() && !is_another).then_some(data)
     }
 
     /// Does what `chinwag up --data DATA` does.
