@@ -53,15 +53,16 @@ function summary(target, { asked, owners, offline = [], unasked = [] }) {
   const namesOf = (test) => asked.filter(test).map(({ name }) => name);
   const holders = namesOf((member) => member.owner && holds(member));
   const strays = namesOf((member) => !member.owner && holds(member));
+  const silent = namesOf(({ owner, response }) => owner && ["waiting", "late", "unreachable"].includes(response));
   const nearest = list(namesOf((member) => member.owner));
   if (!holders.length && !strays.length) {
-    if (unasked.length) return [["No member that answered holds ", record, "."], `${names(unasked)} may hold it.`];
+    const unknown = [...new Set([...silent, ...unasked])];
+    if (unknown.length) return [["No member that answered holds ", record, "."], `${names(unknown)} may hold it.`];
     const isDeleted = asked.some(({ response }) => response === "deleted");
     const heading = isDeleted ? [record, " was deleted."] : ["No owner holds ", record, "."];
     return [heading, nearest && `A put would store it on ${nearest}.`];
   }
   let line = `Its owners are the online members nearest to it${isHash(target) ? " that store files" : ""}: ${nearest}.`;
-  const silent = namesOf(({ owner, response }) => owner && ["waiting", "late", "unreachable"].includes(response));
   if (silent.length) line += ` ${list(silent)} did not answer, and may hold it too.`;
   if (offline.length) line += ` It has fewer owners while ${names(offline)} ${offline.length === 1 ? "is" : "are"} offline.`;
   if (strays.length) line += ` It is also on ${list(strays)}.`;
