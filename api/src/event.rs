@@ -6,6 +6,18 @@
 //! or if the client has fallen too far behind, the client gets `reset`, then a `cell` with the current
 //! content of each key, then `ready` again. `GET /v1/events` sends `event`; past events, if requested, come
 //! before `ready`. The data of each server-sent event is one JSON object with its schema.
+//!
+//! A daemon makes a [`LogEvent`], and a client reads a [`NodeEvent`]. Both follow one table, which has a
+//! [`Declaration`] for each [`EventKind`].
+
+mod declaration;
+mod read;
+mod table;
+mod values;
+
+pub use declaration::{Declaration, EventRule, Field, FieldRole, Sharing};
+pub use table::{EventKind, LogEvent};
+pub use values::{LoggedEffect, LoggedOp, MemberNames};
 
 use crate::bytes::Bytes;
 use crate::cell::{Cell, Count, Kind};
@@ -70,9 +82,6 @@ pub enum WatchItem {
     /// The current content of a key, at the start of a watch with `current`, or after a reset.
     Cell(Cell),
 }
-
-/// The event that stands for the dropped events of its level, up to its time.
-pub const LOG_TRUNCATED: &str = "log.truncated";
 
 /// Confirms the subscription: every later item is sent.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

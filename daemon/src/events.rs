@@ -9,7 +9,7 @@
 //! ```
 //!
 //! A daemon has one [`EventSink`], which outlives its engines.
-//! No other type passes a named event to `tracing`.
+//! No other type passes a named event to `tracing`. `api/src/event/table.rs` declares all events.
 
 mod backlog;
 pub(crate) mod bus;
@@ -17,7 +17,7 @@ pub(crate) mod history;
 pub(crate) mod join_time;
 pub(crate) mod last_seen;
 pub mod log;
-mod log_event;
+mod log_line;
 pub(crate) mod names;
 mod notifications;
 pub(crate) mod open_warnings;
@@ -25,7 +25,8 @@ pub(crate) mod reporter;
 pub(crate) mod shared;
 mod sink;
 
-pub(crate) use log_event::LogEvent;
+pub(crate) use chinwag_api::event::LogEvent;
+pub(crate) use log_line::LogLine;
 pub(crate) use notifications::notifier;
 pub(crate) use reporter::Reporter;
 pub(crate) use sink::EventSink;

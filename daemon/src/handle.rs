@@ -9,7 +9,6 @@ use crate::http::{self, TcpServer};
 use crate::ops;
 use crate::ops::join::StartupJoin;
 use crate::tasks::{self, unattended};
-use chinwag_api::event::Level;
 use chinwag_api::runtime::{Claim, Runtime};
 use chinwag_api::{Counts, Failure, Kind};
 use chinwag_base::Name;
@@ -58,11 +57,10 @@ impl Handle {
         // The random number tells a watch's position in this process from a position in an earlier one.
         let events = EventSink::open(EventBus::new(rand::random()), data_dir.events_path());
         if was_shared {
-            events.emit(
-                LogEvent::new(Level::Warn, "data.restricted")
-                    .with("path", data_dir.path().display().to_string())
-                    .with("why", "a group had access to the keys"),
-            );
+            events.emit(LogEvent::DataRestricted {
+                path: data_dir.path().to_owned(),
+                why: "a group had access to the keys",
+            });
         }
         let deferred = DeferredAddresses::new(events.clone());
         // Bound before the join, so that a port that is in use doesn't use up the invite.
@@ -213,7 +211,7 @@ impl Handle {
             && let Err(why) = ops::leave::leave(&self.state, false, Some(TERM_HANDOFF_TIMEOUT)).await
         {
             let why = format!("{}: {}", why.message, why.because.join("; "));
-            self.state.events().emit(LogEvent::new(Level::Warn, "leave.failed").with("why", why));
+            self.state.events().emit(LogEvent::LeaveFailed { why });
         }
     }
 
@@ -232,7 +230,7 @@ impl Handle {
             left = Some(engine.id());
         }
         self.state.history().save();
-        self.state.events().emit(LogEvent::new(Level::Info, "daemon.stopped"));
+        self.state.events().emit(LogEvent::DaemonStopped);
         self.state.events().save();
         let archived = left.map_or(Ok(()), |id| self.state.data_dir().archive(id));
         // An open API connection may keep `state` alive, so the name and the data directory are released

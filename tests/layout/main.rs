@@ -7,6 +7,7 @@
 
 mod conventions;
 mod dependencies;
+mod events;
 mod layers;
 mod library;
 mod purity;

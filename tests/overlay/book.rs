@@ -1,9 +1,10 @@
 //! Runs every console block of docs/ with real daemons, and compares the output.
 //!
 //! `CHINWAG_BLESS=1 cargo test-overlay book` writes the actual output into the pages instead, and
-//! regenerates the command reference. Review the diff before you commit it.
+//! regenerates the references of commands and events. Review the diff before you commit it.
 
 use crate::lan::Lan;
+use chinwag_api::event::{EventKind, EventRule, Field, Sharing};
 use chinwag_harness::book::{BookPage, Mode, Runner, is_blessing, run_page};
 use chinwag_harness::settings::has_programs;
 use chinwag_harness::{process, repository};
@@ -264,7 +265,7 @@ fn every_file_and_every_limit_that_the_book_names_exists() {
 
 /// Reference pages must list everything that the code defines.
 #[test]
-fn book_lists_all_routes_events_files_and_errors() {
+fn book_lists_all_routes_files_and_errors() {
     let read = |path: &str| std::fs::read_to_string(repository().join(path)).unwrap();
     let all = |text: &str, pattern: &str| -> BTreeSet<String> {
         Regex::new(pattern).unwrap().captures_iter(text).map(|found| found[1].to_owned()).collect()
@@ -280,16 +281,6 @@ fn book_lists_all_routes_events_files_and_errors() {
     for path in all(&read("api/src/paths.rs"), r#"pub const \w+: &str = "([^"]+)""#) {
         assert!(text.contains(&path), "docs/src/reference/http.md lacks {path}");
     }
-    let mut events = BTreeSet::new();
-    for file in files(&repository().join("daemon/src"), "rs") {
-        let text = std::fs::read_to_string(&file).unwrap();
-        // Skip the test module at the end of the file, because tests emit events of their own.
-        let text = text.split("#[cfg(test)]").next().unwrap();
-        if !file.components().any(|part| part.as_os_str() == "tests" || part.as_os_str() == "tests.rs") {
-            events.extend(all(text, r#"(?:Level::\w+|level),\s*"(\w+[.\w]*)""#));
-        }
-    }
-    missing("events", events, "docs/src/reference/events.md", 35);
     let data_dir = read("store/src/data_dir.rs");
     missing("files", all(&data_dir, r"//! \| `([\w.]+)` \|"), "docs/src/reference/data-directory.md", 7);
     // Each error kind must have a table row with its exit code and its HTTP status.
@@ -304,9 +295,39 @@ fn book_lists_all_routes_events_files_and_errors() {
 }
 
 #[test]
+fn events_reference_matches_the_table_of_events() {
+    let page = std::fs::read_to_string(book_source_dir().join("reference/events.md")).unwrap();
+    let (introduction, _) = page.split_once("| event |").unwrap();
+    let rows: String = EventKind::ALL.iter().copied().map(event_row).collect();
+    let head = "| event | level | when | shared fields | private fields |\n|---|---|---|---|---|\n";
+    check_generated_page("reference/events.md", &format!("{introduction}{head}{rows}"));
+}
+
+fn event_row(kind: EventKind) -> String {
+    let row = kind.declaration();
+    let levels = Vec::from_iter(row.levels.iter().map(|level| level.as_str())).join(", ");
+    let mut when = row.doc.trim().to_owned();
+    let ended = Vec::from_iter(kind.ends().map(|warning| format!("`{warning}`")));
+    if !ended.is_empty() {
+        when += &format!(" It ends {}.", ended.join(" or "));
+    }
+    if kind.has(EventRule::RunsHook) {
+        when += " It runs `--on-member`.";
+    }
+    let names =
+        |fields: Vec<&Field>| Vec::from_iter(fields.iter().map(|it| format!("`{}`", it.name()))).join(" ");
+    let (shared, private) = row.fields.iter().partition(|field| field.is_shared());
+    let shared = if row.sharing == Sharing::Private { "not shared".to_owned() } else { names(shared) };
+    format!("| `{kind}` | {levels} | {when} | {shared} | {} |\n", names(private))
+}
+
+#[test]
 fn cli_reference_matches_the_help_output() {
-    let path = book_source_dir().join("reference/cli.md");
-    let reference = generate_cli_reference();
+    check_generated_page("reference/cli.md", &generate_cli_reference());
+}
+
+fn check_generated_page(page: &str, reference: &str) {
+    let path = book_source_dir().join(page);
     if is_blessing() {
         std::fs::write(&path, reference).unwrap();
         return;

@@ -6,11 +6,12 @@ use crate::context::Context;
 use crate::duration;
 use crate::exit::Abort;
 use crate::render::output::{Output, Tone};
+use serde_json::Value;
 
 use crate::{complete, daemon, select, stopped};
 use all::MergedLog;
 use chinwag_api::client::EventItem;
-use chinwag_api::event::{LOG_TRUNCATED, Level};
+use chinwag_api::event::{EventKind, Field, FieldRole, Level};
 use chinwag_api::{Client, EventsQuery, Exit, Failure, Kind, NodeEvent, Pattern};
 use chinwag_base::key::printable;
 use clap::builder::{PossibleValuesParser, TypedValueParser};
@@ -98,7 +99,8 @@ impl LogsArgs {
     fn is_shown(&self, event: &NodeEvent) -> bool {
         let names_key = |pattern: &Pattern| {
             // These lines stand for events whose keys are unknown.
-            event.event == LOG_TRUNCATED || named_keys(event).any(|key| pattern.matches(key) || key == "…")
+            event.is(EventKind::LogTruncated)
+                || named_keys(event).any(|key| pattern.matches(key) || key == "…")
         };
         event.level >= self.level && self.key.as_ref().is_none_or(names_key)
     }
@@ -218,14 +220,9 @@ fn note_no_events(out: &mut Output) -> std::io::Result<()> {
 
 /// The keys, records and files that an event names. A summary of many has a list, which may be cut.
 fn named_keys(event: &NodeEvent) -> impl Iterator<Item = &str> {
-    let is_file = event.event.starts_with("file.");
-    let has_subject = is_file || event.fields.contains_key("key");
-    let names = [Some("key"), Some("keys"), is_file.then_some("name"), has_subject.then_some("more")];
-    let values = names.into_iter().flatten().filter_map(|name| Some((name, event.fields.get(name)?)));
-    values.flat_map(|(name, value)| match value.as_array() {
-        Some(list) => list.iter().filter_map(|item| item.as_str()).collect(),
-        // The keys of a loss are one text.
-        None if name == "keys" => value.as_str().unwrap_or_default().split_whitespace().collect(),
-        None => Vec::from_iter(value.as_str()),
-    })
+    let keys = event.get(FieldRole::Keys);
+    let more = keys.and(event.fields.get(Field::MORE.name()));
+    let values = keys.into_iter().chain(more);
+    let items = values.flat_map(|value| value.as_array().map_or(std::slice::from_ref(value), Vec::as_slice));
+    items.filter_map(Value::as_str)
 }

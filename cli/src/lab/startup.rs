@@ -3,24 +3,24 @@
 //! Each daemon logs each other member, and goes on doing so after the lab has found them in agreement. So
 //! the start has no fixed end: the log begins with the first later event that a start doesn't cause.
 
-use chinwag_api::event::Level;
+use chinwag_api::event::{EventKind, Level};
 use chinwag_api::{NodeEvent, from_json};
 
 /// The events that a start still causes after the members agree. Those after `converged` occur on a busy
 /// machine, or with the data of an earlier lab.
-const START_EVENTS: [&str; 12] = [
-    "daemon.started",
-    "self.joined",
-    "member.joined",
-    "member.alive",
-    "sync.partial",
-    "converged",
-    "self.stalled",
-    "self.refuted",
-    "daemon.healthy",
-    "member.tagged",
-    "sync.done",
-    "handoff.done",
+const START_EVENTS: [EventKind; 12] = [
+    EventKind::DaemonStarted,
+    EventKind::SelfJoined,
+    EventKind::MemberJoined,
+    EventKind::MemberAlive,
+    EventKind::SyncPartial,
+    EventKind::Converged,
+    EventKind::SelfStalled,
+    EventKind::SelfRefuted,
+    EventKind::DaemonHealthy,
+    EventKind::MemberTagged,
+    EventKind::SyncDone,
+    EventKind::HandoffDone,
 ];
 /// Later, such an event has another cause, such as a tag that the user has set.
 const START_EVENTS_WINDOW_MS: u64 = 60_000;
@@ -38,9 +38,10 @@ impl StartupFilter {
     pub(super) fn admit(&mut self, line: &str) -> bool {
         let StartupFilter::Hiding { agreed_unix_ms } = *self else { return true };
         let Ok(event) = from_json::<NodeEvent>(line.as_bytes()) else { return true };
-        let window_ms = if START_EVENTS.contains(&event.event.as_str()) { START_EVENTS_WINDOW_MS } else { 0 };
+        let window_ms =
+            if START_EVENTS.iter().any(|kind| event.is(*kind)) { START_EVENTS_WINDOW_MS } else { 0 };
         // A timer takes the first snapshot, minutes after the start.
-        if event.at_unix_ms < agreed_unix_ms + window_ms || event.event == "snapshot.taken" {
+        if event.at_unix_ms < agreed_unix_ms + window_ms || event.is(EventKind::SnapshotTaken) {
             return event.level == Level::Error;
         }
         *self = StartupFilter::Showing;

@@ -6,7 +6,8 @@
 //! apart. A member's events about one subject keep their order, and so do the writes that it reports.
 
 use chinwag_api::NodeEvent;
-use serde_json::{Map, Value};
+use chinwag_api::event::{EventKind, EventRule, Field, FieldRole, LoggedOp};
+use serde_json::{Value, json};
 use std::collections::BTreeSet;
 use std::time::Duration;
 use tokio::time::{Instant, sleep_until};
@@ -44,11 +45,8 @@ impl Burst {
             || self.reports.len() == BURST_EVENTS_MAX;
         let lines = if has_ended { self.take() } else { Vec::new() };
         // A writer reports the same fact as the receivers, which name it.
-        if matches!(
-            event.event.as_str(),
-            "write.local" | "record.put" | "record.removed" | "file.put" | "file.removed" | "service.changed"
-        ) {
-            event.fields.entry("from").or_insert(name.into());
+        if event.has(EventRule::LoggedByAuthor) {
+            event.fields.entry(Field::FROM.name()).or_insert(name.into());
         }
         self.reports.push((member, event));
         self.due.get_or_insert_with(|| Instant::now() + HOLD_TIME);
@@ -101,7 +99,7 @@ fn add_fact(lines: &mut Vec<Folded>, mut fact: Folded) {
         }
         // A digest doesn't cover the writes after it, and a write may depend on an earlier one to any key.
         let is_earlier_write = line.is_write() && !line.reporters.is_disjoint(&fact.reporters);
-        let stops_writes = line.claim.contains_key("digest") || is_earlier_write;
+        let stops_writes = line.is_about_state || is_earlier_write;
         if line.must_precede(&fact) || stops_writes && fact.is_write() {
             break;
         }
@@ -113,7 +111,9 @@ fn add_fact(lines: &mut Vec<Folded>, mut fact: Folded) {
 #[derive(Debug)]
 pub(crate) struct Folded {
     /// The kind, the level and the fields on which the reporters agree.
-    claim: Map<String, Value>,
+    claim: NodeEvent,
+    /// Whether the claim has the digest of a state.
+    is_about_state: bool,
     subjects: Vec<String>,
     reporters: BTreeSet<usize>,
     reports: Vec<Report>,
@@ -121,12 +121,12 @@ pub(crate) struct Folded {
 
 impl Folded {
     fn new((member, event): Report) -> Self {
-        let mut claim = event.fields.clone();
-        claim.retain(|field, _| !is_measurement(&event, field));
-        let subject = subject_field(&event).and_then(|field| Some(claim.remove(field)?.as_str()?.to_owned()));
-        claim.insert("event".into(), kind(&event).into());
-        claim.insert("level".into(), event.level.as_str().into());
+        let mut claim = NodeEvent { at_unix_ms: 0, event: kind(&event).to_owned(), ..event.clone() };
+        claim.fields.retain(|field, _| !is_measurement(&event, field));
+        let subject =
+            subject_field(&event).and_then(|field| Some(claim.fields.remove(field)?.as_str()?.to_owned()));
         Folded {
+            is_about_state: claim.get(FieldRole::State).is_some(),
             claim,
             subjects: Vec::from_iter(subject),
             reporters: [member].into(),
@@ -135,22 +135,22 @@ impl Folded {
     }
 
     fn is_write(&self) -> bool {
-        self.claim.contains_key("op")
+        self.claim.get(FieldRole::Op).is_some()
     }
 
     /// Whether this is a late receipt, and `later` is a new write of the same writer. The log has no dots, so
     /// only the delay tells the two writes apart.
     fn is_receipt_of_write_before(&self, later: &Folded) -> bool {
         let (_, first) = &self.reports[0];
-        let delay_ms = first.fields.get("delay_ms").and_then(Value::as_u64);
-        later.reports[0].1.event == "write.local" && delay_ms.is_some_and(|ms| ms >= LATE_RECEIPT_MS)
+        let delay_ms = first.get(FieldRole::Delay).and_then(Value::as_u64);
+        later.reports[0].1.is(EventKind::WriteLocal) && delay_ms.is_some_and(|ms| ms >= LATE_RECEIPT_MS)
     }
 
     /// Whether a member has reported both, about the same subject or the same state of its own.
     fn must_precede(&self, later: &Folded) -> bool {
-        let topic = |it: &Folded| match it.claim.contains_key("digest") {
+        let topic = |it: &Folded| match it.is_about_state {
             true => None,
-            false => it.reports[0].1.event.split('.').next().map(str::to_owned),
+            false => Some(it.claim.topic().to_owned()),
         };
         !self.reporters.is_disjoint(&later.reporters)
             && match later.subjects.first() {
@@ -161,9 +161,9 @@ impl Folded {
 
     /// While a cut heals, members report each growth of the group that has the final state.
     fn is_step_towards(&self, end: &Folded) -> bool {
-        end.claim["event"] == "converged"
-            && self.claim["event"] == "sync.partial"
-            && self.claim.get("digest") == end.claim.get("digest")
+        end.claim.is(EventKind::Converged)
+            && self.claim.is(EventKind::SyncPartial)
+            && self.claim.get(FieldRole::State) == end.claim.get(FieldRole::State)
             && self.reporters.is_subset(&end.reporters)
     }
 
@@ -171,8 +171,10 @@ impl Folded {
         // The writes of one batch share a line, but a deletion must be visible.
         let claim = |it: &Folded| {
             let mut claim = it.claim.clone();
-            claim
-                .retain(|field, value| field != "op" || value != "set" && value != "incr" && value != "sadd");
+            let additions = [LoggedOp::Set, LoggedOp::Incr, LoggedOp::Sadd].map(|op| json!(op));
+            if claim.get(FieldRole::Op).is_some_and(|op| additions.contains(op)) {
+                claim.remove(FieldRole::Op);
+            }
             claim
         };
         let bytes: usize = self.subjects.iter().chain(&other.subjects).map(String::len).sum();
@@ -190,8 +192,7 @@ impl Folded {
     /// One event for the line. It has the subjects in a field without a name, the fields that are equal in
     /// all events, and the longest of each duration unless the subjects differ in it.
     pub(crate) fn summary(&self) -> NodeEvent {
-        let events =
-            || self.reports.iter().map(|(_, event)| event).filter(|it| self.claim["event"] == kind(it));
+        let events = || self.reports.iter().map(|(_, event)| event).filter(|it| self.claim.event == kind(it));
         let first = &self.reports[0].1;
         let mut summary = events().find(|it| it.event == kind(it)).unwrap_or(first).clone();
         summary.at_unix_ms = first.at_unix_ms;
@@ -225,26 +226,20 @@ impl Folded {
 
 /// The name of the event with which a fact begins.
 fn kind(event: &NodeEvent) -> &str {
-    match event.event.as_str() {
-        "write.received" => "write.local",
-        "record.received" => "record.put",
-        name => name,
+    match event.kind().and_then(EventKind::receipt_of) {
+        Some(origin) => origin.name(),
+        None => &event.event,
     }
 }
 
 fn subject_field(event: &NodeEvent) -> Option<&'static str> {
-    let is_about_reporter = event.event.starts_with("daemon.");
-    ["key", "name"]
-        .into_iter()
-        .find(|field| !is_about_reporter && event.fields.get(*field).is_some_and(Value::is_string))
+    event.text(FieldRole::Subject).and(event.field(FieldRole::Subject)).map(Field::name)
 }
 
 /// Whether a field says how a member has learned the fact, so that members differ in it without disagreeing.
 fn is_measurement(event: &NodeEvent, field: &str) -> bool {
-    match (event.event.as_str(), field) {
-        ("member.suspect" | "member.down", "phi" | "by") | ("sync.done", "peer" | "sent") => true,
-        _ => field.ends_with("_ms") || matches!(field, "id" | "incarnation" | "try"),
-    }
+    let declared = event.declared_fields().find(|declared| declared.name() == field);
+    field.ends_with("_ms") || declared.is_some_and(|it| it.has(FieldRole::Measured) || it.has(FieldRole::Id))
 }
 
 #[cfg(test)]

@@ -3,14 +3,12 @@
 use super::fold::Folded;
 use crate::daemon::{Style, line_parts};
 use chinwag_api::NodeEvent;
-use chinwag_api::event::Level;
+use chinwag_api::event::{EventRule, FieldRole, Level};
 use chinwag_base::key::printable;
 use ratatui::text::Span;
 
 /// The width that a folded line should keep to, unless the terminal is wider.
 const FOLDED_COLUMNS: usize = 80;
-/// The fields that a folded line leaves out until it fits, the least useful first.
-const DETAILS: [&str; 7] = ["try", "by", "phi", "after_ms", "delay_ms", "silent_ms", "away_ms"];
 
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct LogFormat {
@@ -43,20 +41,12 @@ impl LogFormat {
             width(text.trim_start_matches(|c| c != ' ')) + 1 + width(&reporters)
                 <= self.columns.unwrap_or(0).max(FOLDED_COLUMNS) - "00:00:00".len()
         };
-        // The digest stands for the keys.
-        if event.event == "converged" {
-            event.fields.shift_remove("keys");
-        }
-        // Other lines are rare, and may need each field.
-        let is_routine = event.level == Level::Info
-            || matches!(event.event.as_str(), "member.suspect" | "member.down" | "conflict");
-        for detail in DETAILS {
-            if is_routine && event.event != "record.lookup" && !fits(&event) {
-                event.fields.shift_remove(detail);
+        event.remove(FieldRole::Redundant);
+        for detail in (1..=u8::MAX).map(FieldRole::Detail) {
+            if event.field(detail).is_none() || fits(&event) {
+                break;
             }
-        }
-        if event.event == "sync.done" && !fits(&event) {
-            event.fields.shift_remove("peer");
+            event.remove(detail);
         }
         self.join(&parts(&event))
     }
@@ -78,8 +68,9 @@ impl LogFormat {
 /// Formats the members of a line: `seen by alpha +3`, or `on bob` if the event is about them.
 fn reporters(line: &Folded, event: &NodeEvent, members: &[&str]) -> String {
     let names = Vec::from_iter(line.reporters().iter().map(|at| printable(members[*at])));
-    let is_shared_fact = event.event.starts_with("member.")
-        || ["from", "digest", "shown"].iter().any(|field| event.fields.contains_key(*field));
+    let is_shared_fact = event.has(EventRule::CommonFact)
+        || event.get(FieldRole::Author).is_some()
+        || event.get(FieldRole::State).is_some();
     let names = match names.len() {
         count if count > 1 && count == members.len() => "all".to_owned(),
         // Each member with a fault of its own is named.

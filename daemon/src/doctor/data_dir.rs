@@ -4,6 +4,7 @@ use super::check::plural;
 use super::databases;
 use crate::config::{Config, DaemonArgs};
 use crate::events::log::stored_events;
+use chinwag_api::event::EventKind;
 use chinwag_api::{Failure, Finding, NodeEvent, Unsent, UnsentOrigin, human};
 use chinwag_base::{NodeId, OverlayId, WallTime};
 use chinwag_os::fs::{Access, free_bytes, private_options};
@@ -158,17 +159,17 @@ fn damaged_file_finding(path: &Path) -> Finding {
 /// Reports the recent damage in `events`. A repair in place leaves no other trace, although the disk may be
 /// failing, and can't return what only this disk had.
 fn past_damage_findings(events: &[NodeEvent], now: WallTime) -> Vec<Finding> {
-    let finding = |(name, subject, consequence)| {
-        let last = events.iter().rfind(|event| event.event == name)?;
+    let finding = |(kind, subject, consequence)| {
+        let last = events.iter().rfind(|event| event.is(kind))?;
         let age = Duration::from_millis(now.unix_ms().saturating_sub(last.at_unix_ms));
         let message = format!("damage was found in {subject} {} ago; {consequence}", human::duration(age));
-        let hint = format!("check the disk; `chinwag logs` has the details, as {name}");
+        let hint = format!("check the disk; `chinwag logs` has the details, as {kind}");
         (age <= DAMAGE_AGE_MAX).then(|| Finding::info("damaged", message, hint))
     };
     let kinds = [
-        ("store.rows_lost", "the journal", "a write that no other member had may be lost"),
-        ("store.replaced", "a database", "a write that no other member had may be lost"),
-        ("record.damaged", "a chunk or record", "it is lost if no other member has a copy"),
+        (EventKind::StoreRowsLost, "the journal", "a write that no other member had may be lost"),
+        (EventKind::StoreReplaced, "a database", "a write that no other member had may be lost"),
+        (EventKind::RecordDamaged, "a chunk or record", "it is lost if no other member has a copy"),
     ];
     kinds.into_iter().filter_map(finding).collect()
 }

@@ -2,7 +2,6 @@
 
 use crate::events::EventSink;
 use crate::events::LogEvent;
-use chinwag_api::event::Level;
 use chinwag_api::{Failure, Kind, human};
 use chinwag_base::{
     AccessChange, AccessList, Digest, Grant, GrantError, Keypair, NodeId, OverlayId, PROTOCOL_VERSION_MIN,
@@ -169,9 +168,7 @@ impl Admission for Authorizer {
             // The invite is durably bound to the joiner's key before the grant is sent, so a crash in between
             // doesn't let a second key use it.
             let redeemed = authorizer.storage.redeem(presented, authorizer.now()).await.map_err(|why| {
-                authorizer
-                    .events
-                    .emit(LogEvent::new(Level::Error, "storage.failed").with("why", why.to_string()));
+                authorizer.events.emit(LogEvent::StorageFailed { entries: None, why: why.to_string() });
                 RefusalReason::Busy
             })?;
             match redeemed {

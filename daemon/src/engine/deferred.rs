@@ -6,7 +6,6 @@
 
 use crate::config::{Config, Listen};
 use crate::events::{EventSink, LogEvent};
-use chinwag_api::event::Level;
 use chinwag_api::{Failure, Problem};
 use chinwag_base::Address;
 use chinwag_os::lock;
@@ -39,8 +38,7 @@ impl DeferredAddresses {
         let address = listen.first();
         let Err(error) = &bound else {
             if lock(&self.problems).remove(&(setting, address)).is_some() {
-                let event = LogEvent::new(Level::Info, "address.bound").with("setting", setting);
-                self.events.emit(event.with("address", address.socket.to_string()));
+                self.events.emit(LogEvent::AddressBound { setting, address: address.socket.to_string() });
             }
             return Ok(bound.ok());
         };
@@ -51,7 +49,7 @@ impl DeferredAddresses {
         let message = format!("{}; the daemon keeps trying", failure.message);
         let problem = Problem { kind: "address".into(), message, hint: failure.tries.pop() };
         if lock(&self.problems).insert((setting, address), problem).is_none() {
-            self.events.emit(LogEvent::new(Level::Warn, "address.deferred").with("why", failure.message));
+            self.events.emit(LogEvent::AddressDeferred { why: failure.message });
         }
         Ok(None)
     }

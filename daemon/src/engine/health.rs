@@ -10,7 +10,6 @@ use super::State;
 use super::gauges::Gauges;
 use crate::events::open_warnings::Warning;
 use crate::events::{EventSink, LogEvent};
-use chinwag_api::event::Level;
 use chinwag_api::{Finding, human, on_member};
 use chinwag_base::{DiskError, DiskErrorKind, Moment};
 use chinwag_crdt::Loss;
@@ -200,11 +199,7 @@ impl Problems {
         let is_unhealthy = !all.is_empty() || !inner.panics.is_empty();
         if inner.is_logged_unhealthy != is_unhealthy {
             inner.is_logged_unhealthy = is_unhealthy;
-            events.emit(if is_unhealthy {
-                unhealthy_event(all)
-            } else {
-                LogEvent::new(Level::Info, "daemon.healthy")
-            });
+            events.emit(if is_unhealthy { unhealthy_event(all) } else { LogEvent::DaemonHealthy });
         }
     }
 
@@ -229,7 +224,7 @@ impl Problems {
 fn unhealthy_event(problems: &[Problem]) -> LogEvent {
     let messages: Vec<&str> = problems.iter().map(Problem::message).collect();
     let kinds: Vec<&str> = problems.iter().map(|problem| problem.kind.as_str()).collect();
-    LogEvent::new(Level::Warn, "daemon.unhealthy").with("kinds", kinds).with("problems", messages.join("; "))
+    LogEvent::DaemonUnhealthy { kinds, problems: messages.join("; ") }
 }
 
 /// Converts the problems and the deferred addresses to findings of `chinwag doctor`, except for what the
@@ -367,6 +362,6 @@ mod tests {
             problems.adopt_warning(&events);
             problems.log_change(&[], &events);
         }
-        assert_eq!(events.counts()["daemon.healthy"], 1);
+        assert_eq!(events.counts()[&LogEvent::DaemonHealthy.kind()], 1);
     }
 }

@@ -5,7 +5,6 @@ use super::{State, Supervisor};
 use crate::config::{Announce, Config, Listen, PORT};
 use crate::events::notifier;
 use crate::events::{EventSink, LogEvent, Reporter};
-use chinwag_api::event::Level;
 use chinwag_api::{Failure, Kind};
 use chinwag_base::address::Transport;
 use chinwag_base::{Address, Keypair};
@@ -55,7 +54,7 @@ pub(super) fn start_address_tasks(
 pub(super) fn log_deferred_gateway(config: &Config, reporter: &Reporter) {
     if !config.open.is_empty() {
         let why = "this daemon belongs to no overlay yet; the gateway opens when it does";
-        reporter.emit(LogEvent::new(Level::Info, "gateway.deferred").with("why", why));
+        reporter.emit(LogEvent::GatewayDeferred { why });
     }
 }
 

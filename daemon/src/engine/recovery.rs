@@ -3,7 +3,6 @@
 use super::services::Services;
 use crate::config::{Config, ProfileName};
 use crate::events::{LogEvent, Reporter};
-use chinwag_api::event::Level;
 use chinwag_api::file::manifest::Manifest;
 use chinwag_api::{Failure, Kind};
 use chinwag_base::{Generation, Grant, Keypair, Name, NodeId, Role};
@@ -52,8 +51,7 @@ pub(super) fn stored_members(
     let is_lost = !path.exists() && data_dir.last_port().is_some();
     if is_lost {
         let why = "the list of members is gone; until another member sends it, --wait cannot be met and evicted machines can connect";
-        let event = LogEvent::new(Level::Warn, "members.missing").with("path", path.display().to_string());
-        reporter.emit(event.with("why", why));
+        reporter.emit(LogEvent::MembersMissing { path: path.to_owned(), why });
     }
     let members = StoredMembers { is_partial: is_lost, ..StoredMembers::default() };
     members::write(&path, credentials.overlay(), &members).map_err(|e| {
@@ -70,8 +68,7 @@ pub(super) fn log_losses(
     reporter: &Reporter,
 ) {
     let log_missing = |path: PathBuf, why: &str| {
-        let event = LogEvent::new(Level::Warn, "store.missing").with("path", path.display().to_string());
-        reporter.emit(event.with("why", why));
+        reporter.emit(LogEvent::StoreMissing { path, why: why.to_owned() });
     };
     for (path, why) in missing {
         log_missing(path, why);
@@ -89,9 +86,9 @@ pub(super) fn thread_start_failure(error: std::io::Error) -> Failure {
 
 /// Returns one log event for each run of rows with the same damage, because a lost journal has thousands.
 pub(super) fn lost_row_events(lost_rows: &[LostRow]) -> impl Iterator<Item = LogEvent> {
-    lost_rows.chunk_by(|one, next| one.why == next.why).map(|same| {
-        LogEvent::new(Level::Error, "store.rows_lost").with("rows", same.len()).with("why", same[0].why)
-    })
+    lost_rows
+        .chunk_by(|one, next| one.why == next.why)
+        .map(|same| LogEvent::StoreRowsLost { rows: same.len(), why: same[0].why })
 }
 
 /// The grant with which the node runs.

@@ -5,7 +5,6 @@
 
 use super::State;
 use crate::events::{EventSink, LogEvent};
-use chinwag_api::event::Level;
 use chinwag_api::{Failure, Kind};
 use chinwag_node::Node;
 use chinwag_store::data_dir::DataDir;
@@ -33,8 +32,8 @@ pub(super) async fn salvage_store(state: &State, damage: Option<Failure>) -> Res
     // `store.missing` reports the other case.
     if let Some(damage) = damage {
         let first: Vec<String> = unreadable.iter().take(LOGGED_KEYS_MAX).map(ToString::to_string).collect();
-        let event = replaced_event("store.replaced", &path, &aside, &damage);
-        state.events().emit(event.with_some("unreadable", (!first.is_empty()).then(|| first.join(","))));
+        let unreadable = (!first.is_empty()).then(|| first.join(","));
+        state.events().emit(replaced_event(&path, &aside, &damage, unreadable));
     }
     Ok(())
 }
@@ -48,7 +47,7 @@ pub(super) fn open_records(state: &State) -> Result<dht::Opened, Failure> {
     };
     repair::check_not_repairing(&path, &damage)?;
     let aside = repair::salvage_records(&path)?;
-    state.events().emit(replaced_event("store.replaced", &path, &aside, &damage));
+    state.events().emit(replaced_event(&path, &aside, &damage, None));
     // The caller takes `Damaged` for damage of the store.
     dht::open(&path).map_err(|failure| Failure::new(Kind::Storage, failure.to_string()))
 }
@@ -66,8 +65,12 @@ pub(super) fn rewrite_damaged(dir: &Path, node: &Node, events: &EventSink) -> bo
         let Err(damage) = verify(&path) else { return false };
         let rewritten = rewrite(&path);
         events.emit(match &rewritten {
-            Ok(aside) => replaced_event("store.rewritten", &path, aside, &damage),
-            Err(why) => LogEvent::new(Level::Error, "storage.failed").with("why", why.to_string()),
+            Ok(aside) => LogEvent::StoreRewritten {
+                path,
+                why: damage.because.join("; "),
+                kept: aside.exists().then(|| aside.clone()),
+            },
+            Err(why) => LogEvent::StorageFailed { entries: None, why: why.to_string() },
         });
         rewritten.is_ok()
     };
@@ -76,9 +79,7 @@ pub(super) fn rewrite_damaged(dir: &Path, node: &Node, events: &EventSink) -> bo
     store || records
 }
 
-fn replaced_event(name: &'static str, path: &Path, aside: &Path, damage: &Failure) -> LogEvent {
-    LogEvent::new(Level::Error, name)
-        .with("path", path.display().to_string())
-        .with("why", damage.because.join("; "))
-        .with_some("kept", aside.exists().then(|| aside.display().to_string()))
+fn replaced_event(path: &Path, aside: &Path, damage: &Failure, unreadable: Option<String>) -> LogEvent {
+    let kept = aside.exists().then(|| aside.to_owned());
+    LogEvent::StoreReplaced { path: path.to_owned(), why: damage.because.join("; "), kept, unreadable }
 }

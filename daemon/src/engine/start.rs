@@ -12,7 +12,6 @@ use crate::events::history::Recorder;
 use crate::events::join_time::JoinTime;
 use crate::events::last_seen::LastSeen;
 use crate::events::{LogEvent, Reporter};
-use chinwag_api::event::Level;
 use chinwag_api::{Failure, Kind};
 use chinwag_base::limits::API_QUEUE_MAX;
 use chinwag_base::{Address, Generation, Grant, Keypair};
@@ -226,7 +225,7 @@ impl<'a> Startup<'a> {
         let gateway = listen::start_gateway(self.state, blobs, &self.tasks).await?;
         let started = listen::start_transport(self.state, &self.keypair, &authorizer, &self.verifier).await?;
         if let Some(why) = &started.udp_fault {
-            self.reporter.emit(LogEvent::new(Level::Warn, "listen.no_udp").with("why", why.as_str()));
+            self.reporter.emit(LogEvent::ListenNoUdp { why: why.clone() });
         }
         Ok(Sockets { authorizer, transport: Some(started.network), udp_fault: started.udp_fault, gateway })
     }

@@ -9,7 +9,6 @@ use crate::config::Config;
 use crate::events::bus::EventBus;
 use crate::events::history::History;
 use crate::events::{EventSink, LogEvent};
-use chinwag_api::event::Level;
 use chinwag_api::runtime::{Claim, Entry};
 use chinwag_api::{Failure, Kind};
 use chinwag_base::limits::{FILE_CHUNKS_MAX, FILE_TRANSFERS_MAX, IMPORTS_MAX, QUICK_PUT_CHUNKS_MAX};
@@ -381,9 +380,7 @@ impl State {
                 self.data_dir.save_port(port)
             }
             (Ok(_), _) => {}
-            (Err(why), _) => {
-                self.events.emit(LogEvent::new(Level::Warn, "runtime.unwritable").with("why", why))
-            }
+            (Err(why), _) => self.events.emit(LogEvent::RuntimeUnwritable { why }),
         }
     }
 

@@ -14,9 +14,9 @@ mod order;
 
 use crate::events::bus::EncodedEvent;
 use crate::events::open_warnings::{OpenWarnings, Warning};
-use crate::events::{LogEvent, shared};
+use crate::events::{LogEvent, LogLine, shared};
 use chinwag_api::NodeEvent;
-use chinwag_api::event::{LOG_TRUNCATED, Level};
+use chinwag_api::event::{EventKind, Level};
 use chinwag_base::WallTime;
 use chinwag_base::limits::{
     BACKLOG_BYTES_MAX, BACKLOG_DEBUG_BYTES_MAX, BACKLOG_WARNING_BYTES_MAX, LOG_PAGE_BYTES_MAX,
@@ -80,8 +80,8 @@ impl Queue {
     fn note_dropped(&mut self, dropped: Entry) {
         let level =
             self.truncation.as_ref().map_or(dropped.level, |earlier| earlier.level.max(dropped.level));
-        let event = LogEvent::new(level, LOG_TRUNCATED)
-            .with("lost", format!("older events up to level {}", level.as_str()));
+        let lost = format!("older events up to level {}", level.as_str());
+        let event = LogLine::at(level, LogEvent::LogTruncated { lost });
         let encoded = EncodedEvent::from_event(&event.into_event(dropped.cursor.at));
         self.truncation = Some(Entry { level, encoded, ..dropped });
     }
@@ -125,9 +125,10 @@ impl Backlog {
             Level::Info | Level::Warn | Level::Error => {
                 for old in self.recent.push(entry, BACKLOG_BYTES_MAX) {
                     let name = old.encoded.subject();
-                    if old.level >= Level::Warn && !shared::is_about_stranger(name)
-                        || shared::ENDS_OF_WARNINGS.contains(&name)
-                    {
+                    // A private warning is about an outside client, which can repeat it at will.
+                    let is_warning = old.level >= Level::Warn && shared::is_shared(old.level, name);
+                    let is_end = EventKind::from_name(name).is_some_and(|kind| kind.ends().next().is_some());
+                    if is_warning || is_end {
                         self.older_warnings.push_and_truncate(old, BACKLOG_WARNING_BYTES_MAX);
                     } else {
                         self.recent.note_dropped(old);

@@ -9,7 +9,7 @@
 //! and otherwise starts over.
 
 use bytes::Bytes;
-use chinwag_api::event::{CHANGE, EVENT, Level, Position};
+use chinwag_api::event::{CHANGE, EVENT, EventKind, EventRule, Level, Position};
 use chinwag_api::schema::{Schema, to_json};
 use chinwag_api::{Change, Failure, Kind, NodeEvent, from_json};
 use chinwag_base::limits::{EVENTS_KEPT_BYTES_MAX, EVENTS_KEPT_MAX, WATCH_KEPT_BYTES_MAX, WATCH_KEPT_MAX};
@@ -230,7 +230,7 @@ pub(crate) struct EventBus {
     changes: Ring,
     /// One ring for each minimum level, so that debug events don't make a subscriber of warnings miss any.
     events: [Ring; Level::ALL.len()],
-    /// The events `member.*` of all levels.
+    /// The events that run `--on-member`, of all levels.
     member_events: Ring,
 }
 
@@ -252,8 +252,9 @@ impl EventBus {
     /// Publishes an event to the current subscribers of its level.
     /// Only [`EventSink`](super::EventSink) calls it.
     pub(crate) fn publish(&self, level: Level, event: &EncodedEvent) {
-        let about_members = event.subject().starts_with("member.").then_some(&self.member_events);
-        for ring in self.events[..=level as usize].iter().chain(about_members) {
+        let runs_hook =
+            EventKind::from_name(event.subject()).is_some_and(|kind| kind.has(EventRule::RunsHook));
+        for ring in self.events[..=level as usize].iter().chain(runs_hook.then_some(&self.member_events)) {
             if ring.has_subscribers() {
                 ring.push(|_| BufferedEvent::Encoded(event.clone()));
             } else {

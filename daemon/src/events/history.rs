@@ -11,7 +11,6 @@ mod schedule;
 
 use crate::events::EventSink;
 use crate::events::LogEvent;
-use chinwag_api::event::Level;
 use chinwag_base::{MemberHealth, MemberState, Moment, NodeId, WallTime};
 use chinwag_crdt::{ChangeKind, Clock};
 use chinwag_gossip::Event as Gossip;
@@ -63,11 +62,7 @@ impl History {
     /// Loads the history of the daemon `me` from `path`. An unusable file is logged and replaced.
     pub(crate) fn open(path: PathBuf, me: NodeId, now: WallTime, events: EventSink) -> Self {
         let unreadable = |why: String| {
-            events.emit(
-                LogEvent::new(Level::Warn, "history.unreadable")
-                    .with("path", path.display().to_string())
-                    .with("why", why),
-            );
+            events.emit(LogEvent::HistoryUnreadable { path: path.to_owned(), why });
         };
         let mut ring = Ring::new(me, now.unix_ms(), now);
         match file::read(&path, me) {
@@ -114,9 +109,7 @@ impl History {
         *written = match update.map_or(Ok(()), |update| update.write(&self.inner.path)) {
             Ok(()) => Some(after),
             Err(error) => {
-                self.inner
-                    .events
-                    .emit(LogEvent::new(Level::Debug, "history.write_failed").with("why", error.to_string()));
+                self.inner.events.emit(LogEvent::HistoryWriteFailed { why: error.to_string() });
                 None
             }
         };

@@ -4,6 +4,7 @@
 //! the end of their ids, in every table, log and event. Commands accept that label, and any unambiguous part
 //! of a name or id.
 
+use chinwag_api::event::MemberNames;
 use chinwag_api::{Failure, Kind};
 use chinwag_base::{Key, Name, NodeId, Pattern};
 use chinwag_os::hints::quote;
@@ -44,6 +45,10 @@ impl Names {
                 self.members_by_name.remove(name);
             }
         }
+    }
+
+    pub(crate) fn labels<'a>(&self, ids: impl IntoIterator<Item = &'a NodeId>) -> MemberNames {
+        ids.into_iter().map(|id| self.label(id)).collect()
     }
 
     /// The node's name, with the end of its id if another member has the same name.

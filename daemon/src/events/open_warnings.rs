@@ -4,7 +4,7 @@
 //! that a rate limit has suppressed gets no end.
 
 use chinwag_api::NodeEvent;
-use chinwag_api::event::Level;
+use chinwag_api::event::{EventKind, FieldRole, Level};
 use chinwag_base::limits::LOG_PENDING_MAX;
 use chinwag_base::{FileName, Key, NodeId};
 use serde_json::Value;
@@ -26,21 +26,22 @@ pub(crate) enum Warning {
 impl Warning {
     /// The state that `event` begins or ends.
     fn of(event: &NodeEvent) -> Option<Self> {
-        let text = |name| event.fields.get(name).and_then(Value::as_str);
-        let id = || text("id")?.parse().ok();
+        let kind = event.kind()?;
+        let subject = || event.text(FieldRole::Subject);
+        let id = || event.text(FieldRole::Id)?.parse().ok();
         let key = || {
-            let mut fields = event.fields.get("field").and_then(Value::as_array).into_iter().flatten();
-            fields.try_fold(text("key")?.parse::<Key>().ok()?, |key, field| key.field(field.as_str()?).ok())
+            let mut fields = event.get(FieldRole::KeyPath).and_then(Value::as_array).into_iter().flatten();
+            fields.try_fold(subject()?.parse::<Key>().ok()?, |key, field| key.field(field.as_str()?).ok())
         };
-        Some(match event.event.as_str() {
-            "conflict" | "conflict.resolved" => Self::Conflict(key()?),
-            "record.conflict" | "record.resolved" => Self::RecordConflict(key()?),
-            "file.conflict" | "file.resolved" => Self::FileConflict(text("name")?.parse().ok()?),
-            "member.name_conflict" | "names.distinct" => Self::NameConflict { name: text("name")?.into() },
-            "clock.ahead" | "clock.corrected" => Self::ClockAhead(id()?),
-            "sync.stuck" | "sync.resumed" => Self::StuckSync(id()?),
-            "eviction.unsettled" | "eviction.settled" => Self::UnsettledEviction(id()?),
-            "daemon.unhealthy" | "daemon.healthy" => Self::Unhealthy,
+        Some(match kind.ends().next().unwrap_or(kind) {
+            EventKind::Conflict => Self::Conflict(key()?),
+            EventKind::RecordConflict => Self::RecordConflict(key()?),
+            EventKind::FileConflict => Self::FileConflict(subject()?.parse().ok()?),
+            EventKind::MemberNameConflict => Self::NameConflict { name: subject()?.into() },
+            EventKind::ClockAhead => Self::ClockAhead(id()?),
+            EventKind::SyncStuck => Self::StuckSync(id()?),
+            EventKind::EvictionUnsettled => Self::UnsettledEviction(id()?),
+            EventKind::DaemonUnhealthy => Self::Unhealthy,
             _ => return None,
         })
     }

@@ -17,24 +17,23 @@ pub(crate) use describe::arrival_path;
 use crate::events::join_time::JoinTime;
 use crate::events::last_seen::LastSeen;
 use crate::events::names::Names;
-use crate::events::{EventSink, LogEvent};
-use absences::Absences;
+use crate::events::{EventSink, LogEvent, LogLine};
+use absences::{Absences, EARLIER};
 use changes::ChangeFeed;
 use chinwag_api::Writes;
-use chinwag_api::event::Level;
+use chinwag_api::event::{EventKind, Level};
 use chinwag_base::limits::LOG_LINES_PER_SECOND_MAX;
 use chinwag_base::{Moment, Name, NodeId, ReservedPrefix, WallTime};
-use chinwag_gossip::{Event as Gossip, Gossip as Replication, Path};
+use chinwag_gossip::{Event as Gossip, Gossip as Replication};
 use chinwag_membership::Event as Membership;
 use chinwag_node::{Event, Node};
-use chinwag_store::state::replaced::file_name;
-use describe::{Describer, WRITE_APPLIED};
+use describe::Describer;
 use latest::LatestWrites;
 use records::RecordLog;
 use routes::RouteLog;
 use std::time::Duration;
 use warnings::WarningResolver;
-use writes::{WriteLog, author, service_line};
+use writes::{WriteLog, attribution, service_line};
 
 /// Converts the node's events to log events and changes, and publishes them.
 /// Also stores the members' display names, and tracks the latest writes.
@@ -124,7 +123,7 @@ impl Reporter {
     }
 
     /// Occurrences of each event since the daemon's start.
-    pub(crate) fn counts(&self) -> impl Iterator<Item = (&'static str, u64)> {
+    pub(crate) fn counts(&self) -> impl Iterator<Item = (EventKind, u64)> {
         self.events.counts().into_iter()
     }
 
@@ -149,17 +148,18 @@ impl Reporter {
                 // Without debug logging the event is only counted, because building it takes longer than
                 // applying the write.
                 if self.events.is_enabled(Level::Debug) {
-                    self.events.emit_at(at, self.describe(event));
+                    self.events.emit_at(at, self.describe(at, event, node));
                 } else {
-                    self.events.count(WRITE_APPLIED);
+                    self.events.count(EventKind::WriteApplied);
                 }
                 if is_before_join {
                     return;
                 }
                 // A file or a service is logged by its name, and not by its key.
+                let writer = || attribution(change, *path, &self.names);
                 let line = match ReservedPrefix::of(change.key.as_str()) {
-                    Some(ReservedPrefix::Files) => self.records.on_applied(change, *path, replica),
-                    Some(ReservedPrefix::Services) => service_line(change),
+                    Some(ReservedPrefix::Files) => self.records.on_applied(change, *path, writer(), replica),
+                    Some(ReservedPrefix::Services) => service_line(change, writer()),
                     _ => {
                         return self.writes.on_applied(
                             (now, at),
@@ -171,27 +171,16 @@ impl Reporter {
                     }
                 };
                 if let Some(line) = line {
-                    // The line of an overwritten write reports a removal, which its author hasn't made.
-                    let author = author(change, *path).filter(|_| change.overwritten.is_none());
-                    let line = line.with_some("from", author.map(|author| self.name(&author)));
-                    let by = matches!(path, Path::Transferred { .. }).then_some("state-transfer");
-                    self.writes.log((now, at), line.with_some("by", by));
+                    self.writes.log((now, at), line);
                 }
             }
             Event::Gossip(Gossip::VisibilityChanged { key, stored }) => {
                 let changes = self.changes.on_visibility_changed(at, key, stored, replica, &self.names);
                 self.events.bus().publish_changes(changes);
-                self.events.emit_at(at, self.describe(event));
+                self.events.emit_at(at, self.describe(at, event, node));
             }
             Event::Gossip(gossip) => {
-                // These two lines have a field that the event doesn't supply.
-                let line = match gossip {
-                    Gossip::Replaced { .. } => self.describe(event).with("file", file_name(at)),
-                    Gossip::Converged { .. } => {
-                        self.describe(event).with_after("of", "keys", replica.unreserved_len())
-                    }
-                    _ => self.describe(event),
-                };
+                let line = self.describe(at, event, node);
                 self.writes.event((now, at), gossip, line, replica, &self.names);
             }
             // The last dials of a member that has left are refused, which deserves no warning on either side.
@@ -204,10 +193,12 @@ impl Reporter {
                     let seen = self.last_seen.unix_ms(id).unwrap_or(u64::MAX);
                     self.absences.lengthen(now, id, Duration::from_millis(at.unix_ms().saturating_sub(seen)));
                 }
-                let mut line = self.describe(event);
-                if let Membership::Stopped { id, .. } | Membership::Down { id, .. } = membership {
+                let mut line = Describer::new(&self.names, self.is_private).membership_event(membership);
+                if let LogEvent::MemberStopped { id, time, .. } | LogEvent::MemberDown { id, time, .. } =
+                    &mut line
+                {
                     self.last_seen.sample(now, at, node.membership());
-                    line = line.with_some("time", self.last_seen.is_long_ago(id, at).then_some("earlier"));
+                    *time = self.last_seen.is_long_ago(id, at).then_some(EARLIER);
                 }
                 let line = self.absences.describe(now, membership, line, node.membership(), &self.names);
                 self.events.emit_at(at, line);
@@ -215,9 +206,9 @@ impl Reporter {
             Event::Dht(record) => {
                 self.records.on_event((now, at), record, node);
                 // Lines about records share the rate limit of the writes.
-                self.writes.log((now, at), self.describe(event));
+                self.writes.log((now, at), self.describe(at, event, node));
             }
-            Event::FrameRefused { .. } => self.events.emit_at(at, self.describe(event)),
+            Event::FrameRefused { .. } => self.events.emit_at(at, self.describe(at, event, node)),
         }
         if let Event::Gossip(Gossip::Converged { .. } | Gossip::Partial { .. }) = event {
             self.absences.on_members_known(node.membership());
@@ -269,12 +260,12 @@ impl Reporter {
     }
 
     /// Emits an event from outside the node, such as one of the network.
-    pub(crate) fn emit(&self, event: LogEvent) {
+    pub(crate) fn emit(&self, event: impl Into<LogLine>) {
         self.events.emit(event);
     }
 
-    fn describe(&self, event: &Event) -> LogEvent {
-        Describer::new(&self.names, self.is_private).describe(event)
+    fn describe(&self, at: WallTime, event: &Event, node: &Node) -> LogLine {
+        Describer::new(&self.names, self.is_private).describe(at, event, node)
     }
 }
 

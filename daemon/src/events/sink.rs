@@ -1,11 +1,11 @@
 //! The event sink, through which every event of the daemon passes on its way to the log and to clients.
 
-use crate::events::LogEvent;
 use crate::events::backlog::{Backlog, BacklogFile};
 use crate::events::bus::{EncodedEvent, EventBus, Subscription};
 use crate::events::open_warnings::Warning;
+use crate::events::{LogEvent, LogLine};
 use chinwag_api::NodeEvent;
-use chinwag_api::event::Level;
+use chinwag_api::event::{EventKind, EventRule, Level};
 use chinwag_base::{NodeId, OverlayId, WallTime, codec};
 use chinwag_node::logs::{EventPage, PageStart};
 use chinwag_os::{clock, lock};
@@ -37,9 +37,9 @@ pub(crate) struct EventSink {
 #[derive(Debug, Default)]
 struct SinkState {
     /// Occurrences by name, including suppressed ones.
-    counts: BTreeMap<&'static str, u64>,
+    counts: BTreeMap<EventKind, u64>,
     /// The rate limit of each event name, so that a peer can't fill the log.
-    windows: BTreeMap<&'static str, RateWindow>,
+    windows: BTreeMap<EventKind, RateWindow>,
     /// When each recent `grant.refused` was logged, by peer and reason.
     refusals: BTreeMap<(String, String), WallTime>,
     backlog: Backlog,
@@ -66,22 +66,23 @@ impl EventSink {
     }
 
     /// Counts and publishes an event with the current time.
-    pub(crate) fn emit(&self, event: LogEvent) {
+    pub(crate) fn emit(&self, event: impl Into<LogLine>) {
         self.emit_at(clock::wall(), event);
     }
 
-    pub(crate) fn emit_at(&self, at: WallTime, event: LogEvent) {
-        self.count(event.name());
+    pub(crate) fn emit_at(&self, at: WallTime, event: impl Into<LogLine>) {
+        let event = event.into();
+        self.count(event.kind());
         self.publish(at, event);
     }
 
     /// Counts an event without publishing it.
-    pub(crate) fn count(&self, name: &'static str) {
-        *lock(&self.inner).counts.entry(name).or_default() += 1;
+    pub(crate) fn count(&self, kind: EventKind) {
+        *lock(&self.inner).counts.entry(kind).or_default() += 1;
     }
 
     /// Publishes an event without counting it.
-    pub(crate) fn publish(&self, at: WallTime, event: LogEvent) {
+    pub(crate) fn publish(&self, at: WallTime, event: LogLine) {
         let mut inner = lock(&self.inner);
         let Some(event) = inner.apply_rate_limit(at, event) else { return };
         let event = event.into_event(at);
@@ -102,7 +103,7 @@ impl EventSink {
     }
 
     /// Occurrences of each event since the start.
-    pub(crate) fn counts(&self) -> BTreeMap<&'static str, u64> {
+    pub(crate) fn counts(&self) -> BTreeMap<EventKind, u64> {
         lock(&self.inner).counts.clone()
     }
 
@@ -157,23 +158,19 @@ impl EventSink {
 impl SinkState {
     /// Drops warnings beyond [`WARNINGS_PER_SECOND`], and refusals that repeat within
     /// [`REFUSAL_INTERVAL_MS`].
-    fn apply_rate_limit(&mut self, at: WallTime, event: LogEvent) -> Option<LogEvent> {
-        let is_limited = match event.name() {
-            // Limited although it is no warning, because a peer decides how often it changes its tags.
-            "member.tagged" => true,
-            // Never limited: a partition affects many members at once, and `--on-member` must run for each.
-            "member.suspect" | "member.down" => false,
-            _ => event.level() == Level::Warn,
-        };
+    fn apply_rate_limit(&mut self, at: WallTime, event: LogLine) -> Option<LogLine> {
+        let kind = event.kind();
+        let is_limited =
+            kind.has(EventRule::Limited) || event.level() == Level::Warn && !kind.has(EventRule::Unlimited);
         if !is_limited {
             return Some(event);
         }
-        let refusal = refusal_key(&event);
+        let refusal = refusal_key(event.event());
         let is_recent = |logged: WallTime| logged <= at && at < logged.plus_ms(REFUSAL_INTERVAL_MS);
         if refusal.as_ref().and_then(|key| self.refusals.get(key)).is_some_and(|logged| is_recent(*logged)) {
             return None;
         }
-        let window = self.windows.entry(event.name()).or_default();
+        let window = self.windows.entry(event.kind()).or_default();
         if at < window.since || at >= window.since.plus_ms(1_000) {
             window.since = at;
             window.count = 0;
@@ -195,10 +192,8 @@ impl SinkState {
 
 /// The peer and the reason of a `grant.refused`; `None` for another event, or if the peer is unknown.
 fn refusal_key(event: &LogEvent) -> Option<(String, String)> {
-    if event.name() != "grant.refused" {
-        return None;
-    }
-    Some((event.text("peer")?.to_owned(), event.text("why")?.to_owned()))
+    let LogEvent::GrantRefused { peer: Some(peer), why, .. } = event else { return None };
+    Some((peer.clone(), why.clone()))
 }
 
 /// Passes an event to `tracing` under the target `chinwag`, with its fields as one JSON object.
@@ -253,9 +248,35 @@ impl EventSink {
 mod tests {
     use super::*;
     use crate::events::backlog;
+    use chinwag_api::event::LoggedOp;
     use chinwag_base::limits::{BACKLOG_BYTES_MAX, BACKLOG_WARNING_BYTES_MAX};
 
     const EVENT_TIME: WallTime = WallTime::from_unix_ms(1_000_000);
+
+    fn outage(name: &str) -> [LogEvent; 2] {
+        let id = NodeId::from_bytes([1; 32]);
+        [
+            LogEvent::MemberDown {
+                name: name.into(),
+                id,
+                incarnation: None,
+                generation: None,
+                phi: 8.0,
+                silent_ms: None,
+                by: "ada".into(),
+                unverified: false,
+                time: None,
+            },
+            LogEvent::MemberAlive {
+                name: name.into(),
+                id,
+                incarnation: None,
+                generation: None,
+                unstable: false,
+                away_ms: None,
+            },
+        ]
+    }
 
     fn names(events: Vec<NodeEvent>) -> Vec<String> {
         events.into_iter().map(|event| event.event).collect()
@@ -264,21 +285,21 @@ mod tests {
     #[test]
     fn warnings_above_the_rate_limit_are_counted_but_not_logged() {
         let sink = EventSink::in_memory();
-        let warn = || LogEvent::new(Level::Warn, "grant.refused");
+        let warn = || LogEvent::GrantRefused { peer: None, why: "expired".into(), address: None };
         (0..100).for_each(|_| sink.emit_at(EVENT_TIME, warn()));
-        (0..20).for_each(|_| sink.emit_at(EVENT_TIME, LogEvent::new(Level::Warn, "member.down")));
+        (0..20).flat_map(|_| outage("bob")).for_each(|event| sink.emit_at(EVENT_TIME, event));
         sink.emit_at(EVENT_TIME.plus_ms(1_000), warn());
-        let events = sink.backlog(Level::Info);
+        let events = sink.backlog(Level::Warn);
         assert_eq!(events.len() as u64, WARNINGS_PER_SECOND + 20 + 1);
         assert_eq!(events.last().unwrap().fields["suppressed"], 95);
-        assert_eq!(sink.counts()["grant.refused"], 101);
+        assert_eq!(sink.counts()[&EventKind::GrantRefused], 101);
     }
 
     #[test]
     fn a_repeated_refusal_is_counted_but_logged_once_per_interval() {
         let sink = EventSink::in_memory();
         let refuse = |after_ms: u64, peer: &str, why: &str| {
-            let event = LogEvent::new(Level::Warn, "grant.refused").with("peer", peer).with("why", why);
+            let event = LogEvent::GrantRefused { peer: Some(peer.into()), why: why.into(), address: None };
             sink.emit_at(EVENT_TIME.plus_ms(after_ms), event);
             sink.backlog(Level::Info).len()
         };
@@ -287,24 +308,27 @@ mod tests {
         assert_eq!(refuse(2_000, "cleo", "expired"), 3);
         assert_eq!(refuse(REFUSAL_INTERVAL_MS - 1, "cleo", "evicted"), 3);
         assert_eq!(refuse(REFUSAL_INTERVAL_MS, "cleo", "evicted"), 4);
-        assert_eq!(sink.counts()["grant.refused"], 5);
+        assert_eq!(sink.counts()[&EventKind::GrantRefused], 5);
     }
 
     #[test]
     fn a_subscriber_gets_each_event_of_its_level_once_and_in_order() {
         let sink = EventSink::in_memory();
-        sink.emit_at(EVENT_TIME, LogEvent::new(Level::Info, "old"));
-        for (level, name) in
-            [(Level::Debug, "a"), (Level::Warn, "b"), (Level::Trace, "c"), (Level::Debug, "d")]
+        sink.emit_at(EVENT_TIME, LogEvent::DaemonHealthy);
+        for event in
+            [LogEvent::SyncBegan, LogEvent::HookDropped, LogEvent::ChunkReceived, LogEvent::SyncBegan]
         {
-            sink.emit_at(EVENT_TIME.plus_ms(10), LogEvent::new(level, name));
+            sink.emit_at(EVENT_TIME.plus_ms(10), event);
         }
-        assert_eq!(names(sink.backlog(Level::Trace)), ["old", "a", "b", "d"]);
+        assert_eq!(
+            names(sink.backlog(Level::Trace)),
+            ["daemon.healthy", "sync.began", "hook.dropped", "sync.began"]
+        );
         let (past, mut later) = sink.subscribe(Level::Info, Some(EVENT_TIME.plus_ms(10)));
-        assert_eq!(past.iter().map(EncodedEvent::subject).collect::<Vec<_>>(), ["b"]);
-        sink.emit(LogEvent::new(Level::Debug, "e"));
-        sink.emit(LogEvent::new(Level::Info, "f"));
-        assert_eq!(later.try_next().unwrap().unwrap().subject(), "f");
+        assert_eq!(past.iter().map(EncodedEvent::subject).collect::<Vec<_>>(), ["hook.dropped"]);
+        sink.emit(LogEvent::SyncBegan);
+        sink.emit(LogEvent::DaemonStopped);
+        assert_eq!(later.try_next().unwrap().unwrap().subject(), "daemon.stopped");
         assert_eq!(later.try_next(), None);
     }
 
@@ -314,8 +338,8 @@ mod tests {
         let path = dir.path().join("events.jsonl");
         let start = |name| {
             let sink = EventSink::open(EventBus::new(1), path.clone());
-            sink.emit(LogEvent::new(Level::Info, name));
-            sink.emit(LogEvent::new(Level::Debug, "detail"));
+            log_write(&sink, EVENT_TIME, name);
+            sink.emit(LogEvent::SyncBegan);
             sink.save();
             sink.save();
         };
@@ -324,7 +348,11 @@ mod tests {
         std::fs::write(&path, text + r#"{"schema":"chinwag.ev"#).unwrap();
         start("second");
         start("third");
-        assert_eq!(names(backlog::read(&path).unwrap()), ["first", "second", "third"]);
+        let events = backlog::read(&path).unwrap();
+        assert_eq!(
+            Vec::from_iter(events.iter().map(|event| &event.fields["key"])),
+            ["first", "second", "third"]
+        );
     }
 
     const WHOLE_LOG: PageStart = PageStart::Past { age_ms_max: u64::MAX, tail: u32::MAX, tail_age_ms: 0 };
@@ -337,7 +365,7 @@ mod tests {
     }
 
     fn log_write(sink: &EventSink, at: WallTime, key: &str) {
-        sink.emit_at(at, LogEvent::new(Level::Info, "write.local").with("key", key));
+        sink.emit_at(at, LogEvent::WriteLocal { key: key.into(), field: Vec::new(), op: LoggedOp::Set });
     }
 
     fn keys(page: &EventPage) -> Vec<String> {
@@ -356,18 +384,15 @@ mod tests {
         log_write(&earlier, EVENT_TIME, "secret");
         earlier.save();
         let sink = open_member(&dir, 2);
-        sink.emit(LogEvent::new(Level::Warn, "invite.ignored").with("key", "secret"));
-        sink.emit(LogEvent::new(Level::Debug, "sync.done").with("key", "secret"));
-        let private = ["file", "why", "output", "invited_by", "generation", "incarnation", "value"];
-        let event = LogEvent::new(Level::Info, "state.replaced").with("key", "shown");
-        sink.emit(private.into_iter().fold(event, |event, field| event.with(field, "secret")));
+        let secret = || "secret".to_owned();
+        sink.emit(LogLine::from(LogEvent::RecordUnsent { key: secret() }).with_more(vec![secret()]));
+        sink.emit(LogLine::at(Level::Debug, LogEvent::LogTruncated { lost: secret() }));
+        sink.emit(LogEvent::ConfigReloaded { log: secret() });
+        sink.emit(LogEvent::RecordDamaged { key: "shown".into(), why: secret() });
         sink.save();
         for sink in [sink, open_member(&dir, 2)] {
             let page = sink.page(WHOLE_LOG);
-            assert!(
-                keys(&page) == ["invite.ignored", "shown"] && !page.events.contains("secret"),
-                "{page:?}"
-            );
+            assert!(keys(&page) == ["record.unsent", "shown"] && !page.events.contains("secret"), "{page:?}");
         }
     }
 
@@ -424,7 +449,7 @@ mod tests {
                 WallTime::from_unix_ms(clock::wall().unix_ms() - hours * HOUR_MS),
                 &hours.to_string(),
             );
-            sink.emit_at(EVENT_TIME, LogEvent::new(Level::Debug, "detail"));
+            sink.emit_at(EVENT_TIME, LogEvent::SyncBegan);
         }
         let past = |hours, tail, tail_hours| {
             let start =
@@ -440,11 +465,11 @@ mod tests {
         let path = dir.path().join("events.jsonl");
         let sink = EventSink::open(EventBus::new(1), path.clone());
         for n in 0..100 {
-            sink.emit(
-                LogEvent::new(Level::Info, "large")
-                    .with("n", n)
-                    .with("text", "x".repeat(BACKLOG_BYTES_MAX / 10)),
-            );
+            sink.emit(LogEvent::SnapshotTaken {
+                name: "x".repeat(BACKLOG_BYTES_MAX / 10),
+                keys: n,
+                bytes: 0,
+            });
             sink.save();
             assert!(
                 std::fs::metadata(&path).unwrap().len()
@@ -452,7 +477,7 @@ mod tests {
             );
         }
         let numbers =
-            |events: Vec<NodeEvent>| events[1..].iter().map(|e| e.fields["n"].clone()).collect::<Vec<_>>();
+            |events: Vec<NodeEvent>| events[1..].iter().map(|e| e.fields["keys"].clone()).collect::<Vec<_>>();
         assert_eq!(numbers(sink.backlog(Level::Info)), (91..100).collect::<Vec<_>>());
         assert_eq!(
             numbers(EventSink::open(EventBus::new(1), path).backlog(Level::Info)),
@@ -464,8 +489,7 @@ mod tests {
     fn writes_displace_no_outage_and_leave_one_mark_also_after_a_restart() {
         let dir = tempfile::tempdir().unwrap();
         let sink = open_member(&dir, 1);
-        sink.emit_at(EVENT_TIME, LogEvent::new(Level::Warn, "member.down"));
-        sink.emit_at(EVENT_TIME, LogEvent::new(Level::Info, "member.alive"));
+        outage("bob").into_iter().for_each(|event| sink.emit_at(EVENT_TIME, event));
         let key = "k".repeat(1_000);
         (0..3_000).for_each(|n| log_write(&sink, EVENT_TIME.plus_ms(n), &key));
         sink.save();
@@ -478,9 +502,8 @@ mod tests {
             assert!(sink.page(WHOLE_LOG).events.contains("log.truncated"));
             let (recent, _) = sink.subscribe(Level::Info, Some(EVENT_TIME.plus_ms(2_000)));
             assert_eq!(recent.len(), 1_000);
-            (0..3_000).for_each(|_| {
-                sink.emit(LogEvent::new(Level::Error, "record.damaged").with("key", key.as_str()))
-            });
+            (0..3_000)
+                .for_each(|_| sink.emit(LogEvent::RecordDamaged { key: key.clone(), why: String::new() }));
             assert_eq!(sink.backlog(Level::Error)[0].event, "log.truncated");
         }
     }
@@ -489,7 +512,7 @@ mod tests {
     fn any_error_is_shared_without_its_text() {
         let dir = tempfile::tempdir().unwrap();
         let sink = open_member(&dir, 1);
-        sink.emit(LogEvent::new(Level::Error, "storage.failed").with("why", "/home/bob is full"));
+        sink.emit(LogEvent::StorageFailed { entries: None, why: "/home/bob is full".to_owned() });
         let received = crate::events::shared::parse(sink.page(WHOLE_LOG).events.trim_end()).unwrap();
         assert_eq!(json!([received.event, received.fields]), json!(["storage.failed", {"private": ["why"]}]));
     }
@@ -498,8 +521,11 @@ mod tests {
     fn a_name_conflict_is_shared_with_its_members() {
         let dir = tempfile::tempdir().unwrap();
         let sink = open_member(&dir, 1);
-        let conflict = LogEvent::new(Level::Warn, "member.name_conflict").with("name", "pi");
-        sink.emit(conflict.with("first", "q7Vf").with("second", "8Gyt"));
+        sink.emit(LogEvent::MemberNameConflict {
+            name: "pi".to_owned(),
+            first: "q7Vf".to_owned(),
+            second: "8Gyt".to_owned(),
+        });
         let received = crate::events::shared::parse(sink.page(WHOLE_LOG).events.trim_end()).unwrap();
         assert_eq!(json!(received.fields), json!({"name": "pi", "first": "q7Vf", "second": "8Gyt"}));
     }
@@ -521,16 +547,23 @@ mod tests {
     #[test]
     fn a_warning_stays_open_across_restarts_and_only_in_its_overlay() {
         let dir = tempfile::tempdir().unwrap();
-        let log = |level, name| {
+        let log = |event: LogEvent| {
             let sink = open_member(&dir, 1);
-            sink.emit(LogEvent::new(level, name).with("key", "user").with("field", vec!["city"]));
+            sink.emit(event);
             sink.save();
         };
-        log(Level::Warn, "conflict");
+        log(LogEvent::Conflict {
+            key: "user".into(),
+            field: vec!["city".into()],
+            shown: None,
+            also: Default::default(),
+            types: Vec::new(),
+            r#try: String::new(),
+        });
         let key = "user".parse::<chinwag_base::Key>().unwrap().field("city").unwrap();
         assert_eq!(open_member(&dir, 1).open_warnings(), [Warning::Conflict(key)]);
         assert_eq!(open_member(&dir, 2).open_warnings(), []);
-        log(Level::Info, "conflict.resolved");
+        log(LogEvent::ConflictResolved { key: "user".into(), field: vec!["city".into()] });
         assert_eq!(open_member(&dir, 1).open_warnings(), []);
     }
 }

@@ -6,7 +6,6 @@ use crate::events::LogEvent;
 use axum::Router;
 use axum::http::header;
 use axum::response::IntoResponse;
-use chinwag_api::event::Level;
 use chinwag_api::{Failure, Kind};
 use chinwag_base::limits::{
     API_BUFFER_BYTES_MAX, API_BUSY_REPLIES_MAX, API_CONNECTIONS_CROWDED, API_CONNECTIONS_MAX,
@@ -39,9 +38,7 @@ pub(super) async fn serve(listener: LocalListener, router: Router, events: Event
     loop {
         match listener.accept().await {
             Ok(stream) if is_own_user(&stream) => connections.spawn(Box::pin(stream)),
-            Ok(_) => {
-                connections.events.emit(LogEvent::new(Level::Warn, "api.refused").with("why", "another user"))
-            }
+            Ok(_) => connections.events.emit(LogEvent::ApiRefused { why: "another user" }),
             Err(error) => connections.back_off(error).await,
         }
     }
@@ -106,7 +103,7 @@ impl Connections {
     }
 
     async fn back_off(&self, error: io::Error) {
-        self.events.emit(LogEvent::new(Level::Warn, "api.accept_failed").with("why", error.to_string()));
+        self.events.emit(LogEvent::ApiAcceptFailed { why: error.to_string() });
         sleep(ACCEPT_RETRY_DELAY).await;
     }
 }
@@ -127,7 +124,7 @@ async fn serve_connection(stream: Pin<Box<dyn Stream>>, router: Router, idle: Du
         .max_buf_size(API_BUFFER_BYTES_MAX)
         .serve_connection(TokioIo::new(Box::pin(stream)), TowerToHyperService::new(router));
     if let Err(error) = connection.await {
-        events.emit(LogEvent::new(Level::Debug, "api.disconnected").with("why", error.to_string()));
+        events.emit(LogEvent::ApiDisconnected { why: error.to_string() });
     }
 }
 

@@ -235,7 +235,7 @@ fn register_kad(registry: &mut Registry, kad: &KadStats) {
 fn register_events(registry: &mut Registry, reporter: &Reporter) {
     let events = Family::<[(&str, &str); 1], Counter>::default();
     for (event, count) in reporter.counts() {
-        events.get_or_create(&[("event", event)]).inc_by(count);
+        events.get_or_create(&[("event", event.name())]).inc_by(count);
     }
     registry.register("events", "Events by name, as in the log and the API", events);
 }

@@ -271,8 +271,8 @@ pub(super) async fn budget_and_log(State(api): State<Api>, request: Request, nex
     if events.is_enabled(Level::Debug) && !uri.path().starts_with(paths::LOGS) {
         // The query may contain a token, and so may a path of Consul's ACL API.
         let path = if uri.path().starts_with("/v1/acl/") { "/v1/acl" } else { uri.path() };
-        let event = LogEvent::new(Level::Debug, "api.call").with("call", format!("{method} {path}"));
-        events.emit(event.with("status", response.status().as_u16()));
+        events
+            .emit(LogEvent::ApiCall { call: format!("{method} {path}"), status: response.status().as_u16() });
     }
     response
 }

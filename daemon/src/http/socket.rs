@@ -1,7 +1,7 @@
 //! Binds the API's socket, and replaces it after it was deleted.
 
 use crate::engine::State;
-use crate::events::LogEvent;
+use crate::events::{LogEvent, LogLine};
 use chinwag_api::event::Level;
 use chinwag_api::runtime::Runtime;
 use chinwag_api::{Failure, Kind};
@@ -36,16 +36,15 @@ pub(super) async fn claim_again(state: &State) -> LocalListener {
         let claim = Runtime::at(dir).claim(state.name()).or_else(|_| Runtime::of_user().claim(state.name()));
         match claim.map_err(Failure::from).and_then(|claim| Ok((bind(claim.socket())?, claim))) {
             Ok((listener, claim)) => {
-                let socket = claim.socket().display().to_string();
-                state.events().emit(LogEvent::new(Level::Info, "runtime.moved").with("socket", socket));
+                let socket = claim.socket().to_owned();
+                state.events().emit(LogEvent::RuntimeMoved { socket });
                 state.registration().replace(claim);
                 state.publish().await;
                 return listener;
             }
             Err(why) => {
-                state
-                    .events()
-                    .emit(LogEvent::new(Level::Debug, "runtime.unwritable").with("why", why.to_string()));
+                let event = LogEvent::RuntimeUnwritable { why: why.to_string() };
+                state.events().emit(LogLine::at(Level::Debug, event));
             }
         }
         clock::tick(POLL_INTERVAL).await;

@@ -15,7 +15,6 @@ use axum::http::{StatusCode, header};
 use axum::middleware::{Next, from_fn_with_state};
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
-use chinwag_api::event::Level;
 use chinwag_api::{Catalog, paths};
 use futures::TryFutureExt as _;
 use serde_json::json;
@@ -37,8 +36,10 @@ impl TcpServer {
         let listener = Arc::new(TcpListener::bind(address).await?);
         let address = listener.local_addr()?;
         if !address.ip().is_loopback() {
-            let event = LogEvent::new(Level::Warn, "http.exposed").with("address", address.to_string());
-            events.emit(event.with("why", "there is no TLS, so the network can read tokens and values"));
+            events.emit(LogEvent::HttpExposed {
+                address: address.to_string(),
+                why: "there is no TLS, so the network can read tokens and values",
+            });
         }
         let unavailable = async || {
             (StatusCode::SERVICE_UNAVAILABLE, [(header::CONNECTION, "close")], "the daemon is starting")

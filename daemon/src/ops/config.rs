@@ -5,7 +5,6 @@ use crate::config::Config;
 use crate::engine::State;
 use crate::engine::health::{Problem, ProblemKind};
 use crate::events::{LogEvent, log};
-use chinwag_api::event::Level;
 use chinwag_api::{Failure, Kind, Settings};
 
 /// Lists the settings in effect, and those that the file would change at a restart.
@@ -31,7 +30,7 @@ pub(crate) async fn reload(state: &State) -> Result<Settings, Failure> {
         Ok(next) => next,
         Err(failure) if active.origin.is_none() => return Err(failure),
         Err(failure) => {
-            events.emit(LogEvent::new(Level::Error, "config.refused").with("why", failure.to_string()));
+            events.emit(LogEvent::ConfigRefused { why: failure.to_string() });
             problems.report(Problem::new(
                 ProblemKind::Config,
                 format!("the reloaded settings were refused, and the previous ones still apply: {failure}"),
@@ -53,12 +52,12 @@ pub(crate) async fn reload(state: &State) -> Result<Settings, Failure> {
         state.set_metered(next.metered).await?;
         active.metered = next.metered;
     }
-    events.emit(LogEvent::new(Level::Info, "config.reloaded").with("log", active.log.as_str()));
+    events.emit(LogEvent::ConfigReloaded { log: active.log.to_string() });
     let settings = compare(state, &active, &next);
     let pending = settings.settings.iter().filter(|setting| setting.after_restart.is_some());
     let pending: Vec<&str> = pending.map(|setting| setting.name.as_str()).collect();
     if !pending.is_empty() {
-        events.emit(LogEvent::new(Level::Warn, "config.needs_restart").with("settings", pending.join(", ")));
+        events.emit(LogEvent::ConfigNeedsRestart { settings: pending.join(", ") });
     }
     Ok(settings)
 }

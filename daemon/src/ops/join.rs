@@ -17,7 +17,6 @@ use crate::config::{InviteSource, parse_invite};
 use crate::engine::State;
 use crate::engine::authorizer::stored_exclusion;
 use crate::events::{EventSink, LogEvent, Reporter};
-use chinwag_api::event::Level;
 use chinwag_api::{Failure, Inviter, JoinReply, JoinRequest, Kind, Unsent, text_file};
 use chinwag_base::limits::DIAL_MS_MAX;
 use chinwag_base::{Address, Invite, Moment, Name, NodeId};
@@ -168,13 +167,11 @@ pub(crate) async fn review_unsent(state: &Arc<State>) -> Result<Vec<Unsent>, Fai
     let clock = state.engine().await?.query(overlay_clock).await?;
     // A file that can't be reduced keeps all keys, which is no reason to fail the join.
     for failure in state.with_data_dir(move |data_dir| Ok(data_dir.reduce_unsent(&clock))).await? {
-        state.events().emit(LogEvent::new(Level::Error, "storage.failed").with("why", failure.to_string()));
+        state.events().emit(LogEvent::StorageFailed { entries: None, why: failure.to_string() });
     }
     let files = unsent::list(dir);
     for Unsent { keys, file, .. } in &files {
-        state
-            .events()
-            .emit(LogEvent::new(Level::Warn, "keys.unsent").with("keys", *keys).with("file", file.as_str()));
+        state.events().emit(LogEvent::KeysUnsent { keys: *keys, file: file.to_string() });
     }
     Ok(files)
 }
@@ -243,8 +240,7 @@ pub(crate) async fn join_at_startup(
         }
         // Probably the invite of its first join. The evicted daemon starts, so that its keys can be exported.
         Err(failure) if credentials.is_some() => {
-            let event = LogEvent::new(Level::Warn, "invite.ignored").with("invite", "--join");
-            events.emit(event.with("why", failure.to_string()));
+            events.emit(LogEvent::InviteIgnored { invite: "--join".to_owned(), why: failure.to_string() });
             Ok(StartupJoin::WasMember)
         }
         Err(failure) if failure.kind == Kind::InviterUnreachable => Ok(StartupJoin::Pending(failure)),
@@ -253,12 +249,11 @@ pub(crate) async fn join_at_startup(
 }
 
 fn joined_event(credentials: &Credentials) -> LogEvent {
-    let event = LogEvent::new(Level::Info, "self.joined").with("overlay", credentials.name.as_str());
-    event.with("role", credentials.grant.role().to_string())
+    LogEvent::SelfJoined { overlay: credentials.name.to_string(), role: credentials.grant.role() }
 }
 
 async fn wait_for_invite(path: &Path, events: &EventSink) -> Result<Invite, Failure> {
-    events.emit(LogEvent::new(Level::Info, "join.waiting").with("file", path.display().to_string()));
+    events.emit(LogEvent::JoinWaiting { file: path.to_owned() });
     loop {
         match text_file::read(path) {
             // A file without a final newline is complete if it parses, because an invite has a checksum.

@@ -7,7 +7,6 @@ mod turn;
 use super::reader;
 use crate::engine::{Command, Engine, State, awaited};
 use crate::events::LogEvent;
-use chinwag_api::event::Level;
 use chinwag_api::{AcceptLossQuery, Failure, Kind, LossAccepted};
 use chinwag_base::DiskErrorKind;
 use chinwag_node::files::{self, FileVersion};
@@ -110,6 +109,6 @@ async fn give_up_disk(state: &Arc<State>) -> Result<bool, Failure> {
     }
     // The chunks leave the index, and their other owners send them again.
     state.restart(None, |data_dir| dht::give_up_disk(&data_dir.records_path())).await?;
-    state.events().emit(LogEvent::new(Level::Warn, "blobs.given_up"));
+    state.events().emit(LogEvent::BlobsGivenUp);
     Ok(true)
 }

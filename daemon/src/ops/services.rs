@@ -10,7 +10,7 @@ use crate::engine::State;
 use crate::engine::services::{
     Clocks, DueProbe, Registry, RegistryGuard, StatusChange, Withdrawal, complete_registration,
 };
-use crate::events::LogEvent;
+use crate::events::{LogEvent, LogLine};
 use chinwag_api::event::Level;
 use chinwag_api::{CheckDefinition, Failure, HealthStatus, Instance, Kind, Registration, Service};
 use chinwag_base::limits::CATALOG_INSTANCES_MAX;
@@ -87,7 +87,7 @@ async fn store_registration(
     registration: Registration,
     results: Vec<CheckResult>,
 ) -> Result<(), Failure> {
-    let event = service_event(Level::Info, "service.registered", id).with("port", registration.port);
+    let event = LogEvent::ServiceRegistered { service: id.to_owned(), port: registration.port };
     change(state, event, |registry| {
         let now = Clocks::now();
         registry.register(now, id, registration)?;
@@ -104,13 +104,13 @@ async fn store_registration(
 /// # Errors
 /// `no_such_service`, `not_member` or `storage`.
 pub(crate) async fn deregister(state: &State, id: &str) -> Result<(), Failure> {
-    let event = service_event(Level::Info, "service.deregistered", id);
+    let event = LogEvent::ServiceDeregistered { service: id.to_owned(), why: None };
     change(state, event, |registry| registry.deregister(id).map(|()| Vec::new())).await
 }
 
 /// Makes a service critical for this reason, or ends its maintenance. It fails like [`deregister`].
 pub(crate) async fn set_maintenance(state: &State, id: &str, reason: Option<String>) -> Result<(), Failure> {
-    let event = service_event(Level::Info, "service.maintenance", id).with("enabled", reason.is_some());
+    let event = LogEvent::ServiceMaintenance { service: id.to_owned(), enabled: reason.is_some() };
     change(state, event, |registry| registry.set_maintenance(id, reason.as_deref()).map(|()| Vec::new()))
         .await
 }
@@ -193,8 +193,9 @@ pub(crate) async fn advance_checks(
     }
     changes.into_iter().for_each(|change| log_status(state, change));
     for id in removed {
-        let event = service_event(Level::Warn, "service.deregistered", &id);
-        state.events().emit(event.with("why", "a check was critical for too long"));
+        let event =
+            LogEvent::ServiceDeregistered { service: id, why: Some("a check was critical for too long") };
+        state.events().emit(LogLine::at(Level::Warn, event));
     }
     // `repair` follows each save, and reports a failure to publish. An outdated file costs only an old status
     // after a restart.
@@ -230,12 +231,13 @@ pub(super) async fn withdraw(state: &State) -> Withdrawal {
     withdrawal
 }
 
-fn service_event(level: Level, name: &'static str, id: &str) -> LogEvent {
-    LogEvent::new(level, name).with("service", id)
-}
-
 fn log_status(state: &State, StatusChange { service, check }: StatusChange) {
     let level = if check.status == HealthStatus::Passing { Level::Info } else { Level::Warn };
-    let event = service_event(level, "service.checked", &service).with("check", check.id);
-    state.events().emit(event.with("status", check.status.as_str()).with("output", check.output));
+    let event = LogEvent::ServiceChecked {
+        service,
+        check: check.id,
+        status: check.status.as_str(),
+        output: check.output,
+    };
+    state.events().emit(LogLine::at(level, event));
 }

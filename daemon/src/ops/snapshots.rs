@@ -14,7 +14,6 @@
 use crate::engine::State;
 use crate::events::LogEvent;
 use crate::ops::read;
-use chinwag_api::event::Level;
 use chinwag_api::export::{Damage, Verifier};
 use chinwag_api::{Cell, CellsQuery, Failure, Kind, SnapshotTaken};
 use chinwag_base::WallTime;
@@ -183,12 +182,7 @@ async fn take_exclusive(state: Arc<State>) -> Result<SnapshotTaken, Failure> {
         let name = &taken.name;
         let keys = taken.keys;
         let bytes = taken.bytes;
-        state.events().emit(
-            LogEvent::new(Level::Info, "snapshot.taken")
-                .with("name", name.as_str())
-                .with("keys", keys)
-                .with("bytes", bytes),
-        );
+        state.events().emit(LogEvent::SnapshotTaken { name: name.to_string(), keys, bytes });
     }
     Ok(taken)
 }

@@ -9,7 +9,6 @@ use crate::engine::StopMode;
 use crate::events::{LogEvent, log};
 use crate::handle::Handle;
 use crate::tasks::memory;
-use chinwag_api::event::Level;
 use chinwag_api::{Failure, Kind};
 use chinwag_os::service::{Notification, notify};
 use chinwag_os::signal::{ProcessSignal, Signals};
@@ -59,9 +58,7 @@ pub(super) async fn serve(
     };
     if let Err(failure) = &stopped {
         // Log the error as an event too, because `chinwag logs` can't read standard error.
-        daemon
-            .event_sink()
-            .emit(LogEvent::new(Level::Error, "daemon.failed").with("why", failure.to_string()));
+        daemon.event_sink().emit(LogEvent::DaemonFailed { why: failure.to_string() });
     }
     let mode = stopped.as_ref().copied().unwrap_or_default();
     notify(match mode {
@@ -93,14 +90,13 @@ async fn log_started(daemon: &Handle) {
         Some(credentials) => (credentials.name.to_string(), "chinwag status"),
         None => ("none".to_owned(), "chinwag init NAME, or chinwag join TOKEN"),
     };
-    daemon.event_sink().emit(
-        LogEvent::new(Level::Info, "daemon.started")
-            .with("name", daemon.name().as_str())
-            .with("overlay", overlay)
-            .with("release", env!("CARGO_PKG_VERSION"))
-            .with("pid", std::process::id())
-            .with("next", next),
-    );
+    daemon.event_sink().emit(LogEvent::DaemonStarted {
+        name: daemon.name().to_string(),
+        overlay,
+        release: env!("CARGO_PKG_VERSION"),
+        pid: std::process::id(),
+        next,
+    });
 }
 
 /// A channel with one message for each TERM or INT, and optionally one when standard input closes.

@@ -5,11 +5,10 @@
 //! time, in the order of the events. The daemon never waits for a command: events beyond a bounded queue are
 //! dropped and logged.
 
-use crate::events::EventSink;
-use crate::events::LogEvent;
 use crate::events::bus::{EncodedEvent, Missed, Subscription};
+use crate::events::{EventSink, LogEvent, LogLine};
 use chinwag_api::NodeEvent;
-use chinwag_api::event::Level;
+use chinwag_api::event::{EventRule, FieldRole, Level};
 use chinwag_api::schema::to_json;
 use chinwag_base::limits::{HOOK_QUEUE_MAX, HOOK_SPACING_MS, HOOK_TIMEOUT_MS};
 use chinwag_os::process::{self, DETACHED_ENV, ProcessGroup};
@@ -20,18 +19,6 @@ use tokio::process::{Child, Command};
 use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep_until, timeout};
 
-/// The events that the command is run for.
-const HOOK_EVENTS: &[&str] = &[
-    "member.joined",
-    "member.alive",
-    "member.suspect",
-    "member.down",
-    "member.stopped",
-    "member.tagged",
-    "member.left",
-    "member.evicted",
-    "member.name_conflict",
-];
 /// Environment variables that a command doesn't inherit: secrets, the service manager's socket, and settings
 /// that would misconfigure a daemon which the command starts.
 const ENV_VARS_NOT_INHERITED: [&str; 7] = [
@@ -63,7 +50,7 @@ async fn enqueue(mut subscription: Subscription, queue: mpsc::Sender<EncodedEven
             Err(Missed(missed)) => missed,
         };
         if dropped > 0 {
-            events.emit(LogEvent::new(Level::Warn, "hook.dropped").with_suppressed(dropped - 1));
+            events.emit(LogLine::from(LogEvent::HookDropped).with_suppressed(dropped - 1));
         }
     }
 }
@@ -71,8 +58,8 @@ async fn enqueue(mut subscription: Subscription, queue: mpsc::Sender<EncodedEven
 /// The command also runs for the suspicions of an unstable link, which the default log leaves out.
 fn runs_command(event: &EncodedEvent) -> bool {
     serde_json::from_str::<NodeEvent>(event.json()).is_ok_and(|event| {
-        HOOK_EVENTS.contains(&event.event.as_str())
-            && (event.level >= Level::Info || event.fields.contains_key("unstable"))
+        event.has(EventRule::RunsHook)
+            && (event.level >= Level::Info || event.get(FieldRole::Routine).is_some())
     })
 }
 
@@ -87,7 +74,7 @@ async fn run_queued(
         let Ok(event) = serde_json::from_str(event.json()) else { continue };
         let result = run_once(&command, &name, &event, Duration::from_millis(HOOK_TIMEOUT_MS)).await;
         if let Err(why) = result {
-            events.emit(LogEvent::new(Level::Warn, "hook.failed").with("of", event.event).with("why", why));
+            events.emit(LogEvent::HookFailed { of: event.event, why });
         }
         sleep_until(next).await;
     }
@@ -95,7 +82,7 @@ async fn run_queued(
 
 /// Runs the command for one event.
 async fn run_once(command: &str, name: &str, event: &NodeEvent, time_limit: Duration) -> Result<(), String> {
-    let member = event.fields.get("name").and_then(|name| name.as_str()).unwrap_or_default();
+    let member = event.text(FieldRole::Subject).unwrap_or_default();
     let mut shell = process::shell(command);
     for name in ENV_VARS_NOT_INHERITED {
         shell.env_remove(name);
@@ -292,7 +279,7 @@ mod tests {
         let (queue, mut queued) = mpsc::channel(2);
         enqueue(subscription, queue, &sink).await;
         assert_eq!(std::iter::from_fn(|| queued.try_recv().ok()).collect::<Vec<_>>(), events[..2]);
-        assert_eq!(sink.counts()["hook.dropped"], 1);
+        assert_eq!(sink.counts()[&LogEvent::HookDropped.kind()], 1);
     }
 
     #[tokio::test]

@@ -8,7 +8,6 @@ use crate::engine::State;
 use crate::engine::health::{Problem, ProblemKind};
 use crate::events::LogEvent;
 use crate::ops::join::join;
-use chinwag_api::event::Level;
 use chinwag_api::{Failure, JoinRequest, Kind, text_file};
 use chinwag_net::Backoff;
 use std::sync::Arc;
@@ -36,7 +35,7 @@ fn describe(failure: &Failure) -> String {
 /// If the inviter refuses the invite, or the grant can't be stored.
 pub(super) async fn retry(state: &Arc<State>, source: &InviteSource, first: Failure) -> Result<(), Failure> {
     let log = |failure: &Failure| {
-        state.events().emit(LogEvent::new(Level::Warn, "join.retrying").with("why", describe(failure)));
+        state.events().emit(LogEvent::JoinRetrying { why: describe(failure) });
     };
     log(&first);
     let mut logged = first.message;

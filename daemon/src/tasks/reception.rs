@@ -7,7 +7,6 @@ use crate::engine::{Command, Engine, State};
 use crate::events::LogEvent;
 use crate::ops::files::count_owned_chunks;
 use crate::ops::room::room_of;
-use chinwag_api::event::Level;
 use chinwag_api::{Failure, Room};
 use chinwag_dht::{Input, Reception};
 use chinwag_node::Node;
@@ -51,8 +50,7 @@ async fn update(
         .buffer_unordered(CONCURRENT_COUNTS);
     while let Some((count, file)) = counts.next().await {
         if let Some(bytes) = incoming_files.on_count(clock::now(), &file, count) {
-            let event = LogEvent::new(Level::Info, "file.received").with("name", file.name.as_str());
-            state.events().emit(event.with("bytes", bytes));
+            state.events().emit(LogEvent::FileReceived { name: file.name.as_str().to_owned(), bytes });
         }
     }
     let Some(reception) = incoming_files.to_announce() else { return Ok(None) };

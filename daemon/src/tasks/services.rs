@@ -7,7 +7,6 @@ use crate::engine::State;
 use crate::events::LogEvent;
 use crate::ops::services::{self, CheckResult};
 use chinwag_api::Kind;
-use chinwag_api::event::Level;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::task::{JoinError, JoinSet};
@@ -62,7 +61,7 @@ impl Repairs {
             Ok(0) => {}
             Ok(keys) => {
                 self.not_before = Instant::now() + REPAIR_INTERVAL;
-                state.events().emit(LogEvent::new(Level::Info, "service.republished").with("keys", keys));
+                state.events().emit(LogEvent::ServiceRepublished { keys });
             }
             // A new grant wakes the task.
             Err(failure) if matches!(failure.kind, Kind::NoOverlay | Kind::NotMember) => {}
@@ -70,8 +69,7 @@ impl Repairs {
                 self.not_before = Instant::now() + RETRY_DELAY;
                 self.due = Some(self.not_before);
                 if !was_failing && failure.kind != Kind::Leaving {
-                    let event = LogEvent::new(Level::Warn, "service.unpublished");
-                    state.events().emit(event.with("why", failure.message));
+                    state.events().emit(LogEvent::ServiceUnpublished { why: failure.message });
                 }
             }
         }

@@ -3,7 +3,6 @@
 use crate::engine::State;
 use crate::events::LogEvent;
 use crate::ops::snapshots;
-use chinwag_api::event::Level;
 use chinwag_base::{Moment, WallTime};
 use chinwag_os::clock;
 use std::sync::Arc;
@@ -29,9 +28,7 @@ pub(super) async fn take_daily(state: Arc<State>) {
         }
         not_before = clock::now() + SNAPSHOT_INTERVAL;
         if let Err(failure) = snapshots::take(&state).await {
-            state
-                .events()
-                .emit(LogEvent::new(Level::Warn, "snapshot.failed").with("why", failure.to_string()));
+            state.events().emit(LogEvent::SnapshotFailed { why: failure.to_string() });
             not_before = clock::now() + RETRY_DELAY;
         }
     }

@@ -13,7 +13,6 @@ use crate::events::LogEvent;
 use crate::ops::invite;
 use crate::ops::join::StartupJoin;
 use crate::ops::overlay::has_overlay_failure;
-use chinwag_api::event::Level;
 use chinwag_api::{Failure, Kind, text_file};
 use chinwag_base::limits::INVITE_USES_MAX;
 use chinwag_base::{Address, Invite, Name, NodeId, OverlayName, Role};
@@ -144,11 +143,7 @@ pub(crate) async fn maintain_invite_file(state: Arc<State>, path: PathBuf) {
         }
         let why = renewed.err().map(|failure| failure.to_string());
         if let Some(why) = why.as_ref().filter(|why| last_error.as_ref() != Some(*why)) {
-            state.events().emit(
-                LogEvent::new(Level::Warn, "invite.write_failed")
-                    .with("file", path.display().to_string())
-                    .with("why", why.as_str()),
-            );
+            state.events().emit(LogEvent::InviteWriteFailed { file: path.to_owned(), why: why.clone() });
         }
         last_error = why;
         if timeout(wait, addresses.changed()).await.is_ok() {
@@ -214,11 +209,7 @@ impl InviteFollower {
                 Err(failure) => {
                     let invite = self.source();
                     let why = failure.to_string();
-                    events.emit(
-                        LogEvent::new(Level::Warn, "invite.ignored")
-                            .with("invite", invite.as_str())
-                            .with("why", why),
-                    );
+                    events.emit(LogEvent::InviteIgnored { invite: invite.to_string(), why });
                     let message = format!("the invite in {invite} is ignored: {}", failure.message);
                     let hint = failure.tries.first().map_or("remove --join", String::as_str);
                     problems.report(Problem::new(ProblemKind::Join, message, hint));

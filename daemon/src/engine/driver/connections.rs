@@ -5,7 +5,6 @@ use super::budgets::Budgets;
 use super::reroutes::{RerouteStep, Reroutes};
 use crate::engine::gauges::Gauges;
 use crate::events::{LogEvent, Reporter};
-use chinwag_api::event::Level;
 use chinwag_base::limits::ADDRESSES_MAX;
 use chinwag_base::{AccessChange, Address, Lane, Moment, NodeId};
 use chinwag_membership::{DisconnectCause, Input as Membership, Record, Route};
@@ -103,16 +102,28 @@ impl Connections {
             }
             NetEvent::PartialFrame { peer, lane } => return vec![Input::PartialFrame { from: peer, lane }],
             NetEvent::Connected { peer, path, grant, version } => {
-                reporter.emit(path_event("connection.opened", peer, path, reporter));
+                let (address, relay) = address_and_relay(path, reporter);
+                reporter.emit(LogEvent::ConnectionOpened {
+                    peer: reporter.name(&peer),
+                    address,
+                    relay,
+                    dialled: path.dialled,
+                });
                 // The order matters: membership takes a route only for a connected peer.
                 return vec![Input::Connected { peer, grant, version }, self.on_path(peer, path)];
             }
             NetEvent::Rerouted { peer, path } => {
-                reporter.emit(path_event("connection.replaced", peer, path, reporter));
+                let (address, relay) = address_and_relay(path, reporter);
+                reporter.emit(LogEvent::ConnectionReplaced {
+                    peer: reporter.name(&peer),
+                    address,
+                    relay,
+                    dialled: path.dialled,
+                });
                 return vec![self.on_path(peer, path), Input::ConnectionReplaced { peer }];
             }
             NetEvent::Moved => {
-                reporter.emit(LogEvent::new(Level::Info, "network.changed"));
+                reporter.emit(LogEvent::NetworkChanged);
                 if let Some(mapper) = &self.mapper {
                     mapper.on_moved();
                 }
@@ -122,9 +133,10 @@ impl Connections {
             NetEvent::Disconnected { peer, reason } => {
                 self.reroutes.remove(&peer);
                 let path = lock(&self.gauges).connections.remove(&peer);
-                let closed =
-                    LogEvent::new(Level::Debug, "connection.closed").with("peer", reporter.name(&peer));
-                reporter.emit(closed.with("reason", reason.to_string()));
+                reporter.emit(LogEvent::ConnectionClosed {
+                    peer: reporter.name(&peer),
+                    reason: reason.to_string(),
+                });
                 // A closed relay circuit is no evidence against the peer,
                 // because the relay may have closed it.
                 let reason = if path.is_some_and(|path| path.is_direct()) {
@@ -155,14 +167,13 @@ impl Connections {
                 lock(&self.external_addresses).set_listening(addresses);
             }
             NetEvent::ListenerFailed(why) => {
-                reporter.emit(LogEvent::new(Level::Warn, "listener.failed").with("why", why));
+                reporter.emit(LogEvent::ListenerFailed { why });
             }
-            NetEvent::Refused { address, peer, why } => reporter.emit(
-                LogEvent::new(Level::Warn, "grant.refused")
-                    .with("why", why.to_string())
-                    .with_some("peer", peer.map(|peer| reporter.name(&peer)))
-                    .with_some("address", address.map(|address| address.to_string())),
-            ),
+            NetEvent::Refused { address, peer, why } => reporter.emit(LogEvent::GrantRefused {
+                peer: peer.map(|peer| reporter.name(&peer)),
+                why: why.to_string(),
+                address: address.map(|address| address.to_string()),
+            }),
         }
         Vec::new()
     }
@@ -319,13 +330,9 @@ async fn dial_host(network: Network, record: Arc<Record>, dialled: Vec<Address>)
     }
 }
 
-fn path_event(name: &'static str, peer: NodeId, path: Path, reporter: &Reporter) -> LogEvent {
+fn address_and_relay(path: Path, reporter: &Reporter) -> (Option<String>, Option<String>) {
     let relay = if let Route::Relay(relay) = path.route { Some(reporter.name(&relay)) } else { None };
-    LogEvent::new(Level::Debug, name)
-        .with("peer", reporter.name(&peer))
-        .with_some("address", path.address.map(|address| address.to_string()))
-        .with_some("relay", relay)
-        .with("dialled", path.dialled)
+    (path.address.map(|address| address.to_string()), relay)
 }
 
 fn disconnect_cause(reason: &DisconnectReason) -> DisconnectCause {

@@ -5,6 +5,7 @@
 //! right neighbours.
 
 use chinwag_api::NodeEvent;
+use chinwag_api::event::Field;
 use chinwag_base::WallTime;
 
 /// Tasks read the clock a moment before they log, so events are slightly out of order with a right clock too.
@@ -39,7 +40,7 @@ pub(super) fn in_order(times: &[WallTime], now: WallTime) -> Vec<WallTime> {
 /// Gives an event its time from [`in_order`], and says so if that is a guess.
 pub(super) fn moved_to(mut event: NodeEvent, at: WallTime) -> NodeEvent {
     if event.at_unix_ms.abs_diff(at.unix_ms()) > JITTER_MS_MAX {
-        event.fields.insert("time".into(), "guessed".into());
+        event.set(&Field::TIME, "guessed");
     }
     NodeEvent { at_unix_ms: at.unix_ms(), ..event }
 }

@@ -11,7 +11,7 @@
 //! | `"id":"12D3KooW…"` | left out, because the name is there |
 //! | `"after_ms":73060,"took_ms":60` | `took=60ms`, because the rest was an absence |
 
-use chinwag_api::event::Level;
+use chinwag_api::event::{EventKind, Level};
 use chinwag_api::{NodeEvent, human};
 use chinwag_base::key::printable;
 use jiff::{Timestamp, Zoned};
@@ -47,7 +47,7 @@ pub fn line_parts(event: &NodeEvent, style: Style) -> Vec<String> {
     const ANSI_FAINT: &str = "2";
     let (of_level, of_name) = match event.level {
         Level::Trace | Level::Debug => (ANSI_FAINT, ANSI_FAINT),
-        Level::Info if event.event == "converged" => ("32", "1;32"),
+        Level::Info if event.is(EventKind::Converged) => ("32", "1;32"),
         Level::Info => ("32", ""),
         Level::Warn => ("33", "1;33"),
         Level::Error => ("31", "1;31"),

@@ -1,13 +1,15 @@
 //! Adds context to membership events: whether a member is new, and for how long it was missing.
 
-use super::describe::millis;
-use crate::events::LogEvent;
 use crate::events::names::Names;
+use crate::events::{LogEvent, LogLine};
 use chinwag_api::event::Level;
 use chinwag_base::{Moment, NodeId};
 use chinwag_membership::{Event, Membership};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
+
+/// The `time` of a line about something that has happened before this daemon could see it.
+pub(super) const EARLIER: &str = "earlier";
 
 /// A member loaded from disk that has been offline for less than this counts as online when this node
 /// stopped.
@@ -58,50 +60,62 @@ impl Absences {
         &mut self,
         now: Moment,
         event: &Event,
-        line: LogEvent,
+        mut line: LogEvent,
         membership: &Membership,
         names: &Names,
-    ) -> LogEvent {
-        let line = match self.is_routine(event, membership) {
-            true => line.at_level(Level::Debug).with("unstable", true),
-            false => line,
-        };
-        match event {
-            Event::Alive { id, .. } if self.known.insert(*id) && !self.is_newcomer => {
-                let Some(record) = membership.records().find(|record| record.id() == *id) else {
-                    return line;
-                };
-                let grant = record.grant();
-                let inviter =
-                    if grant.is_by_root() { "root".to_owned() } else { names.label(&grant.signer()) };
-                line.renamed("member.joined")
-                    .with("role", grant.role().to_string())
-                    .with("invited_by", inviter)
+    ) -> LogLine {
+        let is_routine = self.is_routine(event, membership);
+        if let Event::Left { id, .. } | Event::Evicted { id, .. } = event {
+            self.since.remove(id);
+        }
+        let mut is_repeated = false;
+        match &mut line {
+            LogEvent::MemberAlive { name, id, incarnation, generation, unstable, away_ms } => {
+                if self.known.insert(*id)
+                    && !self.is_newcomer
+                    && let Some(record) = membership.record_of(id)
+                {
+                    let grant = record.grant();
+                    return LogLine::from(LogEvent::MemberJoined {
+                        name: name.clone(),
+                        id: *id,
+                        incarnation: *incarnation,
+                        generation: *generation,
+                        role: grant.role(),
+                        invited_by: if grant.is_by_root() {
+                            "root".to_owned()
+                        } else {
+                            names.label(&grant.signer())
+                        },
+                    });
+                }
+                *unstable = is_routine;
+                // A member that has restarted too is found twice: with its stored record,
+                // and then with its current one.
+                is_repeated = self.is_found_again(now, id);
+                if !is_repeated {
+                    *away_ms = self.end_absence(now, id);
+                }
             }
-            // A member that has restarted too is found twice: with its stored record,
-            // and then with its current one.
-            Event::Alive { id, .. } if self.is_found_again(now, id) => line.at_level(Level::Debug),
-            Event::Alive { id, .. } => self.end_absence(now, id, line),
             // This process has never seen the member online, so the line's time is not that of the fact.
-            Event::Stopped { id, .. } | Event::Down { id, .. }
+            LogEvent::MemberStopped { id, time, .. } | LogEvent::MemberDown { id, time, .. }
                 if !self.known.contains(id) || self.remembered.get(id) == Some(&None) =>
             {
                 self.begin_absence(now, id, membership);
-                line.with("time", "earlier")
+                *time = Some(EARLIER);
             }
-            Event::Suspect { id, .. } | Event::Stopped { id, .. } => {
+            LogEvent::MemberSuspect { id, unstable, .. } => {
                 self.begin_absence(now, id, membership);
-                line
+                *unstable = is_routine;
             }
-            Event::Down { id, .. } => {
-                line.with_after("phi", "silent_ms", millis(&self.begin_absence(now, id, membership)))
+            LogEvent::MemberStopped { id, .. } => _ = self.begin_absence(now, id, membership),
+            LogEvent::MemberDown { id, silent_ms, .. } => {
+                *silent_ms = Some(self.begin_absence(now, id, membership))
             }
-            Event::Left { id, .. } | Event::Evicted { id, .. } => {
-                self.since.remove(id);
-                line
-            }
-            _ => line,
+            LogEvent::SelfRefuted { unstable, .. } => *unstable = is_routine,
+            _ => {}
         }
+        if is_routine || is_repeated { LogLine::at(Level::Debug, line) } else { line.into() }
     }
 
     /// Whether an earlier `link.unstable` stands for this event: a suspicion, or its end.
@@ -148,9 +162,9 @@ impl Absences {
             .and_modify(|(at, silent)| *silent = unseen.saturating_sub(now.since(*at)).max(*silent));
     }
 
-    /// Marks a member as no longer missing, and adds the length of its absence to `line`.
-    fn end_absence(&mut self, now: Moment, id: &NodeId, line: LogEvent) -> LogEvent {
-        line.with_some("away_ms", self.since.remove(id).map(|(at, silent)| millis(&(silent + now.since(at)))))
+    /// Marks a member as no longer missing, and returns the length of its absence.
+    fn end_absence(&mut self, now: Moment, id: &NodeId) -> Option<Duration> {
+        self.since.remove(id).map(|(at, silent)| silent + now.since(at))
     }
 }
 

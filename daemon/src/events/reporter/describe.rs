@@ -1,19 +1,17 @@
-//! The log event for each event of the node. The book's chapter on monitoring lists the names and fields.
+//! The log event for each event of the node.
 
-use super::effect::op;
-use crate::events::LogEvent;
+use super::effect::{effect, op};
 use crate::events::names::Names;
+use crate::events::{LogEvent, LogLine};
 use chinwag_api::TracePath;
 use chinwag_api::event::Level;
-use chinwag_base::{Generation, Incarnation, NodeId};
+use chinwag_base::{NodeId, WallTime};
 use chinwag_dht::Event as Record;
 use chinwag_gossip::{Event as Gossip, Path};
 use chinwag_membership::{Event as Membership, SilenceOwner};
-use chinwag_node::Event;
+use chinwag_node::{Event, Node};
 use chinwag_store::convert::dot_text;
-use serde_json::{Value, json};
-
-pub(super) const WRITE_APPLIED: &str = "write.applied";
+use chinwag_store::state::replaced::file_name;
 
 pub(super) struct Describer<'a> {
     names: &'a Names,
@@ -30,287 +28,264 @@ impl<'a> Describer<'a> {
         self.names.label(id)
     }
 
-    pub(super) fn describe(&self, event: &Event) -> LogEvent {
-        match event {
-            Event::Membership(event) => self.describe_membership_event(event),
-            Event::Gossip(event) => self.describe_gossip_event(event),
-            Event::Dht(event) => self.describe_record_event(event),
-            Event::FrameRefused { from, lane, why } => LogEvent::new(Level::Warn, "frame.refused")
-                .with("peer", self.name(from))
-                .with("lane", format!("{lane:?}").to_lowercase())
-                .with("why", why.to_string()),
-        }
-    }
-
-    fn refusal_event(&self, event: &'static str, from: &NodeId, why: &impl ToString) -> LogEvent {
-        LogEvent::new(Level::Warn, event).with("peer", self.name(from)).with("why", why.to_string())
-    }
-
-    fn describe_record_event(&self, event: &Record) -> LogEvent {
-        let about = |level, name, key: &chinwag_dht::RecordKey| {
-            LogEvent::new(level, name).with("key", key.to_string())
+    pub(super) fn describe(&self, at: WallTime, event: &Event, node: &Node) -> LogLine {
+        let event = match event {
+            Event::Membership(event) => self.membership_event(event),
+            Event::Gossip(event) => self.gossip_event(at, event, node),
+            Event::Dht(event) => self.record_event(event),
+            Event::FrameRefused { from, lane, why } => LogEvent::FrameRefused {
+                peer: self.name(from),
+                lane: Some(format!("{lane:?}").to_lowercase()),
+                why: why.to_string(),
+            },
         };
+        let level = match event {
+            // Most exchanges find no difference, and they go on while the overlay is idle.
+            LogEvent::SyncRound { equal: true, .. } => Level::Trace,
+            // Every new connection leads to a catch-up. It is news only if writes were missing.
+            LogEvent::SyncDone { received: 0, sent: 0, .. } => Level::Debug,
+            // Overwritten values are normal after a long absence; deleted keys are not.
+            LogEvent::StateReplaced { keys: 0, .. } => Level::Info,
+            _ => event.kind().level(),
+        };
+        LogLine::at(level, event)
+    }
+
+    fn record_event(&self, event: &Record) -> LogEvent {
         match event {
             Record::Stored { key, is_deleted, from } => {
-                let name = if from.is_some() { "record.received" } else { "record.put" };
-                let line = LogEvent::new(Level::Info, if *is_deleted { "record.removed" } else { name });
-                line.with("key", key.as_str()).with_some("from", from.map(|from| self.name(&from)))
+                let key = key.as_str().to_owned();
+                match from.map(|from| self.name(&from)) {
+                    from if *is_deleted => LogEvent::RecordRemoved { key, from },
+                    Some(from) => LogEvent::RecordReceived { key, from },
+                    None => LogEvent::RecordPut { key },
+                }
             }
-            Record::ChunkReceived { .. } => LogEvent::new(Level::Trace, "chunk.received"),
+            Record::ChunkReceived { .. } => LogEvent::ChunkReceived,
             Record::Refused { from, key, why } => {
                 let peer = self.name(from);
-                about(Level::Warn, "record.refused", key).with("peer", peer).with("why", why.as_str())
+                LogEvent::RecordRefused { key: key.to_string(), peer, why: why.clone() }
             }
             Record::Damaged { key, why } => {
-                about(Level::Error, "record.damaged", key).with("why", why.as_str())
+                LogEvent::RecordDamaged { key: key.to_string(), why: why.clone() }
             }
-            Record::Repaired { key } => about(Level::Info, "record.repaired", key),
-            Record::Irreparable { key } => about(Level::Error, "record.irreparable", key),
+            Record::Repaired { key } => LogEvent::RecordRepaired { key: key.to_string() },
+            Record::Irreparable { key } => LogEvent::RecordIrreparable { key: key.to_string() },
             Record::ReadRepaired { key, owners } => {
-                about(Level::Debug, "record.read_repaired", key).with("owners", *owners as u64)
+                LogEvent::RecordReadRepaired { key: key.to_string(), owners: *owners }
             }
-            Record::HandedOff { to, records, bytes, after } => LogEvent::new(Level::Info, "handoff.done")
-                .with("to", self.name(to))
-                .with("records", *records)
-                .with("bytes", *bytes)
-                .with("after_ms", millis(after)),
-            Record::Dropped { records } => {
-                LogEvent::new(Level::Debug, "record.dropped").with("records", *records as u64)
-            }
-            Record::Collected { blobs } => {
-                LogEvent::new(Level::Debug, "record.collected").with("records", blobs.len() as u64)
-            }
-            Record::Expired { records } => {
-                LogEvent::new(Level::Debug, "record.expired").with("records", *records as u64)
-            }
+            Record::HandedOff { to, records, bytes, after } => LogEvent::HandoffDone {
+                to: self.name(to),
+                records: *records,
+                bytes: *bytes,
+                after_ms: *after,
+            },
+            Record::Dropped { records } => LogEvent::RecordDropped { records: *records },
+            Record::Collected { blobs } => LogEvent::RecordCollected { records: blobs.len() },
+            Record::Expired { records } => LogEvent::RecordExpired { records: *records },
         }
     }
 
-    fn member_event(
-        &self,
-        level: Level,
-        event: &'static str,
-        id: &NodeId,
-        generation: &Generation,
-        incarnation: &Incarnation,
-    ) -> LogEvent {
-        LogEvent::about(level, event, id, self.names)
-            .with_some("incarnation", self.is_private.then(|| incarnation.get()))
-            .with_some("generation", self.is_private.then(|| generation.to_string()))
-    }
-
-    fn describe_membership_event(&self, event: &Membership) -> LogEvent {
+    /// The fields about an absence are left to [`Absences`](super::Absences).
+    pub(super) fn membership_event(&self, event: &Membership) -> LogEvent {
         match event {
-            Membership::Alive { id, generation, incarnation, .. } => {
-                self.member_event(Level::Info, "member.alive", id, generation, incarnation)
-            }
+            Membership::Alive { id, generation, incarnation, .. } => LogEvent::MemberAlive {
+                name: self.name(id),
+                id: *id,
+                incarnation: self.is_private.then(|| incarnation.get()),
+                generation: self.is_private.then_some(*generation),
+                unstable: false,
+                away_ms: None,
+            },
             Membership::Tagged { id, tags, .. } => {
                 // The event's own name is not used: `self.name` adds the end of the id if two members share a
                 // name.
                 let tags: Vec<String> = tags.iter().map(|(name, value)| format!("{name}={value}")).collect();
-                LogEvent::new(Level::Info, "member.tagged")
-                    .with("name", self.name(id))
-                    .with("tags", tags.join(" "))
+                LogEvent::MemberTagged { name: self.name(id), tags: tags.join(" ") }
             }
-            // `unverified` appears only when it is true, which keeps the usual line short.
-            Membership::Suspect { id, generation, incarnation, by, phi, unverified, .. } => self
-                .member_event(Level::Warn, "member.suspect", id, generation, incarnation)
-                .with("phi", round_to_tenths(*phi))
-                .with("by", self.name(by))
-                .with_some("unverified", unverified.then_some(true)),
-            Membership::Down { id, generation, incarnation, by, phi, unverified, .. } => self
-                .member_event(Level::Warn, "member.down", id, generation, incarnation)
-                .with("phi", round_to_tenths(*phi))
-                .with("by", self.name(by))
-                .with_some("unverified", unverified.then_some(true)),
-            Membership::LinkUnstable { id, silences, down_after } => {
-                LogEvent::about(Level::Warn, "link.unstable", id, self.names)
-                    .with_some("end", (silences.owner == SilenceOwner::Link).then_some("either"))
-                    .with("count", silences.count)
-                    .with("mean_ms", millis(&silences.mean))
-                    .with("down_after_ms", millis(down_after))
+            Membership::Suspect { id, generation, incarnation, by, phi, unverified, .. } => {
+                LogEvent::MemberSuspect {
+                    name: self.name(id),
+                    id: *id,
+                    incarnation: self.is_private.then(|| incarnation.get()),
+                    generation: self.is_private.then_some(*generation),
+                    phi: *phi,
+                    by: self.name(by),
+                    unverified: *unverified,
+                    unstable: false,
+                }
             }
-            Membership::LinkSteady { id } => LogEvent::about(Level::Info, "link.steady", id, self.names),
-            Membership::Stopped { id, .. } => LogEvent::about(Level::Info, "member.stopped", id, self.names),
-            Membership::Granted { name, role, .. } => LogEvent::new(Level::Info, "member.granted")
-                .with("name", name.to_string())
-                .with("role", role.to_string()),
-            Membership::Evicted { name, by, .. } => LogEvent::new(Level::Warn, "member.evicted")
-                .with("name", name.to_string())
-                .with("by", self.name(by)),
+            Membership::Down { id, generation, incarnation, by, phi, unverified, .. } => {
+                LogEvent::MemberDown {
+                    name: self.name(id),
+                    id: *id,
+                    incarnation: self.is_private.then(|| incarnation.get()),
+                    generation: self.is_private.then_some(*generation),
+                    phi: *phi,
+                    silent_ms: None,
+                    by: self.name(by),
+                    unverified: *unverified,
+                    time: None,
+                }
+            }
+            Membership::LinkUnstable { id, silences, down_after } => LogEvent::LinkUnstable {
+                name: self.name(id),
+                id: *id,
+                end: (silences.owner == SilenceOwner::Link).then_some("either"),
+                count: silences.count,
+                mean_ms: silences.mean,
+                down_after_ms: *down_after,
+            },
+            Membership::LinkSteady { id } => LogEvent::LinkSteady { name: self.name(id), id: *id },
+            Membership::Stopped { id, .. } => {
+                LogEvent::MemberStopped { name: self.name(id), id: *id, time: None }
+            }
+            Membership::Granted { name, role, .. } => {
+                LogEvent::MemberGranted { name: name.to_string(), role: *role }
+            }
+            Membership::Evicted { name, by, .. } => {
+                LogEvent::MemberEvicted { name: name.to_string(), by: self.name(by) }
+            }
             Membership::EvictionUnsettled { id, name, by } => {
-                LogEvent::new(Level::Warn, "eviction.unsettled")
-                    .with("name", name.as_str())
-                    .with("by", self.name(by))
-                    .with("id", id.to_string())
+                LogEvent::EvictionUnsettled { name: name.to_string(), by: self.name(by), id: *id }
             }
-            Membership::Left { name, .. } => {
-                LogEvent::new(Level::Info, "member.left").with("name", name.as_str())
-            }
+            Membership::Left { name, .. } => LogEvent::MemberLeft { name: name.to_string() },
             Membership::SelfRefuted { incarnation } => {
-                LogEvent::new(Level::Info, "self.refuted").with("incarnation", incarnation.get())
+                LogEvent::SelfRefuted { incarnation: incarnation.get(), unstable: false }
             }
-            Membership::SelfStalled { ms, is_sleep } => {
-                LogEvent::new(Level::Info, if *is_sleep { "self.slept" } else { "self.stalled" })
-                    .with("lasted_ms", *ms)
+            Membership::SelfStalled { ms, is_sleep: true } => LogEvent::SelfSlept { lasted_ms: *ms },
+            Membership::SelfStalled { ms, is_sleep: false } => LogEvent::SelfStalled { lasted_ms: *ms },
+            // Both members have the same name, so only their ids tell them apart.
+            Membership::NameConflict { name, first, second } => LogEvent::MemberNameConflict {
+                name: name.to_string(),
+                first: first.short(),
+                second: second.short(),
+            },
+            Membership::Conflict { generation } => LogEvent::SelfConflict { generation: *generation },
+            Membership::Outdated { generation } => LogEvent::SelfOutdated { generation: *generation },
+            Membership::RecordRefused { from, about, why } => LogEvent::MemberRecordRefused {
+                peer: self.name(from),
+                name: self.name(about),
+                why: why.to_string(),
+            },
+            Membership::FrameRefused { from, why } => {
+                LogEvent::FrameRefused { peer: self.name(from), lane: None, why: why.to_string() }
             }
-            Membership::NameConflict { name, first, second } => {
-                LogEvent::new(Level::Warn, "member.name_conflict")
-                    .with("name", name.as_str())
-                    // Both members have the same name, so only their ids tell them apart.
-                    .with("first", first.short())
-                    .with("second", second.short())
+            Membership::HolePunchRequested { peer } => LogEvent::HolepunchSent { peer: self.name(peer) },
+            Membership::Denied { peer, why } => {
+                LogEvent::GrantRefused { peer: Some(self.name(peer)), why: why.to_string(), address: None }
             }
-            Membership::Conflict { generation } => {
-                LogEvent::new(Level::Error, "self.conflict").with("generation", generation.to_string())
+            Membership::Diverged { peer, digest } => {
+                LogEvent::ViewDiverged { peer: self.name(peer), digest: *digest }
             }
-            Membership::Outdated { generation } => {
-                LogEvent::new(Level::Warn, "self.outdated").with("generation", generation.to_string())
-            }
-            Membership::RecordRefused { from, about, why } => {
-                LogEvent::new(Level::Warn, "member.record_refused")
-                    .with("peer", self.name(from))
-                    .with("name", self.name(about))
-                    .with("why", why.to_string())
-            }
-            Membership::FrameRefused { from, why } => self.refusal_event("frame.refused", from, why),
-            Membership::HolePunchRequested { peer } => {
-                LogEvent::new(Level::Debug, "holepunch.sent").with("peer", self.name(peer))
-            }
-            Membership::Denied { peer, why } => self.refusal_event("grant.refused", peer, why),
-            Membership::Diverged { peer, digest } => LogEvent::new(Level::Debug, "view.diverged")
-                .with("peer", self.name(peer))
-                .with("digest", short_digest(digest)),
         }
     }
 
-    fn describe_gossip_event(&self, event: &Gossip) -> LogEvent {
+    fn gossip_event(&self, at: WallTime, event: &Gossip, node: &Node) -> LogEvent {
         match event {
             Gossip::Applied { change, path, age_ms } => {
                 let (path, from) = arrival_path(*path);
                 // The default log has its own lines for writes, which are summarised under load (`WriteLog`).
-                let line = LogEvent::new(Level::Debug, WRITE_APPLIED).with("key", change.key.to_string());
-                // A state transfer doesn't show which write removed a value.
-                let line = match change.dot {
-                    Some(dot) => {
-                        line.with("origin", self.name(&dot.replica.node)).with("dot", dot_text(&dot))
-                    }
-                    None => line,
-                };
-                let line =
-                    line.with("age_ms", *age_ms).with("path", json!(path)).with("op", op(&change.what));
-                let line = line.with_some("overwritten", change.overwritten.is_some().then_some(true));
-                // A log has more readers than the store, so it has values only for the history checkers of
-                // tests.
-                let line = if self.is_private { line.with_effect(&change.what) } else { line };
-                match from {
-                    Some(peer) => line.with("from", self.name(&peer)),
-                    None => line,
+                LogEvent::WriteApplied {
+                    key: change.key.to_string(),
+                    // A state transfer doesn't show which write removed a value.
+                    origin: change.dot.map(|dot| self.name(&dot.replica.node)),
+                    dot: change.dot.as_ref().map(dot_text),
+                    age_ms: *age_ms,
+                    path,
+                    op: op(&change.what),
+                    overwritten: change.overwritten.is_some(),
+                    effect: self.is_private.then(|| Box::new(effect(&change.what))),
+                    from: from.map(|peer| self.name(&peer)),
                 }
             }
-            Gossip::VisibilityChanged { key, .. } => {
-                LogEvent::new(Level::Trace, "lease.toggled").with("key", key.to_string())
+            Gossip::VisibilityChanged { key, .. } => LogEvent::LeaseToggled { key: key.to_string() },
+            Gossip::ExchangeDone { peer, equal, sent, received, after } => LogEvent::SyncRound {
+                peer: self.name(peer),
+                equal: *equal,
+                sent: *sent,
+                received: *received,
+                after_ms: *after,
+            },
+            Gossip::ExchangeAbandoned { peer, why } => {
+                LogEvent::SyncAbandoned { peer: self.name(peer), why: format!("{why:?}").to_lowercase() }
             }
-            Gossip::ExchangeDone { peer, equal, sent, received, after } => {
-                // Most exchanges find no difference, and they go on while the overlay is idle.
-                let level = if *equal { Level::Trace } else { Level::Debug };
-                LogEvent::new(level, "sync.round")
-                    .with("peer", self.name(peer))
-                    .with("equal", *equal)
-                    .with("sent", *sent)
-                    .with("received", *received)
-                    .with("after_ms", millis(after))
+            Gossip::Partial { digest, members, missing } => LogEvent::SyncPartial {
+                members: *members,
+                of: members + missing.len(),
+                missing: self.names.labels(missing),
+                digest: *digest,
+            },
+            Gossip::Stuck { peer, they_lack, we_lack, after } => LogEvent::SyncStuck {
+                peer: self.name(peer),
+                they_lack: *they_lack,
+                we_lack: *we_lack,
+                lasted_ms: *after,
+                id: *peer,
+            },
+            Gossip::CatchUpBegan => LogEvent::SyncBegan,
+            Gossip::CaughtUp { peers, received, sent, by_cells, after } => LogEvent::SyncDone {
+                peer: self.names.labels(peers),
+                received: *received,
+                sent: *sent,
+                by: if *by_cells { "state-transfer" } else { "anti-entropy" },
+                after_ms: *after,
+            },
+            // `of` gives the line the same counts as that of a partial agreement.
+            Gossip::Converged { digest, members, after, took } => LogEvent::Converged {
+                members: *members,
+                of: *members,
+                keys: node.gossip().replica().unreserved_len(),
+                digest: *digest,
+                after_ms: *after,
+                took_ms: *took,
+            },
+            Gossip::Diverged { digest } => LogEvent::Diverged { digest: *digest },
+            Gossip::Behind { peer, ops } => LogEvent::SyncBehind { peer: self.name(peer), ops: *ops },
+            Gossip::Corrupt { peer, ours, theirs } => {
+                LogEvent::StateCorrupt { peer: self.name(peer), ours: *ours, theirs: *theirs }
             }
-            Gossip::ExchangeAbandoned { peer, why } => LogEvent::new(Level::Debug, "sync.abandoned")
-                .with("peer", self.name(peer))
-                .with("why", format!("{why:?}").to_lowercase()),
-            Gossip::Partial { digest, members, missing } => LogEvent::new(Level::Info, "sync.partial")
-                .with("members", *members)
-                .with("of", members + missing.len())
-                .with_names("missing", missing, self.names)
-                .with("digest", short_digest(digest)),
-            Gossip::Stuck { peer, they_lack, we_lack, after } => LogEvent::new(Level::Warn, "sync.stuck")
-                .with("peer", self.name(peer))
-                .with("they_lack", *they_lack)
-                .with("we_lack", *we_lack)
-                .with("lasted_ms", millis(after))
-                .with("id", peer.to_string()),
-            Gossip::CatchUpBegan => LogEvent::new(Level::Debug, "sync.began"),
-            Gossip::CaughtUp { peers, received, sent, by_cells, after } => {
-                // Every new connection leads to a catch-up. It is news only if writes were missing.
-                let level = if (*received, *sent) == (0, 0) { Level::Debug } else { Level::Info };
-                LogEvent::new(level, "sync.done")
-                    .with_names("peer", peers, self.names)
-                    .with("received", *received)
-                    .with("sent", *sent)
-                    .with("by", if *by_cells { "state-transfer" } else { "anti-entropy" })
-                    .with("after_ms", millis(after))
+            Gossip::ClockAhead { peer, ms } => {
+                LogEvent::ClockAhead { peer: self.name(peer), ahead_ms: *ms, id: *peer }
             }
-            Gossip::Converged { digest, members, after, took } => LogEvent::new(Level::Info, "converged")
-                .with("members", *members)
-                // Always equal to `members`. The line has the same counts as `sync.partial`.
-                .with("of", *members)
-                .with("digest", short_digest(digest))
-                .with("after_ms", millis(after))
-                .with("took_ms", millis(took)),
-            Gossip::Diverged { digest } => {
-                LogEvent::new(Level::Debug, "diverged").with("digest", short_digest(digest))
+            Gossip::EntryRefused { from, dot, why } => {
+                LogEvent::EntryRefused { peer: self.name(from), dot: dot_text(dot), why: why.clone() }
             }
-            Gossip::Behind { peer, ops } => {
-                LogEvent::new(Level::Debug, "sync.behind").with("peer", self.name(peer)).with("ops", *ops)
-            }
-            Gossip::Corrupt { peer, ours, theirs } => LogEvent::new(Level::Error, "state.corrupt")
-                .with("peer", self.name(peer))
-                .with("ours", short_digest(ours))
-                .with("theirs", short_digest(theirs)),
-            Gossip::ClockAhead { peer, ms } => LogEvent::new(Level::Warn, "clock.ahead")
-                .with("peer", self.name(peer))
-                .with("ahead_ms", *ms)
-                .with("id", peer.to_string()),
-            Gossip::EntryRefused { from, dot, why } => LogEvent::new(Level::Warn, "entry.refused")
-                .with("peer", self.name(from))
-                .with("dot", dot_text(dot))
-                .with("why", why.as_str()),
             Gossip::TransferProgress { from, cells, of } => {
-                let line = LogEvent::new(Level::Info, "transfer.progress").with("peer", self.name(from));
-                let line = line.with("cells", *cells);
-                match of {
-                    Some(of) => line.with("of", *of),
-                    None => line,
-                }
+                LogEvent::TransferProgress { peer: self.name(from), cells: *cells, of: *of }
             }
-            Gossip::TransferDone { from, cells, after } => LogEvent::new(Level::Info, "transfer.done")
-                .with("peer", self.name(from))
-                .with("cells", *cells)
-                .with("after_ms", millis(after)),
-            Gossip::Incomplete => {
-                LogEvent::new(Level::Error, "state.incomplete").with("lost", "writes to unknown keys")
+            Gossip::TransferDone { from, cells, after } => {
+                LogEvent::TransferDone { peer: self.name(from), cells: *cells, after_ms: *after }
             }
-            Gossip::Complete { is_accepted } => LogEvent::new(Level::Info, "state.complete")
-                .with("by", if *is_accepted { "accept-loss" } else { "peers" }),
-            Gossip::Replaced { from, keys, overwritten } => {
-                // Overwritten values are normal after a long absence; deleted keys are not.
-                let level = if *keys > 0 { Level::Warn } else { Level::Info };
-                let line = LogEvent::new(level, "state.replaced").with("peer", self.name(from));
-                line.with("keys", *keys).with("overwritten", *overwritten)
+            Gossip::Incomplete => LogEvent::StateIncomplete { lost: "writes to unknown keys" },
+            Gossip::Complete { is_accepted } => {
+                LogEvent::StateComplete { by: if *is_accepted { "accept-loss" } else { "peers" } }
             }
-            Gossip::TransferRefused { from, why } => self.refusal_event("transfer.refused", from, why),
-            Gossip::Forked { dot } => LogEvent::new(Level::Error, "write.forked")
-                .with("author", self.name(&dot.replica.node))
-                .with("dot", dot_text(dot)),
-            Gossip::Skipped { from, to } => {
-                LogEvent::new(Level::Warn, "writes.skipped").with("from", *from).with("to", *to)
+            Gossip::Replaced { from, keys, overwritten } => LogEvent::StateReplaced {
+                peer: self.name(from),
+                keys: *keys,
+                overwritten: *overwritten,
+                file: file_name(at),
+            },
+            Gossip::TransferRefused { from, why } => {
+                LogEvent::TransferRefused { peer: self.name(from), why: why.to_string() }
             }
-            Gossip::CheckpointFailed { cells, why } => LogEvent::new(Level::Error, "checkpoint.failed")
-                .with("cells", *cells)
-                .with("why", why.as_str()),
-            Gossip::MessageRefused { from, why } => self.refusal_event("frame.refused", from, why),
-            Gossip::Overflow { from, entries } => LogEvent::new(Level::Warn, "entries.dropped")
-                .with("peer", self.name(from))
-                .with("entries", *entries),
-            Gossip::StorageFailed { entries, why } => LogEvent::new(Level::Error, "storage.failed")
-                .with("entries", *entries)
-                .with("why", why.as_str()),
+            Gossip::Forked { dot } => {
+                LogEvent::WriteForked { author: self.name(&dot.replica.node), dot: dot_text(dot) }
+            }
+            Gossip::Skipped { from, to } => LogEvent::WritesSkipped { from: *from, to: *to },
+            Gossip::CheckpointFailed { cells, why } => {
+                LogEvent::CheckpointFailed { cells: *cells, why: why.clone() }
+            }
+            Gossip::MessageRefused { from, why } => {
+                LogEvent::FrameRefused { peer: self.name(from), lane: None, why: why.to_string() }
+            }
+            Gossip::Overflow { from, entries } => {
+                LogEvent::EntriesDropped { peer: self.name(from), entries: *entries }
+            }
+            Gossip::StorageFailed { entries, why } => {
+                LogEvent::StorageFailed { entries: Some(*entries), why: why.clone() }
+            }
         }
     }
 }
@@ -324,18 +299,4 @@ pub(crate) const fn arrival_path(path: Path) -> (TracePath, Option<NodeId>) {
         Path::Synced { from } => (TracePath::Synced, Some(from)),
         Path::Transferred { from } => (TracePath::Transferred, Some(from)),
     }
-}
-
-/// A digest as `status` and `members` show it.
-fn short_digest(digest: &chinwag_base::Digest) -> String {
-    format!("{digest:#}")
-}
-
-fn round_to_tenths(phi: f64) -> Value {
-    json!((phi * 10.0).round() / 10.0)
-}
-
-/// Milliseconds, rounded to tenths.
-pub(super) fn millis(duration: &std::time::Duration) -> Value {
-    json!((duration.as_secs_f64() * 10_000.0).round() / 10.0)
 }

@@ -3,13 +3,12 @@
 //! A put of a record may replace concurrent values in a second round. So a conflict is logged once the
 //! changes of its record have settled.
 
-use super::writes::conflict_line;
+use super::writes::{Attribution, authors, key_fields, siblings_command};
 use crate::events::LogEvent;
 use crate::events::names::Names;
-use chinwag_api::event::Level;
 use chinwag_base::limits::LOG_PENDING_MAX;
 use chinwag_base::{FileName, Key, Moment, ReplicaId, WallTime};
-use chinwag_crdt::{Change, ChangeKind, Conflict, KeyContent, Replica};
+use chinwag_crdt::{Change, ChangeKind, KeyContent, Replica, Sibling};
 use chinwag_dht::{Event, RecordKey};
 use chinwag_gossip::Path;
 use chinwag_node::{Node, files};
@@ -49,7 +48,13 @@ impl RecordLog {
     }
 
     /// Returns the line for a change of a file's register, if the change puts or removes the file.
-    pub(super) fn on_applied(&mut self, change: &Change, path: Path, replica: &Replica) -> Option<LogEvent> {
+    pub(super) fn on_applied(
+        &mut self,
+        change: &Change,
+        path: Path,
+        (from, by): Attribution,
+        replica: &Replica,
+    ) -> Option<LogEvent> {
         let writer = change.dot.map(|dot| dot.replica);
         let named_by = |value| files::named_by(&change.key, value);
         let (ChangeKind::Set { was, .. } | ChangeKind::Deleted { was, .. }) = change.visible() else {
@@ -61,7 +66,7 @@ impl RecordLog {
             self.files.extend((self.files.len() < LOG_PENDING_MAX).then(|| name.clone()));
             self.has_changed = true;
             self.last_put = Some(FilePut { writer, name: name.clone(), version: change.key.clone() });
-            return Some(file_line(Level::Info, "file.put", &name).with("bytes", size));
+            return Some(LogEvent::FilePut { name: name.into(), bytes: size, from, by });
         }
         let (name, _) = was.iter().find_map(named_by)?;
         // A put also removes the versions that it replaces. The replica can't show that, because it may have
@@ -72,7 +77,7 @@ impl RecordLog {
             let put = self.last_put.as_ref();
             put.is_some_and(|put| put.writer == writer && put.name == name && put.version != change.key)
         };
-        (!is_replaced).then(|| file_line(Level::Info, "file.removed", &name))
+        (!is_replaced).then(|| LogEvent::FileRemoved { name: name.into(), from, by })
     }
 
     /// Returns the lines for the conflicts that still exist, if they have settled
@@ -87,7 +92,12 @@ impl RecordLog {
             return Vec::new();
         }
         let has_settled = |changed: Moment| now.is_none_or(|now| now.since(changed) >= SETTLE_TIME);
-        let line = |(key, _)| Some(conflict_line(&key, &conflict(&key, at, node)?, true, names));
+        let line = |(key, _)| {
+            let (shown, also) = authors(&conflict(&key, at, node)?, names);
+            let command = siblings_command(&key, "dht get", "dht ls");
+            let (key, field) = key_fields(&key);
+            Some(LogEvent::RecordConflict { key, field, shown, also, r#try: command })
+        };
         let (settled, unsettled): (BTreeMap<Key, Moment>, _) =
             std::mem::take(&mut self.records).into_iter().partition(|(_, at)| has_settled(*at));
         self.records = unsettled;
@@ -95,17 +105,15 @@ impl RecordLog {
         self.has_changed = !self.records.is_empty();
         for name in &std::mem::take(&mut self.files) {
             if let [shown, others @ ..] = &conflicting_versions(name, node)[..] {
-                let line =
-                    file_line(Level::Warn, "file.conflict", name).with("shown", names.label(&shown.by));
-                lines.push(line.with_names("also", others.iter().map(|other| &other.by), names));
+                lines.push(LogEvent::FileConflict {
+                    name: name.as_str().to_owned(),
+                    shown: names.label(&shown.by),
+                    also: names.labels(others.iter().map(|other| &other.by)),
+                });
             }
         }
         lines
     }
-}
-
-pub(super) fn file_line(level: Level, event: &'static str, name: &FileName) -> LogEvent {
-    LogEvent::new(level, event).with("name", name.as_str())
 }
 
 /// The versions of a file, the shown one first; none unless their contents differ.
@@ -120,9 +128,9 @@ pub(super) fn is_record_resolved(key: &Key, at: WallTime, node: &Node) -> bool {
         && conflict(key, at, node).is_none()
 }
 
-/// The conflict in this node's copy of a record.
-fn conflict(key: &Key, at: WallTime, node: &Node) -> Option<Conflict> {
+/// The conflicting values in this node's copy of a record.
+fn conflict(key: &Key, at: WallTime, node: &Node) -> Option<Vec<Sibling>> {
     let cell = node.dht().store().get(&RecordKey::Cell(key.clone()).id(), at)?.cell()?;
     let Some(KeyContent::Register { value, siblings }) = cell.read() else { return None };
-    siblings.iter().any(|sibling| sibling.value != value).then_some(Conflict::Values(siblings))
+    siblings.iter().any(|sibling| sibling.value != value).then_some(siblings)
 }

@@ -6,7 +6,6 @@
 
 use crate::events::LogEvent;
 use crate::events::names::Names;
-use chinwag_api::event::Level;
 use chinwag_base::NodeId;
 use chinwag_membership::{Membership, Route};
 use std::collections::BTreeMap;
@@ -36,10 +35,11 @@ impl RouteLog {
             Some(Route::Local | Route::Internet) | None => (peer, None),
         });
         let line = |(peer, via): (NodeId, Via)| {
-            let name = if via.is_some() { "connection.relayed" } else { "connection.direct" };
-            LogEvent::new(Level::Info, name)
-                .with("peer", names.label(&peer))
-                .with_some("relay", via.map(|relay| names.label(&relay)))
+            let peer = names.label(&peer);
+            match via {
+                Some(relay) => LogEvent::ConnectionRelayed { peer, relay: names.label(&relay) },
+                None => LogEvent::ConnectionDirect { peer },
+            }
         };
         self.sample(routes).into_iter().map(line).collect()
     }

@@ -276,7 +276,7 @@ fn a_write_logs_two_lines_on_each_member_and_never_its_value() {
     );
     assert_eq!([0, 1, 2].map(|host| world.lines(host, since).len()), [2; 3]);
     let all = world.reporters[1].events.backlog(Level::Trace);
-    let applied = all.iter().find(|event| event.event == WRITE_APPLIED).unwrap();
+    let applied = all.iter().find(|event| event.is(EventKind::WriteApplied)).unwrap();
     assert!(
         applied.fields.keys().eq(["key", "origin", "dot", "age_ms", "path", "op", "from"]),
         "{applied:?}"
@@ -444,8 +444,11 @@ fn warnings_about_a_peer_end_only_on_evidence() {
     world.is_cut = true;
     world.set(0, "k", "v");
     world.run(SECOND);
-    for name in ["clock.ahead", "sync.stuck"] {
-        let warning = LogEvent::new(Level::Warn, name).with("id", world.hosts.id(CLEO).to_string());
+    let id = world.hosts.id(CLEO);
+    for warning in [
+        LogEvent::ClockAhead { peer: "cleo".into(), ahead_ms: 900, id },
+        LogEvent::SyncStuck { peer: "cleo".into(), they_lack: 1, we_lack: 0, lasted_ms: SECOND, id },
+    ] {
         world.reporters[0].events.emit_at(since, warning);
     }
     world.run(30 * SECOND);

@@ -6,9 +6,8 @@
 //! and the members' convergence if it still holds. Such a line names the keys or files that it stands for.
 //! That continues until the rate is low again.
 
-use super::LogEvent;
+use super::{LogEvent, LogLine};
 use crate::events::names::Names;
-use chinwag_api::event::Level;
 use chinwag_base::limits::{LOG_LINES_PER_SECOND_MAX, LOG_NAMES_MAX};
 use chinwag_base::{Moment, NodeId};
 use std::collections::{BTreeSet, VecDeque};
@@ -53,8 +52,8 @@ struct DeferredLines {
     writes: Writes,
     /// The first deferred line of each event name, other than writes and convergence,
     /// with the subjects of the rest.
-    others: Vec<(LogEvent, Subjects)>,
-    convergence: Option<LogEvent>,
+    others: Vec<(LogLine, Subjects)>,
+    convergence: Option<LogLine>,
 }
 
 #[derive(Debug, Default)]
@@ -65,7 +64,7 @@ struct Writes {
     authors: BTreeSet<NodeId>,
     keys: Subjects,
     /// The line of the first write, which is logged if no other follows.
-    first: Option<LogEvent>,
+    first: Option<LogLine>,
     /// The number of other deferred lines that precede the first write.
     position: usize,
 }
@@ -91,8 +90,8 @@ impl Throttle {
         key: &str,
         source: WriteSource,
         author: Option<NodeId>,
-        line: impl FnOnce() -> LogEvent,
-    ) -> Option<LogEvent> {
+        line: impl FnOnce() -> LogLine,
+    ) -> Option<LogLine> {
         let Some(deferred) = self.defer(now, Priority::Normal) else { return Some(line()) };
         deferred.convergence = None;
         let writes = &mut deferred.writes;
@@ -111,15 +110,19 @@ impl Throttle {
     }
 
     /// Returns `line` if it may be logged now, and otherwise defers it.
-    pub(super) fn line(&mut self, now: Moment, priority: Priority, line: LogEvent) -> Option<LogEvent> {
+    pub(super) fn line(&mut self, now: Moment, priority: Priority, line: LogLine) -> Option<LogLine> {
         let Some(deferred) = self.defer(now, priority) else { return Some(line) };
         if priority == Priority::Convergence {
             deferred.convergence = Some(line);
-        } else if let Some(at) = deferred.others.iter().position(|(first, _)| first.name() == line.name()) {
-            let (first, mut more) = deferred.others.remove(at);
-            let status = (first.text("status") != line.text("status")).then_some("various");
-            let first = first.with_some("status", status);
-            ["key", "name", "to"].iter().find_map(|field| line.text(field)).inspect(|name| more.add(name));
+        } else if let Some(at) = deferred.others.iter().position(|(first, _)| first.kind() == line.kind()) {
+            let (mut first, mut more) = deferred.others.remove(at);
+            if let LogEvent::ServiceChanged { status, .. } = first.event_mut()
+                && let LogEvent::ServiceChanged { status: next, .. } = line.event()
+                && status != next
+            {
+                *status = "various";
+            }
+            line.subject().inspect(|name| more.add(name));
             deferred.others.insert(at, (first.with_suppressed(line.occurrences()), more));
         } else {
             deferred.others.push((line, Subjects::default()));
@@ -174,7 +177,7 @@ impl Throttle {
     }
 
     /// Returns the deferred lines if their second has ended.
-    pub(super) fn flush(&mut self, now: Moment, names: &Names) -> Vec<LogEvent> {
+    pub(super) fn flush(&mut self, now: Moment, names: &Names) -> Vec<LogLine> {
         let Some(mut deferred) = self.deferred.take_if(|deferred| deferred.until <= now) else {
             return Vec::new();
         };
@@ -188,14 +191,14 @@ impl Throttle {
     }
 
     /// Returns all deferred lines.
-    pub(super) fn close(&mut self, names: &Names) -> Vec<LogEvent> {
+    pub(super) fn close(&mut self, names: &Names) -> Vec<LogLine> {
         self.deferred.take().map_or_else(Vec::new, |mut deferred| deferred.take(usize::MAX, names))
     }
 }
 
 impl DeferredLines {
     /// Removes up to `capacity` lines.
-    fn take(&mut self, capacity: usize, names: &Names) -> Vec<LogEvent> {
+    fn take(&mut self, capacity: usize, names: &Names) -> Vec<LogLine> {
         if capacity == 0 {
             return Vec::new();
         }
@@ -204,7 +207,7 @@ impl DeferredLines {
         let mut lines = Vec::new();
         let others = self.others.len().min(capacity - usize::from(writes.is_some()));
         for (first, Subjects(more)) in self.others.drain(..others) {
-            lines.push(first.with_some("more", Some(more).filter(|more| !more.is_empty())));
+            lines.push(first.with_more(more));
         }
         if let Some(writes) = writes {
             lines.insert(position.min(others), writes);
@@ -217,42 +220,56 @@ impl DeferredLines {
 }
 
 impl Writes {
-    fn into_line(self, names: &Names) -> Option<LogEvent> {
+    fn into_line(self, names: &Names) -> Option<LogLine> {
         if self.local + self.received + self.transferred <= 1 {
             return self.first;
         }
-        let some = |count: u64| Some(count).filter(|count| *count > 0);
-        let line = LogEvent::new(Level::Info, "writes").with_some("local", some(self.local));
-        let line = line.with_some("received", some(self.received));
-        let line =
-            line.with_some("transferred", some(self.transferred)).with_names("from", &self.authors, names);
-        Some(line.with("keys", self.keys.0))
+        let Writes { local, received, transferred, authors, keys: Subjects(keys), .. } = self;
+        Some(LogEvent::Writes { local, received, transferred, from: names.labels(&authors), keys }.into())
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use chinwag_api::event::{EventKind, LoggedOp};
     use chinwag_base::WallTime;
     use proptest::prelude::*;
 
-    const NAMES: [&str; 12] = ["a", "b", "c", "d", "e", "f", "g", "h", "i", "j", "k", "l"];
+    fn write(key: &str) -> LogLine {
+        LogEvent::WriteLocal { key: key.into(), field: Vec::new(), op: LoggedOp::Set }.into()
+    }
+
+    /// One of more kinds of lines than a second has room for.
+    fn of_kind(number: usize) -> LogLine {
+        let text = String::new;
+        LogLine::from(match number {
+            0 => LogEvent::RecordPut { key: text() },
+            1 => LogEvent::RecordRepaired { key: text() },
+            2 => LogEvent::RecordIrreparable { key: text() },
+            3 => LogEvent::RecordUnsent { key: text() },
+            4 => LogEvent::FileResolved { name: text() },
+            5 => LogEvent::MemberLeft { name: text() },
+            6 => LogEvent::NamesDistinct { name: text() },
+            7 => LogEvent::DaemonHealthy,
+            8 => LogEvent::DaemonStopped,
+            9 => LogEvent::NetworkChanged,
+            10 => LogEvent::HookDropped,
+            _ => LogEvent::BlobsGivenUp,
+        })
+    }
 
     #[test]
     fn a_summary_names_each_subject_once_up_to_a_limit() {
         let mut throttle = Throttle::default();
         let now = Moment::ZERO;
-        let line = |event, field, name: &str| LogEvent::new(Level::Info, event).with(field, name);
-        (0..BURST_LINES_MAX).for_each(|_| drop(throttle.line(now, Priority::Normal, line("a", "key", "k"))));
+        let line = |name: &str| LogEvent::FileResolved { name: name.into() }.into();
+        (0..BURST_LINES_MAX).for_each(|_| drop(throttle.line(now, Priority::Normal, write("k"))));
         for name in ["one", "two", "three", "two"] {
-            assert!(throttle.line(now, Priority::Normal, line("file.put", "name", name)).is_none());
+            assert!(throttle.line(now, Priority::Normal, line(name)).is_none());
         }
         for key in (0..2 * LOG_NAMES_MAX).map(|n| n.to_string()) {
-            assert!(
-                throttle
-                    .write(now, &key, WriteSource::Local, None, || line("write.local", "key", &key))
-                    .is_none()
-            );
+            assert!(throttle.write(now, &key, WriteSource::Local, None, || write(&key)).is_none());
         }
         let lines = throttle.close(&Names::default());
         let fields: Vec<_> =
@@ -279,17 +296,16 @@ mod tests {
             for (pause, which) in steps {
                 now += Duration::from_millis(pause);
                 logged.extend(throttle.flush(now, &names).into_iter().map(|line| (now, line)));
-                let named = |name| LogEvent::new(Level::Info, name);
                 offered += u64::from(which != 12);
                 let line = match which {
-                    0..12 => throttle.line(now, Priority::Normal, named(NAMES[which])),
-                    12 => throttle.line(now, Priority::Convergence, named("converged")),
+                    0..12 => throttle.line(now, Priority::Normal, of_kind(which)),
+                    12 => throttle.line(now, Priority::Convergence, LogEvent::SyncBegan.into()),
                     13 => {
                         throttle.expire_now(now);
                         logged.extend(throttle.flush(now, &names).into_iter().map(|line| (now, line)));
-                        throttle.line(now, Priority::Urgent, named("sync.done"))
+                        throttle.line(now, Priority::Urgent, LogEvent::ChunkReceived.into())
                     }
-                    _ => throttle.write(now, "k", WriteSource::Local, None, || named("write.local")),
+                    _ => throttle.write(now, "k", WriteSource::Local, None, || write("k")),
                 };
                 logged.extend(line.map(|line| (now, line)));
             }
@@ -300,9 +316,9 @@ mod tests {
             for lines in logged.windows(LOG_LINES_PER_SECOND_MAX + 1) {
                 prop_assert!(lines[0].0 + SECOND <= lines[LOG_LINES_PER_SECOND_MAX].0, "{lines:?}");
             }
-            let stands_for = |(_, line): (Moment, LogEvent)| match line.name() {
-                "converged" => 0,
-                "writes" => line.into_event(WallTime::default()).fields["local"].as_u64().unwrap(),
+            let stands_for = |(_, line): (Moment, LogLine)| match line.kind() {
+                EventKind::SyncBegan => 0,
+                EventKind::Writes => line.into_event(WallTime::default()).fields["local"].as_u64().unwrap(),
                 _ => line.occurrences(),
             };
             prop_assert_eq!(logged.into_iter().map(stands_for).sum::<u64>(), offered);

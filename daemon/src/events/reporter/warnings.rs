@@ -1,11 +1,10 @@
 //! Finds the end of the states that the node only warns of.
 
-use super::records::{conflicting_versions, file_line, is_record_resolved};
-use super::writes::with_key;
+use super::records::{conflicting_versions, is_record_resolved};
+use super::writes::key_fields;
 use crate::events::LogEvent;
 use crate::events::names::Names;
 use crate::events::open_warnings::Warning;
-use chinwag_api::event::Level;
 use chinwag_base::limits::CLOCK_AHEAD_MS_MAX;
 use chinwag_base::{NodeId, WallTime};
 use chinwag_gossip::{Event as Gossip, Path};
@@ -49,33 +48,35 @@ impl WarningResolver {
         {
             return None;
         }
-        let end = |name| LogEvent::new(Level::Info, name);
-        let of_peer = |name, id: NodeId| end(name).with("peer", names.label(&id)).with("id", id.to_string());
         match warning {
-            Warning::Conflict(key) => node
-                .gossip()
-                .replica()
-                .conflict(&key)
-                .is_none()
-                .then(|| with_key(end("conflict.resolved"), &key)),
+            Warning::Conflict(key) => {
+                let is_resolved = node.gossip().replica().conflict(&key).is_none();
+                let (key, field) = key_fields(&key);
+                is_resolved.then_some(LogEvent::ConflictResolved { key, field })
+            }
             Warning::RecordConflict(key) => {
-                is_record_resolved(&key, at, node).then(|| with_key(end("record.resolved"), &key))
+                let is_resolved = is_record_resolved(&key, at, node);
+                let (key, field) = key_fields(&key);
+                is_resolved.then_some(LogEvent::RecordResolved { key, field })
             }
             Warning::FileConflict(name) => conflicting_versions(&name, node)
                 .is_empty()
-                .then(|| file_line(Level::Info, "file.resolved", &name)),
+                .then(|| LogEvent::FileResolved { name: name.into() }),
             Warning::NameConflict { name } => {
                 let members = membership.records().filter(|record| record.statement().name.as_str() == name);
-                (members.count() < 2).then(|| end("names.distinct").with("name", name))
+                (members.count() < 2).then_some(LogEvent::NamesDistinct { name })
             }
-            Warning::ClockAhead(id) => {
-                self.right_clocks.contains(&id).then(|| of_peer("clock.corrected", id))
+            Warning::ClockAhead(id) => self
+                .right_clocks
+                .contains(&id)
+                .then(|| LogEvent::ClockCorrected { peer: names.label(&id), id }),
+            Warning::StuckSync(id) => {
+                node.gossip().agrees_with(id).then(|| LogEvent::SyncResumed { peer: names.label(&id), id })
             }
-            Warning::StuckSync(id) => node.gossip().agrees_with(id).then(|| of_peer("sync.resumed", id)),
             Warning::UnsettledEviction(id) => {
                 let grant = membership.record_of(&id).map(|record| record.grant());
                 let eviction = grant.and_then(|grant| membership.access_list().unsettled_eviction(grant));
-                eviction.is_none().then(|| LogEvent::about(Level::Info, "eviction.settled", &id, names))
+                eviction.is_none().then(|| LogEvent::EvictionSettled { name: names.label(&id), id })
             }
             // The health check logs this end.
             Warning::Unhealthy => None,

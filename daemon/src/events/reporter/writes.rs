@@ -3,16 +3,16 @@
 //! Each write appears once: in its own line, or in a one-second summary under load.
 //! The lines about records and files share the rate limit.
 
-use super::LogEvent;
 use super::throttle::{Priority, Throttle, WriteSource};
+use super::{LogEvent, LogLine};
 use crate::events::EventSink;
 use crate::events::names::{Names, key_as_arguments};
 use crate::events::reporter::effect::op;
-use chinwag_api::event::Level;
+use chinwag_api::event::{EventKind, Level, MemberNames};
 use chinwag_api::{HealthStatus, Service};
 use chinwag_base::limits::LOG_PENDING_MAX;
 use chinwag_base::{Key, Moment, NodeId, WallTime};
-use chinwag_crdt::{Change, ChangeKind, Conflict, Replica};
+use chinwag_crdt::{Change, ChangeKind, Conflict, Replica, Sibling};
 use chinwag_gossip::{Event, Path};
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -72,34 +72,20 @@ impl WriteLog {
             }
         }
         let author = author(change, path);
-        let (source, name, sender) = match path {
-            Path::Local => (WriteSource::Local, "write.local", None),
-            Path::Transferred { from } => (WriteSource::Transferred, "write.transferred", Some(from)),
-            _ => (WriteSource::Received, "write.received", None),
+        let (source, kind) = match path {
+            Path::Local => (WriteSource::Local, EventKind::WriteLocal),
+            Path::Transferred { .. } => (WriteSource::Transferred, EventKind::WriteTransferred),
+            _ => (WriteSource::Received, EventKind::WriteReceived),
         };
-        let line = || {
-            with_key(LogEvent::new(Level::Info, name), &change.key)
-                .with("op", op(&change.what))
-                .with_some("from", author.map(|author| names.label(&author)))
-                .with_some("delay_ms", author.and(change.hlc).map(|_| age_ms))
-                .with_some("peer", sender.map(|sender| names.label(&sender)))
-                .with_some("overwritten", change.overwritten.is_some().then_some(true))
-        };
-        self.events.count(name);
+        let line = || write_line(change, path, age_ms, names).into();
+        self.events.count(kind);
         if let Some(line) = self.throttle.write(now, change.key.root_str(), source, author, line) {
             self.events.publish(at, line);
         }
     }
 
     /// Logs `line` for a gossip event other than an applied write, subject to the rate limit.
-    pub(super) fn event(
-        &mut self,
-        now: Now,
-        event: &Event,
-        line: LogEvent,
-        replica: &Replica,
-        names: &Names,
-    ) {
+    pub(super) fn event(&mut self, now: Now, event: &Event, line: LogLine, replica: &Replica, names: &Names) {
         let priority = match event {
             Event::CaughtUp { .. } => Priority::Urgent,
             Event::Converged { after, .. } if *after >= LONG_DIVERGENCE => Priority::Urgent,
@@ -126,12 +112,12 @@ impl WriteLog {
     }
 
     /// Logs a line, subject to the rate limit.
-    pub(super) fn log(&mut self, now: Now, line: LogEvent) {
-        self.log_or_defer(now, Priority::Normal, line);
+    pub(super) fn log(&mut self, now: Now, line: impl Into<LogLine>) {
+        self.log_or_defer(now, Priority::Normal, line.into());
     }
 
-    fn log_or_defer(&mut self, (now, at): Now, priority: Priority, line: LogEvent) {
-        self.events.count(line.name());
+    fn log_or_defer(&mut self, (now, at): Now, priority: Priority, line: LogLine) {
+        self.events.count(line.kind());
         let line =
             if line.level() < Level::Info { Some(line) } else { self.throttle.line(now, priority, line) };
         if let Some(line) = line {
@@ -169,7 +155,7 @@ impl WriteLog {
         let mut more = std::mem::take(&mut self.more_conflicts);
         for key in std::mem::take(&mut self.conflicts) {
             if let Some((key, conflict)) = replica.conflict(&key) {
-                let line = conflict_line(&key, &conflict, false, names);
+                let line = LogLine::from(conflict_line(&key, &conflict, names));
                 self.log(now, line.with_suppressed(std::mem::take(&mut more)));
             }
         }
@@ -178,14 +164,44 @@ impl WriteLog {
 
 /// The member that made a write. `None` for a local one, and for the removals and sums of a state transfer,
 /// which doesn't show their writers.
-pub(super) fn author(change: &Change, path: Path) -> Option<NodeId> {
+fn author(change: &Change, path: Path) -> Option<NodeId> {
     change.dot.filter(|_| path != Path::Local).map(|dot| dot.replica.node)
 }
 
+fn write_line(change: &Change, path: Path, age_ms: u64, names: &Names) -> LogEvent {
+    let (key, field) = key_fields(&change.key);
+    let op = op(&change.what);
+    let from = author(change, path).map(|author| names.label(&author));
+    let delay_ms = (from.is_some() && change.hlc.is_some()).then_some(age_ms);
+    let overwritten = change.overwritten.is_some();
+    match path {
+        Path::Local => LogEvent::WriteLocal { key, field, op },
+        Path::Transferred { from: peer } => LogEvent::WriteTransferred {
+            key,
+            field,
+            op,
+            from,
+            delay_ms,
+            peer: names.label(&peer),
+            overwritten,
+        },
+        _ => LogEvent::WriteReceived { key, field, op, from, delay_ms, overwritten },
+    }
+}
+
+/// The fields `from` and `by` of a line about a file or a service.
+pub(super) type Attribution = (Option<String>, Option<&'static str>);
+
+pub(super) fn attribution(change: &Change, path: Path, names: &Names) -> Attribution {
+    // The line of an overwritten write reports a removal, which its author hasn't made.
+    let author = author(change, path).filter(|_| change.overwritten.is_none());
+    let by = matches!(path, Path::Transferred { .. }).then_some("state-transfer");
+    (author.map(|author| names.label(&author)), by)
+}
+
 /// The line for a write to the key of a service.
-pub(super) fn service_line(change: &Change) -> Option<LogEvent> {
-    let line = LogEvent::new(Level::Info, "service.changed")
-        .with("name", change.key.root_str().splitn(3, '/').last()?);
+pub(super) fn service_line(change: &Change, (from, by): Attribution) -> Option<LogEvent> {
+    let name = change.key.root_str().splitn(3, '/').last()?.to_owned();
     let status = match change.visible() {
         ChangeKind::Set { value, .. } => {
             let service: Service = serde_json::from_slice(value.as_bytes()).ok()?;
@@ -194,40 +210,41 @@ pub(super) fn service_line(change: &Change) -> Option<LogEvent> {
         ChangeKind::Deleted { survives: false, .. } => "removed",
         _ => return None,
     };
-    Some(line.with("status", status))
+    Some(LogEvent::ServiceChanged { name, status, from, by })
 }
 
-pub(super) fn with_key(line: LogEvent, key: &Key) -> LogEvent {
-    let fields: Vec<&str> = key.fields().collect();
-    line.with("key", key.root_str()).with_some("field", Some(fields).filter(|fields| !fields.is_empty()))
+/// The fields `key` and `field` of a line.
+pub(super) fn key_fields(key: &Key) -> (String, Vec<String>) {
+    (key.root_str().to_owned(), key.fields().map(str::to_owned).collect())
 }
 
 /// Builds the log line of a conflict. The line names the authors of the concurrent values, never the values.
-pub(super) fn conflict_line(key: &Key, conflict: &Conflict, is_record: bool, names: &Names) -> LogEvent {
-    let (name, get, list) = if is_record {
-        ("record.conflict", "dht get", "dht ls")
-    } else {
-        ("conflict", "get", "keys --conflicts")
+fn conflict_line(key: &Key, conflict: &Conflict, names: &Names) -> LogEvent {
+    let (siblings, types) = match conflict {
+        Conflict::Values(siblings) => (&siblings[..], Vec::new()),
+        Conflict::Kinds(kinds) => (&[][..], kinds.iter().map(|kind| kind.as_str()).collect()),
     };
-    let line = with_key(LogEvent::new(Level::Warn, name), key);
-    let line = match conflict {
-        Conflict::Values(siblings) => {
-            let mut authors = siblings.iter().map(|sibling| &sibling.dot.replica.node);
-            line.with_some("shown", authors.next().map(|id| names.label(id)))
-                .with_names("also", authors, names)
-        }
-        Conflict::Kinds(kinds) => {
-            line.with("types", kinds.iter().map(|kind| kind.as_str()).collect::<Vec<_>>())
-        }
-    };
+    let (shown, also) = authors(siblings, names);
+    let command = siblings_command(key, "get", "keys --conflicts");
+    let (key, field) = key_fields(key);
+    LogEvent::Conflict { key, field, shown, also, types, r#try: command }
+}
+
+/// The author of the value that a read shows, and those of the other values.
+pub(super) fn authors(siblings: &[Sibling], names: &Names) -> (Option<String>, MemberNames) {
+    let mut authors = siblings.iter().map(|sibling| &sibling.dot.replica.node);
+    (authors.next().map(|id| names.label(id)), names.labels(authors))
+}
+
+/// The command that shows a conflict: `get` with the key, or else `list`.
+pub(super) fn siblings_command(key: &Key, get: &str, list: &str) -> String {
     // Another member chooses the key, so the suggested command includes it only if it has no shell
     // metacharacters.
     let is_plain = |name: &str| {
         !name.starts_with('-') && name.chars().all(|c| c.is_alphanumeric() || "/._-:@+".contains(c))
     };
-    let command = match is_plain(key.root_str()) && key.fields().all(is_plain) {
+    match is_plain(key.root_str()) && key.fields().all(is_plain) {
         true => format!("chinwag {get} {} --siblings", key_as_arguments(key)),
         false => format!("chinwag {list}"),
-    };
-    line.with("try", command)
+    }
 }

@@ -3,7 +3,7 @@
 use crate::events::{EventSink, LogEvent};
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
-use chinwag_api::event::Level;
+use chinwag_api::event::EventKind;
 use chinwag_api::{Failure, Kind};
 use chinwag_base::key::printable;
 use chinwag_os::lock;
@@ -78,11 +78,10 @@ impl RefusalLog {
         let ConsulError::Refused { reason, subject } = error else { return };
         let mut logged = lock(&self.logged);
         if logged.get(reason).is_some_and(|at| at.elapsed() < LOG_INTERVAL) {
-            events.count("consul.refused");
+            events.count(EventKind::ConsulRefused);
             return;
         }
         logged.insert(*reason, Instant::now());
-        let event = LogEvent::new(Level::Warn, "consul.refused");
-        events.emit(event.with("what", printable(subject).into_owned()).with("why", *reason));
+        events.emit(LogEvent::ConsulRefused { what: printable(subject).into_owned(), why: reason });
     }
 }

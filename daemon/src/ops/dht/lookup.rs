@@ -12,7 +12,7 @@
 //! reach one, the quorum still counts that owner.
 
 use crate::engine::{Engine, State, stopping};
-use crate::events::{LogEvent, Reporter};
+use crate::events::{LogEvent, LogLine, Reporter};
 use chinwag_api::event::Level;
 use chinwag_api::{
     DhtBucket, DhtBucketMember, DhtBuckets, DhtLookup, DhtLookupStep, DhtPosition, DhtPositions, Failure,
@@ -128,7 +128,7 @@ impl Routing {
         let key = self.key.to_string();
         let report = engine.query(move |_, reporter, _| {
             let lookup = lookup.map(|lookup| describe(reporter, cause, &lookup, &list_owners));
-            reporter.emit(log_event(key, cause, lookup.as_ref(), &listed).with("after_ms", after_ms));
+            reporter.emit(log_event(key, cause, lookup.as_ref(), &listed, after_ms));
             lookup
         });
         self.lookup = report.await?;
@@ -161,18 +161,22 @@ fn log_event(
     cause: LookupCause,
     lookup: Option<&DhtLookup>,
     listed: &BTreeSet<NodeId>,
-) -> LogEvent {
+    after_ms: u64,
+) -> LogLine {
     let steps = lookup.map_or(&[][..], |lookup| &lookup.steps);
     let new = steps.iter().filter(|step| step.answered && !listed.contains(&step.id));
-    let found = Vec::from_iter(new.map(|step| step.name.as_str()));
+    let found = Vec::from_iter(new.map(|step| step.name.clone()));
     let level = if cause == LookupCause::Requested || !found.is_empty() { Level::Info } else { Level::Debug };
-    LogEvent::new(level, "record.lookup")
-        .with("key", key)
-        .with("cause", cause.to_string())
-        .with("finished", lookup.is_some())
-        .with_some("asked", lookup.map(|_| steps.len()))
-        .with("peer", Vec::from_iter(steps.iter().map(|step| step.name.as_str())))
-        .with_some("found", Some(found).filter(|found| !found.is_empty()))
+    let event = LogEvent::RecordLookup {
+        key,
+        cause: cause.to_string(),
+        finished: lookup.is_some(),
+        asked: lookup.map(|_| steps.len()),
+        peer: steps.iter().map(|step| step.name.clone()).collect(),
+        found,
+        after_ms,
+    };
+    LogLine::at(level, event)
 }
 
 /// Whether a lookup has any member to ask.

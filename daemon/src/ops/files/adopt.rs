@@ -9,7 +9,6 @@ use crate::engine::{Command, Engine, State};
 use crate::events::LogEvent;
 use crate::ops::loss;
 use crate::ops::reader;
-use chinwag_api::event::Level;
 use chinwag_api::file::manifest::Manifest;
 use chinwag_api::{BlobHash, Failure, Kind};
 use chinwag_crdt::Dot;
@@ -94,8 +93,7 @@ async fn adopt_file(state: &State, engine: &Engine, file: &FileVersion) -> Resul
         }
     }
     if count > 0 {
-        let event = LogEvent::new(Level::Info, "file.adopted").with("name", file.name.as_str());
-        state.events().emit(event.with("blobs", count));
+        state.events().emit(LogEvent::FileAdopted { name: file.name.as_str().to_owned(), blobs: count });
     }
     Ok(())
 }

@@ -5,7 +5,6 @@ use super::overlay_clock;
 use crate::engine::{Engine, State};
 use crate::events::LogEvent;
 use crate::ops::dht::request::{ask_owners, record_name};
-use chinwag_api::event::Level;
 use chinwag_api::{BlobHash, Failure};
 use chinwag_dht::{IndexEntry, Outcome, RecordOp};
 use chinwag_os::clock;
@@ -27,12 +26,12 @@ pub(crate) async fn find_left_behind(
     let known = engine.query(overlay_clock).await?;
     let (files, mut entries) =
         state.with_data_dir(move |dir| dir.read_old(&known)).await.unwrap_or_else(|why| {
-            events.emit(LogEvent::new(Level::Error, "storage.failed").with("why", why.to_string()));
+            events.emit(LogEvent::StorageFailed { entries: None, why: why.to_string() });
             Default::default()
         });
     for file in &files {
-        let event = LogEvent::new(Level::Warn, "file.unsent").with("name", file.name.as_str());
-        events.emit(event.with("hash", file.hash.to_string()));
+        events
+            .emit(LogEvent::FileUnsent { name: file.name.as_str().to_owned(), hash: file.hash.to_string() });
     }
     entries.retain(|entry| {
         entry.pins.is_empty() && !entry.is_tombstone() && entry.expiry().is_none_or(|end| end > clock::wall())
@@ -46,7 +45,7 @@ pub(crate) async fn find_left_behind(
         }
     }
     for key in records.iter().take(LOGGED_RECORDS_MAX) {
-        events.emit(LogEvent::new(Level::Warn, "record.unsent").with("key", key.as_str()));
+        events.emit(LogEvent::RecordUnsent { key: key.to_string() });
     }
     Ok((files.into_iter().map(|file| (file.name.into(), file.hash)).collect(), records))
 }

@@ -9,7 +9,6 @@ use crate::engine::State;
 use crate::events::LogEvent;
 use crate::ops::write::commit;
 use crate::ops::{self, reader};
-use chinwag_api::event::Level;
 use chinwag_api::{Cell, Failure, FilePutQuery, Kind, Restored, SavedFile};
 use chinwag_base::limits::{BATCH_OPS_MAX, QUERY_STEP_VALUES_MAX, TTL_MS_MAX};
 use chinwag_base::{Key, ReservedPrefix};
@@ -38,8 +37,7 @@ pub(super) async fn restore_all(state: &Arc<State>, stores: Vec<SalvagedStore>) 
         })?;
     }
     if report.keys > 0 || !report.files.is_empty() {
-        let event = LogEvent::new(Level::Info, "state.restored").with("count", report.keys);
-        state.events().emit(event.with("files", report.files.len()));
+        state.events().emit(LogEvent::StateRestored { count: report.keys, files: report.files.len() });
     }
     Ok(report)
 }
@@ -231,8 +229,10 @@ impl RunningRestore<'_> {
                 Err(failure) => return Err(failure),
             }
             // The salvaged store is removed, so the log is the last place that has the hash.
-            let event = LogEvent::new(Level::Warn, "file.unsent").with("name", saved.name.as_str());
-            self.state.events().emit(event.with("hash", saved.hash.to_string()));
+            self.state.events().emit(LogEvent::FileUnsent {
+                name: saved.name.as_str().to_owned(),
+                hash: saved.hash.to_string(),
+            });
         }
         Ok(())
     }

@@ -1,0 +1,646 @@
+//! The table of all events of the log.
+//!
+//! A row has the event's variant and name, its usual level and the others that it can have, its
+//! [`Sharing`], and its [`EventRule`]s. Each field is `shared` with the other members or `private`, and has a
+//! type and its [`FieldRole`]s. The log prints the fields in this order. The row's comment is for the book.
+//!
+//! Keep a field private if it has an invite, a path, a setting, a value, or the free text of an error.
+
+use super::Level;
+use super::declaration::{Declaration, EventRule, Field, FieldRole, Sharing, events};
+use super::values::{FieldWriter, LoggedEffect, LoggedOp, MemberNames};
+use crate::TracePath;
+use chinwag_base::{Digest, Generation, NodeId, Role};
+use std::net::IpAddr;
+use std::path::PathBuf;
+use std::time::Duration;
+
+/// A text that is part of the program.
+type Word = &'static str;
+
+events! {
+    /// The daemon is ready; earlier warnings about links, sockets and settings have ended.
+    DaemonStarted = "daemon.started", Info, Shared {
+        shared name: String,
+        private overlay: String,
+        shared release: Word,
+        private pid: u32,
+        private next: Word,
+    };
+    /// The daemon cannot continue, and why.
+    DaemonFailed = "daemon.failed", Error, Redacted { private why: String };
+    /// The daemon has closed its store.
+    DaemonStopped = "daemon.stopped", Info, Shared;
+    /// The daemon cannot do its work: see [health](../operating/watching.md#health).
+    DaemonUnhealthy = "daemon.unhealthy", Warn, Redacted {
+        shared kinds: Vec<Word>,
+        private problems: String,
+    };
+    /// The daemon can do its work again.
+    DaemonHealthy = "daemon.healthy", Info, Shared [Ends(DaemonUnhealthy)];
+    /// Older events up to this level were dropped; warnings stay longer than writes.
+    LogTruncated = "log.truncated", Info | Debug | Warn | Error, Shared { shared lost: String };
+    /// A member is new, with its `role` and the admin that it was `invited_by`.
+    MemberJoined = "member.joined", Info, Shared [RunsHook, CommonFact] {
+        shared name: String [Subject],
+        shared id: NodeId [Id],
+        private incarnation: Option<u64> [Measured],
+        private generation: Option<Generation>,
+        shared role: Role,
+        private invited_by: String,
+    };
+    /// A member is found after a start, or is back after being `away`.
+    MemberAlive = "member.alive", Info | Debug, Shared
+    [RunsHook, CommonFact, Ends(MemberSuspect), Ends(MemberDown)] {
+        shared name: String [Subject],
+        shared id: NodeId [Id],
+        private incarnation: Option<u64> [Measured],
+        private generation: Option<Generation>,
+        private unstable: bool [Routine, IfSet],
+        shared away_ms: Option<Duration> [Detail(1)],
+    };
+    /// A member has other tags.
+    MemberTagged = "member.tagged", Info, Private [RunsHook, CommonFact, Limited] {
+        private name: String [Subject],
+        private tags: String,
+    };
+    /// A member is suspected: `by` this member, with this phi; `debug`, like its end, while the link is
+    /// `unstable`.
+    MemberSuspect = "member.suspect", Warn | Debug, Shared [RunsHook, CommonFact, Unlimited] {
+        shared name: String [Subject],
+        shared id: NodeId [Id],
+        private incarnation: Option<u64> [Measured],
+        private generation: Option<Generation>,
+        shared phi: f64 [Measured, Detail(2)],
+        shared by: String [Measured, Detail(1)],
+        shared unverified: bool [IfSet],
+        private unstable: bool [Routine, IfSet],
+    };
+    /// A member is declared down after being `silent`; `unverified` if silence is the only evidence.
+    MemberDown = "member.down", Warn, Shared [RunsHook, CommonFact, Unlimited] {
+        shared name: String [Subject],
+        shared id: NodeId [Id],
+        private incarnation: Option<u64> [Measured],
+        private generation: Option<Generation>,
+        shared phi: f64 [Measured, Detail(2)],
+        shared silent_ms: Option<Duration> [Detail(3)],
+        shared by: String [Measured, Detail(1)],
+        shared unverified: bool [IfSet],
+        shared time: Option<Word>,
+    };
+    /// A member, or this daemon, was silent `count` times in ten minutes, for `mean` on average; it is now
+    /// `down_after` this time. With `end=either`, no third member could show whether that member or this
+    /// machine was at fault.
+    LinkUnstable = "link.unstable", Warn, Shared {
+        shared name: String [Subject],
+        shared id: NodeId [Id],
+        shared end: Option<Word>,
+        shared count: u32,
+        shared mean_ms: Duration,
+        shared down_after_ms: Duration,
+    };
+    /// Such a link has had no silence for ten minutes.
+    LinkSteady = "link.steady", Info, Shared [Ends(LinkUnstable)] {
+        shared name: String [Subject],
+        shared id: NodeId [Id],
+    };
+    /// A member was shut down; it stays a member.
+    MemberStopped = "member.stopped", Info, Shared [RunsHook, CommonFact] {
+        shared name: String [Subject],
+        shared id: NodeId [Id],
+        shared time: Option<Word>,
+    };
+    /// A member has left the overlay permanently.
+    MemberLeft = "member.left", Info, Shared [RunsHook, CommonFact] { shared name: String [Subject] };
+    /// A member has another role.
+    MemberGranted = "member.granted", Info, Shared [CommonFact] {
+        shared name: String [Subject],
+        shared role: Role,
+    };
+    /// An admin has evicted a member.
+    MemberEvicted = "member.evicted", Warn, Shared [RunsHook, CommonFact] {
+        shared name: String [Subject],
+        shared by: String,
+    };
+    /// The node `name` is a member although `by` has evicted it: [evict or pardon
+    /// it](../operating/stolen.md#an-eviction-has-no-effect).
+    EvictionUnsettled = "eviction.unsettled", Warn, Shared {
+        shared name: String [Subject],
+        shared by: String,
+        shared id: NodeId [Id],
+    };
+    /// It was evicted or pardoned.
+    EvictionSettled = "eviction.settled", Info, Shared [Ends(EvictionUnsettled)] {
+        shared name: String [Subject],
+        shared id: NodeId [Id],
+    };
+    /// With `--leave-on-terminate`, the handoff failed and the daemon stays a member, or the leave is
+    /// unconfirmed.
+    LeaveFailed = "leave.failed", Warn, Redacted { private why: String };
+    /// The file `members` is gone; another member sends the list again.
+    MembersMissing = "members.missing", Warn, Redacted { private path: PathBuf, private why: Word };
+    /// Two live members have the same name; use their ids.
+    MemberNameConflict = "member.name_conflict", Warn, Shared [RunsHook, CommonFact] {
+        shared name: String [Subject],
+        shared first: String,
+        shared second: String,
+    };
+    /// One of them was renamed or removed.
+    NamesDistinct = "names.distinct", Info, Shared [Ends(MemberNameConflict)] {
+        shared name: String [Subject],
+    };
+    /// A peer sent an invalid record of a member, and why.
+    MemberRecordRefused = "member.record_refused", Warn, Redacted [CommonFact] {
+        shared peer: String,
+        private name: String [Subject],
+        private why: String,
+    };
+    /// This daemon has joined an `overlay`, with this `role`.
+    SelfJoined = "self.joined", Info, Private { private overlay: String, private role: Role };
+    /// Other members suspected this daemon, and it has refuted that.
+    SelfRefuted = "self.refuted", Info | Debug, Shared {
+        private incarnation: u64 [Measured],
+        private unstable: bool [Routine, IfSet],
+    };
+    /// This process did not run for a while.
+    SelfStalled = "self.stalled", Info, Shared { shared lasted_ms: u64 };
+    /// This machine was suspended, or this process did not run for more than 30 s.
+    SelfSlept = "self.slept", Info, Shared { shared lasted_ms: u64 };
+    /// Members remember a higher generation of this daemon, as after a restore; its node restarts above it.
+    SelfOutdated = "self.outdated", Warn, Redacted { private generation: Generation };
+    /// Another live process has this daemon's key; the older one stops.
+    SelfConflict = "self.conflict", Error, Redacted { private generation: Generation };
+    /// A peer has another view of the members; they compare.
+    ViewDiverged = "view.diverged", Debug, Private { private peer: String, private digest: Digest [State] };
+    /// A client of this daemon has written.
+    WriteLocal = "write.local", Info, Shared [LoggedByAuthor] {
+        shared key: String [Subject, Keys],
+        shared field: Vec<String> [KeyPath, IfSet],
+        shared op: LoggedOp [Op],
+    };
+    /// A write `from` another member is visible here; `delay` is by the two machines' clocks. With
+    /// `overwritten`, a later write had arrived first, so reads never show this one.
+    WriteReceived = "write.received", Info, Shared [ReceiptOf(WriteLocal)] {
+        shared key: String [Subject, Keys],
+        shared field: Vec<String> [KeyPath, IfSet],
+        shared op: LoggedOp [Op],
+        shared from: Option<String> [Author],
+        shared delay_ms: Option<u64> [Delay, Detail(1)],
+        shared overwritten: bool [IfSet],
+    };
+    /// A state transfer from `peer` has changed a key. The line has only the result of the writes that this
+    /// daemon missed, and not their order; `from` is absent if the writer is unknown, as for a removal.
+    WriteTransferred = "write.transferred", Info, Shared {
+        shared key: String [Subject, Keys],
+        shared field: Vec<String> [KeyPath, IfSet],
+        shared op: LoggedOp [Op],
+        shared from: Option<String> [Author],
+        shared delay_ms: Option<u64> [Delay, Detail(1)],
+        shared peer: String,
+        shared overwritten: bool [IfSet],
+    };
+    /// The numbers of these three within a second, and their `keys`, under load.
+    Writes = "writes", Info, Shared {
+        shared local: u64 [IfSet],
+        shared received: u64 [IfSet],
+        shared transferred: u64 [IfSet],
+        shared from: MemberNames [Author],
+        shared keys: Vec<String> [Keys],
+    };
+    /// Each write, also under load, with the `path` that it took.
+    WriteApplied = "write.applied", Debug, Private {
+        private key: String [Subject, Keys],
+        private origin: Option<String>,
+        private dot: Option<String>,
+        private age_ms: u64,
+        private path: TracePath,
+        private op: LoggedOp [Op],
+        private overwritten: bool [IfSet],
+        private effect: Option<Box<LoggedEffect>>,
+        private from: Option<String> [Author],
+    };
+    /// Concurrent writes have left several values on a key, the one `shown` and `also` others, or several
+    /// `types`.
+    Conflict = "conflict", Warn, Shared {
+        shared key: String [Subject, Keys],
+        shared field: Vec<String> [KeyPath, IfSet],
+        shared shown: Option<String> [Author],
+        shared also: MemberNames,
+        shared types: Vec<Word> [IfSet],
+        private r#try: String [Measured, Detail(1)],
+    };
+    /// The conflict is resolved.
+    ConflictResolved = "conflict.resolved", Info, Shared [Ends(Conflict)] {
+        shared key: String [Subject, Keys],
+        shared field: Vec<String> [KeyPath, IfSet],
+    };
+    /// A peer has connected, or is alive again.
+    SyncBegan = "sync.began", Debug, Private;
+    /// This daemon and such peers hold each other's writes; `debug` if none was missing.
+    SyncDone = "sync.done", Info | Debug, Shared {
+        shared peer: MemberNames [Measured, Detail(3)],
+        shared received: u64,
+        shared sent: u64 [Measured],
+        shared by: Word [Detail(1)],
+        shared after_ms: Duration [Detail(2)],
+    };
+    /// Values of a key may have been hidden or shown again, because of a lease.
+    LeaseToggled = "lease.toggled", Trace, Private { private key: String [Subject, Keys] };
+    /// All members are known to hold the same state; `took` is the time since all were reachable, and in JSON
+    /// `after_ms` that since the first write that one of them lacked.
+    Converged = "converged", Info, Shared {
+        shared members: usize,
+        shared of: usize,
+        shared keys: usize [Redundant],
+        shared digest: Digest [State],
+        shared after_ms: Duration [Detail(1)],
+        shared took_ms: Duration,
+    };
+    /// The online members hold the same state, and these members are missing.
+    SyncPartial = "sync.partial", Info, Shared {
+        shared members: usize,
+        shared of: usize,
+        shared missing: MemberNames,
+        shared digest: Digest [State],
+    };
+    /// A difference with a connected member has made no progress for a minute.
+    SyncStuck = "sync.stuck", Warn, Shared {
+        shared peer: String,
+        shared they_lack: u64,
+        shared we_lack: u64,
+        shared lasted_ms: Duration,
+        shared id: NodeId [Id],
+    };
+    /// Both have the same state again.
+    SyncResumed = "sync.resumed", Info, Shared [Ends(SyncStuck)] {
+        shared peer: String,
+        shared id: NodeId [Id],
+    };
+    /// The live members no longer hold the same state.
+    Diverged = "diverged", Debug, Private { private digest: Digest [State] };
+    /// A peer lacks writes, and how many.
+    SyncBehind = "sync.behind", Debug, Private { private peer: String, private ops: u64 };
+    /// An exchange with a peer has ended: entries sent and received.
+    SyncRound = "sync.round", Debug | Trace, Private {
+        private peer: String,
+        private equal: bool,
+        private sent: usize,
+        private received: usize,
+        private after_ms: Duration,
+    };
+    /// An exchange has not ended, and why.
+    SyncAbandoned = "sync.abandoned", Debug, Private { private peer: String, private why: String };
+    /// This daemon was away for longer than the other members' logs reach and receives a state transfer:
+    /// `cells` so far, and the total in `of`.
+    TransferProgress = "transfer.progress", Info, Shared {
+        shared peer: String,
+        shared cells: usize,
+        shared of: Option<usize>,
+    };
+    /// A state transfer has ended.
+    TransferDone = "transfer.done", Info, Shared {
+        shared peer: String,
+        shared cells: usize,
+        shared after_ms: Duration [Detail(1)],
+    };
+    /// A state transfer from this peer has deleted `keys` keys here, and given `overwritten` others a new
+    /// value (`info` if that is all); `file` has their former content ([Keys have
+    /// disappeared](../operating/troubleshooting.md#keys-have-disappeared)).
+    StateReplaced = "state.replaced", Warn | Info, Shared {
+        shared peer: String,
+        shared keys: usize,
+        shared overwritten: usize,
+        private file: String,
+    };
+    /// This daemon has lost writes to unknown keys (`lost`), and [refuses to read
+    /// keys](../operating/troubleshooting.md#a-store-is-lost-or-damaged).
+    StateIncomplete = "state.incomplete", Error, Shared { shared lost: Word };
+    /// The incomplete state was ended `by` `peers` or `accept-loss`.
+    StateComplete = "state.complete", Info, Shared [Ends(StateIncomplete)] { shared by: Word [Detail(1)] };
+    /// `accept-loss` has written `count` keys and named `files` files again, which only a damaged store had.
+    StateRestored = "state.restored", Info, Shared { shared count: u64, private files: usize };
+    /// A state transfer from a peer was refused, and why.
+    TransferRefused = "transfer.refused", Warn, Redacted { shared peer: String, private why: String };
+    /// Two members have equal clocks and unequal digests: please report it.
+    StateCorrupt = "state.corrupt", Error, Redacted {
+        shared peer: String,
+        private ours: Digest,
+        private theirs: Digest,
+    };
+    /// A peer's clock is more than half a second ahead of this one.
+    ClockAhead = "clock.ahead", Warn, Shared {
+        shared peer: String,
+        shared ahead_ms: u64,
+        shared id: NodeId [Id],
+    };
+    /// Its writes have the right time again.
+    ClockCorrected = "clock.corrected", Info, Shared [Ends(ClockAhead)] {
+        shared peer: String,
+        shared id: NodeId [Id],
+    };
+    /// A write from a peer was refused, and why.
+    EntryRefused = "entry.refused", Warn, Redacted {
+        shared peer: String,
+        private dot: String,
+        private why: String,
+    };
+    /// `author` has signed two versions of one write, and members hold different values: evict it.
+    WriteForked = "write.forked", Error, Redacted { shared author: String, private dot: String };
+    /// A member has removed or covered writes that this node hadn't made; it doesn't use their numbers,
+    /// `from` to `to`.
+    WritesSkipped = "writes.skipped", Warn, Redacted { private from: u64, private to: u64 };
+    /// A peer sent more entries than the queue holds; the rest is fetched later.
+    EntriesDropped = "entries.dropped", Warn, Redacted { shared peer: String, private entries: usize };
+    /// The `--on-member` command failed, with the first line of its standard error.
+    HookFailed = "hook.failed", Warn, Redacted { private of: String, private why: String };
+    /// An event came faster than the command could run, and `suppressed` more.
+    HookDropped = "hook.dropped", Warn, Redacted;
+    /// A file has a name here; `from` another member if it was put there.
+    FilePut = "file.put", Info, Shared [LoggedByAuthor] {
+        shared name: String [Subject, Keys],
+        shared bytes: u64,
+        shared from: Option<String> [Author],
+        shared by: Option<Word> [Detail(1)],
+    };
+    /// Other members have sent the last chunk that this daemon must store of a file; `size` is less than the
+    /// file if it owns only some.
+    FileReceived = "file.received", Info, Shared { shared name: String [Subject, Keys], shared bytes: u64 };
+    /// This daemon has [adopted](edge-cases.md#chunks-without-an-index) `blobs` of a file.
+    FileAdopted = "file.adopted", Info, Shared { shared name: String [Subject, Keys], shared blobs: u64 };
+    /// A file was removed, here or `from` another member.
+    FileRemoved = "file.removed", Info, Shared [LoggedByAuthor] {
+        shared name: String [Subject, Keys],
+        shared from: Option<String> [Author],
+        shared by: Option<Word> [Detail(1)],
+    };
+    /// Concurrent puts have left several files with one name: `chinwag file ls` lists them.
+    FileConflict = "file.conflict", Warn, Shared {
+        shared name: String [Subject, Keys],
+        shared shown: String [Author],
+        shared also: MemberNames,
+    };
+    /// The conflict is resolved.
+    FileResolved = "file.resolved", Info, Shared [Ends(FileConflict)] { shared name: String [Subject, Keys] };
+    /// A chunk of a file is stored here.
+    ChunkReceived = "chunk.received", Trace, Private;
+    /// This daemon has stored a record for its own client; only owners store and log a record.
+    RecordPut = "record.put", Info, Shared [LoggedByAuthor] { shared key: String [Subject, Keys] };
+    /// This daemon has stored a change of a record that came `from` another member.
+    RecordReceived = "record.received", Info, Shared [ReceiptOf(RecordPut)] {
+        shared key: String [Subject, Keys],
+        shared from: String [Author],
+    };
+    /// As these two, if the change has deleted the record.
+    RecordRemoved = "record.removed", Info, Shared [LoggedByAuthor] {
+        shared key: String [Subject, Keys],
+        shared from: Option<String> [Author],
+    };
+    /// As `conflict`, for a record.
+    RecordConflict = "record.conflict", Warn, Shared {
+        shared key: String [Subject, Keys],
+        shared field: Vec<String> [KeyPath, IfSet],
+        shared shown: Option<String> [Author],
+        shared also: MemberNames,
+        private r#try: String [Measured],
+    };
+    /// The conflict is resolved.
+    RecordResolved = "record.resolved", Info, Shared [Ends(RecordConflict)] {
+        shared key: String [Subject, Keys],
+        shared field: Vec<String> [KeyPath, IfSet],
+    };
+    /// An owner has stored the records and chunks that it lacked: the owner (`to`), their number and `size`,
+    /// and the time.
+    HandoffDone = "handoff.done", Info, Shared {
+        shared to: String [Recipient],
+        shared records: usize,
+        shared bytes: usize,
+        shared after_ms: Duration [Detail(1)],
+    };
+    /// A record of the DHT was refused, and why.
+    RecordRefused = "record.refused", Warn, Redacted {
+        private key: String [Subject, Keys],
+        shared peer: String,
+        private why: String,
+    };
+    /// A record of the DHT is damaged on this disk; the other owners are asked for it.
+    RecordDamaged = "record.damaged", Error, Shared {
+        shared key: String [Subject, Keys],
+        private why: String,
+    };
+    /// Another owner had the record, or its file is back on this disk.
+    RecordRepaired = "record.repaired", Info, Shared [Ends(RecordDamaged)] {
+        shared key: String [Subject, Keys],
+    };
+    /// No other owner had the record.
+    RecordIrreparable = "record.irreparable", Error, Shared { shared key: String [Subject, Keys] };
+    /// A Kademlia lookup has `asked` each `peer`; `debug` unless it was requested, or has `found` new
+    /// members.
+    RecordLookup = "record.lookup", Info | Debug, Shared {
+        shared key: String [Subject, Keys],
+        shared cause: String,
+        shared finished: bool,
+        private asked: Option<usize>,
+        shared peer: Vec<String>,
+        shared found: Vec<String> [IfSet],
+        shared after_ms: u64,
+    };
+    /// A read found owners with an older copy, and has updated them.
+    RecordReadRepaired = "record.read_repaired", Debug, Private {
+        private key: String [Subject, Keys],
+        private owners: usize,
+    };
+    /// This daemon no longer owns these records; all of their owners have them.
+    RecordDropped = "record.dropped", Debug, Private { private records: usize };
+    /// Chunks were deleted: their files are purged or expired, or removed and the space is needed.
+    RecordCollected = "record.collected", Debug, Private { private records: usize };
+    /// Records have expired.
+    RecordExpired = "record.expired", Debug, Private { private records: usize };
+    /// A frame from a peer is not valid.
+    FrameRefused = "frame.refused", Warn, Redacted {
+        shared peer: String,
+        private lane: Option<String>,
+        private why: String,
+    };
+    /// A peer was refused, or has refused this daemon; logged once in ten minutes for each peer and reason.
+    GrantRefused = "grant.refused", Warn, Redacted {
+        shared peer: Option<String>,
+        private why: String,
+        private address: Option<String>,
+    };
+    /// A connection to a member has opened.
+    ConnectionOpened = "connection.opened", Debug, Private {
+        private peer: String,
+        private address: Option<String>,
+        private relay: Option<String>,
+        private dialled: bool,
+    };
+    /// Another connection to a member has taken over, for example a direct one; the requests that were in
+    /// flight are repeated.
+    ConnectionReplaced = "connection.replaced", Debug, Private {
+        private peer: String,
+        private address: Option<String>,
+        private relay: Option<String>,
+        private dialled: bool,
+    };
+    /// The connection to `peer` has gone through this `relay` for ten seconds; logged again only if the route
+    /// changes.
+    ConnectionRelayed = "connection.relayed", Info, Shared { shared peer: String, shared relay: String };
+    /// That member has been connected directly again for ten seconds.
+    ConnectionDirect = "connection.direct", Info, Shared { shared peer: String };
+    /// A member without a direct connection was asked to dial this one.
+    HolepunchSent = "holepunch.sent", Debug, Private { private peer: String };
+    /// An interface has gained or lost an address; members are dialled anew.
+    NetworkChanged = "network.changed", Info, Shared;
+    /// The DNS name in `announce` has these addresses now.
+    HostResolved = "host.resolved", Info, Shared [Ends(HostUnresolved)] {
+        private addresses: String,
+        private host: String,
+    };
+    /// The DNS name in `announce` does not resolve; the daemon keeps trying.
+    HostUnresolved = "host.unresolved", Warn, Redacted { private why: String, private host: String };
+    /// A socket for members has failed, and why; if it has closed, the daemon opens it again within five
+    /// seconds.
+    ListenerFailed = "listener.failed", Warn, Redacted { private why: String };
+    /// The router forwards `address` to this machine.
+    PortMapped = "port.mapped", Info, Private { private address: String, private by: Word [Detail(1)] };
+    /// The router maps no port, and why; `debug` when that repeats.
+    PortRefused = "port.refused", Info | Debug, Private { private why: String };
+    /// A connection has closed, and why.
+    ConnectionClosed = "connection.closed", Debug, Private { private peer: String, private reason: String };
+    /// A client has added or replaced a `service` of this member.
+    ServiceRegistered = "service.registered", Info, Shared { shared service: String, private port: u16 };
+    /// A client has removed it; `warn` if a check was critical for too long.
+    ServiceDeregistered = "service.deregistered", Info | Warn, Shared {
+        shared service: String,
+        private why: Option<Word>,
+    };
+    /// A check has its first result, or a new `status`; `warn` unless it is passing.
+    ServiceChecked = "service.checked", Info | Warn, Shared {
+        shared service: String,
+        shared check: String,
+        shared status: Word,
+        private output: String,
+    };
+    /// A service, here or `from` another member, has this `status`.
+    ServiceChanged = "service.changed", Info, Shared [LoggedByAuthor] {
+        shared name: String [Subject],
+        shared status: Word,
+        shared from: Option<String> [Author],
+        shared by: Option<Word> [Detail(1)],
+    };
+    /// A client has enabled or disabled a service's maintenance.
+    ServiceMaintenance = "service.maintenance", Info, Private {
+        private service: String,
+        private enabled: bool,
+    };
+    /// This many `keys` of this member's services differed from `services.json`, and were corrected.
+    ServiceRepublished = "service.republished", Info, Private { private keys: usize };
+    /// These keys can't be written, so members see an old status; the daemon keeps trying.
+    ServiceUnpublished = "service.unpublished", Warn, Redacted { private why: String };
+    /// All keys were written to a snapshot.
+    SnapshotTaken = "snapshot.taken", Info, Private {
+        private name: String [Subject],
+        private keys: u64,
+        private bytes: u64,
+    };
+    /// No snapshot could be taken; the next try is an hour later.
+    SnapshotFailed = "snapshot.failed", Warn, Redacted { private why: String };
+    /// The disk refused a write.
+    StorageFailed = "storage.failed", Error, Redacted { private entries: Option<usize>, private why: String };
+    /// The disk refused a checkpoint; the daemon tries again, and the log on disk grows meanwhile.
+    CheckpointFailed = "checkpoint.failed", Error, Redacted { private cells: usize, private why: String };
+    /// This daemon has run before, and a database, its journal, `overlay.toml` or blobs are gone.
+    StoreMissing = "store.missing", Warn, Redacted { private path: PathBuf, private why: String };
+    /// A start has replaced the damaged database `path` by its intact rows; the damaged file is `kept`, and
+    /// `unreadable` names the first keys whose own rows are damaged.
+    StoreReplaced = "store.replaced", Error, Redacted {
+        private path: PathBuf,
+        private why: String,
+        private kept: Option<PathBuf>,
+        private unreadable: Option<String>,
+    };
+    /// The same from memory, without a loss.
+    StoreRewritten = "store.rewritten", Error, Redacted {
+        private path: PathBuf,
+        private why: String,
+        private kept: Option<PathBuf>,
+    };
+    /// An operator has given up the absent disk of `blobs`.
+    BlobsGivenUp = "blobs.given_up", Warn, Redacted;
+    /// `rows` rows of the journal are damaged or missing; peers send those that they have.
+    StoreRowsLost = "store.rows_lost", Error, Redacted { private rows: usize, private why: Word };
+    /// The daemon waits for a file with an invite.
+    JoinWaiting = "join.waiting", Info, Private { private file: PathBuf };
+    /// The inviter of `--join` is unreachable or busy, and why; the daemon keeps trying.
+    JoinRetrying = "join.retrying", Warn, Redacted { private why: String };
+    /// The daemon cannot write its entry in the runtime directory.
+    RuntimeUnwritable = "runtime.unwritable", Warn | Debug, Redacted { private why: String };
+    /// The socket of the API was deleted, and is now here: `socket`.
+    RuntimeMoved = "runtime.moved", Info, Private { private socket: PathBuf };
+    /// A group had access to the keys in the data directory, and the daemon has taken it away.
+    DataRestricted = "data.restricted", Warn, Redacted { private path: PathBuf, private why: Word };
+    /// The file with the recorded minutes is damaged, another daemon's, or from a newer release, and why; it
+    /// is written anew.
+    HistoryUnreadable = "history.unreadable", Warn, Redacted { private path: PathBuf, private why: String };
+    /// The last minute was not written, and why.
+    HistoryWriteFailed = "history.write_failed", Debug, Private { private why: String };
+    /// Discovery runs on this interface.
+    LanOpened = "lan.opened", Debug, Private { private ip: IpAddr, private service: String };
+    /// Discovery has found a member on the local network.
+    LanFound = "lan.found", Debug, Private {
+        private peer: NodeId,
+        private address: String,
+        private known: bool,
+    };
+    /// A saved address can't be bound now, and why.
+    AddressDeferred = "address.deferred", Warn, Redacted { private why: String };
+    /// The daemon has bound such an address.
+    AddressBound = "address.bound", Info, Shared [Ends(AddressDeferred)] {
+        private setting: Word,
+        private address: String,
+    };
+    /// The daemon cannot listen on UDP, and why; it goes on by TCP.
+    ListenNoUdp = "listen.no_udp", Warn, Redacted { private why: String };
+    /// Multicast does not work on this interface, and why.
+    LanUnusable = "lan.unusable", Debug, Private { private ip: IpAddr, private why: String };
+    /// External clients can connect to this address.
+    GatewayOpened = "gateway.opened", Info, Private { private peer: String, private addresses: String };
+    /// The gateway opens once the daemon belongs to an overlay.
+    GatewayDeferred = "gateway.deferred", Info, Private { private why: Word };
+    /// An external client tried to put a record, or exceeded a limit.
+    GatewayRefused = "gateway.refused", Warn, Private {
+        private peer: String,
+        private reason: Word,
+        private why: String,
+    };
+    /// The settings were read again.
+    ConfigReloaded = "config.reloaded", Info, Private { private log: String };
+    /// These settings have changed, and take effect after a restart.
+    ConfigNeedsRestart = "config.needs_restart", Warn, Redacted { private settings: String };
+    /// The settings are not valid, and the earlier ones stay in force.
+    ConfigRefused = "config.refused", Error, Redacted { private why: String };
+    /// The file for invites cannot be written, and why.
+    InviteWriteFailed = "invite.write_failed", Warn, Redacted { private file: PathBuf, private why: String };
+    /// This member cannot use the invite that it was started with, and why.
+    InviteIgnored = "invite.ignored", Warn, Redacted { private invite: String, private why: String };
+    /// At a start, a join or the end of a repair: this file has keys from before `init` or `join`, or from a
+    /// damaged store, that the overlay may lack.
+    KeysUnsent = "keys.unsent", Warn, Redacted { private keys: u64, private file: String };
+    /// At a join or a restore: this machine had this file, and the overlay lacks it.
+    FileUnsent = "file.unsent", Warn, Redacted { private name: String [Subject, Keys], private hash: String };
+    /// The same for a record of the DHT; the first 100 are logged.
+    RecordUnsent = "record.unsent", Warn, Redacted { private key: String [Subject, Keys] };
+    /// A client's request, and the status of its reply.
+    ApiCall = "api.call", Debug, Private { private call: String, private status: u16 };
+    /// A client's connection ended before its reply did.
+    ApiDisconnected = "api.disconnected", Debug, Private { private why: String };
+    /// A program of another user tried to connect to the API.
+    ApiRefused = "api.refused", Warn, Redacted { private why: Word };
+    /// `--http` listens beyond loopback, and has no TLS.
+    HttpExposed = "http.exposed", Warn, Redacted { private address: String, private why: Word };
+    /// A program has asked for a part of [Consul's API](../reference/consul.md#errors) that chinwag refuses:
+    /// `what`, `why`; once a minute for each reason.
+    ConsulRefused = "consul.refused", Warn, Redacted { private what: String, private why: Word };
+    /// The API cannot accept connections at present, and why.
+    ApiAcceptFailed = "api.accept_failed", Warn, Redacted { private why: String };
+}
