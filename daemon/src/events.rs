@@ -21,6 +21,7 @@ mod log_line;
 pub(crate) mod names;
 mod notifications;
 pub(crate) mod open_warnings;
+mod rate_limit;
 pub(crate) mod reporter;
 pub(crate) mod shared;
 mod sink;

@@ -230,6 +230,7 @@ impl Handle {
             left = Some(engine.id());
         }
         self.state.history().save();
+        self.state.events().flush();
         self.state.events().emit(LogEvent::DaemonStopped);
         self.state.events().save();
         let archived = left.map_or(Ok(()), |id| self.state.data_dir().archive(id));

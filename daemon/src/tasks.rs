@@ -40,6 +40,7 @@ pub(crate) fn spawn_all(
     tasks.spawn("services", services::run(state.clone()));
     tasks.spawn("history", state.history().clone().persist());
     tasks.spawn("backlog", state.events().clone().persist());
+    tasks.spawn("log-summaries", state.events().clone().log_summaries());
     tasks.spawn("unsent", unsent::review(state.clone(), joined.seed().is_some()));
     tasks.spawn("databases", repair::watch_databases(state.clone()));
     tasks.spawn("repair", repair::finish(state.clone()));

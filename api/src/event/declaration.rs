@@ -36,12 +36,8 @@ pub enum Sharing {
 /// A special treatment of an event.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum EventRule {
-    /// The command of `--on-member` runs for it.
+    /// The command of `--on-member` runs for it, so no rate limit applies to it.
     RunsHook,
-    /// Its rate is limited although it is no warning, because a peer decides how often it happens.
-    Limited,
-    /// Its rate is not limited although it is a warning, because a partition affects many members at once.
-    Unlimited,
     /// It ends the state that this warning has begun, and is kept for as long as a warning.
     Ends(EventKind),
     /// It reports the arrival of what its author has logged as this event, so a folded log joins the two.
@@ -71,8 +67,8 @@ pub enum FieldRole {
     KeyPath,
     /// The id of the member that the event names.
     Id,
-    /// The member that has received something. A summary lists these where there is no subject.
-    Recipient,
+    /// The other member that is involved. A summary lists these where there is no subject.
+    Peer,
     /// The member that has made a write.
     Author,
     /// The operation of a write.

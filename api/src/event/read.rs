@@ -101,7 +101,7 @@ impl NodeEvent {
 
     /// The field whose further values a summary lists in [`Field::MORE`].
     pub fn summarized_field(&self) -> Option<&'static Field> {
-        self.field(FieldRole::Subject).or(self.field(FieldRole::Recipient))
+        self.field(FieldRole::Subject).or(self.field(FieldRole::Peer))
     }
 
     /// The value of the field with this role.

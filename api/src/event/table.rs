@@ -60,13 +60,13 @@ events! {
         shared away_ms: Option<Duration> [Detail(1)],
     };
     /// A member has other tags.
-    MemberTagged = "member.tagged", Info, Private [RunsHook, CommonFact, Limited] {
+    MemberTagged = "member.tagged", Info, Private [RunsHook, CommonFact] {
         private name: String [Subject],
         private tags: String,
     };
     /// A member is suspected: `by` this member, with this phi; `debug`, like its end, while the link is
     /// `unstable`.
-    MemberSuspect = "member.suspect", Warn | Debug, Shared [RunsHook, CommonFact, Unlimited] {
+    MemberSuspect = "member.suspect", Warn | Debug, Shared [RunsHook, CommonFact] {
         shared name: String [Subject],
         shared id: NodeId [Id],
         private incarnation: Option<u64> [Measured],
@@ -77,7 +77,7 @@ events! {
         private unstable: bool [Routine, IfSet],
     };
     /// A member is declared down after being `silent`; `unverified` if silence is the only evidence.
-    MemberDown = "member.down", Warn, Shared [RunsHook, CommonFact, Unlimited] {
+    MemberDown = "member.down", Warn, Shared [RunsHook, CommonFact] {
         shared name: String [Subject],
         shared id: NodeId [Id],
         private incarnation: Option<u64> [Measured],
@@ -265,7 +265,7 @@ events! {
     };
     /// A difference with a connected member has made no progress for a minute.
     SyncStuck = "sync.stuck", Warn, Shared {
-        shared peer: String,
+        shared peer: String [Peer],
         shared they_lack: u64,
         shared we_lack: u64,
         shared lasted_ms: Duration,
@@ -320,7 +320,7 @@ events! {
     /// `accept-loss` has written `count` keys and named `files` files again, which only a damaged store had.
     StateRestored = "state.restored", Info, Shared { shared count: u64, private files: usize };
     /// A state transfer from a peer was refused, and why.
-    TransferRefused = "transfer.refused", Warn, Redacted { shared peer: String, private why: String };
+    TransferRefused = "transfer.refused", Warn, Redacted { shared peer: String [Peer], private why: String };
     /// Two members have equal clocks and unequal digests: please report it.
     StateCorrupt = "state.corrupt", Error, Redacted {
         shared peer: String,
@@ -329,7 +329,7 @@ events! {
     };
     /// A peer's clock is more than half a second ahead of this one.
     ClockAhead = "clock.ahead", Warn, Shared {
-        shared peer: String,
+        shared peer: String [Peer],
         shared ahead_ms: u64,
         shared id: NodeId [Id],
     };
@@ -340,7 +340,7 @@ events! {
     };
     /// A write from a peer was refused, and why.
     EntryRefused = "entry.refused", Warn, Redacted {
-        shared peer: String,
+        shared peer: String [Peer],
         private dot: String,
         private why: String,
     };
@@ -350,7 +350,7 @@ events! {
     /// `from` to `to`.
     WritesSkipped = "writes.skipped", Warn, Redacted { private from: u64, private to: u64 };
     /// A peer sent more entries than the queue holds; the rest is fetched later.
-    EntriesDropped = "entries.dropped", Warn, Redacted { shared peer: String, private entries: usize };
+    EntriesDropped = "entries.dropped", Warn, Redacted { shared peer: String [Peer], private entries: usize };
     /// The `--on-member` command failed, with the first line of its standard error.
     HookFailed = "hook.failed", Warn, Redacted { private of: String, private why: String };
     /// An event came faster than the command could run, and `suppressed` more.
@@ -411,7 +411,7 @@ events! {
     /// An owner has stored the records and chunks that it lacked: the owner (`to`), their number and `size`,
     /// and the time.
     HandoffDone = "handoff.done", Info, Shared {
-        shared to: String [Recipient],
+        shared to: String [Peer],
         shared records: usize,
         shared bytes: usize,
         shared after_ms: Duration [Detail(1)],
@@ -457,13 +457,13 @@ events! {
     RecordExpired = "record.expired", Debug, Private { private records: usize };
     /// A frame from a peer is not valid.
     FrameRefused = "frame.refused", Warn, Redacted {
-        shared peer: String,
+        shared peer: String [Peer],
         private lane: Option<String>,
         private why: String,
     };
     /// A peer was refused, or has refused this daemon; logged once in ten minutes for each peer and reason.
     GrantRefused = "grant.refused", Warn, Redacted {
-        shared peer: Option<String>,
+        shared peer: Option<String> [Peer],
         private why: String,
         private address: Option<String>,
     };

@@ -3,6 +3,7 @@
 use chinwag_api::NodeEvent;
 use chinwag_api::event::{EventKind, Field, Level, LogEvent};
 use chinwag_base::WallTime;
+use chinwag_base::limits::LOG_NAMES_MAX;
 
 /// An event with its level, and the further occurrences that it stands for.
 #[derive(Debug)]
@@ -12,7 +13,7 @@ pub(crate) struct LogLine {
     /// The number of further occurrences of this event that were not logged separately.
     suppressed: u64,
     /// The subjects of those occurrences.
-    more: Vec<String>,
+    more: Subjects,
 }
 
 impl From<LogEvent> for LogLine {
@@ -25,7 +26,7 @@ impl LogLine {
     /// An event at any of the levels that the table gives it.
     pub(crate) fn at(level: Level, event: LogEvent) -> Self {
         debug_assert!(event.kind().declaration().levels.contains(&level), "{event:?} at {level:?}");
-        LogLine { event, level, suppressed: 0, more: Vec::new() }
+        LogLine { event, level, suppressed: 0, more: Subjects::default() }
     }
 
     pub(crate) fn level(&self) -> Level {
@@ -40,12 +41,8 @@ impl LogLine {
         &self.event
     }
 
-    pub(crate) fn event_mut(&mut self) -> &mut LogEvent {
-        &mut self.event
-    }
-
     /// The key, file or member by which a summary names this line.
-    pub(crate) fn subject(&self) -> Option<String> {
+    fn subject(&self) -> Option<String> {
         let event = self.event.to_node_event(WallTime::default());
         Some(event.fields.get(event.summarized_field()?.name())?.as_str()?.to_owned())
     }
@@ -60,18 +57,44 @@ impl LogLine {
         LogLine { suppressed: self.suppressed + events, ..self }
     }
 
-    pub(crate) fn with_more(self, more: Vec<String>) -> Self {
-        LogLine { more, ..self }
+    /// Makes this line stand for a `later` one of its kind too.
+    pub(crate) fn absorb(&mut self, later: LogLine) {
+        if let LogEvent::ServiceChanged { status, .. } = &mut self.event
+            && let LogEvent::ServiceChanged { status: next, .. } = &later.event
+            && status != next
+        {
+            *status = "various";
+        }
+        self.suppressed += later.occurrences();
+        for subject in later.subject().iter().chain(&later.more.0) {
+            self.more.add(subject);
+        }
     }
 
     pub(crate) fn into_event(self, at: WallTime) -> NodeEvent {
         let mut event = NodeEvent { level: self.level, ..self.event.to_node_event(at) };
-        if !self.more.is_empty() {
-            event.set(&Field::MORE, self.more);
+        if !self.more.0.is_empty() {
+            event.set(&Field::MORE, self.more.into_list());
         }
         if self.suppressed > 0 {
             event.set(&Field::SUPPRESSED, self.suppressed);
         }
         event
+    }
+}
+
+/// Distinct names of keys, files or members. After [`LOG_NAMES_MAX`] names, `…` stands for the rest.
+#[derive(Debug, Default)]
+pub(super) struct Subjects(Vec<String>);
+
+impl Subjects {
+    pub(super) fn add(&mut self, name: &str) {
+        if self.0.len() <= LOG_NAMES_MAX && self.0.iter().all(|known| known != name) {
+            self.0.push(if self.0.len() < LOG_NAMES_MAX { name } else { "…" }.to_owned());
+        }
+    }
+
+    pub(super) fn into_list(self) -> Vec<String> {
+        self.0
     }
 }

@@ -1,11 +1,12 @@
 //! The event sink, through which every event of the daemon passes on its way to the log and to clients.
 
+use crate::events::LogLine;
 use crate::events::backlog::{Backlog, BacklogFile};
 use crate::events::bus::{EncodedEvent, EventBus, Subscription};
 use crate::events::open_warnings::Warning;
-use crate::events::{LogEvent, LogLine};
+use crate::events::rate_limit::RateLimit;
 use chinwag_api::NodeEvent;
-use chinwag_api::event::{EventKind, EventRule, Level};
+use chinwag_api::event::{EventKind, Level};
 use chinwag_base::{NodeId, OverlayId, WallTime, codec};
 use chinwag_node::logs::{EventPage, PageStart};
 use chinwag_os::{clock, lock};
@@ -14,14 +15,8 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
+use tokio::sync::Notify;
 
-/// Maximum warnings of one name logged per second. The next logged warning counts the dropped ones in its
-/// field `suppressed`.
-const WARNINGS_PER_SECOND: u64 = 5;
-/// How long a logged refusal is not logged again. An evicted machine keeps dialling for as long as it runs.
-const REFUSAL_INTERVAL_MS: u64 = 600_000;
-/// Maximum refusals remembered. Further ones are limited only by [`WARNINGS_PER_SECOND`].
-const REFUSALS_MAX: usize = 1_024;
 /// Minimum time between two writes of the backlog's file.
 const SAVE_SPACING: Duration = Duration::from_millis(100);
 
@@ -30,6 +25,8 @@ const SAVE_SPACING: Duration = Duration::from_millis(100);
 pub(crate) struct EventSink {
     bus: EventBus,
     inner: Arc<Mutex<SinkState>>,
+    /// Wakes [`EventSink::log_summaries`] when its deadline has changed.
+    new_deadline: Arc<Notify>,
     /// The file of the backlog (past events). It has a lock of its own, because a write to the disk may hang.
     file: Option<Arc<Mutex<BacklogFile>>>,
 }
@@ -38,19 +35,8 @@ pub(crate) struct EventSink {
 struct SinkState {
     /// Occurrences by name, including suppressed ones.
     counts: BTreeMap<EventKind, u64>,
-    /// The rate limit of each event name, so that a peer can't fill the log.
-    windows: BTreeMap<EventKind, RateWindow>,
-    /// When each recent `grant.refused` was logged, by peer and reason.
-    refusals: BTreeMap<(String, String), WallTime>,
+    limit: RateLimit,
     backlog: Backlog,
-}
-
-/// The warnings of one name in the current second.
-#[derive(Debug, Default)]
-struct RateWindow {
-    since: WallTime,
-    count: u64,
-    suppressed: u64,
 }
 
 impl EventSink {
@@ -58,7 +44,7 @@ impl EventSink {
     pub(crate) fn open(bus: EventBus, path: PathBuf) -> Self {
         let (file, backlog) = BacklogFile::open(path);
         let inner = Arc::new(Mutex::new(SinkState { backlog, ..SinkState::default() }));
-        EventSink { bus, inner, file: Some(Arc::new(Mutex::new(file))) }
+        EventSink { bus, inner, new_deadline: Arc::default(), file: Some(Arc::new(Mutex::new(file))) }
     }
 
     pub(crate) fn bus(&self) -> &EventBus {
@@ -83,18 +69,47 @@ impl EventSink {
 
     /// Publishes an event without counting it.
     pub(crate) fn publish(&self, at: WallTime, event: LogLine) {
+        self.publish_from(at, |limit| limit.offer(at, event));
+    }
+
+    /// Publishes the lines that `take` gets from the rate limit.
+    fn publish_from(&self, at: WallTime, take: impl FnOnce(&mut RateLimit) -> Vec<LogLine>) {
         let mut inner = lock(&self.inner);
-        let Some(event) = inner.apply_rate_limit(at, event) else { return };
-        let event = event.into_event(at);
+        let deadline = inner.limit.next_deadline();
+        let events = Vec::from_iter(take(&mut inner.limit).into_iter().map(|line| line.into_event(at)));
+        if inner.limit.next_deadline() != deadline {
+            self.new_deadline.notify_one();
+        }
         // Published under the lock, so that a new subscriber gets each event once:
         // from the backlog or from the bus.
-        if event.level > Level::Trace || self.bus.has_event_subscribers(event.level) {
-            let encoded = EncodedEvent::from_event(&event);
-            self.bus.publish(event.level, &encoded);
-            inner.backlog.push(&event, encoded);
+        for event in &events {
+            if event.level > Level::Trace || self.bus.has_event_subscribers(event.level) {
+                let encoded = EncodedEvent::from_event(event);
+                self.bus.publish(event.level, &encoded);
+                inner.backlog.push(event, encoded);
+            }
         }
         drop(inner);
-        trace(&event);
+        events.iter().for_each(trace);
+    }
+
+    /// Logs the summary of the warnings beyond the rate limit, when their second ends. Never returns.
+    pub(crate) async fn log_summaries(self) {
+        loop {
+            let now = clock::wall();
+            self.publish_from(now, |limit| limit.take_due(now));
+            let deadline = lock(&self.inner).limit.next_deadline();
+            let changed = self.new_deadline.notified();
+            match deadline.map(|due| due.unix_ms().saturating_sub(now.unix_ms())) {
+                Some(ms) => _ = tokio::time::timeout(Duration::from_millis(ms), changed).await,
+                None => changed.await,
+            }
+        }
+    }
+
+    /// Logs those summaries now.
+    pub(crate) fn flush(&self) {
+        self.publish_from(clock::wall(), RateLimit::take_all);
     }
 
     /// Whether the log or a subscriber wants this level. Check it before building an event on a hot path.
@@ -121,6 +136,8 @@ impl EventSink {
 
     /// Sets the membership to which later events belong: the overlay, and this node's id in it.
     pub(crate) fn set_membership(&self, membership: Option<(OverlayId, NodeId)>) {
+        // A summary must not show the keys of one overlay to the next.
+        self.flush();
         let number = membership.map(|membership| crc32fast::hash(&codec::encode(&membership)));
         lock(&self.inner).backlog.set_membership(number);
     }
@@ -153,47 +170,6 @@ impl EventSink {
             while events.try_next().is_some() {}
         }
     }
-}
-
-impl SinkState {
-    /// Drops warnings beyond [`WARNINGS_PER_SECOND`], and refusals that repeat within
-    /// [`REFUSAL_INTERVAL_MS`].
-    fn apply_rate_limit(&mut self, at: WallTime, event: LogLine) -> Option<LogLine> {
-        let kind = event.kind();
-        let is_limited =
-            kind.has(EventRule::Limited) || event.level() == Level::Warn && !kind.has(EventRule::Unlimited);
-        if !is_limited {
-            return Some(event);
-        }
-        let refusal = refusal_key(event.event());
-        let is_recent = |logged: WallTime| logged <= at && at < logged.plus_ms(REFUSAL_INTERVAL_MS);
-        if refusal.as_ref().and_then(|key| self.refusals.get(key)).is_some_and(|logged| is_recent(*logged)) {
-            return None;
-        }
-        let window = self.windows.entry(event.kind()).or_default();
-        if at < window.since || at >= window.since.plus_ms(1_000) {
-            window.since = at;
-            window.count = 0;
-        }
-        window.count += 1;
-        if window.count > WARNINGS_PER_SECOND {
-            window.suppressed += event.occurrences();
-            return None;
-        }
-        if let Some(key) = refusal {
-            self.refusals.retain(|_, logged| is_recent(*logged));
-            if self.refusals.len() < REFUSALS_MAX {
-                self.refusals.insert(key, at);
-            }
-        }
-        Some(event.with_suppressed(std::mem::take(&mut window.suppressed)))
-    }
-}
-
-/// The peer and the reason of a `grant.refused`; `None` for another event, or if the peer is unknown.
-fn refusal_key(event: &LogEvent) -> Option<(String, String)> {
-    let LogEvent::GrantRefused { peer: Some(peer), why, .. } = event else { return None };
-    Some((peer.clone(), why.clone()))
 }
 
 /// Passes an event to `tracing` under the target `chinwag`, with its fields as one JSON object.
@@ -234,7 +210,7 @@ fn is_logged(level: Level) -> bool {
 #[cfg(test)]
 impl EventSink {
     pub(crate) fn in_memory() -> Self {
-        EventSink { bus: EventBus::new(1), inner: Arc::default(), file: None }
+        EventSink { bus: EventBus::new(1), inner: Arc::default(), new_deadline: Arc::default(), file: None }
     }
 
     /// The backlog from `level` up.
@@ -247,7 +223,8 @@ impl EventSink {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::events::backlog;
+    use crate::events::rate_limit::{REFUSAL_INTERVAL_MS, WARNINGS_PER_SECOND};
+    use crate::events::{LogEvent, backlog};
     use chinwag_api::event::LoggedOp;
     use chinwag_base::limits::{BACKLOG_BYTES_MAX, BACKLOG_WARNING_BYTES_MAX};
 
@@ -282,17 +259,48 @@ mod tests {
         events.into_iter().map(|event| event.event).collect()
     }
 
-    #[test]
-    fn warnings_above_the_rate_limit_are_counted_but_not_logged() {
+    /// Emits a hundred warnings about the files 0 to 7.
+    fn flood(sink: &EventSink, at: WallTime) {
+        for name in (0..100).map(|n| n.min(7).to_string()) {
+            sink.emit_at(at, LogEvent::FileConflict { name, shown: "ada".into(), also: Default::default() });
+        }
+    }
+
+    #[tokio::test]
+    async fn warnings_above_the_rate_limit_are_summarized_without_a_further_event() {
         let sink = EventSink::in_memory();
-        let warn = || LogEvent::GrantRefused { peer: None, why: "expired".into(), address: None };
-        (0..100).for_each(|_| sink.emit_at(EVENT_TIME, warn()));
-        (0..20).flat_map(|_| outage("bob")).for_each(|event| sink.emit_at(EVENT_TIME, event));
-        sink.emit_at(EVENT_TIME.plus_ms(1_000), warn());
-        let events = sink.backlog(Level::Warn);
-        assert_eq!(events.len() as u64, WARNINGS_PER_SECOND + 20 + 1);
-        assert_eq!(events.last().unwrap().fields["suppressed"], 95);
-        assert_eq!(sink.counts()[&EventKind::GrantRefused], 101);
+        tokio::spawn(sink.clone().log_summaries());
+        tokio::task::yield_now().await;
+        flood(&sink, WallTime::from_unix_ms(clock::wall().unix_ms() - 900));
+        let (logged, mut later) = sink.subscribe(Level::Warn, Some(EVENT_TIME));
+        assert_eq!(logged.len() as u64, WARNINGS_PER_SECOND);
+        let summary: NodeEvent = serde_json::from_str(later.next().await.unwrap().unwrap().json()).unwrap();
+        assert_eq!(
+            json!(summary.fields),
+            json!({"name": "5", "shown": "ada", "more": ["6", "7"], "suppressed": 94})
+        );
+        assert_eq!(sink.counts()[&EventKind::FileConflict], 100);
+    }
+
+    #[test]
+    fn a_summary_precedes_the_end_of_its_warning() {
+        let sink = EventSink::in_memory();
+        flood(&sink, EVENT_TIME);
+        sink.emit_at(EVENT_TIME, LogEvent::FileResolved { name: "5".into() });
+        assert_eq!(names(sink.backlog(Level::Info))[5..], ["file.conflict", "file.resolved"]);
+    }
+
+    #[test]
+    fn no_event_that_runs_the_hook_is_limited() {
+        let sink = EventSink::in_memory();
+        let mut hook = sink.bus().member_events();
+        for name in (0..20).map(|n| format!("job{n}")) {
+            outage(&name).into_iter().for_each(|event| sink.emit_at(EVENT_TIME, event));
+            sink.emit_at(EVENT_TIME, LogEvent::MemberTagged { name: name.clone(), tags: "a=b".into() });
+            sink.emit_at(EVENT_TIME, LogEvent::MemberEvicted { name, by: "ada".into() });
+        }
+        assert_eq!(sink.backlog(Level::Info).len(), 80);
+        assert_eq!(std::iter::from_fn(|| hook.try_next()).count(), 80);
     }
 
     #[test]
@@ -385,7 +393,10 @@ mod tests {
         earlier.save();
         let sink = open_member(&dir, 2);
         let secret = || "secret".to_owned();
-        sink.emit(LogLine::from(LogEvent::RecordUnsent { key: secret() }).with_more(vec![secret()]));
+        let [mut first, second] =
+            [secret(), secret()].map(|key| LogLine::from(LogEvent::RecordUnsent { key }));
+        first.absorb(second);
+        sink.emit(first);
         sink.emit(LogLine::at(Level::Debug, LogEvent::LogTruncated { lost: secret() }));
         sink.emit(LogEvent::ConfigReloaded { log: secret() });
         sink.emit(LogEvent::RecordDamaged { key: "shown".into(), why: secret() });

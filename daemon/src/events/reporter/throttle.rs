@@ -7,8 +7,9 @@
 //! That continues until the rate is low again.
 
 use super::{LogEvent, LogLine};
+use crate::events::log_line::Subjects;
 use crate::events::names::Names;
-use chinwag_base::limits::{LOG_LINES_PER_SECOND_MAX, LOG_NAMES_MAX};
+use chinwag_base::limits::LOG_LINES_PER_SECOND_MAX;
 use chinwag_base::{Moment, NodeId};
 use std::collections::{BTreeSet, VecDeque};
 use std::time::Duration;
@@ -52,7 +53,7 @@ struct DeferredLines {
     writes: Writes,
     /// The first deferred line of each event name, other than writes and convergence,
     /// with the subjects of the rest.
-    others: Vec<(LogLine, Subjects)>,
+    others: Vec<LogLine>,
     convergence: Option<LogLine>,
 }
 
@@ -67,18 +68,6 @@ struct Writes {
     first: Option<LogLine>,
     /// The number of other deferred lines that precede the first write.
     position: usize,
-}
-
-/// Distinct names of keys, files or members. After [`LOG_NAMES_MAX`] names, `…` stands for the rest.
-#[derive(Debug, Default)]
-struct Subjects(Vec<String>);
-
-impl Subjects {
-    fn add(&mut self, name: &str) {
-        if self.0.len() <= LOG_NAMES_MAX && self.0.iter().all(|known| known != name) {
-            self.0.push(if self.0.len() < LOG_NAMES_MAX { name } else { "…" }.to_owned());
-        }
-    }
 }
 
 impl Throttle {
@@ -114,18 +103,10 @@ impl Throttle {
         let Some(deferred) = self.defer(now, priority) else { return Some(line) };
         if priority == Priority::Convergence {
             deferred.convergence = Some(line);
-        } else if let Some(at) = deferred.others.iter().position(|(first, _)| first.kind() == line.kind()) {
-            let (mut first, mut more) = deferred.others.remove(at);
-            if let LogEvent::ServiceChanged { status, .. } = first.event_mut()
-                && let LogEvent::ServiceChanged { status: next, .. } = line.event()
-                && status != next
-            {
-                *status = "various";
-            }
-            line.subject().inspect(|name| more.add(name));
-            deferred.others.insert(at, (first.with_suppressed(line.occurrences()), more));
+        } else if let Some(first) = deferred.others.iter_mut().find(|first| first.kind() == line.kind()) {
+            first.absorb(line);
         } else {
-            deferred.others.push((line, Subjects::default()));
+            deferred.others.push(line);
         }
         None
     }
@@ -204,11 +185,8 @@ impl DeferredLines {
         }
         let position = self.writes.position;
         let writes = std::mem::take(&mut self.writes).into_line(names);
-        let mut lines = Vec::new();
         let others = self.others.len().min(capacity - usize::from(writes.is_some()));
-        for (first, Subjects(more)) in self.others.drain(..others) {
-            lines.push(first.with_more(more));
-        }
+        let mut lines = Vec::from_iter(self.others.drain(..others));
         if let Some(writes) = writes {
             lines.insert(position.min(others), writes);
         }
@@ -224,8 +202,17 @@ impl Writes {
         if self.local + self.received + self.transferred <= 1 {
             return self.first;
         }
-        let Writes { local, received, transferred, authors, keys: Subjects(keys), .. } = self;
-        Some(LogEvent::Writes { local, received, transferred, from: names.labels(&authors), keys }.into())
+        let Writes { local, received, transferred, authors, keys, .. } = self;
+        Some(
+            LogEvent::Writes {
+                local,
+                received,
+                transferred,
+                from: names.labels(&authors),
+                keys: keys.into_list(),
+            }
+            .into(),
+        )
     }
 }
 
@@ -234,6 +221,7 @@ mod tests {
     use super::*;
     use chinwag_api::event::{EventKind, LoggedOp};
     use chinwag_base::WallTime;
+    use chinwag_base::limits::LOG_NAMES_MAX;
     use proptest::prelude::*;
 
     fn write(key: &str) -> LogLine {
