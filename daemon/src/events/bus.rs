@@ -12,7 +12,9 @@ use bytes::Bytes;
 use chinwag_api::event::{CHANGE, EVENT, EventKind, EventRule, Level, Position};
 use chinwag_api::schema::{Schema, to_json};
 use chinwag_api::{Change, Failure, Kind, NodeEvent, from_json};
-use chinwag_base::limits::{EVENTS_KEPT_BYTES_MAX, EVENTS_KEPT_MAX, WATCH_KEPT_BYTES_MAX, WATCH_KEPT_MAX};
+use chinwag_base::limits::{
+    EVENTS_KEPT_BYTES_MAX, EVENTS_KEPT_MAX, HOOK_QUEUE_MAX, WATCH_KEPT_BYTES_MAX, WATCH_KEPT_MAX,
+};
 use chinwag_os::lock;
 use std::collections::VecDeque;
 use std::sync::{Arc, Mutex};
@@ -245,7 +247,7 @@ impl EventBus {
             run_id,
             changes: Ring::new(WATCH_KEPT_MAX, WATCH_KEPT_BYTES_MAX),
             events: Level::ALL.map(|_| Ring::new(EVENTS_KEPT_MAX, EVENTS_KEPT_BYTES_MAX)),
-            member_events: Ring::new(EVENTS_KEPT_MAX, EVENTS_KEPT_BYTES_MAX),
+            member_events: Ring::new(HOOK_QUEUE_MAX, EVENTS_KEPT_BYTES_MAX),
         }
     }
 

@@ -2,21 +2,20 @@
 //!
 //! The command gets the event in its environment (`CHINWAG_EVENT`, `CHINWAG_MEMBER`) and as JSON on standard
 //! input. `CHINWAG_NAME` is set, so that `chinwag` in the command selects this daemon. Commands run one at a
-//! time, in the order of the events. The daemon never waits for a command: events beyond a bounded queue are
-//! dropped and logged.
+//! time, in the order of the events. The daemon never waits for a command: the events wait in the
+//! subscription, which has room for an outage of all members.
 
-use crate::events::bus::{EncodedEvent, Missed, Subscription};
+use crate::events::bus::{Missed, Subscription};
 use crate::events::{EventSink, LogEvent, LogLine};
 use chinwag_api::NodeEvent;
 use chinwag_api::event::{EventRule, FieldRole, Level};
 use chinwag_api::schema::to_json;
-use chinwag_base::limits::{HOOK_QUEUE_MAX, HOOK_SPACING_MS, HOOK_TIMEOUT_MS};
+use chinwag_base::limits::{HOOK_SPACING_MS, HOOK_TIMEOUT_MS};
 use chinwag_os::process::{self, DETACHED_ENV, ProcessGroup};
 use std::process::Stdio;
 use std::time::Duration;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::process::{Child, Command};
-use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep_until, timeout};
 
 /// Environment variables that a command doesn't inherit: secrets, the service manager's socket, and settings
@@ -36,48 +35,28 @@ const STDERR_BYTES_MAX: u64 = 512;
 const STDERR_TIMEOUT: Duration = Duration::from_millis(100);
 
 /// Runs `command` for each membership event, until the subscription ends.
-pub(crate) async fn run(command: String, name: String, subscription: Subscription, events: EventSink) {
-    let (queue, queued) = mpsc::channel(HOOK_QUEUE_MAX);
-    tokio::join!(enqueue(subscription, queue, &events), run_queued(command, name, queued, &events));
-}
-
-/// Moves the membership events to `queue`, and logs those that don't fit.
-async fn enqueue(mut subscription: Subscription, queue: mpsc::Sender<EncodedEvent>, events: &EventSink) {
+pub(crate) async fn run(command: String, name: String, mut subscription: Subscription, events: EventSink) {
     while let Some(event) = subscription.next().await {
-        let dropped = match event {
-            Ok(event) if runs_command(&event) => u64::from(queue.try_send(event).is_err()),
-            Ok(_) => 0,
-            Err(Missed(missed)) => missed,
+        let event = match event {
+            Ok(event) => serde_json::from_str(event.json()).ok(),
+            Err(Missed(missed)) => {
+                events.emit(LogLine::from(LogEvent::HookDropped).with_suppressed(missed - 1));
+                continue;
+            }
         };
-        if dropped > 0 {
-            events.emit(LogLine::from(LogEvent::HookDropped).with_suppressed(dropped - 1));
-        }
-    }
-}
-
-/// The command also runs for the suspicions of an unstable link, which the default log leaves out.
-fn runs_command(event: &EncodedEvent) -> bool {
-    serde_json::from_str::<NodeEvent>(event.json()).is_ok_and(|event| {
-        event.has(EventRule::RunsHook)
-            && (event.level >= Level::Info || event.get(FieldRole::Routine).is_some())
-    })
-}
-
-async fn run_queued(
-    command: String,
-    name: String,
-    mut queued: mpsc::Receiver<EncodedEvent>,
-    events: &EventSink,
-) {
-    while let Some(event) = queued.recv().await {
+        let Some(event) = event.filter(runs_command) else { continue };
         let next = Instant::now() + Duration::from_millis(HOOK_SPACING_MS);
-        let Ok(event) = serde_json::from_str(event.json()) else { continue };
         let result = run_once(&command, &name, &event, Duration::from_millis(HOOK_TIMEOUT_MS)).await;
         if let Err(why) = result {
             events.emit(LogEvent::HookFailed { of: event.event, why });
         }
         sleep_until(next).await;
     }
+}
+
+/// The command also runs for the suspicions of an unstable link, which the default log leaves out.
+fn runs_command(event: &NodeEvent) -> bool {
+    event.has(EventRule::RunsHook) && (event.level >= Level::Info || event.get(FieldRole::Routine).is_some())
 }
 
 /// Runs the command for one event.
@@ -157,7 +136,8 @@ async fn communicate(child: &mut Child, event: &str) -> Result<(), String> {
 #[cfg(target_os = "linux")]
 mod tests {
     use super::*;
-    use crate::events::bus::EventBus;
+    use crate::events::bus::{EncodedEvent, EventBus};
+    use chinwag_base::limits::HOOK_QUEUE_MAX;
     use serde_json::Map;
     use tokio::time::sleep;
 
@@ -269,44 +249,14 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_full_hook_queue_keeps_the_oldest_events_and_counts_the_dropped_events() {
-        let bus = EventBus::new(1);
+    async fn only_events_beyond_the_queue_are_dropped_and_they_are_counted() {
         let sink = EventSink::in_memory();
-        let subscription = bus.events(Level::Info);
-        let events = ["a", "b", "c"].map(|name| EncodedEvent::from_event(&event("member.alive", name)));
-        events.iter().for_each(|event| bus.publish(Level::Info, event));
-        drop(bus);
-        let (queue, mut queued) = mpsc::channel(2);
-        enqueue(subscription, queue, &sink).await;
-        assert_eq!(std::iter::from_fn(|| queued.try_recv().ok()).collect::<Vec<_>>(), events[..2]);
-        assert_eq!(sink.counts()[&LogEvent::HookDropped.kind()], 1);
-    }
-
-    #[tokio::test]
-    #[ignore = "slow"]
-    async fn events_beyond_the_hook_queue_limit_are_dropped() {
-        let dir = tempfile::tempdir().unwrap();
-        let gate = dir.path().join("gate");
-        let file = dir.path().join("output");
-        let bus = EventBus::new(1);
-        let events = bus.events(Level::Info);
-        let command = format!(
-            "while [ ! -e {} ]; do sleep 0.01; done; echo $CHINWAG_MEMBER >> {}",
-            gate.display(),
-            file.display()
-        );
-        let hook = tokio::spawn(run(command, "alpha".into(), events, EventSink::in_memory()));
-        for n in 0..HOOK_QUEUE_MAX * 2 {
-            bus.publish(Level::Info, &EncodedEvent::from_event(&event("member.alive", &format!("m{n}"))));
-        }
-        drop(bus);
-        // All events have arrived before the first command ends.
-        sleep(Duration::from_millis(300)).await;
-        std::fs::write(gate, "").unwrap();
-        timeout(Duration::from_secs(60), hook).await.expect("it ends with its events").unwrap();
-        let output = std::fs::read_to_string(file).unwrap();
-        let count = output.lines().count();
-        assert!((HOOK_QUEUE_MAX..=HOOK_QUEUE_MAX + 1).contains(&count), "{count}");
-        assert!(output.starts_with("m0\nm1\n"), "{output}");
+        let subscription = sink.bus().member_events();
+        let event = EncodedEvent::from_event(&event("member.alive", "bob"));
+        (0..HOOK_QUEUE_MAX + 3).for_each(|_| sink.bus().publish(Level::Info, &event));
+        let mut warnings = sink.bus().events(Level::Warn);
+        tokio::spawn(run("true".into(), "alpha".into(), subscription, sink));
+        let warning = warnings.next().await.unwrap().unwrap();
+        assert!(warning.json().ends_with(r#""hook.dropped","fields":{"suppressed":2}}"#), "{warning:?}");
     }
 }
