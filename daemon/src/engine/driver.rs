@@ -580,9 +580,6 @@ impl Driver {
                 self.exit.outdated = self.exit.outdated.max(Some(*generation));
             }
             Event::Membership(Membership::Conflict { .. }) => self.exit.is_superseded = true,
-            Event::Membership(Membership::Alive { id, name, .. } | Membership::Stopped { id, name }) => {
-                self.reporter.learn_name(*id, name);
-            }
             _ => {}
         }
         let wall = clock::wall();

@@ -23,7 +23,7 @@ use changes::ChangeFeed;
 use chinwag_api::Writes;
 use chinwag_api::event::{EventKind, Level};
 use chinwag_base::limits::LOG_LINES_PER_SECOND_MAX;
-use chinwag_base::{Moment, Name, NodeId, ReservedPrefix, WallTime};
+use chinwag_base::{Digest, Moment, Name, NodeId, ReservedPrefix, WallTime};
 use chinwag_gossip::{Event as Gossip, Gossip as Replication};
 use chinwag_membership::Event as Membership;
 use chinwag_node::{Event, Node};
@@ -40,6 +40,8 @@ use writes::{WriteLog, attribution, service_line};
 #[derive(Debug)]
 pub(crate) struct Reporter {
     names: Names,
+    /// The digest of the member list from which `names` was last read.
+    names_digest: Option<Digest>,
     events: EventSink,
     latest: LatestWrites,
     changes: ChangeFeed,
@@ -62,6 +64,7 @@ impl Reporter {
         let writes = WriteLog::new(events.clone());
         Reporter {
             names,
+            names_digest: None,
             events,
             latest: LatestWrites::default(),
             changes: ChangeFeed::default(),
@@ -97,12 +100,9 @@ impl Reporter {
         &self.join_time
     }
 
-    pub(crate) fn learn_name(&mut self, id: NodeId, name: &Name) {
-        self.names.insert(id, name);
-    }
-
     /// Records the names of all members and former members.
     pub(crate) fn learn_names(&mut self, membership: &chinwag_membership::Membership) {
+        self.names_digest = Some(membership.digest());
         for record in membership.records() {
             self.names.insert(record.id(), &record.statement().name);
         }
@@ -129,6 +129,12 @@ impl Reporter {
 
     /// Logs and publishes an event of the node.
     pub(crate) fn on_event(&mut self, now: Moment, at: WallTime, event: &Event, node: &Node) {
+        // Any line may name a member that the same input has added or renamed. Writes skip the check, because
+        // they are frequent, and a new member has had an event before them.
+        let is_write = matches!(event, Event::Gossip(Gossip::Applied { .. }));
+        if !is_write && self.names_digest != Some(node.membership().digest()) {
+            self.learn_names(node.membership());
+        }
         self.warnings.on_event(at, event);
         let replica = node.gossip().replica();
         match event {
@@ -187,9 +193,7 @@ impl Reporter {
             Event::Membership(Membership::Denied { peer, .. })
                 if has_left(node, peer) || has_left(node, &node.membership().me()) => {}
             Event::Membership(membership) => {
-                // The line is built from the known names, so a new member is recorded first.
-                if let Membership::Alive { id, name, .. } = membership {
-                    self.learn_name(*id, name);
+                if let Membership::Alive { id, .. } = membership {
                     let seen = self.last_seen.unix_ms(id).unwrap_or(u64::MAX);
                     self.absences.lengthen(now, id, Duration::from_millis(at.unix_ms().saturating_sub(seen)));
                 }

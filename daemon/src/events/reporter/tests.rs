@@ -501,3 +501,16 @@ fn no_warning_ends_while_keys_or_members_may_be_missing() {
         assert!(!ends_conflict(&Node::new(config, me, recovered, 0, now)));
     }
 }
+
+#[test]
+fn a_member_that_was_never_seen_online_is_logged_by_its_name() {
+    let mut world = World::new();
+    let since = world.wall();
+    // Like that of a newcomer, this reporter has had no event about cleo.
+    world.reporters[1] =
+        Reporter::new(world.hosts.id(1), NAMES[1].parse().unwrap(), EventSink::in_memory(), false);
+    world.is_cut = true;
+    world.run(20 * SECOND);
+    world.assert_logs(1, since, &["member.down name=cleo"]);
+    assert!(!world.lines(1, since).concat().contains("12D3"));
+}
