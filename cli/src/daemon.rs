@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 pub(crate) use chinwag_daemon::config::{self, SettingFlags, parse_invite};
 pub(crate) use chinwag_daemon::data_dir::{HttpTokens, TokenScope, check_utf8, default_dir, overlay_of};
 pub(crate) use chinwag_daemon::doctor::check_data_dir;
-pub(crate) use chinwag_daemon::log::{Style, line, line_parts, stored_events};
+pub(crate) use chinwag_daemon::log::{Style, line, line_parts, shorten_list, stored_events};
 pub(crate) use chinwag_daemon::{
     Background, DaemonArgs, check_released, failure_in_log, last_failure, log_file, program, run,
 };

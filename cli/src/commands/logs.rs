@@ -5,6 +5,7 @@ use super::watch::{is_away, wait_for_restart};
 use crate::context::Context;
 use crate::duration;
 use crate::exit::Abort;
+use crate::render::log::LogFormat;
 use crate::render::output::{Output, Tone};
 use serde_json::Value;
 
@@ -159,7 +160,7 @@ impl LogsArgs {
             past.extend(self.is_shown(&event).then_some(event));
         }
         let skipped = seen.as_ref().map_or(self.skipped(past.len()), |last| count_seen(&past, last.as_ref()));
-        past[skipped..].iter().try_for_each(|event| print_event(context, event))?;
+        past[skipped..].iter().try_for_each(|event| self.print_event(context, event))?;
         let last = seen.insert(past.pop());
         if !self.follow {
             if last.is_none() {
@@ -169,7 +170,9 @@ impl LogsArgs {
         }
         loop {
             match events.next().await? {
-                EventItem::Event(event) if self.is_shown(&event) => print_event(context, last.insert(event))?,
+                EventItem::Event(event) if self.is_shown(&event) => {
+                    self.print_event(context, last.insert(event))?
+                }
                 EventItem::Reset(reset) => {
                     if !context.out.json(&reset)? {
                         let text = context.out.paint_message(Tone::Warning, &printable(&reset.message));
@@ -181,6 +184,19 @@ impl LogsArgs {
         }
     }
 
+    fn print_event(&self, context: &mut Context, event: &NodeEvent) -> Result<(), Abort> {
+        let out = &mut context.out;
+        if !out.json(event)? {
+            out.line(&self.format(out).event("", event))?;
+        }
+        Ok(())
+    }
+
+    /// With `--key`, a shortened list could lack the very key that was asked for.
+    fn format(&self, out: &Output) -> LogFormat {
+        out.log_format().with_all_keys(self.key.is_some())
+    }
+
     /// Prints the events that a stopped daemon has stored in its data directory.
     fn print_stored_log(&self, context: &mut Context, data: &Path, since: u64) -> Result<(), Abort> {
         let not_running = || Failure::new(Kind::Unreachable, format!("no daemon runs on {}", data.display()));
@@ -189,7 +205,7 @@ impl LogsArgs {
             .map_err(|error| not_running().because(format!("its log can't be read: {error}")).hint(&up))?;
         let wanted: Vec<&NodeEvent> =
             events.iter().filter(|event| self.is_shown(event) && event.at_unix_ms >= since).collect();
-        wanted[self.skipped(wanted.len())..].iter().try_for_each(|event| print_event(context, event))?;
+        wanted[self.skipped(wanted.len())..].iter().try_for_each(|event| self.print_event(context, event))?;
         if self.follow || self.level < Level::Info {
             return Err(not_running().because("only past events from info up are kept").hint(&up).into());
         }
@@ -203,14 +219,6 @@ fn count_seen(past: &[NodeEvent], last: Option<&NodeEvent>) -> usize {
     let by_time =
         || past.iter().rposition(|event| last.is_some_and(|last| event.at_unix_ms <= last.at_unix_ms));
     past.iter().rposition(|event| Some(event) == last).or_else(by_time).map_or(0, |at| at + 1)
-}
-
-fn print_event(context: &mut Context, event: &NodeEvent) -> Result<(), Abort> {
-    let out = &mut context.out;
-    if !out.json(event)? {
-        out.line(&out.log_format().event("", event))?;
-    }
-    Ok(())
 }
 
 /// Tells a person that an empty output is the answer.

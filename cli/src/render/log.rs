@@ -1,7 +1,7 @@
 //! The lines of a log, for `logs` and `lab`.
 
 use super::fold::Folded;
-use crate::daemon::{Style, line_parts};
+use crate::daemon::{Style, line_parts, shorten_list};
 use chinwag_api::NodeEvent;
 use chinwag_api::event::{EventRule, FieldRole, Level};
 use chinwag_base::key::printable;
@@ -15,16 +15,24 @@ pub(crate) struct LogFormat {
     style: Style,
     /// The terminal's width; `None` for a file or pipe.
     columns: Option<usize>,
+    /// Whether a summary lists all its keys, even if they fill several rows.
+    has_all_keys: bool,
 }
 
 impl LogFormat {
     pub(crate) fn new(local_time: bool, color: bool, columns: Option<usize>) -> Self {
-        LogFormat { style: Style { local_time, color, compact: false }, columns }
+        LogFormat { style: Style { local_time, color, compact: false }, columns, has_all_keys: false }
+    }
+
+    pub(crate) fn with_all_keys(self, has_all_keys: bool) -> Self {
+        LogFormat { has_all_keys, ..self }
     }
 
     /// The line of one event, after `prefix`.
     pub(crate) fn event(self, prefix: &str, event: &NodeEvent) -> String {
-        let mut parts = line_parts(event, self.style);
+        let mut event = event.clone();
+        self.fit_keys(&mut event, self.style, width(prefix));
+        let mut parts = line_parts(&event, self.style);
         parts[0].insert_str(0, prefix);
         self.join(&parts)
     }
@@ -33,9 +41,8 @@ impl LogFormat {
     pub(crate) fn folded(self, line: &Folded, members: &[&str]) -> String {
         let mut event = line.summary();
         let reporters = reporters(line, &event, members);
-        let parts = |event: &NodeEvent| {
-            [line_parts(event, Style { compact: true, ..self.style }), vec![reporters.clone()]].concat()
-        };
+        let style = Style { compact: true, ..self.style };
+        let parts = |event: &NodeEvent| [line_parts(event, style), vec![reporters.clone()]].concat();
         let fits = |event: &NodeEvent| {
             let text = line_parts(event, Style { compact: true, ..Style::default() }).join(" ");
             width(text.trim_start_matches(|c| c != ' ')) + 1 + width(&reporters)
@@ -48,7 +55,17 @@ impl LogFormat {
             }
             event.remove(detail);
         }
+        self.fit_keys(&mut event, style, 1 + width(&reporters));
         self.join(&parts(&event))
+    }
+
+    /// Keeps as many keys of a summary as fit a row of the terminal, of which other text has `taken` columns.
+    fn fit_keys(self, event: &mut NodeEvent, style: Style, taken: usize) {
+        if let Some(columns) = self.columns
+            && !self.has_all_keys
+        {
+            shorten_list(event, style, columns.saturating_sub(taken));
+        }
     }
 
     /// Joins the parts of a line, and breaks it between them.

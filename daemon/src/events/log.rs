@@ -7,7 +7,7 @@
 
 mod line;
 
-pub use line::{Style, line, line_parts};
+pub use line::{Style, line, line_parts, shorten_list};
 
 use crate::config::{LogFormat, log_filter};
 use crate::events::backlog;
@@ -22,6 +22,7 @@ use std::fs::{self, File};
 use std::io::{self, IsTerminal as _, Write};
 use std::path::{Path, PathBuf};
 use std::sync::OnceLock;
+use terminal_size::{Width, terminal_size_of};
 use tracing::field::{Field, Visit};
 use tracing::{Event, Subscriber};
 use tracing_appender::non_blocking::{NonBlockingBuilder, WorkerGuard};
@@ -176,7 +177,7 @@ where
     fn format_event(&self, _: &FmtContext<'_, S, N>, mut out: Writer<'_>, event: &Event<'_>) -> fmt::Result {
         let mut parts = FieldVisitor::default();
         event.record(&mut parts);
-        let event = NodeEvent {
+        let mut event = NodeEvent {
             at_unix_ms: parts.at_unix_ms.unwrap_or_else(|| clock::wall().unix_ms()),
             level: match *event.metadata().level() {
                 tracing::Level::TRACE => Level::Trace,
@@ -190,7 +191,12 @@ where
         };
         match self {
             Formatter::Json => writeln!(out, "{}", json!(event)),
-            Formatter::Text(style) => writeln!(out, "{}", line(&event, *style)),
+            Formatter::Text(style) => {
+                if let Some((Width(columns), _)) = terminal_size_of(io::stderr()) {
+                    shorten_list(&mut event, *style, columns.into());
+                }
+                writeln!(out, "{}", line(&event, *style))
+            }
         }
     }
 }

@@ -248,7 +248,7 @@ impl<'a> MergedLog<'a> {
         } else if self.args.unfold || !self.selected.is_empty() {
             let width = self.logs.iter().map(|log| log.name().chars().count()).max().unwrap_or(0);
             let name = out.paint(Tone::Source(at), &format!("{:<width$}  ", printable(log.name())));
-            out.log_format().event(&name, &event)
+            self.args.format(out).event(&name, &event)
         } else {
             let ended = self.burst.push(at, log.name(), event);
             return self.print_folded(out, &ended);
@@ -263,7 +263,8 @@ impl<'a> MergedLog<'a> {
 
     fn print_folded(&mut self, out: &mut Output, lines: &[Folded]) -> io::Result<()> {
         lines.iter().try_for_each(|line| {
-            let line = out.log_format().folded(line, &Vec::from_iter(self.logs.iter().map(MemberLog::name)));
+            let line =
+                self.args.format(out).folded(line, &Vec::from_iter(self.logs.iter().map(MemberLog::name)));
             self.print_line(out, line)
         })
     }

@@ -166,3 +166,18 @@ fn a_line_does_not_give_the_absence_of_one_member_to_another() {
         ["member.alive bob,cleo  seen by ada"]
     );
 }
+
+#[test]
+fn a_terminal_gets_as_many_keys_as_fit_a_row() {
+    let keys = Vec::from_iter((10..40).map(|n| format!("config/{n}")));
+    let writes = event(0, "writes", json!({"local": 30, "keys": keys}));
+    let lines = fold(&[(0, writes.clone())]);
+    let terminal = LogFormat::new(false, false, Some(90));
+    for text in [terminal.event("ada  ", &writes), terminal.folded(&lines[0], &MEMBERS)] {
+        assert!(text.contains("keys=config/10,config/11,…") && !text.contains('\n'), "{text}");
+    }
+    for format in [terminal.with_all_keys(true), LogFormat::new(false, false, None)] {
+        assert!(format.event("", &writes).ends_with(&keys.join(",")));
+    }
+    assert!(LogFormat::new(false, false, Some(1)).event("", &writes).ends_with("keys=config/10,…"));
+}

@@ -11,11 +11,13 @@
 //! | `"id":"12D3KooW…"` | left out, because the name is there |
 //! | `"after_ms":73060,"took_ms":60` | `took=60ms`, because the rest was an absence |
 
-use chinwag_api::event::{EventKind, Level};
+use chinwag_api::event::{EventKind, Field, FieldRole, Level};
 use chinwag_api::{NodeEvent, human};
 use chinwag_base::key::printable;
+use chinwag_base::limits::LOG_NAMES_MAX;
 use jiff::{Timestamp, Zoned};
 use serde_json::Value;
+use unicode_width::UnicodeWidthStr as _;
 
 /// The width to which event names are padded, so that the fields of frequent events line up.
 const NAME_WIDTH: usize = 15;
@@ -35,6 +37,21 @@ pub struct Style {
 /// Formats an event as one line, without a line break. Control characters are escaped.
 pub fn line(event: &NodeEvent, style: Style) -> String {
     line_parts(event, style).join(" ").trim_end().to_owned()
+}
+
+/// Shortens the list of keys or names in a summary, until the event's line has at most `columns`. The list
+/// keeps its first item, and then ends in `…`.
+pub fn shorten_list(event: &mut NodeEvent, style: Style, columns: usize) {
+    for field in event.field(FieldRole::Keys).into_iter().chain([&Field::MORE]) {
+        let Some(items) = event.fields.get(field.name()).and_then(Value::as_array).cloned() else { continue };
+        // A daemon lists no more than this, but the event may come from a hostile member.
+        for kept in (1..items.len().min(LOG_NAMES_MAX)).rev() {
+            if line(event, Style { color: false, ..style }).width() <= columns {
+                break;
+            }
+            event.set(field, [&items[..kept], &["…".into()]].concat());
+        }
+    }
 }
 
 /// The parts between which a [`line()`] may break: its head, and each field. A field without a name is its
