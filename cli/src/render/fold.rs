@@ -189,6 +189,10 @@ impl Folded {
         &self.reporters
     }
 
+    pub(crate) fn has_several_events(&self) -> bool {
+        self.reporters.len() > 1 || self.subjects.len() > 1
+    }
+
     /// One event for the line. It has the subjects in a field without a name, the fields that are equal in
     /// all events, and the longest of each duration unless the subjects differ in it.
     pub(crate) fn summary(&self) -> NodeEvent {
@@ -198,6 +202,9 @@ impl Folded {
         summary.at_unix_ms = first.at_unix_ms;
         summary.fields.retain(|field, value| {
             let mut values = events().filter_map(|event| event.fields.get(field));
+            if values.clone().count() < events().count() {
+                return false;
+            }
             if field.ends_with("_ms") {
                 let longest = values.clone().filter_map(Value::as_f64).fold(0.0, f64::max);
                 *value = longest.into();

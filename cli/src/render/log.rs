@@ -21,7 +21,7 @@ pub(crate) struct LogFormat {
 
 impl LogFormat {
     pub(crate) fn new(local_time: bool, color: bool, columns: Option<usize>) -> Self {
-        LogFormat { style: Style { local_time, color, compact: false }, columns, has_all_keys: false }
+        LogFormat { style: Style { local_time, color, ..Style::default() }, columns, has_all_keys: false }
     }
 
     pub(crate) fn with_all_keys(self, has_all_keys: bool) -> Self {
@@ -41,7 +41,7 @@ impl LogFormat {
     pub(crate) fn folded(self, line: &Folded, members: &[&str]) -> String {
         let mut event = line.summary();
         let reporters = reporters(line, &event, members);
-        let style = Style { compact: true, ..self.style };
+        let style = Style { compact: true, upper_bounds: line.has_several_events(), ..self.style };
         let parts = |event: &NodeEvent| [line_parts(event, style), vec![reporters.clone()]].concat();
         let fits = |event: &NodeEvent| {
             let text = line_parts(event, Style { compact: true, ..Style::default() }).join(" ");

@@ -163,7 +163,7 @@ impl Formatter {
             LogFormat::Text => Formatter::Text(Style {
                 local_time: is_terminal,
                 color: is_terminal && wants_color,
-                compact: false,
+                ..Style::default()
             }),
         }
     }

@@ -43,8 +43,8 @@ fn both_sides_of_a_cut_have_one_line() {
     assert_eq!(
         texts(&reports),
         [
-            "member.down  dan,eve silent=6.2s  seen by ada +2",
-            "member.down  ada,bob,cleo silent=6.4s  seen by dan,eve"
+            "member.down  dan,eve silent≤6.2s  seen by ada +2",
+            "member.down  ada,bob,cleo silent≤6.4s  seen by dan,eve"
         ]
     );
 }
@@ -180,4 +180,12 @@ fn a_terminal_gets_as_many_keys_as_fit_a_row() {
         assert!(format.event("", &writes).ends_with(&keys.join(",")));
     }
     assert!(LogFormat::new(false, false, Some(1)).event("", &writes).ends_with("keys=config/10,…"));
+}
+
+#[test]
+fn a_figure_that_only_one_member_has_is_left_out() {
+    let alive = |fields| event(0, "member.alive", fields);
+    let reports = [(0, alive(json!({"name": "eve", "away_ms": 9_000}))), (1, alive(json!({"name": "eve"})))];
+    assert_eq!(texts(&reports), ["member.alive eve  seen by ada,bob"]);
+    assert_eq!(texts(&reports[..1]), ["member.alive eve away=9s  seen by ada"]);
 }

@@ -32,6 +32,8 @@ pub struct Style {
     pub color: bool,
     /// Whether to leave out the milliseconds and some padding.
     pub compact: bool,
+    /// Whether each duration is the longest of several, and is shown as `took≤40ms`.
+    pub upper_bounds: bool,
 }
 
 /// Formats an event as one line, without a line break. Control characters are escaped.
@@ -81,6 +83,7 @@ pub fn line_parts(event: &NodeEvent, style: Style) -> Vec<String> {
     let mut parts =
         vec![format!("{} {} {}", paint(ANSI_FAINT, &at), paint(of_level, &level), paint(of_name, &name))];
     for (field, value) in &event.fields {
+        let sign = if style.upper_bounds && field.ends_with("_ms") { '≤' } else { '=' };
         let (field, value) = match (field.as_str(), field.strip_suffix("_ms").zip(value.as_f64())) {
             ("id", _) => continue,
             ("after_ms", _) if event.fields.contains_key("took_ms") => continue,
@@ -95,7 +98,7 @@ pub fn line_parts(event: &NodeEvent, style: Style) -> Vec<String> {
         let label = if field.is_empty() {
             String::new()
         } else {
-            paint(ANSI_FAINT, &format!("{}=", printable(field)))
+            paint(ANSI_FAINT, &format!("{}{sign}", printable(field)))
         };
         parts.push(label + &value);
     }
@@ -208,7 +211,7 @@ mod tests {
         assert_eq!(format_time(AT_MS, Some(&now(AT_MS as i64 + 86_400_000))), "14 Nov 23:13:21.234");
         assert!(format_time(u64::MAX, None).starts_with("9999-12-"));
         let colored =
-            line(&event("converged", json!({})), Style { local_time: true, color: true, compact: false });
+            line(&event("converged", json!({})), Style { local_time: true, color: true, ..Style::default() });
         assert!(colored.contains("\x1b[1;32mconverged"), "{colored}");
     }
 }
