@@ -42,7 +42,7 @@ pub enum EventRule {
     Ends(EventKind),
     /// It reports the arrival of what its author has logged as this event, so a folded log joins the two.
     ReceiptOf(EventKind),
-    /// Unless it names an author, the member that logs it is the author.
+    /// Unless it has an author or a detour, the member that logs it is the author.
     LoggedByAuthor,
     /// It is about the overlay, and not about the member that logs it.
     CommonFact,
@@ -75,6 +75,8 @@ pub enum FieldRole {
     Op,
     /// The time from a write to its arrival.
     Delay,
+    /// How another member's write has arrived, if not directly when it was made.
+    Detour,
     /// The digest of the state.
     State,
     /// The event is at `debug` only because it repeats, so a hook still runs for it.

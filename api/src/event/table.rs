@@ -180,6 +180,7 @@ events! {
     };
     /// A write `from` another member is visible here; `delay` is by the two machines' clocks. With
     /// `overwritten`, a later write had arrived first, so reads never show this one.
+    /// With `by=anti-entropy`, this daemon had missed the write, and has fetched it.
     WriteReceived = "write.received", Info, Shared [ReceiptOf(WriteLocal)] {
         shared key: String [Subject, Keys],
         shared field: Vec<String> [KeyPath, IfSet],
@@ -187,6 +188,7 @@ events! {
         shared from: Option<String> [Author],
         shared delay_ms: Option<u64> [Delay, Detail(1)],
         shared overwritten: bool [IfSet],
+        shared by: Option<Word> [Detour, Detail(2)],
     };
     /// A state transfer from `peer` has changed a key. The line has only the result of the writes that this
     /// daemon missed, and not their order; `from` is absent if the writer is unknown, as for a removal.
@@ -360,7 +362,7 @@ events! {
         shared name: String [Subject, Keys],
         shared bytes: u64,
         shared from: Option<String> [Author],
-        shared by: Option<Word> [Detail(1)],
+        shared by: Option<Word> [Detour, Detail(1)],
     };
     /// Other members have sent the last chunk that this daemon must store of a file; `size` is less than the
     /// file if it owns only some.
@@ -368,10 +370,11 @@ events! {
     /// This daemon has [adopted](edge-cases.md#chunks-without-an-index) `blobs` of a file.
     FileAdopted = "file.adopted", Info, Shared { shared name: String [Subject, Keys], shared blobs: u64 };
     /// A file was removed, here or `from` another member.
+    /// With `by=state-transfer` or `by=later-write`, the member that has removed it may be unknown.
     FileRemoved = "file.removed", Info, Shared [LoggedByAuthor] {
         shared name: String [Subject, Keys],
         shared from: Option<String> [Author],
-        shared by: Option<Word> [Detail(1)],
+        shared by: Option<Word> [Detour, Detail(1)],
     };
     /// Concurrent puts have left several files with one name: `chinwag file ls` lists them.
     FileConflict = "file.conflict", Warn, Shared {
@@ -526,7 +529,7 @@ events! {
         shared name: String [Subject],
         shared status: Word,
         shared from: Option<String> [Author],
-        shared by: Option<Word> [Detail(1)],
+        shared by: Option<Word> [Detour, Detail(1)],
     };
     /// A client has enabled or disabled a service's maintenance.
     ServiceMaintenance = "service.maintenance", Info, Private {

@@ -45,7 +45,7 @@ impl Burst {
             || self.reports.len() == BURST_EVENTS_MAX;
         let lines = if has_ended { self.take() } else { Vec::new() };
         // A writer reports the same fact as the receivers, which name it.
-        if event.has(EventRule::LoggedByAuthor) {
+        if event.has(EventRule::LoggedByAuthor) && event.get(FieldRole::Detour).is_none() {
             event.fields.entry(Field::FROM.name()).or_insert(name.into());
         }
         self.reports.push((member, event));
@@ -77,7 +77,10 @@ impl Burst {
 fn add_report(facts: &mut Vec<Folded>, new: Folded) {
     let start = facts.iter().rposition(|fact| fact.must_precede(&new)).map_or(0, |at| at + 1);
     let is_same = |fact: &Folded| {
-        fact.subjects == new.subjects && fact.claim == new.claim && !fact.is_receipt_of_write_before(&new)
+        fact.subjects == new.subjects
+            && fact.claim == new.claim
+            && !fact.is_receipt_of_write_before(&new)
+            && !fact.is_write_long_before(&new)
     };
     match facts[start..].iter_mut().find(|fact| is_same(fact)) {
         Some(fact) => {
@@ -144,6 +147,15 @@ impl Folded {
         let (_, first) = &self.reports[0];
         let delay_ms = first.get(FieldRole::Delay).and_then(Value::as_u64);
         later.reports[0].1.is(EventKind::WriteLocal) && delay_ms.is_some_and(|ms| ms >= LATE_RECEIPT_MS)
+    }
+
+    /// Whether `later` has received this write only after the time of its line. A connection that outlasts a
+    /// short cut or a pause delivers the write without a detour, so only the time shows that.
+    fn is_write_long_before(&self, later: &Folded) -> bool {
+        let (_, first) = &self.reports[0];
+        let (_, receipt) = &later.reports[0];
+        let is_write = self.claim.has(EventRule::LoggedByAuthor) || self.claim.is(EventKind::Writes);
+        is_write && receipt.at_unix_ms.abs_diff(first.at_unix_ms) >= LATE_RECEIPT_MS
     }
 
     /// Whether a member has reported both, about the same subject or the same state of its own.

@@ -189,3 +189,25 @@ fn a_figure_that_only_one_member_has_is_left_out() {
     assert_eq!(texts(&reports), ["member.alive eve  seen by ada,bob"]);
     assert_eq!(texts(&reports[..1]), ["member.alive eve away=9s  seen by ada"]);
 }
+
+#[test]
+fn a_member_that_was_cut_off_has_not_seen_the_write() {
+    let local = (0, event(0, "write.local", json!({"key": "k", "op": "set"})));
+    let fetched =
+        event(50, "write.received", json!({"key": "k", "op": "set", "from": "ada", "by": "anti-entropy"}));
+    let delayed = event(1_500, "write.received", json!({"key": "k", "op": "set", "from": "ada"}));
+    assert_eq!(
+        texts(&[local, (1, fetched), (2, delayed)]),
+        [
+            "write.local  k op=set from=ada  seen by ada",
+            "write.received k op=set from=ada by=anti-entropy  seen by bob",
+            "write.received k op=set from=ada  seen by cleo"
+        ]
+    );
+}
+
+#[test]
+fn a_removal_by_an_unknown_member_is_not_given_to_its_reporter() {
+    let removed = event(0, "file.removed", json!({"name": "plan", "by": "state-transfer"}));
+    assert_eq!(texts(&[(1, removed)]), ["file.removed plan by=state-transfer  on bob"]);
+}

@@ -185,7 +185,16 @@ fn write_line(change: &Change, path: Path, age_ms: u64, names: &Names) -> LogEve
             peer: names.label(&peer),
             overwritten,
         },
-        _ => LogEvent::WriteReceived { key, field, op, from, delay_ms, overwritten },
+        _ => LogEvent::WriteReceived { key, field, op, from, delay_ms, overwritten, by: detour(path) },
+    }
+}
+
+/// How a write has arrived that this member had missed.
+fn detour(path: Path) -> Option<&'static str> {
+    match path {
+        Path::Local | Path::Pushed { .. } | Path::Relayed { .. } => None,
+        Path::Synced { .. } => Some("anti-entropy"),
+        Path::Transferred { .. } => Some("state-transfer"),
     }
 }
 
@@ -195,7 +204,7 @@ pub(super) type Attribution = (Option<String>, Option<&'static str>);
 pub(super) fn attribution(change: &Change, path: Path, names: &Names) -> Attribution {
     // The line of an overwritten write reports a removal, which its author hasn't made.
     let author = author(change, path).filter(|_| change.overwritten.is_none());
-    let by = matches!(path, Path::Transferred { .. }).then_some("state-transfer");
+    let by = if change.overwritten.is_some() { Some("later-write") } else { detour(path) };
     (author.map(|author| names.label(&author)), by)
 }
 
