@@ -16,6 +16,8 @@ pub struct Change {
     pub dot: Option<Dot>,
     /// The write's timestamp, by the writer's clock. In a state transfer, only register values have one.
     pub hlc: Option<Hlc>,
+    /// The write's operation, which `what` lacks if the write had no effect. `None` in a state transfer.
+    pub operation: Option<WriteKind>,
     /// What the write has done. Readers see that, unless the write is `overwritten`.
     pub what: ChangeKind,
     /// What readers see instead of `what`, if a later write had arrived first and has overwritten this one.
@@ -39,6 +41,7 @@ impl Change {
             key,
             dot: None,
             hlc: None,
+            operation: None,
             what,
             overwritten: None,
             replaced: Vec::new(),
@@ -72,6 +75,33 @@ impl Change {
         };
         let removal = std::mem::replace(&mut self.what, written);
         self.overwritten = Some(Box::new(removal));
+    }
+}
+
+/// An [`Effect`] without its content.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum WriteKind {
+    Set,
+    Delete,
+    Count,
+    Reset,
+    Add,
+    Remove,
+    Enable,
+}
+
+impl WriteKind {
+    pub(crate) fn of(effect: &Effect) -> Self {
+        match effect {
+            Effect::Set { .. } => WriteKind::Set,
+            Effect::Delete => WriteKind::Delete,
+            Effect::Count { .. } => WriteKind::Count,
+            Effect::Reset { .. } => WriteKind::Reset,
+            Effect::Add { .. } => WriteKind::Add,
+            Effect::Remove => WriteKind::Remove,
+            Effect::Enable => WriteKind::Enable,
+            Effect::Leased { content, .. } => WriteKind::of(&content.effect()),
+        }
     }
 }
 

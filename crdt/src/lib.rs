@@ -119,7 +119,7 @@ pub mod transfer;
 pub use audit::{Audit, Fault};
 pub use bundle::{Bundle, Signer, UNSIGNED, Verifier};
 pub use cell::Cell;
-pub use change::{Change, ChangeKind};
+pub use change::{Change, ChangeKind, WriteKind};
 pub use clock::Clock;
 pub use condition::{ActualContent, Condition};
 pub use conflict::Conflict;

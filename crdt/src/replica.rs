@@ -24,7 +24,7 @@ use crate::store::CellStore;
 use crate::transfer::Session;
 use crate::{
     Bundle, Change, ChangeKind, Clock, Dot, Effect, Entry, Hlc, HlcClock, Integrity, KeyContent, Kind, Loss,
-    Op, OpError, Outcome, Refusal, Signer,
+    Op, OpError, Outcome, Refusal, Signer, WriteKind,
 };
 use chinwag_base::limits::{
     BATCH_OPS_MAX, ENTRY_BYTES_MAX, GENERATIONS_MAX, STAGED_BYTES_MAX, STAGED_ENTRIES_MAX, STATE_BYTES_MAX,
@@ -342,6 +342,7 @@ impl Replica {
         let mut change = Change {
             dot: Some(entry.dot),
             hlc: Some(entry.hlc),
+            operation: Some(WriteKind::of(&entry.effect)),
             local: entry.dot.replica == self.me,
             ..Change::new(entry.key.clone(), ChangeKind::NoEffect)
         };

@@ -176,7 +176,8 @@ events! {
     WriteLocal = "write.local", Info, Shared [LoggedByAuthor] {
         shared key: String [Subject, Keys],
         shared field: Vec<String> [KeyPath, IfSet],
-        shared op: LoggedOp [Op],
+        shared op: Option<LoggedOp> [Op],
+        shared unchanged: bool [IfSet],
     };
     /// A write `from` another member is visible here; `delay` is by the two machines' clocks. With
     /// `overwritten`, a later write had arrived first, so reads never show this one.
@@ -184,18 +185,19 @@ events! {
     WriteReceived = "write.received", Info, Shared [ReceiptOf(WriteLocal)] {
         shared key: String [Subject, Keys],
         shared field: Vec<String> [KeyPath, IfSet],
-        shared op: LoggedOp [Op],
+        shared op: Option<LoggedOp> [Op],
         shared from: Option<String> [Author],
         shared delay_ms: Option<u64> [Delay, Detail(1)],
         shared overwritten: bool [IfSet],
         shared by: Option<Word> [Detour, Detail(2)],
+        shared unchanged: bool [IfSet],
     };
     /// A state transfer from `peer` has changed a key. The line has only the result of the writes that this
     /// daemon missed, and not their order; `from` is absent if the writer is unknown, as for a removal.
     WriteTransferred = "write.transferred", Info, Shared {
         shared key: String [Subject, Keys],
         shared field: Vec<String> [KeyPath, IfSet],
-        shared op: LoggedOp [Op],
+        shared op: Option<LoggedOp> [Op],
         shared from: Option<String> [Author],
         shared delay_ms: Option<u64> [Delay, Detail(1)],
         shared peer: String,
@@ -216,10 +218,11 @@ events! {
         private dot: Option<String>,
         private age_ms: u64,
         private path: TracePath,
-        private op: LoggedOp [Op],
+        private op: Option<LoggedOp> [Op],
         private overwritten: bool [IfSet],
         private effect: Option<Box<LoggedEffect>>,
         private from: Option<String> [Author],
+        private unchanged: bool [IfSet],
     };
     /// Concurrent writes have left several values on a key, the one `shown` and `also` others, or several
     /// `types`.

@@ -118,8 +118,6 @@ pub enum LoggedOp {
     Srem,
     /// A flag was switched on.
     Enable,
-    /// A read shows no difference.
-    None,
 }
 
 /// The values that a write has changed. Each part that is set becomes a private field of the event.

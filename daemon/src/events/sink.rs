@@ -373,7 +373,15 @@ mod tests {
     }
 
     fn log_write(sink: &EventSink, at: WallTime, key: &str) {
-        sink.emit_at(at, LogEvent::WriteLocal { key: key.into(), field: Vec::new(), op: LoggedOp::Set });
+        sink.emit_at(
+            at,
+            LogEvent::WriteLocal {
+                key: key.into(),
+                field: Vec::new(),
+                op: Some(LoggedOp::Set),
+                unchanged: false,
+            },
+        );
     }
 
     fn keys(page: &EventPage) -> Vec<String> {

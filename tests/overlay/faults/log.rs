@@ -190,6 +190,7 @@ impl Reader<'_> {
     fn change_kind(&self, entry: &LogEvent) -> Option<ChangeKind> {
         let value = || Value::new(entry.field("value").as_bytes()).ok();
         Some(match entry.field("op") {
+            _ if bool_field(entry, "unchanged") => ChangeKind::NoEffect,
             "set" => ChangeKind::Set {
                 value: value()?,
                 was: self.previous_values(entry),
@@ -217,7 +218,6 @@ impl Reader<'_> {
             "sadd" => ChangeKind::Added { element: value()? },
             "srem" => ChangeKind::Removed { element: value()? },
             "enable" => ChangeKind::Enabled,
-            "none" => ChangeKind::NoEffect,
             _ => return None,
         })
     }

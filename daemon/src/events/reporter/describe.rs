@@ -6,6 +6,7 @@ use crate::events::{LogEvent, LogLine};
 use chinwag_api::TracePath;
 use chinwag_api::event::Level;
 use chinwag_base::{NodeId, WallTime};
+use chinwag_crdt::ChangeKind;
 use chinwag_dht::Event as Record;
 use chinwag_gossip::{Event as Gossip, Path};
 use chinwag_membership::{Event as Membership, SilenceOwner};
@@ -193,7 +194,8 @@ impl<'a> Describer<'a> {
                     dot: change.dot.as_ref().map(dot_text),
                     age_ms: *age_ms,
                     path,
-                    op: op(&change.what),
+                    op: op(change),
+                    unchanged: change.what == ChangeKind::NoEffect,
                     overwritten: change.overwritten.is_some(),
                     effect: self.is_private.then(|| Box::new(effect(&change.what))),
                     from: from.map(|peer| self.name(&peer)),

@@ -6,14 +6,14 @@
 use chinwag_api::Count;
 use chinwag_api::event::{LoggedEffect, LoggedOp};
 use chinwag_base::Value;
-use chinwag_crdt::ChangeKind;
+use chinwag_crdt::{Change, ChangeKind, WriteKind};
 
 /// Maximum number of values in one event. A deleted set can have any number of elements.
 const VALUES_MAX: usize = 16;
 
-/// The operation behind a change; `none` if a read shows no difference.
-pub(crate) const fn op(what: &ChangeKind) -> LoggedOp {
-    match what {
+/// The operation behind a change, also if a read shows no difference.
+pub(super) fn op(change: &Change) -> Option<LoggedOp> {
+    Some(match change.what {
         ChangeKind::Set { .. } => LoggedOp::Set,
         ChangeKind::Deleted { .. } => LoggedOp::Del,
         ChangeKind::Incremented { .. } => LoggedOp::Incr,
@@ -21,8 +21,16 @@ pub(crate) const fn op(what: &ChangeKind) -> LoggedOp {
         ChangeKind::Added { .. } => LoggedOp::Sadd,
         ChangeKind::Removed { .. } => LoggedOp::Srem,
         ChangeKind::Enabled => LoggedOp::Enable,
-        ChangeKind::NoEffect => LoggedOp::None,
-    }
+        ChangeKind::NoEffect => match change.operation? {
+            WriteKind::Set => LoggedOp::Set,
+            WriteKind::Delete => LoggedOp::Del,
+            WriteKind::Count => LoggedOp::Incr,
+            WriteKind::Reset => LoggedOp::Reset,
+            WriteKind::Add => LoggedOp::Sadd,
+            WriteKind::Remove => LoggedOp::Srem,
+            WriteKind::Enable => LoggedOp::Enable,
+        },
+    })
 }
 
 /// The values that a write has changed.

@@ -514,3 +514,26 @@ fn a_member_that_was_never_seen_online_is_logged_by_its_name() {
     world.assert_logs(1, since, &["member.down name=cleo"]);
     assert!(!world.lines(1, since).concat().contains("12D3"));
 }
+
+#[test]
+fn a_removal_that_loses_to_a_concurrent_add_is_logged_as_a_removal() {
+    let mut world = World::new();
+    let key = || "list".parse().unwrap();
+    let element = || b"milk".to_vec().try_into().unwrap();
+    world.write(0, vec![Op::Add { key: key(), element: element() }]);
+    world.run(SECOND);
+    let since = world.wall();
+    world.is_cut = true;
+    world.write(0, vec![Op::Add { key: key(), element: element() }]);
+    world.write(CLEO, vec![Op::Remove { key: key(), element: element() }]);
+    world.run(SECOND);
+    world.is_cut = false;
+    world.run(30 * SECOND);
+    world.assert_logs(
+        0,
+        since,
+        &["write.local key=list op=sadd unchanged=true", "write.received key=list op=srem from=cleo"],
+    );
+    let lines = world.lines(0, since);
+    assert!(lines.iter().any(|line| line.ends_with("by=anti-entropy unchanged=true")), "{lines:#?}");
+}

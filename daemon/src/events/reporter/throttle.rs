@@ -225,7 +225,8 @@ mod tests {
     use proptest::prelude::*;
 
     fn write(key: &str) -> LogLine {
-        LogEvent::WriteLocal { key: key.into(), field: Vec::new(), op: LoggedOp::Set }.into()
+        LogEvent::WriteLocal { key: key.into(), field: Vec::new(), op: Some(LoggedOp::Set), unchanged: false }
+            .into()
     }
 
     /// One of more kinds of lines than a second has room for.

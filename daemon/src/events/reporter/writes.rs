@@ -170,12 +170,13 @@ fn author(change: &Change, path: Path) -> Option<NodeId> {
 
 fn write_line(change: &Change, path: Path, age_ms: u64, names: &Names) -> LogEvent {
     let (key, field) = key_fields(&change.key);
-    let op = op(&change.what);
+    let op = op(change);
+    let unchanged = change.what == ChangeKind::NoEffect;
     let from = author(change, path).map(|author| names.label(&author));
     let delay_ms = (from.is_some() && change.hlc.is_some()).then_some(age_ms);
     let overwritten = change.overwritten.is_some();
     match path {
-        Path::Local => LogEvent::WriteLocal { key, field, op },
+        Path::Local => LogEvent::WriteLocal { key, field, op, unchanged },
         Path::Transferred { from: peer } => LogEvent::WriteTransferred {
             key,
             field,
@@ -185,7 +186,16 @@ fn write_line(change: &Change, path: Path, age_ms: u64, names: &Names) -> LogEve
             peer: names.label(&peer),
             overwritten,
         },
-        _ => LogEvent::WriteReceived { key, field, op, from, delay_ms, overwritten, by: detour(path) },
+        _ => LogEvent::WriteReceived {
+            key,
+            field,
+            op,
+            from,
+            delay_ms,
+            overwritten,
+            by: detour(path),
+            unchanged,
+        },
     }
 }
 
